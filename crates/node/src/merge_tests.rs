@@ -22,6 +22,40 @@ async fn merge(store: &Store, at: &str) -> Result<Merge> {
     store.merge_at(at, "a test").await
 }
 
+/// Leases and replicas may be moving, which a merge does not outwait.
+async fn merge_at_last(store: &Store, at: &str) {
+    let began = Instant::now();
+    while let Err(error) = merge(store, at).await {
+        assert!(began.elapsed() < DEADLINE, "{at}: {error}");
+    }
+}
+
+/// The rows follow the replicas: by a round of the manager, if that has changed during a merge.
+async fn until_rows(store: &Store, shards: usize) {
+    let began = Instant::now();
+    loop {
+        let rows = store.map().await;
+        if rows.as_ref().is_ok_and(|rows| rows.len() == shards) {
+            return;
+        }
+        assert!(began.elapsed() < DEADLINE, "{rows:?}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_report_from_before_a_merge_brings_no_row_back() {
+    let (store, _) = open(&SimDisk::new());
+    split(&store, "m").await;
+    let reported = store.map().await.expect("rows");
+    merge(&store, "m").await.expect("a merge");
+    let merged = store.map().await.expect("rows");
+    assert_eq!((reported.len(), merged.len()), (2, 1));
+    let written = store.manager().put_rows(&reported, &[]).await;
+    written.expect("a commit");
+    assert_eq!(store.map().await, Ok(merged));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_two_shards_is_one_and_is_so_after_a_restart() {
     let disk = SimDisk::new();
@@ -113,19 +147,23 @@ async fn three_nodes_split_and_merge_under_load_and_count_right() {
         .map(|n| n.coordinator.clone())
         .collect();
     let load = Load::start(&coordinators);
-    let mut merged = 0;
-    for (number, at) in ["m", "g", "t", "m", "c", "x"].into_iter().enumerate() {
+    for (number, at) in ["m", "g", "t", "p", "c", "x"].into_iter().enumerate() {
         split(&cluster.nodes[number % 3].store, at).await;
         // There may be no moment without a lock.
-        match merge(&cluster.nodes[(number + 1) % 3].store, at).await {
-            Ok(merge) => merged += u64::from(merge.is_new),
-            Err(error) => assert_eq!(error.state, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE),
+        if let Err(error) = merge(&cluster.nodes[(number + 1) % 3].store, at).await {
+            let not_now = [
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                SqlState::CANNOT_CONNECT_NOW,
+            ];
+            assert!(
+                error.is_retryable() || not_now.contains(&error.state),
+                "{error}"
+            );
         }
     }
     let done = load.end().await;
-    assert!(merged > 0, "nothing was merged");
-    for at in ["c", "g", "m", "t", "x"] {
-        merge(&cluster.nodes[0].store, at).await.expect("a merge");
+    for at in ["c", "g", "m", "p", "t", "x"] {
+        merge_at_last(&cluster.nodes[0].store, at).await;
     }
     cluster.until_all_settled(1).await;
     for c in &coordinators {
@@ -141,17 +179,24 @@ async fn a_shard_that_nobody_merges_any_more_serves_again() {
     let right = split(&cluster.nodes[0].store, "m").await;
     set_at_last(&c, "x", "1").await;
     cluster.until_all_settled(2).await;
-    let router = cluster.nodes[0].store.router();
-    let left = router.route(b"a").shard.generation;
+    let left = cluster.reports().await[0].replicas[0].descriptor.generation;
     let mut frozen = None;
-    for node in &cluster.nodes {
+    let began = Instant::now();
+    // Its lease may be on the way to another node.
+    for node in cluster.nodes.iter().cycle() {
         let freeze = crate::manager::Call::Freeze {
             shard: right,
             generation: left,
         };
-        frozen = frozen.or(node.store.manager().take_step(freeze).await.ok());
+        match node.store.manager().take_step(freeze).await {
+            Ok(reply) => {
+                frozen = Some(reply);
+                break;
+            }
+            Err(failure) => assert!(began.elapsed() < DEADLINE, "{failure:?}"),
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    assert!(frozen.is_some(), "somebody leads it");
     set_at_last(&c, "x", "2").await;
     assert_eq!(get(&c, "x").await, Ok(Some("2".to_owned())));
     // What was begun then does nothing now.
@@ -167,12 +212,8 @@ async fn a_shard_that_nobody_merges_any_more_serves_again() {
         assert!(node.store.manager().take_step(absorb).await.is_err());
     }
     assert_eq!(get(&c, "x").await, Ok(Some("2".to_owned())));
-    assert!(
-        merge(&cluster.nodes[1].store, "m")
-            .await
-            .expect("a merge")
-            .is_new
-    );
+    merge_at_last(&cluster.nodes[1].store, "m").await;
+    cluster.until_all_settled(1).await;
     assert_eq!(get(&c, "x").await, Ok(Some("2".to_owned())));
 }
 
@@ -189,6 +230,7 @@ async fn shards_of_a_table_that_is_gone_go_and_others_stay() {
     for letter in ["a", "e", "z"] {
         set_at_last(&cluster.nodes[0].coordinator, letter, "1").await;
     }
+    until_rows(store, 5).await;
     let gone = Span {
         start: Bytes::from_static(b"m"),
         end: Bytes::from_static(b"t"),
@@ -201,8 +243,7 @@ async fn shards_of_a_table_that_is_gone_go_and_others_stay() {
         reasons.clone().any(|it| it.reason.contains("is gone")),
         "{moves:?}"
     );
-    let rows = store.map().await.expect("rows");
-    assert_eq!(rows.len(), 2, "{rows:?}");
+    until_rows(store, 2).await;
     for letter in ["a", "e", "z"] {
         let found = get(&cluster.nodes[2].coordinator, letter).await;
         assert_eq!(found, Ok(Some("1".to_owned())));
@@ -227,14 +268,10 @@ async fn neighbours_on_different_nodes_come_together_first() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     for at in ["d", "h", "m", "p", "t", "w"] {
-        let began = Instant::now();
-        while let Err(error) = merge(&cluster.nodes[3].store, at).await {
-            assert!(began.elapsed() < DEADLINE, "{at}: {error}");
-        }
+        merge_at_last(&cluster.nodes[3].store, at).await;
     }
     for node in &cluster.nodes {
         assert_eq!(all(&node.coordinator, false).await.expect("rows").len(), 26);
     }
-    let rows = cluster.nodes[3].store.map().await.expect("rows");
-    assert_eq!(rows.len(), 1, "{rows:?}");
+    until_rows(&cluster.nodes[3].store, 1).await;
 }

@@ -17,14 +17,13 @@ use bytes::Bytes;
 use sharding::{Route, ShardId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 use txn::kv::Span;
 use types::{Result, StoreId};
 
 /// Shards are merged that have together at most such a part of what a shard may have.
 const SMALL_PART: u64 = 4;
-/// After a merge that could not be made.
-const RETRY_PAUSE: Duration = Duration::from_secs(60);
+/// Looks that pass over a border whose merge could not be made.
+const RETRY_ROUNDS: u32 = 10;
 /// Above all keys.
 const LAST: &[u8] = &[0xff; 16];
 
@@ -86,7 +85,7 @@ impl Manager {
                 Ok(_) => self.rows.retain(&border.at).await?,
                 Err(error) => {
                     tracing::debug!(%error, "two small shards are not merged yet");
-                    let pause = RETRY_PAUSE.as_nanos() as u64;
+                    let pause = (self.options.size_round * RETRY_ROUNDS).as_nanos() as u64;
                     let now = self.env.clock.monotonic_nanos();
                     failed.insert(border.at, now + pause);
                 }

@@ -118,12 +118,12 @@ impl Manager {
         }
         let merged = result?;
         self.gateway.learn(std::slice::from_ref(&merged));
-        if let Err(error) = self.put_rows(std::slice::from_ref(&merged)).await {
+        if let Err(error) = self
+            .put_rows(std::slice::from_ref(&merged), &[right.id])
+            .await
+        {
             // It is in the next round.
-            tracing::warn!(%error, "the row of a merged shard cannot be written yet");
-        }
-        if let Err(error) = self.forget_shard(right.id).await {
-            tracing::warn!(%error, "the row of a shard that is no more cannot be removed yet");
+            tracing::warn!(%error, "the rows of a merge cannot be written yet");
         }
         self.wake.notify_one();
         Ok(Merge {

@@ -174,7 +174,7 @@ impl Manager {
         }
         let both = result?;
         self.gateway.learn(&both);
-        if let Err(error) = self.put_rows(&both).await {
+        if let Err(error) = self.put_rows(&both, &[]).await {
             // It is in the next round.
             tracing::warn!(%error, "the rows of a split cannot be written yet");
         }
@@ -274,7 +274,9 @@ impl Manager {
         if !news.is_empty() {
             self.gateway.learn(&news);
         }
-        self.put_rows(&news).await?;
+        for some in news.chunks(ROWS_AT_ONCE) {
+            self.put_rows(some, &[]).await?;
+        }
         self.forget_absorbed().await
     }
 
@@ -289,31 +291,30 @@ impl Manager {
         if !has_strangers {
             return Ok(());
         }
-        for shard in self.rows.shards().await? {
+        let rows = self.rows.shards().await?;
+        *self.noted.lock() = Some(rows.iter().map(|row| (row.id, row.generation)).collect());
+        for shard in rows {
             if router.route(&shard.start).shard.has_absorbed(&shard) {
-                self.forget_shard(shard.id).await?;
+                self.put_rows(&[], &[shard.id]).await?;
             }
         }
         Ok(())
     }
 
-    /// There is no such shard any more.
-    pub(super) async fn forget_shard(&self, shard: ShardId) -> Result<()> {
-        self.rows.remove_shard(shard).await?;
+    /// Writes the rows of `shards` and removes those of `absorbed`, all at once.
+    pub(crate) async fn put_rows(
+        &self,
+        shards: &[ShardDescriptor],
+        absorbed: &[ShardId],
+    ) -> Result<()> {
+        self.rows.put_shards(shards, absorbed).await?;
         if let Some(noted) = &mut *self.noted.lock() {
-            noted.remove(&shard);
-        }
-        Ok(())
-    }
-
-    pub(super) async fn put_rows(&self, shards: &[ShardDescriptor]) -> Result<()> {
-        for some in shards.chunks(ROWS_AT_ONCE) {
-            self.rows.put_shards(some).await?;
-            if let Some(noted) = &mut *self.noted.lock() {
-                for shard in some {
-                    let known = noted.entry(shard.id).or_default();
-                    *known = shard.generation.max(*known);
-                }
+            for shard in shards {
+                let known = noted.entry(shard.id).or_default();
+                *known = shard.generation.max(*known);
+            }
+            for shard in absorbed {
+                noted.remove(shard);
             }
         }
         Ok(())

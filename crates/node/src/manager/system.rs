@@ -363,22 +363,57 @@ impl SystemRows {
         .await
     }
 
-    /// Writes the rows of these shards, but for those that are newer already.
-    pub(crate) async fn put_shards(&self, shards: &[ShardDescriptor]) -> Result<()> {
+    /// Writes the rows of `shards` and removes those of `absorbed`, in one transaction. A row that is newer stays, and one that
+    /// was removed does not come back: the caller may have heard of a shard before it was merged.
+    pub(crate) async fn put_shards(
+        &self,
+        shards: &[ShardDescriptor],
+        absorbed: &[ShardId],
+    ) -> Result<()> {
         let mut attempt = 0;
         loop {
             attempt += 1;
             let mut txn = self.coordinator.begin(Isolation::ReadCommitted, false);
-            match try_put_shards(&mut txn, shards).await {
+            match self.try_put_shards(&mut txn, shards, absorbed).await {
                 Err(error) if error.is_retryable() && attempt < ATTEMPTS => {}
                 result => return result,
             }
         }
     }
 
-    /// There is no such shard any more.
-    pub(crate) async fn remove_shard(&self, shard: ShardId) -> Result<()> {
-        self.delete(SHARDS, shard.0).await
+    async fn try_put_shards(
+        &self,
+        txn: &mut Transaction,
+        shards: &[ShardDescriptor],
+        absorbed: &[ShardId],
+    ) -> Result<()> {
+        txn.begin_statement(SYSTEM).await?;
+        for shard in shards {
+            let key = key(SHARDS, Some(shard.id.0));
+            let before = match txn.lock_and_get(&key, LockMode::Update, WAIT).await? {
+                LockedRow::Unchanged(value) | LockedRow::Changed(value) => value,
+                LockedRow::Skipped => None,
+            };
+            let is_news = match before.map(row(ShardDescriptor::read)).transpose()? {
+                Some(known) => known.generation < shard.generation,
+                // A name is given once, so a tombstone says that the shard is gone.
+                None => self
+                    .coordinator
+                    .shards()
+                    .newest_version(&key)
+                    .await?
+                    .is_none(),
+            };
+            if is_news {
+                txn.put(key, encode(|out| shard.put(out)))?;
+            }
+        }
+        for shard in absorbed {
+            let key = key(SHARDS, Some(shard.0));
+            txn.lock(&key, LockMode::Update, WAIT).await?;
+            txn.delete(key)?;
+        }
+        txn.commit().await.map(drop)
     }
 
     /// These borders may go.
@@ -547,27 +582,6 @@ async fn try_write(txn: &mut Transaction, key: &Bytes, row: Option<Vec<u8>>) -> 
         None => txn.delete(key.clone())?,
     }
     txn.commit().await.map(drop)
-}
-
-async fn try_put_shards(txn: &mut Transaction, shards: &[ShardDescriptor]) -> Result<()> {
-    txn.begin_statement(SYSTEM).await?;
-    for shard in shards {
-        let key = key(SHARDS, Some(shard.id.0));
-        let before = match txn.lock_and_get(&key, LockMode::Update, WAIT).await? {
-            LockedRow::Unchanged(value) | LockedRow::Changed(value) => value,
-            LockedRow::Skipped => None,
-        };
-        let known = before.map(row(ShardDescriptor::read)).transpose()?;
-        if known.is_none_or(|known| known.generation < shard.generation) {
-            txn.put(key, encode(|out| shard.put(out)))?;
-        }
-    }
-    if txn.has_writes() {
-        txn.commit().await?;
-    } else {
-        txn.rollback();
-    }
-    Ok(())
 }
 
 fn border_key(at: &Bytes) -> Bytes {
