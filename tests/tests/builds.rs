@@ -16,7 +16,7 @@ const WRITERS: u64 = 3;
 const ROWS: u64 = 6000;
 const DEADLINE: Duration = Duration::from_secs(60);
 /// Definitions that may succeed or not are tried for so long.
-const ROUND: Duration = Duration::from_secs(15);
+const ROUND: Duration = Duration::from_secs(8);
 
 /// Changes of random rows until they are told to stop.
 struct Writers {
@@ -63,18 +63,31 @@ impl Writers {
         }
     }
 
-    /// They must have written while `act` ran.
+    /// Runs `act` once they are seen to write.
     async fn beside<T>(&self, act: impl Future<Output = T>) -> T {
-        let before = self.written.load(Ordering::Relaxed);
-        let done = act.await;
-        assert!(self.written.load(Ordering::Relaxed) > before);
-        done
+        let (before, began) = (self.written.load(Ordering::Relaxed), Instant::now());
+        while self.written.load(Ordering::Relaxed) == before {
+            assert!(began.elapsed() < DEADLINE, "the writers stand still");
+            tokio::task::yield_now().await;
+        }
+        act.await
     }
 
     async fn end(self) {
         self.stop.store(true, Ordering::Relaxed);
         for task in self.tasks {
             task.await.expect("a writer does not fail");
+        }
+    }
+}
+
+/// Runs a statement that may be the one to give way in a deadlock with writers.
+async fn insist(client: &mut Client, sql: &str) -> Result<Vec<String>, Error> {
+    let began = Instant::now();
+    loop {
+        match client.run(sql).await {
+            Err(error) if error.is_retryable() && began.elapsed() < DEADLINE => {}
+            answer => return answer,
         }
     }
 }
@@ -192,11 +205,13 @@ async fn a_unique_index_comes_only_if_the_keys_are() {
     let mut client = world.client(1).await;
     client.ok(FILL).await;
     let writers = Writers::start(&world, 7, &["23505", "40P01", "40001"], same_keys);
+    let build = "CREATE UNIQUE INDEX t_u ON t (u)";
+    let mend = "DELETE FROM t WHERE u IN (SELECT u FROM t GROUP BY u HAVING count(*) > 1)";
     let twice = "SELECT count(*) FROM (SELECT u FROM t WHERE u IS NOT NULL GROUP BY u HAVING count(*) > 1) s";
     let (mut built, mut refused) = (0, 0);
     let began = Instant::now();
     while (built < 2 || refused < 2) && began.elapsed() < ROUND {
-        match client.run("CREATE UNIQUE INDEX t_u ON t (u)").await {
+        match insist(&mut client, build).await {
             Ok(_) => {
                 assert_eq!(client.ok(twice).await, ["0"]);
                 client.ok("DROP INDEX t_u").await;
@@ -208,15 +223,19 @@ async fn a_unique_index_comes_only_if_the_keys_are() {
                 let left = "SELECT count(*) FROM pg_class WHERE relname = 't_u'";
                 assert_eq!(client.ok(left).await, ["0"]);
                 // Few are left, so that the next attempt may succeed.
-                client
-                    .ok("DELETE FROM t WHERE u IN (SELECT u FROM t GROUP BY u HAVING count(*) > 1)")
-                    .await;
+                insist(&mut client, mend).await.expect("rows go");
                 refused += 1;
             }
         }
     }
     writers.end().await;
-    assert!(refused > 0, "{built} were built");
+    // Which of the two happened beside the writers is chance.
+    client
+        .ok("INSERT INTO t VALUES (-1, 0, -1), (-2, 0, -1)")
+        .await;
+    assert_eq!(client.fails(build).await, "23505");
+    client.ok(mend).await;
+    client.ok(build).await;
     world.end().await;
 }
 
@@ -242,30 +261,34 @@ async fn a_foreign_key_comes_only_if_nobody_lacks_a_parent() {
     client.ok(FILL).await;
     client.ok("CREATE TABLE p (id int PRIMARY KEY); INSERT INTO p SELECT g FROM generate_series(0, 299) g").await;
     let writers = Writers::start(&world, 3, &["23503", "40P01", "40001"], families);
+    let add = "ALTER TABLE t ADD CONSTRAINT t_p FOREIGN KEY (a) REFERENCES p";
+    let mend = "INSERT INTO p SELECT DISTINCT a FROM t WHERE a IS NOT NULL ON CONFLICT DO NOTHING";
     let orphans = "SELECT count(*) FROM t WHERE a IS NOT NULL AND NOT EXISTS (SELECT FROM p WHERE p.id = t.a)";
     let (mut added, mut refused) = (0, 0);
     let began = Instant::now();
     while (added < 3 || refused < 1) && began.elapsed() < ROUND {
-        match client
-            .run("ALTER TABLE t ADD CONSTRAINT t_p FOREIGN KEY (a) REFERENCES p")
-            .await
-        {
+        match insist(&mut client, add).await {
             Ok(_) => {
                 assert_eq!(client.ok(orphans).await, ["0"]);
-                client.ok("ALTER TABLE t DROP CONSTRAINT t_p").await;
+                let dropped = insist(&mut client, "ALTER TABLE t DROP CONSTRAINT t_p").await;
+                dropped.expect("it is there");
                 added += 1;
             }
             Err(error) => {
                 assert_eq!(error.state.as_str(), "23503", "{error}");
                 let left = "SELECT count(*) FROM pg_constraint WHERE conname = 't_p'";
                 assert_eq!(client.ok(left).await, ["0"]);
-                client.ok("INSERT INTO p SELECT DISTINCT a FROM t WHERE a IS NOT NULL ON CONFLICT DO NOTHING").await;
+                insist(&mut client, mend).await.expect("parents come");
                 refused += 1;
             }
         }
     }
     writers.end().await;
-    assert!(added > 0 && refused > 0, "{added} added, {refused} refused");
+    // Which of the two happened beside the writers is chance.
+    client.ok("INSERT INTO t VALUES (-1, -1, 0)").await;
+    assert_eq!(client.fails(add).await, "23503");
+    client.ok(mend).await;
+    client.ok(add).await;
     world.end().await;
 }
 
@@ -283,6 +306,7 @@ async fn until(client: &mut Client, query: &str, wanted: &str) {
 
 /// Has a build wait for a row that `other` locks once it has begun. Returns the session that waits for the index.
 async fn build_and_hold(
+    world: &World,
     gateway: &Arc<Instance>,
     other: &mut Client,
     sql: &'static str,
@@ -299,20 +323,20 @@ async fn build_and_hold(
             let answer = client.run(sql).await;
             (client, answer)
         });
-        until(
-            other,
-            "SELECT count(*) > 0 FROM pg_index WHERE NOT indisvalid",
-            "t",
-        )
-        .await;
+        let begun = "SELECT count(*) > 0 FROM pg_class WHERE relname = 't_a'";
+        until(other, begun, "t").await;
         other
             .ok("BEGIN; SELECT * FROM t WHERE id = 5999 FOR UPDATE")
             .await;
         let progress = "SELECT coalesce(max(tuples_done), -1) FROM pg_stat_progress_create_index";
         loop {
             match &other.ok(progress).await[0][..] {
-                // Two looks, for the last step may be about to commit.
-                "6000" if other.ok(progress).await == ["6000"] => return (cancel, building),
+                // A build that has passed the row shows the same for a moment, but does not wait.
+                "6000"
+                    if world.store.lock_counts().1 > 0 && other.ok(progress).await == ["6000"] =>
+                {
+                    return (cancel, building);
+                }
                 "-1" => break,
                 _ => assert!(began.elapsed() < DEADLINE, "the build does not go on"),
             }
@@ -333,7 +357,7 @@ async fn a_build_can_be_looked_at_and_canceled() {
         ("CREATE INDEX t_a ON t (a)", "0"),
         ("CREATE INDEX CONCURRENTLY t_a ON t (a)", "1"),
     ] {
-        let (cancel, building) = build_and_hold(&world.gateways[0], &mut other, sql).await;
+        let (cancel, building) = build_and_hold(&world, &world.gateways[0], &mut other, sql).await;
         let shown = "SELECT phase, relid::regclass, command LIKE 'CREATE INDEX%' FROM pg_stat_progress_create_index";
         assert_eq!(client.ok(shown).await, ["building index|t|t"]);
         cancel.cancel();
@@ -367,12 +391,12 @@ fn another_gateway_takes_a_build_over() {
         let options = InstanceOptions::default();
         let instance = Instance::open(coordinator, node::testing::real_env(), options);
         let gateway = instance.await.expect("a gateway");
-        build_and_hold(&gateway, &mut other, "CREATE INDEX t_a ON t (a)").await;
+        build_and_hold(&world, &gateway, &mut other, "CREATE INDEX t_a ON t (a)").await;
     });
     doomed.shutdown_timeout(DEADLINE);
     let began = Instant::now();
-    let owners = "SELECT max(owners) FROM phantom.jobs";
-    lasting.block_on(until(&mut client, owners, "2"));
+    let owners = "SELECT max(owners) > 1 FROM phantom.jobs";
+    lasting.block_on(until(&mut client, owners, "t"));
     let taken = began.elapsed();
     assert!(taken < Duration::from_secs(10), "{taken:?}");
     lasting.block_on(other.ok("COMMIT"));

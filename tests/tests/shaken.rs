@@ -13,6 +13,8 @@ use txn::kv::*;
 use types::{Error, MaybeReady, Result, SqlState, Timestamp};
 
 const DEADLINE: Duration = Duration::from_secs(90);
+/// An owner that stands still has lost its job after this, unless it stands with the job's row locked.
+const TAKEOVER: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(5);
 
 struct Shaken {
@@ -137,20 +139,24 @@ async fn a_build_is_right_whatever_fails_and_whoever_does_it() {
             break gateway;
         }
     };
-    for (name, stands, sql) in [
-        ("t_a", false, "CREATE INDEX IF NOT EXISTS t_a ON t (a)"),
-        (
-            "t_u",
-            true,
-            "CREATE UNIQUE INDEX IF NOT EXISTS t_u ON t (u)",
-        ),
-        ("t_au", false, "CREATE INDEX IF NOT EXISTS t_au ON t (a, u)"),
-    ] {
+    let kinds = [("", "a", false), ("UNIQUE", "u", true), ("", "a, u", false)];
+    let (began, mut taken_over) = (Instant::now(), false);
+    for (number, (unique, columns, stands)) in kinds.into_iter().cycle().enumerate() {
+        // A build may be over before anything has struck it.
+        if number >= kinds.len() && taken_over && shaken.failures.load(Ordering::Relaxed) > 5 {
+            break;
+        }
+        assert!(began.elapsed() < 4 * DEADLINE, "no build is taken over");
+        let name = format!("t_{number}");
+        let sql = format!("CREATE {unique} INDEX IF NOT EXISTS {name} ON t ({columns})");
+        let valid = format!(
+            "SELECT count(*) FROM pg_index JOIN pg_class c ON c.oid = indexrelid WHERE indisvalid AND relname = '{name}'"
+        );
         let builder = Client::new(&gateway, "phantom").await;
         let mut builder = builder.expect("the role exists");
         let build = tokio::spawn(async move {
             // The outcome of its first commit may be unknown.
-            while let Err(error) = builder.run(sql).await {
+            while let Err(error) = builder.run(&sql).await {
                 assert!(
                     ["40001", "40003"].contains(&error.state.as_str()),
                     "{error}"
@@ -158,7 +164,12 @@ async fn a_build_is_right_whatever_fails_and_whoever_does_it() {
             }
         });
         let under_way = "SELECT count(*) FROM pg_stat_progress_create_index WHERE tuples_done > 0";
-        until(&mut client, under_way, "1").await;
+        until(
+            &mut client,
+            &format!("SELECT ({under_way}) + ({valid}) > 0"),
+            "t",
+        )
+        .await;
         shaken.stands.store(stands, Ordering::SeqCst);
         for n in 0..50 {
             let changes = format!(
@@ -168,17 +179,16 @@ async fn a_build_is_right_whatever_fails_and_whoever_does_it() {
             client.ok("SET lock_timeout = 20").await;
             let _ = client.run(&changes).await;
         }
-        if stands {
-            let taken = "SELECT max(owners) > 1 FROM phantom.jobs WHERE command LIKE '%' || ";
-            until(&mut client, &format!("{taken}'{name}'"), "t").await;
+        let taken =
+            format!("SELECT max(owners) > 1 FROM phantom.jobs WHERE command LIKE '%{name}'");
+        let stood = Instant::now();
+        while stands && !taken_over && stood.elapsed() < TAKEOVER {
+            taken_over = client.ok(&taken).await == ["t"];
+            tokio::time::sleep(POLL).await;
         }
         shaken.stands.store(false, Ordering::SeqCst);
-        let valid = format!(
-            "SELECT count(*) FROM pg_index JOIN pg_class c ON c.oid = indexrelid WHERE indisvalid AND relname = '{name}'"
-        );
         until(&mut client, &valid, "1").await;
         build.await.expect("no panic");
     }
-    assert!(shaken.failures.load(Ordering::Relaxed) > 5);
     world.end().await;
 }

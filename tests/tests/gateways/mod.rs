@@ -15,7 +15,7 @@ use std::sync::Arc;
 use types::{Datum, Error};
 
 pub struct World {
-    store: Arc<node::Store>,
+    pub store: Arc<node::Store>,
     pub gateways: [Arc<Instance>; 2],
 }
 
