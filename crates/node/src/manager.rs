@@ -99,7 +99,7 @@ pub(crate) struct Manager {
     options: ManagerOptions,
     registry: Arc<Registry>,
     shards: Arc<LocalShards>,
-    gateway: Arc<Gateway>,
+    pub(crate) gateway: Arc<Gateway>,
     rows: SystemRows,
     transport: Arc<dyn Transport>,
     env: Env,

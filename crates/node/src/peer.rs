@@ -132,7 +132,9 @@ impl Peer for StorePeer {
 
     fn connected(&self, peer: StoreId, connected: bool) {
         let breaks = self.kv.connected(peer, connected);
-        if !connected {
+        if connected {
+            self.manager.gateway.connected(peer);
+        } else {
             self.registry.health.lost(peer);
             self.expel_later(peer, breaks);
         }

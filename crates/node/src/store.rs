@@ -80,6 +80,8 @@ pub struct Options {
     pub broken_skip_offset: bool,
     /// A known bug, stores that take a copy of a peer for the peer, to prove that the simulator finds it.
     pub broken_trust_copies: bool,
+    /// A known bug, commits that may arrive any time after their locks elsewhere were confirmed, to prove that the simulator finds it.
+    pub broken_skip_promises: bool,
 }
 
 impl Default for Options {
@@ -100,6 +102,7 @@ impl Default for Options {
             broken_skip_readers: false,
             broken_skip_offset: false,
             broken_trust_copies: false,
+            broken_skip_promises: false,
         }
     }
 }
@@ -230,6 +233,7 @@ impl Store {
             spawn: Arc::clone(&env.spawn),
             parts: options.parts,
             read_leases: options.read_leases,
+            skip_promises: options.broken_skip_promises,
         });
         let scrub_paused = Arc::new(AtomicBool::new(false));
         let scrub = Scrub {

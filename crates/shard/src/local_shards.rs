@@ -52,6 +52,8 @@ pub struct LocalShards {
     pub spawn: Arc<dyn Spawn>,
     pub parts: PartOptions,
     pub read_leases: read_leases::Options,
+    /// A known bug, to prove that the simulator finds it: a lock that stands now is said to stand for ever.
+    pub skip_promises: bool,
 }
 
 /// Ready with what failed, or the value.

@@ -97,6 +97,12 @@ impl Gateway {
         spawn.spawn("deadlocks", Box::pin(deadlocks));
     }
 
+    /// There is a new connection to a store. It may keep locks for this node's last process, if that was replaced too soon to
+    /// be missed: it is told which transactions live.
+    pub fn connected(&self, store: StoreId) {
+        self.shared.meet(store);
+    }
+
     /// Ends a transaction over several shards whose gateway is silent: finds out what becomes of it, unless that is known
     /// (`outcome`), and tells its shards.
     pub async fn finish(

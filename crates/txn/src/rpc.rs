@@ -7,6 +7,7 @@
 //!
 //! [`ShardServer`]: crate::shard_server::ShardServer
 
+mod holders;
 mod opening;
 mod remote;
 mod service;

@@ -11,7 +11,12 @@ use crate::kv::{
 use crate::lock_table::{Queue, Waiting};
 use sharding::{ShardDescriptor, ShardId};
 use std::sync::Arc;
+use std::time::Duration;
 use types::{Error, MaybeReady, StoreId, Timestamp};
+
+/// How long a promise lasts ([`ShardServer::confirm`]). Locks of a gateway that is out of reach stay for twice that; a commit
+/// that takes longer to get to its shard asks again.
+pub const PROMISE: Duration = Duration::from_millis(500);
 
 /// A lease: the term in which its holder leads the shard's group, and how often that leader had to confirm
 /// it after its support was interrupted. Locks live in the holder's memory, so they are worth nothing under the lease of

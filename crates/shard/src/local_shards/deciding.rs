@@ -10,12 +10,8 @@ use std::time::Duration;
 use storage::mvcc;
 use txn::TxnId;
 use txn::kv::{Key, WaitPolicy};
-use txn::shard_server::{Answer, ConfirmRequest, Failure, Fate, Granted, LeaseId};
+use txn::shard_server::{Answer, ConfirmRequest, Failure, Fate, Granted, LeaseId, PROMISE};
 use types::{MaybeReady, Result, Timestamp};
-
-/// How long a promise lasts. Locks of a gateway that is out of reach stay for twice that (`txn::rpc::service`); a commit
-/// that takes longer to get there asks again.
-const PROMISE_MILLIS: u64 = 500;
 
 impl LocalShards {
     pub(super) fn promise(
@@ -29,7 +25,9 @@ impl LocalShards {
             return Err(lease_moved().into());
         }
         let now = self.time.peek();
-        let until = now.plus_millis(PROMISE_MILLIS).min(replica.lease_end());
+        let until = now
+            .plus_millis(PROMISE.as_millis() as u64)
+            .min(replica.lease_end());
         let mut checked = request.read_at;
         for _ in 0..VALIDATION_ATTEMPTS {
             let Some(upto) = replica.promise(request.txn, &request.read_spans, checked, until)?
@@ -37,6 +35,11 @@ impl LocalShards {
                 self.holds_now(replica)?;
                 let mut spans = request.read_spans.iter();
                 let held = spans.all(|span| replica.holds_span(&span.start, &span.end));
+                let until = if self.skip_promises {
+                    Timestamp::MAX
+                } else {
+                    until
+                };
                 return self.if_held(replica, held, until);
             };
             let snapshot = self.engine.snapshot();

@@ -10,7 +10,7 @@ use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
 use sharding::{Route, Router, ShardDescriptor, ShardId};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use types::env::{BoxFuture, Env};
@@ -42,6 +42,8 @@ pub(super) struct Shared {
     peers: RwLock<BTreeMap<StoreId, Arc<dyn ShardServer>>>,
     pub(super) touched: Touched,
     pub(super) debts: Debts,
+    /// A connection was made since the last roll call.
+    pub(super) has_met: AtomicBool,
     pub(super) node: Arc<NodeClock>,
     pub(super) env: Env,
     /// How long a shard may go without a lease holder before calls fail.
@@ -105,6 +107,7 @@ impl Shared {
             peers: RwLock::default(),
             touched: Touched::default(),
             debts: Debts::default(),
+            has_met: AtomicBool::new(false),
             node,
             env,
             patience,

@@ -18,19 +18,22 @@
 //!
 //! # Who waits
 //! A commit with a part on another node runs as a task of its own, so that a session which goes away leaves
-//! no locks behind and frees none before the outcome is known. One that is all local needs no task: the
-//! store takes the same care.
+//! no locks behind and frees none before the outcome is known. One that is all local gets a task only
+//! when its session goes away ([`ToTheEnd`]).
 
 use super::asking::{Asked, Shared, Target};
 use super::search::Search;
 use super::touched::{Touch, Touches, stores};
 use crate::kv::{CommitRequest, Committed, Span, TxnId};
-use crate::shard_server::{Answer, ConfirmRequest, Failure, LeaseId, Refusal};
+use crate::shard_server::{Answer, ConfirmRequest, Failure, LeaseId, PROMISE, Refusal};
 use futures::channel::oneshot;
-use futures::future::join_all;
+use futures::future::{FutureExt, join_all};
 use sharding::{Route, Router, ShardDescriptor, ShardId};
 use smallvec::SmallVec;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use types::env::{BoxFuture, Spawn};
 use types::{Error, MaybeReady, Result, SqlState, StoreId, Timestamp};
 
 /// A commit of more writes is not kept for another attempt: that would take as much memory again.
@@ -101,7 +104,10 @@ impl Shared {
             answer => {
                 let asked = Asked::new(self.store, &plan.route);
                 let end = Arc::clone(self).follow(txn, asked, answer, kept);
-                MaybeReady::pending(end)
+                MaybeReady::pending(ToTheEnd {
+                    commit: Some(Box::pin(end)),
+                    spawn: Arc::clone(&self.env.spawn),
+                })
             }
         }
     }
@@ -138,14 +144,25 @@ impl Shared {
         let task = async move {
             let txn = request.txn;
             let (outcome, owner) = shared.commit_somewhere(request, &touches).await;
-            shared.touched.take(txn);
-            for store in stores(&touches) {
-                if Some(store) != owner {
-                    shared.server(store).unlock_all(txn);
+            let is_unknown = matches!(&outcome, Err(error) if error.state == SqlState::STATEMENT_COMPLETION_UNKNOWN);
+            let release = || {
+                shared.touched.take(txn);
+                for store in stores(&touches) {
+                    if Some(store) != owner {
+                        shared.server(store).unlock_all(txn);
+                    }
                 }
+            };
+            if !is_unknown {
+                release();
             }
             // A session that is gone has committed all the same.
             let _ = sender.send(outcome);
+            if is_unknown {
+                // It may still be on its way, and relies on what the other shards have promised.
+                shared.env.clock.sleep(2 * PROMISE).await;
+                release();
+            }
         };
         self.env.spawn.spawn("commit", Box::pin(task));
         MaybeReady::pending(async move {
@@ -287,6 +304,31 @@ impl Shared {
             }
         }
         Ok(until)
+    }
+}
+
+/// A commit that goes on as a task if it is dropped: it may be refused yet, and then has locks to release.
+struct ToTheEnd {
+    commit: Option<BoxFuture<Result<Committed>>>,
+    spawn: Arc<dyn Spawn>,
+}
+
+impl Future for ToTheEnd {
+    type Output = Result<Committed>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let commit = self.commit.as_mut().expect("not polled after its end");
+        let outcome = ready!(commit.poll_unpin(context));
+        self.commit = None;
+        Poll::Ready(outcome)
+    }
+}
+
+impl Drop for ToTheEnd {
+    fn drop(&mut self) {
+        if let Some(commit) = self.commit.take() {
+            self.spawn.spawn("commit", Box::pin(commit.map(drop)));
+        }
     }
 }
 

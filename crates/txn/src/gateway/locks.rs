@@ -91,6 +91,8 @@ impl Shared {
                         return MaybeReady::ready(noted_as(noted, granted.granted));
                     }
                     MaybeReady::Ready(Some(Err(Failure::Failed(error)))) => {
+                        // It may have failed after it had locked.
+                        self.note_asked(txn, touch);
                         return MaybeReady::ready(Err(error));
                     }
                     answer => {

@@ -7,12 +7,14 @@ use super::asking::Shared;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use types::StoreId;
 
-/// Between two roll calls. A lock whose release was lost stays for up to twice this time.
-const INTERVAL: Duration = Duration::from_secs(2);
+/// Between two roll calls. A lock whose release was lost stays for up to twice this time. No shorter than a promise
+/// ([`crate::shard_server::PROMISE`]): the first one of a process releases what the process before it has left.
+const INTERVAL: Duration = Duration::from_millis(600);
 /// Roll calls after the last lock: the first makes a store look twice at what it has, the second makes it
 /// let go.
 const AFTER_LAST_LOCK: u8 = 2;
@@ -64,6 +66,12 @@ impl Debts {
 }
 
 impl Shared {
+    /// See [`super::Gateway::connected`].
+    pub(super) fn meet(&self, store: StoreId) {
+        self.debts.owe(store);
+        self.has_met.store(true, Ordering::Relaxed);
+    }
+
     /// One roll call at each store that may need it. Not two at a time.
     pub(super) async fn call_roll(&self) {
         // The debts first: whoever is asked for a lock after that owes anew.
@@ -91,6 +99,10 @@ pub(super) async fn run(shared: Weak<Shared>) {
         };
         clock.sleep(INTERVAL).await;
         if let Some(shared) = shared.upgrade() {
+            if shared.has_met.swap(false, Ordering::Relaxed) {
+                // What was lost with a connection does not wait for another interval.
+                shared.call_roll().await;
+            }
             shared.call_roll().await;
         }
     }

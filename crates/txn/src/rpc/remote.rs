@@ -330,7 +330,8 @@ impl ShardServer for RemoteShards {
     }
 
     fn unlock_all(&self, txn: TxnId) {
-        self.tell(&Notice::UnlockAll { txn });
+        let now = self.link.node.now();
+        self.tell(&Notice::UnlockAll { txn, now });
     }
 
     fn confirm(&self, shard: ShardId, request: ConfirmRequest) -> Answer<Timestamp> {
@@ -412,7 +413,10 @@ impl ShardServer for RemoteShards {
         MaybeReady::pending(async move {
             if let Err(failure) = link.stage(shard, txn, pieces).await {
                 // What was staged may go. Its locks go with it: they would be released next.
-                let notice = encode_notice(&Notice::UnlockAll { txn });
+                let notice = encode_notice(&Notice::UnlockAll {
+                    txn,
+                    now: link.node.now(),
+                });
                 link.transport.send(link.to, notice);
                 return Err(failure);
             }

@@ -9,7 +9,7 @@
 //! then ([`Request::RollCall`], one at a time). A transaction that was here at one roll call already, and
 //! is not named in the next, has ended: its gateway had noted it before it asked for its first lock, that was
 //! before the first roll call was answered, and the second list was written after that.
-//! A transaction whose commit has arrived is the shard's, and not remembered any longer.
+//! What is remembered, and for how long: `holders`.
 //!
 //! A gateway that stays out of reach for [`EXPEL_AFTER`] may be dead: the locks of its transactions are released
 //! ([`Service::expel`]). If it is not, and comes back, those have lost what they stand on: whatever needs their locks is
@@ -19,18 +19,19 @@
 //! transaction ends, and when a piece finds that the lease has gone: see `staged`.
 
 use super::ANSWER_BYTES;
+use super::holders::Holders;
 use super::opening;
 use super::staged::{Staging, out_of_order};
 use super::wire::{
     Notice, Outcome, Request, Response, Stamp, decode_notice, decode_request, encode_answer,
 };
-use crate::kv::{Key, ScanRequest, TxnId, Value};
+use crate::kv::{CommitRequest, Key, ScanRequest, TxnId, Value};
 use crate::node_clock::NodeClock;
-use crate::shard_server::{Answer, Failure, ShardServer};
+use crate::shard_server::{Answer, Failure, LeaseId, ShardServer};
 use bytes::Bytes;
 use futures::future::{AbortHandle, Abortable};
 use parking_lot::Mutex;
-use rustc_hash::{FxHashMap, FxHashSet};
+use rustc_hash::FxHashMap;
 use sharding::ShardId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -62,40 +63,10 @@ pub struct Service {
 struct Gateway {
     /// Lock requests that wait, by their names.
     waiting: FxHashMap<u64, AbortHandle>,
-    /// Transactions that may hold locks; `true`: since before the last roll call.
-    holding: FxHashMap<TxnId, bool>,
-    /// The last of its transactions that has asked for a lock.
-    newest: Option<TxnId>,
-    /// That one when their locks were released.
-    expelled: Option<TxnId>,
+    holders: Holders,
     connected: bool,
     /// How often the connection has broken.
     breaks: u64,
-}
-
-impl Gateway {
-    /// It may hold locks from now on. `false`: those that it had were released.
-    fn remember(&mut self, txn: TxnId) -> bool {
-        if self.has_expelled(txn) {
-            return false;
-        }
-        self.holding.entry(txn).or_insert(false);
-        if self.newest.is_none_or(|newest| !is_followed(txn, newest)) {
-            self.newest = Some(txn);
-        }
-        true
-    }
-
-    /// Whether the locks of the transaction were released, as far as it had any.
-    fn has_expelled(&self, txn: TxnId) -> bool {
-        self.expelled.is_some_and(|last| is_followed(txn, last))
-    }
-}
-
-/// Whether a transaction is another one, or began before it in the same process, which numbers its own.
-fn is_followed(txn: TxnId, by: TxnId) -> bool {
-    let process = |txn: TxnId| txn.0 >> 64;
-    process(txn) == process(by) && txn <= by
 }
 
 impl Service {
@@ -141,10 +112,12 @@ impl Service {
     pub fn message(&self, from: StoreId, frame: Bytes) {
         match decode_notice(frame) {
             Some(Notice::Unlock { shard, txn, keys }) => self.shards.unlock(shard, txn, &keys),
-            Some(Notice::UnlockAll { txn }) => {
-                self.forget(from, txn);
+            Some(Notice::UnlockAll { txn, now }) => {
+                self.node.observe(now);
                 self.staging.lock().drop_pieces(from, txn);
-                self.shards.unlock_all(txn);
+                if self.holders(from, |holders| holders.end(txn)) {
+                    self.shards.unlock_all(txn);
+                }
             }
             Some(Notice::Forget { shard, txn }) => self.shards.forget(shard, txn),
             Some(Notice::Leave { call }) => self.leave(from, call),
@@ -176,16 +149,14 @@ impl Service {
     /// Releases what the sessions of a gateway have here that has not come back since its connection broke the
     /// `breaks`th time.
     pub fn expel(&self, peer: StoreId, breaks: u64) {
-        let mut ended: Vec<TxnId> = {
+        let ended = {
             let mut gateways = self.gateways.lock();
             let gateway = gateways.get_mut(&peer);
             let Some(gateway) = gateway.filter(|it| !it.connected && it.breaks == breaks) else {
                 return;
             };
-            gateway.expelled = gateway.newest;
-            std::mem::take(&mut gateway.holding).into_keys().collect()
+            gateway.holders.expel()
         };
-        ended.sort_unstable();
         for txn in ended {
             self.shards.unlock_all(txn);
         }
@@ -287,10 +258,6 @@ impl Service {
                 locked_under,
                 staged,
             } => {
-                let stand = self.forget(from, request.txn);
-                if locked_under.is_some() && !stand {
-                    return expelled();
-                }
                 if staged > 0 {
                     let pieces = self.staging.lock().take(from, request.txn, staged);
                     let Some(mut writes) = pieces else {
@@ -300,18 +267,7 @@ impl Service {
                     writes.append(&mut request.writes);
                     request.writes = writes;
                 }
-                let txn = request.txn;
-                let answer = shards.commit(shard, from, request, locked_under);
-                let service = Arc::clone(self);
-                respond(answer, Response::Committed).map(move |outcome| {
-                    if let Err(Failure::Refused(_)) = &outcome {
-                        // Nothing was done. Its locks are here yet, and its gateway may never say that it has ended.
-                        if !service.remember(from, txn) {
-                            service.shards.unlock_all(txn);
-                        }
-                    }
-                    outcome
-                })
+                self.commit(from, shard, request, locked_under)
             }
             Request::Stage {
                 shard,
@@ -352,7 +308,9 @@ impl Service {
             }
             Request::Waits { of } => respond(shards.waits(&of), Response::Waits),
             Request::RollCall { live } => {
-                self.roll_call(from, live);
+                for txn in self.holders(from, |holders| holders.roll_call(live)) {
+                    shards.unlock_all(txn);
+                }
                 MaybeReady::ready(Ok(Response::Done))
             }
         }
@@ -424,44 +382,50 @@ impl Service {
         }
     }
 
-    /// See [`Gateway::remember`].
-    fn remember(&self, from: StoreId, txn: TxnId) -> bool {
-        let mut gateways = self.gateways.lock();
-        gateways.entry(from).or_default().remember(txn)
+    /// The transaction's locks stay until it is answered. Calls are carried out to their end, also when the connection breaks.
+    fn commit(
+        self: &Arc<Self>,
+        from: StoreId,
+        shard: ShardId,
+        request: CommitRequest,
+        locked_under: Option<LeaseId>,
+    ) -> MaybeReady<Outcome> {
+        let (txn, is_whole) = (request.txn, request.participants.is_none());
+        let is_expelled = self.holders(from, |holders| {
+            holders.begin_commit(txn);
+            holders.is_expelled(txn)
+        });
+        let outcome = match is_expelled && locked_under.is_some() {
+            true => expelled(),
+            false => respond(
+                self.shards.commit(shard, from, request, locked_under),
+                Response::Committed,
+            ),
+        };
+        let service = Arc::clone(self);
+        outcome.map(move |outcome| {
+            let released = is_whole && outcome.is_ok();
+            if service.holders(from, |holders| holders.end_commit(txn, released)) {
+                service.shards.unlock_all(txn);
+            }
+            outcome
+        })
     }
 
-    /// Its locks are somebody else's care from now on. `false`: they were released.
-    fn forget(&self, from: StoreId, txn: TxnId) -> bool {
-        let mut gateways = self.gateways.lock();
-        gateways.get_mut(&from).is_none_or(|gateway| {
-            gateway.holding.remove(&txn);
-            !gateway.has_expelled(txn)
+    /// The transaction may hold locks from now on. `false`: those that it had were released.
+    fn remember(&self, from: StoreId, txn: TxnId) -> bool {
+        self.holders(from, |holders| {
+            holders.remember(txn);
+            !holders.is_expelled(txn)
         })
     }
 
     fn has_expelled(&self, from: StoreId, txn: TxnId) -> bool {
-        let gateways = self.gateways.lock();
-        let gateway = gateways.get(&from);
-        gateway.is_some_and(|gateway| gateway.has_expelled(txn))
+        self.holders(from, |holders| holders.is_expelled(txn))
     }
 
-    fn roll_call(&self, from: StoreId, live: Vec<TxnId>) {
-        let live: FxHashSet<TxnId> = live.into_iter().collect();
-        let mut ended = Vec::new();
-        if let Some(gateway) = self.gateways.lock().get_mut(&from) {
-            gateway.holding.retain(|txn, seen| {
-                let stays = !*seen || live.contains(txn);
-                if !stays {
-                    ended.push(*txn);
-                }
-                *seen = true;
-                stays
-            });
-        }
-        ended.sort_unstable();
-        for txn in ended {
-            self.shards.unlock_all(txn);
-        }
+    fn holders<T>(&self, from: StoreId, act: impl FnOnce(&mut Holders) -> T) -> T {
+        act(&mut self.gateways.lock().entry(from).or_default().holders)
     }
 }
 

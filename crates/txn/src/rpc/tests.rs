@@ -290,6 +290,11 @@ fn clocks_and_changes_of_the_catalog_travel_along() {
     two.wait(two.remote.newest_version(ONE, b"k"))
         .expect("an answer");
     assert!(two.node.now() > later);
+
+    let committed = Timestamp::from_millis(12_000_000);
+    two.node.observe(committed);
+    two.remote.unlock_all(T1);
+    assert!(service.node().now() > committed);
 }
 
 #[test]
@@ -408,7 +413,10 @@ fn pieces_of_a_gateway_that_is_cut_off_or_gives_up_are_dropped() {
     let ended = || {
         service.message(
             HERE,
-            wire::encode_notice(&wire::Notice::UnlockAll { txn: T1 }),
+            wire::encode_notice(&wire::Notice::UnlockAll {
+                txn: T1,
+                now: Timestamp(1),
+            }),
         )
     };
     let moved = || {
@@ -440,7 +448,10 @@ fn pieces_of_a_gateway_that_is_cut_off_or_gives_up_are_dropped() {
 #[test]
 fn the_first_byte_says_whose_a_frame_is() {
     let request = wire::encode_request(Timestamp(1), &wire::Request::RollCall { live: vec![] });
-    let notice = wire::encode_notice(&wire::Notice::UnlockAll { txn: T1 });
+    let notice = wire::encode_notice(&wire::Notice::UnlockAll {
+        txn: T1,
+        now: Timestamp(1),
+    });
     assert_eq!(Part::of(&request), Some(Part::Kv));
     assert_eq!(Part::of(&notice), Some(Part::Kv));
     assert_eq!(Part::of(&[0x1f]), Some(Part::Raft));

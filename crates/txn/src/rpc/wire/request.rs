@@ -177,16 +177,13 @@ pub enum Notice {
     },
     UnlockAll {
         txn: TxnId,
+        /// The gateway's clock, which has seen the commit: what the locks and promises held back commits above it.
+        now: Timestamp,
     },
     /// See [`crate::shard_server::ShardServer::forget`].
-    Forget {
-        shard: ShardId,
-        txn: TxnId,
-    },
+    Forget { shard: ShardId, txn: TxnId },
     /// Nobody waits any more for what this [`Request::Lock`], [`Request::Open`] or [`Request::LockRows`] asked for.
-    Leave {
-        call: u64,
-    },
+    Leave { call: u64 },
 }
 
 /// `now`: the asker's hybrid logical time.
@@ -478,9 +475,10 @@ pub fn encode_notice(notice: &Notice) -> Bytes {
             put_txn(&mut out, *txn);
             put_keys(&mut out, keys);
         }
-        Notice::UnlockAll { txn } => {
+        Notice::UnlockAll { txn, now } => {
             out.push(UNLOCK_ALL);
             put_txn(&mut out, *txn);
+            put_varint(&mut out, now.0);
         }
         Notice::Forget { shard, txn } => {
             out.push(FORGET);
@@ -506,6 +504,7 @@ pub fn decode_notice(frame: Bytes) -> Option<Notice> {
         },
         UNLOCK_ALL => Notice::UnlockAll {
             txn: txn(&mut reader)?,
+            now: Timestamp(reader.varint()?),
         },
         FORGET => Notice::Forget {
             shard: shard(&mut reader)?,

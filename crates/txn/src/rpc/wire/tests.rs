@@ -230,7 +230,8 @@ fn notice() -> impl Strategy<Value = Notice> {
             txn,
             keys
         }),
-        txn().prop_map(|txn| Notice::UnlockAll { txn }),
+        (txn(), any::<u64>().prop_map(Timestamp))
+            .prop_map(|(txn, now)| Notice::UnlockAll { txn, now }),
         (shard(), txn()).prop_map(|(shard, txn)| Notice::Forget { shard, txn }),
         any::<u64>().prop_map(|call| Notice::Leave { call }),
     ]
