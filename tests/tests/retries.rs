@@ -227,3 +227,41 @@ async fn with_the_extended_protocol_it_depends_on_sync() {
     assert_eq!(world.value().await, ["10"]);
     world.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_conflict_names_its_row_and_the_other_transaction() {
+    let world = crate::gateways::World::new().await;
+    let (mut client, mut other) = world.clients().await;
+    client
+        .ok("CREATE TABLE t (id int PRIMARY KEY, n int)")
+        .await;
+    client
+        .ok("INSERT INTO t SELECT g, 0 FROM generate_series(1, 200) g")
+        .await;
+    for (level, theirs, own, named) in [
+        ("SERIALIZABLE", "id = 2", 1, "row (id)=(2)"),
+        ("SERIALIZABLE", "id > 1", 1, "a row"),
+        ("REPEATABLE READ", "id = 3", 3, "row (id)=(3)"),
+    ] {
+        client
+            .ok(&format!(
+                "BEGIN ISOLATION LEVEL {level}; SELECT sum(n) FROM t"
+            ))
+            .await;
+        other
+            .ok(&format!("UPDATE t SET n = n + 1 WHERE {theirs}"))
+            .await;
+        let write = format!("UPDATE t SET n = 7 WHERE id = {own}; COMMIT");
+        let error = client.run(&write).await.expect_err("a conflict");
+        let detail = client
+            .session
+            .with_names(error)
+            .fields
+            .detail
+            .expect("a detail");
+        let end = format!(" ms after this one's snapshot has written {named} of table \"t\".");
+        assert!(detail.ends_with(&end), "{detail}");
+        client.ok("ROLLBACK").await;
+    }
+    world.end().await;
+}

@@ -229,11 +229,16 @@ impl Prepared {
         self.wait_for(name, at)
     }
 
-    /// Whether a transaction that may commit at or below `at` writes into one of the spans.
-    pub fn meets(&self, spans: &[Span], at: Timestamp) -> bool {
+    /// Where an open transaction writes into one of the spans.
+    pub fn meeting(&self, spans: &[Span]) -> Option<Key> {
+        let is_written = |span: &&Span| {
+            self.in_span(&span.start, &span.end, Timestamp::MAX)
+                .is_some()
+        };
         spans
             .iter()
-            .any(|span| self.in_span(&span.start, &span.end, at).is_some())
+            .find(is_written)
+            .map(txn::conflict::somewhere_in)
     }
 
     fn in_span(&self, start: &[u8], end: &[u8], at: Timestamp) -> Option<CommitName> {

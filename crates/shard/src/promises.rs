@@ -8,8 +8,8 @@ use crate::replica::{Body, Request};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use txn::TxnId;
-use txn::kv::Span;
-use txn::sequencer::meets;
+use txn::kv::{Key, Span};
+use txn::sequencer::{meeting, meets};
 use types::Timestamp;
 
 struct Promise {
@@ -44,22 +44,23 @@ impl Promises {
         self.any.store(!promises.is_empty(), Ordering::SeqCst);
     }
 
-    /// Whether a commit at `at` would break one.
-    pub fn forbid(&self, request: &Request, at: Timestamp) -> bool {
+    /// Where a commit at `at` would break one.
+    pub fn forbid(&self, request: &Request, at: Timestamp) -> Option<Key> {
         if !self.any.load(Ordering::SeqCst) {
-            return false;
+            return None;
         }
         let promises = self.promises.lock();
         let mut others = promises
             .iter()
             .filter(|promise| promise.txn != request.txn && promise.until >= at);
-        others.any(|promise| match &request.body {
+        others.find_map(|promise| match &request.body {
             Body::Whole(writes) => writes
                 .iter()
-                .any(|(key, _)| meets(&promise.spans, key, key)),
+                .find(|(key, _)| meets(&promise.spans, key, key))
+                .map(|(key, _)| key.clone()),
             Body::Parts(parts) => {
                 let ends = parts.ends.as_ref();
-                ends.is_some_and(|(first, last)| meets(&promise.spans, first, last))
+                ends.and_then(|(first, last)| meeting(&promise.spans, first, last))
             }
         })
     }

@@ -14,7 +14,7 @@ mod reading;
 mod splitting;
 
 pub use deciding::{Told, Unfinished};
-pub use errors::{lease_moved, not_serializable, unknown_outcome};
+pub use errors::{lease_moved, unknown_outcome};
 pub use merging::{Frozen, not_merged};
 pub use splitting::not_split;
 
@@ -39,6 +39,7 @@ use splitting::Splitting;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use txn::conflict::Other;
 use txn::kv::{Changes, Committed, Key, Participants, Span, TxnId, Value};
 use txn::node_clock::NodeClock;
 use txn::shard_server::{Failure, LeaseId, Refusal};
@@ -494,17 +495,17 @@ impl Replica {
             return Ok(Submit::Wait(wait, request));
         }
         if !request.read_spans.is_empty() {
-            if state.prepared.meets(&request.read_spans, Timestamp::MAX) {
+            if let Some(key) = state.prepared.meeting(&request.read_spans) {
                 self.shared.metrics.validation_failures.increment(1);
-                return Err(not_serializable().into());
+                return Err(Other::Prepared.error(&key).into());
             }
             if state.sequencer.remembers_since() > checked {
                 return Ok(Submit::AskDisk(state.sequencer.safe_timestamp(), request));
             }
             let conflict = state.sequencer.conflict(&request.read_spans, checked);
-            if conflict.is_some() {
+            if let Some((at, key)) = conflict {
                 self.shared.metrics.validation_failures.increment(1);
-                return Err(not_serializable().into());
+                return Err(Other::committed(at, request.read_at).error(&key).into());
             }
         }
         let at = state.timestamp_for(&request, &self.shared.time, now);
@@ -519,10 +520,10 @@ impl Replica {
         if at > request.not_after {
             return Err(Failure::Refused(Refusal::Late));
         }
-        if self.shared.promises.forbid(&request, at) {
+        if let Some(key) = self.shared.promises.forbid(&request, at) {
             return match request.reads_promised {
                 // The other one may be about to wait for this one.
-                true => Err(not_serializable().into()),
+                true => Err(Other::Read.error(&key).into()),
                 false => Ok(Submit::Promised(request)),
             };
         }

@@ -1,13 +1,9 @@
 //! The error of a deadlock (40P01): who waits for what, and for whom.
 //!
-//! Whoever finds one knows keys only; what they stand for, the gateway of the session that fails does ([`with_names`]).
+//! Whoever finds one knows keys only; what they stand for, the gateway of the session that fails does ([`crate::key_names`]).
 
 use crate::kv::{LockMode, TxnId};
 use types::{Error, SqlState};
-
-/// What stands around a key.
-const BEFORE: &str = " on key ";
-const AFTER: &str = "; blocked by ";
 
 /// One wait of a cycle.
 pub(crate) struct Wait<'k> {
@@ -19,9 +15,9 @@ pub(crate) struct Wait<'k> {
 
 pub(crate) fn error<'k>(cycle: impl Iterator<Item = Wait<'k>>) -> Error {
     let lines = cycle.map(|wait| {
-        let key: String = wait.key.iter().map(|byte| format!("{byte:02x}")).collect();
+        let key = crate::key_names::shown(wait.key);
         format!(
-            "Transaction {} waits for {} lock{BEFORE}{key}{AFTER}transaction {}.",
+            "Transaction {} waits for {} lock on {key}; blocked by transaction {}.",
             wait.waiting.session(),
             wait.mode.name(),
             wait.blocking.session()
@@ -31,38 +27,10 @@ pub(crate) fn error<'k>(cycle: impl Iterator<Item = Wait<'k>>) -> Error {
     Error::new(SqlState::DEADLOCK_DETECTED, "deadlock detected").detail(lines.join("\n"))
 }
 
-/// Says what the keys are, where the error is a deadlock's and `name` knows.
-pub fn with_names(mut error: Error, name: impl Fn(&[u8]) -> Option<String>) -> Error {
-    if error.state != SqlState::DEADLOCK_DETECTED {
-        return error;
-    }
-    let named = |line: &str| {
-        let (waits, rest) = line.split_once(BEFORE)?;
-        let (key, blocking) = rest.split_once(AFTER)?;
-        let name = name(&bytes(key)?)?;
-        Some(format!("{waits} on {name}{AFTER}{blocking}"))
-    };
-    if let Some(detail) = &mut error.fields.detail {
-        let lines = detail.lines();
-        let lines: Vec<String> = lines
-            .map(|line| named(line).unwrap_or_else(|| line.to_owned()))
-            .collect();
-        *detail = lines.join("\n");
-    }
-    error
-}
-
-fn bytes(hex: &str) -> Option<Vec<u8>> {
-    let places = (0..hex.len()).step_by(2);
-    let digits = places.map(|at| hex.get(at..at + 2));
-    digits
-        .map(|digits| u8::from_str_radix(digits?, 16).ok())
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::key_names::with_names;
 
     #[test]
     fn keys_are_named_where_they_are_known() {
@@ -78,7 +46,7 @@ mod tests {
             error.fields.detail.as_deref(),
             Some(
                 "Transaction 0000000000000001 waits for NO KEY UPDATE lock on row 7; blocked by transaction 0000000000000002.\n\
-                 Transaction 0000000000000002 waits for NO KEY UPDATE lock on key 62; blocked by transaction 0000000000000001."
+                 Transaction 0000000000000002 waits for NO KEY UPDATE lock on key 0x62; blocked by transaction 0000000000000001."
             )
         );
     }

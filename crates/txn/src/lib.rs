@@ -10,10 +10,12 @@
 
 mod advisory;
 mod budget;
+pub mod conflict;
 mod coordinator;
-pub mod deadlock;
+mod deadlock;
 mod fresh;
 pub mod gateway;
+pub mod key_names;
 pub mod kv;
 pub mod lock_table;
 mod merge;

@@ -1,5 +1,6 @@
 //! What a locked row is now, and whether that is still what the statement saw.
 
+use crate::conflict::Other;
 use crate::kv::{Key, Shards, Version};
 use crate::transaction::LockedRow;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ pub(crate) fn newest(
     shards: &Arc<dyn Shards>,
     key: &[u8],
     at: Timestamp,
-    fixed_snapshot: bool,
+    fixed_snapshot: Option<Key>,
 ) -> MaybeReady<Result<LockedRow>> {
     match shards.get(key, Timestamp::MAX) {
         MaybeReady::Ready(Some(Ok(Some((value, version))))) => {
@@ -47,20 +48,26 @@ fn gone(at: Option<Timestamp>) -> Version {
     Version { value: None, at }
 }
 
-pub(crate) fn judge(newest: Version, at: Timestamp, fixed_snapshot: bool) -> Result<LockedRow> {
+/// `fixed_snapshot`: the row's key, if the transaction cannot take a newer snapshot.
+pub(crate) fn judge(
+    newest: Version,
+    at: Timestamp,
+    fixed_snapshot: Option<Key>,
+) -> Result<LockedRow> {
     let Version {
         value,
         at: committed,
     } = newest;
-    if committed.is_none_or(|committed| committed <= at) {
+    let Some(committed) = committed.filter(|committed| *committed > at) else {
         return Ok(LockedRow::Unchanged(value));
-    }
-    if fixed_snapshot {
+    };
+    if let Some(key) = fixed_snapshot {
         let what = if value.is_some() { "update" } else { "delete" };
         return Err(Error::new(
             SqlState::SERIALIZATION_FAILURE,
             format!("could not serialize access due to concurrent {what}"),
-        ));
+        )
+        .detail(Other::committed(committed, at).describe(&key)));
     }
     Ok(LockedRow::Changed(value))
 }

@@ -94,13 +94,19 @@ impl Footprint {
         }
     }
 
-    /// Whether it meets one of the spans (sorted by start, disjoint).
-    fn meets(&self, spans: &[Span]) -> bool {
+    /// Where it meets one of the spans (sorted by start, disjoint), as exactly as that is known.
+    fn meeting(&self, spans: &[Span]) -> Option<Key> {
         match self {
-            Footprint::Keys(keys) => keys.iter().any(|key| meets(spans, key, key)),
-            Footprint::Ranges(ranges) => ranges.iter().any(|(a, b)| meets(spans, a, b)),
+            Footprint::Keys(keys) => keys.iter().find(|key| meets(spans, key, key)).cloned(),
+            Footprint::Ranges(ranges) => ranges.iter().find_map(|(a, b)| meeting(spans, a, b)),
         }
     }
+}
+
+/// What to name if one of the spans (sorted by start, disjoint) holds a key from `first` to `last`.
+pub fn meeting(spans: &[Span], first: &[u8], last: &[u8]) -> Option<Key> {
+    let span = spans.get(spans.partition_point(|span| span.end[..] <= *first))?;
+    (span.start[..] <= *last).then(|| crate::conflict::somewhere_in(span))
 }
 
 struct Commit<W> {
@@ -233,13 +239,12 @@ impl<W> Sequencer<W> {
     }
 
     /// The first remembered commit above `after`, open or done, that writes into one of `spans`
-    /// (sorted by start, disjoint).
-    pub fn conflict(&self, spans: &[Span], after: Timestamp) -> Option<Timestamp> {
+    /// (sorted by start, disjoint), and where.
+    pub fn conflict(&self, spans: &[Span], after: Timestamp) -> Option<(Timestamp, Key)> {
         let newer = self.commits.partition_point(|commit| commit.at <= after);
         self.commits
             .range(newer..)
-            .find(|commit| commit.footprint.meets(spans))
-            .map(|commit| commit.at)
+            .find_map(|commit| Some((commit.at, commit.footprint.meeting(spans)?)))
     }
 
     pub fn in_flight(&self) -> usize {
@@ -280,6 +285,10 @@ pub fn meets(spans: &[Span], first: &Key, last: &Key) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn conflict<W>(s: &Sequencer<W>, spans: &[Span], after: Timestamp) -> Option<Timestamp> {
+        s.conflict(spans, after).map(|(at, _)| at)
+    }
     use proptest::prelude::*;
 
     fn key(n: u8) -> Key {
@@ -340,10 +349,10 @@ mod tests {
         s.complete(a);
         s.abort(c);
         let spans = [span(5, 11), span(20, 21), span(29, 31)];
-        assert_eq!(s.conflict(&spans, Timestamp::ZERO), Some(a));
-        assert_eq!(s.conflict(&spans, a), Some(b));
-        assert_eq!(s.conflict(&spans, b), None);
-        assert_eq!(s.conflict(&[span(11, 20)], Timestamp::ZERO), None);
+        assert_eq!(conflict(&s, &spans, Timestamp::ZERO), Some(a));
+        assert_eq!(conflict(&s, &spans, a), Some(b));
+        assert_eq!(conflict(&s, &spans, b), None);
+        assert_eq!(conflict(&s, &[span(11, 20)], Timestamp::ZERO), None);
     }
 
     #[test]
@@ -359,12 +368,12 @@ mod tests {
                 start: key.clone(),
                 end: end.into(),
             };
-            assert_eq!(s.conflict(&[span], Timestamp::ZERO), Some(at));
+            assert_eq!(conflict(&s, &[span], Timestamp::ZERO), Some(at));
         }
-        assert_eq!(s.conflict(&[span(251, 255)], Timestamp::ZERO), None);
+        assert_eq!(conflict(&s, &[span(251, 255)], Timestamp::ZERO), None);
         s.abort(at);
         assert_eq!(
-            (s.keys, s.conflict(&[span(0, 255)], Timestamp::ZERO)),
+            (s.keys, conflict(&s, &[span(0, 255)], Timestamp::ZERO)),
             (0, None)
         );
     }
@@ -380,11 +389,11 @@ mod tests {
         s.note(Timestamp::from_millis(12), one(5));
         assert_eq!(s.safe_timestamp(), a.prev());
         assert_eq!(
-            s.conflict(&[span(3, 4)], a),
+            conflict(&s, &[span(3, 4)], a),
             Some(Timestamp::from_millis(5))
         );
-        assert_eq!(s.conflict(&[span(4, 5)], a), Some(b.next()));
-        assert_eq!(s.conflict(&[span(2, 3)], a), Some(b));
+        assert_eq!(conflict(&s, &[span(4, 5)], a), Some(b.next()));
+        assert_eq!(conflict(&s, &[span(2, 3)], a), Some(b));
         assert_eq!(s.complete(b), []);
         assert_eq!(s.complete(a), [(a, 'a'), (b, 'b')]);
         assert_eq!(s.safe_timestamp(), Timestamp::from_millis(12));
@@ -402,7 +411,7 @@ mod tests {
         }
         // Nothing open, or behind something open, is forgotten.
         assert_eq!(s.remembers_since(), Timestamp::ZERO);
-        assert_eq!(s.conflict(&[span(1, 2)], Timestamp::ZERO), Some(first));
+        assert_eq!(conflict(&s, &[span(1, 2)], Timestamp::ZERO), Some(first));
         s.complete(first);
         assert!(s.remembers_since() > first);
         assert!(s.commits.len() <= REMEMBERED_COMMITS);

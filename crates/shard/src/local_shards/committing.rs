@@ -3,12 +3,13 @@
 
 use super::LocalShards;
 use crate::lock_manager::LockManager;
-use crate::replica::{Body, Replica, Reply, Request, Submit, not_serializable, unknown_outcome};
+use crate::replica::{Body, Replica, Reply, Request, Submit, unknown_outcome};
 use futures::future::{Either, FutureExt, select};
 use sharding::ShardId;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::mvcc;
+use txn::conflict::not_serializable;
 use txn::kv::{Committed, Key, TxnId, Value};
 use txn::shard_server::{Answer, Failure, LeaseId, Refusal};
 use types::env::BoxFuture;
@@ -121,18 +122,7 @@ impl LocalShards {
                 Submit::Elsewhere(same) => return Ok(Err(same)),
                 Submit::AskDisk(upto, same) => {
                     request = same;
-                    let snapshot = self.engine.snapshot();
-                    for span in &request.read_spans {
-                        let changed = mvcc::span_changed_since(
-                            &*snapshot,
-                            &span.start,
-                            &span.end,
-                            request.read_at,
-                        );
-                        if self.replicas.checked(replica, changed)? {
-                            return Err(not_serializable().into());
-                        }
-                    }
+                    self.check_unchanged(replica, &request.read_spans, request.read_at)?;
                     checked = upto;
                 }
             }

@@ -3,13 +3,14 @@
 use super::committing::VALIDATION_ATTEMPTS;
 use super::{LocalShards, holder_is_unknown};
 use crate::lock_manager::not_available;
-use crate::replica::{Replica, Told, Unfinished, lease_moved, not_serializable};
+use crate::replica::{Replica, Told, Unfinished, lease_moved};
 use sharding::ShardId;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::mvcc;
 use txn::TxnId;
-use txn::kv::{Key, WaitPolicy};
+use txn::conflict::{Other, not_serializable, somewhere_in};
+use txn::kv::{Key, Span, WaitPolicy};
 use txn::shard_server::{Answer, ConfirmRequest, Failure, Fate, Granted, LeaseId, PROMISE};
 use types::{MaybeReady, Result, Timestamp};
 
@@ -30,8 +31,7 @@ impl LocalShards {
             .min(replica.lease_end());
         let mut checked = request.read_at;
         for _ in 0..VALIDATION_ATTEMPTS {
-            let Some(upto) = replica.promise(request.txn, &request.read_spans, checked, until)?
-            else {
+            let Some(upto) = replica.promise(request, checked, until)? else {
                 self.holds_now(replica)?;
                 let mut spans = request.read_spans.iter();
                 let held = spans.all(|span| replica.holds_span(&span.start, &span.end));
@@ -42,17 +42,28 @@ impl LocalShards {
                 };
                 return self.if_held(replica, held, until);
             };
-            let snapshot = self.engine.snapshot();
-            for span in &request.read_spans {
-                let changed =
-                    mvcc::span_changed_since(&*snapshot, &span.start, &span.end, request.read_at);
-                if self.replicas.checked(replica, changed)? {
-                    return Err(not_serializable().into());
-                }
-            }
+            self.check_unchanged(replica, &request.read_spans, request.read_at)?;
             checked = upto;
         }
         Err(not_serializable().into())
+    }
+
+    /// Asks the disk whether anything was written into the spans after a snapshot.
+    pub(super) fn check_unchanged(
+        &self,
+        replica: &Replica,
+        spans: &[Span],
+        read_at: Timestamp,
+    ) -> std::result::Result<(), Failure> {
+        let snapshot = self.engine.snapshot();
+        for span in spans {
+            let changed = mvcc::span_changed_since(&*snapshot, &span.start, &span.end, read_at);
+            if self.replicas.checked(replica, changed)? {
+                let other = Other::Committed { millis: None };
+                return Err(other.error(&somewhere_in(span)).into());
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn decide_at(

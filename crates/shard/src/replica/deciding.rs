@@ -13,9 +13,10 @@ use crate::prepared::{Known, Open};
 use crate::store_loop::Proposal;
 use futures::channel::oneshot;
 use std::sync::atomic::Ordering;
-use txn::kv::{Committed, Span, TxnId};
+use txn::conflict::Other;
+use txn::kv::{Committed, TxnId};
 use txn::node_clock::NodeClock;
-use txn::shard_server::{Failure, Fate, LeaseId};
+use txn::shard_server::{ConfirmRequest, Failure, Fate, LeaseId};
 use types::{Error, SqlState, Timestamp};
 
 /// A prepare that took longer on its way is refused: who asked for the transaction meanwhile was told that it is
@@ -425,8 +426,7 @@ impl Replica {
     /// `checked`. `Some`: the disk must be asked about commits up to this timestamp first.
     pub fn promise(
         &self,
-        txn: TxnId,
-        spans: &[Span],
+        request: &ConfirmRequest,
         checked: Timestamp,
         until: Timestamp,
     ) -> Result<Option<Timestamp>, Failure> {
@@ -434,15 +434,16 @@ impl Replica {
         if state.lease.is_none() || state.frozen.is_some() {
             return Err(self.not_holder());
         }
+        let (txn, spans) = (request.txn, &request.read_spans);
         if !spans.is_empty() {
-            if state.prepared.meets(spans, Timestamp::MAX) {
-                return Err(super::not_serializable().into());
+            if let Some(key) = state.prepared.meeting(spans) {
+                return Err(Other::Prepared.error(&key).into());
             }
             if state.sequencer.remembers_since() > checked {
                 return Ok(Some(state.sequencer.safe_timestamp()));
             }
-            if state.sequencer.conflict(spans, checked).is_some() {
-                return Err(super::not_serializable().into());
+            if let Some((at, key)) = state.sequencer.conflict(spans, checked) {
+                return Err(Other::committed(at, request.read_at).error(&key).into());
             }
             let now = self.shared.time.peek();
             self.shared.promises.add(txn, until, spans.to_vec(), now);

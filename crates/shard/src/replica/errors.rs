@@ -3,14 +3,6 @@
 use sharding::ShardId;
 use types::{Error, SqlState, StoreId};
 
-pub fn not_serializable() -> Error {
-    Error::new(
-        SqlState::SERIALIZATION_FAILURE,
-        "could not serialize access due to read/write dependencies among transactions",
-    )
-    .hint("The transaction might succeed if retried.")
-}
-
 pub fn lease_moved() -> Error {
     Error::new(
         SqlState::SERIALIZATION_FAILURE,

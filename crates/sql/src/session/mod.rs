@@ -192,9 +192,9 @@ impl Session {
         self.shared.end.clone()
     }
 
-    /// Says what was waited for where the error is a deadlock's, which knows keys only.
+    /// Names the rows and tables in the error of a deadlock or a conflict, which knows keys only.
     pub fn with_names(&self, error: Error) -> Error {
-        txn::deadlock::with_names(error, |key| {
+        txn::key_names::with_names(error, |key| {
             lock_name(&self.instance.catalog.current(), key)
         })
     }

@@ -23,6 +23,7 @@ pub fn lock_name(catalog: &Catalog, key: &[u8]) -> Option<String> {
         tables.find(|table| table.data_id == data_id)
     })?;
     let (index, rest) = match index {
+        key::BUCKETS_INDEX_ID if rest.is_empty() => (PRIMARY_INDEX_ID, rest),
         key::BUCKETS_INDEX_ID => {
             let (_bucket, rest) = rest.split_first_chunk::<2>()?;
             let (index, rest) = rest.split_first_chunk::<2>()?;
@@ -31,8 +32,10 @@ pub fn lock_name(catalog: &Catalog, key: &[u8]) -> Option<String> {
         index => (index, rest),
     };
     if index == PRIMARY_INDEX_ID {
-        let row = row(table, rest).ok().flatten().unwrap_or_default();
-        return Some(format!("row {row}of table \"{}\"", table.name));
+        return Some(match row(table, rest) {
+            Ok(Some(row)) => format!("row {row}of table \"{}\"", table.name),
+            _ => format!("a row of table \"{}\"", table.name),
+        });
     }
     let index = table.indexes.iter().find(|known| known.id == index)?;
     Some(format!(

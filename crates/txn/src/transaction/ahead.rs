@@ -281,7 +281,7 @@ impl Transaction {
         {
             return MaybeReady::ready(Err(error));
         }
-        let fixed = self.isolation != Isolation::ReadCommitted;
+        let fixed = (self.isolation != Isolation::ReadCommitted).then(|| Key::copy_from_slice(key));
         if own.is_none() {
             if let Some(known) = self.known.get(key, Some(mode)) {
                 return MaybeReady::ready(judge(known, at, fixed));
