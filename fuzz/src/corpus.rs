@@ -255,6 +255,7 @@ fn encoded() -> Vec<Seed> {
                 Replaced::Nothing,
             ];
             let command = Command::Commit(Commit {
+                name: None,
                 commit_ts: Timestamp(at as u64),
                 writes: vec![
                     (Bytes::from(keys), Some(Bytes::from(binary))),

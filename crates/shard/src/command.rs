@@ -17,6 +17,7 @@
 //! | absorb    | 13   | own generation, floor (8), index, term, right descriptor               |
 //! | renounce  | 14   | own generation                                                         |
 //! | clear     | 15   | commit_ts (8), dropped (8), start, end                                 |
+//! | named     | 32   | name (16), then a commit or a commit over, with its byte               |
 //!
 //! A large commit is a part after the other, numbered from 0, and a finish, all in one term. Parts change nothing that
 //! anybody can read; the finish makes all of them visible at once. What is unfinished is void after an abandon, after
@@ -48,6 +49,7 @@ const FINISH: u8 = 4;
 const ABANDON: u8 = 5;
 const READ_LEASE: u8 = 6;
 const COMMIT_OVER: u8 = 7;
+const NAMED: u8 = 32;
 const PREPARE: u8 = 8;
 const OUTCOME: u8 = 9;
 const FORGET: u8 = 10;
@@ -159,6 +161,8 @@ pub struct Outcome {
 /// One transaction's writes in one shard, all at one timestamp.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Commit {
+    /// Of its transaction, where the shard has other replicas: one of those may be asked what became of it.
+    pub name: Option<CommitName>,
     pub commit_ts: Timestamp,
     /// Sorted by key, one per key; `None` deletes.
     pub writes: Vec<(Bytes, Option<Bytes>)>,
@@ -236,6 +240,7 @@ impl Command {
         let mut reader = Reader::new(body);
         let command = match reader.u8() {
             Some(COMMIT) => Commit::read(&mut reader).map(Command::Commit),
+            Some(NAMED) => Commit::read_named(&mut reader).map(Command::Commit),
             Some(SPLIT) => Split::read(&mut reader).map(|split| Command::Split(Box::new(split))),
             Some(PART) => Part::read(&mut reader).map(Command::Part),
             Some(FINISH) => Finish::read(&mut reader).map(Command::Finish),
@@ -471,7 +476,11 @@ impl ReadLease {
 
 impl Commit {
     fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(room(&self.writes) + replaced_room(&self.replaced) + 16);
+        let mut out = Vec::with_capacity(room(&self.writes) + replaced_room(&self.replaced) + 32);
+        if let Some(name) = self.name {
+            out.push(NAMED);
+            name.put(&mut out);
+        }
         out.push(match self.replaced.is_empty() {
             true => COMMIT,
             false => COMMIT_OVER,
@@ -491,10 +500,21 @@ impl Commit {
 
     fn read(reader: &mut Reader) -> Option<Self> {
         Some(Commit {
+            name: None,
             commit_ts: Timestamp(reader.u64()?),
             writes: read_writes(reader)?,
             replaced: Vec::new(),
         })
+    }
+
+    fn read_named(reader: &mut Reader) -> Option<Self> {
+        let name = Some(CommitName::read(reader)?);
+        let commit = match reader.u8()? {
+            COMMIT => Commit::read(reader)?,
+            COMMIT_OVER => Commit::read_over(reader)?,
+            _ => return None,
+        };
+        Some(Commit { name, ..commit })
     }
 
     fn read_over(reader: &mut Reader) -> Option<Self> {
@@ -508,6 +528,7 @@ impl Commit {
             replaced.push(Replaced::read(reader)?);
         }
         Some(Commit {
+            name: None,
             commit_ts,
             writes,
             replaced,
@@ -623,6 +644,7 @@ mod tests {
             let (writes, mut replaced): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
             replaced.retain(|_| over);
             Command::Commit(Commit {
+                name: (writes.len() % 2 == 1).then_some(CommitName(7 << 90)),
                 commit_ts: Timestamp(ts),
                 writes,
                 replaced,

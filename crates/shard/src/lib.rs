@@ -20,6 +20,7 @@ pub mod prepared;
 mod promises;
 pub mod provisional;
 pub mod read_leases;
+mod recent;
 pub mod replica;
 mod replicas;
 pub mod sizes;

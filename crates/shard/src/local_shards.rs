@@ -26,7 +26,7 @@ use txn::kv::{
 };
 use txn::node_clock::NodeClock;
 use txn::shard_server::{
-    Answer, ConfirmRequest, Failure, Fate, Granted, LeaseId, Refusal, ShardServer,
+    Answer, ConfirmRequest, Failure, Fate, Granted, LeaseId, Refusal, SentCommit, ShardServer,
 };
 use txn::{Queue, Waiting};
 use types::env::{Clock, Spawn};
@@ -664,6 +664,18 @@ impl ShardServer for LocalShards {
 
     fn inquire(&self, shard: ShardId, txn: TxnId, key: &Key, refuse: bool) -> Answer<Fate> {
         self.inquire_at(shard, txn, key.clone(), refuse)
+    }
+
+    fn recall(&self, shard: ShardId, commit: &SentCommit) -> Answer<Fate> {
+        let replica = ready!(self.replica(shard));
+        // Before and after: the lease that answers must be the present one of this key.
+        let holds = || {
+            self.holds_now(&replica)
+                .and(self.check_key(&replica, &commit.key))
+        };
+        ready!(holds());
+        let fate = ready!(replica.recall(commit));
+        MaybeReady::ready(holds().map(|()| fate))
     }
 
     fn forget(&self, shard: ShardId, txn: TxnId) {

@@ -25,6 +25,7 @@ use crate::metrics::{Metrics, seconds};
 use crate::prepared::{Open, Prepared};
 use crate::promises::Promises;
 use crate::read_leases::Demand;
+use crate::recent::RecentCommits;
 use crate::sizes::Size;
 use crate::store_loop::{Proposal, StoreLoop};
 use crate::table_changes::TableChanges;
@@ -198,6 +199,7 @@ pub struct Replica {
     /// The newest commit of this lease, or where the lease began.
     newest: AtomicU64,
     demand: Mutex<Demand>,
+    recent: Mutex<RecentCommits>,
     /// See [`Replica::closed_at`].
     closed_at: AtomicU64,
     holding: ArcSwapOption<Holding>,
@@ -284,6 +286,7 @@ impl Replica {
             moving: AtomicBool::new(false),
             newest: AtomicU64::new(0),
             demand: Mutex::default(),
+            recent: Mutex::default(),
             closed_at: AtomicU64::new(0),
             holding: ArcSwapOption::empty(),
             has_prepared: AtomicBool::new(false),
@@ -581,6 +584,7 @@ impl Replica {
                 let keys = writes.iter().map(|(key, _)| key);
                 state.table_changes.note(keys, at);
                 Command::Commit(Commit {
+                    name: self.has_peers().then_some(CommitName(request.txn.0)),
                     commit_ts: at,
                     writes,
                     replaced: Vec::new(),

@@ -39,6 +39,8 @@ mod operator;
 #[cfg(test)]
 mod rounds;
 mod session;
+#[cfg(test)]
+mod stories;
 mod strike;
 #[cfg(test)]
 mod tests;

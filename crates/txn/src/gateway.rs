@@ -21,7 +21,7 @@
 //! - A read timestamp holds every commit acknowledged before, in the shards of the scope (`gateway/snapshot.rs`).
 //! - A transaction commits only while its locks stand, within the bounds that `gateway/commit.rs` states, and
 //!   holds none of them after its end, if necessary by the roll call (`gateway/roll_call.rs`).
-//! - A commit is sent once; if its answer is lost, the error is 40003.
+//! - A commit is sent once; if its answer is lost and the shard cannot tell what became of it, the error is 40003.
 //! - Transactions do not wait for each other for ever, at whatever stores they do (`gateway/deadlocks.rs`).
 
 mod asking;

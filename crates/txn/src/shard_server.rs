@@ -103,7 +103,18 @@ pub struct ConfirmRequest {
     pub read_spans: Vec<Span>,
 }
 
-/// What a shard knows of a transaction over several shards.
+/// A commit of one shard whose answer was lost: see [`ShardServer::recall`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SentCommit {
+    pub txn: TxnId,
+    /// One that it writes.
+    pub key: Key,
+    pub locked_under: LeaseId,
+    /// The gateway's clock before it was sent: its timestamp is above.
+    pub sent: Timestamp,
+}
+
+/// What a shard knows of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// What it writes here is in the log. It commits there or above.
@@ -276,6 +287,11 @@ pub trait ShardServer: Send + Sync {
     /// How a transaction over several shards stands in the one that holds `key`. `refuse`: if it is unknown, it is aborted from
     /// now on. A shard that held the key once may have another share of the transaction, so it must hold it now.
     fn inquire(&self, shard: ShardId, txn: TxnId, key: &Key, refuse: bool) -> Answer<Fate>;
+
+    /// What became of a commit of one shard. [`Fate::Unknown`]: it may be made yet, or the shard does not remember so far back.
+    fn recall(&self, _shard: ShardId, _commit: &SentCommit) -> Answer<Fate> {
+        MaybeReady::ready(Ok(Fate::Unknown))
+    }
 
     /// All shards have applied the outcome: nobody will ask for it any more.
     fn forget(&self, shard: ShardId, txn: TxnId);

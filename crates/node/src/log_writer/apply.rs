@@ -289,6 +289,12 @@ fn finish(
     let mut done = Vec::with_capacity(count);
     let mut splits = 0;
     for (position, effect) in member.committed.drain(..count) {
+        let name = match &effect {
+            Effect::Write(commit) => commit.name,
+            Effect::Finish(finish) => Some(finish.name),
+            _ => None,
+        };
+        let before = done.len();
         match effect {
             Effect::Write(command) => {
                 let writes = command.writes.iter();
@@ -344,6 +350,9 @@ fn finish(
                 member.replica.absorb_failed(&error);
             }
             Effect::Members(_) | Effect::Abandon(_) | Effect::Renounce(_) | Effect::Term => {}
+        }
+        if let Some(at) = done.get(before) {
+            member.replica.commit_applied(name, *at);
         }
     }
     if let Some(Changed {

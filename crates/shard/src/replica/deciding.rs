@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering;
 use txn::conflict::Other;
 use txn::kv::{Committed, TxnId};
 use txn::node_clock::NodeClock;
-use txn::shard_server::{ConfirmRequest, Failure, Fate, LeaseId};
+use txn::shard_server::{ConfirmRequest, Failure, Fate, LeaseId, SentCommit};
 use types::{Error, SqlState, Timestamp};
 
 /// A prepare that took longer on its way is refused: who asked for the transaction meanwhile was told that it is
@@ -115,6 +115,13 @@ impl Replica {
         let mut state = self.state.lock();
         state.prepared.leave_waiting();
         state.prepared = crate::prepared::Prepared::default();
+        // The disk has commits that were not applied here, of clocks that may be ahead.
+        let newest = self
+            .shared
+            .time
+            .peek()
+            .plus_millis(self.shared.offset_millis);
+        self.recent.lock().miss(newest);
         let mut frozen = None;
         for command in states {
             match command {
@@ -324,6 +331,24 @@ impl Replica {
                 }
             }
             Known::Nothing => Told::Now(Fate::Unknown),
+        })
+    }
+
+    /// A commit of this shard alone is applied.
+    pub fn commit_applied(&self, name: Option<CommitName>, at: Timestamp) {
+        self.recent.lock().note(name, at);
+    }
+
+    /// See [`txn::shard_server::ShardServer::recall`].
+    pub fn recall(&self, commit: &SentCommit) -> Result<Fate, Failure> {
+        let lease = self.lease().ok_or_else(|| self.not_holder())?;
+        let recent = self.recent.lock();
+        let is_over = !lease.keeps_locks_of(commit.locked_under);
+        Ok(match recent.find(CommitName(commit.txn.0)) {
+            // Else a snapshot would not hold it yet.
+            Some(at) if at <= self.safe_timestamp() => Fate::Ended(Some(at)),
+            None if is_over && recent.reaches(commit.sent) => Fate::Ended(None),
+            _ => Fate::Unknown,
         })
     }
 

@@ -266,6 +266,7 @@ impl Replica {
         let mut state = self.state.lock();
         self.shared.time.observe(floor);
         state.sequencer.take_over(floor);
+        self.recent.lock().miss(floor);
         let newest = state.sequencer.last();
         state.table_changes.forget(newest);
         for outcome in outcomes {

@@ -4,7 +4,6 @@
 use super::client::Gateway;
 use super::*;
 use bytes::Bytes;
-use std::future::Future;
 use txn::kv::{Isolation, LockMode, ReadScope, WaitPolicy};
 use types::Result;
 
@@ -42,24 +41,6 @@ async fn rounds(gateway: &Gateway, shards: &[u8]) -> Result<u64> {
     Ok((took + MILLI) / (2 * LATENCY_NANOS))
 }
 
-/// Runs `work` on the node that holds the lease of the first shard.
-fn run_on_holder<F>(world: &mut World, work: impl FnOnce(Gateway) -> F) -> F::Output
-where
-    F: Future<Output: Send + 'static> + Send + 'static,
-{
-    let gateways: Vec<Gateway> = world.board.lock().gateways.values().cloned().collect();
-    let holds = |gateway: &&Gateway| !gateway.store.leases().is_empty();
-    let gateway = gateways.iter().find(holds).expect("a lease holder").clone();
-    let found = Arc::new(Mutex::new(None));
-    let (tell, env) = (Arc::clone(&found), gateway.env.clone());
-    let work = work(gateway);
-    let task = async move { *tell.lock() = Some(work.await) };
-    env.spawn.spawn("test", Box::pin(task));
-    let done = world.run_until_done(20 * SECOND, |_| found.lock().is_some());
-    assert_eq!(done, Ok(true), "it does not end");
-    found.lock().take().expect("it is there")
-}
-
 #[test]
 fn a_commit_takes_one_round_over_however_many_shards_and_none_without_writes() {
     let options = Options {
@@ -79,7 +60,7 @@ fn a_commit_takes_one_round_over_however_many_shards_and_none_without_writes() {
             world.network.slow_down(from, to, latency);
         }
     }
-    let took = run_on_holder(&mut world, async |gateway| -> Result<[u64; 4]> {
+    let took = world.carry_out(NodeId(1), async |gateway| -> Result<[u64; 4]> {
         for shard in 1..SHARDS {
             let at = key(shard).into();
             gateway.store.split_at(at, "the test asks for it").await?;
@@ -104,5 +85,5 @@ fn a_commit_takes_one_round_over_however_many_shards_and_none_without_writes() {
             rounds(&gateway, &all).await?,
         ])
     });
-    assert_eq!(took.expect("they commit"), [0, 1, 1, 2]);
+    assert_eq!(took, [0, 1, 1, 2]);
 }

@@ -11,10 +11,9 @@
 //! seen a later time, and so has every shard that it reads or writes: it finds this commit, or keeps it from being made.
 //!
 //! # Unknown outcomes
-//! **Guarantee:** if the connection to the lease holder breaks after the request may have arrived, the answer is
-//! 40003, and nothing is tried again: the commit may be done or not. Every other error means that it
-//! is not done. A commit names its transaction, so a later version can ask the shard's new lease holder what
-//! became of it.
+//! If the connection to the lease holder breaks after the request may have arrived, the shard is asked what became of the commit,
+//! wherever its lease is by then ([`Shared::recall`]). **Guarantee:** if it cannot tell, the answer is 40003, and nothing is tried
+//! again: the commit may be done or not. Every other error means that it is not done.
 //!
 //! # Who waits
 //! A commit with a part on another node runs as a task of its own, so that a session which goes away leaves
@@ -25,7 +24,9 @@ use super::asking::{Asked, Shared, Target};
 use super::search::Search;
 use super::touched::{Touch, Touches, stores};
 use crate::kv::{CommitRequest, Committed, Span, TxnId};
-use crate::shard_server::{Answer, ConfirmRequest, Failure, LeaseId, PROMISE, Refusal};
+use crate::shard_server::{
+    Answer, ConfirmRequest, Failure, Fate, LeaseId, PROMISE, Refusal, SentCommit,
+};
 use futures::channel::oneshot;
 use futures::future::{FutureExt, join_all};
 use sharding::{Route, Router, ShardDescriptor, ShardId};
@@ -192,6 +193,8 @@ impl Shared {
                 Err(error) => return (Err(error), None),
             };
             let store = attempt.asked.store;
+            let sent = attempt.sent(self.node.now());
+            let writes_catalog = attempt.request.writes_catalog();
             let answer = self.server(store).commit(
                 attempt.asked.shard.id,
                 self.store,
@@ -205,10 +208,9 @@ impl Shared {
                     return (Ok(committed), Some(store));
                 }
                 Err(failure @ Failure::Unreachable(true)) => {
-                    return (
-                        Err(final_error(failure, attempt.asked.shard.id)),
-                        Some(store),
-                    );
+                    let known = self.recall(sent, writes_catalog).await;
+                    let unknown = || Err(final_error(failure, attempt.asked.shard.id));
+                    return (known.unwrap_or_else(unknown), Some(store));
                 }
                 // Nothing was done, and the others promise it once more.
                 Err(Failure::Refused(Refusal::Late)) if request.is_some() => {}
@@ -221,6 +223,33 @@ impl Shared {
                     }
                 }
             }
+        }
+    }
+
+    /// Asks what became of a commit whose answer was lost. `None`: the shard cannot tell, or does not answer.
+    async fn recall(
+        self: &Arc<Self>,
+        sent: Option<SentCommit>,
+        writes_catalog: bool,
+    ) -> Option<Result<Committed>> {
+        let sent = sent?;
+        let target = Target::At(sent.key.clone());
+        let asked = Arc::clone(self).ask(target, None, move |server, asked| {
+            server.recall(asked.shard.id, &sent)
+        });
+        match asked.await.ok()? {
+            Fate::Ended(Some(at)) => {
+                let catalog_before = if writes_catalog {
+                    at.prev()
+                } else {
+                    Timestamp::ZERO
+                };
+                Some(Ok(Committed { at, catalog_before }))
+            }
+            Fate::Ended(None) => Some(Err(locks_lost(
+                "The lease holder was lost before it had committed.",
+            ))),
+            Fate::Prepared(_) | Fate::Unknown => None,
         }
     }
 
@@ -336,6 +365,18 @@ struct Attempt {
     asked: Asked,
     request: CommitRequest,
     lease: Option<LeaseId>,
+}
+
+impl Attempt {
+    /// `None`: it has no locks in the shard, so any later lease could commit it yet.
+    fn sent(&self, now: Timestamp) -> Option<SentCommit> {
+        Some(SentCommit {
+            txn: self.request.txn,
+            key: self.request.writes.first()?.0.clone(),
+            locked_under: self.lease?,
+            sent: now,
+        })
+    }
 }
 
 /// `None`: it writes several shards.

@@ -12,7 +12,7 @@ use crate::lock_table::Queue;
 use crate::node_clock::NodeClock;
 use crate::shard_server::{
     Answer, ConfirmRequest, Failure, Fate, Granted, LeaseId, LockedRows, OpenAnswer, OpenRequest,
-    ShardServer,
+    SentCommit, ShardServer,
 };
 use bytes::Bytes;
 use sharding::ShardId;
@@ -163,6 +163,13 @@ type Call = BoxFuture<Result<Bytes, CallError>>;
 fn done(response: Response) -> Option<()> {
     match response {
         Response::Done => Some(()),
+        _ => None,
+    }
+}
+
+fn fate(response: Response) -> Option<Fate> {
+    match response {
+        Response::Fate(fate) => Some(fate),
         _ => None,
     }
 }
@@ -375,10 +382,12 @@ impl ShardServer for RemoteShards {
             key: key.clone(),
             refuse,
         };
-        self.ask(&request, |response| match response {
-            Response::Fate(fate) => Some(fate),
-            _ => None,
-        })
+        self.ask(&request, fate)
+    }
+
+    fn recall(&self, shard: ShardId, commit: &SentCommit) -> Answer<Fate> {
+        let commit = commit.clone();
+        self.ask(&Request::Recall { shard, commit }, fate)
     }
 
     fn forget(&self, shard: ShardId, txn: TxnId) {

@@ -246,6 +246,9 @@ impl Service {
             } => respond(shards.decide(shard, txn, &span, outcome), |()| {
                 Response::Done
             }),
+            Request::Recall { shard, commit } => {
+                respond(shards.recall(shard, &commit), Response::Fate)
+            }
             Request::Inquire {
                 shard,
                 txn,

@@ -4,7 +4,7 @@ use super::fields::*;
 use crate::kv::{
     CommitRequest, Key, LockMode, Participants, ScanRequest, Span, TxnId, Value, WaitPolicy,
 };
-use crate::shard_server::{ConfirmRequest, LeaseId, OpenRequest};
+use crate::shard_server::{ConfirmRequest, LeaseId, OpenRequest, SentCommit};
 use bytes::Bytes;
 use sharding::ShardId;
 use std::sync::Arc;
@@ -17,6 +17,7 @@ const DECIDE: u8 = 0x21;
 const INQUIRE: u8 = 0x22;
 const FORGET: u8 = 0x23;
 const WAITS: u8 = 0x24;
+const RECALL: u8 = 0x2f;
 const READ_TIMESTAMP: u8 = 0x30;
 const GET: u8 = 0x31;
 const NEWEST_VERSION: u8 = 0x32;
@@ -122,6 +123,10 @@ pub enum Request {
         span: (Key, Key),
         outcome: Option<Timestamp>,
     },
+    Recall {
+        shard: ShardId,
+        commit: SentCommit,
+    },
     Inquire {
         shard: ShardId,
         txn: TxnId,
@@ -215,6 +220,7 @@ fn kind(request: &Request) -> u8 {
         Request::Confirm { .. } => CONFIRM,
         Request::Advance { .. } => ADVANCE,
         Request::Decide { .. } => DECIDE,
+        Request::Recall { .. } => RECALL,
         Request::Inquire { .. } => INQUIRE,
         Request::Commit { staged: 0, .. } => COMMIT,
         Request::Commit { .. } => COMMIT_STAGED,
@@ -311,6 +317,13 @@ fn put_request(out: &mut Vec<u8>, request: &Request) {
             put_txn(out, *txn);
             put_ends(out, span);
             put_option(out, *outcome, put_timestamp);
+        }
+        Request::Recall { shard, commit } => {
+            put_varint(out, shard.0);
+            put_txn(out, commit.txn);
+            put_bytes(out, &commit.key);
+            put_lease(out, commit.locked_under);
+            put_timestamp(out, commit.sent);
         }
         Request::Inquire {
             shard,
@@ -424,6 +437,15 @@ fn read_request(reader: &mut Reader, kind: u8) -> Option<Request> {
             txn: txn(reader)?,
             span: ends(reader)?,
             outcome: option(reader, timestamp)?,
+        },
+        RECALL => Request::Recall {
+            shard: shard(reader)?,
+            commit: SentCommit {
+                txn: txn(reader)?,
+                key: reader.bytes()?,
+                locked_under: lease(reader)?,
+                sent: timestamp(reader)?,
+            },
         },
         INQUIRE => Request::Inquire {
             shard: shard(reader)?,

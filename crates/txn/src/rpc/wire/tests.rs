@@ -155,6 +155,17 @@ fn request() -> impl Strategy<Value = Request> {
                 outcome,
             }
         ),
+        (shard(), txn(), bytes(), lease(), any::<u64>()).prop_map(
+            |(shard, txn, key, locked_under, sent)| {
+                let commit = crate::shard_server::SentCommit {
+                    txn,
+                    key,
+                    locked_under,
+                    sent: Timestamp(sent),
+                };
+                Request::Recall { shard, commit }
+            }
+        ),
         (shard(), txn(), bytes(), any::<bool>()).prop_map(|(shard, txn, key, refuse)| {
             Request::Inquire {
                 shard,
