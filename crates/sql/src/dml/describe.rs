@@ -36,6 +36,29 @@ impl DmlPlan {
         Some((path.point_ahead(params, ctx)?, Some(change.first_mode())))
     }
 
+    /// Whether it reads nothing at its snapshot but the rows that it finds to change. Unique keys are read under their locks.
+    pub fn reads_no_other_rows(&self) -> bool {
+        let table = &self.target.table;
+        let is_plain = match &self.work {
+            Work::Insert(insert) => insert.is_plain(),
+            Work::Change(change) => matches!(change.find, Find::Direct { .. }),
+        };
+        is_plain
+            && self.tables.iter().all(|(oid, _)| *oid == table.oid)
+            && self.set.tables().count() == 1
+            && table.foreign_keys.is_empty()
+            && self.target.successor.is_none()
+            && table
+                .indexes
+                .iter()
+                .all(|index| index.valid && index.deferred_unique.is_none())
+            && !self.returned.as_ref().is_some_and(Returning::takes_queries)
+    }
+
+    pub fn is_insert(&self) -> bool {
+        matches!(self.work, Work::Insert(_))
+    }
+
     /// It is a change of rows that a key leads to, and of nothing that takes queries.
     pub(super) fn finds_by_key(&self) -> bool {
         let Work::Change(change) = &self.work else {

@@ -58,6 +58,15 @@ pub struct Insert {
 }
 
 impl Insert {
+    /// Rows of VALUES without subqueries, and no ON CONFLICT.
+    pub(super) fn is_plain(&self) -> bool {
+        let Source::Values(rows) = &self.source else {
+            return false;
+        };
+        let mut values = rows.iter().flatten();
+        self.conflict.is_none() && !values.any(|value| matches!(value, Given::Query(_)))
+    }
+
     /// Whether it may change rows that are there already.
     pub(super) fn updates(&self) -> bool {
         self.conflict.as_ref().is_some_and(Conflict::updates)

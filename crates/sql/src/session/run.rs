@@ -198,7 +198,9 @@ impl Session {
             let policy = self.wait_policy();
             if attempt == 0 {
                 let row = self.point_of(&prepared, &params);
-                let scope = ReadScope::Spans(prepared.spans());
+                let narrow = self.narrow_scope(&prepared, row.as_ref());
+                let scope =
+                    ReadScope::Spans(narrow.as_ref().map_or(prepared.spans(), |spans| &spans[..]));
                 let row = row.as_ref().map(PointKey::point);
                 let txn = &mut self.active_mut()?.txn;
                 txn.begin_with(&lock_keys, policy, scope, row).await?;
@@ -405,6 +407,20 @@ impl Session {
         let active = self.active_mut()?;
         active.txn.begin_statement(scope).await?;
         self.catch_up().await
+    }
+
+    /// What a change reads at its snapshot, where that is less than its table and spares asking other shards.
+    fn narrow_scope(
+        &self,
+        prepared: &Prepared,
+        row: Option<&PointKey>,
+    ) -> Option<SmallVec<[Span; 1]>> {
+        let (Plan::Change(plan), [table, ..]) = (&prepared.plan, prepared.spans()) else {
+            return None;
+        };
+        let shards = self.instance.coordinator.shards();
+        let helps = row.is_some() || plan.is_insert() && shards.asks_for_points(table);
+        (helps && plan.reads_no_other_rows()).then(|| row.map(PointKey::span).into_iter().collect())
     }
 
     /// The one row that a statement is about, where it helps to know.

@@ -1,7 +1,8 @@
 //! What a statement begins with, in one exchange.
 //!
 //! That goes where one other store is believed to hold the leases of all shards that are asked: the usual case at a
-//! node without leases, as long as tables are small. If that store cannot answer for all of them, or is out of reach,
+//! node without leases, as long as tables are small, and for a statement about one row. The catalog's shard may lie
+//! elsewhere: it is asked at the same time, and mostly answers here by a read lease. If that store cannot answer for all of them, or is out of reach,
 //! the steps are taken one by one, each with its own search ([`super::search`]). Locks that were granted on the way
 //! are granted once more then, or are of a lease that has gone, which the commit finds out.
 
@@ -84,11 +85,17 @@ impl Shared {
             tables.push((route.shard.id, Key::copy_from_slice(key)));
         }
         let only_reads = touches.is_empty() && opening.point.is_none_or(|it| it.lock.is_none());
+        let mut is_catalog_apart = false;
         let snapshot = match opening.scope {
             Some(scope) => {
-                let routes = routes_in(&router, scope);
-                if only_reads && routes.iter().all(|route| self.reads_here(route)) {
+                let mut routes = routes_in(&router, scope);
+                // The catalog last: asking may use up the one question that renews its read lease.
+                if only_reads && routes.iter().rev().all(|route| self.reads_here(route)) {
                     return None;
+                }
+                if routes.len() > 1 && routes[0].shard.start.is_empty() && !is_there(&routes[0]) {
+                    routes.remove(0);
+                    is_catalog_apart = true;
                 }
                 if !routes.iter().all(is_there) {
                     return None;
@@ -116,12 +123,18 @@ impl Shared {
             self.note_asked(opening.txn, *touch);
         }
         let answer = self.server(store).open(&request, opening.policy)?;
+        let catalog = is_catalog_apart.then(|| self.read_timestamp(ReadScope::Spans(&[])));
         let scope = opening.scope.map(Scope::of);
         let policy = opening.policy;
         let shared = Arc::clone(self);
         Some(MaybeReady::pending(async move {
             match shared.opened(request.txn, answer, touches).await? {
-                Some(opened) => Ok(opened),
+                Some(mut opened) => {
+                    if let Some(catalog) = catalog {
+                        opened.at = opened.at.max(catalog.await?);
+                    }
+                    Ok(opened)
+                }
                 None => shared.open_step_by_step(request, scope, policy).await,
             }
         }))

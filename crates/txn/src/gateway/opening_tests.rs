@@ -138,6 +138,24 @@ fn locks_snapshot_and_row_come_in_one_exchange() {
 }
 
 #[test]
+fn a_table_is_locked_once_though_its_rows_lie_on_another_node() {
+    let cluster = Cluster::new(3);
+    cluster.split("g", 2);
+    cluster.move_lease(2, Some(2));
+    let far = Far::at(cluster, 3);
+    let mut txn = far.coordinator().begin(Isolation::ReadCommitted, false);
+    // The table's lock, the catalog and the row; then the last two, which travel at the same time.
+    for (key, exchanges) in [(b"row 1", 3), (b"row 2", 2)] {
+        let (scope, lock) = (ReadScope::Spans(&far.rows), Some(LockMode::Update));
+        let begun = txn.begin_with(&[TABLE], FOREVER, scope, Some(Point { key, lock }));
+        far.run(begun).expect("it begins");
+        far.wait(txn.lock_and_get(key, LockMode::Update, FOREVER))
+            .expect("it is locked");
+        assert_eq!(far.exchanges(), exchanges);
+    }
+}
+
+#[test]
 fn a_statement_about_an_own_write_asks_nobody() {
     let far = Far::at(Cluster::new(3), 2);
     let mut txn = far.coordinator().begin(Isolation::ReadCommitted, false);

@@ -38,9 +38,17 @@ impl Shared {
         let router = self.router.load();
         let routes = routes_in(&router, scope);
         let named = named(&routes);
-        let local = |route: &Route<'_>| self.reads_here(route);
-        if !routes.iter().all(local) {
-            return MaybeReady::pending(Arc::clone(self).ask_stores(groups(self, &routes)));
+        let answerers: Few<Answerer> = routes.iter().map(|route| self.answerer(route)).collect();
+        let is_here = |it: &Answerer| {
+            matches!(it, Answerer::ReadLease) || *it == Answerer::Holder(Some(self.store))
+        };
+        if !answerers
+            .iter()
+            .all(|it| is_here(it) && *it == answerers[0])
+        {
+            return MaybeReady::pending(
+                Arc::clone(self).ask_stores(groups(self, &routes, &answerers)),
+            );
         }
         match self.local.read_timestamp(&named) {
             MaybeReady::Ready(Some(Ok(at))) => MaybeReady::ready(Ok(at)),
@@ -49,6 +57,13 @@ impl Shared {
                 let shards = routes.iter().map(|r| Asked::new(self.store, r)).collect();
                 MaybeReady::pending(Arc::clone(self).ask_stores(vec![Group { shards, answer }]))
             }
+        }
+    }
+
+    fn answerer(&self, route: &Route<'_>) -> Answerer {
+        match route.holder != Some(self.store) && self.local.reads_here(route.shard.id) {
+            true => Answerer::ReadLease,
+            false => Answerer::Holder(route.holder),
         }
     }
 
@@ -105,6 +120,14 @@ impl Shared {
     }
 }
 
+/// Where a shard's newest timestamp is asked for. Read leases are asked apart from this store's own leases: they vouch for no
+/// timestamp as new as those give.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Answerer {
+    ReadLease,
+    Holder(Option<StoreId>),
+}
+
 /// The shards that one store was asked about.
 struct Group {
     shards: Vec<Asked>,
@@ -113,12 +136,16 @@ struct Group {
 
 /// Asks each store about the shards whose leases it is believed to hold. Shards without any replica known are
 /// asked for one by one, by a group that failed already.
-fn groups(shared: &Shared, routes: &[Route<'_>]) -> Vec<Group> {
-    let mut by_store: BTreeMap<Option<StoreId>, Vec<&Route<'_>>> = BTreeMap::new();
-    for route in routes {
-        by_store.entry(route.holder).or_default().push(route);
+fn groups(shared: &Shared, routes: &[Route<'_>], answerers: &[Answerer]) -> Vec<Group> {
+    let mut by_store: BTreeMap<Answerer, Vec<&Route<'_>>> = BTreeMap::new();
+    for (route, answerer) in routes.iter().zip(answerers) {
+        by_store.entry(*answerer).or_default().push(route);
     }
-    let group = |(holder, routes): (Option<StoreId>, Vec<&Route<'_>>)| {
+    let group = |(answerer, routes): (Answerer, Vec<&Route<'_>>)| {
+        let holder = match answerer {
+            Answerer::ReadLease => Some(shared.store),
+            Answerer::Holder(holder) => holder,
+        };
         let store = holder.unwrap_or(shared.store);
         let named: Few<(ShardId, u64)> = routes.iter().copied().map(name).collect();
         Group {

@@ -110,8 +110,20 @@ impl Transaction {
         if let Some(at) = self.open(tables, policy, scope, point).await? {
             return Ok(at);
         }
+        let is_new = point.is_some()
+            && tables
+                .iter()
+                .any(|key| !self.holds(key, LockMode::KeyShare));
         for key in tables {
-            self.lock(key, LockMode::KeyShare, policy).await?;
+            let granted = self.lock(key, LockMode::KeyShare, policy).await?;
+            if granted && !self.holds(key, LockMode::KeyShare) {
+                // Another node has granted it: the next statement need not ask again.
+                self.note_lock(key, Some(LockMode::KeyShare));
+            }
+        }
+        // Without the tables' locks, which lie in another shard, the rest may take one exchange.
+        if is_new && let Some(at) = self.open(&[], policy, scope, point).await? {
+            return Ok(at);
         }
         self.begin_statement(scope).await
     }
@@ -131,7 +143,7 @@ impl Transaction {
         self.locks_before_statement = self.lock_log.len();
         let shards = &self.shared.shards;
         if self.isolation != Isolation::ReadCommitted
-            || !spans.iter().any(|span| shards.asks_for_points(span))
+            || !(spans.is_empty() || spans.iter().any(|span| shards.asks_for_points(span)))
         {
             return Ok(None);
         }
@@ -176,14 +188,15 @@ impl Transaction {
             point,
             policy,
         });
+        let Some(answer) = asked else {
+            self.charge.remove(bytes);
+            return Ok(None);
+        };
         // If this future is dropped, the locks may be granted all the same.
         for (key, _) in &locks {
             let held = self.locks.get(*key).copied().flatten();
             self.note_lock(key, held);
         }
-        let Some(answer) = asked else {
-            return Ok(None);
-        };
         self.statements = self.statements.saturating_add(1);
         let (taken, found) = match answer.await {
             Ok(opened) => (Ok(opened.at), opened.point),
