@@ -58,8 +58,8 @@ pub(super) fn evaluate_equal(
 ) -> Result<Option<Vec<Datum>>> {
     let mut values = Vec::with_capacity(equal.len() + 1);
     for (column, scalar) in columns.iter().zip(equal) {
-        // IS NULL stands here as the constant NULL inside `Is`.
-        if let Scalar::Is { .. } = scalar {
+        // The column's own IS NULL stands here for the value NULL.
+        if matches!(scalar, Scalar::Is { .. }) && !scalar.is_row_independent() {
             values.push(Datum::Null);
             continue;
         }

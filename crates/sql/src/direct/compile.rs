@@ -1,6 +1,7 @@
 //! From an analysed plan to a direct query, if it has one.
 
 use super::access::{AccessPath, OrderColumn};
+use super::join::Parts;
 use super::query::{DirectQuery, RowLock, Source};
 use super::scalar::{Input, Scalar, Truth};
 use super::steps::{Aggregate, AggregateKind, SortKey, Step, can_sum};
@@ -20,7 +21,10 @@ const MAX_LIMIT: i64 = 1000;
 
 /// The direct form of a query, if it has one.
 pub fn compile_query(query: &AnalyzedQuery) -> Option<DirectQuery> {
-    let mut builder = Builder::default();
+    let mut builder = Builder {
+        parameters: Some(query.parameter_types.len()),
+        ..Builder::default()
+    };
     builder.plan(&query.plan)?;
     let lock = match query.locking.as_slice() {
         [] => None,
@@ -50,15 +54,22 @@ pub fn compile_repeated(plan: &LogicalPlan) -> Option<DirectQuery> {
 }
 
 #[derive(Default)]
-struct Builder {
+struct Builder<'p> {
+    /// How many the statement has, where that is known.
+    parameters: Option<usize>,
+    join: Option<Parts<'p>>,
     table: Option<Arc<Table>>,
     steps: Vec<Step>,
     /// See [`compile_repeated`].
     repeated: bool,
 }
 
-impl Builder {
-    fn plan(&mut self, plan: &LogicalPlan) -> Option<()> {
+impl<'p> Builder<'p> {
+    fn plan(&mut self, plan: &'p LogicalPlan) -> Option<()> {
+        if is_join(plan) {
+            self.join = Some(Parts::of(plan, self.parameters?)?);
+            return Some(());
+        }
         match plan {
             LogicalPlan::SubqueryAlias(alias) => self.plan(&alias.input),
             LogicalPlan::EmptyRelation(empty) if empty.produce_one_row => Some(()),
@@ -207,10 +218,12 @@ impl Builder {
             return None;
         };
         let params = &call.params;
-        if params.distinct || !params.order_by.is_empty() || params.null_treatment.is_some() {
+        if !params.order_by.is_empty() || params.null_treatment.is_some() {
             return None;
         }
         let kind = match call.func.name() {
+            "count" if params.distinct => AggregateKind::CountDistinct,
+            _ if params.distinct => return None,
             "count" => AggregateKind::Count,
             "sum" => AggregateKind::Sum,
             "min" => AggregateKind::Min,
@@ -232,6 +245,10 @@ impl Builder {
         if kind == AggregateKind::Sum && !can_sum(&argument_type) {
             return None;
         }
+        let is_plain = argument_type.is_integer() || argument_type.is_string();
+        if kind == AggregateKind::CountDistinct && !is_plain {
+            return None;
+        }
         let filter = match &params.filter {
             Some(filter) => Some(self.scalar(input, filter)?),
             None => None,
@@ -245,6 +262,9 @@ impl Builder {
     }
 
     fn finish(mut self, lock: Option<RowLock>) -> Option<DirectQuery> {
+        if let Some(parts) = self.join.take() {
+            return self.finish_join(parts).filter(|_| lock.is_none());
+        }
         let Some(table) = self.table.take() else {
             if lock.is_some() {
                 return None;
@@ -313,33 +333,7 @@ impl Builder {
         if let Some(condition) = &path.condition {
             condition.collect_columns(&mut wanted);
         }
-        let mut projected = false;
-        for step in &self.steps {
-            match step {
-                Step::Project(columns) => {
-                    columns.iter().for_each(|c| c.collect_columns(&mut wanted));
-                    projected = true;
-                }
-                Step::Filter(condition) => condition.collect_columns(&mut wanted),
-                Step::Sort(keys) => keys
-                    .iter()
-                    .for_each(|k| k.value.collect_columns(&mut wanted)),
-                Step::Aggregate(list) => {
-                    for one in list {
-                        one.argument
-                            .iter()
-                            .chain(&one.filter)
-                            .for_each(|s| s.collect_columns(&mut wanted));
-                    }
-                    projected = true;
-                }
-                Step::Limit { .. } | Step::Distinct(_) | Step::Unnest { .. } => {}
-            }
-            if projected {
-                break;
-            }
-        }
-        if !projected {
+        if !self.collect_columns(&mut wanted) {
             // The plan ends without a projection: all live columns, as the schema has them.
             let live: Vec<usize> = table.live_columns().map(|(position, _)| position).collect();
             self.steps.push(Step::Project(
@@ -371,6 +365,51 @@ impl Builder {
         })
     }
 
+    fn finish_join(self, parts: Parts<'_>) -> Option<DirectQuery> {
+        let is_unfit = |step: &Step| step.waits() || step.is_volatile() || step.may_take_long();
+        if self.steps.iter().any(is_unfit) {
+            return None;
+        }
+        let mut wanted = Vec::new();
+        if !self.collect_columns(&mut wanted) {
+            wanted.extend(0..parts.width());
+        }
+        Some(DirectQuery {
+            source: Source::Join(parts.order(wanted)?),
+            steps: self.steps,
+            waits: false,
+            streaming: 0,
+            plain: None,
+            lock: None,
+            may_leave: true,
+        })
+    }
+
+    /// The columns of the source that the steps read. `false`: they pass on its rows whole.
+    fn collect_columns(&self, wanted: &mut Vec<usize>) -> bool {
+        for step in &self.steps {
+            match step {
+                Step::Project(columns) => {
+                    columns.iter().for_each(|c| c.collect_columns(wanted));
+                    return true;
+                }
+                Step::Filter(condition) => condition.collect_columns(wanted),
+                Step::Sort(keys) => keys.iter().for_each(|k| k.value.collect_columns(wanted)),
+                Step::Aggregate(list) => {
+                    for one in list {
+                        one.argument
+                            .iter()
+                            .chain(&one.filter)
+                            .for_each(|s| s.collect_columns(wanted));
+                    }
+                    return true;
+                }
+                Step::Limit { .. } | Step::Distinct(_) | Step::Unnest { .. } => {}
+            }
+        }
+        false
+    }
+
     /// `min` and `max` of a column are in the first row of the column's order: puts that order before
     /// the aggregate, for an index that has it. Returns the steps as they were.
     fn order_before_extreme(&mut self) -> Option<Vec<Step>> {
@@ -384,7 +423,9 @@ impl Builder {
         let ascending = match one.kind {
             AggregateKind::Min => true,
             AggregateKind::Max => false,
-            AggregateKind::Count | AggregateKind::Sum => return None,
+            AggregateKind::Count | AggregateKind::CountDistinct | AggregateKind::Sum => {
+                return None;
+            }
         };
         let value = one.argument.clone().filter(|_| one.filter.is_none())?;
         let not_null = Scalar::Is {
@@ -448,6 +489,14 @@ impl Builder {
             },
             _ => false,
         }
+    }
+}
+
+/// A join, perhaps under conditions.
+fn is_join(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Filter(filter) => is_join(&filter.input),
+        other => matches!(other, LogicalPlan::Join(_)),
     }
 }
 

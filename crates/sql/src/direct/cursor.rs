@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use txn::Transaction;
 use txn::kv::{Key, Span, Value};
-use types::Result;
+use types::{MaybeReady, Result};
 
 /// Rows in the first page of a scan; each further page is twice as long.
 const FIRST_PAGE_ROWS: usize = 64;
@@ -24,10 +24,10 @@ pub enum Reader<'a> {
 }
 
 impl Reader<'_> {
-    pub async fn get(&mut self, key: &[u8]) -> Result<Option<Value>> {
+    pub fn get(&mut self, key: &[u8]) -> MaybeReady<Result<Option<Value>>> {
         match self {
-            Reader::View(view) => view.get(key).await,
-            Reader::Transaction(transaction) => transaction.get(key).await,
+            Reader::View(view) => view.get(key),
+            Reader::Transaction(transaction) => transaction.get(key),
         }
     }
 

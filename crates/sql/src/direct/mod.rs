@@ -1,8 +1,9 @@
-//! The direct executor: statements that touch a few rows of one table, without a DataFusion plan.
+//! The direct executor: statements that touch a few rows, without a DataFusion plan.
 //!
 //! [`compile_query`] looks at an analysed plan. If it reads one table through a bounded part of its
 //! primary key or of an index, or no table at all, the plan becomes a [`DirectQuery`]: an access path
-//! ([`access`]), then a short list of steps over rows. Anything else is left to DataFusion.
+//! ([`access`]), then a short list of steps over rows. So do inner joins in which keys lead from table to table (`join`).
+//! Anything else is left to DataFusion.
 //!
 //! Expressions become [`Scalar`]s, trees over [`types::Datum`]. An expression that has no tree of its
 //! own is evaluated by DataFusion on one row (`physical`), so the two roads have one meaning.
@@ -16,6 +17,7 @@ mod choice;
 mod compile;
 pub mod cursor;
 mod describe;
+mod join;
 mod merge;
 mod physical;
 pub mod query;

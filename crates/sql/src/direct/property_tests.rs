@@ -254,6 +254,50 @@ impl Case {
         format!("SELECT {function}({argument}) FROM {table}{condition}")
     }
 
+    /// The table with itself, twice or three times, each found by the one before it.
+    fn join(&mut self, table: &str) -> String {
+        let of = |alias: usize, sql: String| {
+            let digits = 0..10;
+            digits.fold(sql, |sql, n| {
+                sql.replace(&format!("c{n}"), &format!("x{alias}.c{n}"))
+            })
+        };
+        let mut from = format!("{table} x0");
+        let mut terms = vec![of(0, self.key_condition())];
+        let mut items = vec![of(0, self.column().0)];
+        for alias in 1..2 + self.dice.below(2) {
+            let mut equal = Vec::new();
+            for number in 0..1 + self.dice.below(self.key) {
+                let ((own, wanted), (other, found)) = (self.columns[number].clone(), self.column());
+                let fits = found == wanted
+                    || found.is_integer() && wanted.is_integer()
+                    || found.is_string() && wanted.is_string();
+                let other = if fits { other } else { own.clone() };
+                equal.push(format!("{} = {}", of(alias, own), of(alias - 1, other)));
+            }
+            from.push_str(&format!(
+                " JOIN {table} x{alias} ON {}",
+                equal.join(" AND ")
+            ));
+            if self.dice.one_in(2) {
+                terms.push(format!(
+                    "({} OR {})",
+                    of(alias, self.condition(1)),
+                    of(0, self.condition(0))
+                ));
+            }
+            items.push(of(alias, self.column().0));
+        }
+        if self.dice.one_in(5) {
+            items = vec![format!("count(DISTINCT {}), count(*)", items[1])];
+        }
+        format!(
+            "SELECT {} FROM {from} WHERE {}",
+            items.join(", "),
+            terms.join(" AND ")
+        )
+    }
+
     /// A query, and whether its order is total.
     fn query(&mut self, table: &str) -> (String, bool) {
         if self.dice.one_in(5) {
@@ -418,6 +462,7 @@ fn both_roads_give_the_same_rows() {
     };
     let world = std::cell::RefCell::new(world);
     let (direct, number) = (Cell::new(0u32), Cell::new(0u32));
+    let joins = Cell::new(0u32);
     let config = ProptestConfig {
         cases: CASES,
         failure_persistence: None,
@@ -445,7 +490,8 @@ fn both_roads_give_the_same_rows() {
             table.sharding = sharding.clone();
         });
         let insert = case.insert(&table);
-        let queries: Vec<(String, bool)> = (0..4).map(|_| case.query(&table)).collect();
+        let mut queries: Vec<(String, bool)> = (0..4).map(|_| case.query(&table)).collect();
+        queries.push((case.join(&table), false));
         let elsewhere = |sql: &str| sql.replacen(&table, &spread, 1);
         let world = world.borrow();
         let outcome = runtime.block_on(async {
@@ -471,6 +517,7 @@ fn both_roads_give_the_same_rows() {
                     Err(error) => Err(error),
                 };
                 direct.set(direct.get() + 1);
+                joins.set(joins.get() + u32::from(sql.contains(" JOIN ")));
                 if !same(&sql, &found, &planned, ordered) {
                     return Err(format!("{insert}\n{sql}\ndirect {found:?}\nplanned {planned:?}"));
                 }
@@ -479,6 +526,11 @@ fn both_roads_give_the_same_rows() {
         });
         prop_assert!(outcome.is_ok(), "columns {:?}\n{}", case.columns, outcome.unwrap_err());
     });
+    assert!(
+        joins.get() >= CASES / 4,
+        "only {} direct joins",
+        joins.get()
+    );
     assert!(
         direct.get() >= DIRECT_AT_LEAST,
         "only {} direct queries",

@@ -1,7 +1,8 @@
-//! Direct queries: steps over the rows of one table, and running them.
+//! Direct queries: steps over the rows of one table or a join, and running them.
 
 use super::access::AccessPath;
 use super::cursor::Reader;
+use super::join::Join;
 use super::scalar::is_large;
 use super::steps::{Step, limits, project, sort_tagged};
 use crate::context::{ReadView, StatementContext};
@@ -15,7 +16,7 @@ use types::{Datum, Result, Row};
 
 /// Rows a direct query may read before it leaves the statement to DataFusion, whose work per row is
 /// less once it has started.
-const MAX_ROWS_READ: usize = 4096;
+pub(super) const MAX_ROWS_READ: usize = 4096;
 
 /// How rows are to be locked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +33,7 @@ pub struct RowLock {
 pub(super) enum Source {
     /// One row of no columns: SELECT without FROM.
     OneRow,
+    Join(Join),
     Table {
         path: AccessPath,
         /// Positions that the steps read.
@@ -117,6 +119,12 @@ impl DirectQuery {
         ctx: &StatementContext,
         params: &[Datum],
     ) -> Result<Option<Vec<Row>>> {
+        if let Source::Join(join) = &self.source {
+            let rows = Box::pin(join.rows(reader, ctx, params)).await?;
+            return rows
+                .map(|rows| self.finish(rows, 0, ctx, params))
+                .transpose();
+        }
         let Source::Table { path, .. } = &self.source else {
             // A function that takes long would neither hear of a cancel request here nor let others go first.
             if self.may_leave || !self.waits && params.iter().any(is_large) {

@@ -39,6 +39,7 @@ pub struct SortKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AggregateKind {
     Count,
+    CountDistinct,
     Sum,
     Min,
     Max,
@@ -264,6 +265,7 @@ pub fn limits(
 impl Aggregate {
     fn over(&self, rows: &[Row], params: &[Datum], ctx: &StatementContext) -> Result<Datum> {
         let mut count = 0i64;
+        let mut values = Vec::new();
         let mut best = Datum::Null;
         let mut sum = Sum::start(&self.argument_type);
         for row in rows {
@@ -283,6 +285,7 @@ impl Aggregate {
             count += 1;
             match self.kind {
                 AggregateKind::Count => {}
+                AggregateKind::CountDistinct => values.push(value),
                 AggregateKind::Sum => sum.add(&value)?,
                 AggregateKind::Min | AggregateKind::Max => {
                     let wanted = if self.kind == AggregateKind::Min {
@@ -298,6 +301,11 @@ impl Aggregate {
         }
         match self.kind {
             AggregateKind::Count => Ok(Datum::Int8(count)),
+            AggregateKind::CountDistinct => {
+                values.sort_by(|a, b| a.compare_typed(b, &self.argument_type));
+                values.dedup_by(|a, b| a.compare_typed(b, &self.argument_type).is_eq());
+                Ok(Datum::Int8(values.len() as i64))
+            }
             AggregateKind::Sum if count == 0 => Ok(Datum::Null),
             AggregateKind::Sum => sum.finish(),
             AggregateKind::Min | AggregateKind::Max => Ok(best),
