@@ -6,6 +6,7 @@
 
 mod chart;
 mod cluster;
+mod commits;
 mod copy_in;
 mod ddl;
 mod pgbench;
@@ -36,6 +37,8 @@ pub enum Against {
     Postgres(Args),
     /// Three nodes beside PostgreSQL with two synchronous standbys, and beside etcd.
     Cluster(cluster::Args),
+    /// Commits that write 2 and 8 shards beside those that write one.
+    Commits(commits::Args),
 }
 
 #[derive(clap::Args)]
@@ -80,6 +83,7 @@ pub async fn run(against: Against) -> Result<bool> {
     match against {
         Against::Postgres(args) => beside_postgres(args).await,
         Against::Cluster(args) => cluster::run(args).await,
+        Against::Commits(args) => commits::run(args).await,
     }
 }
 

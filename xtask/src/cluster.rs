@@ -26,6 +26,7 @@ mod node;
 pub mod outcome;
 mod proxy;
 mod scratch;
+pub mod spread;
 pub mod view;
 
 use std::path::PathBuf;

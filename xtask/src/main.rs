@@ -17,6 +17,7 @@ mod crash;
 mod drain;
 mod failover;
 mod fuzz;
+mod gateways;
 mod idle;
 mod isolation;
 mod peer;
@@ -45,6 +46,7 @@ use clap::{Parser, Subcommand};
         cargo xtask clients\n  \
         cargo xtask chaos --minutes 10\n  \
         cargo xtask failover --rounds 30\n  \
+        cargo xtask gateways --kills 100\n  \
         cargo xtask rolling\n  \
         cargo xtask drain\n  \
         cargo xtask scale\n  \
@@ -70,6 +72,8 @@ enum Task {
     Chaos(chaos::Args),
     /// Measure how long writes stop when a node is lost.
     Failover(failover::Args),
+    /// Kill gateways in the middle of commits over several shards.
+    Gateways(gateways::Args),
     /// Restart every node in turn under load.
     Rolling(rolling::Args),
     /// Split a table into many shards, and measure what they cost when idle and at a restart.
@@ -136,6 +140,7 @@ async fn perform(task: Task) -> anyhow::Result<bool> {
         Task::Crash(args) => crash::run(args).await,
         Task::Chaos(args) => chaos::run(args).await,
         Task::Failover(args) => failover::run(args).await,
+        Task::Gateways(args) => gateways::run(args).await,
         Task::Rolling(args) => rolling::run(args).await,
         Task::Drain(args) => drain::run(args).await,
         Task::Scale(args) => scale::run(args).await,

@@ -48,6 +48,9 @@ pub struct Args {
     /// TPC-C's warehouses, 100 MB of data each.
     #[arg(long, default_value_t = 10)]
     warehouses: i32,
+    /// Nodes that are killed under TPC-C after it is measured, and before its consistency conditions are checked.
+    #[arg(long, default_value_t = 3)]
+    kills: usize,
     /// Run only the workloads whose name contains this text.
     #[arg(long)]
     only: Option<String>,
@@ -188,6 +191,13 @@ async fn measure_all(args: &Args, scratch: &Scratch) -> Result<bool> {
         measured.extend(results);
     }
     bar.finish_and_clear();
+    if has_tpcc
+        && let Some(cluster) = &mut sides.phantom
+        && cluster.len() >= 3
+    {
+        tpcc::kill_nodes(cluster, args.warehouses, args.kills).await?;
+        println!("{} nodes were killed under TPC-C", args.kills);
+    }
     publish(
         &measured,
         &facts,

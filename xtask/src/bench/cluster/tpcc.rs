@@ -12,6 +12,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 
 use crate::bench::pgbench::At;
 use crate::bench::result::Sample;
+use crate::cluster::{Cluster, spread};
 use crate::peer::{Session, connect, describe};
 use terminal::{Counts, Terminal};
 
@@ -22,6 +23,9 @@ const ITEMS: &str = "INSERT INTO item SELECT i, 1 + i % 10000, 'item ' || i, 1 +
     FROM generate_series(1, 100000) i";
 /// Tables that grow with the warehouses; all their keys begin with one.
 const LARGE: [&str; 4] = ["stock", "customer", "orders", "order_line"];
+/// How long terminals work before a kill; twice as long after it.
+const BEFORE_KILL: Duration = Duration::from_secs(1);
+const HEALTHY_LIMIT: Duration = Duration::from_secs(120);
 
 async fn run_all(session: &Session, statements: &str) -> Result<()> {
     for statement in statements.split_inclusive(';') {
@@ -45,7 +49,8 @@ pub async fn prepare(dsn: &str, warehouses: i32, told: impl Fn(i32)) -> Result<(
     Ok(())
 }
 
-/// Puts the large tables into three shards each, if there are three warehouses.
+/// Puts the large tables into three shards each, if there are three warehouses, and the small ones apart from the catalog and
+/// from the items, which are only read.
 pub async fn split(dsn: &str, warehouses: i32) -> Result<()> {
     let session = connect(dsn).await?;
     for table in LARGE {
@@ -53,6 +58,48 @@ pub async fn split(dsn: &str, warehouses: i32) -> Result<()> {
             let split = format!("SELECT phantom.split_shard('{table}', {first})");
             run_all(&session, &split).await?;
         }
+    }
+    for table in ["warehouse", "item"] {
+        run_all(
+            &session,
+            &format!("SELECT phantom.split_shard('{table}', 1)"),
+        )
+        .await?;
+    }
+    spread::wait_for_leases(dsn).await
+}
+
+/// Kills one node after the other while terminals work at all of them. Terminals end with the first error that is not tried again.
+pub async fn kill_nodes(cluster: &mut Cluster, warehouses: i32, kills: usize) -> Result<()> {
+    for kill in 0..kills {
+        let mut tasks = Vec::new();
+        let dsns = cluster.node_dsns();
+        for (home, dsn) in (1..=warehouses)
+            .cycle()
+            .zip(dsns.iter().cycle())
+            .take(3 * dsns.len())
+        {
+            let terminal = Terminal::open(dsn, home, warehouses, rand::random()).await?;
+            tasks.push(tokio::spawn(
+                terminal.work_until(Instant::now() + 3 * BEFORE_KILL),
+            ));
+        }
+        tokio::time::sleep(BEFORE_KILL).await;
+        ensure!(
+            !tasks.iter().any(|task| task.is_finished()),
+            "a terminal failed before the kill"
+        );
+        let victim = 1 + kill % cluster.len();
+        cluster.node_mut(victim).kill()?;
+        for (number, task) in tasks.into_iter().enumerate() {
+            if let Err(error) = task.await?
+                && 1 + number % dsns.len() != victim
+            {
+                println!("kill {kill}, at a node that lives: {error:#}");
+            }
+        }
+        cluster.restart(victim).await?;
+        cluster.wait_healthy(HEALTHY_LIMIT).await?;
     }
     Ok(())
 }
