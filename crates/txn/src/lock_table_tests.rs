@@ -142,9 +142,9 @@ fn a_cycle_is_refused_when_it_would_close() {
     assert_eq!(
         error.fields.detail.as_deref(),
         Some(
-            "Transaction 0000000000000003 waits for SHARE lock on key 61; blocked by transaction 0000000000000001.\n\
-             Transaction 0000000000000001 waits for SHARE lock on key 62; blocked by transaction 0000000000000002.\n\
-             Transaction 0000000000000002 waits for SHARE lock on key 63; blocked by transaction 0000000000000003."
+            "Transaction 0000000000000003 waits for SHARE lock on key 0x61; blocked by transaction 0000000000000001.\n\
+             Transaction 0000000000000001 waits for SHARE lock on key 0x62; blocked by transaction 0000000000000002.\n\
+             Transaction 0000000000000002 waits for SHARE lock on key 0x63; blocked by transaction 0000000000000003."
         )
     );
     // The victim's locks are still its own until it ends; then the others go on.

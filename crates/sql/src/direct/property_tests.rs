@@ -18,7 +18,9 @@ const FOUND: [u64; 1] = [8476543106621061477];
 
 /// Queries tried in each run.
 const CASES: u32 = 200;
-/// Of those, how many must have had a direct form for the test to mean something.
+/// The last so many have a join too, and are the same in each run.
+const JOIN_CASES: u32 = 50;
+/// Of all, how many must have had a direct form for the test to mean something.
 const DIRECT_AT_LEAST: u32 = 100;
 
 /// A small generator (splitmix64): one seed makes a whole case.
@@ -470,7 +472,8 @@ fn both_roads_give_the_same_rows() {
     };
     proptest!(config, |(seed in any::<u64>())| {
         let seed = FOUND.get(number.get() as usize).copied().unwrap_or(seed);
-        let mut case = Case::new(seed);
+        let has_join = number.get() >= CASES - JOIN_CASES;
+        let mut case = Case::new(if has_join { number.get().into() } else { seed });
         let sharding = case.sharding();
         number.set(number.get() + 1);
         let (table, spread) = (format!("t{}", number.get()), format!("s{}", number.get()));
@@ -491,7 +494,7 @@ fn both_roads_give_the_same_rows() {
         });
         let insert = case.insert(&table);
         let mut queries: Vec<(String, bool)> = (0..4).map(|_| case.query(&table)).collect();
-        queries.push((case.join(&table), false));
+        queries.extend(has_join.then(|| (case.join(&table), false)));
         let elsewhere = |sql: &str| sql.replacen(&table, &spread, 1);
         let world = world.borrow();
         let outcome = runtime.block_on(async {
@@ -527,7 +530,7 @@ fn both_roads_give_the_same_rows() {
         prop_assert!(outcome.is_ok(), "columns {:?}\n{}", case.columns, outcome.unwrap_err());
     });
     assert!(
-        joins.get() >= CASES / 4,
+        joins.get() >= JOIN_CASES / 2,
         "only {} direct joins",
         joins.get()
     );

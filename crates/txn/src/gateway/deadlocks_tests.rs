@@ -97,8 +97,8 @@ fn one_of_two_that_wait_for_each_other_at_two_stores_is_ended() {
         assert_eq!(
             error.fields.detail.as_deref(),
             Some(
-                "Transaction 0000000000000002 waits for UPDATE lock on key 61; blocked by transaction 0000000000000001.\n\
-                 Transaction 0000000000000001 waits for UPDATE lock on key 78; blocked by transaction 0000000000000002."
+                "Transaction 0000000000000002 waits for UPDATE lock on key 0x61; blocked by transaction 0000000000000001.\n\
+                 Transaction 0000000000000001 waits for UPDATE lock on key 0x78; blocked by transaction 0000000000000002."
             )
         );
         three.look();
