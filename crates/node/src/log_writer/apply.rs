@@ -491,7 +491,9 @@ fn apply_outcome(
         }
         mvcc::apply_sorted(engine, batch, &own(prepare.writes), at)?;
     }
-    provisional::remove(shard, Some(name), engine, batch)?;
+    if prepare.parts > 0 {
+        provisional::remove(shard, Some(name), engine, batch)?;
+    }
     // In its place: what was put first is overwritten in one batch.
     batch
         .ops
