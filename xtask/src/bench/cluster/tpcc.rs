@@ -6,6 +6,7 @@
 
 mod terminal;
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -54,7 +55,7 @@ pub async fn prepare(dsn: &str, warehouses: i32, told: impl Fn(i32)) -> Result<(
 pub async fn split(dsn: &str, warehouses: i32) -> Result<()> {
     let session = connect(dsn).await?;
     for table in LARGE {
-        for first in [1, 1 + warehouses / 3, 1 + 2 * warehouses / 3] {
+        for first in BTreeSet::from([1, 1 + warehouses / 3, 1 + 2 * warehouses / 3]) {
             let split = format!("SELECT phantom.split_shard('{table}', {first})");
             run_all(&session, &split).await?;
         }
