@@ -127,6 +127,8 @@ pub struct LogWriter {
     brings_rows: bool,
     /// Nobody waits for anything else yet: all that is committed is applied at once.
     recovering: bool,
+    /// Turns in a row whose batch a full disk has refused.
+    refused_turns: u32,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -191,6 +193,7 @@ impl LogWriter {
             metrics: with.metrics,
             brings_rows: false,
             recovering: true,
+            refused_turns: 0,
         };
         for record in ReplicaRecord::load_all(&*writer.engine)? {
             let shard = record.descriptor.id;

@@ -12,6 +12,9 @@ use std::time::Duration;
 
 /// How long the loop waits before it tries again to apply on a full disk.
 const FULL_DISK_PAUSE: Duration = Duration::from_millis(200);
+/// After so many refused turns in a row it waits as long for work: a vote, or that a change of members is committed, is to be written
+/// again and again, which would take a whole core.
+const REFUSED_TURNS: u32 = 8;
 
 pub(crate) async fn run(mut writer: LogWriter, registry: Arc<Registry>) {
     let end = End(Arc::clone(&registry));
@@ -46,10 +49,14 @@ async fn next_work(writer: &LogWriter, registry: &Registry) -> Option<Work> {
         // Whoever has failed says nothing more: it may be a copy, whose votes must not count.
         return None;
     }
-    if writer.is_busy() {
+    let is_stuck = writer.refused_turns >= REFUSED_TURNS;
+    if writer.is_busy() && !is_stuck {
         return Some(inbox.take_work());
     }
-    let Some(pause) = writer.pause() else {
+    let Some(pause) = is_stuck
+        .then_some(FULL_DISK_PAUSE)
+        .or_else(|| writer.pause())
+    else {
         return poll_fn(|context| inbox.poll_work(context)).await;
     };
     let work = pin!(poll_fn(|context| inbox.poll_work(context)));

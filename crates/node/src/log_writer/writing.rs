@@ -21,12 +21,14 @@ enum WriteError {
 impl LogWriter {
     /// Carries out what the groups ask for until they are silent.
     pub(super) fn write_effects(&mut self) -> Result<()> {
+        let refused_before = std::mem::take(&mut self.refused_turns);
         loop {
             match self.write_round() {
                 Ok(true) => {}
                 Ok(false) => break,
                 Err(WriteError::Failed(error)) => return Err(error),
                 Err(WriteError::Refused(error)) => {
+                    self.refused_turns = refused_before.saturating_add(1);
                     self.start_anew(&error.into())?;
                     break;
                 }
