@@ -25,6 +25,7 @@ use scratch::Scratch;
 
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  cargo xtask clients --keep\n  \
+    cargo xtask clients --nodes 3 --shard-max-bytes 8MiB\n  \
     cargo xtask clients --peer postgres\n  \
     cargo xtask clients --dsn postgres://phantom@127.0.0.1:5450/phantom --only psycopg")]
 pub struct Args {

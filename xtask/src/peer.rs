@@ -26,7 +26,7 @@ pub use locate::{
 };
 pub use place::{Place, stable_ports};
 pub use process::{OUT_OF_TIME, children_of, cpu_seconds, runs, signal, tied_to_this_task, within};
-pub use target::{Target, TargetArgs};
+pub use target::{Shape, Target, TargetArgs};
 
 /// Longest wait for a started server to answer: a restart that replays a long log is still a restart.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);

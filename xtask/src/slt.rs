@@ -11,11 +11,12 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 
-use crate::peer::Peer;
+use crate::peer::{Peer, Shape};
 
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  cargo xtask slt\n  \
     cargo xtask slt --file joins\n  \
+    cargo xtask slt --peer phantom --nodes 3 --shard-max-bytes 8MiB\n  \
     cargo xtask slt --peer phantom --binary target/release/phantomdb")]
 pub struct Args {
     /// The server that runs the files.
@@ -27,28 +28,13 @@ pub struct Args {
     /// A PhantomDB binary instead of this workspace's release build.
     #[arg(long)]
     binary: Option<PathBuf>,
+    #[command(flatten)]
+    shape: Shape,
 }
 
 #[cfg(not(feature = "slt"))]
-pub async fn run(args: Args) -> Result<bool> {
-    use anyhow::Context;
-    use clap::ValueEnum;
-
-    let mut cargo =
-        std::process::Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args(["run", "--quiet", "--package", "xtask", "--features", "slt"]);
-    cargo.args(["--", "slt", "--peer"]);
-    if let Some(peer) = args.peer.to_possible_value() {
-        cargo.arg(peer.get_name());
-    }
-    if let Some(file) = &args.file {
-        cargo.args(["--file", file]);
-    }
-    if let Some(binary) = &args.binary {
-        cargo.arg("--binary").arg(binary);
-    }
-    let status = cargo.status().context("cannot run cargo")?;
-    Ok(status.success())
+pub async fn run(_: Args) -> Result<bool> {
+    crate::again::built_with(&["--features", "slt"])
 }
 
 #[cfg(feature = "slt")]
@@ -65,7 +51,7 @@ mod over_the_wire {
     use tokio_postgres::{Error, SimpleQueryMessage};
 
     use super::Args;
-    use crate::peer::{Peer, Server, Session, connect, sqlstate, try_connect, workspace_folder};
+    use crate::peer::{Peer, Session, Target, connect, sqlstate, try_connect, workspace_folder};
 
     pub async fn run(args: Args) -> Result<bool> {
         let folder = workspace_folder().join("tests/slt");
@@ -80,11 +66,7 @@ mod over_the_wire {
         }
         ensure!(!files.is_empty(), "no .slt file is selected");
         files.sort();
-        let scratch = tempfile::tempdir()?;
-        crate::peer::readable_by_all(scratch.path())?;
-        let program = args.peer.program(args.binary.as_deref())?;
-        println!("{}", program.version()?);
-        let mut server = Server::start(&program, &scratch.path().join("data")).await?;
+        let server = Target::start(args.peer, args.binary, &args.shape).await?;
         let mut good = true;
         for file in &files {
             let failures = run_file(&server, args.peer, file).await?;
@@ -98,18 +80,21 @@ mod over_the_wire {
             }
             good &= failures.is_empty();
         }
-        server.stop()?;
         Ok(good)
     }
 
-    async fn run_file(server: &Server, peer: Peer, file: &Path) -> Result<Vec<String>> {
+    async fn run_file(server: &Target, peer: Peer, file: &Path) -> Result<Vec<String>> {
         let name = file.file_stem().unwrap_or_default().to_string_lossy();
         let database = format!("slt_{name}");
-        let admin = connect(&server.dsn()).await?;
+        let admin = connect(server.dsn()).await?;
         admin
             .batch_execute(&format!("CREATE DATABASE {database}"))
             .await?;
-        let dsn = server.dsn_of(&database);
+        let (address, _) = server
+            .dsn()
+            .rsplit_once('/')
+            .context("no database in the address")?;
+        let dsn = format!("{address}/{database}");
         let mut runner = Runner::new(|| {
             let dsn = dsn.clone();
             async move { Ok(Client(try_connect(&dsn).await?)) }
