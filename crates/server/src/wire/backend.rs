@@ -66,6 +66,13 @@ impl Output {
         self.bytes.get(self.sent..self.awaited).unwrap_or_default()
     }
 
+    /// Whether there are only a few answers that no Sync or Flush has asked for yet.
+    pub fn is_held_back(&self) -> bool {
+        self.awaited == 0
+            && self.sent == 0
+            && (1..super::limits::HELD_BACK_BYTES).contains(&self.bytes.len())
+    }
+
     /// Some of the awaited bytes left.
     pub fn advance(&mut self, sent: usize) {
         self.sent = (self.sent + sent).min(self.bytes.len());
@@ -302,10 +309,12 @@ impl Output {
             Severity::Fatal => "FATAL",
         };
         self.report(b'E', word, error);
+        self.mark_awaited();
     }
 
     pub fn notice(&mut self, notice: &Notice) {
         self.report(b'N', notice.severity, &notice.body);
+        self.mark_awaited();
     }
 
     fn report(&mut self, tag: u8, severity: &str, error: &Error) {

@@ -1,8 +1,9 @@
 //! The messages of an authenticated connection: simple and extended queries, COPY.
 //!
 //! One frame is answered after the other, in order. Answers gather in the output buffer and leave
-//! when the next frame is not here yet, or when 64 KiB wait; so a pipeline of a hundred statements
-//! costs one read and one write. An answer the client waits for (up to its last Sync or Flush) also
+//! when the next frame is not here yet and the client has asked for some, or when 64 KiB wait; so a pipeline of a hundred
+//! statements costs one read and one write, however it is cut into packets. As in PostgreSQL, errors and notices need no
+//! asking. An answer the client waits for (up to its last Sync or Flush) also
 //! leaves while a later statement of the pipeline has to wait.
 //!
 //! After an error in the extended protocol everything up to the next Sync is skipped. Every error,
@@ -93,6 +94,8 @@ impl<'a, S: Transport> Conversation<'a, S> {
         server: &'a WireServer,
         mut phase: watch::Receiver<Phase>,
     ) -> Self {
+        // The client waits for the end of its login.
+        io.output.mark_awaited();
         // A node that began to drain while the session was opened is noticed at once.
         if *phase.borrow_and_update() != Phase::Serving {
             phase.mark_changed();
@@ -152,7 +155,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
         }
     }
 
-    /// Sends what there is, and waits for more. `idles`: no statement runs, so the client's silence is limited.
+    /// Sends what the client waits for, and waits for more. `idles`: no statement runs, so the client's silence is limited.
     pub(super) async fn wait_for_input(&mut self, idles: bool) -> Result<(), End> {
         if self.io.input.at_end() {
             return Err(End::Gone);
@@ -163,6 +166,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
             let exchange = async {
                 match is_sent {
                     true => self.io.fill().await.map(Some),
+                    false if self.io.output.is_held_back() => Ok(None),
                     false => self.io.flush().await.map(|()| None),
                 }
             };

@@ -30,6 +30,9 @@ pub const KEPT_BUFFER_BYTES: usize = 64 << 10;
 /// socket took them: the back-pressure of a slow client.
 pub const FLUSH_BYTES: usize = 64 << 10;
 
+/// Fewer bytes of answers wait for a Sync or a Flush while the client is silent: PostgreSQL's buffer.
+pub const HELD_BACK_BYTES: usize = 8 << 10;
+
 /// Most bytes a client may send ahead while its statement runs, before the socket is left unread.
 pub const MAX_READ_AHEAD_BYTES: usize = 1 << 20;
 

@@ -349,3 +349,22 @@ async fn enums_are_bound_by_their_own_type() {
         .await;
     assert_eq!(answers[1..], ["D happy", "C SELECT 1", "Z I"]);
 }
+
+#[tokio::test]
+async fn answers_wait_for_a_sync_and_errors_do_not() {
+    use futures::FutureExt;
+    let node = Node::new().await;
+    let (mut client, mut other) = (node.session().await, node.session().await);
+    let run = |sql| [parse("", sql), bind("", "", &[], 0), execute("", 0)];
+    other.ask(&[query("CREATE SEQUENCE s")]).await;
+    client.send(&run("SELECT nextval('s')")).await;
+    let has_run = [query("SELECT is_called FROM s")];
+    while !other.ask(&has_run).await.contains(&"D t".to_string()) {}
+    assert_eq!(client.answer().now_or_never(), None);
+    assert_eq!(
+        client.ask(&[sync()]).await,
+        ["1", "2", "D 1", "C SELECT 1", "Z I"]
+    );
+    client.send(&run("SELEKT")).await;
+    assert!(client.answer().await.contains("42601"));
+}
