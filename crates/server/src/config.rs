@@ -221,18 +221,13 @@ impl Config {
 
     /// Of the memory limit, what statements may use to sort, join and aggregate.
     pub fn query_memory_bytes(&self) -> usize {
-        usize::try_from(self.memory_limit_bytes / 8 * 5).unwrap_or(usize::MAX)
+        usize::try_from(self.memory_limit_bytes / 2).unwrap_or(usize::MAX)
     }
 
-    /// Beyond it the process gives freed memory back at once.
-    pub fn resident_bytes(&self) -> u64 {
-        self.memory_limit_bytes.saturating_add(self.cache_bytes)
-    }
-
-    /// Of the statements' memory, what columns may keep between them: at most half.
+    /// Of the statements' memory, what columns may keep between them: at most a quarter.
     pub fn column_cache_bytes(&self) -> usize {
         let bytes = usize::try_from(self.column_cache_bytes).unwrap_or(usize::MAX);
-        bytes.min(self.query_memory_bytes() / 2)
+        bytes.min(self.query_memory_bytes() / 4)
     }
 
     /// Of the memory limit, what open transactions may keep of their writes.

@@ -57,19 +57,33 @@ pub async fn give_back_when_idle(store: Weak<FjallEngine>) {
     }
 }
 
-/// How often the process looks how much memory it has.
-const SIZE_CHECK: Duration = Duration::from_millis(500);
+/// How fast statements fill fresh memory, at most.
+const GROWTH_BYTES_PER_MILLI: u64 = 2 << 20;
+/// Milliseconds between two looks at the size of the process: while it changes near its limit, while it stays there, and far below.
+const CHANGING_MILLIS: u64 = 10;
+const STEADY_MILLIS: u64 = 100;
+const SMALL_MILLIS: u64 = 500;
 
-/// Gives freed memory back while the process has more than so many bytes. Ends with the store.
-pub async fn give_back_when_large(store: Weak<FjallEngine>, most_bytes: u64) {
+/// Gives freed memory back at once while the process has more than half of its limit. Ends with the store.
+pub async fn give_back_when_large(store: Weak<FjallEngine>, limit_bytes: u64) {
+    let mut before = (0, 0.0);
     while store.strong_count() > 0
         && let Some(stat) = ProcessStat::read()
     {
-        if stat.resident_bytes > most_bytes {
+        let is_changing = stat.resident_bytes != before.0 || stat.cpu_seconds > before.1;
+        before = (stat.resident_bytes, stat.cpu_seconds);
+        let room = (limit_bytes / 2).saturating_sub(stat.resident_bytes);
+        if room == 0 && is_changing {
             // Takes some milliseconds for each GiB.
             let _ = tokio::task::spawn_blocking(collect).await;
         }
-        tokio::time::sleep(SIZE_CHECK).await;
+        let least = if is_changing {
+            CHANGING_MILLIS
+        } else {
+            STEADY_MILLIS
+        };
+        let millis = (room / GROWTH_BYTES_PER_MILLI).clamp(least, SMALL_MILLIS);
+        tokio::time::sleep(Duration::from_millis(millis)).await;
     }
 }
 

@@ -310,7 +310,7 @@ async fn open(
     tokio::spawn(crate::memory::give_back_when_idle(Arc::downgrade(&engine)));
     tokio::spawn(crate::memory::give_back_when_large(
         Arc::downgrade(&engine),
-        config.resident_bytes(),
+        config.memory_limit_bytes,
     ));
     let node = cluster::open(config, engine, &env, listening, stop).await?;
     let options = InstanceOptions {

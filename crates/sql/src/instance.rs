@@ -141,7 +141,7 @@ impl Instance {
             catalog: SharedCatalog::new(catalog, at),
             sequences: Sequences::new(coordinator.clone()),
             ids: IdAllocator::new(coordinator.clone()),
-            plans: PlanCache::default(),
+            plans: PlanCache::new(options.query_memory_bytes / 8),
             row_ids: Arc::new(RowIds::new(coordinator.clone())),
             jobs: Jobs::default(),
             cluster: OnceLock::new(),

@@ -6,14 +6,17 @@ use parking_lot::RwLock;
 use rustc_hash::{FxBuildHasher, FxHashMap};
 use std::hash::BuildHasher;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-/// Plans kept. A plan takes some tens of kilobytes at most; an application has some hundreds of
+/// Plans kept. An application has some hundreds of
 /// statements. When full, the cache starts anew rather than keep track of uses on every hit.
 const MAX_PLANS: usize = 2048;
 
 /// Longer texts are planned each time: they are generated, and seldom come twice.
-const MAX_TEXT_BYTES: usize = 16 << 10;
+pub(crate) const MAX_TEXT_BYTES: usize = 16 << 10;
+
+/// Bytes that the syntax tree and the plan take for each byte of a text that is all short values.
+const BYTES_PER_TEXT_BYTE: usize = 256;
 
 /// What a plan is found by.
 #[derive(Clone, Copy)]
@@ -23,8 +26,10 @@ pub struct PlanKey<'a> {
     pub text: &'a str,
 }
 
-#[derive(Default)]
 pub struct PlanCache {
+    limit_bytes: usize,
+    /// What the plans take at most. Changed under their lock.
+    bytes: AtomicUsize,
     plans: RwLock<FxHashMap<u64, Entry>>,
     hasher: FxBuildHasher,
     made: AtomicU64,
@@ -37,6 +42,16 @@ struct Entry {
 }
 
 impl PlanCache {
+    pub fn new(limit_bytes: usize) -> Self {
+        PlanCache {
+            limit_bytes,
+            bytes: AtomicUsize::new(0),
+            plans: RwLock::default(),
+            hasher: FxBuildHasher,
+            made: AtomicU64::new(0),
+        }
+    }
+
     /// Statements mean the same in sessions with the same of these.
     ///
     /// Literals of dates and their like are read when a plan is made, hence the zone and the styles.
@@ -60,15 +75,19 @@ impl PlanCache {
         }
         self.made.fetch_add(1, Ordering::Relaxed);
         let mut plans = self.plans.write();
-        if plans.len() >= MAX_PLANS {
-            plans.clear();
+        if plans.len() >= MAX_PLANS || self.bytes.load(Ordering::Relaxed) >= self.limit_bytes {
+            types::long_work::discard(std::mem::take(&mut *plans));
+            self.bytes.store(0, Ordering::Relaxed);
         }
         let entry = Entry {
             space: key.space,
             text: key.text.into(),
             plan,
         };
-        plans.insert(self.hash(key), entry);
+        if plans.insert(self.hash(key), entry).is_none() {
+            self.bytes
+                .fetch_add(key.text.len() * BYTES_PER_TEXT_BYTE, Ordering::Relaxed);
+        }
     }
 
     /// How many plans were put so far. It stands still while the same statements run on the same catalog.

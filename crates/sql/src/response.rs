@@ -35,6 +35,25 @@ pub enum RowSource {
     Stream(BoxStream<'static, Result<RowChunk>>),
 }
 
+impl RowSource {
+    /// Rows that were added to `memory`. Many stay counted there until the client has taken them.
+    pub fn counted(rows: Vec<Row>, memory: KeptRows) -> RowSource {
+        if memory.bytes() < COUNTED_BYTES {
+            return RowSource::Ready(rows);
+        }
+        let pieces = RowChunk::Rows(rows).pieces(PIECE_ROWS).map(move |piece| {
+            let _counted = &memory;
+            Ok(piece)
+        });
+        RowSource::Stream(Box::pin(futures::stream::iter(pieces)))
+    }
+}
+
+/// Fewer bytes than these are soon in the socket's buffer.
+const COUNTED_BYTES: usize = 1 << 20;
+/// Rows that are sent in a millisecond.
+const PIECE_ROWS: usize = 1024;
+
 pub enum Response {
     /// Rows, then the command tag: `SELECT n`, or `INSERT 0 n` with RETURNING.
     Rows {
@@ -191,6 +210,29 @@ impl RowCursor {
 }
 
 impl RowChunk {
+    /// The same rows, at most so many at a time.
+    pub fn pieces(self, most: usize) -> Box<dyn Iterator<Item = RowChunk> + Send> {
+        match self {
+            RowChunk::Rows(rows) => {
+                let mut rows = Many::from(rows);
+                Box::new((0..rows.len()).step_by(most).map(move |start| {
+                    RowChunk::Rows(
+                        rows[start..]
+                            .iter_mut()
+                            .take(most)
+                            .map(std::mem::take)
+                            .collect(),
+                    )
+                }))
+            }
+            RowChunk::Batch(batch) => {
+                let all = batch.num_rows();
+                let piece = move |start| RowChunk::Batch(batch.slice(start, most.min(all - start)));
+                Box::new((0..all).step_by(most).map(piece))
+            }
+        }
+    }
+
     pub fn into_rows(self, columns: &[ResultColumn]) -> Result<Vec<Row>> {
         let batch = match self {
             RowChunk::Rows(rows) => return Ok(rows),

@@ -52,6 +52,16 @@ use parser::Parser;
 use sqlparser::ast::{Expr, Query};
 use types::Result;
 
+/// A string constant whose printed form reads as the same string. Definitions are kept as text, and the tree's printer takes
+/// `''` and `\'` in a plain string for quotes that are escaped already.
+pub fn string_constant(text: String) -> sqlparser::ast::Value {
+    use sqlparser::ast::Value;
+    match text.contains("''") || text.contains("\\'") {
+        true => Value::EscapedStringLiteral(text),
+        false => Value::SingleQuotedString(text),
+    }
+}
+
 /// One expression.
 pub fn expression(text: &str) -> Result<Expr> {
     let mut parser = Parser::new(text)?;

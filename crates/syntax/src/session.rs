@@ -255,10 +255,19 @@ impl Parser<'_> {
         if name == "timezone" && self.eat(K::Interval) {
             self.precision()?;
             let offset = self.string()?;
-            if self.eat(K::Hour) && self.eat(K::To) {
+            let (first, last) = if !self.eat(K::Hour) {
+                ("day", "second")
+            } else if self.eat(K::To) {
                 self.expect(K::Minute)?;
-            }
-            return Ok(SetValue::Text(offset));
+                ("hour", "minute")
+            } else {
+                ("hour", "hour")
+            };
+            // As a number of hours: that counts eastwards like the interval, and a zone such as `+02:00` westwards.
+            let east =
+                types::interval_parse::parse_interval_in(&offset, first, last)?.comparable_micros();
+            let hours = east as f64 / types::datetime::MICROS_PER_HOUR as f64;
+            return Ok(SetValue::Text(hours.to_string()));
         }
         let parts = self.list(|p| {
             let text = if p.at_string() {

@@ -89,13 +89,15 @@ impl TimeZone {
             && !trimmed.contains(':')
             && hours.abs() < 16.0
         {
-            return Ok(TimeZone::Fixed((hours * 3600.0) as i32));
+            return Ok(TimeZone::Fixed((hours * 3600.0).round() as i32));
         }
         // `<-05>+05`: a name, and how far west it is. That is how offsets are shown.
         let posix = trimmed
             .strip_prefix('<')
             .and_then(|rest| rest.split_once('>'));
-        if let Some(east) = parse_offset(posix.map_or(trimmed, |(_, offset)| offset)) {
+        // `UTC+3` is the same without brackets.
+        let unnamed = trimmed.trim_start_matches(|c: char| c.is_ascii_alphabetic());
+        if let Some(east) = parse_offset(posix.map_or(unnamed, |(_, offset)| offset)) {
             // A POSIX zone string counts westwards.
             return Ok(TimeZone::Fixed(-east));
         }

@@ -16,6 +16,7 @@ mod heavy;
 mod identity;
 mod lifecycle;
 mod limits;
+mod memory;
 mod node;
 mod numbers;
 mod operate;

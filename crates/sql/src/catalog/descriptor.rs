@@ -266,10 +266,21 @@ pub struct View {
     /// Tables and views that the query names.
     #[serde(default)]
     pub depends_on: Vec<ObjectId>,
+    /// How many columns each of them had when the query was written, dropped ones included. It sees no later ones.
+    #[serde(default)]
+    pub known_columns: Vec<(ObjectId, usize)>,
     pub comment: Option<String>,
     /// By position.
     #[serde(default)]
     pub column_comments: BTreeMap<usize, String>,
+}
+
+impl View {
+    /// The query sees a relation's columns below this position.
+    pub fn known_columns_of(&self, relation: ObjectId) -> usize {
+        let known = self.known_columns.iter().find(|(oid, _)| *oid == relation);
+        known.map_or(usize::MAX, |(_, count)| *count)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -7,8 +7,8 @@ use super::DdlContext;
 use crate::query::names::object_name;
 use crate::query::type_names::{kept_name, sql_type};
 use sqlparser::ast::{
-    ArrayElemTypeDef, DataType, Expr, Ident, ObjectName, ObjectNamePart, Statement, Value,
-    VisitMut, VisitorMut, visit_expressions_mut,
+    ArrayElemTypeDef, DataType, Expr, Ident, ObjectName, ObjectNamePart, Statement, VisitMut,
+    VisitorMut, visit_expressions_mut,
 };
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -125,11 +125,10 @@ fn replace<T: VisitMut>(definition: &mut T, nth: usize, old: &str, new: &str) ->
     let mut seen = 0;
     visit_expressions_mut(definition, |part| {
         if let Expr::Value(value) = part
-            && let Value::SingleQuotedString(text) = &mut value.value
-            && text == old
+            && crate::query::literals::string_value(&value.value) == Some(old)
         {
             if seen == nth {
-                *text = new.to_string();
+                value.value = syntax::string_constant(new.to_string());
                 return ControlFlow::Break(());
             }
             seen += 1;

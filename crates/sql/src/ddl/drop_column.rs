@@ -6,7 +6,7 @@ use super::constraints::{columns_used, parse_expression};
 use super::context::DdlContext;
 use super::drop::{drop_defaults_of, drop_orphaned_foreign_keys, remove_sequence};
 use super::names::no_column;
-use super::rename::mentions;
+use super::rename::uses_column;
 use super::{index, rewrite, rows};
 use crate::catalog::descriptor::*;
 use crate::catalog::store::NameKind;
@@ -33,7 +33,7 @@ pub(super) async fn drop_column(
     };
     let what = format!("column {name} of table {}", table.name);
     for view in d.catalog.views(table.database) {
-        if view.depends_on.contains(&oid) && mentions(&view.query, name) {
+        if uses_column(view, &table, name) {
             return Err(Error::new(
                 SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
                 format!("cannot drop {what} because other objects depend on it"),

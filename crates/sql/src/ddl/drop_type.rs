@@ -99,9 +99,10 @@ impl OfTypes {
                 if is_own(&column.sql_type) || generated {
                     found(plan, format!("column {name} {of_table}"));
                     self.columns.push((table.oid, name.clone()));
-                    let over = d.catalog.views(database).filter(|view| {
-                        view.depends_on.contains(&table.oid) && rename::mentions(&view.query, name)
-                    });
+                    let over = d
+                        .catalog
+                        .views(database)
+                        .filter(|view| rename::uses_column(view, table, name));
                     views.extend(over.map(|view| view.oid));
                 } else if column.default.as_deref().is_some_and(uses)
                     && plan.defaults.insert((table.oid, position))

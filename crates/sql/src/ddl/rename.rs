@@ -27,8 +27,7 @@ pub(super) fn rename_column(
             ),
         ));
     }
-    let used =
-        |view: &Arc<View>| view.depends_on.contains(&table.oid) && mentions(&view.query, old);
+    let used = |view: &Arc<View>| uses_column(view, table, old);
     if d.catalog.views(table.database).any(used) {
         return Err(Error::unsupported("renaming a column that a view uses"));
     }
@@ -57,11 +56,21 @@ pub(super) fn rename_column(
     Ok(())
 }
 
+/// Whether a view may use a column of a table.
+pub(super) fn uses_column(view: &View, table: &Table, name: &str) -> bool {
+    let is_known = |position| position < view.known_columns_of(table.oid);
+    view.depends_on.contains(&table.oid)
+        && table.column_position(name).is_some_and(is_known)
+        && mentions(&view.query, name)
+}
+
 /// Whether a view's text has the word in it. Errs on the safe side.
-pub(super) fn mentions(text: &str, word: &str) -> bool {
+fn mentions(text: &str, word: &str) -> bool {
     text.split(|c: char| !(c.is_alphanumeric() || c == '_'))
         .any(|part| part.eq_ignore_ascii_case(word))
-        || text.contains('*')
+        // A name with other characters, or the star of a select list; `count(*)` and `a * b` name no column.
+        || text.contains(&format!("\"{}\"", word.replace('"', "\"\"")))
+        || ["*,", "* FROM", ".*", " NATURAL "].iter().any(|all| text.contains(all))
 }
 
 /// Views name relations as `schema.name`, so such a relation keeps its name for now.

@@ -2,7 +2,7 @@
 //!
 //! A view keeps its query as text, in which every relation is qualified by its schema: later changes
 //! of the search path do not change what it means. `*` stands there as the columns that the relations
-//! have now, so that it does not take in later ones; only a join by USING keeps its `*`.
+//! have now, but for a join by USING. Columns that are added later are hidden from the query ([`View::known_columns`]).
 
 use super::context::{DdlContext, is_built_in_schema, wrong_kind};
 use super::names::{ident, object_name, quote_ident};
@@ -54,6 +54,11 @@ pub(super) async fn create_view(
         }
         columns.push((name, sql_type));
     }
+    let columns_of = |oid: &ObjectId| match d.catalog.table(*oid) {
+        Some(table) => Some((*oid, table.columns.len())),
+        None => Some((*oid, d.catalog.view(*oid)?.columns.len())),
+    };
+    let known_columns = depends_on.iter().filter_map(columns_of).collect();
     for oid in &depends_on {
         if d.catalog.table(*oid).is_some() {
             d.hold_table(*oid).await?;
@@ -83,6 +88,7 @@ pub(super) async fn create_view(
             changed.columns = columns;
             changed.query = query.to_string();
             changed.depends_on = depends_on;
+            changed.known_columns = known_columns;
             changed
         }
         None => {
@@ -99,6 +105,7 @@ pub(super) async fn create_view(
                 columns,
                 query: query.to_string(),
                 depends_on,
+                known_columns,
                 comment: None,
                 column_comments: BTreeMap::new(),
             }
@@ -173,6 +180,20 @@ impl VisitorMut for Binder<'_, '_> {
                 columns: Vec::new(),
                 at: None,
             });
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Relations go by their aliases here, so `schema.table.column` loses its schema.
+    fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<Error> {
+        if let ast::Expr::CompoundIdentifier(path) = expr
+            && let [schema, table, _] = path.as_slice()
+            && self
+                .d
+                .resolve(Some(&ident(schema)), &ident(table))
+                .is_some()
+        {
+            path.remove(0);
         }
         ControlFlow::Continue(())
     }

@@ -275,6 +275,8 @@ impl<'p> Builder<'p> {
                 source: Source::OneRow,
                 waits,
                 may_leave: !waits && self.steps.iter().any(Step::may_take_long),
+                repeatable: false,
+                may_take_long: false,
                 steps: self.steps,
                 streaming,
                 plain: None,
@@ -356,6 +358,9 @@ impl<'p> Builder<'p> {
         };
         Some(DirectQuery {
             may_leave: lock.is_none() && !volatile && !path.is_point() && (!short || !ordered),
+            repeatable: lock.is_none() && !volatile,
+            may_take_long: self.steps.iter().any(Step::may_take_long)
+                || path.residual.iter().any(Scalar::may_take_long),
             source: Source::Table { path, wanted },
             steps: self.steps,
             waits: false,
@@ -382,6 +387,8 @@ impl<'p> Builder<'p> {
             plain: None,
             lock: None,
             may_leave: true,
+            repeatable: true,
+            may_take_long: false,
         })
     }
 

@@ -3,12 +3,12 @@
 use super::access::AccessPath;
 use super::cursor::Reader;
 use super::join::Join;
-use super::scalar::is_large;
+use super::scalar::{LARGE_VALUE_BYTES, is_large};
 use super::steps::{Step, limits, project, sort_tagged};
 use crate::context::{ReadView, StatementContext};
 use crate::dml::MAX_RESTARTS;
 use crate::query::planner::LockWait;
-use crate::table_codec::TableCodec;
+use crate::table_codec::{Access, TableCodec};
 use crate::waiting::settled;
 use txn::kv::{Key, LockMode, Value, WaitPolicy};
 use txn::{LockedRow, Transaction};
@@ -18,6 +18,9 @@ use types::{Datum, Result, Row};
 /// less once it has started.
 pub(super) const MAX_ROWS_READ: usize = 4096;
 
+/// Bytes that it may collect before it does so: DataFusion gives rows as it reads them, and sorts on disk.
+const MAX_BYTES_KEPT: usize = 4 << 20;
+
 /// How rows are to be locked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowLock {
@@ -26,10 +29,6 @@ pub struct RowLock {
 }
 
 /// The rows to start from.
-#[expect(
-    clippy::large_enum_variant,
-    reason = "one per plan, and nearly all are the large one"
-)]
 pub(super) enum Source {
     /// One row of no columns: SELECT without FROM.
     OneRow,
@@ -53,6 +52,10 @@ pub struct DirectQuery {
     pub(super) plain: Option<Vec<usize>>,
     pub(super) lock: Option<RowLock>,
     pub(super) may_leave: bool,
+    /// Running it a second time does nothing twice.
+    pub(super) repeatable: bool,
+    /// An expression over the table may make a large value.
+    pub(super) may_take_long: bool,
 }
 
 impl DirectQuery {
@@ -137,6 +140,20 @@ impl DirectQuery {
             };
         };
         let path = &*path.for_execution(params, ctx);
+        // DataFusion computes apart from the session, but reads no other index than the primary one.
+        let takes_long = self.may_take_long
+            && (self.steps.iter().any(|step| step.makes_large_value(params))
+                || path
+                    .residual
+                    .iter()
+                    .any(|test| test.makes_large_value(params)));
+        if takes_long
+            && self.repeatable
+            && matches!(path.access, Access::Primary)
+            && (self.may_leave || path.is_point())
+        {
+            return Ok(None);
+        }
         if let Some(key) = path.primary_point(params, ctx) {
             let found = match key? {
                 Some(key) => reader.get(&key).await?,
@@ -155,11 +172,19 @@ impl DirectQuery {
         let exact = enough.filter(|_| path.residual.is_none() && self.only_projects());
         let mut cursor = path.open(params, ctx, exact)?;
         let mut rows = Vec::new();
+        let mut memory = ctx.large_values.kept_rows();
         while enough.is_none_or(|enough| rows.len() < enough) {
             let Some((_, value)) = cursor.next(reader).await? else {
                 break;
             };
+            if takes_long || value.len() >= LARGE_VALUE_BYTES {
+                ctx.pause().await?;
+            }
             if let Some(row) = self.row(&value, path, ctx, params)? {
+                memory.add(std::slice::from_ref(&row))?;
+                if self.repeatable && memory.bytes() > MAX_BYTES_KEPT && !rows.is_empty() {
+                    return Ok(None);
+                }
                 rows.push(row);
             }
             if cursor.rows_read() % 256 == 0 {
@@ -187,6 +212,7 @@ impl DirectQuery {
         };
         let path = &*path.for_execution(params, ctx);
         let mut rows = Vec::new();
+        let mut memory = ctx.large_values.kept_rows();
         let order = match self.steps.get(self.streaming) {
             Some(Step::Sort(keys)) => Some(keys),
             _ => None,
@@ -203,7 +229,9 @@ impl DirectQuery {
                 ctx.pace().await?;
                 if self.row(&value, path, ctx, params)?.is_some() {
                     let locked = self.lock_row(transaction, path, &key, ctx, params, lock, is_gone);
-                    rows.extend(locked.await?);
+                    let locked = locked.await?;
+                    memory.add(locked.as_slice())?;
+                    rows.extend(locked);
                 }
             }
             return self.finish(rows, done, ctx, params);
@@ -214,6 +242,7 @@ impl DirectQuery {
             if let Some(row) = self.row(&value, path, ctx, params)? {
                 // Only their order is of use: the row is read again under its lock.
                 let row = order.map_or_else(Row::new, |_| row);
+                memory.add(std::slice::from_ref(&row))?;
                 found.push((key, row));
             }
             ctx.pace().await?;
@@ -233,7 +262,9 @@ impl DirectQuery {
             }
             ctx.pace().await?;
             let locked = self.lock_row(transaction, path, key, ctx, params, lock, is_gone);
-            rows.extend(locked.await?);
+            let locked = locked.await?;
+            memory.add(locked.as_slice())?;
+            rows.extend(locked);
         }
         self.finish(rows, done, ctx, params)
     }

@@ -125,7 +125,7 @@ const MAKE_LARGE_VALUES: [(&str, usize); 6] = [
 const SMALL_ARGUMENT: i64 = 1000;
 
 /// Bytes of a value from which on a function of it may take more than some milliseconds.
-const LARGE_VALUE_BYTES: usize = 64 << 10;
+pub(super) const LARGE_VALUE_BYTES: usize = 64 << 10;
 
 fn size_argument(function: &str) -> Option<usize> {
     let named = |(name, size): &(&str, usize)| (*name == function).then_some(*size);

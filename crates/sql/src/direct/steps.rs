@@ -73,7 +73,11 @@ impl Step {
         self.any(Scalar::may_take_long)
     }
 
-    fn any(&self, test: fn(&Scalar) -> bool) -> bool {
+    pub fn makes_large_value(&self, params: &[Datum]) -> bool {
+        self.any(|scalar| scalar.makes_large_value(params))
+    }
+
+    fn any(&self, test: impl Fn(&Scalar) -> bool + Copy) -> bool {
         match self {
             Step::Filter(condition) => test(condition),
             Step::Project(columns) => columns.iter().any(test),

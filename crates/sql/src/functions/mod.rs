@@ -114,6 +114,14 @@ impl ScalarFunction {
         let made = match (self.name, &self.returns) {
             ("repeat", _) => given.saturating_mul(times),
             ("lpad" | "rpad", _) => times,
+            ("replace", _) => match arguments {
+                [Datum::Text(text), Datum::Text(old), Datum::Text(new)]
+                    if !old.is_empty() && new.len() > old.len() =>
+                {
+                    given + text.matches(&**old).count() * new.len()
+                }
+                _ => given,
+            },
             ("array_fill", _) => match arguments.get(1) {
                 Some(Datum::Array(lengths)) => {
                     lengths
@@ -135,7 +143,8 @@ impl ScalarFunction {
             (_, ReturnType::Exact(returned)) if !returned.is_string() => 0,
             _ => given,
         };
-        given.saturating_add(made)
+        // What is made is copied once, into its value.
+        given.saturating_add(made.saturating_mul(2))
     }
 }
 

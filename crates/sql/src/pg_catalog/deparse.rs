@@ -26,9 +26,10 @@ pub fn default_text(
 ) -> String {
     match crate::ddl::parse_expression(text) {
         Ok(Expr::Value(value)) => match &value.value {
-            Value::SingleQuotedString(_) => {
+            Value::SingleQuotedString(text) | Value::EscapedStringLiteral(text) => {
                 format!(
-                    "{text}::{}",
+                    "'{}'::{}",
+                    text.replace('\'', "''"),
                     expression_text::type_name(&sql_type.without_typmod())
                 )
             }

@@ -225,7 +225,7 @@ impl Writer<'_> {
                     Ok(_) => Part::constant(digits, &SqlType::Int8),
                     Err(_) => simple(digits.clone(), SqlType::Numeric(None)),
                 },
-                Value::SingleQuotedString(text) => Part {
+                Value::SingleQuotedString(text) | Value::EscapedStringLiteral(text) => Part {
                     text: text.clone(),
                     kind: Kind::Simple,
                     sql_type: None,

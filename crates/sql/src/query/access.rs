@@ -123,6 +123,8 @@ fn tighten<'d>(current: &mut Bound<&'d Datum>, new: Bound<&'d Datum>, is_lower: 
 /// What is known of a span before it is read.
 pub(crate) struct SpanFacts {
     pub rows: u64,
+    /// The mean of the rows that were seen.
+    pub row_bytes: usize,
     pub parts: Vec<Span>,
 }
 
@@ -132,9 +134,12 @@ pub(crate) async fn probe(view: &ReadView, span: Span, partitions: usize) -> Res
         .scan(span.clone(), false, PROBE_ROWS, PROBE_BYTES)
         .await?;
     let seen = first.rows.len() as u64;
+    let bytes: usize = first.rows.iter().map(|(_, value, _)| value.len()).sum();
+    let row_bytes = bytes / first.rows.len().max(1);
     let (Some(resume), Some((front, _, _))) = (first.resume, first.rows.first()) else {
         return Ok(SpanFacts {
             rows: seen,
+            row_bytes,
             parts: vec![span],
         });
     };
@@ -142,6 +147,7 @@ pub(crate) async fn probe(view: &ReadView, span: Span, partitions: usize) -> Res
     let Some((back, _, _)) = last.rows.first() else {
         return Ok(SpanFacts {
             rows: seen,
+            row_bytes,
             parts: vec![span],
         });
     };
@@ -179,7 +185,11 @@ pub(crate) async fn probe(view: &ReadView, span: Span, partitions: usize) -> Res
             end: w[1].clone(),
         })
         .collect();
-    Ok(SpanFacts { rows, parts })
+    Ok(SpanFacts {
+        rows,
+        row_bytes,
+        parts,
+    })
 }
 
 fn number_at(key: &[u8], from: usize) -> u64 {

@@ -73,6 +73,8 @@ pub(crate) struct Binder<'p> {
     pub locking: Vec<Locking>,
     qualifiers: BTreeSet<String>,
     pub common_tables: Vec<CommonTable>,
+    /// The view whose query is being bound.
+    pub in_view: Option<std::sync::Arc<crate::catalog::descriptor::View>>,
     /// WINDOW clauses of the queries around, innermost last.
     pub windows: Vec<ast::NamedWindowDefinition>,
     /// The query being bound is a subquery of an expression: its outputs get names that no column
@@ -103,6 +105,7 @@ impl<'p> Binder<'p> {
             locking: Vec::new(),
             qualifiers: BTreeSet::new(),
             common_tables: Vec::new(),
+            in_view: None,
             windows: Vec::new(),
             unique_outputs: false,
             acts: None,

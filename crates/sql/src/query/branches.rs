@@ -45,7 +45,10 @@ impl Binder<'_> {
             None => None,
         };
         let expr = Expr::Case(Case::new(None, branches, otherwise));
-        Ok(Typed::new(expr, common))
+        Ok(Typed::new(
+            super::casts::one_of_several(expr, &common),
+            common,
+        ))
     }
 
     pub fn coalesce(&mut self, arguments: Vec<Typed>, name: &str) -> Result<Vec<Typed>> {

@@ -184,7 +184,10 @@ impl Binder<'_> {
                     .collect();
                 let case =
                     datafusion::logical_expr::expr::Case::new(None, whens, last.map(Box::new));
-                Ok(Typed::new(Expr::Case(case), ty))
+                Ok(Typed::new(
+                    super::casts::one_of_several(Expr::Case(case), &ty),
+                    ty,
+                ))
             }
             "nullif" if arguments.len() == 2 => {
                 let [left, right]: [Typed; 2] = arguments
@@ -207,7 +210,7 @@ impl Binder<'_> {
                 let bound =
                     self.coalesce(arguments, if greatest { "GREATEST" } else { "LEAST" })?;
                 let ty = bound[0].ty.clone();
-                let function = super::comparisons::extreme(greatest);
+                let function = super::comparisons::extreme(greatest, &ty);
                 let types = vec![ty.clone(); bound.len()];
                 let call = FunctionUdf::new(Arc::new(function), types, ty.clone());
                 let arguments = bound.into_iter().map(|b| b.expr).collect();

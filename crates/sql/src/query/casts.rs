@@ -133,6 +133,15 @@ pub fn cast_expr(expr: Expr, from: &SqlType, to: &SqlType, explicit: bool) -> Ex
     CastUdf::new(from.clone(), to.clone(), explicit).call(expr)
 }
 
+/// A value that is one of several, as of a CASE. Those of `char(n)` with different lengths may be equal and differ in their
+/// blanks; a call tells the plan of that type, which Arrow's does not ([`super::equality`]).
+pub(super) fn one_of_several(expr: Expr, ty: &SqlType) -> Expr {
+    match *ty == SqlType::BPCHAR {
+        true => CastUdf::new(ty.clone(), ty.clone(), false).call(expr),
+        false => expr,
+    }
+}
+
 impl CastUdf {
     pub fn new(from: SqlType, to: SqlType, explicit: bool) -> Self {
         // The session's time zone and styles, the clock or the catalog take part in some conversions.

@@ -120,7 +120,7 @@ pub(crate) fn comparison_type(left: &SqlType, right: &SqlType) -> Option<SqlType
 /// [`comparison_type`] for values that are looked up among others: `char(n)` of several lengths go without their blanks.
 pub(crate) fn membership_type(left: &SqlType, right: &SqlType) -> Option<SqlType> {
     match comparison_type(left, right)? {
-        SqlType::Char(_) if left == right => Some(left.clone()),
+        SqlType::Char(_) if left == right && *left != SqlType::BPCHAR => Some(left.clone()),
         SqlType::Char(_) => Some(SqlType::Text),
         other => Some(other),
     }
@@ -149,7 +149,7 @@ pub fn common_type<'a>(
         if current.same_base(next) {
             chosen = Some(match (current, next) {
                 (SqlType::Numeric(_), _) => numeric_of_both(current, next),
-                (SqlType::Array(_), _) => current.clone(),
+                (SqlType::Array(element), _) => SqlType::array_of(element.without_typmod()),
                 _ => current.without_typmod(),
             });
             continue;

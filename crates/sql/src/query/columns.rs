@@ -68,6 +68,8 @@ struct CachedTable {
     /// In key order; they do not overlap.
     portions: Vec<Portion>,
     columns: BTreeMap<usize, Usage>,
+    /// Mean bytes of a stored row, in the page where that was most.
+    row_bytes: usize,
     /// The last scan of it.
     used: u64,
 }
@@ -147,6 +149,7 @@ pub(crate) struct Lookup {
 pub(crate) struct Page {
     pub span: Span,
     pub rows: usize,
+    pub stored_bytes: usize,
     pub columns: Vec<(usize, ArrayRef)>,
 }
 
@@ -164,6 +167,15 @@ impl ColumnCache {
 
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// How wide scans have found the stored rows of a table, in bytes; 0 if that is not known.
+    pub(crate) fn row_bytes(&self, table: &Table) -> usize {
+        let state = self.state.lock();
+        state
+            .tables
+            .get(&table.data_id)
+            .map_or(0, |cached| cached.row_bytes)
     }
 
     /// The running queries hold so much now: gives way to them.
@@ -317,6 +329,9 @@ impl ColumnCache {
         };
         let mut state = self.state.lock();
         let fits = state.put(table.data_id, scan, portion, view, self.limit());
+        if let Some(cached) = state.tables.get_mut(&table.data_id) {
+            cached.row_bytes = cached.row_bytes.max(page.stored_bytes / page.rows.max(1));
+        }
         self.bytes.store(state.bytes, Ordering::Relaxed);
         fits
     }

@@ -322,7 +322,10 @@ pub fn beside_char() -> ScalarFunction {
     )
 }
 
-fn pick<const GREATEST: bool>(_: &StatementContext, arguments: &[Datum]) -> Result<Datum> {
+fn pick<const GREATEST: bool, const PADDED: bool>(
+    _: &StatementContext,
+    arguments: &[Datum],
+) -> Result<Datum> {
     let mut best = &Datum::Null;
     for candidate in arguments {
         if matches!(candidate, Datum::Null) {
@@ -336,7 +339,13 @@ fn pick<const GREATEST: bool>(_: &StatementContext, arguments: &[Datum]) -> Resu
                 } else {
                     Ordering::Less
                 };
-                candidate.compare(current) == wanted
+                let order = match (candidate, current) {
+                    (Datum::Text(a), Datum::Text(b)) if PADDED => {
+                        a.trim_end_matches(' ').cmp(b.trim_end_matches(' '))
+                    }
+                    _ => candidate.compare(current),
+                };
+                order == wanted
             }
         };
         if better {
@@ -347,11 +356,12 @@ fn pick<const GREATEST: bool>(_: &StatementContext, arguments: &[Datum]) -> Resu
 }
 
 /// GREATEST and LEAST, which pass over NULLs.
-pub fn extreme(greatest: bool) -> ScalarFunction {
-    let (name, evaluate): (_, Evaluate) = if greatest {
-        ("greatest", pick::<true>)
-    } else {
-        ("least", pick::<false>)
+pub fn extreme(greatest: bool, ty: &SqlType) -> ScalarFunction {
+    let (name, evaluate): (_, Evaluate) = match (greatest, ty) {
+        (true, SqlType::Char(_)) => ("greatest", pick::<true, true>),
+        (true, _) => ("greatest", pick::<true, false>),
+        (false, SqlType::Char(_)) => ("least", pick::<false, true>),
+        (false, _) => ("least", pick::<false, false>),
     };
     ScalarFunction {
         variadic: true,

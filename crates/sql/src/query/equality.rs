@@ -15,7 +15,7 @@
 
 use super::casts::CastUdf;
 use super::functions::FunctionUdf;
-use super::key_function::{is_keyed, sort_key};
+use super::key_function::{is_keyed, is_keyed_field, sort_key};
 use datafusion::arrow::array::Array;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::config::ConfigOptions;
@@ -65,12 +65,7 @@ fn step(plan: LogicalPlan) -> Result<LogicalPlan> {
     let schema = input_schema(&plan);
     match plan {
         LogicalPlan::Distinct(Distinct::All(input)) => {
-            if !input
-                .schema()
-                .fields()
-                .iter()
-                .any(|f| is_keyed(f.data_type()))
-            {
+            if !input.schema().fields().iter().any(|f| is_keyed_field(f)) {
                 return Ok(LogicalPlan::Distinct(Distinct::All(input)));
             }
             let columns = input.schema().columns().into_iter().map(Expr::Column);
@@ -264,7 +259,12 @@ fn group_key(group: Expr, schema: &DFSchemaRef) -> Result<Expr> {
 }
 
 fn is_keyed_expr(expr: &Expr, schema: &DFSchema) -> bool {
-    expr.get_type(schema).is_ok_and(|ty| is_keyed(&ty))
+    match expr.get_type(schema) {
+        Ok(DataType::Utf8) => expr
+            .to_field(schema)
+            .is_ok_and(|(_, field)| is_keyed_field(&field)),
+        other => other.is_ok_and(|ty| is_keyed(&ty)),
+    }
 }
 
 /// The value's key if its type has one of its own.
@@ -488,7 +488,7 @@ fn keys_of_rows(subquery: Subquery) -> Result<Subquery> {
         .iter()
         .map(|(qualifier, field)| {
             let column = Expr::Column(Column::new(qualifier.cloned(), field.name()));
-            if is_keyed(field.data_type()) {
+            if is_keyed_field(field) {
                 sort_key(column).alias(field.name())
             } else {
                 column

@@ -58,9 +58,17 @@ fn from_shared(error: &DataFusionError) -> Error {
         DataFusionError::NotImplemented(what) => Error::unsupported(what),
         DataFusionError::Plan(what) => Error::unsupported(format!("this kind of query ({what})")),
         DataFusionError::Execution(what) => from_execution_text(what),
-        DataFusionError::IoError(error) => Error::new(SqlState::IO_ERROR, error.to_string()),
+        DataFusionError::IoError(error) => from_temporary_file(error),
         other => Error::internal(other.to_string()),
     }
+}
+
+fn from_temporary_file(error: &std::io::Error) -> Error {
+    let state = match error.kind() {
+        std::io::ErrorKind::StorageFull => SqlState::DISK_FULL,
+        _ => SqlState::IO_ERROR,
+    };
+    Error::new(state, format!("could not use a temporary file: {error}"))
 }
 
 fn out_of_memory(what: &str) -> Error {
@@ -112,6 +120,7 @@ fn from_arrow_ref(error: &ArrowError) -> Error {
             },
         },
         ArrowError::NotYetImplemented(what) => Error::unsupported(what),
+        ArrowError::IoError(_, error) => from_temporary_file(error),
         ArrowError::MemoryError(what) => out_of_memory(what),
         other => Error::internal(other.to_string()),
     }

@@ -410,6 +410,9 @@ impl Binder<'_> {
         if site.scope.find_relation(None, name).is_some() {
             return Err(Error::unsupported("a whole row as a value"));
         }
+        if let Some(refusal) = super::missing::column(name) {
+            return Err(refusal);
+        }
         Err(Error::new(
             SqlState::UNDEFINED_COLUMN,
             format!("column \"{name}\" does not exist"),

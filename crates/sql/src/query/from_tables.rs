@@ -95,6 +95,12 @@ impl Binder<'_> {
             .collect()
     }
 
+    /// How many of a relation's columns can be seen here.
+    fn known_columns(&self, relation: u32) -> usize {
+        let view = self.in_view.as_ref();
+        view.map_or(usize::MAX, |view| view.known_columns_of(relation))
+    }
+
     fn stored_table(
         &mut self,
         table: &Arc<Table>,
@@ -108,8 +114,10 @@ impl Binder<'_> {
             false => TableData::new(table.clone()),
         };
         let source = provider_as_source(Arc::new(data));
+        let known = self.known_columns(table.oid);
         let columns = table
             .live_columns()
+            .filter(|(position, _)| *position < known)
             .map(|(position, c)| {
                 (
                     c.name.clone(),
@@ -222,12 +230,15 @@ impl Binder<'_> {
         let query = parse_query(&view.query)?;
         // The view's text was written where none of this statement's WITH queries is known.
         let hidden = std::mem::take(&mut self.common_tables);
+        let outer = self.in_view.replace(Arc::clone(view));
         let bound = self.deeper(|binder| binder.query(&query, None));
+        self.in_view = outer;
         self.common_tables = hidden;
         let bound = self.settle_unknowns(bound?)?;
         let mut bound = bound;
         let declared: Vec<String> = view.columns.iter().map(|(name, _)| name.clone()).collect();
         rename(&mut bound.columns, &declared, &view.name)?;
+        bound.columns.truncate(self.known_columns(view.oid));
         let shown = alias.map_or_else(|| view.name.clone(), |a| fold(&a.name));
         self.derived(bound, &shown, alias, false)
     }

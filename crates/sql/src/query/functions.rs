@@ -127,17 +127,21 @@ impl FunctionUdf {
         rows: usize,
     ) -> Result<ArrayRef> {
         let mut results = Vec::with_capacity(rows);
-        let mut arguments = Vec::with_capacity(arrays.len());
+        let mut arguments = vec![Datum::Null; arrays.len()];
         let mut memory = context.large_values.kept_rows();
         for row in 0..rows {
             if row % CANCEL_CHECK_ROWS == 0 {
                 context.cancel.check()?;
             }
-            arguments.clear();
-            for (array, sql_type) in arrays.iter().zip(&self.argument_types) {
+            let typed = arrays.iter().zip(&self.argument_types);
+            for ((array, sql_type), argument) in typed.zip(&mut arguments) {
+                // A constant has one row, and stays.
+                if row >= array.len() {
+                    continue;
+                }
                 // The call itself counts what it is given.
                 drop(context.large_values.hold_value(array, row)?);
-                arguments.push(datum_at(array, row, sql_type)?);
+                *argument = datum_at(array, row, sql_type)?;
             }
             let value = self.evaluate_row(context, &arguments)?;
             // Twice: for a moment the values are in both forms.
@@ -151,6 +155,9 @@ impl FunctionUdf {
         memory.stay_with(array).map_err(from_datafusion)
     }
 }
+
+/// How often the optimiser and the way to the client copy a constant.
+const CONSTANT_COPIES: usize = 6;
 
 /// Rows evaluated between two looks at the cancel token: some tens of microseconds.
 const CANCEL_CHECK_ROWS: usize = 256;
@@ -196,10 +203,11 @@ impl ScalarUDFImpl for FunctionUdf {
         }
         let context = Statement::of(&args.config_options)?;
         let rows = if constant { 1 } else { args.number_rows };
+        let copies = self.function.kernel.map_or(1, |_| rows);
         let arrays = args
             .args
             .into_iter()
-            .map(|value| value.into_array(rows))
+            .map(|value| value.into_array(copies))
             .collect::<DfResult<Vec<_>>>()?;
         let result = match self.function.kernel {
             Some(kernel) => kernel(context, &arrays, rows).and_then(|array| self.in_form(array)),
@@ -207,6 +215,8 @@ impl ScalarUDFImpl for FunctionUdf {
         }
         .map_err(external)?;
         if constant {
+            let copies = CONSTANT_COPIES * result.get_buffer_memory_size();
+            let _held = context.large_values.hold(copies).map_err(external)?;
             let datum = datum_at(&result, 0, &self.return_type).map_err(external)?;
             let scalar = scalar_value(&datum, &self.return_type).map_err(external)?;
             Ok(ColumnarValue::Scalar(scalar))

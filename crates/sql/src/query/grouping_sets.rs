@@ -32,7 +32,7 @@ impl PhysicalOptimizerRule for GroupingSets {
         };
         plan.transform_up(|node| {
             Ok(match has_sets(&node) {
-                true => Transformed::yes(Arc::new(OneInput::<Grouped>::new(node))),
+                true => Transformed::yes(Arc::new(OneInput::new(Grouped, node))),
                 false => Transformed::no(node),
             })
         })
@@ -49,13 +49,13 @@ impl PhysicalOptimizerRule for GroupingSets {
 }
 
 /// Gives its input's batches.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Grouped;
 
 impl Passing for Grouped {
     const NAME: &'static str = "GroupedExec";
 
-    fn properties(input: &Arc<dyn ExecutionPlan>) -> Arc<PlanProperties> {
+    fn properties(&self, input: &Arc<dyn ExecutionPlan>) -> Arc<PlanProperties> {
         let below = input.properties();
         Arc::new(PlanProperties::new(
             EquivalenceProperties::new(input.schema()),
@@ -66,6 +66,7 @@ impl Passing for Grouped {
     }
 
     fn execute(
+        &self,
         input: &Arc<dyn ExecutionPlan>,
         partition: usize,
         context: Arc<TaskContext>,

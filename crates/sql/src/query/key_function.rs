@@ -1,14 +1,17 @@
 //! `sort_key(value)`: what stands for a value where DataFusion compares, groups, hashes or sorts.
 //!
 //! Two values that are equal in SQL have one key, and keys sort as the values do. Floats keep their
-//! Arrow type, with one zero and one NaN; every other type takes the bytes of [`types::key`].
+//! Arrow type, with one zero and one NaN, and so does `char`, without blanks at its end; every other type takes the bytes of [`types::key`].
 
 use super::errors::external;
-use crate::arrow_bridge::{datum_at, sql_type_of_arrow};
+use crate::arrow_bridge::{datum_at, sql_type_of, sql_type_of_arrow};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BinaryBuilder, Float32Array, Float64Array, Int32Array, Int64Array,
+    StringArray,
 };
-use datafusion::arrow::datatypes::{DataType, Float32Type, Float64Type, Int32Type, Int64Type};
+use datafusion::arrow::datatypes::{
+    DataType, Field, Float32Type, Float64Type, Int32Type, Int64Type,
+};
 use datafusion::common::Result as DfResult;
 use datafusion::logical_expr::interval_arithmetic::Interval;
 use datafusion::logical_expr::{
@@ -32,6 +35,14 @@ pub(crate) fn is_keyed(data_type: &DataType) -> bool {
             | DataType::Interval(_)
             | DataType::List(_)
     )
+}
+
+/// The same for a column. Only its field tells `char` without a length from text.
+pub(crate) fn is_keyed_field(field: &Field) -> bool {
+    match field.data_type() {
+        DataType::Utf8 => sql_type_of(field) == SqlType::BPCHAR,
+        other => is_keyed(other),
+    }
 }
 
 /// `sort_key(expr)`, or the literal's key if that is a literal too.
@@ -93,7 +104,7 @@ impl ScalarUDFImpl for SortKeyUdf {
 
     fn return_type(&self, arguments: &[DataType]) -> DfResult<DataType> {
         Ok(match arguments {
-            [float @ (DataType::Float32 | DataType::Float64)] => float.clone(),
+            [same @ (DataType::Float32 | DataType::Float64 | DataType::Utf8)] => same.clone(),
             _ => DataType::Binary,
         })
     }
@@ -126,6 +137,13 @@ fn keys_of(array: &ArrayRef) -> DfResult<ArrayRef> {
         }
         DataType::Float32 => {
             let keys: Float32Array = array.as_primitive::<Float32Type>().unary(one_zero_f32);
+            std::sync::Arc::new(keys)
+        }
+        DataType::Utf8 => {
+            let texts = array.as_string::<i32>().iter();
+            let keys: StringArray = texts
+                .map(|text| Some(text?.trim_end_matches(' ')))
+                .collect();
             std::sync::Arc::new(keys)
         }
         data_type => {

@@ -1,16 +1,11 @@
-//! The memory of queries: one budget for what they hold while they run and for the columns that stay
-//! between them. The columns give way.
+//! Values and rows outside of the steps of a plan, counted in the budget of queries (`pool`).
 
-use super::columns::ColumnCache;
 use super::errors::from_datafusion;
 use bytes::Bytes;
 use datafusion::arrow::array::{Array, ArrayRef, ListArray, make_array};
 use datafusion::arrow::buffer::Buffer;
 use datafusion::common::Result;
-use datafusion::execution::memory_pool::{
-    FairSpillPool, MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation,
-};
-use std::fmt;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use std::sync::Arc;
 use types::{Datum, Row};
 
@@ -39,8 +34,13 @@ impl KeptRows {
         Ok(())
     }
 
+    /// Bytes that were added, in whole steps.
+    pub fn bytes(&self) -> usize {
+        self.reserved.as_ref().map_or(0, MemoryReservation::size)
+    }
+
     /// Whether that was the end of a step, and so a good moment to look whether the work is still wanted.
-    pub(super) fn add_bytes(&mut self, bytes: usize) -> types::Result<bool> {
+    pub(crate) fn add_bytes(&mut self, bytes: usize) -> types::Result<bool> {
         self.next += bytes;
         if self.next < KEPT_STEP_BYTES {
             return Ok(false);
@@ -134,70 +134,6 @@ impl LargeValues {
         let memory = MemoryConsumer::new("large values").register(pool);
         memory.try_grow(bytes).map_err(from_datafusion)?;
         Ok(Some(memory))
-    }
-}
-
-/// See the module.
-#[derive(Debug)]
-pub(crate) struct QueryMemory {
-    queries: FairSpillPool,
-    columns: Arc<ColumnCache>,
-}
-
-impl QueryMemory {
-    pub fn new(bytes: usize, columns: Arc<ColumnCache>) -> Self {
-        QueryMemory {
-            queries: FairSpillPool::new(bytes),
-            columns,
-        }
-    }
-
-    fn changed(&self) {
-        self.columns.lend(self.queries.reserved());
-    }
-}
-
-impl fmt::Display for QueryMemory {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} beside decoded columns", self.queries)
-    }
-}
-
-impl MemoryPool for QueryMemory {
-    fn name(&self) -> &str {
-        "queries"
-    }
-
-    fn register(&self, consumer: &MemoryConsumer) {
-        self.queries.register(consumer);
-    }
-
-    fn unregister(&self, consumer: &MemoryConsumer) {
-        self.queries.unregister(consumer);
-    }
-
-    fn grow(&self, reservation: &MemoryReservation, additional: usize) {
-        self.queries.grow(reservation, additional);
-        self.changed();
-    }
-
-    fn shrink(&self, reservation: &MemoryReservation, shrink: usize) {
-        self.queries.shrink(reservation, shrink);
-        self.changed();
-    }
-
-    fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
-        self.queries.try_grow(reservation, additional)?;
-        self.changed();
-        Ok(())
-    }
-
-    fn reserved(&self) -> usize {
-        self.queries.reserved()
-    }
-
-    fn memory_limit(&self) -> MemoryLimit {
-        self.queries.memory_limit()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Steps of a physical plan with one input, the input's columns, and no expressions.
+//! Steps of a physical plan with one input, the input's columns, and no expressions for the optimiser to see.
 
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DataFusionError, Result};
@@ -6,18 +6,23 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use std::fmt;
-use std::marker::PhantomData;
 use std::sync::Arc;
 
 /// What such a step does.
-pub(super) trait Passing: fmt::Debug + Send + Sync + 'static {
+pub(super) trait Passing: Clone + fmt::Debug + Send + Sync + 'static {
     const NAME: &'static str;
     /// The rows of a partition come in the order in which the input gives them.
     const KEEPS_ORDER: bool = false;
 
-    fn properties(input: &Arc<dyn ExecutionPlan>) -> Arc<PlanProperties>;
+    /// What EXPLAIN shows behind the name.
+    fn detail(&self) -> Option<String> {
+        None
+    }
+
+    fn properties(&self, input: &Arc<dyn ExecutionPlan>) -> Arc<PlanProperties>;
 
     fn execute(
+        &self,
         input: &Arc<dyn ExecutionPlan>,
         partition: usize,
         context: Arc<TaskContext>,
@@ -29,22 +34,25 @@ pub(super) trait Passing: fmt::Debug + Send + Sync + 'static {
 pub(super) struct OneInput<P> {
     input: Arc<dyn ExecutionPlan>,
     properties: Arc<PlanProperties>,
-    does: PhantomData<P>,
+    does: P,
 }
 
 impl<P: Passing> OneInput<P> {
-    pub fn new(input: Arc<dyn ExecutionPlan>) -> Self {
+    pub fn new(does: P, input: Arc<dyn ExecutionPlan>) -> Self {
         OneInput {
-            properties: P::properties(&input),
+            properties: does.properties(&input),
             input,
-            does: PhantomData,
+            does,
         }
     }
 }
 
 impl<P: Passing> DisplayAs for OneInput<P> {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(P::NAME)
+        match self.does.detail() {
+            Some(detail) => write!(f, "{}: {detail}", P::NAME),
+            None => f.write_str(P::NAME),
+        }
     }
 }
 
@@ -77,7 +85,9 @@ impl<P: Passing> ExecutionPlan for OneInput<P> {
         mut children: Vec<Arc<dyn ExecutionPlan>>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         match children.pop() {
-            Some(input) if children.is_empty() => Ok(Arc::new(OneInput::<P>::new(input))),
+            Some(input) if children.is_empty() => {
+                Ok(Arc::new(OneInput::new(self.does.clone(), input)))
+            }
             _ => Err(DataFusionError::Internal(format!(
                 "{} has one input",
                 P::NAME
@@ -90,6 +100,6 @@ impl<P: Passing> ExecutionPlan for OneInput<P> {
         partition: usize,
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
-        P::execute(&self.input, partition, context)
+        self.does.execute(&self.input, partition, context)
     }
 }

@@ -1,7 +1,7 @@
 //! The columns that a query shows: their names in the plan, and their types when the context decides them.
 
 use super::binder::{Binder, Bound, OutputColumn};
-use super::casts::cast_expr;
+use super::casts::{cast_expr, one_of_several};
 use super::errors::from_datafusion;
 use super::scope::Typed;
 use datafusion::common::Column;
@@ -49,7 +49,7 @@ impl Binder<'_> {
                 _ => value,
             };
             let typed = self.coerce(Typed::new(source, column.ty.clone()), ty, false)?;
-            let expr = cast_expr(typed.expr, &typed.ty, ty, false);
+            let expr = one_of_several(cast_expr(typed.expr, &typed.ty, ty, false), ty);
             exprs.push(expr.alias(column.internal.clone()));
             if column.ty != *ty {
                 column.declared_modifier = false;

@@ -270,6 +270,9 @@ pub fn call_text(name: &str, arguments: &[SqlType]) -> String {
 }
 
 pub fn undefined_function(name: &str, arguments: &[SqlType]) -> Error {
+    if let Some(refusal) = super::missing::function(name) {
+        return refusal;
+    }
     Error::new(
         SqlState::UNDEFINED_FUNCTION,
         format!("function {} does not exist", call_text(name, arguments)),
@@ -278,6 +281,9 @@ pub fn undefined_function(name: &str, arguments: &[SqlType]) -> Error {
 }
 
 pub fn undefined_operator(symbol: &str, left: Option<&SqlType>, right: &SqlType) -> Error {
+    if let Some(refusal) = left.and_then(|left| super::missing::operator(symbol, left)) {
+        return refusal;
+    }
     let left = left.map(|t| format!("{} ", shown(t))).unwrap_or_default();
     Error::new(
         SqlState::UNDEFINED_FUNCTION,

@@ -2,7 +2,7 @@
 //!
 //! DataFusion's plans pause where their leaves give batches. Between two of those a join makes one output batch after
 //! the other (a million rows out of two times a thousand), and a nested loop join whose condition holds for no pair
-//! makes none at all. This rule, the last of the physical optimiser's, puts a [`Pauser`] above each
+//! makes none at all. This rule of the physical optimiser puts a [`Pauser`] above each
 //! join and each Unnest, which pauses and looks at the statement's cancel token, and has the conditions
 //! of nested loop joins look at it too. On its way it lets series of constants stream ([`SeriesExec`]).
 
@@ -67,7 +67,8 @@ fn with_pauses(
     context: &Arc<StatementContext>,
 ) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
     if let Some(series) = SeriesExec::instead_of(node.as_ref()) {
-        return Ok(Transformed::yes(Arc::new(OneInput::<Pauser>::new(
+        return Ok(Transformed::yes(Arc::new(OneInput::new(
+            Pauser,
             Arc::new(series),
         ))));
     }
@@ -96,24 +97,25 @@ fn with_pauses(
         || node.is::<SortMergeJoinExec>()
         || node.is::<UnnestExec>();
     Ok(match multiplies {
-        true => Transformed::yes(Arc::new(OneInput::<Pauser>::new(node))),
+        true => Transformed::yes(Arc::new(OneInput::new(Pauser, node))),
         false => Transformed::no(node),
     })
 }
 
 /// Gives its input's batches, with pauses.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Pauser;
 
 impl Passing for Pauser {
     const NAME: &'static str = "PausingExec";
     const KEEPS_ORDER: bool = true;
 
-    fn properties(input: &Arc<dyn ExecutionPlan>) -> Arc<PlanProperties> {
+    fn properties(&self, input: &Arc<dyn ExecutionPlan>) -> Arc<PlanProperties> {
         Arc::clone(input.properties())
     }
 
     fn execute(
+        &self,
         input: &Arc<dyn ExecutionPlan>,
         partition: usize,
         context: Arc<TaskContext>,

@@ -216,6 +216,13 @@ impl Binder<'_> {
         let symbol = like_symbol(negated, case_insensitive);
         let mut default_escape = true;
         if let Some(escape) = escape {
+            let text = super::literals::string_value(&escape.value);
+            if text.is_some_and(|text| text.chars().count() > 1) {
+                return Err(
+                    Error::new(SqlState::INVALID_ESCAPE_SEQUENCE, "invalid escape string")
+                        .hint("Escape string must be empty or one character."),
+                );
+            }
             let escape = self.value(&escape.value)?;
             default_escape = matches!(&escape.expr,
                 Expr::Literal(ScalarValue::Utf8(Some(text)), _) if text == "\\");

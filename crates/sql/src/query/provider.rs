@@ -126,6 +126,8 @@ struct SegmentPlan<'a> {
     /// The cache may have what nobody has read yet.
     keep: bool,
     limit: Option<usize>,
+    /// Of a stored row, as far as the cache knows.
+    row_bytes: usize,
 }
 
 impl SegmentPlan<'_> {
@@ -145,24 +147,26 @@ impl SegmentPlan<'_> {
             } => vec![Segment::Store {
                 span,
                 rows: Some(rows),
+                row_bytes: self.row_bytes,
                 page_rows: GROWN_PAGE_ROWS,
                 also,
                 keep,
             }],
             Found::Gap(span) => {
                 let keep = self.keep && !self.view.has_own_writes(&span);
-                let (spans, rows) = match self.limit {
-                    Some(limit) if limit <= PAGE_ROWS => (vec![span], None),
+                let (spans, rows, row_bytes) = match self.limit {
+                    Some(limit) if limit <= PAGE_ROWS => (vec![span], None, 0),
                     _ => {
                         let facts = probe(self.view, span, self.partitions).await;
                         let facts = facts.map_err(external)?;
                         let rows = facts.rows as usize / facts.parts.len().max(1);
-                        (facts.parts, Some(rows))
+                        (facts.parts, Some(rows), facts.row_bytes)
                     }
                 };
                 let store = |span| Segment::Store {
                     span,
                     rows,
+                    row_bytes: row_bytes.max(self.row_bytes),
                     page_rows: PAGE_ROWS,
                     also: Vec::new(),
                     keep,
@@ -231,6 +235,7 @@ impl TableProvider for TableData {
             schema: &schema,
             partitions,
             keep: !bounded,
+            row_bytes: cache.map_or(0, |cache| cache.row_bytes(&self.table)),
             limit,
         };
         let segments = parts.into_iter().map(|part| plan.segments(part));

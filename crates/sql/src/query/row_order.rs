@@ -11,7 +11,7 @@ use datafusion::common::{Column, Result as DfResult};
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::{
     Expr, ExprFunctionExt, Filter, Limit, LogicalPlan, LogicalPlanBuilder, Projection, Sort,
-    SubqueryAlias, cast,
+    SubqueryAlias, cast, lit,
 };
 use std::sync::Arc;
 use types::Result;
@@ -43,6 +43,30 @@ pub(super) fn shows_order(expr: &Expr) -> bool {
 pub(super) fn numbered(plan: &LogicalPlan, name: &str) -> Result<Option<(LogicalPlan, Expr)>> {
     let found = carried(plan, name).map_err(from_datafusion)?;
     Ok(found.map(|(plan, number)| (plan, Expr::Column(number))))
+}
+
+/// The plan with a sort that stays although no step above asks for it: that of a part of a UNION ALL.
+pub(super) fn kept(plan: LogicalPlan, name: &str) -> Result<LogicalPlan> {
+    let mut below = &plan;
+    while let LogicalPlan::Projection(Projection { input, .. })
+    | LogicalPlan::Filter(Filter { input, .. })
+    | LogicalPlan::SubqueryAlias(SubqueryAlias { input, .. }) = below
+    {
+        below = input;
+    }
+    // A limit asks for it.
+    if matches!(below, LogicalPlan::Limit(_)) {
+        return Ok(plan);
+    }
+    let Some((rows, number)) = numbered(&plan, name)? else {
+        return Ok(plan);
+    };
+    let shown = plan.schema().columns().into_iter().map(Expr::Column);
+    LogicalPlanBuilder::from(rows)
+        .filter(number.gt(lit(0i64)))
+        .and_then(|b| b.project(shown))
+        .and_then(|b| b.build())
+        .map_err(from_datafusion)
 }
 
 fn carried(plan: &LogicalPlan, name: &str) -> DfResult<Option<(LogicalPlan, Column)>> {

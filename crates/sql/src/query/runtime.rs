@@ -5,12 +5,14 @@
 //! context to all functions and scans.
 
 use super::apart::{Apart, Rows};
+use super::bounded::{BATCH_ROWS, Bounded};
 use super::columns::ColumnCache;
 use super::common_rows::CommonRows;
 use super::errors::from_datafusion;
 use super::in_order;
-use super::memory::{KeptRows, LargeValues, QueryMemory};
+use super::memory::{KeptRows, LargeValues};
 use super::planner::AnalyzedQuery;
+use super::pool::QueryMemory;
 use super::statement::Statement;
 use crate::arrow_bridge::scalar_value;
 use crate::context::StatementContext;
@@ -29,8 +31,8 @@ use futures::future::Either;
 use std::sync::Arc;
 use types::{Datum, Error, Result, SqlType};
 
-/// Rows in a batch: large enough to amortise a kernel's call, small enough for the cache.
-const BATCH_ROWS: usize = 8192;
+/// Files that a grouping merges at a time. It would otherwise take all the memory that it is granted.
+const MERGED_FILES: usize = 8;
 
 /// What all queries of an instance share.
 #[derive(Clone)]
@@ -48,6 +50,7 @@ impl Runtime {
         let pool: Arc<dyn MemoryPool> = Arc::new(QueryMemory::new(memory_bytes, columns.clone()));
         let environment = RuntimeEnvBuilder::new()
             .with_memory_pool(pool)
+            .with_max_spill_merge_fan_in(MERGED_FILES)
             .build_arc()
             .map_err(from_datafusion)?;
         let mut config = SessionConfig::new()
@@ -73,6 +76,7 @@ impl Runtime {
         physical.insert(0, Arc::new(super::grouping_sets::GroupingSets));
         physical.push(Arc::new(super::union_order::UnionOrder));
         physical.push(Arc::new(super::pauses::Pauses));
+        physical.push(Arc::new(Bounded));
         let template = SessionStateBuilder::new()
             .with_config(config)
             .with_runtime_env(environment.clone())

@@ -49,6 +49,8 @@ pub(crate) enum Segment {
         span: Span,
         /// Guessed.
         rows: Option<usize>,
+        /// Of a stored row; guessed, too.
+        row_bytes: usize,
         /// Most rows of a page.
         page_rows: usize,
         /// Columns that the cache would like to have too.
@@ -187,6 +189,16 @@ impl ScanExec {
         statistics
     }
 
+    /// Guessed bytes of a row where the rows are widest.
+    pub(super) fn row_bytes(&self) -> usize {
+        let segments = self.partitions.iter().flat_map(|segments| segments.iter());
+        let widths = segments.map(|segment| match segment {
+            Segment::Memory(batch) => super::bounded::mean_row_bytes(batch),
+            Segment::Store { row_bytes, .. } => *row_bytes,
+        });
+        widths.max().unwrap_or(0)
+    }
+
     fn is_in_memory(&self) -> bool {
         let mut segments = self.partitions.iter().flat_map(|segments| segments.iter());
         segments.all(|segment| matches!(segment, Segment::Memory(_)))
@@ -230,9 +242,10 @@ impl Scan {
         let also = also.iter().filter(|_| keeper.is_some());
         let also = also.map(|position| (*position, decoder(position).ok()));
         let mut also: Vec<(usize, Option<ColumnDecoder>)> = also.collect();
-        let mut rows = 0;
+        let (mut rows, mut stored_bytes) = (0, 0);
         let mut show = |value: &[u8]| {
             rows += 1;
+            stored_bytes += value.len();
             let row = self.codec.view(value)?;
             for decoder in &mut decoders {
                 decoder.push(&row)?;
@@ -273,6 +286,7 @@ impl Scan {
             let page = Page {
                 span: page_span(&span, resume.as_ref()),
                 rows,
+                stored_bytes,
                 columns: wanted.chain(also).collect(),
             };
             keeper.take(&self.table, view, page);
@@ -317,6 +331,7 @@ impl Cursor {
                     page_rows,
                     also,
                     keep,
+                    ..
                 } => {
                     let span = self.rest.take().unwrap_or_else(|| span.clone());
                     let most = self.wanted.min(*page_rows);

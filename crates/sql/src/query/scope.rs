@@ -217,6 +217,9 @@ impl<'p> Scope<'p> {
                     {
                         return Ok(at_depth(&visible, depth));
                     }
+                    if let Some(refusal) = super::missing::column(name) {
+                        return Err(refusal);
+                    }
                     return Err(Error::new(
                         SqlState::UNDEFINED_COLUMN,
                         format!("column {relation}.{name} does not exist"),

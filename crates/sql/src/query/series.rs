@@ -4,6 +4,7 @@
 //! than memory, or have no end, of which LIMIT wants the beginning. So where a series of constants is all that an Unnest
 //! is given, the physical optimiser puts a [`SeriesExec`] in its place.
 
+use super::bounded::BATCH_ROWS;
 use super::errors::external;
 use super::functions::FunctionUdf;
 use super::statement::Statement;
@@ -30,9 +31,6 @@ use types::{Datum, Error, Interval, Numeric, Result, SqlState, SqlType};
 
 /// The registry-like name of the function.
 pub(crate) const NAME: &str = "generate_series";
-
-/// Elements in a batch.
-const BATCH_ROWS: usize = 8192;
 
 /// What is left of a series.
 pub(super) struct Series {

@@ -8,6 +8,7 @@ use super::expressions::Site;
 use super::names::fold;
 use super::ordering::ordinal;
 use super::output_columns::{output, unqualified};
+use super::row_order;
 use super::scope::{Scope, Typed};
 use super::select::parse_query;
 use datafusion::common::metadata::FieldMetadata;
@@ -80,7 +81,13 @@ impl Binder<'_> {
         let right = self.coerce_columns(right, &common)?;
         let builder = LogicalPlanBuilder::from(left.plan.clone());
         let plan = match (op, all) {
-            (ast::SetOperator::Union, true) => builder.union(right.plan).and_then(|b| b.build()),
+            (ast::SetOperator::Union, true) => {
+                let first = row_order::kept(left.plan, "part row#")?;
+                let second = row_order::kept(right.plan, "part row#")?;
+                LogicalPlanBuilder::from(first)
+                    .union(second)
+                    .and_then(|b| b.build())
+            }
             (ast::SetOperator::Union, false) => {
                 builder.union_distinct(right.plan).and_then(|b| b.build())
             }

@@ -62,7 +62,7 @@ impl PhysicalOptimizerRule for UnionOrder {
 }
 
 fn in_turn(parts: Arc<dyn ExecutionPlan>, limit: Option<usize>) -> Arc<dyn ExecutionPlan> {
-    let rows = Arc::new(OneInput::<InTurn>::new(parts));
+    let rows = Arc::new(OneInput::new(InTurn, parts));
     match limit {
         Some(_) => Arc::new(GlobalLimitExec::new(rows, 0, limit)),
         None => rows,
@@ -106,13 +106,13 @@ fn collects_in_order(node: &Arc<dyn ExecutionPlan>) -> bool {
 }
 
 /// Gives the batches of one partition after the other, and begins each when it is its turn.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct InTurn;
 
 impl Passing for InTurn {
     const NAME: &'static str = "InTurnExec";
 
-    fn properties(input: &Arc<dyn ExecutionPlan>) -> Arc<PlanProperties> {
+    fn properties(&self, input: &Arc<dyn ExecutionPlan>) -> Arc<PlanProperties> {
         let below = input.properties();
         Arc::new(PlanProperties::new(
             EquivalenceProperties::new(input.schema()),
@@ -123,6 +123,7 @@ impl Passing for InTurn {
     }
 
     fn execute(
+        &self,
         input: &Arc<dyn ExecutionPlan>,
         _: usize,
         context: Arc<TaskContext>,

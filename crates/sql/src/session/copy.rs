@@ -387,6 +387,9 @@ fn copy_columns(table: &Table, names: &[String]) -> Result<Vec<usize>> {
     Ok(places)
 }
 
+/// Rows that COPY TO encodes between two looks at how much it has: a chunk may be a whole result.
+const COPY_OUT_ROWS: usize = 64;
+
 fn copy_stream(
     set: RowSet,
     encoder: Encoder,
@@ -400,6 +403,10 @@ fn copy_stream(
         }
         RowSource::Stream(stream) => stream,
     };
+    let chunks = chunks.flat_map(|chunk| match chunk {
+        Ok(chunk) => futures::stream::iter(chunk.pieces(COPY_OUT_ROWS).map(Ok)).boxed(),
+        Err(error) => futures::stream::iter([Err(error)]).boxed(),
+    });
     let mut start = CopyPiece::default();
     let mut encoder = encoder;
     // A line of names is a message; a binary header goes with the first row, as PostgreSQL's does.

@@ -6,7 +6,7 @@ use super::prepared::Prepared;
 use super::scroll::{Cursor, Reading, Source};
 use super::transaction::BlockState;
 use crate::catalog::descriptor::Table;
-use crate::response::{Response, RowsTag};
+use crate::response::{Response, RowSet, RowSource, RowsTag};
 use sqlparser::ast;
 use std::sync::Arc;
 use syntax::{FetchCount, FetchStatement, Statement};
@@ -114,11 +114,14 @@ impl Session {
         }
         let rows = cursor.fetch(fetch.count, &mut reading).await?;
         let columns = Arc::clone(cursor.columns());
-        Ok(super::utility::rows(
+        let mut memory = instance.runtime.kept_rows();
+        memory.add(&rows)?;
+        let set = RowSet {
             columns,
-            rows,
-            RowsTag::Counted("FETCH"),
-        ))
+            rows: RowSource::counted(rows, memory),
+        };
+        let tag = RowsTag::Counted("FETCH");
+        Ok(Response::Rows { set, tag })
     }
 
     /// A portal of the extended protocol is a cursor, too: one that goes forward.
@@ -132,14 +135,11 @@ impl Session {
         let Response::Rows { set, .. } = executed.response else {
             return Err(no_cursor(&fetch.cursor));
         };
-        let columns = Arc::clone(&set.columns);
-        let mut memory = self.instance.runtime.kept_rows();
-        let rows = set.collect_in(&mut memory).await?;
         if fetch.moves_only {
-            return Ok(Response::Complete(format!("MOVE {}", rows.len())));
+            return Ok(Response::Complete(format!("MOVE {}", set.count().await?)));
         }
         let tag = RowsTag::Counted("FETCH");
-        Ok(super::utility::rows(columns, rows, tag))
+        Ok(Response::Rows { set, tag })
     }
 
     pub(super) fn run_close(&mut self, name: Option<&str>) -> Result<&'static str> {

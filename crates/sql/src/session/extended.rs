@@ -98,14 +98,15 @@ impl Session {
                 ));
             }
         };
-        let statement = Statement::parse(text)?;
+        let (statement, memory) = self.parse_counted(text)?;
         self.refuse_in_failed_block(&statement)?;
         let catalog = self.catalog();
         let declared = types
             .iter()
             .map(|oid| declared_type(*oid, &catalog))
             .collect::<Result<Vec<_>>>()?;
-        let prepared = self.plan_newest(text.into(), statement, declared).await?;
+        let mut prepared = self.plan_newest(text.into(), statement, declared).await?;
+        prepared.memory = memory;
         let prepared = Arc::new(prepared);
         if shared {
             let key = PlanKey {
@@ -387,7 +388,7 @@ impl Session {
         }
         let set = RowSet {
             columns,
-            rows: RowSource::Ready(taken),
+            rows: RowSource::counted(taken, memory),
         };
         Ok(Execution {
             response: Response::Rows { set, tag },

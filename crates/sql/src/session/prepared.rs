@@ -6,6 +6,8 @@ use crate::catalog::descriptor::ObjectId;
 use crate::direct::{DirectQuery, compile_query};
 use crate::dml::with::WithPlan;
 use crate::dml::{self, DmlPlan};
+use crate::plan_cache::MAX_TEXT_BYTES;
+use crate::query::KeptRows;
 use crate::query::{AnalyzedQuery, Planner};
 use crate::response::ResultColumn;
 use crate::table_codec::{prefix_span, table_lock_key};
@@ -31,6 +33,8 @@ pub struct Prepared {
     space: u64,
     /// The keys of its tables.
     spans: Box<[Span]>,
+    /// What its tree and its plan take ([`Session::parse_counted`]).
+    pub(super) memory: KeptRows,
 }
 
 pub enum Plan {
@@ -92,7 +96,24 @@ impl Prepared {
     }
 }
 
+/// Bytes of the syntax tree and the plans for each word of a statement; measured with lists of values.
+const BYTES_PER_WORD: usize = 1200;
+/// How often they hold a long constant.
+const TEXT_COPIES: usize = 4;
+
 impl Session {
+    /// Parses a statement. One that is too long for the plan cache counts among what queries hold, from before its tree is made.
+    pub(super) fn parse_counted(&self, text: &str) -> Result<(Statement, KeptRows)> {
+        let mut memory = KeptRows::default();
+        if text.len() > MAX_TEXT_BYTES {
+            memory = self.instance.runtime.kept_rows();
+            memory.add_bytes(
+                syntax::text::count_words(text)? * BYTES_PER_WORD + text.len() * TEXT_COPIES,
+            )?;
+        }
+        Ok((Statement::parse(text)?, memory))
+    }
+
     /// Plans a statement against the newest catalog: definitions acknowledged before this call count,
     /// whichever gateway they were made at.
     pub(super) async fn plan_newest(
@@ -167,6 +188,7 @@ impl Session {
             catalog,
             space: self.plan_space,
             spans: Box::default(),
+            memory: KeptRows::default(),
         };
         let tables = prepared.tables().into_iter();
         // A view among them has no keys; its tables are among them, too.

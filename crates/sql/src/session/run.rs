@@ -166,7 +166,7 @@ impl Session {
             // What is read must be known before the transaction goes on.
             true => {
                 let mut memory = self.instance.runtime.kept_rows();
-                RowSource::Ready(set.collect_in(&mut memory).await?)
+                RowSource::counted(set.collect_in(&mut memory).await?, memory)
             }
             false => set.rows,
         };

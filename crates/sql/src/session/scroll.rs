@@ -18,6 +18,10 @@ use types::{Error, Result, Row, SqlState};
 
 /// Rows that a cursor without SCROLL keeps to go back to: what an interactive user looks through.
 const KEPT_ROWS: usize = 10_000;
+/// The same in bytes.
+const KEPT_BYTES: usize = 16 << 20;
+/// Rows that MOVE has in memory at a time.
+const MOVED_ROWS: usize = 256;
 /// Rows that a cursor with SCROLL may have passed over: they are all in memory.
 const SCROLL_ROWS: usize = 10_000_000;
 
@@ -188,7 +192,7 @@ impl Cursor {
     ) -> Result<(usize, Option<Row>)> {
         let (mut passed, mut last) = (0, None);
         while passed < count {
-            let some = (count - passed).min(KEPT_ROWS);
+            let some = (count - passed).min(MOVED_ROWS);
             let mut rows = self.forward(some, reading).await?;
             passed += rows.len();
             let is_end = rows.len() < some;
@@ -320,7 +324,8 @@ impl Cursor {
     }
 
     fn forget_if_too_many(&mut self) {
-        let many = self.passed.as_ref().is_some_and(|p| p.len() > KEPT_ROWS);
+        let many = self.passed.as_ref().is_some_and(|p| p.len() > KEPT_ROWS)
+            || self.memory.bytes() > KEPT_BYTES;
         // Rows that were gone back over are still to be given.
         if self.scroll.is_none() && many && self.position >= self.came {
             self.passed = None;

@@ -22,8 +22,9 @@ pub struct SimpleQuery<'q> {
 
 enum Step {
     Ready(Arc<Prepared>, Vec<Datum>),
-    /// Planned when its turn comes: earlier statements may make what it needs.
-    Parsed(Arc<str>, Statement),
+    /// Planned when its turn comes: earlier statements may make what it needs. It is parsed again then, since the trees of a
+    /// long script would take a thousand times its text.
+    Checked(Arc<str>),
 }
 
 impl Session {
@@ -65,11 +66,11 @@ impl Session {
     async fn run_step(&mut self, step: Step, last: bool) -> Result<Response> {
         let (prepared, params) = match step {
             Step::Ready(prepared, params) => (prepared, params),
-            Step::Parsed(text, statement) => {
+            Step::Checked(text) => {
                 self.begin_limits();
                 let mut limit = self.time_limit();
-                let plan = self.plan_newest(text, statement, Vec::new());
-                let plan = limit.run(pin!(plan)).await;
+                let plan = self.plan_text(text);
+                let plan = limit.run(Box::pin(plan)).await;
                 match plan {
                     Ok(prepared) => (Arc::new(prepared), Vec::new()),
                     Err(error) => {
@@ -109,21 +110,28 @@ impl Session {
         let mut steps = VecDeque::with_capacity(ranges.len());
         for range in ranges {
             let text = &sql[range];
-            let statement = Statement::parse(text)?;
             if single {
-                let prepared = self.plan_cached(text, statement).await?;
+                let prepared = self.plan_cached(text).await?;
                 steps.push_back(Step::Ready(prepared, Vec::new()));
             } else {
-                steps.push_back(Step::Parsed(text.into(), statement));
+                self.parse_counted(text)?;
+                steps.push_back(Step::Checked(text.into()));
             }
         }
         Ok(steps)
     }
 
+    async fn plan_text(&mut self, text: Arc<str>) -> Result<Prepared> {
+        let (statement, memory) = self.parse_counted(&text)?;
+        let mut prepared = self.plan_newest(text, statement, Vec::new()).await?;
+        prepared.memory = memory;
+        Ok(prepared)
+    }
+
     /// Plans a statement without parameters, and keeps the plan if others can use it.
-    async fn plan_cached(&mut self, text: &str, statement: Statement) -> Result<Arc<Prepared>> {
+    async fn plan_cached(&mut self, text: &str) -> Result<Arc<Prepared>> {
         let private = self.sees_own_catalog();
-        let prepared = self.plan_newest(text.into(), statement, Vec::new()).await?;
+        let prepared = self.plan_text(text.into()).await?;
         let prepared = Arc::new(prepared);
         if !private {
             let key = PlanKey {

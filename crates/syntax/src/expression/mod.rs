@@ -133,7 +133,10 @@ impl Parser<'_> {
     fn behind(&mut self, op: UnaryOperator, bind: Bind, form: Form) -> Result<Expr> {
         let operand = self.expression_above(bind, form)?;
         // Definitions are kept as text, in which `--a` is a comment and `@-a` has one operator.
-        let expr = match operators::begins_with_operator(&operand) {
+        // There `OPERATOR(-) a + b` is written with a sign, which binds more tightly.
+        let is_sign = matches!(op, UnaryOperator::Minus | UnaryOperator::Plus);
+        let is_looser = is_sign && matches!(operand, Expr::BinaryOp { .. });
+        let expr = match is_looser || operators::begins_with_operator(&operand) {
             true => Expr::Nested(Box::new(operand)),
             false => operand,
         };
@@ -344,7 +347,7 @@ impl Parser<'_> {
         if !self.at(Symbol::LeftParen) {
             return Err(self.unexpected());
         }
-        Ok(match self.parenthesised()? {
+        Ok(match bare_query(self.parenthesised()?) {
             Expr::Subquery(subquery) => Expr::InSubquery {
                 expr,
                 subquery,
@@ -435,5 +438,16 @@ impl Parser<'_> {
         };
         self.next();
         Ok((make(expr), false))
+    }
+}
+
+/// `((SELECT …))` is a query like `(SELECT …)`, and no list of one value.
+fn bare_query(expr: Expr) -> Expr {
+    match expr {
+        Expr::Nested(inner) => match bare_query(*inner) {
+            query @ Expr::Subquery(_) => query,
+            other => Expr::Nested(Box::new(other)),
+        },
+        other => other,
     }
 }

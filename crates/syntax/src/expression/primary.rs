@@ -62,10 +62,12 @@ impl Parser<'_> {
                 let value = value.into_owned();
                 match kind {
                     TokenKind::EscapeString => Value::EscapedStringLiteral(value),
-                    TokenKind::NationalString => Value::NationalStringLiteral(value),
+                    TokenKind::NationalString if !value.contains('\'') => {
+                        Value::NationalStringLiteral(value)
+                    }
                     TokenKind::BitString => Value::SingleQuotedByteStringLiteral(value),
                     TokenKind::HexString => Value::HexStringLiteral(value),
-                    _ => Value::SingleQuotedString(value),
+                    _ => crate::string_constant(value),
                 }
             }
         };

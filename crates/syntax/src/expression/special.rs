@@ -44,14 +44,15 @@ impl Parser<'_> {
             K::Substring => self.substring()?,
             K::Overlay => self.overlay()?,
             K::Trim => self.trim()?,
-            K::Coalesce | K::Greatest | K::Least | K::Nullif | K::Grouping | K::Normalize => {
+            K::Coalesce | K::Greatest | K::Least | K::Nullif | K::Grouping => {
                 let name = self.function_name()?;
                 return self.call(name).map(Some);
             }
             K::JsonObject | K::JsonObjectagg | K::JsonArray | K::JsonArrayagg => {
                 self.json_constructor()?
             }
-            K::Treat
+            K::Normalize
+            | K::Treat
             | K::Xmlconcat
             | K::Xmlelement
             | K::Xmlexists

@@ -28,6 +28,15 @@ pub fn split_statements(sql: &str) -> Result<Vec<Range<usize>>> {
     Ok(statements)
 }
 
+/// How many names, constants and operators a text has: about as many as its tree has nodes.
+pub fn count_words(sql: &str) -> Result<usize> {
+    let marks = [Symbol::Comma, Symbol::LeftParen, Symbol::RightParen].map(TokenKind::Symbol);
+    Ok(tokenize(sql)?
+        .iter()
+        .filter(|token| !marks.contains(&token.kind))
+        .count())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

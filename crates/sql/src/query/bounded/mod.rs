@@ -1,0 +1,184 @@
+//! Makes a plan keep within the memory of queries, however wide its rows are.
+//!
+//! DataFusion measures batches in rows, and counts none that are on their way: 8,192 rows of 10 kB are 80 MB at each
+//! step. This rule, the last of the physical optimiser's, guesses how wide the rows of each step are ([`widths`]) and
+//!
+//! - gives steps with wide rows batches of fewer ([`Batched`]); a plan of narrow rows gets no such step,
+//! - puts [`sort`] in the place of DataFusion's, which measures every row and goes to disk when it is refused memory,
+//! - counts the rows that window functions hold ([`held`]).
+
+mod held;
+mod merge;
+mod sort;
+mod widths;
+
+use super::one_input::{OneInput, Passing};
+use datafusion::arrow::array::RecordBatch;
+use datafusion::common::Result;
+use datafusion::common::config::ConfigOptions;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::joins::{CrossJoinExec, NestedLoopJoinExec};
+use datafusion::physical_plan::limit::LocalLimitExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
+use datafusion::physical_plan::{ExecutionPlan, PlanProperties, replace_children_if_necessary};
+use futures::{TryStreamExt, stream};
+use std::sync::Arc;
+use widths::Widths;
+pub(super) use widths::mean_row_bytes;
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// Rows in a batch: large enough to amortise a kernel's call, small enough for the cache.
+pub(super) const BATCH_ROWS: usize = 8192;
+/// Bytes of a batch whose rows are wide.
+const BATCH_BYTES: usize = 1 << 20;
+/// Up to this width, in bytes, rows come in full batches.
+const NARROW_BYTES: usize = 512;
+/// The first rows of an order are picked in memory if they are at most so many batches.
+const PICKED_BATCHES: usize = 4;
+
+/// The rule.
+#[derive(Debug)]
+pub(super) struct Bounded;
+
+impl PhysicalOptimizerRule for Bounded {
+    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+        let top = bounded(plan, &mut Widths::default())?;
+        Ok(top.below(BATCH_ROWS, false))
+    }
+
+    fn name(&self) -> &str {
+        "bounded"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// A step that the rule has seen.
+struct Step {
+    plan: Plan,
+    /// Of the rows that it gives.
+    row_bytes: usize,
+    batch_rows: usize,
+}
+
+impl Step {
+    /// As the input of a step with batches of `rows`. One that `widens` rows must not be given more at a time.
+    fn below(self, rows: usize, widens: bool) -> Plan {
+        let cut_rows = (widens && rows < BATCH_ROWS).then_some(rows);
+        if rows == self.batch_rows && cut_rows.is_none() {
+            return self.plan;
+        }
+        let rows = self.batch_rows;
+        Arc::new(OneInput::new(Batched { rows, cut_rows }, self.plan))
+    }
+}
+
+fn bounded(node: Plan, widths: &mut Widths) -> Result<Step> {
+    // Subqueries are the last inputs, and the first one uses their values.
+    let mut inputs = Vec::new();
+    for input in node.children().into_iter().rev() {
+        inputs.push(bounded(Arc::clone(input), widths)?);
+    }
+    inputs.reverse();
+    let width = widths.of(&node, inputs.iter().map(|input| input.row_bytes))?;
+    let batch_rows = match width.within {
+        0..=NARROW_BYTES => BATCH_ROWS,
+        bytes => (BATCH_BYTES / bytes).max(1),
+    };
+    // These repeat a row of the left side for a whole batch of the right one.
+    let repeats = node.is::<CrossJoinExec>() || node.is::<NestedLoopJoinExec>();
+    let inputs = inputs.into_iter().enumerate().map(|(place, input)| {
+        input.below(
+            batch_rows,
+            width.made > NARROW_BYTES || repeats && place == 1,
+        )
+    });
+    let node = replace_children_if_necessary(node, inputs.collect())?;
+    Ok(Step {
+        plan: replacement(node, batch_rows)?,
+        row_bytes: width.given,
+        batch_rows,
+    })
+}
+
+fn replacement(node: Plan, batch_rows: usize) -> Result<Plan> {
+    if let Some(filter) = node.downcast_ref::<FilterExec>()
+        && batch_rows < BATCH_ROWS
+    {
+        return Ok(Arc::new(filter.with_batch_size(batch_rows)?));
+    }
+    if node.is::<WindowAggExec>() || node.is::<BoundedWindowAggExec>() {
+        return held::counted(node);
+    }
+    let fetch = node.fetch();
+    if fetch.is_some_and(|rows| rows <= PICKED_BATCHES * batch_rows) {
+        return Ok(node);
+    }
+    let sorted = if let Some(sort) = node.downcast_ref::<SortExec>() {
+        sort::instead_of(sort)
+    } else if let Some(merge) = node.downcast_ref::<SortPreservingMergeExec>() {
+        merge::instead_of(merge)
+    } else {
+        return Ok(node);
+    };
+    Ok(match fetch {
+        Some(rows) => Arc::new(LocalLimitExec::new(sorted, rows)),
+        None => sorted,
+    })
+}
+
+/// Runs its input with batches of `rows`, and gives at most `cut_rows` at a time.
+#[derive(Clone, Debug)]
+struct Batched {
+    rows: usize,
+    cut_rows: Option<usize>,
+}
+
+impl Passing for Batched {
+    const NAME: &'static str = "BatchedExec";
+    const KEEPS_ORDER: bool = true;
+
+    fn properties(&self, input: &Plan) -> Arc<PlanProperties> {
+        Arc::clone(input.properties())
+    }
+
+    fn execute(
+        &self,
+        input: &Plan,
+        partition: usize,
+        context: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
+        let context = TaskContext::new(
+            context.task_id(),
+            context.session_id(),
+            context.session_config().clone().with_batch_size(self.rows),
+            context.scalar_functions().clone(),
+            context.higher_order_functions().clone(),
+            context.aggregate_functions().clone(),
+            context.window_functions().clone(),
+            context.runtime_env(),
+        );
+        let batches = input.execute(partition, Arc::new(context))?;
+        let Some(rows) = self.cut_rows else {
+            return Ok(batches);
+        };
+        let cut = move |batch: RecordBatch| {
+            let all = batch.num_rows();
+            let starts = (0..all).step_by(rows);
+            stream::iter(starts.map(move |start| Ok(batch.slice(start, rows.min(all - start)))))
+        };
+        let pieces = batches.map_ok(cut).try_flatten();
+        Ok(Box::pin(RecordBatchStreamAdapter::new(
+            input.schema(),
+            pieces,
+        )))
+    }
+}

@@ -1,0 +1,43 @@
+//! Names that PostgreSQL has for what is not supported. They are refused as such, and not as if they were misspelt.
+
+use types::{Error, SqlType};
+
+/// A feature, and the functions with which its use begins.
+const FUNCTIONS: [(&str, &str); 7] = [
+    (
+        "full-text search",
+        "to_tsvector to_tsquery plainto_tsquery phraseto_tsquery websearch_to_tsquery ts_headline ts_rank ts_rank_cd setweight",
+    ),
+    (
+        "a range type",
+        "int4range int8range numrange daterange tsrange tstzrange",
+    ),
+    ("a geometric type", "point box circle line lseg polygon"),
+    ("NOTIFY", "pg_notify pg_listening_channels"),
+    (
+        "a large object",
+        "lo_creat lo_create lo_from_bytea lo_get lo_open lo_unlink",
+    ),
+    ("XML", "xpath xmlagg xmlcomment query_to_xml"),
+    ("SQL/JSON path", "jsonb_path_query"),
+];
+
+pub(super) fn function(name: &str) -> Option<Error> {
+    let has = |names: &str| names.split(' ').any(|known| known == name);
+    let (feature, _) = FUNCTIONS.iter().find(|(_, names)| has(names))?;
+    Some(Error::unsupported(format!("{feature} ({name})")))
+}
+
+pub(super) fn operator(symbol: &str, left: &SqlType) -> Option<Error> {
+    let feature = match (symbol, left) {
+        ("@?" | "@@", SqlType::Jsonb) => "SQL/JSON path",
+        ("@@", text) if text.is_string() => "full-text search",
+        _ => return None,
+    };
+    Some(Error::unsupported(format!("{feature} ({symbol})")))
+}
+
+pub(super) fn column(name: &str) -> Option<Error> {
+    matches!(name, "ctid" | "xmin" | "xmax" | "cmin" | "cmax")
+        .then(|| Error::unsupported(format!("the system column {name}")))
+}
