@@ -84,20 +84,20 @@ mod over_the_wire {
     }
 
     async fn run_file(server: &Target, peer: Peer, file: &Path) -> Result<Vec<String>> {
-        let name = file.file_stem().unwrap_or_default().to_string_lossy();
-        let database = format!("slt_{name}");
-        let admin = connect(server.dsn()).await?;
-        admin
-            .batch_execute(&format!("CREATE DATABASE {database}"))
-            .await?;
         let (address, _) = server
             .dsn()
             .rsplit_once('/')
             .context("no database in the address")?;
-        let dsn = format!("{address}/{database}");
+        let admin = connect(&format!("{address}/postgres")).await?;
+        // The files know their database by this name.
+        admin
+            .batch_execute("DROP DATABASE IF EXISTS phantom WITH (FORCE)")
+            .await?;
+        admin.batch_execute("CREATE DATABASE phantom").await?;
+        let dsn = format!("{address}/phantom");
         let mut runner = Runner::new(|| {
             let dsn = dsn.clone();
-            async move { Ok(Client(try_connect(&dsn).await?)) }
+            async move { Ok(Client(try_connect(&dsn).await.map_err(Failure)?)) }
         });
         runner.add_label(match peer {
             Peer::Postgres => "postgres",
@@ -115,18 +115,30 @@ mod over_the_wire {
         Ok(failures)
     }
 
+    /// An error that shows the server's message, which files may ask for.
+    #[derive(Debug)]
+    struct Failure(Error);
+
+    impl std::fmt::Display for Failure {
+        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            f.write_str(&crate::peer::describe(&self.0))
+        }
+    }
+
+    impl std::error::Error for Failure {}
+
     struct Client(Session);
 
     #[async_trait::async_trait]
     impl AsyncDB for Client {
-        type Error = Error;
+        type Error = Failure;
         type ColumnType = DefaultColumnType;
 
-        async fn run(&mut self, sql: &str) -> Result<DBOutput<DefaultColumnType>, Error> {
+        async fn run(&mut self, sql: &str) -> Result<DBOutput<DefaultColumnType>, Failure> {
             let mut columns = None;
             let mut rows = Vec::new();
             let mut count = 0;
-            for message in self.0.simple_query(sql).await? {
+            for message in self.0.simple_query(sql).await.map_err(Failure)? {
                 match message {
                     SimpleQueryMessage::RowDescription(described) => {
                         columns = Some(described.len());
@@ -155,8 +167,8 @@ mod over_the_wire {
 
         async fn shutdown(&mut self) {}
 
-        fn error_sql_state(error: &Error) -> Option<String> {
-            sqlstate(error).map(str::to_owned)
+        fn error_sql_state(error: &Failure) -> Option<String> {
+            sqlstate(&error.0).map(str::to_owned)
         }
     }
 }
