@@ -304,9 +304,8 @@ async fn until(client: &mut Client, query: &str, wanted: &str) {
     }
 }
 
-/// Has a build wait for a row that `other` locks once it has begun. Returns the session that waits for the index.
+/// Has the build of a unique index wait for a row that `other` changes once it has begun. Returns the session that waits for the index.
 async fn build_and_hold(
-    world: &World,
     gateway: &Arc<Instance>,
     other: &mut Client,
     sql: &'static str,
@@ -326,21 +325,19 @@ async fn build_and_hold(
         let begun = "SELECT count(*) > 0 FROM pg_class WHERE relname = 't_a'";
         until(other, begun, "t").await;
         other
-            .ok("BEGIN; SELECT * FROM t WHERE id = 5999 FOR UPDATE")
+            .ok("BEGIN; UPDATE t SET a = a + 1 WHERE id = 5999")
             .await;
         let progress = "SELECT coalesce(max(tuples_done), -1) FROM pg_stat_progress_create_index";
-        loop {
-            match &other.ok(progress).await[0][..] {
-                // A build that has passed the row shows the same for a moment, but does not wait.
-                "6000"
-                    if world.store.lock_counts().1 > 0 && other.ok(progress).await == ["6000"] =>
-                {
-                    return (cancel, building);
-                }
-                "-1" => break,
-                _ => assert!(began.elapsed() < DEADLINE, "the build does not go on"),
-            }
+        if !["-1", "6000"].contains(&&other.ok(progress).await[0][..]) {
+            until(
+                other,
+                "SELECT max(tuples_done) > 0 FROM pg_stat_progress_create_index",
+                "t",
+            )
+            .await;
+            return (cancel, building);
         }
+        assert!(began.elapsed() < DEADLINE, "the build is always first");
         // It was over before the row was locked.
         other.ok("ROLLBACK").await;
         building.await.expect("no panic").1.expect("an index");
@@ -354,10 +351,10 @@ async fn a_build_can_be_looked_at_and_canceled() {
     let (mut client, mut other) = world.clients().await;
     client.ok(FILL).await;
     for (sql, left) in [
-        ("CREATE INDEX t_a ON t (a)", "0"),
-        ("CREATE INDEX CONCURRENTLY t_a ON t (a)", "1"),
+        ("CREATE UNIQUE INDEX t_a ON t (a, id)", "0"),
+        ("CREATE UNIQUE INDEX CONCURRENTLY t_a ON t (a, id)", "1"),
     ] {
-        let (cancel, building) = build_and_hold(&world, &world.gateways[0], &mut other, sql).await;
+        let (cancel, building) = build_and_hold(&world.gateways[0], &mut other, sql).await;
         let shown = "SELECT phase, relid::regclass, command LIKE 'CREATE INDEX%' FROM pg_stat_progress_create_index";
         assert_eq!(client.ok(shown).await, ["building index|t|t"]);
         cancel.cancel();
@@ -391,7 +388,7 @@ fn another_gateway_takes_a_build_over() {
         let options = InstanceOptions::default();
         let instance = Instance::open(coordinator, node::testing::real_env(), options);
         let gateway = instance.await.expect("a gateway");
-        build_and_hold(&world, &gateway, &mut other, "CREATE INDEX t_a ON t (a)").await;
+        build_and_hold(&gateway, &mut other, "CREATE UNIQUE INDEX t_a ON t (a, id)").await;
     });
     doomed.shutdown_timeout(DEADLINE);
     let began = Instant::now();

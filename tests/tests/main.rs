@@ -10,6 +10,7 @@ mod builds;
 mod flat;
 mod gateways;
 mod histories;
+mod large;
 mod locks;
 mod queues;
 mod retries;

@@ -1,5 +1,5 @@
-//! Runs `slt/*.slt`, each on a fresh store in memory, through the session that the wire layer uses: once on one shard, and
-//! once with the rows of every table, and each of its indexes, in a shard of their own.
+//! Runs `slt/*.slt`, each on a fresh store in memory, through the session that the wire layer uses: once on one shard,
+//! once with the rows of every table, and each of its indexes, in a shard of their own, and once with next to no memory for writes.
 
 use bytes::Bytes;
 use sql::instance::{Instance, InstanceOptions, StartupParams};
@@ -87,15 +87,27 @@ const SPLIT_INDEXES: u16 = 3;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn features() {
-    run_files(false).await;
+    run_files(Layout::OneShard).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn features_over_many_shards() {
-    run_files(true).await;
+    run_files(Layout::ManyShards).await;
 }
 
-async fn run_files(split: bool) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn features_when_transactions_spill() {
+    run_files(Layout::Spilling).await;
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Layout {
+    OneShard,
+    ManyShards,
+    Spilling,
+}
+
+async fn run_files(layout: Layout) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("slt");
     let only = std::env::var("SLT").ok();
     let mut files: Vec<PathBuf> = std::fs::read_dir(&folder)
@@ -111,21 +123,30 @@ async fn run_files(split: bool) {
     assert!(!files.is_empty(), "no .slt file is selected");
     let mut failures = Vec::new();
     for file in files {
-        if let Err(failure) = run_file(&file, split).await {
+        if let Err(failure) = run_file(&file, layout).await {
             failures.push(format!("{}: {failure}", file.display()));
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }
 
-async fn run_file(file: &Path, split: bool) -> Result<(), String> {
+async fn run_file(file: &Path, layout: Layout) -> Result<(), String> {
     let store = node::testing::memory_store().map_err(|error| error.to_string())?;
     let options = InstanceOptions::default();
-    let coordinator = store.coordinator(options.transaction_limits());
+    let mut limits = options.transaction_limits();
+    if layout == Layout::Spilling {
+        // Scripts of thousands of rows would have as many segments.
+        limits.spill_bytes = if file.ends_with("large_tables.slt") {
+            64 << 10
+        } else {
+            2 << 10
+        };
+    }
+    let coordinator = store.coordinator(limits);
     let instance = Instance::open(coordinator, node::testing::real_env(), options)
         .await
         .map_err(|error| error.to_string())?;
-    if split {
+    if layout == Layout::ManyShards {
         let tables = (0..SPLIT_TABLES).map(|table| key::FIRST_USER_TABLE_ID + table);
         for (table, index) in tables.flat_map(|table| (1..=SPLIT_INDEXES).map(move |i| (table, i)))
         {

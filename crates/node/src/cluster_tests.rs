@@ -413,10 +413,16 @@ async fn a_copy_that_differs_from_two_others_is_replaced() {
 async fn set_large(c: &Coordinator, rows: u8, value: u8) -> Result<()> {
     let mut txn = c.begin(Isolation::ReadCommitted, false);
     txn.begin_statement(ReadScope::All).await?;
+    // Bytes that compression leaves as long as they are.
+    let noise = std::iter::successors(Some(1u64), |n| {
+        Some(n.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1))
+    });
+    let noise = noise.map(|n| (n >> 56) as u8).take(1 << 20);
+    let value: bytes::Bytes = std::iter::once(value).chain(noise).collect();
     for row in 0..rows {
         let key = [b"large", &[row][..]].concat();
         txn.lock(&key, LockMode::Update, FOREVER).await?;
-        txn.put(key, vec![value; 1 << 20])?;
+        txn.put(key, value.clone())?;
     }
     txn.commit().await.map(|_| ())
 }
@@ -443,7 +449,7 @@ async fn get_large(c: &Coordinator, rows: u8) -> Result<Vec<Option<u8>>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_commit_of_another_node_is_done_whole_or_not_at_all() {
-    const ROWS: u8 = 60;
+    const ROWS: u8 = 30;
     let mut cluster = Cluster::start(3).await;
     cluster.until_settled().await;
     let gateway = (cluster.holder().await + 1) % 3;
@@ -453,14 +459,18 @@ async fn a_large_commit_of_another_node_is_done_whole_or_not_at_all() {
         assert_eq!(found, [Some(1); ROWS as usize]);
     }
 
-    // The lease holder is lost in the middle of the pieces.
+    // The lease holder is lost in the middle of the parts.
     cluster.until_settled().await;
     let holder = cluster.holder().await;
     let (from, to) = (cluster.name((holder + 1) % 3), cluster.name(holder));
     cluster.network.cut_after(from, to, 3, 1 << 20);
     let c = &cluster.nodes[(holder + 1) % 3].coordinator;
     let error = set_large(c, ROWS, 2).await.expect_err("cut off");
-    assert_eq!(error.state, SqlState::SERIALIZATION_FAILURE, "{error}");
+    let not_done = [
+        SqlState::SERIALIZATION_FAILURE,
+        SqlState::CANNOT_CONNECT_NOW,
+    ];
+    assert!(not_done.contains(&error.state), "{error}");
     cluster.kill(holder).await;
     set_at_last(&cluster.nodes[0].coordinator, "key", "after").await;
     for node in &cluster.nodes {
@@ -475,9 +485,13 @@ async fn a_large_commit_of_another_node_is_done_whole_or_not_at_all() {
 }
 
 impl Node {
-    fn has_parts(&self, range: &storage::engine::KeyRange) -> bool {
+    fn has_parts(&self) -> bool {
         let snapshot = self.disk.snapshot();
-        let mut parts = snapshot.scan(Keyspace::Raft, range.clone(), false);
+        let mut parts = snapshot.scan(
+            Keyspace::Intents,
+            (std::ops::Bound::Unbounded, std::ops::Bound::Unbounded),
+            false,
+        );
         parts.next().is_some()
     }
 }
@@ -488,15 +502,11 @@ async fn a_lease_holder_lost_within_a_large_commit_leaves_nothing_behind() {
     let mut cluster = Cluster::start(3).await;
     cluster.until_settled().await;
     let holder = cluster.holder().await;
-    set_large_at_last(&cluster.nodes[holder].coordinator, ROWS, 1).await;
-    cluster.until_settled().await;
-    let holder = cluster.holder().await;
     let follower = (holder + 1) % 3;
-    let parts = shard::provisional::range(sharding::ShardId(1), None);
     let c = cluster.nodes[holder].coordinator.clone();
     let commit = tokio::spawn(async move { set_large(&c, ROWS, 2).await });
     let began = Instant::now();
-    while !cluster.nodes[follower].has_parts(&parts) {
+    while !cluster.nodes[follower].has_parts() {
         assert!(began.elapsed() < DEADLINE, "no part has arrived");
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
@@ -515,7 +525,7 @@ async fn a_lease_holder_lost_within_a_large_commit_leaves_nothing_behind() {
         assert!(found.iter().all(|row| *row == found[0]), "{found:?}");
     }
     for node in &cluster.nodes {
-        while node.has_parts(&parts) {
+        while node.has_parts() {
             assert!(began.elapsed() < DEADLINE, "parts stay behind");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

@@ -292,7 +292,7 @@ impl State {
         for proposal in &self.proposals {
             let size = match &proposal.command {
                 Command::Commit(commit) => written_bytes(&commit.writes),
-                Command::Part(part) => written_bytes(&part.writes),
+                Command::Part(staged) => staged.part.body.len(),
                 Command::Prepare(prepare) => written_bytes(&prepare.writes),
                 Command::Split(_)
                 | Command::Outcome(_)
@@ -302,7 +302,7 @@ impl State {
                 | Command::Absorb(_)
                 | Command::Renounce(_)
                 | Command::Clear(_)
-                | Command::Finish(_)
+                | Command::Resolve(_)
                 | Command::Abandon(_)
                 | Command::ReadLease(_) => 0,
             };

@@ -40,6 +40,7 @@ mod unfinished;
 pub use identity::Identity;
 pub use manager::{Addresses, ManagerOptions};
 pub use store::{Options, Store};
+pub use txn::LockLimits;
 
 #[cfg(test)]
 mod cluster_tests;

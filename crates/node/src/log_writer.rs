@@ -40,6 +40,7 @@ mod births;
 mod damage;
 mod driver;
 mod handover;
+mod parts;
 mod replaced;
 mod requests;
 mod show;
@@ -127,6 +128,10 @@ pub struct LogWriter {
     brings_rows: bool,
     /// Nobody waits for anything else yet: all that is committed is applied at once.
     recovering: bool,
+    /// Parts of large transactions have gone, and their space is not free yet.
+    reclaims: bool,
+    /// The shard whose turn it is to resolve parts.
+    resolver: Option<ShardId>,
     /// Turns in a row whose batch a full disk has refused.
     refused_turns: u32,
 }
@@ -193,6 +198,8 @@ impl LogWriter {
             metrics: with.metrics,
             brings_rows: false,
             recovering: true,
+            reclaims: true,
+            resolver: None,
             refused_turns: 0,
         };
         for record in ReplicaRecord::load_all(&*writer.engine)? {
@@ -236,9 +243,8 @@ impl LogWriter {
             Arc::clone(&self.registry.replicas.shared),
         ));
         self.registry.replicas.add(Arc::clone(&replica));
-        let mut member = Member::new(group, replica, record);
+        let member = Member::new(group, replica, record);
         let snapshot = self.engine.snapshot();
-        member.has_parts = provisional::exist(shard, &*snapshot)?;
         let now = self.env.clock.monotonic_nanos();
         let prepared = provisional::states(shard, &*snapshot)?;
         member.replica.load_prepared(prepared, now);
@@ -542,8 +548,6 @@ impl LogWriter {
             // What is committed and not applied is handed out again.
             member.committed.clear();
             member.committed_to = None;
-            member.finished_parts = 0;
-            member.has_parts = true;
         }
         Ok(())
     }
@@ -565,6 +569,7 @@ fn refuse<'c>(
             Command::ReadLease(_) => replica.read_lease_lost(),
             Command::Prepare(prepare) => replica.prepare_lost(prepare.name, error),
             Command::Outcome(outcome) => replica.outcome_lost(outcome.name),
+            Command::Resolve(resolve) => replica.outcome_lost(resolve.name),
             Command::Freeze(_) => replica.freeze_lost(error),
             Command::Absorb(_) => replica.absorb_failed(error),
             _ => {}

@@ -15,7 +15,8 @@ use membership::liveness::Liveness;
 use shard::read_leases::Granted;
 use shard::replica::{Replica, lease_moved, not_merged, not_split};
 use shard::{
-    Absorb, Clear, Command, Commit, CommitName, Finish, Outcome, Prepare, ReadLease, Split,
+    Absorb, Clear, Command, Commit, CommitName, Outcome, Prepare, ReadLease, Resolve, Split,
+    StagedPart,
 };
 use sharding::{ShardDescriptor, ShardId};
 use smallvec::SmallVec;
@@ -46,27 +47,21 @@ pub(crate) enum Effect {
     Write(Commit),
     Members(ShardDescriptor),
     Split(Box<Birth>),
-    /// A part of a large commit, as it stands in the log: see [`shard::provisional`].
-    Part {
-        name: CommitName,
-        number: u64,
-        record: Bytes,
-    },
-    Finish(Finish),
+    /// See [`shard::provisional`].
+    Part(StagedPart),
+    Resolve(Resolve),
     Abandon(CommitName),
     ReadLease(ReadLease),
-    /// A transaction over several shards is whole here. With its record, as for a part.
+    /// A transaction over several shards is whole here. With its record as it stands in the log.
     Prepare(Box<Prepare>, Bytes),
     Outcome(Outcome),
     Forget(Vec<CommitName>),
-    /// For a neighbour of this generation. With its record, as for a part.
+    /// For a neighbour of this generation. With its record as it stands in the log.
     Freeze(u64, Bytes),
     Thaw(u64),
     Absorb(Box<Union>),
     Renounce(u64),
     Clear(Clear),
-    /// A term begins: unfinished commits are void.
-    Term,
 }
 
 impl Effect {
@@ -76,11 +71,10 @@ impl Effect {
             Effect::Write(_) | Effect::Members(_) | Effect::Prepare(..) | Effect::Forget(_) => {
                 false
             }
-            // The first one takes the place of earlier ones of the name.
-            Effect::Part { number, .. } => *number == 0,
+            Effect::Part(_) => false,
             // What follows it may have to wait.
             Effect::ReadLease(_) => true,
-            Effect::Finish(_) | Effect::Abandon(_) | Effect::Term => true,
+            Effect::Resolve(_) | Effect::Abandon(_) => true,
             // The right shard inherits what is on the disk; whose keys an outcome writes is known after that.
             Effect::Split(_) | Effect::Outcome(_) => true,
             // They are rare.
@@ -164,10 +158,6 @@ pub(crate) struct Member {
     /// What the shard is as of the copy that is arriving.
     pub(crate) arriving: Option<ShardDescriptor>,
     pub(crate) commit_ts: Timestamp,
-    /// Of the large commit that is being finished, how many parts are applied.
-    pub(crate) finished_parts: u64,
-    /// There may be parts of unfinished commits on the disk.
-    pub(crate) has_parts: bool,
     /// Who may hold read leases.
     pub(crate) readers: Granted,
     pub(crate) ground: Option<Ground>,
@@ -217,8 +207,6 @@ impl Member {
             committed_to: None,
             arriving: None,
             commit_ts,
-            finished_parts: 0,
-            has_parts: false,
             readers: Granted::default(),
             ground: None,
             born_led: None,
@@ -393,9 +381,6 @@ impl Member {
         lost: &mut Vec<Timestamp>,
     ) -> Result<()> {
         let position = entry.position;
-        let before = self
-            .committed_to
-            .unwrap_or(self.group.log().applied().position);
         self.committed_to = Some(position);
         let mut own = None;
         while let Some((proposed, _)) = self.proposed.front()
@@ -411,16 +396,13 @@ impl Member {
                         self.replica.prepare_lost(prepare.name, &lease_moved());
                     }
                     Command::Outcome(outcome) => self.replica.outcome_lost(outcome.name),
+                    Command::Resolve(resolve) => self.replica.outcome_lost(resolve.name),
                     Command::Freeze(_) => self.replica.freeze_lost(&lease_moved()),
                     Command::Absorb(_) => self.replica.absorb_failed(&lease_moved()),
                     _ => {}
                 }
                 lost.extend(commit_of(&command));
             }
-        }
-        if position.term > before.term && self.has_parts {
-            self.has_parts = false;
-            self.committed.push_back((before, Effect::Term));
         }
         if entry.data.is_empty() {
             return Ok(());
@@ -435,52 +417,25 @@ impl Member {
                 Some(command) => command,
                 None => Command::decode(&entry.data)?,
             };
-            match self.effect_of(command, entry.data, position)? {
-                Ok(effect) => effect,
-                Err(void) => {
-                    lost.extend(void);
-                    return Ok(());
-                }
-            }
+            Self::effect_of(command, entry.data, position)?
         };
         self.committed.push_back((position, effect));
         Ok(())
     }
 
-    /// `Ok(Err)`: the entry is of no effect, and the commit of this timestamp is not done.
-    fn effect_of(
-        &mut self,
-        command: Command,
-        record: Bytes,
-        position: Position,
-    ) -> Result<std::result::Result<Effect, Option<Timestamp>>> {
-        Ok(Ok(match command {
+    fn effect_of(command: Command, record: Bytes, position: Position) -> Result<Effect> {
+        Ok(match command {
             Command::Commit(commit) => Effect::Write(commit),
             Command::Split(split) => {
                 let birth = Birth::read(*split, position.term)
                     .ok_or_else(|| Error::corrupt("a shard's split in its log is damaged"))?;
                 Effect::Split(Box::new(birth))
             }
-            Command::Part(part) => {
-                self.has_parts = true;
-                Effect::Part {
-                    name: part.name,
-                    number: part.number,
-                    record,
-                }
-            }
-            // Its parts were of an earlier term.
-            Command::Finish(finish) if finish.term != position.term => {
-                return Ok(Err(Some(finish.commit_ts)));
-            }
-            Command::Prepare(prepare) if prepare.parts > 0 && prepare.term != position.term => {
-                self.replica.prepare_lost(prepare.name, &lease_moved());
-                return Ok(Err(None));
-            }
+            Command::Part(staged) => Effect::Part(staged),
             Command::Prepare(prepare) => Effect::Prepare(Box::new(prepare), record),
             Command::Outcome(outcome) => Effect::Outcome(outcome),
             Command::Forget(names) => Effect::Forget(names),
-            Command::Finish(finish) => Effect::Finish(finish),
+            Command::Resolve(resolve) => Effect::Resolve(resolve),
             Command::Abandon(name) => Effect::Abandon(name),
             Command::ReadLease(lease) => Effect::ReadLease(lease),
             Command::Freeze(generation) => Effect::Freeze(generation, record),
@@ -492,7 +447,7 @@ impl Member {
                     .ok_or_else(|| Error::corrupt("a merge in a shard's log is damaged"))?;
                 Effect::Absorb(Box::new(union))
             }
-        }))
+        })
     }
 
     /// Nobody knows which read leases were granted until now: they may be anybody's, until `until`.
@@ -534,7 +489,6 @@ impl Member {
     pub(crate) fn is_committed(&self, at: Timestamp) -> bool {
         self.committed.iter().any(|(_, effect)| match effect {
             Effect::Write(commit) => commit.commit_ts == at,
-            Effect::Finish(finish) => finish.commit_ts == at,
             Effect::Clear(clear) => clear.commit_ts == at,
             _ => false,
         })
@@ -650,7 +604,6 @@ impl Member {
 pub(crate) fn commit_of(command: &Command) -> Option<Timestamp> {
     match command {
         Command::Commit(commit) => Some(commit.commit_ts),
-        Command::Finish(finish) => Some(finish.commit_ts),
         Command::Clear(clear) => Some(clear.commit_ts),
         _ => None,
     }

@@ -171,6 +171,23 @@ impl Mover {
         self.change(shard, vec![leave], descriptor).await
     }
 
+    /// A transaction loses its locks with the lease, and a large one minutes of work: a move that can wait is put off.
+    pub(crate) async fn spare_large_transactions(&self, shard: ShardId) -> Result<()> {
+        let is_busy = || {
+            self.registry
+                .replicas
+                .get(shard)
+                .is_some_and(|it| it.has_large_transaction())
+        };
+        if is_busy() {
+            self.clock.sleep(LEASE_PATIENCE).await;
+        }
+        match is_busy() {
+            true => Err(not_now("a large transaction is under way".to_owned())),
+            false => Ok(()),
+        }
+    }
+
     /// Hands the lease to the replica on `to`, and waits until it leads.
     pub(crate) async fn transfer_lease(&self, shard: ShardId, to: StoreId) -> Result<()> {
         let request = Request::TransferLease { shard, to };

@@ -24,7 +24,7 @@ use bytes::Bytes;
 use consensus::{GroupId, GroupOptions, LogStore, Membership, ReplicaId};
 use membership::liveness::{self, Liveness};
 use membership::service::Intent;
-use shard::{LocalShards, LockManager, Metrics, provisional::PartOptions, read_leases};
+use shard::{LocalShards, LockManager, Metrics, read_leases};
 use sharding::{Replica, ShardDescriptor, ShardMap};
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -38,7 +38,7 @@ use txn::kv::Span;
 use txn::node_clock::NodeClock;
 use txn::rpc::RemoteShards;
 use txn::shard_server::ShardServer;
-use txn::{Coordinator, Limits, LockLimits, Shards};
+use txn::{Coordinator, Limits, LockLimits, PartOptions, Shards};
 use types::env::{Env, Peer, Transport};
 use types::{Error, Result, StoreId, Timestamp};
 
@@ -230,8 +230,6 @@ impl Store {
             clock: Arc::clone(&env.clock),
             time: Arc::clone(&time),
             gc_threshold: Arc::default(),
-            spawn: Arc::clone(&env.spawn),
-            parts: options.parts,
             read_leases: options.read_leases,
             skip_promises: options.broken_skip_promises,
         });
@@ -251,7 +249,7 @@ impl Store {
             gc_ttl: options.gc_ttl,
             metrics,
         });
-        let gateway = open_gateway(&env, &shards, &transport, options.unavailable_after);
+        let gateway = open_gateway(&env, &shards, &transport, &options);
         env.spawn.spawn(
             "unfinished",
             Box::pin(unfinished::run(
@@ -475,7 +473,10 @@ impl Store {
 
     /// A gateway's coordinator, whose open snapshots garbage collection respects.
     pub fn coordinator(&self, limits: Limits) -> Coordinator {
-        let coordinator = Coordinator::new(self.shards(), self.env.clone(), limits);
+        let engine = Arc::clone(&self.shards.engine);
+        let scratch: types::env::Scratch = Arc::new(move || Ok(engine.scratch_file()?));
+        let coordinator =
+            Coordinator::with_scratch(self.shards(), self.env.clone(), limits, Some(scratch));
         let gateways = &self.shards.replicas.shared.gateways;
         gateways.lock().push(coordinator.snapshots());
         coordinator
@@ -560,7 +561,7 @@ fn open_gateway(
     env: &Env,
     shards: &Arc<LocalShards>,
     transport: &Arc<dyn Transport>,
-    patience: Duration,
+    options: &Options,
 ) -> Arc<Gateway> {
     let replicas = shards.replicas.all();
     let descriptors = replicas
@@ -582,15 +583,18 @@ fn open_gateway(
     };
     let local = Arc::clone(shards) as Arc<dyn ShardServer>;
     let time = Arc::clone(&shards.time);
-    Arc::new(Gateway::new(
-        shards.store,
-        local,
-        map,
-        connect,
-        time,
-        env.clone(),
-        patience,
-    ))
+    Arc::new(
+        Gateway::new(
+            shards.store,
+            local,
+            map,
+            connect,
+            time,
+            env.clone(),
+            options.unavailable_after,
+        )
+        .with_parts(options.parts),
+    )
 }
 
 /// A new cluster: one store, and on it the one replica of the one shard.

@@ -254,6 +254,10 @@ pub async fn open(
 
     let options = node::Options {
         gc_ttl: config.gc_ttl,
+        locks: node::LockLimits {
+            table_bytes: config.lock_memory_bytes(),
+            ..Default::default()
+        },
         max_clock_offset: settings.max_clock_offset,
         unavailable_after: settings.unavailable_after,
         scrub: ScrubOptions {

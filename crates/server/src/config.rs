@@ -235,6 +235,11 @@ impl Config {
         usize::try_from(self.memory_limit_bytes / 8 * 3).unwrap_or(usize::MAX)
     }
 
+    /// Of the locks that this node keeps as a lease holder.
+    pub fn lock_memory_bytes(&self) -> usize {
+        self.transaction_memory_bytes() / 3
+    }
+
     /// Bounds below which a node can't work.
     fn checked(self) -> Result<Config, ConfigError> {
         if self.cache_bytes < 1 << 20 {

@@ -4,12 +4,9 @@
 //! | --------- | ---- | ---------------------------------------------------------------------- |
 //! | commit    | 1    | commit_ts (8), count, writes: key, then 0, or value length + 1 and the value |
 //! | split     | 2    | floor (8), leader, membership, left descriptor, right descriptor       |
-//! | part      | 3    | name (16), number, count, writes as in a commit                        |
-//! | finish    | 4    | name (16), term, parts, commit_ts (8)                                  |
 //! | abandon   | 5    | name (16)                                                              |
 //! | read lease| 6    | since (8), at (8), until (8), catalog (8), count, holders              |
 //! | commit over | 7  | as a commit, each write followed by what it replaces                   |
-//! | prepare   | 8    | name (16), at (8), count, shards: first and last key; term, parts, writes as in a commit |
 //! | outcome   | 9    | name (16), commit_ts (8; 0: aborted), decided_at (8), shards as in a prepare |
 //! | forget    | 10   | count, names (16)                                                      |
 //! | freeze    | 11   | generation of the shard to the left                                    |
@@ -18,13 +15,13 @@
 //! | renounce  | 14   | own generation                                                         |
 //! | clear     | 15   | commit_ts (8), dropped (8), start, end                                 |
 //! | named     | 32   | name (16), then a commit or a commit over, with its byte               |
+//! | part      | 16   | name (16), number, a [`txn::Part`]                                     |
+//! | resolve   | 17   | name (16), commit_ts (8), count, numbers of parts                      |
+//! | prepare   | 18   | name (16), at (8), count, shards: first and last key; writes as in a commit |
 //!
-//! A large commit is a part after the other, numbered from 0, and a finish, all in one term. Parts change nothing that
-//! anybody can read; the finish makes all of them visible at once. What is unfinished is void after an abandon, after
-//! another part 0 of the same name, and in later terms: a finish counts only in the term it names.
-//!
-//! What a transaction over several shards writes in this one is whole with a prepare: it holds the writes, or says how many
-//! parts do. From then on it outlives its leader, and waits for the outcome: see [`crate::prepared`].
+//! What a transaction over several shards writes in this one is whole with a prepare, and waits for the outcome: see
+//! [`crate::prepared`]. A large transaction's prepare has no writes. They come before it in parts, and are resolved or
+//! abandoned after it: see [`crate::provisional`].
 //!
 //! What a write replaces is 0 if it is not said, 1 for nothing, or value length + 2, timestamp (8), value.
 //!
@@ -44,13 +41,10 @@ use types::{Error, Result, Timestamp};
 
 const COMMIT: u8 = 1;
 const SPLIT: u8 = 2;
-const PART: u8 = 3;
-const FINISH: u8 = 4;
 const ABANDON: u8 = 5;
 const READ_LEASE: u8 = 6;
 const COMMIT_OVER: u8 = 7;
 const NAMED: u8 = 32;
-const PREPARE: u8 = 8;
 const OUTCOME: u8 = 9;
 const FORGET: u8 = 10;
 const FREEZE: u8 = 11;
@@ -58,14 +52,18 @@ const THAW: u8 = 12;
 const ABSORB: u8 = 13;
 const RENOUNCE: u8 = 14;
 const CLEAR: u8 = 15;
+const PART: u8 = 16;
+const RESOLVE: u8 = 17;
+const PREPARE: u8 = 18;
 
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     Commit(Commit),
     Split(Box<Split>),
-    Part(Part),
-    Finish(Finish),
+    Part(StagedPart),
+    Resolve(Resolve),
+    /// The parts of this transaction go: it does not commit.
     Abandon(CommitName),
     ReadLease(ReadLease),
     Prepare(Prepare),
@@ -114,21 +112,19 @@ pub struct CommitName(pub u128);
 
 /// Some of a large commit's writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Part {
+pub struct StagedPart {
     pub name: CommitName,
     pub number: u64,
-    /// As those of a commit, above those of the parts before.
-    pub writes: Vec<(Bytes, Option<Bytes>)>,
+    pub part: txn::Part,
 }
 
-/// A large commit is whole.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Finish {
+/// Parts of a transaction that is committed become versions. Those that are not there any more are passed over.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Resolve {
     pub name: CommitName,
-    /// Of the entries of all parts.
-    pub term: u64,
-    pub parts: u64,
     pub commit_ts: Timestamp,
+    /// In the order of their keys.
+    pub numbers: Vec<u64>,
 }
 
 /// What a transaction over several shards writes in this one.
@@ -139,9 +135,6 @@ pub struct Prepare {
     pub at: Timestamp,
     /// All shards that it writes, as the first and the last key that it writes in each.
     pub shards: Arc<[(Bytes, Bytes)]>,
-    /// Of the entries of the parts that hold the writes, if there are any.
-    pub term: u64,
-    pub parts: u64,
     /// As those of a commit; empty if they are in parts.
     pub writes: Vec<(Bytes, Option<Bytes>)>,
 }
@@ -213,7 +206,7 @@ impl Command {
             Command::Commit(commit) => commit.encode(),
             Command::Split(split) => split.encode(),
             Command::Part(part) => part.encode(),
-            Command::Finish(finish) => finish.encode(),
+            Command::Resolve(resolve) => resolve.encode(),
             Command::Abandon(name) => {
                 let mut out = vec![ABANDON];
                 name.put(&mut out);
@@ -242,8 +235,8 @@ impl Command {
             Some(COMMIT) => Commit::read(&mut reader).map(Command::Commit),
             Some(NAMED) => Commit::read_named(&mut reader).map(Command::Commit),
             Some(SPLIT) => Split::read(&mut reader).map(|split| Command::Split(Box::new(split))),
-            Some(PART) => Part::read(&mut reader).map(Command::Part),
-            Some(FINISH) => Finish::read(&mut reader).map(Command::Finish),
+            Some(PART) => StagedPart::read(&mut reader).map(Command::Part),
+            Some(RESOLVE) => Resolve::read(&mut reader).map(Command::Resolve),
             Some(ABANDON) => CommitName::read(&mut reader).map(Command::Abandon),
             Some(READ_LEASE) => ReadLease::read(&mut reader).map(Command::ReadLease),
             Some(PREPARE) => Prepare::read(&mut reader).map(Command::Prepare),
@@ -280,41 +273,53 @@ impl CommitName {
     }
 }
 
-impl Part {
+impl StagedPart {
+    /// See [`txn::Part::header`].
+    pub fn header(&self) -> StagedPart {
+        StagedPart {
+            part: self.part.header(),
+            ..*self
+        }
+    }
+
     fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(room(&self.writes) + 32);
+        let part = &self.part;
+        let mut out = Vec::with_capacity(part.first.len() + part.last.len() + part.body.len() + 64);
         out.push(PART);
         self.name.put(&mut out);
         put_varint(&mut out, self.number);
-        put_writes(&mut out, &self.writes);
+        part.put(&mut out);
         out
     }
 
     fn read(reader: &mut Reader) -> Option<Self> {
-        Some(Part {
+        Some(StagedPart {
             name: CommitName::read(reader)?,
             number: reader.varint()?,
-            writes: read_writes(reader)?,
+            part: txn::Part::read(reader)?,
         })
     }
 }
 
-impl Finish {
+impl Resolve {
     fn encode(&self) -> Vec<u8> {
-        let mut out = vec![FINISH];
+        let mut out = vec![RESOLVE];
         self.name.put(&mut out);
-        put_varint(&mut out, self.term);
-        put_varint(&mut out, self.parts);
         out.extend_from_slice(&self.commit_ts.0.to_le_bytes());
+        put_varint(&mut out, self.numbers.len() as u64);
+        self.numbers
+            .iter()
+            .for_each(|number| put_varint(&mut out, *number));
         out
     }
 
     fn read(reader: &mut Reader) -> Option<Self> {
-        Some(Finish {
+        Some(Resolve {
             name: CommitName::read(reader)?,
-            term: reader.varint()?,
-            parts: reader.varint()?,
             commit_ts: Timestamp(reader.u64()?),
+            numbers: (0..reader.varint()?)
+                .map(|_| reader.varint())
+                .collect::<Option<_>>()?,
         })
     }
 }
@@ -326,8 +331,6 @@ impl Prepare {
         self.name.put(&mut out);
         out.extend_from_slice(&self.at.0.to_le_bytes());
         put_shards(&mut out, &self.shards);
-        put_varint(&mut out, self.term);
-        put_varint(&mut out, self.parts);
         put_writes(&mut out, &self.writes);
         out
     }
@@ -339,8 +342,6 @@ impl Prepare {
             name,
             at,
             shards: read_shards(reader)?,
-            term: reader.varint()?,
-            parts: reader.varint()?,
             writes: read_writes(reader)?,
         })
     }
@@ -691,47 +692,35 @@ mod tests {
     }
 
     fn part() -> impl Strategy<Value = Command> {
-        (name(), any::<u64>(), commit(20, 300)).prop_map(|(name, number, commit)| {
-            let Command::Commit(commit) = commit else {
-                unreachable!("commits are made above");
-            };
-            let writes = commit.writes;
-            Command::Part(Part {
-                name,
-                number,
-                writes,
-            })
+        (name(), any::<u64>(), bytes(40), bytes(300)).prop_map(|(name, number, key, value)| {
+            let part = txn::Part::of(&[(key, Some(value))]).expect("a write");
+            Command::Part(StagedPart { name, number, part })
         })
     }
 
-    fn finish() -> impl Strategy<Value = Command> {
-        (name(), any::<u64>(), any::<u64>(), any::<u64>()).prop_map(|(name, term, parts, ts)| {
-            Command::Finish(Finish {
+    fn resolve() -> impl Strategy<Value = Command> {
+        (name(), any::<u64>(), any::<Vec<u64>>()).prop_map(|(name, ts, numbers)| {
+            Command::Resolve(Resolve {
                 name,
-                term,
-                parts,
                 commit_ts: Timestamp(ts),
+                numbers,
             })
         })
     }
 
     fn prepare() -> impl Strategy<Value = Command> {
         let shards = proptest::collection::vec((bytes(20), bytes(20)), 0..4);
-        (name(), any::<[u64; 3]>(), shards, commit(10, 100)).prop_map(
-            |(name, [at, term, parts], shards, commit)| {
-                let Command::Commit(commit) = commit else {
-                    unreachable!("commits are made above");
-                };
-                Command::Prepare(Prepare {
-                    name,
-                    at: Timestamp(at),
-                    shards: shards.into(),
-                    term,
-                    parts,
-                    writes: commit.writes,
-                })
-            },
-        )
+        (name(), any::<u64>(), shards, commit(10, 100)).prop_map(|(name, at, shards, commit)| {
+            let Command::Commit(commit) = commit else {
+                unreachable!("commits are made above");
+            };
+            Command::Prepare(Prepare {
+                name,
+                at: Timestamp(at),
+                shards: shards.into(),
+                writes: commit.writes,
+            })
+        })
     }
 
     fn outcome() -> impl Strategy<Value = Command> {
@@ -789,7 +778,7 @@ mod tests {
             commit(20, 300),
             split(),
             part(),
-            finish(),
+            resolve(),
             name().prop_map(Command::Abandon),
             read_lease(),
             prepare(),
@@ -812,7 +801,7 @@ mod tests {
 
         #[test]
         fn any_change_of_a_byte_is_noticed(
-            command in prop_oneof![commit(5, 10), split(), finish(), read_lease(), prepare(), outcome(), absorb(), clear()],
+            command in prop_oneof![commit(5, 10), split(), resolve(), read_lease(), prepare(), outcome(), absorb(), clear()],
             at in any::<prop::sample::Index>(),
             change in 1..=255u8,
         ) {
@@ -824,7 +813,7 @@ mod tests {
 
         #[test]
         fn random_bytes_never_panic(
-            kind in 0..17u8,
+            kind in 0..20u8,
             mut raw in proptest::collection::vec(any::<u8>(), 0..64),
         ) {
             let _ = Command::decode(&Bytes::from(raw.clone()));

@@ -28,8 +28,8 @@ mod store_loop;
 mod table_changes;
 
 pub use command::{
-    Absorb, Clear, Command, Commit, CommitName, Finish, Outcome, Part, Prepare, ReadLease,
-    Replaced, Split,
+    Absorb, Clear, Command, Commit, CommitName, Outcome, Prepare, ReadLease, Replaced, Resolve,
+    Split, StagedPart,
 };
 pub use lease_end::LeaseEnd;
 pub use local_shards::LocalShards;

@@ -9,7 +9,6 @@ mod deciding;
 mod large;
 
 use crate::lock_manager::LockManager;
-use crate::provisional::PartOptions;
 use crate::read_leases;
 use crate::replica::{Body, Frozen, Replica, Request, lease_moved};
 use crate::replicas::Replicas;
@@ -29,7 +28,7 @@ use txn::shard_server::{
     Answer, ConfirmRequest, Failure, Fate, Granted, LeaseId, Refusal, SentCommit, ShardServer,
 };
 use txn::{Queue, Waiting};
-use types::env::{Clock, Spawn};
+use types::env::Clock;
 use types::{Error, MaybeReady, Result, SqlState, StoreId, Timestamp};
 
 /// Neighbours that a refusal names at most. A map that lacks more is to be read anew.
@@ -49,8 +48,6 @@ pub struct LocalShards {
     pub time: Arc<NodeClock>,
     /// Reads below it are refused: their history may be gone.
     pub gc_threshold: Arc<AtomicU64>,
-    pub spawn: Arc<dyn Spawn>,
-    pub parts: PartOptions,
     pub read_leases: read_leases::Options,
     /// A known bug, to prove that the simulator finds it: a lock that stands now is said to stand for ever.
     pub skip_promises: bool,
@@ -404,7 +401,7 @@ impl ShardServer for LocalShards {
         MaybeReady::ready(newest)
     }
 
-    fn scan(&self, shard: ShardId, request: ScanRequest) -> Answer<ScanPage> {
+    fn scan(&self, shard: ShardId, mut request: ScanRequest) -> Answer<ScanPage> {
         if request.span.start >= request.span.end {
             return MaybeReady::ready(Ok(ScanPage::default()));
         }
@@ -413,6 +410,12 @@ impl ShardServer for LocalShards {
         let holds = move |replica: &Replica| replica.holds_span(&span.start, &span.end);
         if !holds(&replica) {
             return MaybeReady::ready(Err(self.mismatch(&replica)));
+        }
+        let border = replica.page_border(&request.span, request.reverse);
+        match &border {
+            Some(border) if request.reverse => request.span.start = border.clone(),
+            Some(border) => request.span.end = border.clone(),
+            None => {}
         }
         let keys = (request.span.start.clone(), Some(request.span.end.clone()));
         self.read_at(replica, request.at, keys, holds, move |engine| {
@@ -427,7 +430,7 @@ impl ShardServer for LocalShards {
             )?;
             Ok(ScanPage {
                 rows: page.rows,
-                resume: page.resume,
+                resume: page.resume.or(border),
             })
         })
     }
@@ -607,6 +610,10 @@ impl ShardServer for LocalShards {
         MaybeReady::ready(self.promise(&replica, &request))
     }
 
+    fn stage(&self, shard: ShardId, txn: TxnId, number: u64, part: txn::Part) -> Answer<()> {
+        self.stage_at(shard, txn, number, part)
+    }
+
     fn commit(
         &self,
         shard: ShardId,
@@ -615,20 +622,21 @@ impl ShardServer for LocalShards {
         locked_under: Option<LeaseId>,
     ) -> Answer<Committed> {
         let txn = request.txn;
-        let replica = ready!(self.replica(shard));
+        ready!(self.replica(shard));
         // The locks of a gateway that was given up are released; its commit may arrive all the same.
         if gateway != self.store && locked_under.is_some() && !self.locks.is_known(txn) {
             return MaybeReady::ready(Err(lease_moved().into()));
-        }
-        if self.parts.is_large(&request.writes) {
-            return self.commit_in_parts(replica, request, locked_under);
         }
         let submitted = check_writes(&request.writes).and_then(|()| {
             let request = Request {
                 txn,
                 read_at: request.read_at,
                 read_spans: request.read_spans,
-                body: Body::Whole(request.writes),
+                body: request
+                    .staged
+                    .into_iter()
+                    .next()
+                    .map_or(Body::Whole(request.writes), Body::Staged),
                 not_after: request.not_after,
                 reads_promised: request.reads_promised,
                 participants: request.participants,

@@ -179,6 +179,11 @@ impl LockManager {
         self.state.lock().table.is_known(txn)
     }
 
+    /// See [`LockTable::most_held`].
+    pub fn most_held(&self) -> usize {
+        self.state.lock().table.most_held()
+    }
+
     /// Keys locked, and waiters.
     pub fn counts(&self) -> (usize, usize) {
         let state = self.state.lock();

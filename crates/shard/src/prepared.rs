@@ -14,16 +14,22 @@
 //! and so does whoever locks or writes one. Nobody else does: it has no place in the [`txn::Sequencer`], and a slow
 //! shard of the transaction holds up only those who want its keys.
 //!
+//! Of a large transaction only the parts are waited for that are not resolved yet, and those go first (`replica/staging.rs`).
+//!
 //! # What is remembered
 //! An outcome is kept until all shards have applied it. Who asks for a transaction that is not known here is told that it is
 //! aborted, and that is remembered, too: a prepare that comes later is refused.
 //!
 //! All replicas keep this table, as they apply the log, so that a new lease holder has it at once.
 
+mod parts;
+
+pub use parts::Parts;
+
 use crate::command::{CommitName, Outcome, Prepare};
 use futures::channel::oneshot;
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use txn::kv::{Committed, Key, Span, Value, writes_catalog};
 use txn::{Footprint, TxnId};
@@ -55,6 +61,8 @@ pub struct Open {
 enum Keys {
     Single(Vec<Key>),
     Between(Key, Key),
+    /// See [`Prepared::staged`].
+    Staged,
 }
 
 /// See the module.
@@ -66,6 +74,8 @@ pub struct Prepared {
     /// The first and last keys of the others.
     spans: BTreeMap<CommitName, (Key, Key)>,
     outcomes: BTreeMap<CommitName, Outcome>,
+    /// Of large transactions, also of those that are not prepared yet. None is empty.
+    pub staged: BTreeMap<CommitName, Parts>,
 }
 
 /// What is known here of a transaction.
@@ -79,11 +89,10 @@ pub enum Known {
 impl Open {
     /// `ends`: the first and the last key that it writes here.
     pub fn new(prepare: &Prepare, ends: (Key, Key), is_applied: bool, since_nanos: u64) -> Self {
-        let few = prepare.parts == 0 && prepare.writes.len() <= SINGLE_KEYS;
-        let writes_catalog = match prepare.parts {
-            0 => writes_catalog(&prepare.writes),
+        let writes_catalog = match prepare.writes.is_empty() {
+            false => writes_catalog(&prepare.writes),
             // Perhaps: what the system keeps lies below all tables.
-            _ => ends.0[..] < key::table_prefix(key::FIRST_USER_TABLE_ID)[..],
+            true => ends.0[..] < key::table_prefix(key::FIRST_USER_TABLE_ID)[..],
         };
         Open {
             at: prepare.at,
@@ -94,9 +103,12 @@ impl Open {
             writes_catalog,
             catalog_before: Timestamp::ZERO,
             reply: None,
-            keys: match few {
-                true => Keys::Single(prepare.writes.iter().map(|(key, _)| key.clone()).collect()),
-                false => Keys::Between(ends.0, ends.1),
+            keys: match prepare.writes.len() {
+                0 => Keys::Staged,
+                1..=SINGLE_KEYS => {
+                    Keys::Single(prepare.writes.iter().map(|(key, _)| key.clone()).collect())
+                }
+                _ => Keys::Between(ends.0, ends.1),
             },
             waiting: Vec::new(),
         }
@@ -125,6 +137,8 @@ impl Open {
     /// For those who validate against it.
     pub fn footprint(&self) -> Footprint {
         match &self.keys {
+            // It was noted when its parts began to be resolved.
+            Keys::Staged => Footprint::default(),
             Keys::Single(keys) => Footprint::Keys(keys.clone().into()),
             Keys::Between(first, last) => Footprint::Ranges([(first.clone(), last.clone())].into()),
         }
@@ -144,6 +158,7 @@ impl Prepared {
 
     pub fn insert(&mut self, name: CommitName, open: Open) {
         match &open.keys {
+            Keys::Staged => {}
             Keys::Single(keys) => {
                 self.keys.extend(keys.iter().map(|key| (key.clone(), name)));
             }
@@ -208,14 +223,7 @@ impl Prepared {
 
     /// Waits for the outcome of a transaction that writes this key at or above `at`, if there is one.
     pub fn await_key(&mut self, key: &[u8], at: Timestamp) -> Option<oneshot::Receiver<()>> {
-        let single = self.keys.get(key).copied();
-        let between = || {
-            let holds = |(first, last): &(Key, Key)| first[..] <= *key && *key <= last[..];
-            let mut spans = self.spans.iter();
-            spans.find_map(|(name, span)| holds(span).then_some(*name))
-        };
-        let name = single.or_else(between)?;
-        self.wait_for(name, at)
+        self.await_range(key, Bound::Included(key), at)
     }
 
     /// The same of the keys from `start` to below `end`.
@@ -225,15 +233,38 @@ impl Prepared {
         end: &[u8],
         at: Timestamp,
     ) -> Option<oneshot::Receiver<()>> {
-        let name = self.in_span(start, end, at)?;
+        (start < end).then(|| self.await_range(start, Bound::Excluded(end), at))?
+    }
+
+    /// Waits for another transaction that writes among the parts of this one, if there is one.
+    pub fn await_parts(&mut self, name: CommitName) -> Option<oneshot::Receiver<()>> {
+        let in_part = |part: &txn::Part| {
+            self.in_range(&part.first, Bound::Included(&part.last), Timestamp::MAX)
+        };
+        let other = self.staged.get(&name)?.iter().find_map(in_part)?;
+        self.await_name(other)
+    }
+
+    fn await_range(
+        &mut self,
+        start: &[u8],
+        end: Bound<&[u8]>,
+        at: Timestamp,
+    ) -> Option<oneshot::Receiver<()>> {
+        let name = self.in_range(start, end, at)?;
+        if let Some(parts) = self.staged.get_mut(&name) {
+            parts.want(start, end);
+        }
         self.wait_for(name, at)
     }
 
     /// Where an open transaction writes into one of the spans.
     pub fn meeting(&self, spans: &[Span]) -> Option<Key> {
         let is_written = |span: &&Span| {
-            self.in_span(&span.start, &span.end, Timestamp::MAX)
-                .is_some()
+            span.start < span.end
+                && self
+                    .in_range(&span.start, Bound::Excluded(&span.end), Timestamp::MAX)
+                    .is_some()
         };
         spans
             .iter()
@@ -241,18 +272,24 @@ impl Prepared {
             .map(txn::conflict::somewhere_in)
     }
 
-    fn in_span(&self, start: &[u8], end: &[u8], at: Timestamp) -> Option<CommitName> {
-        if start >= end {
-            return None;
-        }
+    fn in_range(&self, start: &[u8], end: Bound<&[u8]>, at: Timestamp) -> Option<CommitName> {
         let counts = |name: &CommitName| self.open.get(name).is_some_and(|open| open.at <= at);
-        let range = (Bound::Included(start), Bound::Excluded(end));
+        let range = (Bound::Included(start), end);
         let mut single = self.keys.range::<[u8], _>(range).map(|(_, name)| *name);
-        let meets = |(first, last): &(Key, Key)| first[..] < *end && *start <= last[..];
+        let meets = |(first, last): &(Key, Key)| {
+            RangeBounds::<[u8]>::contains(&(Bound::Unbounded, end), &first[..])
+                && *start <= last[..]
+        };
         let mut between = self.spans.iter();
-        single.find(counts).or_else(|| {
-            between.find_map(|(name, span)| (meets(span) && counts(name)).then_some(*name))
-        })
+        single
+            .find(counts)
+            .or_else(|| {
+                between.find_map(|(name, span)| (meets(span) && counts(name)).then_some(*name))
+            })
+            .or_else(|| {
+                let mut staged = self.staged.iter().filter(|(name, _)| counts(name));
+                staged.find_map(|(name, parts)| parts.meeting(start, end).next().map(|_| *name))
+            })
     }
 
     /// Waits for another transaction that writes one of these keys, if there is one. `writes` are sorted.
@@ -281,7 +318,18 @@ impl Prepared {
         let name = single
             .copied()
             .filter(|name| *name != own)
-            .or_else(between)?;
+            .or_else(between)
+            .or_else(|| {
+                let mut staged = self
+                    .staged
+                    .iter_mut()
+                    .filter(|(name, _)| self.open.contains_key(name));
+                staged.find_map(|(name, parts)| {
+                    let mut keys = writes.iter().map(|(key, _)| key);
+                    keys.any(|key| parts.want(key, Bound::Included(key)))
+                        .then_some(*name)
+                })
+            })?;
         self.wait_for(name, Timestamp::MAX)
     }
 

@@ -58,10 +58,7 @@ impl Promises {
                 .iter()
                 .find(|(key, _)| meets(&promise.spans, key, key))
                 .map(|(key, _)| key.clone()),
-            Body::Parts(parts) => {
-                let ends = parts.ends.as_ref();
-                ends.and_then(|(first, last)| meeting(&promise.spans, first, last))
-            }
+            Body::Staged(staged) => meeting(&promise.spans, &staged.first, &staged.last),
         })
     }
 }

@@ -12,6 +12,7 @@ mod leasing;
 mod merging;
 mod reading;
 mod splitting;
+mod staging;
 
 pub use deciding::{Told, Unfinished};
 pub use errors::{lease_moved, unknown_outcome};
@@ -19,7 +20,7 @@ pub use merging::{Frozen, not_merged};
 pub use splitting::not_split;
 
 use crate::cleared::Cleared;
-use crate::command::{Command, Commit, CommitName, Finish, Part, Prepare};
+use crate::command::{Command, Commit, CommitName, Prepare};
 use crate::lock_manager::LockManager;
 use crate::metrics::{Metrics, seconds};
 use crate::prepared::{Open, Prepared};
@@ -41,7 +42,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use txn::conflict::Other;
-use txn::kv::{Changes, Committed, Key, Participants, Span, TxnId, Value};
+use txn::kv::{Changes, Committed, Key, Participants, Span, Staged, TxnId, Value};
 use txn::node_clock::NodeClock;
 use txn::shard_server::{Failure, LeaseId, Refusal};
 use txn::{ActiveSnapshots, Footprint, Sequencer};
@@ -143,8 +144,10 @@ struct State {
     offers: Offers,
     /// The lease was interrupted in this term, and until when it is waited for that it is confirmed.
     lapsed: Option<(LeaseId, Timestamp)>,
-    /// Who waits for parts of large commits to be applied, and is told in which term they stand.
-    parts: BTreeMap<(CommitName, u64), oneshot::Sender<Result<u64, Error>>>,
+    /// Who waits for parts of large commits to be applied.
+    parts: BTreeMap<(CommitName, u64), oneshot::Sender<Result<(), Error>>>,
+    /// How many parts the next entry resolves.
+    parts_at_once: usize,
     prepared: Prepared,
     /// Transactions whose outcome all shards have applied.
     forgotten: Vec<CommitName>,
@@ -153,21 +156,8 @@ struct State {
 /// What a commit writes.
 pub enum Body {
     Whole(Vec<(Key, Option<Value>)>),
-    /// All of it is in the log already.
-    Parts(Box<InParts>),
-}
-
-/// A large commit whose parts are applied.
-pub struct InParts {
-    pub name: CommitName,
-    pub term: u64,
-    pub parts: u64,
-    pub footprint: Footprint,
-    /// The first and the last key that it writes.
-    pub ends: Option<(Key, Key)>,
-    /// Which tables it writes.
-    pub tables: Vec<u32>,
-    pub writes_catalog: bool,
+    /// All of it is in the log already. It has participants.
+    Staged(Staged),
 }
 
 /// Why nothing can be committed any more.
@@ -235,7 +225,7 @@ impl Request {
     pub fn ends(&self) -> Option<(&Key, &Key)> {
         match &self.body {
             Body::Whole(writes) => Some((&writes.first()?.0, &writes.last()?.0)),
-            Body::Parts(parts) => parts.ends.as_ref().map(|(first, last)| (first, last)),
+            Body::Staged(staged) => Some((&staged.first, &staged.last)),
         }
     }
 }
@@ -273,6 +263,7 @@ impl Replica {
                 offers: Offers::default(),
                 lapsed: None,
                 parts: BTreeMap::new(),
+                parts_at_once: 2,
                 prepared: Prepared::default(),
                 forgotten: Vec::new(),
             }),
@@ -408,54 +399,6 @@ impl Replica {
         state.table_changes.between(span, after, upto)
     }
 
-    /// Queues a part of a large commit. What is returned completes once it is applied, and fails if it was
-    /// not put into the log or if nobody knows.
-    pub fn stage(
-        &self,
-        part: Part,
-        lease: LeaseId,
-    ) -> Result<oneshot::Receiver<Result<u64, Error>>, Failure> {
-        let (sender, applied) = oneshot::channel();
-        let mut state = self.state.lock();
-        state.check_open()?;
-        if !state.leads_on(lease) || state.frozen.is_some() {
-            return Err(lease_moved().into());
-        }
-        state.parts.insert((part.name, part.number), sender);
-        self.shared.store_loop.propose(Proposal {
-            shard: self.shard,
-            lease,
-            command: Command::Part(part),
-        });
-        Ok(applied)
-    }
-
-    /// A large commit will not be finished: what is in the log of it may go.
-    pub fn abandon_parts(&self, name: CommitName) {
-        let mut state = self.state.lock();
-        state.parts.retain(|(of, _), _| *of != name);
-        if let (Some(lease), None) = (state.last_lease(), &state.closed) {
-            self.shared.store_loop.propose(Proposal {
-                shard: self.shard,
-                lease,
-                command: Command::Abandon(name),
-            });
-        }
-    }
-
-    pub fn part_done(&self, name: CommitName, number: u64, term: u64) {
-        if let Some(waiting) = self.state.lock().parts.remove(&(name, number)) {
-            let _ = waiting.send(Ok(term));
-        }
-    }
-
-    /// A part never came into the log.
-    pub fn part_lost(&self, name: CommitName, number: u64, error: &Error) {
-        if let Some(waiting) = self.state.lock().parts.remove(&(name, number)) {
-            let _ = waiting.send(Err(error.clone()));
-        }
-    }
-
     /// Validates, gives the timestamp and queues, in one step. The disk has been asked about commits
     /// up to `checked`.
     pub fn submit(
@@ -467,9 +410,9 @@ impl Replica {
         now_nanos: u64,
     ) -> Result<Submit, Failure> {
         let (reply, answer) = oneshot::channel();
-        let (whole, writes_catalog) = match &request.body {
-            Body::Whole(writes) => (Some(Footprint::of(writes)), txn::kv::writes_catalog(writes)),
-            Body::Parts(parts) => (None, parts.writes_catalog),
+        let (footprint, writes_catalog) = match &request.body {
+            Body::Whole(writes) => (Footprint::of(writes), txn::kv::writes_catalog(writes)),
+            Body::Staged(staged) => (Footprint::default(), staged.may_write_catalog()),
         };
         let mut state = self.state.lock();
         state.check_open()?;
@@ -493,6 +436,9 @@ impl Replica {
         }
         if locked_under.is_some_and(|under| !lease.keeps_locks_of(under)) {
             return Err(lease_moved().into());
+        }
+        if let Body::Staged(staged) = &request.body {
+            state.check_staged(request.txn, staged)?;
         }
         if let Some(wait) = state.await_prepared(&request) {
             return Ok(Submit::Wait(wait, request));
@@ -544,8 +490,6 @@ impl Replica {
                 name,
                 at,
                 shards: participants.spans,
-                term: 0,
-                parts: 0,
                 writes: Vec::new(),
             };
             let ends = request
@@ -553,11 +497,7 @@ impl Replica {
                 .map(|(first, last)| (first.clone(), last.clone()));
             let prepare = match request.body {
                 Body::Whole(writes) => Prepare { writes, ..prepare },
-                Body::Parts(parts) => Prepare {
-                    term: parts.term,
-                    parts: parts.parts,
-                    ..prepare
-                },
+                Body::Staged(_) => prepare,
             };
             let mut open = Open::new(&prepare, ends.unwrap_or_default(), false, now_nanos);
             open.catalog_before = catalog_before;
@@ -571,35 +511,21 @@ impl Replica {
             reply,
             since_nanos: now_nanos,
         };
-        let footprint = match &mut request.body {
-            Body::Parts(parts) => Some(std::mem::take(&mut parts.footprint)),
-            Body::Whole(_) => whole,
+        let Body::Whole(writes) = request.body else {
+            return Err(Error::internal("a staged commit names no participants").into());
         };
-        let footprint = footprint.unwrap_or_default();
         self.newest.store(at.0, Ordering::Relaxed);
         state.sequencer.begin(at, footprint, committer);
         // Before the commit can be visible: a reader that sees it must find it here.
-        let command = match request.body {
-            Body::Whole(writes) => {
-                let keys = writes.iter().map(|(key, _)| key);
-                state.table_changes.note(keys, at);
-                Command::Commit(Commit {
-                    name: self.has_peers().then_some(CommitName(request.txn.0)),
-                    commit_ts: at,
-                    writes,
-                    replaced: Vec::new(),
-                })
-            }
-            Body::Parts(parts) => {
-                state.table_changes.note_tables(&parts.tables, at);
-                Command::Finish(Finish {
-                    name: parts.name,
-                    term: parts.term,
-                    parts: parts.parts,
-                    commit_ts: at,
-                })
-            }
-        };
+        state
+            .table_changes
+            .note(writes.iter().map(|(key, _)| key), at);
+        let command = Command::Commit(Commit {
+            name: self.has_peers().then_some(CommitName(request.txn.0)),
+            commit_ts: at,
+            writes,
+            replaced: Vec::new(),
+        });
         // The safe timestamp does not move: it was below this commit's and stays so. But a store
         // without open commits says "the last one given", which is still the right answer.
         self.shared.store_loop.propose(Proposal {

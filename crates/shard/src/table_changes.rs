@@ -75,18 +75,6 @@ impl TableChanges {
         }
     }
 
-    /// A commit at `at`, above all before it, writes so much of these tables that nobody wants to know the keys.
-    pub fn note_tables(&mut self, tables: &[u32], at: Timestamp) {
-        for table in tables {
-            self.watched.remove(table);
-            if self.last.len() >= REMEMBERED_TABLES && !self.last.contains_key(table) {
-                self.last.clear();
-                self.others = at;
-            }
-            self.last.insert(*table, at);
-        }
-    }
-
     /// A commit at or below `at`, perhaps below some that were noted before, writes what nobody knows.
     pub fn forget(&mut self, at: Timestamp) {
         self.last.clear();
@@ -216,11 +204,11 @@ mod tests {
     }
 
     #[test]
-    fn of_a_large_commit_only_the_tables_are_known() {
+    fn of_a_large_commit_no_key_is_known() {
         let mut changes = TableChanges::new(at(5));
         let span = rows(7, 0, 100);
         assert_eq!(changes.between(&span, at(5), at(5)), none());
-        changes.note_tables(&[6, 7], at(10));
+        changes.forget(at(10));
         assert_eq!(changes.between(&span, at(9), at(20)), Changes::Unknown);
         assert_eq!(changes.between(&span, at(10), at(20)), none());
     }

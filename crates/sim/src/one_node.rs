@@ -25,12 +25,12 @@ use consensus::GroupOptions;
 use futures::executor::block_on;
 use node::{Options, Store};
 use parking_lot::Mutex;
-use shard::provisional::PartOptions;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::SimDisk;
+use txn::PartOptions;
 use txn::kv::{Isolation, ReadScope, Span};
 use txn::{Coordinator, Limits};
 use types::SqlState;
@@ -319,10 +319,18 @@ impl World {
 pub(crate) fn small_parts(drawn: usize) -> PartOptions {
     match drawn % 2 {
         0 => PartOptions {
-            whole_bytes: 60,
+            whole_bytes: 350,
             part_bytes: 1 + drawn / 2,
         },
         _ => PartOptions::default(),
+    }
+}
+
+/// Where commits are cut small, transactions spill early, too.
+pub(crate) fn limits_for(parts: PartOptions) -> Limits {
+    Limits {
+        spill_bytes: parts.whole_bytes,
+        ..Limits::default()
     }
 }
 

@@ -42,8 +42,8 @@ impl ReadView {
                 end: end.into(),
             });
         }
-        if let Some(own) = self.overlay.as_ref().and_then(|o| o.get(key)) {
-            return MaybeReady::ready(Ok(own));
+        if let Some(own) = self.overlay.as_ref().and_then(|o| o.get(key).transpose()) {
+            return MaybeReady::ready(own);
         }
         match self.shards.get(key, self.at) {
             MaybeReady::Ready(result) => {
@@ -120,7 +120,7 @@ impl ReadView {
                 })
                 .await?;
             let page = match &self.overlay {
-                Some(own) => own.merge(page, &span, reverse, limit, limit_bytes),
+                Some(own) => own.merge(page, &span, reverse, limit, limit_bytes)?,
                 None => page,
             };
             match &page.resume {

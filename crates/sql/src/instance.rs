@@ -56,6 +56,7 @@ impl InstanceOptions {
         Limits {
             transaction_bytes: self.transaction_memory_bytes / 4 * 3,
             node_bytes: self.transaction_memory_bytes,
+            ..Limits::default()
         }
     }
 }

@@ -68,6 +68,15 @@ impl DiskSpace {
         } else {
             self.reserve_bytes
         };
+        self.require(reserve, bytes)
+    }
+
+    /// Refuses so many bytes when they would eat into the reserve.
+    pub fn check_room(&self, bytes: u64) -> Result<()> {
+        self.require(self.reserve_bytes, bytes)
+    }
+
+    fn require(&self, reserve: u64, bytes: u64) -> Result<()> {
         let free = self.measure()?.0;
         if free < reserve.saturating_add(bytes) {
             self.refused.store(true, Ordering::Relaxed);

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use std::fmt;
 use std::ops::Bound;
+use types::env::{MemoryFile, ScratchFile};
 
 /// The four keyspaces of a store (architecture, "Storage: current and history apart").
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -11,7 +12,7 @@ pub enum Keyspace {
     Data,
     /// (user key, descending timestamp) → an older version.
     History,
-    /// Provisional writes of transactions over several shards.
+    /// (user key, transaction) → provisional writes of a large transaction, from that key on.
     Intents,
     /// Log entries, hard state, applied index, shard descriptors, store identity.
     Raft,
@@ -119,6 +120,27 @@ pub trait Engine: Send + Sync + 'static {
     /// Applies the batch atomically. Survives a process crash only once [`Engine::sync`] returned,
     /// and then so does every batch written before it.
     fn write(&self, batch: WriteBatch) -> Result<()>;
+
+    /// Like [`Engine::write`] for many values of one keyspace in ascending order of their keys, which the engine may make
+    /// a table of at once.
+    fn write_sorted(&self, batch: WriteBatch) -> Result<()> {
+        self.write(batch)
+    }
+
+    /// Frees the space of [`Keyspace::Intents`], all of whose keys are deleted. `false`: not now.
+    fn reclaim_intents(&self) -> Result<bool> {
+        Ok(true)
+    }
+
+    /// [`Error::DiskFull`] unless so many bytes are free beside the reserve.
+    fn check_room(&self, _bytes: u64) -> Result<()> {
+        Ok(())
+    }
+
+    /// A new one, on the same disk.
+    fn scratch_file(&self) -> Result<Box<dyn ScratchFile>> {
+        Ok(Box::new(MemoryFile::default()))
+    }
 
     /// Makes all batches written so far durable (one fsync).
     fn sync(&self) -> Result<()>;

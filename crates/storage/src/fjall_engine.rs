@@ -17,6 +17,8 @@
 //! that writers go on while the disk works. `fdatasync` suffices: it also writes the file's size and
 //! block map where reading the data needs them.
 //!
+//! A large sorted batch ([`Engine::write_sorted`]) passes journal and memtables by: it is written once, as a table.
+//!
 //! When flushes or compactions lag behind, the writer waits, before fjall would make it wait.
 //!
 //! # What is checked
@@ -37,6 +39,7 @@
 mod folder;
 mod opened;
 mod options;
+mod scratch;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -58,6 +61,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
+use types::env::ScratchFile;
 
 const STORE_FOLDER: &str = "store";
 /// fjall's limit: a key's length is 16 bits in the journal.
@@ -68,13 +72,20 @@ const BACKLOG_PAUSE: Duration = Duration::from_millis(5);
 const FLUSH_LEAST_BYTES: u64 = 1 << 20;
 /// Half of fjall's limit of 32 bits, so that no sum on the way overflows.
 const ENGINE_VALUE_MAX_BYTES: usize = 1 << 31;
+/// From so many bytes on a sorted batch becomes a table, which takes several syncs.
+const TABLE_LEAST_BYTES: u64 = 256 << 10;
+/// Less of deleted provisional writes is left to compactions.
+const RECLAIM_LEAST_BYTES: u64 = 16 << 20;
+/// Below all keys of `intents`, and written with each deletion there. fjall 3.1 removes a journal once each keyspace has a table with
+/// an entry as new as its last one in the journal; in a keyspace that has become empty that would never be so.
+const INTENTS_ANCHOR: &[u8] = b"\0\0anchor";
 
 pub struct FjallEngine {
     options: FjallOptions,
     store: PathBuf,
     /// `None` only for the moment of reopening, under the write lock, and after that failed.
     opened: RwLock<Option<Arc<Opened>>>,
-    space: DiskSpace,
+    space: Arc<DiskSpace>,
     /// Serialises writers, so that numbers rise in journal order. Holds the bytes written since the
     /// last look at the backlog.
     writer: Mutex<u64>,
@@ -118,7 +129,7 @@ impl FjallEngine {
             options,
             store,
             opened: RwLock::new(Some(Arc::new(opened))),
-            space,
+            space: Arc::new(space),
             writer: Mutex::new(0),
             committed: AtomicU64::new(batch),
             syncer: Mutex::new(Syncer {
@@ -205,6 +216,12 @@ impl FjallEngine {
         let opened = self.opened()?;
         let mut target =
             fjall::OwnedWriteBatch::with_capacity(opened.database.clone(), batch.ops.len() + 1);
+        let deletes_intents = |(keyspace, _, value): &(_, _, Option<_>)| {
+            *keyspace == Keyspace::Intents && value.is_none()
+        };
+        if batch.ops.iter().any(deletes_intents) {
+            target.insert(&opened.intents, INTENTS_ANCHOR, []);
+        }
         for (keyspace, key, value) in batch.ops {
             let keyspace = opened.keyspace(keyspace);
             match value {
@@ -348,6 +365,55 @@ impl Engine for FjallEngine {
             self.wait_for_backlog()?;
         }
         self.commit(batch)
+    }
+
+    fn write_sorted(&self, batch: WriteBatch) -> Result<()> {
+        if batch.bytes() < TABLE_LEAST_BYTES || self.ended.load(Ordering::Relaxed) {
+            return self.write(batch);
+        }
+        // The usual way leads to flushes, which start compactions and add runs no faster than those take them.
+        if self.opened()?.needs_compaction(batch.ops[0].0) {
+            return self.write(batch);
+        }
+        check_sizes(&batch)?;
+        let _writer = self.writer.lock();
+        self.space.admit(&batch)?;
+        // The table is durable at once, so all that comes before it must be.
+        self.sync()?;
+        let opened = self.opened()?;
+        opened.ingest(batch).map_err(|error| match error {
+            fjall::Error::Poisoned => self.poisoned(),
+            error => match opened.map_error(error, None) {
+                full @ Error::DiskFull(_) => full,
+                other => self.fail(other),
+            },
+        })
+    }
+
+    fn reclaim_intents(&self) -> Result<bool> {
+        let opened = self.opened()?;
+        if opened.intents.disk_space() < RECLAIM_LEAST_BYTES {
+            return Ok(true);
+        }
+        let _writer = self.writer.lock();
+        // A crash must not bring back what refers to them.
+        self.sync()?;
+        if !opened.drop_intents()? {
+            return Ok(false);
+        }
+        // Any deletion brings the anchor back.
+        let mut batch = WriteBatch::default();
+        batch.delete(Keyspace::Intents, &[0u8, 0][..]);
+        self.commit(batch).map(|()| true)
+    }
+
+    fn check_room(&self, bytes: u64) -> Result<()> {
+        self.space.check_room(bytes)
+    }
+
+    fn scratch_file(&self) -> Result<Box<dyn ScratchFile>> {
+        let file = scratch::UnnamedFile::create(&self.store, Arc::clone(&self.space))?;
+        Ok(Box::new(file))
     }
 
     fn sync(&self) -> Result<()> {

@@ -63,7 +63,7 @@ mod tests;
 pub use apply::{Applier, apply, apply_sorted};
 pub use codec::MAX_KEY_BYTES;
 pub use scan::{Page, Row, Rows, scan, visit};
-pub use span::{is_damaged, span_ranges};
+pub use span::{intent_key, is_damaged, replica_ranges, span_ranges};
 
 pub(crate) use codec::{
     Present, Version, decode_history_key, decode_history_value, decode_version, encode_tombstone,

@@ -76,6 +76,10 @@ const DIFFERENT: &[(&str, &str)] = &[
     ("interval(0) '", "the precision of a literal counts"),
     ("U&'", "what it says is text like any other"),
     ("'multi'", "a literal goes on in the next line"),
+    (
+        r"'\'''",
+        "a string that would be printed as another one is an E string",
+    ),
     ("LIKE ANY", "LIKE is an operator like others"),
     (
         "(VALUES (7))",
@@ -108,6 +112,10 @@ fn trees_are_those_of_sqlparser() {
 const NOT_WRITTEN: &[(&str, &str)] = &[
     ("FOR NO KEY UPDATE", "stands as a name in FOR UPDATE"),
     ("FOR UPDATE OF f, g", "the same"),
+    (
+        "int UNIQUE NULLS NOT DISTINCT",
+        "is printed for a table's constraint only",
+    ),
     ("SEQUENCE NAME", "stands as a comment"),
     ("CREATE UNLOGGED", "stands as another dialect's word"),
 ];

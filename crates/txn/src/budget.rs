@@ -12,7 +12,7 @@ use types::{Error, Result, SqlState};
 const STEP_BYTES: usize = 64 << 10;
 
 /// From here on the memory of a transaction that is over is freed where no session waits for it.
-const LARGE_BYTES: usize = 1 << 20;
+pub(crate) const LARGE_BYTES: usize = 1 << 20;
 
 /// Counts what all transactions of a node have taken.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ impl Charge {
                 SqlState::OUT_OF_MEMORY,
                 format!("the transaction needs more than {limit} bytes of memory"),
             )
-            .hint("Commit in smaller steps, or raise the memory limit per transaction."));
+            .hint("Release savepoints that are not needed any more, commit in smaller steps, or raise --memory-limit."));
         }
         if used > self.reserved {
             let more = (used - self.reserved).next_multiple_of(STEP_BYTES);
@@ -85,6 +85,13 @@ impl Charge {
 
     pub(crate) fn remove(&mut self, bytes: usize) {
         self.used = self.used.saturating_sub(bytes);
+    }
+
+    /// Lets other transactions have what this one has reserved and does not use.
+    pub(crate) fn shrink(&mut self, node: &NodeBudget) {
+        let kept = self.reserved.min(self.used + LARGE_BYTES);
+        node.give_back(self.reserved - kept);
+        self.reserved = kept;
     }
 
     pub(crate) fn is_taken(&self) -> bool {

@@ -7,16 +7,18 @@ use crate::snapshots::ActiveSnapshots;
 use crate::transaction::Transaction;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use types::env::Env;
+use types::env::{Env, Scratch};
 use types::{MaybeReady, Result, Timestamp};
 
-/// Memory that transactions may take before they are refused (53200).
+/// Memory that transactions may take. Their writes go to disk before that is used up; what does not fit even so is refused (53200).
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Buffered writes, locks and read set of one transaction, in bytes.
     pub transaction_bytes: usize,
     /// The same of all transactions of this gateway.
     pub node_bytes: usize,
+    /// A transaction's writes go to disk when they take so many bytes, or a quarter of its memory.
+    pub spill_bytes: usize,
 }
 
 impl Default for Limits {
@@ -24,6 +26,8 @@ impl Default for Limits {
         Limits {
             transaction_bytes: 512 << 20,
             node_bytes: 1 << 30,
+            // A spill takes some ten milliseconds.
+            spill_bytes: 24 << 20,
         }
     }
 }
@@ -39,6 +43,7 @@ pub(crate) struct Shared {
     pub(crate) shards: Arc<dyn Shards>,
     pub(crate) budget: NodeBudget,
     pub(crate) limits: Limits,
+    pub(crate) scratch: Option<Scratch>,
     pub(crate) snapshots: Arc<ActiveSnapshots>,
     /// Upper half of all transaction ids of this life of the gateway.
     incarnation: u64,
@@ -46,12 +51,24 @@ pub(crate) struct Shared {
 }
 
 impl Coordinator {
+    /// For transactions that fit into memory.
     pub fn new(shards: Arc<dyn Shards>, env: Env, limits: Limits) -> Self {
+        Self::with_scratch(shards, env, limits, None)
+    }
+
+    /// `scratch`: where the writes of large transactions wait. It needs shards that take commits in parts.
+    pub fn with_scratch(
+        shards: Arc<dyn Shards>,
+        env: Env,
+        limits: Limits,
+        scratch: Option<Scratch>,
+    ) -> Self {
         Coordinator {
             shared: Arc::new(Shared {
                 shards,
                 budget: NodeBudget::new(limits.node_bytes),
                 limits,
+                scratch,
                 snapshots: Arc::default(),
                 incarnation: env.rng.next_u64(),
                 next: AtomicU64::new(1),

@@ -88,6 +88,13 @@ impl FreshBuilder {
         self.ends.push((self.key_end, self.bytes.len()));
     }
 
+    /// The row's key is complete, and this is its value.
+    pub fn end_with(&mut self, value: &[u8]) {
+        self.end_key();
+        self.bytes.extend_from_slice(value);
+        self.end_value();
+    }
+
     pub fn is_empty(&self) -> bool {
         self.ends.is_empty()
     }
@@ -122,12 +129,17 @@ impl FreshBuilder {
             all.shrink_to_fit();
         }
         let all = Bytes::from(all);
-        let key = |row: &usize| all.slice(self.start(*row)..self.ends[*row].0);
+        // Apart from the values, since locks keep them for longer.
+        let place = |row: &usize| self.start(*row)..self.ends[*row].0;
+        let keys: Vec<&[u8]> = order.iter().map(|row| &all[place(row)]).collect();
+        let mut keys = Bytes::from(keys.concat());
+        let bytes = all.len();
+        let key = |row: &usize| keys.split_to(place(row).len());
         let value = |row: &usize| all.slice(self.ends[*row].0..self.ends[*row].1);
         Some(FreshRows {
             keys: order.iter().map(key).collect(),
             values: order.iter().map(value).collect(),
-            bytes: all.len(),
+            bytes,
         })
     }
 

@@ -42,16 +42,18 @@ mod roll_call;
 mod scans;
 mod search;
 mod snapshot;
+mod staging;
 #[cfg(test)]
 mod tests;
 mod touched;
 
 use crate::kv::{
     Changes, CommitRequest, Committed, Key, LockMode, Opened, Opening, ReadScope, ScanPage,
-    ScanRequest, Shards, Span, TxnId, Value, Version, Visitor, WaitPolicy,
+    ScanRequest, Shards, Span, Staged, TxnId, Value, Version, Visitor, WaitPolicy,
 };
 use crate::node_clock::NodeClock;
 use crate::shard_server::ShardServer;
+use crate::{Overlay, PartOptions};
 use asking::Shared;
 pub use asking::{Connect, MapSource};
 pub use search::PATIENCE;
@@ -64,6 +66,7 @@ use types::{MaybeReady, Result, StoreId, Timestamp};
 /// See the module. One per node.
 pub struct Gateway {
     shared: Arc<Shared>,
+    parts: PartOptions,
 }
 
 impl Gateway {
@@ -84,7 +87,13 @@ impl Gateway {
             shared: Arc::new(Shared::new(
                 store, local, router, connect, node, env, patience,
             )),
+            parts: PartOptions::default(),
         }
+    }
+
+    /// Cuts commits otherwise than by default.
+    pub fn with_parts(self, parts: PartOptions) -> Self {
+        Gateway { parts, ..self }
     }
 
     /// Starts the roll calls and the search for deadlocks, which end when the gateway is dropped. A cluster of one node needs
@@ -212,6 +221,18 @@ impl Shards for Gateway {
 
     fn unlock_all(&self, txn: TxnId) {
         self.shared.unlock_all(txn);
+    }
+
+    fn whole_commit_bytes(&self) -> usize {
+        self.parts.whole_bytes
+    }
+
+    fn stage(&self, txn: TxnId, writes: Overlay) -> MaybeReady<Result<Vec<Staged>>> {
+        MaybeReady::pending(Arc::clone(&self.shared).stage(txn, writes, self.parts.part_bytes))
+    }
+
+    fn resolved(&self, txn: TxnId, staged: Vec<Staged>) -> MaybeReady<()> {
+        MaybeReady::pending(Arc::clone(&self.shared).resolved(txn, staged))
     }
 
     fn commit(&self, request: CommitRequest) -> MaybeReady<Result<Committed>> {

@@ -4,12 +4,15 @@
 //! process, where most answers are ready at once, or another one. Every call therefore names its keys
 //! and returns a [`MaybeReady`]. Several gateways may stand over the same shards.
 
+use crate::overlay::Overlay;
 use bytes::Bytes;
 use std::sync::Arc;
 use types::{MaybeReady, Result, Timestamp, key};
 
 pub type Key = Bytes;
 pub type Value = Bytes;
+/// `None` deletes.
+pub type Write = (Key, Option<Value>);
 
 /// A half-open span of keys: `start <= key < end`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -137,12 +140,29 @@ pub struct CommitRequest {
     pub read_spans: Vec<Span>,
     /// Sorted, one entry per key; `None` deletes.
     pub writes: Vec<(Key, Option<Value>)>,
+    /// In place of `writes`: what was staged in each shard, in the order of keys. A shard is told of its own only.
+    pub staged: Vec<Staged>,
     /// What other shards have promised ends there: the commit must not be above it.
     pub not_after: Timestamp,
     /// What it has read is promised, too: it must not wait for whoever is promised what it writes.
     pub reads_promised: bool,
     /// `None`: it writes no other shard, and is committed in one step. Else it is prepared, and waits for the others.
     pub participants: Option<Participants>,
+}
+
+/// The writes of a large transaction in one shard, which has them in its log: see [`Shards::stage`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Staged {
+    pub first: Key,
+    pub last: Key,
+    /// How many parts they are.
+    pub parts: u64,
+}
+
+impl Staged {
+    pub fn may_write_catalog(&self) -> bool {
+        !key::is_user_key(&self.first)
+    }
 }
 
 /// All shards that a transaction writes, as each of them is told.
@@ -162,6 +182,7 @@ impl CommitRequest {
             read_at: self.read_at,
             read_spans: self.read_spans.clone(),
             writes: self.writes.clone(),
+            staged: self.staged.clone(),
             not_after: self.not_after,
             reads_promised: self.reads_promised,
             participants: self.participants.clone(),
@@ -170,7 +191,15 @@ impl CommitRequest {
 
     /// See [`writes_catalog`].
     pub fn writes_catalog(&self) -> bool {
-        writes_catalog(&self.writes)
+        writes_catalog(&self.writes) || self.staged.iter().any(Staged::may_write_catalog)
+    }
+
+    /// The first and the last key that it writes.
+    pub fn ends(&self) -> Option<(&Key, &Key)> {
+        match self.staged.first().zip(self.staged.last()) {
+            Some((first, last)) => Some((&first.first, &last.last)),
+            None => Some((&self.writes.first()?.0, &self.writes.last()?.0)),
+        }
     }
 }
 
@@ -326,6 +355,24 @@ pub trait Shards: Send + Sync + 'static {
 
     /// Releases all locks of `txn` (end of transaction).
     fn unlock_all(&self, txn: TxnId);
+
+    /// Writes that take more bytes of memory than this are to be staged before their commit.
+    fn whole_commit_bytes(&self) -> usize {
+        usize::MAX
+    }
+
+    /// Puts all writes of a transaction into the logs of their shards, part by part, for [`CommitRequest::staged`]. That commits
+    /// nothing: the future may be dropped, and [`Shards::unlock_all`] removes them. Once for a transaction.
+    fn stage(&self, _txn: TxnId, _writes: Overlay) -> MaybeReady<Result<Vec<Staged>>> {
+        MaybeReady::ready(Err(types::Error::internal(
+            "these shards take whole commits only",
+        )))
+    }
+
+    /// See [`crate::Transaction::resolved`].
+    fn resolved(&self, _txn: TxnId, _staged: Vec<Staged>) -> MaybeReady<()> {
+        MaybeReady::ready(())
+    }
 
     /// Commits durably, and returns once the commit is visible to [`Shards::read_timestamp`].
     /// An error of state 40003 means that the outcome is unknown.

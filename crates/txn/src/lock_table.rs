@@ -39,6 +39,12 @@
 //! the key becomes an ordinary lock of its holder first, and all rules above apply to it. Batches
 //! are held until the end of the transaction.
 //!
+//! # Escalation
+//! Once a transaction has more row locks than [`LockLimits`] allows, its further ones are kept as spans (`spans`) until it
+//! ends. It still asks for each key, and waits for those who hold that key only. But others cannot tell which keys of a span it
+//! has, so they wait for it at all of them. An entry of the table notes whose spans cover its key when it is made;
+//! a span that grows over it later counts there only if that very key is asked for.
+//!
 //! # What it does not do
 //! It does not know whom its transactions wait for at other stores: cycles over several are found by `gateway/deadlocks.rs`,
 //! to which [`LockTable::queues`] tells who waits here.
@@ -48,6 +54,7 @@
 //! which were only buffered.
 
 mod queues;
+mod spans;
 
 use crate::deadlock;
 use crate::kv::{self, LockMode, TxnId};
@@ -55,7 +62,8 @@ use crate::runs::Runs;
 pub use queues::{Queue, Waiting};
 use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
-use std::collections::VecDeque;
+use spans::LockedSpans;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use types::{Error, Result, SqlState, key};
 
@@ -94,13 +102,13 @@ pub enum Acquire {
     Wait(Ticket),
 }
 
-/// How much memory locks may take before they are refused (53200).
+/// How much memory locks may take.
 #[derive(Clone, Copy, Debug)]
 pub struct LockLimits {
-    /// Locks one transaction may hold. A million rows updated at once is more than a good
-    /// transaction does, and takes about 150 MB here.
+    /// Locks of one transaction that are kept one by one. A million take about 150 MB.
     pub locks_per_transaction: usize,
-    /// Bytes of the whole table, keys and overhead.
+    /// Bytes of the whole table, keys and overhead. From half of it on, transactions with many locks are escalated; beyond
+    /// it locks are refused (53200).
     pub table_bytes: usize,
 }
 
@@ -116,8 +124,12 @@ impl Default for LockLimits {
 /// What a lock costs beside its key: two map slots, a holder, a reference count (measured order of
 /// magnitude, for the limit only).
 const LOCK_OVERHEAD_BYTES: usize = 144;
-/// The same for a key in a batch, whose bytes belong to the write buffer.
-const BATCHED_LOCK_BYTES: usize = 40;
+/// The same for a key in a batch, with the bytes of a usual key.
+const BATCHED_LOCK_BYTES: usize = 56;
+/// A transaction with fewer locks is not escalated for what others hold.
+const MANY_LOCKS: usize = 1024;
+/// Nor is one with less than this part of the table, until three quarters are taken.
+const FAIR_SHARE: usize = 32;
 
 type Key = Arc<[u8]>;
 
@@ -141,10 +153,21 @@ type Lock = (TxnId, LockMode);
 #[derive(Default)]
 struct Entry {
     holders: SmallVec<[Lock; 1]>,
+    /// Transactions that may hold it by a span. Some may have ended, if there is no queue.
+    spanning: Box<[Lock]>,
     queue: VecDeque<Waiter>,
 }
 
 impl Entry {
+    fn forget_ended(&mut self, escalated: &BTreeMap<TxnId, LockedSpans>) {
+        if !self.spanning.is_empty() {
+            let spanning = self.spanning.iter().copied();
+            self.spanning = spanning
+                .filter(|(txn, _)| escalated.contains_key(txn))
+                .collect();
+        }
+    }
+
     fn held_by(&self, txn: TxnId) -> Option<usize> {
         self.holders.iter().position(|(holder, _)| *holder == txn)
     }
@@ -159,7 +182,12 @@ impl Entry {
     fn blockers(&self, (txn, mode): Lock, ahead: usize) -> impl Iterator<Item = TxnId> + '_ {
         let waiting = self.queue.iter().take(ahead);
         let waiting = waiting.map(|waiter| (waiter.txn, waiter.mode));
-        let others = self.holders.iter().copied().chain(waiting);
+        let others = self
+            .holders
+            .iter()
+            .chain(&self.spanning)
+            .copied()
+            .chain(waiting);
         others
             .filter(move |(_, other)| other.conflicts_with(mode))
             .map(|(other, _)| other)
@@ -195,6 +223,7 @@ pub struct LockTable {
     waits: FxHashMap<Ticket, (TxnId, Key)>,
     /// Of each transaction that has some. Few: bulk loads.
     batched: Vec<Batched>,
+    escalated: BTreeMap<TxnId, LockedSpans>,
     /// A session with several names has been here: see [`crate::AdvisoryLocks`].
     has_relatives: bool,
     next_ticket: u64,
@@ -216,10 +245,7 @@ impl LockTable {
         if self.grant_at_once(txn, key, mode)? {
             return Ok(Acquire::Granted);
         }
-        let Some((shared, entry)) = self.keys.get_key_value(key) else {
-            return Err(Error::internal("a lock without a holder has a queue"));
-        };
-        let key = Arc::clone(shared);
+        let (key, entry) = self.entry(key);
         let upgrade = entry.held_for(txn);
         let ticket = Ticket(self.next_ticket);
         self.next_ticket += 1;
@@ -243,7 +269,13 @@ impl LockTable {
         if let Some(cycle) = self.find_cycle(txn) {
             // The requester is the victim. No other waiter can profit: they are as they were before.
             self.cancel(ticket);
-            return Err(deadlock::error(cycle.iter().map(Edge::wait)));
+            let error = deadlock::error(cycle.iter().map(Edge::wait));
+            return Err(match cycle.iter().any(|edge| self.escalated.contains_key(&edge.blocking)) {
+                true => error.hint(
+                    "A transaction with very many rows also locks the keys between them. Run such transactions one after the other, or raise --memory-limit.",
+                ),
+                false => error,
+            });
         }
         Ok(Acquire::Wait(ticket))
     }
@@ -265,13 +297,19 @@ impl LockTable {
         if known || self.batched.iter().any(|b| b.keys.holds_any(keys)) {
             return Ok(false);
         }
+        let (Some(first), Some(last)) = (keys.first(), keys.last()) else {
+            return Ok(true);
+        };
+        if self.spanning(first, last).any(|(other, _)| other != txn) {
+            return Ok(false);
+        }
+        if let Some(spans) = self.escalate(txn, keys.len()) {
+            spans.add(first, last, LockMode::Exclusive);
+            return Ok(true);
+        }
         let place = self.batched.iter().position(|batched| batched.txn == txn);
-        let held = place.map_or(0, |place| self.batched[place].keys.len())
-            + self.transactions.get(&txn).map_or(0, |h| h.keys.len());
         let bytes = keys.len() * BATCHED_LOCK_BYTES;
-        if held + keys.len() > self.limits.locks_per_transaction
-            || self.bytes + bytes > self.limits.table_bytes
-        {
+        if self.bytes + bytes > self.limits.table_bytes {
             return Err(out_of_locks());
         }
         let place = place.unwrap_or_else(|| {
@@ -281,17 +319,75 @@ impl LockTable {
             });
             self.batched.len() - 1
         });
-        let added = self.batched[place].keys.add(Arc::clone(keys)).is_ok();
-        if added {
-            self.bytes += bytes;
+        match self.batched[place].keys.add(Arc::clone(keys)) {
+            Ok(()) => self.bytes += bytes,
+            // Its batches overlap too much to be searched.
+            Err(_) => {
+                for key in keys.iter() {
+                    let granted = self.grant_at_once(txn, key, LockMode::Exclusive)?;
+                    assert!(granted, "the keys were found free");
+                }
+            }
         }
-        Ok(added)
+        Ok(true)
+    }
+
+    /// The transaction's spans, if it is escalated already or must be for `more` locks.
+    fn escalate(&mut self, txn: TxnId, more: usize) -> Option<&mut LockedSpans> {
+        let room = self.limits.table_bytes;
+        let most = match self.bytes {
+            bytes if bytes <= room / 2 => usize::MAX,
+            bytes if bytes <= room / 4 * 3 => {
+                MANY_LOCKS.max(room / FAIR_SHARE / LOCK_OVERHEAD_BYTES)
+            }
+            _ => MANY_LOCKS,
+        };
+        let most = most.min(self.limits.locks_per_transaction);
+        // Most of the time all transactions together have fewer.
+        if self.len() + more > most {
+            let batched = self.batched.iter().find(|batched| batched.txn == txn);
+            let held = batched.map_or(0, |batched| batched.keys.len())
+                + self
+                    .transactions
+                    .get(&txn)
+                    .map_or(0, |held| held.keys.len());
+            if held + more > most {
+                return Some(self.escalated.entry(txn).or_default());
+            }
+        }
+        self.escalated.get_mut(&txn)
+    }
+
+    /// The transactions whose spans reach into the keys from `first` to `last`.
+    fn spanning(&self, first: &[u8], last: &[u8]) -> impl Iterator<Item = Lock> {
+        let escalated = self.escalated.iter();
+        escalated.filter_map(move |(txn, spans)| Some((*txn, spans.mode(first, Some(last))?)))
+    }
+
+    /// Makes it if there is none; the caller adds a holder or a waiter.
+    fn entry(&mut self, key: &[u8]) -> (Key, &mut Entry) {
+        let (shared, spanning) = match self.keys.get_key_value(key) {
+            Some((shared, _)) => (Arc::clone(shared), Box::default()),
+            None => (Arc::from(key), self.spanning(key, key).collect()),
+        };
+        let new = || Entry {
+            spanning,
+            ..Entry::default()
+        };
+        (
+            Arc::clone(&shared),
+            self.keys.entry(shared).or_insert_with(new),
+        )
     }
 
     /// Whether anybody holds or wants a key from `start` to below `end` (`None`: to the last). It looks at all keys.
     pub fn has_any(&self, start: &[u8], end: Option<&[u8]>) -> bool {
         let is_inside = |key: &[u8]| start <= key && end.is_none_or(|end| key < end);
         self.keys.keys().any(|key| is_inside(key))
+            || self
+                .escalated
+                .values()
+                .any(|spans| spans.mode(start, end).is_some())
             || self.batched.iter().any(|batched| {
                 let mut batches = batched.keys.runs().flatten();
                 batches.any(|keys| keys.iter().any(|key| is_inside(key)))
@@ -368,6 +464,23 @@ impl LockTable {
 
     /// Releases all locks of `txn` and leaves all its queues. Returns who is granted because of it.
     pub fn release_all(&mut self, txn: TxnId) -> Vec<Ticket> {
+        let mut granted = self.release_keys(txn);
+        if self.escalated.remove(&txn).is_some() {
+            let mut wanted: Vec<Key> = self
+                .waits
+                .values()
+                .map(|(_, key)| Arc::clone(key))
+                .collect();
+            wanted.sort_unstable();
+            wanted.dedup();
+            for key in wanted {
+                self.advance(&key, &mut granted);
+            }
+        }
+        granted
+    }
+
+    fn release_keys(&mut self, txn: TxnId) -> Vec<Ticket> {
         let mut granted = Vec::new();
         if let Some(place) = self.batched.iter().position(|batched| batched.txn == txn) {
             let batched = self.batched.swap_remove(place);
@@ -396,7 +509,9 @@ impl LockTable {
 
     /// Whether the transaction holds or waits for any lock.
     pub fn is_known(&self, txn: TxnId) -> bool {
-        self.transactions.contains_key(&txn) || self.batched.iter().any(|batch| batch.txn == txn)
+        self.transactions.contains_key(&txn)
+            || self.batched.iter().any(|batch| batch.txn == txn)
+            || self.escalated.contains_key(&txn)
     }
 
     /// The mode in which `txn` holds `key`.
@@ -408,14 +523,22 @@ impl LockTable {
         Some(entry.holders[entry.held_by(txn)?].1)
     }
 
-    /// Keys that are locked or queued for.
+    /// Keys that are locked or queued for. The spans of a transaction count as one.
     pub fn len(&self) -> usize {
         let batched = self.batched.iter().map(|batched| batched.keys.len());
-        self.keys.len() + batched.sum::<usize>()
+        self.keys.len() + batched.sum::<usize>() + self.escalated.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.keys.is_empty() && self.batched.is_empty()
+        self.keys.is_empty() && self.batched.is_empty() && self.escalated.is_empty()
+    }
+
+    /// Locks of the transaction that has the most, about.
+    pub fn most_held(&self) -> usize {
+        let single = self.transactions.values().map(|held| held.keys.len());
+        let batched = self.batched.iter().map(|batched| batched.keys.len());
+        let escalated = self.escalated.keys().map(|_| usize::MAX);
+        single.chain(batched).chain(escalated).max().unwrap_or(0)
     }
 
     /// Waiters in all queues.
@@ -429,15 +552,8 @@ impl LockTable {
     }
 
     /// Makes a key that is locked in a batch an ordinary lock, so that it can be waited for.
-    fn single_out(&mut self, key: &[u8]) {
-        let Some(txn) = self.batch_holder(key) else {
-            return;
-        };
-        let shared: Key = match self.keys.get_key_value(key) {
-            Some((shared, _)) => Arc::clone(shared),
-            None => Arc::from(key),
-        };
-        let entry = self.keys.entry(Arc::clone(&shared)).or_default();
+    fn single_out(&mut self, txn: TxnId, key: &[u8]) {
+        let (shared, entry) = self.entry(key);
         if entry.held_by(txn).is_none() {
             entry.holders.push((txn, LockMode::Exclusive));
             self.bytes += key.len() + LOCK_OVERHEAD_BYTES;
@@ -446,11 +562,14 @@ impl LockTable {
     }
 
     fn grant_at_once(&mut self, txn: TxnId, key: &[u8], mode: LockMode) -> Result<bool> {
-        if !self.batched.is_empty() {
-            self.single_out(key);
+        match self.batch_holder(key) {
+            Some(holder) if holder == txn => return Ok(true),
+            Some(holder) => self.single_out(holder, key),
+            None => {}
         }
         self.has_relatives |= txn != txn.relative(0);
         if let Some(entry) = self.keys.get_mut(key) {
+            entry.forget_ended(&self.escalated);
             if let Some(at) = entry.held_by(txn)
                 && entry.holders[at].1 >= mode
             {
@@ -464,26 +583,32 @@ impl LockTable {
                 set_mode(entry, txn, mode);
                 return Ok(true);
             }
+        } else if key::is_user_key(key) {
+            let blocks =
+                |(other, held): Lock| !other.is_relative_of(txn) && held.conflicts_with(mode);
+            if self.spanning(key, key).any(blocks) {
+                return Ok(false);
+            }
         }
-        let held = self.transactions.entry(txn).or_default();
-        if held.keys.len() >= self.limits.locks_per_transaction {
-            return Err(out_of_locks());
+        if key::is_user_key(key)
+            && let Some(spans) = self.escalate(txn, 1)
+        {
+            spans.add(key, key, mode);
+            if let Some(entry) = self.keys.get_mut(key)
+                && !entry.spanning.contains(&(txn, mode))
+            {
+                entry.spanning = [&entry.spanning[..], &[(txn, mode)]].concat().into();
+            }
+            return Ok(true);
         }
         let bytes = key.len() + LOCK_OVERHEAD_BYTES;
         if self.bytes + bytes > self.limits.table_bytes {
-            if held.keys.is_empty() && held.waiting.is_empty() {
-                self.transactions.remove(&txn);
-            }
             return Err(out_of_locks());
         }
         self.bytes += bytes;
-        let shared: Key = match self.keys.get_key_value(key) {
-            Some((shared, _)) => Arc::clone(shared),
-            None => Arc::from(key),
-        };
-        held.keys.push(Arc::clone(&shared));
-        let entry = self.keys.entry(shared).or_default();
+        let (shared, entry) = self.entry(key);
         entry.holders.push((txn, mode));
+        self.transactions.entry(txn).or_default().keys.push(shared);
         Ok(true)
     }
 
@@ -507,6 +632,7 @@ impl LockTable {
         let Some(entry) = self.keys.get_mut(key) else {
             return;
         };
+        entry.forget_ended(&self.escalated);
         let mut place = 0;
         while let Some(waiter) = entry.queue.get(place) {
             let ahead = Entry::ahead(key, place, waiter.upgrade);
@@ -577,7 +703,7 @@ impl LockTable {
                 if before.any(|(mode, count)| *mode >= waiter.mode && *count >= ahead) {
                     continue;
                 }
-                if !waiter.upgrade {
+                if !waiter.upgrade && entry.spanning.is_empty() {
                     walked.push((waiter.mode, ahead));
                 }
                 for blocker in entry.blockers((waiter.txn, waiter.mode), ahead) {

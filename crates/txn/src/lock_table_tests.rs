@@ -205,10 +205,9 @@ fn limits_refuse_without_a_trace() {
     });
     take(&mut table, 1, "a", LockMode::Share);
     take(&mut table, 1, "b", LockMode::Share);
-    let error = table.acquire(t(1), b"c", LockMode::Share).unwrap_err();
-    assert_eq!(error.state, SqlState::OUT_OF_MEMORY);
     take(&mut table, 2, "c", LockMode::Share);
-    assert!(table.acquire(t(3), b"d", LockMode::Share).is_err());
+    let error = table.acquire(t(3), b"d", LockMode::Share).unwrap_err();
+    assert_eq!(error.state, SqlState::OUT_OF_MEMORY);
     assert!(!table.transactions.contains_key(&t(3)));
 }
 
@@ -529,14 +528,68 @@ fn batches_deadlock_like_single_locks() {
 }
 
 #[test]
-fn batches_count_against_the_limits() {
+fn locks_beyond_the_limit_take_no_memory_and_are_waited_for() {
     let mut table = LockTable::new(LockLimits {
-        locks_per_transaction: 3,
+        locks_per_transaction: 2,
         ..LockLimits::default()
     });
+    let mode = LockMode::NoKeyUpdate;
+    take(&mut table, 2, "f", mode);
     assert_eq!(table.acquire_fresh(t(1), &batch(&["a", "b"])), Ok(true));
-    assert!(table.acquire_fresh(t(1), &batch(&["c", "d"])).is_err());
-    assert_eq!(table.acquire_fresh(t(2), &batch(&["c", "d"])), Ok(true));
+    let bytes = table.bytes;
+    for key in ["e", "c", "h"] {
+        take(&mut table, 1, key, mode);
+    }
+    take(&mut table, 1, "f", LockMode::KeyShare);
+    for keys in [["m", "n"], ["p", "q"]] {
+        assert_eq!(table.acquire_fresh(t(1), &batch(&keys)), Ok(true));
+    }
+    assert_eq!(table.bytes, bytes);
+    take(&mut table, 3, "e", LockMode::KeyShare);
+    take(&mut table, 3, "o", LockMode::Exclusive);
+    assert_eq!(table.acquire_fresh(t(4), &batch(&["q", "r"])), Ok(false));
+    let Ok(Acquire::Wait(ticket)) = table.acquire(t(2), b"c", mode) else {
+        panic!("the span holds it");
+    };
+    // Within its span, but the other's from before.
+    let error = table.acquire(t(1), b"f", mode).unwrap_err();
+    assert_eq!(error.state, SqlState::DEADLOCK_DETECTED);
+    assert_eq!(table.release_all(t(1)), [ticket]);
+    take(&mut table, 3, "e", LockMode::Exclusive);
+}
+
+proptest! {
+    #[test]
+    fn escalated_transactions_never_share_what_conflicts(
+        steps in proptest::collection::vec((1..4u128, b'a'..b'm', 0..9usize), 0..120),
+    ) {
+        use LockMode::*;
+        let mut table = LockTable::new(LockLimits { locks_per_transaction: 1, ..LockLimits::default() });
+        let mut held: Vec<(u128, u8, LockMode)> = Vec::new();
+        let mut waiting: BTreeMap<Ticket, (u128, u8, LockMode)> = BTreeMap::new();
+        for (txn, key, kind) in steps.into_iter().chain((1..4).map(|txn| (txn, 0, 8))) {
+            if kind == 8 {
+                held.retain(|lock| lock.0 != txn);
+                waiting.retain(|_, lock| lock.0 != txn);
+                held.extend(table.release_all(t(txn)).iter().filter_map(|ticket| waiting.remove(ticket)));
+            } else if waiting.values().any(|lock| lock.0 == txn) {
+                continue;
+            } else if let Some(mode) = [Probe, KeyShare, Share, NoKeyUpdate, Update, Exclusive].get(kind) {
+                match table.acquire(t(txn), &[key], *mode) {
+                    Ok(Acquire::Granted) => held.push((txn, key, *mode)),
+                    Ok(Acquire::Wait(ticket)) => drop(waiting.insert(ticket, (txn, key, *mode))),
+                    Err(error) => prop_assert_eq!(error.state, SqlState::DEADLOCK_DETECTED),
+                }
+            } else if table.acquire_fresh(t(txn), &[key, key + 2].map(|k| vec![k].into()).into()).unwrap() {
+                held.extend([key, key + 2].map(|key| (txn, key, Exclusive)));
+            }
+            prop_assert!(waiting.len() < 3, "a deadlock was not found");
+            for a in &held {
+                prop_assert!(held.iter().all(|b| a.0 == b.0 || a.1 != b.1 || !a.2.conflicts_with(b.2)));
+            }
+        }
+        prop_assert!(table.is_empty());
+    }
 }
 
 #[test]

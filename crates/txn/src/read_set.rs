@@ -2,6 +2,7 @@
 
 use crate::kv::{Key, Span};
 use bytes::{BufMut, Bytes, BytesMut};
+use types::key::same_index;
 
 /// Spans kept before they are merged. A point read costs two keys of memory.
 const MOST_SPANS: usize = 16_384;
@@ -43,6 +44,11 @@ impl ReadSet {
         }
     }
 
+    /// Whether it has had as many spans as it ever will: more take no more memory.
+    pub(crate) fn is_grown(&self) -> bool {
+        self.spans.capacity() >= MOST_SPANS
+    }
+
     pub(crate) fn clear(&mut self) {
         self.spans.clear();
     }
@@ -71,9 +77,16 @@ impl ReadSet {
         if self.spans.len() < MOST_SPANS / 2 {
             return;
         }
+        // Not over the tables in between, unless that would leave too many.
+        let by_index = self
+            .spans
+            .chunk_by(|a, b| same_index(&a.start, &b.start))
+            .count()
+            < MOST_SPANS / 4;
         let joined: Vec<Span> = self
             .spans
-            .chunks(2)
+            .chunk_by(|a, b| !by_index || same_index(&a.start, &b.start))
+            .flat_map(|spans| spans.chunks(2))
             .map(|pair| Span {
                 start: pair[0].start.clone(),
                 end: pair[pair.len() - 1].end.clone(),
@@ -112,6 +125,20 @@ mod tests {
         set.add(span("x", "x"));
         set.add_key(b"o");
         assert_eq!(set.into_spans(), vec![span("a", "e"), span("m", "p")]);
+    }
+
+    #[test]
+    fn does_not_grow_over_tables_that_were_not_read() {
+        let key =
+            |table, n: usize| [&types::key::index_prefix(table, 1)[..], &n.to_be_bytes()].concat();
+        let mut set = ReadSet::default();
+        set.add_key(&key(1, 0));
+        (0..2 * MOST_SPANS).for_each(|n| set.add_key(&key(3, n)));
+        assert!(
+            set.into_spans()
+                .iter()
+                .all(|span| same_index(&span.start, &span.end))
+        );
     }
 
     #[test]

@@ -3,7 +3,6 @@
 //! - [`wire`]: questions and answers as bytes.
 //! - [`RemoteShards`]: another node's store as a [`ShardServer`]: the asking end.
 //! - [`Service`]: the answering end, before this node's own store.
-//! - `staged`: a large commit travels in pieces, which wait there for the last one.
 //!
 //! [`ShardServer`]: crate::shard_server::ShardServer
 
@@ -11,7 +10,6 @@ mod holders;
 mod opening;
 mod remote;
 mod service;
-mod staged;
 #[cfg(test)]
 mod tests;
 pub mod wire;
@@ -19,7 +17,7 @@ pub mod wire;
 pub use remote::RemoteShards;
 pub use service::{EXPEL_AFTER, Service};
 
-/// Longest request in bytes, below what the network takes as one body (32 MiB). Commits travel in pieces, so
+/// Longest request in bytes, below what the network takes as one body (32 MiB). Commits travel in parts, so
 /// only a single row can be longer.
 pub const REQUEST_BYTES: usize = 24 << 20;
 

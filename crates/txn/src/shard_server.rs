@@ -9,6 +9,7 @@ use crate::kv::{
     Value, Version, Visitor, WaitPolicy,
 };
 use crate::lock_table::{Queue, Waiting};
+use crate::part::Part;
 use sharding::{ShardDescriptor, ShardId};
 use std::sync::Arc;
 use std::time::Duration;
@@ -254,6 +255,10 @@ pub trait ShardServer: Send + Sync {
     fn roll_call(&self, _gateway: StoreId, _live: &[TxnId]) -> Answer<()> {
         MaybeReady::ready(Ok(()))
     }
+
+    /// Puts a part of a large transaction into the shard's log, under a number that no other part of it has. Answered once
+    /// that is applied. Unless the transaction is prepared, its parts go when its locks do.
+    fn stage(&self, shard: ShardId, txn: TxnId, number: u64, part: Part) -> Answer<()>;
 
     /// `locked_under`: the lease that all locks of this transaction in the shard were granted under, if it has
     /// any. In another term they are gone, and the answer is 40001.

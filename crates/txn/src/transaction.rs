@@ -13,7 +13,7 @@
 //! its snapshot. SERIALIZABLE remembers which spans were read, and has them validated at commit.
 //!
 //! # Writes
-//! Buffered here until commit; nobody else sees them. Whoever writes a key must have locked it (in
+//! Buffered here until commit, in memory or on disk (`large`); nobody else sees them. Whoever writes a key must have locked it (in
 //! `NoKeyUpdate` or stronger): the lock keeps two writers apart, and [`Transaction::lock_and_get`]
 //! reads the newest version under it, so an update is never lost. Two keys of one row (table and
 //! index entries) are covered by the row's lock.
@@ -28,6 +28,7 @@
 //! second inserter of the same key waits, and then finds the first one's row.
 
 mod ahead;
+mod large;
 mod release;
 
 pub use ahead::LockedRow;
@@ -37,13 +38,13 @@ use crate::coordinator::Shared;
 use crate::fresh::FreshRows;
 use crate::kv::{
     CommitRequest, Committed, Isolation, Key, LockMode, ReadScope, ScanPage, ScanRequest, Span,
-    TxnId, Value, WaitPolicy,
+    Staged, TxnId, Value, WaitPolicy,
 };
 use crate::merge::merge;
+use crate::overlay::Overlay;
 use crate::read_set::ReadSet;
 use crate::savepoint::{SavepointId, WriteBuffer, cost, fresh_cost};
 use crate::snapshots::Slot;
-use crate::writes::Overlay;
 use ahead::KnownRows;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
@@ -79,10 +80,14 @@ pub struct Transaction {
     slot: Option<Slot>,
     statements: u32,
     buffer: WriteBuffer,
+    /// See [`Transaction::stage`].
+    staged: Vec<Staged>,
     /// Keys locked, or queued for, with the mode known to be held.
     locks: FxHashMap<Key, Option<LockMode>>,
     /// The same keys in the order in which they were first asked for.
     lock_log: Vec<Key>,
+    /// `false`: they have been too many. Locks of further rows are not noted, and so held until the end.
+    notes_rows: bool,
     /// How many of them the statements before the present one had asked for.
     locks_before_statement: usize,
     /// Batches of new keys that the shard would not lock, one after the other.
@@ -90,6 +95,8 @@ pub struct Transaction {
     /// The shards know of it, and must hear of its end, also if it holds no lock any more.
     asked_for_locks: bool,
     reads: ReadSet,
+    /// See [`Transaction::require_unchanged`].
+    unchanged_since: Option<Timestamp>,
     known: KnownRows,
     charge: Charge,
 }
@@ -114,12 +121,15 @@ impl Transaction {
             slot: None,
             statements: 0,
             buffer: WriteBuffer::default(),
+            staged: Vec::new(),
+            notes_rows: true,
             locks: FxHashMap::default(),
             lock_log: Vec::new(),
             locks_before_statement: 0,
             fresh_refused: 0,
             asked_for_locks: false,
             reads: ReadSet::default(),
+            unchanged_since: None,
             known: KnownRows::default(),
             charge: Charge::default(),
         }
@@ -201,8 +211,8 @@ impl Transaction {
             Ok(at) => at,
             Err(error) => return MaybeReady::ready(Err(error)),
         };
-        if let Some(own) = self.buffer.get(key) {
-            return MaybeReady::ready(Ok(own.cloned()));
+        if let Some(own) = self.buffer.writes().get(key).transpose() {
+            return MaybeReady::ready(own);
         }
         #[cfg(debug_assertions)]
         self.assert_in_scope(key, key);
@@ -234,7 +244,15 @@ impl Transaction {
         #[cfg(debug_assertions)]
         self.assert_in_scope(&span.start, &span.end);
         loop {
-            let (own, own_last) = self.buffer.page(&span, reverse, limit, limit_bytes);
+            let (own, own_last) =
+                match self
+                    .buffer
+                    .writes()
+                    .page(&span, reverse, limit, limit_bytes)
+                {
+                    Ok(page) => page,
+                    Err(error) => return MaybeReady::ready(Err(error)),
+                };
             let request = ScanRequest {
                 span: span.clone(),
                 at,
@@ -305,7 +323,7 @@ impl Transaction {
             return MaybeReady::ready(Ok(true));
         }
         if known.is_none()
-            && let Err(error) = self.pay(key.len() + NOTE_BYTES)
+            && let Err(error) = self.pay_notes(key.len() + NOTE_BYTES)
         {
             return MaybeReady::ready(Err(error));
         }
@@ -325,6 +343,7 @@ impl Transaction {
     fn note_lock(&mut self, key: &[u8], held: Option<LockMode>) {
         match self.locks.get_mut(key) {
             Some(note) => *note = held,
+            None if !self.notes_rows && types::key::is_user_key(key) => {}
             None => {
                 let key = Key::copy_from_slice(key);
                 self.lock_log.push(key.clone());
@@ -345,8 +364,19 @@ impl Transaction {
     /// then locks the keys of those in `unique` for insertion. `false`: insert them row by row, which
     /// waits where another transaction is in the way, and finds rows that are there already.
     pub fn lock_fresh(&mut self, rows: &[FreshRows], unique: &[bool]) -> MaybeReady<Result<bool>> {
-        if !self.takes_fresh() || rows.iter().any(|rows| self.buffer.holds_any(rows.keys())) {
+        if !self.takes_fresh() {
             return MaybeReady::ready(Ok(false));
+        }
+        let written = self.buffer.writes();
+        for (rows, unique) in rows.iter().zip(unique) {
+            let held = match unique {
+                true => written.holds_any(rows.keys()),
+                // They take the place of what is on disk.
+                false => Ok(written.memory.holds_any(rows.keys())),
+            };
+            if held != Ok(false) {
+                return MaybeReady::ready(held.map(|_| false));
+            }
         }
         let mut answers = Vec::new();
         for (rows, _) in rows.iter().zip(unique).filter(|(_, unique)| **unique) {
@@ -377,27 +407,32 @@ impl Transaction {
 
     /// Buffers new rows, after [`Transaction::lock_fresh`] said `true`.
     pub fn put_fresh(&mut self, rows: FreshRows) -> Result<()> {
-        self.pay(fresh_cost(&rows))?;
+        self.pay_write(fresh_cost(&rows))?;
         self.buffer.put_fresh(rows);
         Ok(())
     }
 
     /// Whether this transaction itself has written a value under the key. Asks nobody.
-    pub fn has_written(&self, key: &[u8]) -> bool {
-        self.buffer.get(key).is_some_and(|value| value.is_some())
+    pub fn has_written(&self, key: &[u8]) -> Result<bool> {
+        Ok(self.written(key)?.is_some())
+    }
+
+    /// That value.
+    pub fn written(&self, key: &[u8]) -> Result<Option<Value>> {
+        Ok(self.buffer.writes().get(key)?.flatten())
     }
 
     /// Buffers rows of a table or index that this transaction has made: nobody else knows of it, so none of its keys
     /// was written by others, and no lock of theirs is needed. `false`: nothing is done, because this transaction has
     /// written one of the keys before; then write them one by one.
     pub fn put_own(&mut self, rows: FreshRows) -> Result<bool> {
-        if self.buffer.holds_any(rows.keys()) {
+        if self.buffer.writes().holds_any(rows.keys())? {
             return Ok(false);
         }
         if self.read_only {
             return Err(read_only());
         }
-        self.pay(fresh_cost(&rows))?;
+        self.pay_write(fresh_cost(&rows))?;
         self.buffer.put_fresh(rows);
         Ok(true)
     }
@@ -425,18 +460,19 @@ impl Transaction {
     }
 
     pub fn has_writes(&self) -> bool {
-        !self.buffer.is_empty()
+        !self.buffer.writes().is_empty()
     }
 
-    /// Buffered writes, by key.
-    pub fn writes_len(&self) -> usize {
-        self.buffer.len()
+    /// Writes in memory, by key.
+    #[cfg(test)]
+    pub(crate) fn writes_len(&self) -> usize {
+        self.buffer.writes().memory.len()
     }
 
     /// The buffered writes as they are now, for a view that outlives this borrow; `None` if there
     /// are none.
     pub fn overlay(&self) -> Option<Overlay> {
-        (!self.buffer.is_empty()).then(|| self.buffer.share())
+        (!self.buffer.writes().is_empty()).then(|| self.buffer.writes().clone())
     }
 
     /// Whether spans read through a view must be told to [`Transaction::note_reads`].
@@ -450,6 +486,13 @@ impl Transaction {
             self.note_scan(span)?;
         }
         Ok(())
+    }
+
+    /// For READ COMMITTED, once: the commit fails (40001) if another transaction has written into the spans after `since`.
+    pub fn require_unchanged(&mut self, spans: impl Iterator<Item = Span>, since: Timestamp) {
+        assert!(self.isolation == Isolation::ReadCommitted && self.unchanged_since.is_none());
+        self.unchanged_since = Some(since);
+        spans.for_each(|span| self.reads.add(span));
     }
 
     /// Keeps what the current snapshot sees from being collected, also after this transaction.
@@ -469,7 +512,7 @@ impl Transaction {
         if self.state == State::Ended {
             return MaybeReady::ready(Err(Error::internal("the transaction has ended already")));
         }
-        if self.buffer.is_empty() {
+        if self.buffer.writes().is_empty() {
             let at = self.snapshot.unwrap_or(Timestamp::ZERO);
             self.rollback();
             return MaybeReady::ready(Ok(Committed {
@@ -477,12 +520,16 @@ impl Transaction {
                 catalog_before: Timestamp::ZERO,
             }));
         }
-        let request = CommitRequest {
+        let mut request = CommitRequest {
             txn: self.id,
             // Without a snapshot nothing was read that would have to be validated.
-            read_at: self.snapshot.unwrap_or(Timestamp::ZERO),
+            read_at: self
+                .unchanged_since
+                .or(self.snapshot)
+                .unwrap_or(Timestamp::ZERO),
             read_spans: std::mem::take(&mut self.reads).into_spans(),
-            writes: self.buffer.take(),
+            writes: Vec::new(),
+            staged: self.staged.clone(),
             not_after: Timestamp::MAX,
             reads_promised: false,
             participants: None,
@@ -491,6 +538,10 @@ impl Transaction {
         // go of the transaction.
         self.state = State::Ended;
         self.leave_snapshot();
+        if self.is_large() {
+            return self.commit_large(request);
+        }
+        request.writes = self.buffer.writes().memory.sorted();
         self.shared.shards.commit(request)
     }
 
@@ -523,7 +574,7 @@ impl Transaction {
         if self.read_only {
             return Err(read_only());
         }
-        self.pay(cost(&key, value.as_deref()))?;
+        self.pay_write(cost(&key, value.as_deref()))?;
         let freed = self.buffer.put(key, value);
         self.charge.remove(freed);
         Ok(())
@@ -537,7 +588,7 @@ impl Transaction {
 
     fn note_key(&mut self, key: &[u8]) -> Result<()> {
         if self.validates() {
-            self.pay(2 * key.len() + NOTE_BYTES)?;
+            self.pay_read(2 * key.len())?;
             self.reads.add_key(key);
         }
         Ok(())
@@ -545,7 +596,7 @@ impl Transaction {
 
     fn note_scan(&mut self, span: Span) -> Result<()> {
         if self.validates() {
-            self.pay(span.start.len() + span.end.len() + NOTE_BYTES)?;
+            self.pay_read(span.start.len() + span.end.len())?;
             self.reads.add(span);
         }
         Ok(())

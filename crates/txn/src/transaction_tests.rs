@@ -158,6 +158,7 @@ fn memory_is_limited_and_overwriting_is_free() {
     let (c, _) = coordinator_with(Limits {
         transaction_bytes: 10_000,
         node_bytes: 1 << 20,
+        ..Limits::default()
     });
     let mut txn = c.begin(Isolation::ReadCommitted, false);
     for _ in 0..1000 {
@@ -312,7 +313,7 @@ fn a_batch_of_new_rows_is_read_changed_and_committed() {
     txn.release_savepoint(savepoint).expect("known");
     txn.delete("a").expect("writable");
     let overlay = txn.overlay().expect("something is written");
-    assert_eq!(overlay.get(b"a"), Some(None));
+    assert_eq!(overlay.get(b"a"), Ok(Some(None)));
     let span = Span {
         start: Key::from_static(b"a"),
         end: Key::from_static(b"e"),
@@ -383,12 +384,12 @@ fn rows_of_an_own_table_need_no_lock_and_are_undone_with_a_savepoint() {
     let savepoint = txn.savepoint();
     assert!(put(&mut txn, &["c", "d"]));
     assert!(!put(&mut txn, &["d", "e"]), "d is taken");
-    assert!(txn.has_written(b"d") && !txn.has_written(b"e"));
+    assert!(txn.has_written(b"d").unwrap() && !txn.has_written(b"e").unwrap());
     txn.put("c", "later").expect("writable");
     txn.delete("a").expect("writable");
-    assert!(!txn.has_written(b"a"), "it is deleted");
+    assert!(!txn.has_written(b"a").unwrap(), "it is deleted");
     txn.rollback_to(savepoint).expect("it is set");
-    assert!(txn.has_written(b"a") && !txn.has_written(b"c"));
+    assert!(txn.has_written(b"a").unwrap() && !txn.has_written(b"c").unwrap());
     assert!(put(&mut txn, &["d", "e"]));
     txn.release_savepoint(savepoint).expect("it is set");
     assert!(c.memory_used() >= used);

@@ -1,17 +1,15 @@
-//! What a transaction has written, in key order: single writes in a map, and batches of new rows
+//! What a transaction has written and keeps in memory, in key order: single writes in a map, and batches of new rows
 //! beside it. Where both have a key, the map's write is the later one.
 //!
 //! Both are persistent: a clone shares everything, and a write after it copies the path to one leaf. So a statement may
 //! keep what it sees while it, or the next one, writes on, however much the transaction has written.
 
 use crate::fresh::FreshRows;
-use crate::kv::{Key, ScanPage, Span, Value};
-use crate::merge::merge;
+use crate::kv::{Key, Span, Value};
 use crate::runs::Runs;
 use rpds::RedBlackTreeMapSync;
 use std::iter::Peekable;
 use std::ops::Bound;
-use std::sync::Arc;
 
 type Writing<'a> = (&'a Key, Option<&'a Value>);
 type Source<'a> = Peekable<Box<dyn Iterator<Item = Writing<'a>> + 'a>>;
@@ -201,36 +199,6 @@ fn take_page<'a>(
     let more = writes.next().is_some();
     let last = page.last().map(|(key, _)| key.clone());
     (page, last.filter(|_| more))
-}
-
-/// A transaction's unsaved writes as one statement sees them. Cheap to clone.
-#[derive(Clone, Debug)]
-pub struct Overlay(pub(crate) Arc<Writes>);
-
-impl Overlay {
-    /// `Some(None)`: deleted.
-    pub fn get(&self, key: &[u8]) -> Option<Option<Value>> {
-        self.0.get(key).map(|value| value.cloned())
-    }
-
-    /// Whether a key of the span was written.
-    pub fn touches(&self, span: &Span) -> bool {
-        !self.0.page(span, false, 1, usize::MAX).0.is_empty()
-    }
-
-    /// The page with the writes merged in, within the same limits: it may reach less far than the
-    /// committed page, and may be empty with a `resume`.
-    pub fn merge(
-        &self,
-        page: ScanPage,
-        span: &Span,
-        reverse: bool,
-        limit: usize,
-        limit_bytes: usize,
-    ) -> ScanPage {
-        let (own, own_last) = self.0.page(span, reverse, limit, limit_bytes);
-        merge(own, own_last, page, reverse, limit, limit_bytes)
-    }
 }
 
 #[cfg(test)]

@@ -51,6 +51,35 @@ pub trait Spawn: Send + Sync {
     }
 }
 
+/// Space on a disk for what does not fit into memory. It is never synced, and is freed when this is dropped or the process ends.
+pub trait ScratchFile: Send + Sync {
+    /// Returns the offset of the bytes. 53100 if the disk is full.
+    fn append(&self, bytes: &[u8]) -> crate::Result<u64>;
+
+    /// Reads what was appended.
+    fn read(&self, offset: u64, length: usize) -> crate::Result<Bytes>;
+}
+
+/// Makes an empty [`ScratchFile`].
+pub type Scratch = Arc<dyn Fn() -> crate::Result<Box<dyn ScratchFile>> + Send + Sync>;
+
+/// The scratch file of a simulated disk.
+#[derive(Default)]
+pub struct MemoryFile(std::sync::Mutex<Vec<u8>>);
+
+impl ScratchFile for MemoryFile {
+    fn append(&self, bytes: &[u8]) -> crate::Result<u64> {
+        let mut all = self.0.lock().expect("no holder of the lock panics");
+        all.extend_from_slice(bytes);
+        Ok((all.len() - bytes.len()) as u64)
+    }
+
+    fn read(&self, offset: u64, length: usize) -> crate::Result<Bytes> {
+        let all = self.0.lock().expect("no holder of the lock panics");
+        Ok(Bytes::copy_from_slice(&all[offset as usize..][..length]))
+    }
+}
+
 /// The network as a node sees it. Peers are known by their stores' names; the host finds their addresses
 /// ([`Transport::learn`]) and keeps connections to them.
 pub trait Transport: Send + Sync {

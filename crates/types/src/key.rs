@@ -105,6 +105,11 @@ pub fn split_index_prefix(key: &[u8]) -> Option<(u32, u16, &[u8])> {
     Some((u32::from_be_bytes(*table), u16::from_be_bytes(*index), rest))
 }
 
+/// Whether two keys belong to the same index of the same table, or to its buckets.
+pub fn same_index(a: &[u8], b: &[u8]) -> bool {
+    a.first_chunk::<6>() == b.first_chunk::<6>()
+}
+
 /// Whether a commit that writes this key changes the catalog.
 pub fn is_catalog_key(key: &[u8]) -> bool {
     key.starts_with(&table_prefix(CATALOG_TABLE_ID))

@@ -83,6 +83,8 @@ enum Kind {
     Upserts(u32),
     /// TPC-C at this many terminals; the figure is in new orders.
     TpcC(u32),
+    /// `pgbench -i`: COPY of a million rows, then their primary key.
+    Load,
 }
 
 impl Kind {
@@ -91,12 +93,13 @@ impl Kind {
             Kind::Pgbench(run) => run.name(),
             Kind::Upserts(connections) => format!("key-value upserts, {connections} connections"),
             Kind::TpcC(terminals) => format!("tpc-c, {terminals} terminals"),
+            Kind::Load => "load: 1 million rows and their primary key".to_owned(),
         }
     }
 
     fn peers(self) -> &'static [Side] {
         match self {
-            Kind::Pgbench(_) | Kind::TpcC(_) => &[Side::Postgres],
+            Kind::Pgbench(_) | Kind::TpcC(_) | Kind::Load => &[Side::Postgres],
             Kind::Upserts(_) => &[Side::Postgres, Side::Etcd],
         }
     }
@@ -111,6 +114,7 @@ fn workloads() -> Vec<Kind> {
         })
     };
     vec![
+        Kind::Load,
         prepared(Script::TpcB, 8),
         prepared(Script::TpcB, 32),
         prepared(Script::SelectOnly, 8),
@@ -350,6 +354,14 @@ impl Sides {
                     counts.transactions, counts.again
                 );
                 return Ok(sample);
+            }
+            Kind::Load => {
+                let began = std::time::Instant::now();
+                pgbench::prepare(self.tools.path(), &self.at(side)?.dsn)?;
+                return Ok(Sample {
+                    value: 1e6 / began.elapsed().as_secs_f64(),
+                    server_cpu_micros: None,
+                });
             }
             Kind::Upserts(connections) => connections,
         };

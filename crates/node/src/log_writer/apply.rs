@@ -1,20 +1,18 @@
 //! The second half of a turn: what is committed is applied, in one batch with the applied positions; then
 //! leases are brought up to date and committers are told.
 //!
-//! A large commit is finished in steps (see [`shard::provisional`]). When a turn has applied [`TURN_BYTES`], or has taken
-//! [`TURN_TIME`], the rest is left for the next one.
+//! When a turn has taken [`TURN_TIME`], the rest is left for the next one.
 
 use super::births::{Changed, changed};
 use super::{LogWriter, Outcome};
 use crate::member::{Effect, Member};
 use crate::replica_record::{Presence, ReplicaRecord};
-use bytes::Bytes;
 use consensus::Position;
 use consensus::group::AppliedRecord;
 use consensus::log_store::Applied;
 use shard::read_leases::Granted;
 use shard::replica::{not_merged, not_split};
-use shard::{Clear, Command, Commit, Finish, Replaced, provisional, seconds};
+use shard::{Clear, Command, Commit, Replaced, provisional, seconds};
 use sharding::{ShardDescriptor, ShardId};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -22,20 +20,8 @@ use storage::mvcc::{self, Applier};
 use storage::{Engine, WriteBatch};
 use types::Timestamp;
 
-/// Bytes of large commits that half a turn applies, about: some tens of milliseconds, a part of the time in which
-/// heartbeats must be answered.
-const TURN_BYTES: u64 = 4 << 20;
-/// The same on a slow machine.
+/// How long half a turn goes on applying: a part of the time in which heartbeats must be answered.
 const TURN_TIME: Duration = Duration::from_millis(50);
-
-/// What of a shard's effects went into the batch.
-#[derive(Default)]
-struct Step {
-    /// So many of them, from the first on, are done with it.
-    done: usize,
-    /// Written already, of one that is not done yet.
-    bytes: u64,
-}
 
 impl LogWriter {
     pub(super) fn apply(&mut self, outcome: &mut Outcome) {
@@ -64,28 +50,27 @@ impl LogWriter {
     /// Applies until nothing is left or it is enough for one turn. `false`: there was nothing to apply.
     fn write_applied_within(&mut self, started_nanos: u64) -> storage::Result<bool> {
         let mut any = false;
-        let mut written = 0;
-        while let Some(bytes) = self.write_applied()? {
+        while self.write_applied()? {
             any = true;
-            written += bytes;
             let now = self.env.clock.monotonic_nanos();
             let took = Duration::from_nanos(now.saturating_sub(started_nanos));
-            let enough = written >= TURN_BYTES || took >= TURN_TIME;
-            if enough && !self.recovering {
+            if took >= TURN_TIME && !self.recovering {
                 break;
             }
         }
+        self.reclaim_parts()?;
         Ok(any)
     }
 
-    /// One batch. Returns how many bytes were written of large commits; `None`: there was nothing to apply.
-    fn write_applied(&mut self) -> storage::Result<Option<u64>> {
+    /// One batch. `false`: there was nothing to apply.
+    fn write_applied(&mut self) -> storage::Result<bool> {
+        let started_nanos = self.env.clock.monotonic_nanos();
         let mut batch = WriteBatch::default();
         let mut written: Vec<Written> = Vec::new();
         let mut damaged = Vec::new();
         let mut found = false;
-        let mut bytes = 0;
         let now = self.clock.peek();
+        self.choose_resolver(now);
         for shard in self.touched.clone() {
             // In a batch of its own: the neighbour's records go with it.
             let unites = self.may_unite(shard);
@@ -100,6 +85,12 @@ impl LogWriter {
                 continue;
             };
             found = true;
+            let next = member.committed.front().map(|(_, effect)| effect);
+            self.reclaims |= matches!(next, Some(Effect::Resolve(_) | Effect::Abandon(_)));
+            // Each takes about as long as a batch may.
+            if matches!(next, Some(Effect::Resolve(_))) && self.resolver != Some(shard) {
+                continue;
+            }
             if lacks_rows {
                 member.record.presence = Presence::Damaged;
                 damaged.push((shard, "its neighbour's rows are not here".to_owned()));
@@ -109,10 +100,7 @@ impl LogWriter {
             let mut effects = member.committed.iter();
             // Of a damaged replica nothing is applied, but what follows a read lease has to wait as well.
             let lease = effects.position(|(_, effect)| matches!(effect, Effect::ReadLease(_)));
-            let mut step = Step {
-                done: lease.map_or(all, |at| at + 1),
-                bytes: 0,
-            };
+            let mut count = lease.map_or(all, |at| at + 1);
             if member.record.presence != Presence::Damaged {
                 let before = batch.ops.len();
                 match apply_effects(&*self.engine, &mut batch, shard, member, writes) {
@@ -122,22 +110,21 @@ impl LogWriter {
                         member.record.presence = Presence::Damaged;
                         damaged.push((shard, what));
                     }
-                    applied => step = applied?,
+                    applied => count = applied?,
                 }
             }
-            bytes += step.bytes;
-            let position = match member.committed.get(step.done.wrapping_sub(1)) {
+            let position = match member.committed.get(count.wrapping_sub(1)) {
                 // What follows it may have to wait, also what has no effect.
                 Some((position, Effect::ReadLease(_))) => *position,
-                _ if step.done == all => position,
+                _ if count == all => position,
                 Some((position, _)) => *position,
                 // Nothing yet.
                 None => continue,
             };
-            let done = member.committed.range(..step.done);
+            let done = member.committed.range(..count);
             let newest = done.clone().filter_map(|(_, effect)| match effect {
                 Effect::Write(command) => Some(command.commit_ts),
-                Effect::Finish(finish) => Some(finish.commit_ts),
+                Effect::Resolve(resolve) => Some(resolve.commit_ts),
                 Effect::Clear(clear) => Some(clear.commit_ts),
                 Effect::Prepare(prepare, _) => Some(prepare.at),
                 Effect::Outcome(outcome) => outcome.commit_ts,
@@ -167,7 +154,7 @@ impl LogWriter {
             let record = member.group.put_applied(applied, &mut batch)?;
             written.push(Written {
                 shard,
-                count: step.done,
+                count,
                 record,
                 changed,
             });
@@ -185,12 +172,12 @@ impl LogWriter {
         for (shard, what) in damaged {
             self.set_damaged(shard, &what);
         }
-        self.take_effect(written)?;
-        Ok(found.then_some(bytes))
+        self.take_effect(written, started_nanos)?;
+        Ok(found)
     }
 
     /// What was written counts.
-    fn take_effect(&mut self, written: Vec<Written>) -> storage::Result<()> {
+    fn take_effect(&mut self, written: Vec<Written>, started_nanos: u64) -> storage::Result<()> {
         let now = self.env.clock.monotonic_nanos();
         for Written {
             shard,
@@ -215,7 +202,7 @@ impl LogWriter {
                 let newest = &self.registry.replicas.shared.newest_commit;
                 newest.fetch_max(member.commit_ts.0, Ordering::SeqCst);
                 member.group.applied(record);
-                let done = finish(member, count, changed, now);
+                let done = finish(member, count, changed, started_nanos, now);
                 if self.options.skip_readers {
                     member.readers = Granted::default();
                 }
@@ -284,6 +271,7 @@ fn finish(
     member: &mut Member,
     count: usize,
     changed: Option<Changed>,
+    started_nanos: u64,
     now_nanos: u64,
 ) -> Vec<Timestamp> {
     let mut done = Vec::with_capacity(count);
@@ -291,7 +279,6 @@ fn finish(
     for (position, effect) in member.committed.drain(..count) {
         let name = match &effect {
             Effect::Write(commit) => commit.name,
-            Effect::Finish(finish) => Some(finish.name),
             _ => None,
         };
         let before = done.len();
@@ -304,18 +291,12 @@ fn finish(
                 member.replica.size.wrote(bytes.sum());
                 done.push(command.commit_ts);
             }
-            Effect::Part {
-                name,
-                number,
-                record,
-            } => {
-                member.replica.size.wrote(record.len() as u64);
-                member.replica.part_done(name, number, position.term);
+            Effect::Part(staged) => member.replica.part_applied(&staged),
+            Effect::Resolve(resolve) => {
+                let took = Duration::from_nanos(now_nanos.saturating_sub(started_nanos));
+                member.replica.resolve_applied(&resolve, took);
             }
-            Effect::Finish(finish) => {
-                member.finished_parts = 0;
-                done.push(finish.commit_ts);
-            }
+            Effect::Abandon(name) => member.replica.abandon_applied(name),
             Effect::Split(_) => splits += 1,
             Effect::ReadLease(lease) => {
                 let holds = lease.holders.contains(&member.record.id)
@@ -333,7 +314,6 @@ fn finish(
                 member.replica.prepare_applied(&prepare, now_nanos);
             }
             Effect::Outcome(outcome) => {
-                member.finished_parts = 0;
                 member.replica.outcome_applied(&outcome);
             }
             Effect::Forget(names) => member.replica.outcomes_forgotten(&names),
@@ -349,7 +329,7 @@ fn finish(
                 let error = not_merged(member.replica.shard, "it has changed meanwhile");
                 member.replica.absorb_failed(&error);
             }
-            Effect::Members(_) | Effect::Abandon(_) | Effect::Renounce(_) | Effect::Term => {}
+            Effect::Members(_) | Effect::Renounce(_) => {}
         }
         if let Some(at) = done.get(before) {
             member.replica.commit_applied(name, *at);
@@ -386,137 +366,71 @@ fn after(record: &ReplicaRecord, descriptor: &ShardDescriptor) -> ReplicaRecord 
     }
 }
 
-/// What a shard's effects change, into the batch: as many of them as go together, or a step of one that goes apart.
+/// What a shard's effects change, into the batch: as many of them as go together, or one that goes apart. Returns how many.
 fn apply_effects(
     engine: &dyn Engine,
     batch: &mut WriteBatch,
     shard: ShardId,
     member: &mut Member,
     batch_writes: usize,
-) -> storage::Result<Step> {
+) -> storage::Result<usize> {
     let effects = member.committed.make_contiguous();
     let together = effects.iter().position(|(_, effect)| effect.is_apart());
     let together = together.unwrap_or(effects.len());
     if together > 0 || effects.is_empty() {
         apply_commands(engine, batch, shard, &effects[..together], batch_writes)?;
-        return Ok(Step {
-            done: together,
-            bytes: 0,
-        });
+        return Ok(together);
     }
-    let done = Step { done: 1, bytes: 0 };
     match &effects[0].1 {
-        Effect::Part {
-            name,
-            number,
-            record,
-        } => {
-            provisional::remove(shard, Some(*name), engine, batch)?;
-            let first = provisional::key(shard, *name, *number);
-            batch.ops.retain(|(_, key, _)| *key != first);
-            provisional::put(shard, *name, *number, record.clone(), batch);
-            Ok(done)
+        Effect::Resolve(resolve) => {
+            super::parts::resolve(engine, batch, shard, resolve)?;
         }
-        Effect::Finish(finish) if member.finished_parts < finish.parts => {
-            let part = provisional::load(shard, finish.name, member.finished_parts, engine)?;
-            let bytes = apply_part(engine, &part.writes, finish.commit_ts, batch_writes)?;
-            member.finished_parts += 1;
-            Ok(Step { done: 0, bytes })
-        }
-        Effect::Finish(Finish { name, .. }) | Effect::Abandon(name) => {
-            provisional::remove(shard, Some(*name), engine, batch)?;
-            Ok(done)
-        }
+        Effect::Abandon(name) => provisional::abandon(shard, *name, engine, batch)?,
         Effect::Outcome(outcome) => {
-            let outcome = outcome.clone();
-            apply_outcome(engine, batch, member, &outcome, batch_writes)
-        }
-        Effect::Term => {
-            provisional::remove_unfinished(shard, engine, batch)?;
-            Ok(done)
+            apply_outcome(engine, batch, &member.record.descriptor, outcome)?
         }
         Effect::Clear(clear) => {
             member.replica.note_cleared(&clear.start, clear.dropped);
             remove_span(engine, batch, clear, batch_writes)?;
-            Ok(done)
         }
         Effect::Freeze(_, record) => {
             provisional::put_state(shard, provisional::FROZEN, record.clone(), batch);
-            Ok(done)
         }
         Effect::Thaw(generation) => {
             let state = provisional::load_state(shard, provisional::FROZEN, engine)?;
             if state == Some(Command::Freeze(*generation)) {
                 provisional::remove_state(shard, provisional::FROZEN, batch);
             }
-            Ok(done)
         }
-        _ => Ok(done),
+        _ => {}
     }
+    Ok(1)
 }
 
-/// Makes versions of what is prepared, or forgets it. What is in parts is applied as that of a large commit.
+/// Makes versions of what is prepared, or forgets it.
 fn apply_outcome(
     engine: &dyn Engine,
     batch: &mut WriteBatch,
-    member: &mut Member,
+    shard: &ShardDescriptor,
     outcome: &shard::Outcome,
-    batch_writes: usize,
-) -> storage::Result<Step> {
-    let (shard, name) = (member.replica.shard, outcome.name);
-    let done = Step { done: 1, bytes: 0 };
-    let record = || Command::Outcome(outcome.clone()).encode().into();
-    let prepare = match provisional::load_state(shard, name, engine)? {
-        Some(Command::Prepare(prepare)) => prepare,
-        // Who was asked for it has refused it.
-        None if outcome.commit_ts.is_none() => {
-            provisional::put_state(shard, name, record(), batch);
-            return Ok(done);
+) -> storage::Result<()> {
+    match (
+        provisional::load_state(shard.id, outcome.name, engine)?,
+        outcome.commit_ts,
+    ) {
+        (Some(Command::Prepare(mut prepare)), Some(at)) => {
+            // Some may have gone to a shard that was split off, which has them, too.
+            prepare.writes.retain(|(key, _)| shard.holds(key));
+            mvcc::apply_sorted(engine, batch, &prepare.writes, at)?;
         }
+        // It is aborted, or was refused when it was asked for.
+        (Some(Command::Prepare(_)) | None, None) => {}
         // It has ended before: the first outcome counts.
-        _ => return Ok(done),
-    };
-    let descriptor = &member.record.descriptor;
-    let own = |writes: Vec<(Bytes, Option<Bytes>)>| -> Vec<(Bytes, Option<Bytes>)> {
-        // Some may have gone to a shard that was split off, which has them, too.
-        let writes = writes.into_iter();
-        writes.filter(|(key, _)| descriptor.holds(key)).collect()
-    };
-    if let Some(at) = outcome.commit_ts {
-        if member.finished_parts < prepare.parts {
-            let part = provisional::load(shard, name, member.finished_parts, engine)?;
-            let bytes = apply_part(engine, &own(part.writes), at, batch_writes)?;
-            member.finished_parts += 1;
-            return Ok(Step { done: 0, bytes });
-        }
-        mvcc::apply_sorted(engine, batch, &own(prepare.writes), at)?;
+        _ => return Ok(()),
     }
-    if prepare.parts > 0 {
-        provisional::remove(shard, Some(name), engine, batch)?;
-    }
-    // In its place: what was put first is overwritten in one batch.
-    batch
-        .ops
-        .retain(|(_, key, _)| *key != provisional::state_key(shard, name));
-    provisional::put_state(shard, name, record(), batch);
-    Ok(done)
-}
-
-/// Returns how many bytes were written.
-fn apply_part(
-    engine: &dyn Engine,
-    writes: &[(Bytes, Option<Bytes>)],
-    at: Timestamp,
-    batch_writes: usize,
-) -> storage::Result<u64> {
-    let mut bytes = 0;
-    for writes in writes.chunks(batch_writes) {
-        let mut part = WriteBatch::default();
-        mvcc::apply_sorted(engine, &mut part, writes, at)?;
-        bytes += part.bytes();
-        write_promised(engine, part)?;
-    }
-    Ok(bytes)
+    let record = Command::Outcome(outcome.clone()).encode().into();
+    provisional::put_state(shard.id, outcome.name, record, batch);
+    Ok(())
 }
 
 /// All versions of all keys of a span, in pieces.
@@ -570,13 +484,8 @@ fn apply_commands(
                         Effect::Write(command) => {
                             apply_commit(command, &mut applier)?;
                         }
-                        Effect::Part {
-                            name,
-                            number,
-                            record,
-                        } => {
-                            let record = record.clone();
-                            provisional::put(shard, *name, *number, record, applier.batch());
+                        Effect::Part(staged) => {
+                            provisional::put_part(shard, staged, applier.batch())
                         }
                         Effect::Prepare(prepare, record) => {
                             let record = record.clone();

@@ -68,14 +68,13 @@ pub(super) fn changed<'e>(
             | Effect::Thaw(_)
             | Effect::Clear(_)
             | Effect::Write(_)
-            | Effect::Part { .. }
-            | Effect::Finish(_)
+            | Effect::Part(_)
+            | Effect::Resolve(_)
             | Effect::Abandon(_)
             | Effect::ReadLease(_)
             | Effect::Prepare(..)
             | Effect::Outcome(_)
-            | Effect::Forget(_)
-            | Effect::Term => {}
+            | Effect::Forget(_) => {}
         }
     }
     now.map(|descriptor| Changed {
@@ -159,9 +158,22 @@ impl LogWriter {
         batch: &mut WriteBatch,
     ) -> storage::Result<()> {
         for birth in births {
-            match self.fate(parent, birth) {
+            let fate = self.fate(parent, birth);
+            let heir = matches!(fate, Fate::Born(..)).then_some(birth.right.id);
+            let is_whole = self
+                .members
+                .get(&parent)
+                .is_some_and(|it| it.record.presence == Presence::Whole);
+            provisional::split(
+                parent,
+                &birth.right.start,
+                heir,
+                is_whole,
+                &*self.engine,
+                batch,
+            )?;
+            match fate {
                 Fate::Born(record, promised) => {
-                    provisional::inherit(parent, birth.right.id, &*self.engine, batch)?;
                     record.put(batch);
                     let group = GroupId(birth.right.id.0);
                     let members = birth.membership.clone();

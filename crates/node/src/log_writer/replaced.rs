@@ -77,20 +77,13 @@ pub(super) fn say_what_is_replaced(
     if member.is_alone() || member.record.presence != Presence::Whole {
         return;
     }
-    let Some(mut written) = keys_under_way(member) else {
-        return;
-    };
+    let mut written = keys_under_way(member);
     for command in commands {
-        match command {
-            Command::Commit(commit) => {
-                if commit.writes.len() <= most_writes && commit.replaced.is_empty() {
-                    commit.replaced = replaced(commit, &written, engine);
-                }
-                written.extend(keys(commit));
+        if let Command::Commit(commit) = command {
+            if commit.writes.len() <= most_writes && commit.replaced.is_empty() {
+                commit.replaced = replaced(commit, &written, engine);
             }
-            // It writes what the parts say.
-            Command::Finish(_) => return,
-            _ => {}
+            written.extend(keys(commit));
         }
     }
 }
@@ -112,8 +105,9 @@ pub(super) fn makes_room(command: &Command, engine: &dyn Engine) -> bool {
             (defines && sizes.sum::<usize>() <= DEFINITION_BYTES)
                 || table_dropped_at(&commit.writes, engine).is_some()
         }
-        Command::Part(_) | Command::Finish(_) | Command::Split(_) | Command::Prepare(_) => false,
+        Command::Part(_) | Command::Split(_) | Command::Prepare(_) => false,
         Command::Abandon(_)
+        | Command::Resolve(_)
         | Command::Clear(_)
         | Command::ReadLease(_)
         | Command::Outcome(_)
@@ -161,24 +155,20 @@ fn cleared(
     })
 }
 
-/// The keys that entries write which are not applied yet. `None`: those are not known.
-fn keys_under_way(member: &Member) -> Option<FxHashSet<Bytes>> {
+/// The keys that commits write which are not applied yet. Those of prepared transactions are not written by others meanwhile.
+fn keys_under_way(member: &Member) -> FxHashSet<Bytes> {
     let mut under_way = FxHashSet::default();
     for (_, command) in &member.proposed {
-        match command {
-            Command::Commit(commit) => under_way.extend(keys(commit)),
-            Command::Finish(_) => return None,
-            _ => {}
+        if let Command::Commit(commit) = command {
+            under_way.extend(keys(commit));
         }
     }
     for (_, effect) in &member.committed {
-        match effect {
-            Effect::Write(commit) => under_way.extend(keys(commit)),
-            Effect::Finish(_) => return None,
-            _ => {}
+        if let Effect::Write(commit) = effect {
+            under_way.extend(keys(commit));
         }
     }
-    Some(under_way)
+    under_way
 }
 
 fn keys(commit: &Commit) -> impl Iterator<Item = Bytes> {

@@ -270,7 +270,7 @@ impl LogWriter {
         let mut batch = WriteBatch::default();
         record.put(&mut batch);
         member.group.log().put_reset(&mut batch);
-        provisional::remove(shard, None, &*self.engine, &mut batch)?;
+        provisional::remove(shard, &*self.engine, &mut batch)?;
         if let Err(error) = self.engine.write(batch) {
             return unless_full(error.into());
         }
@@ -387,7 +387,7 @@ impl LogWriter {
         member.record.put(&mut batch);
         member.group.log().put_removal(&mut batch);
         // Those that can't be read are in nobody's way either.
-        let _ = provisional::remove(shard, None, &*self.engine, &mut batch);
+        let _ = provisional::remove(shard, &*self.engine, &mut batch);
         if let Err(error) = self.engine.write(batch) {
             // Its records are in nobody's way.
             tracing::warn!(%error, shard = shard.0, "the log of a removed replica stays");

@@ -59,7 +59,6 @@ impl LogWriter {
             if effects.snapshot.is_some() {
                 // The rows are in place, and now the log is.
                 member.record.presence = Presence::Whole;
-                member.has_parts = true;
                 if let Some(descriptor) = member.arriving.take() {
                     member.record.descriptor = descriptor;
                 }

@@ -178,7 +178,12 @@ impl Manager {
             Move::MoveReplica { shard, from, to } => {
                 mover.add(shard, generation, to, Some(from)).await
             }
-            Move::TransferLease { shard, to } => self.mover.transfer_lease(shard, to).await,
+            Move::TransferLease { shard, to } => {
+                if !self.is_draining() {
+                    mover.spare_large_transactions(shard).await?;
+                }
+                mover.transfer_lease(shard, to).await
+            }
         }
     }
 

@@ -212,6 +212,7 @@ impl Member {
         let is_part = matches!(
             proposal.command,
             Command::Part(_)
+                | Command::Resolve(_)
                 | Command::Abandon(_)
                 | Command::Outcome(_)
                 | Command::Forget(_)

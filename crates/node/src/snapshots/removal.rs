@@ -6,7 +6,7 @@ use sharding::{ShardDescriptor, ShardId};
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::mvcc::span_ranges;
+use storage::mvcc::replica_ranges;
 use storage::{Engine, WriteBatch};
 use types::env::Env;
 
@@ -75,15 +75,18 @@ pub(super) async fn remove_rows(
     env: &Env,
     descriptor: &ShardDescriptor,
 ) -> storage::Result<()> {
-    for (keyspace, mut range) in span_ranges(&descriptor.start, descriptor.end.as_deref()) {
+    for (keyspace, mut range) in replica_ranges(&descriptor.start, descriptor.end.as_deref()) {
+        // Each of those holds thousands.
+        let rows = if keyspace == storage::Keyspace::Intents {
+            1
+        } else {
+            BATCH_ROWS
+        };
         loop {
             let mut batch = WriteBatch::default();
             {
                 let snapshot = engine.snapshot();
-                for pair in snapshot
-                    .scan(keyspace, range.clone(), false)
-                    .take(BATCH_ROWS)
-                {
+                for pair in snapshot.scan(keyspace, range.clone(), false).take(rows) {
                     batch.delete(keyspace, pair?.0);
                 }
             }

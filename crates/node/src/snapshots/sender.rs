@@ -11,7 +11,7 @@ use sharding::ShardId;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::Keyspace;
-use storage::mvcc::span_ranges;
+use storage::mvcc::replica_ranges;
 use thiserror::Error;
 use types::StoreId;
 use types::env::CallError;
@@ -87,7 +87,7 @@ impl Snapshots {
         let mut rows: Vec<Row> = Vec::new();
         let mut bytes = 0;
         let descriptor = &record.descriptor;
-        let ranges = span_ranges(&descriptor.start, descriptor.end.as_deref());
+        let ranges = replica_ranges(&descriptor.start, descriptor.end.as_deref());
         let unfinished = (Keyspace::Raft, provisional::range(shard, None));
         for (keyspace, range) in ranges.into_iter().chain([unfinished]) {
             for pair in snapshot.scan(keyspace, range, false) {

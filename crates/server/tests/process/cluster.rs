@@ -120,7 +120,7 @@ async fn three_nodes_survive_the_loss_of_one() {
     assert_eq!(number(&client, "SELECT count(*) FROM t").await, 3);
 }
 
-/// Has a build wait for a row that `other` locks once it has begun. Returns what its client is told.
+/// Has the build of a unique index wait for a row that `other` deletes once it has begun. Returns what its client is told.
 async fn build_and_hold(
     node: &Node,
     other: &Client,
@@ -132,17 +132,13 @@ async fn build_and_hold(
         let build = tokio::spawn(async move { builder.batch_execute(sql).await });
         let begun = "SELECT count(*) FROM pg_index WHERE NOT indisvalid";
         until(other, begun, 1).await;
-        let locked = "BEGIN; SELECT * FROM t WHERE id = 20000 FOR UPDATE";
+        let locked = "BEGIN; DELETE FROM t WHERE id = 20000";
         other.batch_execute(locked).await.expect("a free row");
         let progress = "SELECT coalesce(max(tuples_done), -1) FROM pg_stat_progress_create_index";
-        loop {
-            match number(other, progress).await {
-                // Two looks, for the last step may be about to commit.
-                20_000 if number(other, progress).await == 20_000 => return build,
-                -1 => break,
-                _ => assert!(began.elapsed() < DEADLINE, "the build does not go on"),
-            }
+        if (0..20_000).contains(&number(other, progress).await) {
+            return build;
         }
+        assert!(began.elapsed() < DEADLINE, "the build is always first");
         // It was over before the row was locked.
         other.batch_execute("ROLLBACK").await.expect("a block");
         build.await.expect("no panic").expect("an index");
@@ -168,7 +164,7 @@ async fn a_build_survives_its_node() {
     until(&client, voters, 3).await;
     client.batch_execute(FILL).await.expect("a filled table");
     let other = second.connect().await;
-    let build = build_and_hold(&third, &other, "CREATE INDEX t_v ON t (v)").await;
+    let build = build_and_hold(&third, &other, "CREATE UNIQUE INDEX t_v ON t (v, id)").await;
     drop(third);
     let told = build.await.expect("no panic");
     assert!(told.is_err(), "its connection is lost");

@@ -3,7 +3,7 @@
 
 use super::LocalShards;
 use crate::lock_manager::LockManager;
-use crate::replica::{Body, Replica, Reply, Request, Submit, unknown_outcome};
+use crate::replica::{Replica, Reply, Request, Submit, unknown_outcome};
 use futures::future::{Either, FutureExt, select};
 use sharding::ShardId;
 use std::sync::Arc;
@@ -29,8 +29,7 @@ pub(super) const COMMIT_PATIENCE: Duration = Duration::from_secs(2);
 
 impl LocalShards {
     /// Submits a commit to the shard, or to the one on this store that its keys went to in a split. There the lease is
-    /// the same, as the locks are (see `replica/splitting.rs`), so that nobody notices. What is in the shard's log in
-    /// parts stays there.
+    /// the same, as the locks are (see `replica/splitting.rs`), so that nobody notices.
     pub(super) fn submit_to_heir(
         &self,
         shard: ShardId,
@@ -42,8 +41,7 @@ impl LocalShards {
             Ok(submitted) => return Ok(submitted),
             Err(elsewhere) => elsewhere,
         };
-        let whole = matches!(request.body, Body::Whole(_));
-        let written = request.ends().filter(|_| whole);
+        let written = request.ends();
         let heir = written.and_then(|(first, last)| self.replicas.holding(first, last));
         let submitted = match heir {
             Some(heir) => self.submit(&heir, request, locked_under)?,
@@ -60,23 +58,24 @@ impl LocalShards {
         locked_under: Option<LeaseId>,
         mut wait: BoxFuture<()>,
     ) -> std::result::Result<Committed, Failure> {
-        let deadline = self.clock.monotonic_nanos() + COMMIT_PATIENCE.as_nanos() as u64;
+        let from_now = || self.clock.monotonic_nanos() + COMMIT_PATIENCE.as_nanos() as u64;
+        let mut deadline = from_now();
+        let staged = || {
+            self.replicas
+                .get(shard)
+                .map(|replica| replica.staged_bytes())
+        };
         let locks = Unlock(&self.locks, Some(request.txn));
-        let in_parts = match &request.body {
-            Body::Parts(parts) => Some(parts.name),
-            Body::Whole(_) => None,
-        };
-        let given_up = |failure| {
-            if let (Some(name), Ok(replica)) = (in_parts, self.replica(shard)) {
-                replica.abandon_parts(name);
-            }
-            Err(failure)
-        };
         loop {
+            let unresolved = staged();
             let left = deadline.saturating_sub(self.clock.monotonic_nanos());
             let timeout = self.clock.sleep(Duration::from_nanos(left));
             if let Either::Right(_) = select(wait, timeout).await {
-                return given_up(Failure::Refused(Refusal::NotLeaseHolder { hint: None }));
+                return Err(Failure::Refused(Refusal::NotLeaseHolder { hint: None }));
+            }
+            // It may be waiting for many parts of a large transaction, one after the other.
+            if staged() < unresolved {
+                deadline = from_now();
             }
             match self.submit_to_heir(shard, request, locked_under) {
                 Ok(Submitted::Queued(reply)) => {
@@ -87,9 +86,9 @@ impl LocalShards {
                 // The gateway sends it once more, under the same locks, or releases them.
                 Err(failure @ Failure::Refused(Refusal::Late)) => {
                     locks.leave();
-                    return given_up(failure);
+                    return Err(failure);
                 }
-                Err(failure) => return given_up(failure),
+                Err(failure) => return Err(failure),
             }
         }
     }

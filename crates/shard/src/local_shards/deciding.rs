@@ -91,6 +91,10 @@ impl LocalShards {
             Told::Now(()) => MaybeReady::ready(all(&replica)),
             Told::Later(applied) => MaybeReady::pending(async move {
                 applied.await.map_err(|_| holder_is_unknown())?;
+                // A large transaction takes many entries.
+                while let Told::Later(applied) = replica.decide(txn, outcome)? {
+                    applied.await.map_err(|_| holder_is_unknown())?;
+                }
                 all(&replica)
             }),
         }

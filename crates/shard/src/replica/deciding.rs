@@ -49,11 +49,12 @@ impl State {
         }
         match &request.body {
             Body::Whole(writes) => self.prepared.await_writes(request.txn, writes),
-            Body::Parts(parts) => {
-                let (first, last) = parts.ends.as_ref()?;
-                let end = [&last[..], b"\0"].concat();
-                self.prepared.await_span(first, &end, Timestamp::MAX)
+            // What it has read may stand in for locks, and then others may have come since.
+            Body::Staged(_) if request.reads_promised => {
+                self.prepared.await_parts(CommitName(request.txn.0))
             }
+            // Each part has waited when it was staged.
+            Body::Staged(_) => None,
         }
     }
 
@@ -95,7 +96,7 @@ impl Replica {
         }
         let keys = prepare.writes.iter().map(|(key, _)| key);
         state.table_changes.note(keys, at);
-        if prepare.parts > 0 {
+        if prepare.writes.is_empty() {
             state.table_changes.forget(at);
         }
         state.prepared.insert(name, open);
@@ -131,6 +132,12 @@ impl Replica {
                     state.prepared.insert(prepare.name, open);
                 }
                 Command::Outcome(outcome) => state.prepared.remember(outcome),
+                Command::Part(staged) => state
+                    .prepared
+                    .staged
+                    .entry(staged.name)
+                    .or_default()
+                    .add(&staged),
                 Command::Freeze(generation) => frozen = Some(generation),
                 _ => {}
             }
@@ -196,7 +203,8 @@ impl Replica {
             return;
         };
         if let Some(at) = outcome.commit_ts {
-            self.note_commit(&mut state, &open, at);
+            self.note_commit(&mut state, open.footprint(), at);
+            self.reach(&mut state, open.at, at, open.writes_catalog);
         }
         drop(state);
         self.shared.release([TxnId(name.0)]);
@@ -204,15 +212,15 @@ impl Replica {
     }
 
     /// What is prepared commits at `at`.
-    fn note_commit(&self, state: &mut State, open: &Open, at: Timestamp) {
+    fn note_commit(&self, state: &mut State, footprint: txn::Footprint, at: Timestamp) {
         self.newest.fetch_max(at.0, Ordering::Relaxed);
         if state.lease.is_some() {
-            state.sequencer.note(at, open.footprint());
-            self.shared.time.observe(at);
+            state.sequencer.note(at, footprint);
+            // It may be noted a tick later, behind another commit at the same timestamp.
+            self.shared.time.observe(state.sequencer.last());
             self.publish(state);
             state.wake_readers();
         }
-        self.reach(state, open.at, at, open.writes_catalog);
     }
 
     /// Whoever asks for a snapshot from now on gets one at or above `at`.
@@ -285,13 +293,35 @@ impl Replica {
         if state.closed.is_some() {
             return Err(shutting_down().into());
         }
-        let mut shards = crate::prepared::Shards::from([]);
         if let Some(open) = state.prepared.get_mut(name) {
             if std::mem::replace(&mut open.is_decided, true) {
                 return Ok(());
             }
-            shards = open.shards.clone();
+            let (given, writes_catalog) = (open.at, open.writes_catalog);
+            if let Some((parts, at)) = state.prepared.staged.get(&name).zip(commit_ts) {
+                // Its versions appear from now on.
+                let footprint = parts.footprint();
+                self.note_commit(state, footprint, at);
+                self.reach(state, given, at, writes_catalog);
+            }
         }
+        self.propose_next(state, lease, name, commit_ts);
+        Ok(())
+    }
+
+    /// The outcome, once no part is left to be resolved.
+    pub(super) fn propose_next(
+        &self,
+        state: &mut State,
+        lease: LeaseId,
+        name: CommitName,
+        commit_ts: Option<Timestamp>,
+    ) {
+        if commit_ts.is_some_and(|at| self.resolve_next(state, lease, name, at)) {
+            return;
+        }
+        let open = state.prepared.get_mut(name);
+        let shards = open.map(|open| open.shards.clone()).unwrap_or_default();
         self.shared.store_loop.propose(Proposal {
             shard: self.shard,
             lease,
@@ -302,7 +332,6 @@ impl Replica {
                 shards,
             }),
         });
-        Ok(())
     }
 
     /// See [`txn::shard_server::ShardServer::inquire`].
@@ -378,6 +407,7 @@ impl Replica {
         let Some(lease) = state.lease.filter(|_| is_open) else {
             return Vec::new();
         };
+        self.abandon_parts(&mut state, lease);
         let now = self.shared.time.peek();
         let long_ago = now.minus_millis(REFUSED_MILLIS);
         let mut forgotten = std::mem::take(&mut state.forgotten);
@@ -426,10 +456,15 @@ impl Replica {
             return None;
         }
         let mut state = self.state.lock();
-        match end {
+        let outcome = match end {
             Some(end) => state.prepared.await_span(start, end, at),
             None => state.prepared.await_key(start, at),
+        };
+        if state.closed.is_some() {
+            // No outcome will be applied here any more.
+            state.prepared.leave_waiting();
         }
+        outcome
     }
 
     pub fn has_prepared(&self) -> bool {
@@ -439,7 +474,9 @@ impl Replica {
     /// Whether [`Replica::look_at_prepared`] has something to look at.
     pub fn has_memories(&self) -> bool {
         let state = self.state.lock();
-        !state.prepared.is_empty() || state.prepared.outcomes().next().is_some()
+        !state.prepared.is_empty()
+            || !state.prepared.staged.is_empty()
+            || state.prepared.outcomes().next().is_some()
     }
 
     /// The newest timestamp that a transaction over several shards may have been acknowledged at.

@@ -112,22 +112,27 @@ fn locks_are_gone_in_another_term() {
 }
 
 #[test]
-fn parts_go_on_while_the_lease_is_interrupted() {
+fn parts_on_their_way_outlive_an_interruption_and_not_the_lease() {
     let replica = holder();
-    let part = |number| Part {
+    let part = |number| crate::StagedPart {
         name: CommitName(1),
         number,
-        writes: Vec::new(),
+        part: txn::Part::of(&[(vec![number as u8].into(), None)]).expect("a write"),
     };
-    let mut first = replica.stage(part(0), HELD).expect("held");
+    let stage = |number| {
+        replica
+            .stage(part(number), HELD)
+            .expect("held")
+            .expect("its keys")
+    };
+    let (mut first, mut second) = (stage(0), stage(1));
     replica.lapse(millis(3500));
-    let mut second = replica.stage(part(1), HELD).expect("interrupted");
-    replica.part_done(CommitName(1), 0, 4);
-    replica.part_done(CommitName(1), 1, 4);
-    assert_eq!(first.try_recv(), Ok(Some(Ok(4))));
-    assert_eq!(second.try_recv(), Ok(Some(Ok(4))));
-    let mut third = replica.stage(part(2), HELD).expect("interrupted");
+    assert!(matches!(
+        replica.stage(part(2), HELD),
+        Err(Failure::Refused(_))
+    ));
+    replica.part_applied(&part(0));
+    assert_eq!(first.try_recv(), Ok(Some(Ok(()))));
     replica.revoke();
-    assert!(third.try_recv().is_err());
-    assert!(replica.stage(part(3), HELD).is_err());
+    assert!(second.try_recv().is_err());
 }

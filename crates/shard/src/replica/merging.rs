@@ -115,7 +115,11 @@ impl Replica {
             let (start, end) = (&descriptor.start, descriptor.end.as_deref());
             self.shared.locks.has_any(start, end)
         };
-        if state.is_changing() || !state.prepared.is_empty() || !state.parts.is_empty() {
+        if state.is_changing()
+            || !state.prepared.is_empty()
+            || !state.parts.is_empty()
+            || !state.prepared.staged.is_empty()
+        {
             return Err(not_merged(self.shard, "transactions write it").into());
         }
         if is_promised || is_used() {

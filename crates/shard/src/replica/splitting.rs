@@ -131,6 +131,10 @@ impl Replica {
     /// A split is applied: this is the left shard from now on. The right one must be there already.
     pub fn split_done(&self, left: ShardDescriptor) {
         let mut state = self.state.lock();
+        state
+            .prepared
+            .staged
+            .retain(|_, parts| parts.retain(|staged| left.holds(&staged.part.first)));
         *self.descriptor.write() = Arc::new(left);
         if let Some(splitting) = state.split.take() {
             let _ = splitting.reply.send(Ok(()));

@@ -22,7 +22,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use storage::{Engine, Keyspace, SimDisk};
-use txn::Limits;
 use types::env::{BoxFuture, Doubt, Env, Peer, Transport};
 use types::service::Part;
 use types::{Error, SqlState, StoreId};
@@ -437,6 +436,7 @@ impl Process {
             Store::join(&*self.engine, identity)?;
         }
         let (engine, env) = (self.engine.clone(), self.env.clone());
+        let limits = crate::one_node::limits_for(self.options.parts);
         let store = Store::open(engine, env, self.transport.clone(), self.options)?;
         let identity = store.identity();
         let directory = GossipDirectory::start(
@@ -465,7 +465,7 @@ impl Process {
         });
         self.env.spawn.spawn("taking-part", stays);
         let gateway = Gateway {
-            coordinator: store.coordinator(Limits::default()),
+            coordinator: store.coordinator(limits),
             env: self.env.clone(),
             store: Arc::clone(&store),
         };

@@ -49,7 +49,7 @@ impl NewRows {
         }
         for (number, unique) in self.unique.into_iter().enumerate() {
             let key = self.rows.key(number);
-            if unique && txn.has_written(key) {
+            if unique && txn.has_written(key)? {
                 return Ok(Some(number));
             }
             txn.put(key.to_vec(), self.rows.value(number).to_vec())?;

@@ -1,8 +1,5 @@
 //! Going through a table's rows within the DDL transaction: to build an index, to check a
 //! constraint, to rewrite (`rewrite`).
-//!
-//! Everything written here is buffered by the transaction, so a build is bounded by the
-//! transaction's memory limit (53200 beyond it).
 
 use super::DdlContext;
 use super::analysis::{Analysed, RowExpression};

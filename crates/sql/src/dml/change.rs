@@ -12,7 +12,7 @@ use super::{
     target_table,
 };
 use crate::catalog::descriptor::{Identity, Table};
-use crate::context::StatementContext;
+use crate::context::{ReadView, StatementContext};
 use crate::direct::access::AccessPath;
 use crate::direct::cursor::Reader;
 use crate::direct::query::{decode_wanted, matches};
@@ -30,6 +30,9 @@ use syntax::current_of;
 use txn::LockedRow;
 use txn::kv::{Isolation, Key, LockMode, WaitPolicy};
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
+
+/// Rows that are found before the first of them is changed.
+const FOUND_AT_ONCE: usize = 4096;
 
 /// What a column is set to.
 enum SetValue {
@@ -582,29 +585,64 @@ impl Change {
     ) -> Result<bool> {
         let ctx = writer.ctx;
         let mut is_gone = false;
-        // All rows first: a change may move a row to where the scan has not been yet.
         let mut keys = Vec::new();
         let mut cursor = path.open(params, ctx, None)?;
+        // What other parts of the statement have written is not seen.
+        let mut view = ctx.parts.as_ref().map(|_| ctx.view.clone());
         loop {
-            // What other parts of the statement have written is not seen.
-            let mut reader = match ctx.parts {
-                Some(_) => Reader::View(&ctx.view),
+            let mut reader = match &view {
+                Some(view) => Reader::View(view),
                 None => Reader::Transaction(writer.txn),
             };
-            let Some((key, value)) = cursor.next(&mut reader).await? else {
-                break;
-            };
-            ctx.pace().await?;
-            if let Some(residual) = &path.residual {
-                let row = decode_wanted(&path.codec, &value, wanted)?;
-                if !residual.holds(&row, params, ctx)? {
+            let next = cursor.next(&mut reader).await?;
+            if let Some((key, value)) = &next {
+                ctx.pace().await?;
+                if let Some(residual) = &path.residual {
+                    let row = decode_wanted(&path.codec, value, wanted)?;
+                    if !residual.holds(&row, params, ctx)? {
+                        continue;
+                    }
+                }
+                if pass == 0 || !writer.txn.has_written(key)? {
+                    // A copy, which does not keep the page that it was read in.
+                    keys.push(Key::copy_from_slice(key));
+                }
+                if keys.len() < FOUND_AT_ONCE {
                     continue;
                 }
+                if view.is_none() {
+                    // A change may move a row to where the scan has not been yet.
+                    view = Some(ReadView {
+                        at: writer.txn.read_timestamp()?,
+                        overlay: writer.txn.overlay(),
+                        ..ctx.view.clone()
+                    });
+                }
             }
-            if pass == 0 || !writer.txn.has_written(&key) {
-                keys.push(key);
+            is_gone |= self
+                .change_found(plan, writer, runtime, path, &keys, params, result)
+                .await?;
+            if next.is_none() {
+                return Ok(is_gone);
             }
+            keys.clear();
         }
+    }
+
+    /// Locks and changes rows. Returns whether one was gone when its lock was granted.
+    #[expect(clippy::too_many_arguments, reason = "the parts of one step")]
+    async fn change_found(
+        &self,
+        plan: &DmlPlan,
+        writer: &mut Writer<'_>,
+        runtime: &Runtime,
+        path: &AccessPath,
+        keys: &[Key],
+        params: &[Datum],
+        result: &mut DmlResult,
+    ) -> Result<bool> {
+        let ctx = writer.ctx;
+        let mut is_gone = false;
         for (number, key) in keys.iter().enumerate() {
             ctx.pace().await?;
             ctx.expect_rows(keys.len() - number);
@@ -666,6 +704,7 @@ impl Change {
                 if let Some(key) = identity.key(&row)
                     && known.insert(key.clone())
                 {
+                    writer.keep(&row)?;
                     ordered.push((key, row));
                 }
             }

@@ -495,6 +495,7 @@ impl Insert {
                 let acted =
                     conflict::act(plan, writer, runtime, conflict, &key, row, params, touched);
                 if let Some((key, row)) = acted.await? {
+                    writer.keep(&Row::new())?;
                     written.touched.insert(key);
                     plan.give(&mut written.result, &row, &[], params, ctx)
                         .await?;
@@ -502,7 +503,10 @@ impl Insert {
                 return Ok(());
             }
             let (key, row) = writer.insert(&plan.target, row).await?;
-            written.touched.insert(key);
+            if self.updates() {
+                writer.keep(&Row::new())?;
+                written.touched.insert(key);
+            }
             return plan.give(&mut written.result, &row, &[], params, ctx).await;
         }
         written.waiting.push(row);

@@ -328,7 +328,7 @@ impl Run {
                 // A later statement's snapshot may know what the query's does not.
                 LockedRow::Unchanged(Some(_)) if self.later => {
                     let newest = ctx.view.shards.newest_version(&key).await?;
-                    if txn.has_written(&key) || newest.is_some_and(|at| at > ctx.view.at) {
+                    if txn.has_written(&key)? || newest.is_some_and(|at| at > ctx.view.at) {
                         locked = Locked::Changed;
                     }
                 }

@@ -1,14 +1,19 @@
 //! The second place of a table's rows while they move there: see `ddl::online`'s `copy`.
 
 use crate::catalog::descriptor::Table;
-use crate::table_codec::TableCodec;
+use crate::table_codec::{TableCodec, prefix_span};
 use std::sync::Arc;
-use txn::kv::{Key, Value};
+use txn::kv::{Key, Span, TxnId, Value};
 use types::{Datum, Result, Row};
+
+/// In the place of an index id, in the keys of marks.
+const MARKS: u16 = u16::MAX;
 
 /// What a table becomes.
 pub struct Successor {
-    codec: TableCodec,
+    pub codec: TableCodec,
+    /// While its keys are not known to be unique, writers do not maintain it and leave a mark here: see `ddl::online`'s `bulk`.
+    pub marks: Option<Span>,
     /// Places of its indexes, and of the same ones in the table as it is.
     indexes: Vec<(usize, usize)>,
 }
@@ -29,10 +34,20 @@ impl Successor {
                     .position(|known| known.id == index.id)?;
                 Some((to, from))
             });
+        let is_unproven = table
+            .indexes
+            .iter()
+            .any(|index| index.becomes_primary && !index.valid);
         Ok(Some(Successor {
+            marks: is_unproven.then(|| prefix_span(&types::key::index_prefix(next.data_id, MARKS))),
             indexes: indexes.collect(),
             codec: TableCodec::new(Arc::new((**next).clone()))?,
         }))
+    }
+
+    /// What a transaction writes in the place of [`Successor::entries`], if it is not maintained.
+    pub fn mark(&self, txn: TxnId) -> Option<Vec<u8>> {
+        Some([&self.marks.as_ref()?.start[..], &txn.0.to_be_bytes()].concat())
     }
 
     /// The row in its second place, and its index entries there. `values` gives what the table's index at a place holds of

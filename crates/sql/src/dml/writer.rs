@@ -10,12 +10,15 @@
 //! Invariant: a unique index entry comes or goes only under the `Exclusive` lock of its key, and so does a row;
 //! a row is changed only under its key's lock.
 
+mod early;
+
 use super::prepared::{Incoming, Prepared, PreparedSet};
 use super::{MAX_RESTARTS, violations};
 use crate::catalog::descriptor::{ForeignKey, ObjectId, ReferentialAction, Table};
 use crate::catalog::store::span_of;
 use crate::context::{ReadView, StatementContext};
 use crate::direct::cursor::Reader;
+use crate::query::KeptRows;
 use crate::table_codec::{Access, IndexEntryKey};
 use std::collections::VecDeque;
 use std::ops::Bound;
@@ -75,6 +78,10 @@ pub struct Writer<'a> {
     pub txn: &'a mut Transaction,
     pub ctx: &'a StatementContext,
     pending: VecDeque<Pending>,
+    /// So many of them, from the first on, could not be settled early.
+    unsettled: usize,
+    /// See [`Writer::keep`].
+    memory: Option<KeptRows>,
     /// Checks that wait for the end of the transaction.
     pub deferred: Vec<Pending>,
 }
@@ -103,6 +110,8 @@ impl<'a> Writer<'a> {
             txn,
             ctx,
             pending: VecDeque::new(),
+            unsettled: 0,
+            memory: None,
             deferred: Vec::new(),
         }
     }
@@ -199,6 +208,7 @@ impl<'a> Writer<'a> {
         }
         self.change_successor(prepared, None, Some(&row))?;
         self.queue_children(prepared, None, &row, &key);
+        self.settle_early().await?;
         Ok((key, row))
     }
 
@@ -275,8 +285,6 @@ impl<'a> Writer<'a> {
             return Ok(false);
         };
         let (batches, unique): (Vec<FreshRows>, Vec<bool>) = batches.into_iter().unzip();
-        // The rows come after the entries of their indexes.
-        let keys = batches.last().map(|rows| Arc::clone(rows.keys()));
         if !self.txn.lock_fresh(&batches, &unique).await? {
             return Ok(false);
         }
@@ -284,9 +292,14 @@ impl<'a> Writer<'a> {
             self.txn.put_fresh(batch)?;
         }
         if !prepared.outgoing.is_empty() {
-            for (row, key) in rows.iter().zip(keys.iter().flat_map(|keys| keys.iter())) {
-                self.queue_children(prepared, None, row, key);
+            for (row, number) in rows.iter().zip(0..) {
+                let key = match first_id {
+                    None => prepared.codec.row_key(row),
+                    Some(first) => prepared.codec.row_id_key(first + number),
+                };
+                self.queue_children(prepared, None, row, &key.into());
             }
+            self.settle_early().await?;
         }
         Ok(true)
     }
@@ -385,6 +398,7 @@ impl<'a> Writer<'a> {
                 });
             }
         }
+        self.settle_early().await?;
         Ok((new_key, new))
     }
 
@@ -405,7 +419,7 @@ impl<'a> Writer<'a> {
                 new: None,
             });
         }
-        Ok(())
+        self.settle_early().await
     }
 
     /// Changes a row in its second place, too. The locks of the first one cover both.
@@ -418,6 +432,9 @@ impl<'a> Writer<'a> {
         let Some(successor) = &prepared.successor else {
             return Ok(());
         };
+        if let Some(mark) = successor.mark(self.txn.id()) {
+            return self.txn.put(mark, Value::new());
+        }
         let entries =
             |row: &Row| successor.entries(row, |index| prepared.index_values(index, row, self.ctx));
         let old = old.map(entries).transpose()?.unwrap_or_default();
@@ -579,6 +596,8 @@ impl<'a> Writer<'a> {
             return Ok(());
         }
         self.see_newest().await?;
+        // What actions add from here on takes its turn.
+        self.unsettled = usize::MAX;
         while let Some(pending) = self.pending.pop_front() {
             self.ctx.pace().await?;
             if self.is_deferred(&pending)? {
@@ -705,26 +724,13 @@ impl<'a> Writer<'a> {
         if self.pending.is_empty() || !self.txn.is_far(first, mode) {
             return Ok(());
         }
-        let outgoing = &child.outgoing[number];
         let mut parents = vec![Key::copy_from_slice(first)];
         for pending in self.pending.iter().take(PARENTS_AHEAD) {
-            let Pending::Child { table, key, at } = pending else {
-                continue;
-            };
-            if *table != child.table.oid || *key != number || !self.txn.has_written(at) {
-                continue;
-            }
-            let Some(row) = self.txn.get(at).await? else {
-                continue;
-            };
-            let values = child.codec.decode_row(&row, &outgoing.key.columns)?;
-            let has_null = values.iter().any(Datum::is_null);
-            // What is wrong with a value is said when its turn comes.
-            if !has_null
-                && let Some(Ok(Some(parent))) = outgoing.path.primary_point(&values, self.ctx)
-                && parents.iter().all(|known| known[..] != parent[..])
+            if matches!(pending, Pending::Child { table, key, .. } if *table == child.table.oid && *key == number)
+                && let Some(parent) = self.parent_key(pending)?
+                && !parents.contains(&parent)
             {
-                parents.push(parent.into());
+                parents.push(parent);
             }
         }
         let parents = self.txn.far_rows(parents, mode);

@@ -1,6 +1,6 @@
 //! `phantom.jobs`, and what PostgreSQL shows of builds: `pg_stat_progress_create_index`.
 
-use super::work::{BuildPhase, IndexBuild, Work};
+use super::work::{BuildPhase, Change, IndexBuild, TableCopy, Work};
 use super::{Job, all};
 use crate::context::StatementContext;
 use crate::pg_catalog::VirtualTable;
@@ -77,16 +77,28 @@ fn shown(job: &Job, ctx: &StatementContext) -> Row {
 fn progress(jobs: Vec<Job>, ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_stat_progress_create_index")?;
     for job in jobs.iter().filter(|job| job.end.is_none()) {
-        let Work::Index(build) = &job.work else {
-            continue;
+        let (table, index, concurrently, phase, read) = match &job.work {
+            Work::Index(build) => (
+                build.table,
+                build.index,
+                build.concurrently,
+                phase(build),
+                &build.rows.read,
+            ),
+            Work::Copy(TableCopy {
+                table,
+                change: Change::PrimaryKey { index, .. },
+                rows,
+                ..
+            }) => (*table, *index, false, "building index", &rows.read),
+            _ => continue,
         };
         let database = ctx.catalog.database(job.database);
-        let command = match build.concurrently {
+        let command = match concurrently {
             true => "CREATE INDEX CONCURRENTLY",
             false => "CREATE INDEX",
         };
         let count = |count: u64| Datum::Int8(count as i64);
-        let read = &build.rows.read;
         // Guessed from where in the table it is.
         let all = |done: u64| match read.share() {
             0.0 => 0,
@@ -99,10 +111,10 @@ fn progress(jobs: Vec<Job>, ctx: &StatementContext) -> Result<Vec<Row>> {
                 "datname",
                 optional_text(database.map(|database| database.name.as_str())),
             ),
-            ("relid", oid(build.table)),
-            ("index_relid", oid(build.index)),
+            ("relid", oid(table)),
+            ("index_relid", oid(index)),
             ("command", text(command)),
-            ("phase", text(phase(build))),
+            ("phase", text(phase)),
             ("lockers_total", count(0)),
             ("lockers_done", count(0)),
             ("current_locker_pid", Datum::Int8(0)),

@@ -108,12 +108,22 @@ pub struct LockedRead {
     /// Rows of one step; 0: it has not been said.
     #[serde(default)]
     pub step_rows: usize,
+    /// Steps of an index that lock their rows, before one without locks is tried again.
+    #[serde(default)]
+    pub locking_steps: u32,
+    /// Steps without locks since then: each is longer than the one before.
+    #[serde(default)]
+    pub bulk_steps: u32,
 }
 
 /// Rows of the first step, and of any.
 const FIRST_ROWS: usize = 500;
 const LEAST_ROWS: usize = 50;
 const MOST_ROWS: usize = 4000;
+/// Steps that lock their rows after one was disturbed: the work that was in vain is small beside theirs.
+const LOCKING_STEPS: u32 = 25;
+/// About a second of work. Few large commits make less work for the storage engine than many small ones.
+const MOST_BATCHES: usize = 32;
 /// How long a step is to take before its commit: a writer may have to wait for all of it.
 const STEP_TIME: Duration = Duration::from_millis(100);
 
@@ -141,6 +151,17 @@ impl TableRead {
 }
 
 impl LockedRead {
+    /// A step has met a writer, or has failed.
+    pub fn disturb(&mut self) {
+        (self.locking_steps, self.bulk_steps) = (LOCKING_STEPS, 0);
+    }
+
+    /// Counts a step without locks, and says how many batches it takes.
+    pub fn next_bulk_step(&mut self) -> usize {
+        self.bulk_steps += 1;
+        8usize.saturating_pow(self.bulk_steps - 1).min(MOST_BATCHES)
+    }
+
     pub fn is_over(&self) -> bool {
         self.read.is_over && self.late.is_empty()
     }

@@ -377,6 +377,27 @@ impl Session {
             self.abort();
             return Err(error);
         }
+        match self.active_mut()?.txn.is_large() {
+            true => Box::pin(self.commit_large()).await,
+            false => self.commit_checked().await,
+        }
+    }
+
+    /// Only the moment of the commit itself is beyond a cancel request or a time limit.
+    async fn commit_large(&mut self) -> Result<()> {
+        let mut limit = self.time_limit();
+        if let Err(error) = limit.run(self.active_mut()?.txn.stage()).await {
+            self.abort();
+            return Err(error);
+        }
+        let resolved = self.active_mut()?.txn.resolved();
+        self.commit_checked().await?;
+        // It is committed, however this ends. The client waits so that it sends rows no faster than the shards store them.
+        let _ = limit.run(futures::FutureExt::map(resolved, Ok)).await;
+        Ok(())
+    }
+
+    async fn commit_checked(&mut self) -> Result<()> {
         let Some(active) = self.active.take() else {
             return Ok(());
         };

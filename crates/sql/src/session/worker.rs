@@ -84,6 +84,9 @@ pub(crate) async fn work(weak: &Weak<Instance>, mut job: Job, canceled: &CancelT
             Ok(_) => return,
             Err(error) => tracing::debug!("job {} is not known: {error}", job.id),
         }
+        if let Work::Index(build) = &mut job.work {
+            build.rows.disturb();
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! An open fjall database with its four keyspaces.
 
 use super::FjallOptions;
-use crate::engine::{Damage, Error, Keyspace, Result, TableRef};
+use crate::engine::{Damage, Error, Keyspace, Result, TableRef, WriteBatch};
 use crate::{journal_check, manifest_check};
 use bytes::Bytes;
 use fjall::Database;
@@ -20,6 +20,10 @@ pub const RAFT_NUMBER: u64 = 4;
 /// first level. One more of either may come between a look and the end of a commit.
 const SEALED_MEMTABLES_MAX: usize = 3;
 const L0_RUNS_MAX: usize = 18;
+/// Runs and tables that sorted batches may gather in the first level. fjall would compact after four, half of them the nearly empty
+/// memtables that it flushes before each: that writes the whole next level again for every two batches.
+const INGESTED_RUNS: usize = 12;
+const INGESTED_TABLES: usize = 64;
 const KEYSPACES_IN_ORDER: [Keyspace; KEYSPACES] = [
     Keyspace::Data,
     Keyspace::History,
@@ -116,6 +120,37 @@ impl Opened {
             }
         }
         Ok(())
+    }
+
+    /// Makes a table of a batch: see [`crate::Engine::write_sorted`]. Nothing else may be written meanwhile.
+    pub fn ingest(&self, batch: WriteBatch) -> fjall::Result<()> {
+        let Some(&(first, ..)) = batch.ops.first() else {
+            return Ok(());
+        };
+        let target = self.keyspace(first);
+        let mut table = target.tree.ingestion()?;
+        for (keyspace, key, value) in batch.ops {
+            assert_eq!(keyspace, first, "a sorted batch is of one keyspace");
+            table.write(key, value.expect("a sorted batch deletes nothing"))?;
+        }
+        Ok(table.finish()?)
+    }
+
+    /// Whether enough has gathered by [`Opened::ingest`], which starts no compaction.
+    pub fn needs_compaction(&self, keyspace: Keyspace) -> bool {
+        let tree = &self.keyspace(keyspace).tree;
+        tree.l0_run_count() >= INGESTED_RUNS || tree.level_table_count(0) >= Some(INGESTED_TABLES)
+    }
+
+    /// Drops all tables of `intents`. `false`: that would wait for a compaction.
+    pub fn drop_intents(&self) -> Result<bool> {
+        let tree = &self.intents.tree;
+        if matches!(tree, lsm_tree::AnyTree::Standard(tree) if tree.is_compacting()) {
+            return Ok(false);
+        }
+        let dropped = tree.drop_range::<&[u8], _>(..);
+        dropped.map_err(|error| self.map_error(error.into(), None))?;
+        Ok(true)
     }
 
     /// Names the damaged file if there is one.

@@ -111,8 +111,10 @@ impl FjallOptions {
             .filter_policy(FilterPolicy::disabled())
     }
 
+    /// Large values that are compressed already.
     pub(super) fn intents(&self) -> KeyspaceCreateOptions {
         self.common(INTENTS_MEMTABLE_BYTES)
+            .data_block_compression_policy(CompressionPolicy::disabled())
     }
 
     /// Written once, read seldom, deleted soon: not worth compressing.

@@ -30,8 +30,10 @@ impl Snapshot for FjallSnapshot {
             Ok((key, value)) => Ok((Bytes::from(key), Bytes::from(value))),
             Err(error) => Err(self.opened.map_error(error, Some(keyspace))),
         };
-        let shown = move |pair: &Result<(Bytes, Bytes)>| {
-            keyspace != Keyspace::Raft || !matches!(pair, Ok((key, _)) if key == MARK_KEY)
+        let shown = move |pair: &Result<(Bytes, Bytes)>| match (keyspace, pair) {
+            (Keyspace::Raft, Ok((key, _))) => key != MARK_KEY,
+            (Keyspace::Intents, Ok((key, _))) => key != super::INTENTS_ANCHOR,
+            _ => true,
         };
         if reverse {
             Box::new(rows.rev().map(pair).filter(shown))

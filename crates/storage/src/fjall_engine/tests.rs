@@ -217,3 +217,57 @@ fn a_failed_background_write_ends_writing_but_not_reading() {
         2
     );
 }
+
+#[test]
+fn a_sorted_batch_takes_its_place_among_others_also_after_a_restart() {
+    let folder = tempfile::tempdir().unwrap();
+    let large = "x".repeat(TABLE_LEAST_BYTES as usize);
+    let engine = FjallEngine::open(folder.path(), small()).unwrap();
+    let mut deletion = WriteBatch::default();
+    deletion.delete(Keyspace::Data, "a");
+    engine.write(deletion).unwrap();
+    let before = engine.snapshot();
+    let mut sorted = put("a", "sorted");
+    sorted.put(Keyspace::Data, "b", large);
+    engine.write_sorted(sorted).unwrap();
+    assert!(!engine.tables().is_empty());
+    assert_eq!(before.scan(Keyspace::Data, ALL, false).count(), 0);
+    assert_eq!(
+        engine.snapshot().scan(Keyspace::Data, ALL, false).count(),
+        2
+    );
+    engine.write(put("b", "later")).unwrap();
+    drop((before, engine));
+    let engine = FjallEngine::open(folder.path(), small()).unwrap();
+    assert_eq!(engine.get(Keyspace::Data, b"a").unwrap().unwrap(), "sorted");
+    assert_eq!(engine.get(Keyspace::Data, b"b").unwrap().unwrap(), "later");
+}
+
+#[test]
+fn deleted_intents_give_their_space_back_and_stay_deleted() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = FjallEngine::open(folder.path(), small()).unwrap();
+    let (mut parts, mut deletion) = (WriteBatch::default(), WriteBatch::default());
+    parts.put(
+        Keyspace::Intents,
+        "part",
+        vec![7; RECLAIM_LEAST_BYTES as usize],
+    );
+    deletion.delete(Keyspace::Intents, "part");
+    engine.write_sorted(parts).unwrap();
+    let copy = engine.snapshot();
+    engine.write(deletion).unwrap();
+    assert!(engine.disk_bytes() > RECLAIM_LEAST_BYTES);
+    assert!((0..100_000).any(|_| engine.reclaim_intents().unwrap()));
+    assert!(engine.disk_bytes() < RECLAIM_LEAST_BYTES);
+    assert_eq!(copy.scan(Keyspace::Intents, ALL, false).count(), 1);
+    drop((copy, engine));
+    let engine = FjallEngine::open(folder.path(), small()).unwrap();
+    assert_eq!(
+        engine
+            .snapshot()
+            .scan(Keyspace::Intents, ALL, false)
+            .count(),
+        0
+    );
+}

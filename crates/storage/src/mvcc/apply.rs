@@ -30,7 +30,8 @@ pub fn apply<E: Engine + ?Sized>(
 /// Like [`apply`], for many writes in ascending order of their keys, none of which is in `batch` yet.
 ///
 /// Where nothing stands between the first and the last key, as when rows are loaded behind all others,
-/// no key is looked up, and the new versions are laid out in one piece of memory.
+/// no key is looked up, and the new versions are laid out in one piece of memory. Where the writes lie close
+/// together, one scan finds what they replace.
 pub fn apply_sorted<E: Engine + ?Sized>(
     engine: &E,
     batch: &mut WriteBatch,
@@ -45,12 +46,30 @@ pub fn apply_sorted<E: Engine + ?Sized>(
         Bound::Included(last.clone()),
     );
     let snapshot = engine.snapshot();
-    if snapshot.scan(Keyspace::Data, span, false).next().is_none() {
+    let mut stored = snapshot.scan(Keyspace::Data, span, false);
+    let mut next = stored.next().transpose()?;
+    if next.is_none() {
         put_versions(batch, writes, commit_ts);
         return Ok(());
     }
     let mut part = WriteBatch::default();
-    apply(engine, &mut part, writes, commit_ts)?;
+    let mut applier = Applier::new(engine, &mut part);
+    applier.pending.reserve(writes.len());
+    // Rows that the scan may pass over: that costs about a quarter of a lookup.
+    let mut spare = writes.len() * 2;
+    for (key, value) in writes {
+        while spare > 0 && next.as_ref().is_some_and(|(stored, _)| stored < key) {
+            next = stored.next().transpose()?;
+            spare -= 1;
+        }
+        let raw = match &next {
+            Some((stored, _)) if stored < key => engine.get(Keyspace::Data, key)?,
+            Some((stored, raw)) if stored == key => Some(raw.clone()),
+            _ => None,
+        };
+        let present = raw.map(|raw| decode_version(key, raw)).transpose()?;
+        applier.put_over(key, value.as_ref(), commit_ts, None, present);
+    }
     batch.ops.append(&mut part.ops);
     Ok(())
 }

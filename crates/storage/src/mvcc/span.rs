@@ -23,9 +23,23 @@ pub fn span_ranges(start: &[u8], end: Option<&[u8]>) -> [(Keyspace, KeyRange); 2
     ]
 }
 
+/// The same with the provisional writes of those keys.
+pub fn replica_ranges(start: &[u8], end: Option<&[u8]>) -> [(Keyspace, KeyRange); 3] {
+    let [data, history] = span_ranges(start, end);
+    let intents = (Keyspace::Intents, history.1.clone());
+    [data, history, intents]
+}
+
+/// Where the provisional writes of a transaction lie that begin at the user key `first`: sorted by that key, as history is.
+pub fn intent_key(first: &[u8], transaction: u128) -> Bytes {
+    [&history_start(first)[..], &transaction.to_be_bytes()]
+        .concat()
+        .into()
+}
+
 /// Whether versions of the user keys in `start..end` may be among what is damaged.
 pub fn is_damaged(start: &[u8], end: Option<&[u8]>, damage: &Damage) -> bool {
-    span_ranges(start, end)
+    replica_ranges(start, end)
         .into_iter()
         .any(|(keyspace, range)| {
             let begins = match range.start_bound() {

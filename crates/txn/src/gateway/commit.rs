@@ -379,12 +379,15 @@ impl Attempt {
     }
 }
 
-/// `None`: it writes several shards.
+/// `None`: it writes several shards, or is staged.
 fn plan<'r>(
     router: &'r Router,
     request: &CommitRequest,
     touches: &Touches,
 ) -> Result<Option<Plan<'r>>> {
+    if !request.staged.is_empty() {
+        return Ok(None);
+    }
     let (Some((first, _)), Some((last, _))) = (request.writes.first(), request.writes.last())
     else {
         return Err(Error::internal("a commit without writes"));

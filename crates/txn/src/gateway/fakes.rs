@@ -535,6 +535,10 @@ impl Drop for Place {
 }
 
 impl ShardServer for FakeStore {
+    fn stage(&self, _: ShardId, _: TxnId, _: u64, _: crate::Part) -> Answer<()> {
+        unreachable!("large commits are tested on real stores")
+    }
+
     fn descriptor(&self, shard: ShardId) -> Option<ShardDescriptor> {
         let state = self.cluster.state.lock();
         let known = state.shards.iter().find(|known| known.id == shard);

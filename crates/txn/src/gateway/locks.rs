@@ -48,7 +48,6 @@ impl Shared {
         self.lock_at_holder(txn, key, ask, wanted)
     }
 
-    /// `false` also if the keys lie in several shards: then they are locked one by one.
     pub(super) fn lock_fresh(
         self: &Arc<Self>,
         txn: TxnId,
@@ -57,8 +56,12 @@ impl Shared {
         let (Some(first), Some(last)) = (keys.first(), keys.last()) else {
             return MaybeReady::ready(Ok(true));
         };
-        if !self.router.load().route(first).shard.holds(last) {
-            return MaybeReady::ready(Ok(false));
+        let router = self.router.load();
+        if !router.route(first).shard.holds(last) {
+            let shares = keys.chunk_by(|a, b| router.route(a).shard.holds(b));
+            let asked = shares.map(|keys| self.lock_fresh(txn, &keys.into()));
+            let answers = futures::future::try_join_all(asked);
+            return MaybeReady::pending(async move { Ok(!answers.await?.contains(&false)) });
         }
         let ask = |server: &dyn ShardServer, shard| server.lock_fresh(shard, self.store, txn, keys);
         let wanted = || Wanted::Fresh(Arc::clone(keys));
@@ -206,7 +209,7 @@ fn with(asked: Asked, answer: Answer<Granted>) -> Answer<(Asked, Granted)> {
     answer.map(move |granted| Ok((asked, granted?)))
 }
 
-fn touch_of(asked: &Asked, lease: Option<LeaseId>) -> Touch {
+pub(super) fn touch_of(asked: &Asked, lease: Option<LeaseId>) -> Touch {
     Touch {
         store: asked.store,
         shard: asked.shard.id,

@@ -188,6 +188,7 @@ impl Both {
             not_after: Timestamp::MAX,
             reads_promised: false,
             participants: None,
+            staged: Vec::new(),
         };
         match self.wait(gateway.commit(request())) {
             Ok(_) => {

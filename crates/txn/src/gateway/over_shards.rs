@@ -36,7 +36,7 @@ use super::asking::{Asked, Shared, Target};
 use super::commit::{final_error, locks_lost, unknown_outcome};
 use super::search::Search;
 use super::touched::Touches;
-use crate::kv::{CommitRequest, Committed, Key, Participants, Span, TxnId, Value};
+use crate::kv::{CommitRequest, Committed, Key, Participants, Span, Staged, TxnId, Value};
 use crate::shard_server::{Answer, ConfirmRequest, Failure, Fate, LeaseId, Refusal, ShardServer};
 use futures::future::{Either, join_all, select};
 use sharding::{Router, ShardId};
@@ -54,6 +54,7 @@ struct Share {
     first: Key,
     last: Key,
     writes: Vec<(Key, Option<Value>)>,
+    staged: Vec<Staged>,
     /// Where its locks in the shard are, if it has any.
     locked: Option<(StoreId, LeaseId)>,
 }
@@ -69,7 +70,7 @@ impl Shared {
         let writes_catalog = request.writes_catalog();
         let (shares, elsewhere) = {
             let router = self.router.load();
-            shares(&router, request.writes, touches)?
+            shares(&router, request.writes, request.staged, touches)?
         };
         let reads_promised = !request.read_spans.is_empty();
         let reads = self.promise_reads(txn, request.read_at, request.read_spans);
@@ -90,6 +91,7 @@ impl Shared {
                 read_at: request.read_at,
                 read_spans: Vec::new(),
                 writes: share.writes,
+                staged: share.staged,
                 not_after,
                 reads_promised,
                 participants: Some(participants.clone()),
@@ -207,7 +209,7 @@ impl Shared {
         locked: Option<(StoreId, LeaseId)>,
     ) -> Result<Committed> {
         let mut search = Search::new(self.patience);
-        let last = request.writes.last().map(|(last, _)| last.clone());
+        let last = request.ends().map(|(_, last)| last.clone());
         let mut request = Some(request);
         loop {
             let asked = match locked {
@@ -428,10 +430,21 @@ impl Shared {
 fn shares(
     router: &Router,
     writes: Vec<(Key, Option<Value>)>,
+    staged: Vec<Staged>,
     touches: &Touches,
 ) -> Result<(Vec<Share>, super::commit::Elsewhere)> {
     let mut shares: Vec<Share> = Vec::new();
     let mut shards = Vec::new();
+    for share in staged {
+        shards.push(router.route(&share.first).shard.clone());
+        shares.push(Share {
+            first: share.first.clone(),
+            last: share.last.clone(),
+            writes: Vec::new(),
+            staged: vec![share],
+            locked: None,
+        });
+    }
     for (key, value) in writes {
         let inside = shards
             .last()
@@ -447,6 +460,7 @@ fn shares(
                     first: key.clone(),
                     last: key.clone(),
                     writes: vec![(key, value)],
+                    staged: Vec::new(),
                     locked: None,
                 });
             }

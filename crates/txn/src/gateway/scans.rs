@@ -150,10 +150,7 @@ fn cut(request: &ScanRequest, shard: &ShardDescriptor) -> (ScanRequest, Option<K
 
 /// The page with the right `resume`. `None`: it has no rows, and the request is what is left.
 fn finish(mut page: ScanPage, border: Option<Key>, request: &mut ScanRequest) -> Option<ScanPage> {
-    if page.resume.is_some() {
-        return Some(page);
-    }
-    match border {
+    match page.resume.take().or(border) {
         Some(border) if page.rows.is_empty() => {
             match request.reverse {
                 false => request.span.start = border,

@@ -41,6 +41,7 @@ fn write(txn: TxnId, keys: &[&str]) -> CommitRequest {
         not_after: Timestamp::MAX,
         reads_promised: false,
         participants: None,
+        staged: Vec::new(),
     }
 }
 

@@ -77,7 +77,7 @@ impl Entry {
             }
         }
         let queue = |(mode, waiting): (LockMode, _)| {
-            let holders = self.holders.iter();
+            let holders = self.holders.iter().chain(&self.spanning);
             let conflicts = holders.filter(|(_, held)| held.conflicts_with(mode));
             Queue {
                 key: kv::Key::copy_from_slice(key),

@@ -1,7 +1,6 @@
 //! Another node's store, asked over the network.
 
 use super::REQUEST_BYTES;
-use super::staged::pieces;
 use super::wire::{
     Notice, Patience, Request, Response, decode_answer, encode_notice, encode_request,
 };
@@ -10,6 +9,7 @@ use crate::kv::{
 };
 use crate::lock_table::Queue;
 use crate::node_clock::NodeClock;
+use crate::part::Part;
 use crate::shard_server::{
     Answer, ConfirmRequest, Failure, Fate, Granted, LeaseId, LockedRows, OpenAnswer, OpenRequest,
     SentCommit, ShardServer,
@@ -105,31 +105,6 @@ impl Link {
             return Err(Failure::Failed(too_large(frame.len())));
         }
         Ok(self.transport.call(self.to, frame))
-    }
-
-    /// All pieces of a commit but the last, one after the other. Nothing is committed by them.
-    async fn stage(
-        &self,
-        shard: ShardId,
-        txn: TxnId,
-        pieces: Vec<Vec<(Key, Option<Value>)>>,
-    ) -> Result<(), Failure> {
-        for (number, writes) in (0..).zip(pieces) {
-            let piece = Request::Stage {
-                shard,
-                txn,
-                number,
-                writes,
-            };
-            let answer = self.call(&piece)?.await;
-            let answer = answer.map_err(|_| Failure::Unreachable(false))?;
-            let staged = self.take(answer, done);
-            staged.map_err(|failure| match failure {
-                Failure::Unreachable(_) => Failure::Unreachable(false),
-                failure => failure,
-            })?;
-        }
-        Ok(())
     }
 
     fn take<T>(&self, answer: Bytes, take: fn(Response) -> Option<T>) -> Result<T, Failure> {
@@ -406,32 +381,24 @@ impl ShardServer for RemoteShards {
         request: CommitRequest,
         locked_under: Option<LeaseId>,
     ) -> Answer<Committed> {
-        let (txn, mut request) = (request.txn, request);
-        let mut pieces = pieces(std::mem::take(&mut request.writes));
-        request.writes = pieces.pop().unwrap_or_default();
         let request = Request::Commit {
             shard,
             request,
             locked_under,
-            staged: pieces.len() as u64,
         };
-        if pieces.is_empty() {
-            return self.ask(&request, committed);
-        }
-        let link = Arc::clone(&self.link);
-        MaybeReady::pending(async move {
-            if let Err(failure) = link.stage(shard, txn, pieces).await {
-                // What was staged may go. Its locks go with it: they would be released next.
-                let notice = encode_notice(&Notice::UnlockAll {
-                    txn,
-                    now: link.node.now(),
-                });
-                link.transport.send(link.to, notice);
-                return Err(failure);
-            }
-            let answer = link.call(&request)?.await;
-            link.take(answer?, committed)
-        })
+        self.ask(&request, committed)
+    }
+
+    fn stage(&self, shard: ShardId, txn: TxnId, number: u64, part: Part) -> Answer<()> {
+        self.ask(
+            &Request::Stage {
+                shard,
+                txn,
+                number,
+                part,
+            },
+            done,
+        )
     }
 }
 

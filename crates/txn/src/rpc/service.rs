@@ -14,18 +14,14 @@
 //! A gateway that stays out of reach for [`EXPEL_AFTER`] may be dead: the locks of its transactions are released
 //! ([`Service::expel`]). If it is not, and comes back, those have lost what they stand on: whatever needs their locks is
 //! refused.
-//!
-//! Pieces of commits ([`Request::Stage`]) are dropped when the connection to their gateway breaks, when the
-//! transaction ends, and when a piece finds that the lease has gone: see `staged`.
 
 use super::ANSWER_BYTES;
 use super::holders::Holders;
 use super::opening;
-use super::staged::{Staging, out_of_order};
 use super::wire::{
     Notice, Outcome, Request, Response, Stamp, decode_notice, decode_request, encode_answer,
 };
-use crate::kv::{CommitRequest, Key, ScanRequest, TxnId, Value};
+use crate::kv::{CommitRequest, ScanRequest, TxnId};
 use crate::node_clock::NodeClock;
 use crate::shard_server::{Answer, Failure, LeaseId, ShardServer};
 use bytes::Bytes;
@@ -55,7 +51,6 @@ pub struct Service {
     node: Arc<NodeClock>,
     clock: Arc<dyn Clock>,
     gateways: Mutex<BTreeMap<StoreId, Gateway>>,
-    staging: Mutex<Staging>,
 }
 
 /// What another node's sessions have here.
@@ -81,7 +76,6 @@ impl Service {
             node,
             clock,
             gateways: Mutex::default(),
-            staging: Mutex::default(),
         })
     }
 
@@ -114,7 +108,6 @@ impl Service {
             Some(Notice::Unlock { shard, txn, keys }) => self.shards.unlock(shard, txn, &keys),
             Some(Notice::UnlockAll { txn, now }) => {
                 self.node.observe(now);
-                self.staging.lock().drop_pieces(from, txn);
                 if self.holders(from, |holders| holders.end(txn)) {
                     self.shards.unlock_all(txn);
                 }
@@ -139,7 +132,6 @@ impl Service {
         let breaks = gateway.breaks;
         let waiting = std::mem::take(&mut gateway.waiting);
         drop(gateways);
-        self.staging.lock().drop_gateway(peer);
         for handle in waiting.values() {
             handle.abort();
         }
@@ -160,11 +152,6 @@ impl Service {
         for txn in ended {
             self.shards.unlock_all(txn);
         }
-    }
-
-    #[cfg(test)]
-    pub(crate) fn staged_bytes(&self) -> usize {
-        self.staging.lock().bytes()
     }
 
     #[cfg(test)]
@@ -257,27 +244,20 @@ impl Service {
             } => respond(shards.inquire(shard, txn, &key, refuse), Response::Fate),
             Request::Commit {
                 shard,
-                mut request,
+                request,
                 locked_under,
-                staged,
-            } => {
-                if staged > 0 {
-                    let pieces = self.staging.lock().take(from, request.txn, staged);
-                    let Some(mut writes) = pieces else {
-                        shards.unlock_all(request.txn);
-                        return MaybeReady::ready(Err(out_of_order().into()));
-                    };
-                    writes.append(&mut request.writes);
-                    request.writes = writes;
-                }
-                self.commit(from, shard, request, locked_under)
-            }
+            } => self.commit(from, shard, request, locked_under),
             Request::Stage {
                 shard,
                 txn,
                 number,
-                writes,
-            } => self.stage(from, shard, txn, number, writes),
+                part,
+            } => {
+                if !self.remember(from, txn) {
+                    return expelled();
+                }
+                respond(shards.stage(shard, txn, number, part), |()| Response::Done)
+            }
             Request::Open {
                 call,
                 request,
@@ -317,35 +297,6 @@ impl Service {
                 MaybeReady::ready(Ok(Response::Done))
             }
         }
-    }
-
-    /// Keeps a piece of a commit, if this store could commit it now.
-    fn stage(
-        self: &Arc<Self>,
-        from: StoreId,
-        shard: ShardId,
-        txn: TxnId,
-        number: u64,
-        writes: Vec<(Key, Option<Value>)>,
-    ) -> MaybeReady<Outcome> {
-        let Some(first) = writes.first().map(|(key, _)| key.clone()) else {
-            return MaybeReady::ready(Err(malformed()));
-        };
-        let now = self.clock.monotonic_nanos();
-        let added = self.staging.lock().add(from, txn, number, writes, now);
-        if let Err(error) = added {
-            return MaybeReady::ready(Err(error.into()));
-        }
-        let service = Arc::clone(self);
-        // It is the lease holder's answer that counts, whatever it is.
-        let asked = self.shards.newest_version(shard, &first);
-        asked.map(move |answer| match answer {
-            Ok(_) => Ok(Response::Done),
-            Err(failure) => {
-                service.staging.lock().drop_pieces(from, txn);
-                Err(failure)
-            }
-        })
     }
 
     /// An outcome that its gateway may give up.

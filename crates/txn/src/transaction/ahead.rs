@@ -154,11 +154,11 @@ impl Transaction {
         let tables: SmallVec<[&[u8]; 4]> = missing.collect();
         let is_own = |point: &Point<'_>| {
             let locked = point.lock.is_some_and(|mode| self.holds(point.key, mode));
-            locked || self.buffer.get(point.key).is_some()
+            locked || self.buffer.writes().may_hold(point.key)
         };
         if let (Some(at), Some(Point { key, lock: None }), [span]) = (self.snapshot, point, spans)
             && tables.is_empty()
-            && self.buffer.get(key).is_some()
+            && self.buffer.writes().get(key)?.is_some()
             && is_row(span, key)
         {
             // All that it reads is its own. Any snapshot will do.
@@ -178,7 +178,7 @@ impl Transaction {
             .iter()
             .filter(|(key, _)| !self.locks.contains_key(*key));
         let bytes = new.map(|(key, _)| key.len() + NOTE_BYTES).sum();
-        self.pay(bytes)?;
+        self.pay_notes(bytes)?;
         self.begin_choice();
         self.asked_for_locks |= !locks.is_empty();
         let asked = self.shared.shards.open(&Opening {
@@ -221,7 +221,7 @@ impl Transaction {
     }
 
     fn is_open(&self, key: &[u8], mode: LockMode) -> bool {
-        !self.known.holds(key, mode) && self.buffer.get(key).is_none()
+        !self.known.holds(key, mode) && !self.buffer.writes().may_hold(key)
     }
 
     /// Of the row that is to be locked now and the next ones, in their order: those that [`Transaction::lock_ahead`] is
@@ -245,7 +245,7 @@ impl Transaction {
         }
         let new = keys.iter().filter(|key| !self.locks.contains_key(*key));
         let bytes = new.map(|key| key.len() + NOTE_BYTES).sum();
-        self.pay(bytes)?;
+        self.pay_notes(bytes)?;
         self.asked_for_locks = true;
         let asked = self.shared.shards.lock_rows(self.id, &keys, mode);
         // If this future is dropped, the locks may be granted all the same.
@@ -286,7 +286,10 @@ impl Transaction {
             (Isolation::ReadCommitted, Err(_)) => Timestamp::MAX,
             (_, Err(error)) => return MaybeReady::ready(Err(error)),
         };
-        let own = self.buffer.get(key).map(|value| value.cloned());
+        let own = match self.buffer.writes().get(key) {
+            Ok(own) => own,
+            Err(error) => return MaybeReady::ready(Err(error)),
+        };
         // While the lock is held nobody else writes the row, but a rollback to a savepoint can
         // release it, and `KeyShare` lets others change what is not the key.
         if own.is_none()
@@ -361,7 +364,7 @@ impl Transaction {
         };
         let known = self.locks.get(key).copied();
         if known.is_none() {
-            self.pay(key.len() + NOTE_BYTES)?;
+            self.pay_notes(key.len() + NOTE_BYTES)?;
         }
         self.note_lock(key, known.flatten());
         Ok(Some(answer.map(|opened| Ok(opened?.point))))

@@ -24,16 +24,24 @@ impl Transaction {
     /// Releases a row's lock that the present statement was the first to ask for, because it leaves the row alone. No
     /// effect if the transaction has written the row.
     pub fn let_go(&mut self, key: &[u8]) {
+        if !self.locks.contains_key(key) {
+            return;
+        }
         let before = self.locks_before_statement.min(self.lock_log.len());
         let asked = &self.lock_log[before..];
         let Some(place) = asked.iter().rposition(|asked| asked[..] == *key) else {
             return;
         };
-        if self.buffer.get(key).is_none() {
+        if !self.buffer.writes().may_hold(key) {
             let key = self.lock_log.remove(before + place);
             self.forget_lock(&key);
             self.shared.shards.unlock(self.id, &[key]);
         }
+    }
+
+    /// The present statement relies on the locks that it has by now: [`Transaction::let_go`] leaves them alone.
+    pub fn keep_locks(&mut self) {
+        self.locks_before_statement = self.lock_log.len();
     }
 
     /// How many keys were asked for until now, for [`Transaction::unlock_since`].

@@ -4,7 +4,7 @@
 //! each row in both places (`dml::successor`), and the job copies the rows that were there before, each under its lock. With the
 //! last step the successor takes the table's place, and the old rows wait for deletion.
 //!
-//! Keys are unique in the successor because they are in the table: a new primary key begins as a unique index that is complete.
+//! Keys are unique in the successor because they are in the table: a new primary key begins as a unique index that is complete (but see `bulk`).
 //! So whoever changes a row needs no other locks for the second place than he has for the first.
 //!
 //! Any other definition of the table makes the successor obsolete (`DdlContext::put_table`): then the job begins again.
@@ -12,11 +12,12 @@
 use super::super::DdlContext;
 use super::super::cleanup;
 use super::super::rows::IndexExpressions;
+use super::bulk;
 use super::index::place_of;
 use super::reading::hold;
 use crate::catalog::descriptor::{Descriptor, IndexKey, PrimaryKey, Table};
 use crate::dml::Successor;
-use crate::jobs::work::{Change, LockedRead, TableCopy};
+use crate::jobs::work::{BuildPhase, Change, IndexBuild, LockedRead, TableCopy, Work};
 use crate::table_codec::TableCodec;
 use std::sync::Arc;
 use types::{Error, Result, SqlState};
@@ -65,10 +66,11 @@ pub(super) fn refuse_second(table: &Table) -> Result<()> {
     }
 }
 
-/// `true`: the table is what it was to become.
-pub(super) async fn step(d: &mut DdlContext<'_>, copy: &mut TableCopy) -> Result<bool> {
+/// One step. Returns what is left to do.
+pub(super) async fn step(d: &mut DdlContext<'_>, mut copy: TableCopy) -> Result<Option<Work>> {
     let Some(data_id) = copy.data_id else {
-        return begin(d, copy).await.map(|()| false);
+        begin(d, &mut copy).await?;
+        return Ok(Some(Work::Copy(copy)));
     };
     let is_over = copy.rows.is_over();
     let table = match is_over {
@@ -79,33 +81,58 @@ pub(super) async fn step(d: &mut DdlContext<'_>, copy: &mut TableCopy) -> Result
     let Some(next) = successor.filter(|found| found.data_id == data_id) else {
         // The table was defined anew meanwhile.
         copy.data_id = None;
-        return Ok(false);
+        return Ok(Some(Work::Copy(copy)));
     };
+    let successor = Successor::of(&table)?;
+    let successor = successor.ok_or_else(|| Error::internal("the successor is not there"))?;
+    if let Some(marks) = &successor.marks
+        && !bulk::is_vacant(&d.newest_view().await?, marks.clone()).await?
+    {
+        return build_index_first(d, &copy).await.map(Some);
+    }
     if is_over {
         let mut next = next.clone();
         next.version = table.version + 1;
         cleanup::mark(d.txn, table.data_id)?;
         d.put(Descriptor::Table(next))?;
-        return Ok(true);
+        return Ok(None);
     }
     let codec = TableCodec::new(Arc::clone(&table))?;
-    let Some(rows) = copy.rows.rows(d, &codec).await? else {
-        return Ok(false);
-    };
-    let successor = Successor::of(&table)?;
-    let successor = successor.ok_or_else(|| Error::internal("the successor is not there"))?;
     let mut expressions = Vec::with_capacity(table.indexes.len());
     for index in &table.indexes {
         expressions.push(IndexExpressions::new(d, &table, index)?);
     }
-    for (_, row) in &rows {
+    if successor.marks.is_some() {
+        return match bulk::copy(d, &codec, &successor, &expressions, &mut copy.rows).await? {
+            true => Ok(Some(Work::Copy(copy))),
+            false => build_index_first(d, &copy).await.map(Some),
+        };
+    }
+    for (_, row) in &copy.rows.rows(d, &codec).await?.unwrap_or_default() {
         d.statement.pace().await?;
         let values = |at: usize| expressions[at].values(&table.indexes[at], row, d.statement);
         for (key, value) in successor.entries(row, values)? {
             d.txn.put(key, value)?;
         }
     }
-    Ok(false)
+    Ok(Some(Work::Copy(copy)))
+}
+
+/// Gives the quick way to a primary key up, with its successor.
+async fn build_index_first(d: &mut DdlContext<'_>, copy: &TableCopy) -> Result<Work> {
+    let Change::PrimaryKey { index, constraint } = copy.change else {
+        return Err(Error::internal("rows without a primary key are spread"));
+    };
+    let table = d.lock_table(copy.table).await?;
+    d.put_table((*table).clone())?;
+    Ok(Work::Index(IndexBuild {
+        table: copy.table,
+        index,
+        concurrently: false,
+        primary_key: Some(constraint),
+        phase: BuildPhase::Entries,
+        rows: LockedRead::default(),
+    }))
 }
 
 /// Has writers change the rows in both places from now on.

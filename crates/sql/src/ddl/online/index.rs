@@ -75,11 +75,24 @@ async fn add_entries(
     build: &mut IndexBuild,
 ) -> Result<bool> {
     let codec = TableCodec::new(Arc::clone(table))?;
+    let index = &table.indexes[at];
+    let expressions = IndexExpressions::new(d, table, index)?;
+    let progress = &mut build.rows;
+    // The first step takes locks, and may meet writers before any work is in vain. A primary key has
+    // had its quick way.
+    let has_begun = progress.read.data_id == table.data_id;
+    if has_begun
+        && progress.locking_steps == 0
+        && progress.late.is_empty()
+        && build.primary_key.is_none()
+    {
+        super::bulk::add_entries(d, &codec, at, &expressions, progress).await?;
+        return Ok(progress.is_over());
+    }
+    progress.locking_steps = progress.locking_steps.saturating_sub(1);
     let Some(rows) = build.rows.rows(d, &codec).await? else {
         return Ok(true);
     };
-    let index = &table.indexes[at];
-    let expressions = IndexExpressions::new(d, table, index)?;
     let mut entries = Vec::with_capacity(rows.len());
     for (key, row) in &rows {
         d.statement.pace().await?;

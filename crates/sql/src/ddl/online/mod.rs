@@ -20,7 +20,7 @@
 //! writer's (23505 for the writer) or one that the job reads (the build fails). A writer removes a unique entry only if it is
 //! that of its own row (`dml::writer`), for another row may have got the key before the job came to its own.
 //!
-//! A new primary key, or another way to spread rows over shards, is another place for every row: `copy`.
+//! A new primary key, or another way to spread rows over shards, is another place for every row: `copy`, `bulk`.
 //!
 //! A constraint is there for all writers in the same way, as NOT VALID ones are, and the job looks at the rows from before. A
 //! page of them and the rows that they refer to are read at one snapshot: what is missing then, is missing.
@@ -30,6 +30,7 @@
 //! it is the first that the job asks for. Where the job needs a table for itself, for moments, it does not stand in the writers'
 //! way for long: it asks again (`Session::short_wait`).
 
+mod bulk;
 mod check;
 mod copy;
 mod index;
@@ -83,7 +84,7 @@ pub(super) async fn add_constraint(
     }
 }
 
-/// A primary key begins as a unique index. Once that is complete, the rows get new keys.
+/// A primary key begins as a unique index. The rows get new keys once that is complete, or at once if `bulk` succeeds.
 async fn add_primary_key(d: &mut DdlContext<'_>, old: &Table, mut changed: Table) -> Result<()> {
     let Some(key) = changed.primary_key.take() else {
         return Err(Error::internal("the primary key is not there"));
@@ -113,15 +114,12 @@ async fn add_primary_key(d: &mut DdlContext<'_>, old: &Table, mut changed: Table
         comment: None,
     });
     let table = d.put_table(changed)?;
-    let build = IndexBuild {
-        table: table.oid,
+    let change = Change::PrimaryKey {
         index: key.oid,
-        concurrently: false,
-        primary_key: Some(key.constraint_oid),
-        phase: BuildPhase::Entries,
-        rows: LockedRead::default(),
+        constraint: key.constraint_oid,
     };
-    begin(d, format!("ALTER TABLE {}", table.name), Work::Index(build)).await
+    let copy = TableCopy::new(table.oid, change);
+    begin(d, format!("ALTER TABLE {}", table.name), Work::Copy(copy)).await
 }
 
 /// Has the rows of a table looked at by a job. `added`: the constraint is new, and goes if they do not meet it.
@@ -221,20 +219,18 @@ pub(super) async fn delete_later(
 
 /// Does the next step of a job, and changes `work` to what is left. `true`: nothing is.
 pub(crate) async fn step(d: &mut DdlContext<'_>, work: &mut Work) -> Result<bool> {
-    match work {
-        Work::Index(build) => {
-            let left = index::step(d, build.clone()).await?;
-            let is_over = left.is_none();
-            if let Some(left) = left {
-                *work = left;
-            }
-            Ok(is_over)
-        }
-        Work::Constraint(check) => check::step(d, check).await,
-        Work::Copy(copy) => copy::step(d, copy).await,
-        Work::Deletion(entries) => index::delete_entries(d, entries).await,
-        Work::Nothing => Ok(true),
+    let left = match work {
+        Work::Index(build) => index::step(d, build.clone()).await?,
+        Work::Copy(copy) => copy::step(d, copy.clone()).await?,
+        Work::Constraint(check) => return check::step(d, check).await,
+        Work::Deletion(entries) => return index::delete_entries(d, entries).await,
+        Work::Nothing => None,
+    };
+    let is_over = left.is_none();
+    if let Some(left) = left {
+        *work = left;
     }
+    Ok(is_over)
 }
 
 /// Undoes what the definition of a job that has failed has left, but for what PostgreSQL leaves, too. Writers are not waited for

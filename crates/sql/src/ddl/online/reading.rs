@@ -160,5 +160,6 @@ impl LockedRead {
         let stored = |key: &[u8]| StoredKey(Key::copy_from_slice(key));
         self.behind.get_or_insert_with(|| stored(behind));
         self.late.push(stored(row));
+        self.disturb();
     }
 }

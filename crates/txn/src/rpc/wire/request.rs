@@ -2,8 +2,9 @@
 
 use super::fields::*;
 use crate::kv::{
-    CommitRequest, Key, LockMode, Participants, ScanRequest, Span, TxnId, Value, WaitPolicy,
+    CommitRequest, Key, LockMode, Participants, ScanRequest, Span, Staged, TxnId, Value, WaitPolicy,
 };
+use crate::part::Part;
 use crate::shard_server::{ConfirmRequest, LeaseId, OpenRequest, SentCommit};
 use bytes::Bytes;
 use sharding::ShardId;
@@ -27,8 +28,8 @@ const LOCK_FRESH: u8 = 0x35;
 const CONFIRM: u8 = 0x36;
 const COMMIT: u8 = 0x37;
 const ROLL_CALL: u8 = 0x38;
-const STAGE: u8 = 0x39;
-const COMMIT_STAGED: u8 = 0x3a;
+const STAGE: u8 = 0x2e;
+const COMMIT_STAGED: u8 = 0x2d;
 const OPEN: u8 = 0x3b;
 const UNLOCK: u8 = 0x3c;
 const UNLOCK_ALL: u8 = 0x3d;
@@ -137,16 +138,12 @@ pub enum Request {
         shard: ShardId,
         request: CommitRequest,
         locked_under: Option<LeaseId>,
-        /// How many pieces of it were staged before: their writes come before those of `request`.
-        staged: u64,
     },
-    /// A piece of a commit that is too large for one request: kept until the commit comes.
     Stage {
         shard: ShardId,
         txn: TxnId,
-        /// Counts the pieces from 0; the first one takes the place of all that was staged before.
         number: u64,
-        writes: Vec<(Key, Option<Value>)>,
+        part: Part,
     },
     RollCall {
         live: Vec<TxnId>,
@@ -222,7 +219,7 @@ fn kind(request: &Request) -> u8 {
         Request::Decide { .. } => DECIDE,
         Request::Recall { .. } => RECALL,
         Request::Inquire { .. } => INQUIRE,
-        Request::Commit { staged: 0, .. } => COMMIT,
+        Request::Commit { request, .. } if request.staged.is_empty() => COMMIT,
         Request::Commit { .. } => COMMIT_STAGED,
         Request::Stage { .. } => STAGE,
         Request::RollCall { .. } => ROLL_CALL,
@@ -243,7 +240,7 @@ fn room(request: &Request) -> usize {
     };
     let variable: usize = match request {
         Request::Commit { request, .. } => written(&request.writes),
-        Request::Stage { writes, .. } => written(writes),
+        Request::Stage { part, .. } => part.first.len() + part.last.len() + part.body.len(),
         Request::LockFresh { keys: fresh, .. } => keys(fresh),
         Request::LockRows { keys: rows, .. } => keys(rows),
         Request::RollCall { live: all } | Request::Waits { of: all } => all.len() * 16,
@@ -340,25 +337,26 @@ fn put_request(out: &mut Vec<u8>, request: &Request) {
             shard,
             request,
             locked_under,
-            staged,
         } => {
             put_varint(out, shard.0);
             put_commit(out, request);
             put_option(out, *locked_under, put_lease);
-            if *staged > 0 {
-                put_varint(out, *staged);
+            if let Some(staged) = request.staged.first() {
+                put_bytes(out, &staged.first);
+                put_bytes(out, &staged.last);
+                put_varint(out, staged.parts);
             }
         }
         Request::Stage {
             shard,
             txn,
             number,
-            writes,
+            part,
         } => {
             put_varint(out, shard.0);
             put_txn(out, *txn);
             put_varint(out, *number);
-            put_writes(out, writes);
+            part.put(out);
         }
         Request::RollCall { live: all } | Request::Waits { of: all } => put_txns(out, all),
         Request::Open {
@@ -453,20 +451,24 @@ fn read_request(reader: &mut Reader, kind: u8) -> Option<Request> {
             key: reader.bytes()?,
             refuse: flag(reader)?,
         },
-        COMMIT | COMMIT_STAGED => Request::Commit {
-            shard: shard(reader)?,
-            request: commit(reader)?,
-            locked_under: option(reader, lease)?,
-            staged: match kind {
-                COMMIT_STAGED => reader.varint().filter(|staged| *staged > 0)?,
-                _ => 0,
-            },
-        },
+        COMMIT | COMMIT_STAGED => {
+            let (shard, mut request) = (shard(reader)?, commit(reader)?);
+            let locked_under = option(reader, lease)?;
+            if kind == COMMIT_STAGED {
+                let ((first, last), parts) = (ends(reader)?, reader.varint()?);
+                request.staged.push(Staged { first, last, parts });
+            }
+            Request::Commit {
+                shard,
+                request,
+                locked_under,
+            }
+        }
         STAGE => Request::Stage {
             shard: shard(reader)?,
             txn: txn(reader)?,
             number: reader.varint()?,
-            writes: writes(reader)?,
+            part: Part::read(reader)?,
         },
         ROLL_CALL => Request::RollCall {
             live: txns(reader)?,
@@ -654,6 +656,7 @@ fn commit(reader: &mut Reader) -> Option<CommitRequest> {
             })
         })?,
         writes: writes(reader)?,
+        staged: Vec::new(),
     })
 }
 

@@ -91,7 +91,7 @@ prop_compose! {
         participants in option::of((vec((bytes(), bytes()), 0..3), timestamp())),
     ) -> CommitRequest {
         let participants = participants.map(|(spans, begun)| Participants { spans: spans.into(), begun });
-        CommitRequest { txn, read_at, read_spans, writes, not_after, reads_promised, participants }
+        CommitRequest { txn, read_at, read_spans, writes, staged: Vec::new(), not_after, reads_promised, participants }
     }
 }
 
@@ -175,21 +175,30 @@ fn request() -> impl Strategy<Value = Request> {
             }
         }),
         (shard(), commit(), option::of(lease()), 0..3u64).prop_map(
-            |(shard, request, locked_under, staged)| Request::Commit {
-                shard,
-                request,
-                locked_under,
-                staged,
+            |(shard, mut request, locked_under, parts)| {
+                let (first, last) = ("a".into(), "b".into());
+                request
+                    .staged
+                    .extend((parts > 0).then_some(crate::kv::Staged { first, last, parts }));
+                Request::Commit {
+                    shard,
+                    request,
+                    locked_under,
+                }
             }
         ),
-        (shard(), txn(), any::<u64>(), writes()).prop_map(|(shard, txn, number, writes)| {
-            Request::Stage {
-                shard,
-                txn,
-                number,
-                writes,
+        (shard(), txn(), any::<u64>(), writes()).prop_filter_map(
+            "no writes",
+            |(shard, txn, number, writes)| {
+                let part = crate::Part::of(&writes)?;
+                Some(Request::Stage {
+                    shard,
+                    txn,
+                    number,
+                    part,
+                })
             }
-        }),
+        ),
         vec(txn(), 0..4).prop_map(|live| Request::RollCall { live }),
         vec(txn(), 0..4).prop_map(|of| Request::Waits { of }),
         (any::<u64>(), open(), patience()).prop_map(|(call, request, patience)| Request::Open {

@@ -1,0 +1,188 @@
+//! The quick ways to an index and to a primary key, for rows that are not written meanwhile, as after a load or in a restore.
+//!
+//! # An index
+//! A step reads rows at a snapshot and locks none. It commits only if none of them has changed since, as a SERIALIZABLE transaction
+//! does; a change that commits later finds the entry. Unique entries are locked as ever, a batch at a time. Where anything is in the way,
+//! some steps take the way with locks.
+//!
+//! # A primary key
+//! The rows are copied to the successor at once, many MiB in a step, without a lock on any of them and without the unique
+//! index that the other way begins with. Writers are not kept waiting: each leaves a mark in the successor (`dml::successor`).
+//! The last step has the table's lock, so if it finds no mark, all steps have read the same rows. A mark, a NULL or a key that
+//! comes twice ends the attempt; the job then takes the other way, which also words the error.
+
+use super::super::DdlContext;
+use super::super::rows::{IndexExpressions, PAGE_BYTES};
+use crate::context::ReadView;
+use crate::dml::Successor;
+use crate::jobs::work::{LockedRead, TableRead};
+use crate::table_codec::{Access, TableCodec};
+use txn::FreshBuilder;
+use txn::kv::{Key, Span};
+use types::{Datum, Result};
+
+/// A batch ends after so many bytes of keys and values, or so many keys.
+const BATCH_BYTES: usize = 2 << 20;
+const BATCH_KEYS: usize = 32 << 10;
+/// Rows that are read, or keys that are asked for, at a time.
+const PAGE_ROWS: usize = 2048;
+
+pub(super) async fn is_vacant(view: &ReadView, span: Span) -> Result<bool> {
+    Ok(view.scan(span, false, 1, PAGE_BYTES).await?.rows.is_empty())
+}
+
+/// Writes the entries of an index for the next rows, or for those before a batch with a key that may be taken.
+pub(super) async fn add_entries(
+    d: &mut DdlContext<'_>,
+    codec: &TableCodec,
+    at: usize,
+    expressions: &IndexExpressions,
+    rows: &mut LockedRead,
+) -> Result<()> {
+    let (index, view) = (&codec.table().indexes[at], d.newest_view().await?);
+    let from = rows
+        .read
+        .next
+        .clone()
+        .map(|next| next.0)
+        .unwrap_or_default();
+    for _ in 0..rows.next_bulk_step() {
+        let (mut read, mut entries) = (rows.read.clone(), FreshBuilder::default());
+        while !read.is_over && read.bytes - rows.read.bytes < BATCH_BYTES as u64 {
+            for (key, stored) in read.page(d, codec, &view, PAGE_ROWS).await? {
+                d.statement.pace().await?;
+                let row = codec.decode_whole_row(&stored)?;
+                if let Some(values) = expressions.values(index, &row, d.statement)? {
+                    entries
+                        .bytes()
+                        .extend_from_slice(&codec.index_key(at, &values, &key).key);
+                    entries.end_with(codec.row_suffix(&key));
+                }
+            }
+        }
+        let is_written = match entries.finish() {
+            Some(entries) if index.unique => {
+                view.shards.lock_fresh(d.txn.id(), entries.keys()).await?
+                    && d.txn.put_own(entries)?
+            }
+            // Each holds its row's key.
+            Some(entries) => d.txn.put_fresh(entries).map(|()| true)?,
+            None => false,
+        };
+        if !is_written {
+            rows.disturb();
+            break;
+        }
+        rows.read = read;
+    }
+    let to = rows
+        .read
+        .next
+        .clone()
+        .map(|next| next.0)
+        .unwrap_or_default();
+    let read = codec.spans(Access::Primary).into_iter().map(|span| Span {
+        start: span.start.max(from.clone()),
+        end: span.end.min(to.clone()),
+    });
+    d.txn.require_unchanged(read, view.at);
+    Ok(())
+}
+
+/// Copies the next rows. `false`: they cannot have this primary key.
+pub(super) async fn copy(
+    d: &mut DdlContext<'_>,
+    codec: &TableCodec,
+    successor: &Successor,
+    expressions: &[IndexExpressions],
+    rows: &mut LockedRead,
+) -> Result<bool> {
+    let (batches, read) = (rows.next_bulk_step(), &mut rows.read);
+    let view = d.newest_view().await?;
+    read.begin(codec.table());
+    for _ in 0..batches {
+        if !read.is_over && !copy_batch(d, &view, codec, successor, expressions, read).await? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+async fn copy_batch(
+    d: &mut DdlContext<'_>,
+    view: &ReadView,
+    codec: &TableCodec,
+    successor: &Successor,
+    expressions: &[IndexExpressions],
+    read: &mut TableRead,
+) -> Result<bool> {
+    let (table, next) = (codec.table(), successor.codec.table());
+    let key_columns = next
+        .primary_key
+        .as_ref()
+        .map_or(&[][..], |key| &key.columns);
+    // Then a row keeps its bytes, and only its key is decoded.
+    let is_plain =
+        next.indexes.is_empty() && table.columns.iter().all(|column| column.missing.is_none());
+    let mut rows = FreshBuilder::with_capacity(BATCH_KEYS, BATCH_BYTES + BATCH_BYTES / 8);
+    let mut entries = FreshBuilder::default();
+    let (mut row, mut count) = (vec![Datum::Null; table.columns.len()], 0);
+    while !read.is_over
+        && count < BATCH_KEYS
+        && rows.bytes().len() + entries.bytes().len() < BATCH_BYTES
+    {
+        for (_, stored) in read.page(d, codec, view, PAGE_ROWS).await? {
+            count += 1 + next.indexes.len();
+            let columns = codec.view(&stored)?;
+            for position in key_columns {
+                row[*position] = codec.column(&columns, *position)?;
+                if row[*position].is_null() {
+                    return Ok(false);
+                }
+            }
+            if is_plain {
+                successor.codec.put_row_key(&row, rows.bytes());
+                rows.end_with(&stored);
+                continue;
+            }
+            d.statement.pace().await?;
+            let row = codec.decode_whole_row(&stored)?;
+            let values = |at: usize| expressions[at].values(&table.indexes[at], &row, d.statement);
+            // The row comes last.
+            for (number, (key, value)) in successor.entries(&row, values)?.iter().rev().enumerate()
+            {
+                let batch = if number == 0 { &mut rows } else { &mut entries };
+                batch.bytes().extend_from_slice(key);
+                batch.end_with(value);
+            }
+        }
+    }
+    let (Some(rows), Some(entries)) = (rows.finish(), entries.finish()) else {
+        return Ok(false);
+    };
+    Ok(are_free(d, view, rows.keys()).await? && d.txn.put_own(rows)? && d.txn.put_own(entries)?)
+}
+
+/// Whether earlier steps have written none of these keys, which ascend.
+async fn are_free(d: &DdlContext<'_>, view: &ReadView, keys: &[Key]) -> Result<bool> {
+    let (Some(first), Some(last)) = (keys.first(), keys.last()) else {
+        return Ok(true);
+    };
+    let (start, end) = (first.clone(), [&last[..], b"\0"].concat().into());
+    if is_vacant(view, Span { start, end }).await? {
+        return Ok(true);
+    }
+    for keys in keys.chunks(PAGE_ROWS) {
+        d.statement.pause().await?;
+        // For its answer, which takes one exchange. The locks go with the table's.
+        if view.shards.lock_fresh(d.txn.id(), &keys.into()).await? {
+            continue;
+        }
+        for key in keys {
+            if view.get(key).await?.is_some() {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
+}

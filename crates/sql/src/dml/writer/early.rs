@@ -1,0 +1,93 @@
+//! Checks of foreign keys that a statement of many rows settles while it runs, so that they do not fill memory.
+//!
+//! A row whose parent is there and locked needs no later check, even if the constraint is deferred: whatever the transaction
+//! does to either of the two afterwards queues a check of its own. All others wait for the end of the statement, which may
+//! still bring their parents.
+
+use super::{Pending, Writer, found};
+use txn::kv::{Key, LockMode, WaitPolicy};
+use types::{Datum, Result, Row};
+
+/// Checks that gather before they are tried.
+const EARLY_CHECKS: usize = 512;
+/// What a key takes in a list or a set, in bytes, about.
+const KEY_BYTES: usize = 160;
+
+impl Writer<'_> {
+    /// Counts a row and its key, which stay until the statement's end, among the memory of queries (53200).
+    pub fn keep(&mut self, row: &Row) -> Result<()> {
+        let memory = self
+            .memory
+            .get_or_insert_with(|| self.ctx.large_values.kept_rows());
+        memory.add_bytes(KEY_BYTES)?;
+        memory.add(std::slice::from_ref(row))
+    }
+
+    pub(super) async fn settle_early(&mut self) -> Result<()> {
+        match self.pending.len().saturating_sub(self.unsettled) < EARLY_CHECKS {
+            true => Ok(()),
+            false => Box::pin(self.try_checks()).await,
+        }
+    }
+
+    async fn try_checks(&mut self) -> Result<()> {
+        let mode = LockMode::KeyShare;
+        let checks = self.pending.split_off(self.unsettled);
+        let mut parents = Vec::with_capacity(checks.len());
+        for check in &checks {
+            parents.push(self.parent_key(check)?);
+        }
+        let mut present: Vec<Key> = Vec::new();
+        let mut wanted: Vec<Key> = parents.iter().flatten().cloned().collect();
+        wanted.sort_unstable();
+        wanted.dedup();
+        for (number, parent) in wanted.iter().enumerate() {
+            self.ctx.pace().await?;
+            let ahead = self.txn.far_rows(wanted[number..].iter().cloned(), mode);
+            self.txn.lock_ahead(ahead, mode).await?;
+            let is_there = match self
+                .txn
+                .lock_row(parent, mode, WaitPolicy::SkipLocked)
+                .await
+            {
+                Ok(locked) => found(locked).is_some(),
+                Err(error) => self.is_there_now(parent, error).await?,
+            };
+            present.extend(is_there.then(|| parent.clone()));
+        }
+        // A parent may also be a row that the statement looks at later, and leaves unchanged.
+        self.txn.keep_locks();
+        for (check, parent) in checks.into_iter().zip(parents) {
+            if parent.is_none_or(|parent| present.binary_search(&parent).is_err()) {
+                match &check {
+                    Pending::Parent { old, new, .. } => {
+                        new.iter().chain([old]).try_for_each(|row| self.keep(row))?;
+                    }
+                    _ => self.keep(&Row::new())?,
+                }
+                self.pending.push_back(check);
+            }
+        }
+        self.unsettled = self.pending.len();
+        Ok(())
+    }
+
+    /// The row that a check wants to be there, if it is referred to by its primary key.
+    pub(super) fn parent_key(&self, check: &Pending) -> Result<Option<Key>> {
+        let Pending::Child { table, key, at } = check else {
+            return Ok(None);
+        };
+        let child = self.set.get(*table)?;
+        let Some(row) = self.txn.written(at)? else {
+            return Ok(None);
+        };
+        let outgoing = &child.outgoing[*key];
+        let values = child.codec.decode_row(&row, &outgoing.key.columns)?;
+        if values.iter().any(Datum::is_null) {
+            return Ok(None);
+        }
+        // What is wrong with a value is said when its turn comes.
+        let point = outgoing.path.primary_point(&values, self.ctx);
+        Ok(point.and_then(|point| point.ok()?).map(Key::from))
+    }
+}

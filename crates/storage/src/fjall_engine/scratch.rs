@@ -1,0 +1,46 @@
+//! Files without a name in the data folder: the system frees them when they are closed, however the process ends.
+
+use super::io;
+use crate::disk_space::DiskSpace;
+use bytes::Bytes;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use types::env::ScratchFile;
+
+pub(super) struct UnnamedFile {
+    file: File,
+    length: AtomicU64,
+    folder: PathBuf,
+    space: Arc<DiskSpace>,
+}
+
+impl UnnamedFile {
+    pub(super) fn create(folder: &Path, space: Arc<DiskSpace>) -> crate::Result<Self> {
+        Ok(UnnamedFile {
+            file: tempfile::tempfile_in(folder).map_err(|error| io(folder, error))?,
+            length: AtomicU64::new(0),
+            folder: folder.to_owned(),
+            space,
+        })
+    }
+}
+
+impl ScratchFile for UnnamedFile {
+    fn append(&self, bytes: &[u8]) -> types::Result<u64> {
+        self.space.check_room(bytes.len() as u64)?;
+        let offset = self.length.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        let written = self.file.write_all_at(bytes, offset);
+        written.map_err(|error| io(&self.folder, error))?;
+        Ok(offset)
+    }
+
+    fn read(&self, offset: u64, length: usize) -> types::Result<Bytes> {
+        let mut bytes = vec![0; length];
+        let read = self.file.read_exact_at(&mut bytes, offset);
+        read.map_err(|error| io(&self.folder, error))?;
+        Ok(bytes.into())
+    }
+}

@@ -1,0 +1,158 @@
+//! The writes of a large transaction go to their shards, part by part, before it is committed.
+//!
+//! Each part is an entry of a shard's log among those of other transactions, and counts for nothing yet (`shard::provisional`).
+//! The commit is then one over several shards (`over_shards`), also where there is only one: in place of its writes each shard
+//! is told how many parts it must have. Shards may be split meanwhile; they take their parts along.
+
+use super::asking::{Shared, Target};
+use super::commit::locks_lost;
+use super::locks::touch_of;
+use super::search::Search;
+use crate::kv::{Key, Span, Staged, TxnId};
+use crate::overlay::Overlay;
+use crate::part::{Part, PartBuilder};
+use crate::read_set::successor;
+use crate::shard_server::{Failure, Fate};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use types::Result;
+
+/// Parts of one transaction on their way: with more of them other commits would wait longer, with fewer the disk and the
+/// network would.
+const PARTS_IN_FLIGHT: usize = 4;
+/// Between two questions whether a shard has resolved all parts.
+const RESOLVED_PAUSE: Duration = Duration::from_millis(10);
+/// How often the shares are worked out while shards keep changing. The commit then fails with 40001 if they are wrong.
+const SHARES_ATTEMPTS: usize = 8;
+
+impl Shared {
+    /// See [`crate::kv::Shards::stage`].
+    pub(super) async fn stage(
+        self: Arc<Self>,
+        txn: TxnId,
+        writes: Overlay,
+        part_bytes: usize,
+    ) -> Result<Vec<Staged>> {
+        let numbers = AtomicU64::new(0);
+        let (mut scan, mut builder) = (writes.scan(), PartBuilder::new(part_bytes));
+        let mut next_part = || -> Result<Option<Part>> {
+            loop {
+                match scan.next(|(key, value)| builder.add(key, value.as_deref()))? {
+                    Some(None) => {}
+                    Some(part) => return Ok(part),
+                    None => return Ok(builder.finish()),
+                }
+            }
+        };
+        let mut in_flight = FuturesUnordered::new();
+        let mut headers = Vec::new();
+        while let Some(part) = next_part()? {
+            in_flight.push(self.stage_part(txn, part, &numbers));
+            // Polled either way, so that the part travels while the next one is made.
+            let done = match in_flight.len() >= PARTS_IN_FLIGHT {
+                true => in_flight.next().await,
+                false => in_flight.next().now_or_never().flatten(),
+            };
+            headers.extend(done.transpose()?.unwrap_or_default());
+            self.env.spawn.make_way().await;
+        }
+        while let Some(done) = in_flight.next().await {
+            headers.extend(done?);
+        }
+        headers.sort_unstable_by(|a, b| a.first.cmp(&b.first));
+        let mut shares = self.staged_shares(&writes, &headers)?;
+        for _ in 0..SHARES_ATTEMPTS {
+            // The first shards were last heard of long ago. One that was split since says so when it is asked.
+            for key in shares.iter().flat_map(|share| [&share.first, &share.last]) {
+                self.fate(txn, key).await?;
+            }
+            let known = std::mem::replace(&mut shares, self.staged_shares(&writes, &headers)?);
+            if known == shares {
+                break;
+            }
+        }
+        Ok(shares)
+    }
+
+    /// Returns the headers of what was staged: a part is cut where a shard ends.
+    async fn stage_part(&self, txn: TxnId, part: Part, numbers: &AtomicU64) -> Result<Vec<Part>> {
+        let (mut left, mut headers) = (vec![part], Vec::new());
+        let mut search = Search::new(self.patience);
+        while let Some(part) = left.pop() {
+            let asked = self
+                .find(&Target::At(part.first.clone()), &mut search)
+                .await?;
+            if let Some(end) = asked.shard.end.as_ref().filter(|end| **end <= part.last) {
+                left.extend(part.split(end)?.into_iter().flatten());
+                search.learned();
+                continue;
+            }
+            self.note_asked(txn, touch_of(&asked, None));
+            let number = numbers.fetch_add(1, Ordering::Relaxed);
+            let server = self.server(asked.store);
+            match server
+                .stage(asked.shard.id, txn, number, part.clone())
+                .await
+            {
+                Ok(()) => {
+                    self.router.load().believe(asked.shard.id, asked.store);
+                    headers.push(part.header());
+                    search = Search::new(self.patience);
+                }
+                // The shard may have it or not, so its parts could not be counted.
+                Err(Failure::Unreachable(true)) => {
+                    return Err(locks_lost("A connection broke while its writes were sent."));
+                }
+                Err(failure) => {
+                    self.learn_from(failure, &asked, &mut search)?;
+                    left.push(part);
+                }
+            }
+        }
+        Ok(headers)
+    }
+
+    /// What each shard has, by the map as it is now. A split cuts the part that it meets in two.
+    fn staged_shares(&self, writes: &Overlay, headers: &[Part]) -> Result<Vec<Staged>> {
+        let (Some(first), Some(last)) = (headers.first(), headers.last()) else {
+            return Ok(Vec::new());
+        };
+        let (router, end) = (self.router.load(), successor(&last.last));
+        let mut shares = Vec::new();
+        for route in router.overlapping(&first.first, Some(&end)) {
+            let span = Span {
+                start: route.shard.start.clone(),
+                end: route.shard.end.as_ref().unwrap_or(&end).clone(),
+            };
+            let outermost = |reverse| -> Result<Option<Key>> {
+                let (page, _) = writes.page(&span, reverse, 1, usize::MAX)?;
+                Ok(page.first().map(|(key, _)| Key::copy_from_slice(key)))
+            };
+            if let (Some(first), Some(last)) = (outermost(false)?, outermost(true)?) {
+                let before = headers.partition_point(|part| part.last < first);
+                let parts = (headers.partition_point(|part| part.first <= last) - before) as u64;
+                shares.push(Staged { first, last, parts });
+            }
+        }
+        Ok(shares)
+    }
+
+    /// See [`crate::kv::Shards::resolved`].
+    pub(super) async fn resolved(self: Arc<Self>, txn: TxnId, staged: Vec<Staged>) {
+        for share in staged {
+            while let Ok(Fate::Prepared(_)) = self.fate(txn, &share.last).await {
+                self.env.clock.sleep(RESOLVED_PAUSE).await;
+            }
+        }
+    }
+
+    async fn fate(self: &Arc<Self>, txn: TxnId, key: &Key) -> Result<Fate> {
+        let asking = Arc::clone(self).ask(Target::At(key.clone()), None, |server, asked| {
+            server.inquire(asked.shard.id, txn, key, false)
+        });
+        asking.await
+    }
+}

@@ -1,0 +1,139 @@
+//! Transactions that write many times what their node has memory for.
+
+use crate::gateways::Client;
+use sql::instance::{Instance, InstanceOptions};
+use sql::response::Response;
+use std::ops::Bound::Unbounded;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use storage::{Engine, Keyspace, SimDisk};
+
+const DEADLINE: Duration = Duration::from_secs(60);
+/// About 4 MiB in a transaction's memory.
+const ROWS: &str = "SELECT g AS id, g * 7919 % 10007 AS u, repeat('x', 100) AS pad FROM generate_series(1, 10000) g";
+const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, u int UNIQUE, pad text)";
+
+/// Two sessions of a node with 1 MiB for transactions, and room for 2,500 locks.
+async fn small_node() -> (SimDisk, Arc<node::Store>, Client, Client) {
+    let (disk, env) = (SimDisk::new(), node::testing::real_env());
+    let mut options = node::Options::default();
+    options.locks.table_bytes = 400_000;
+    options.parts.part_bytes = 16 << 10;
+    let store = node::testing::open_alone(Arc::new(disk.clone()), env.clone(), options).unwrap();
+    let options = InstanceOptions {
+        transaction_memory_bytes: 1 << 20,
+        ..InstanceOptions::default()
+    };
+    let coordinator = store.coordinator(options.transaction_limits());
+    let instance = Instance::open(coordinator, env, options).await.unwrap();
+    let one = Client::new(&instance, "phantom").await.unwrap();
+    (
+        disk,
+        store,
+        one,
+        Client::new(&instance, "phantom").await.unwrap(),
+    )
+}
+
+fn has_parts(disk: &SimDisk) -> bool {
+    disk.snapshot()
+        .scan(Keyspace::Intents, (Unbounded, Unbounded), false)
+        .next()
+        .is_some()
+}
+
+#[tokio::test]
+async fn a_transaction_reads_changes_and_undoes_what_it_has_spilled() {
+    let (disk, _store, mut one, mut other) = small_node().await;
+    one.ok(TABLE).await;
+    one.ok(&format!("BEGIN; INSERT INTO t {ROWS}; SAVEPOINT loaded"))
+        .await;
+    assert_eq!(one.fails("INSERT INTO t VALUES (0, 7919)").await, "23505");
+    one.ok("ROLLBACK TO loaded; DELETE FROM t WHERE id > 10; ROLLBACK TO loaded")
+        .await;
+    other.ok("SET lock_timeout = 1").await;
+    assert_eq!(other.fails("INSERT INTO t VALUES (9000)").await, "55P03");
+    other.ok("INSERT INTO t VALUES (-1)").await;
+    // Each row moves to where the scan has not been yet.
+    one.ok("RELEASE loaded; UPDATE t SET id = id + 10000 WHERE id > 0")
+        .await;
+    assert_eq!(other.ok("SELECT count(*) FROM t").await, ["1"]);
+    one.ok("COMMIT").await;
+    assert_eq!(other.ok("SELECT sum(id) FROM t").await, ["150004999"]);
+    assert_eq!(other.ok("SELECT id FROM t WHERE u = 7919").await, ["10001"]);
+    assert!(!has_parts(&disk));
+}
+
+#[tokio::test]
+async fn a_reader_sees_all_of_a_large_commit_or_nothing() {
+    let (_, _store, mut one, mut other) = small_node().await;
+    one.ok(&format!("{TABLE}; INSERT INTO t {ROWS}")).await;
+    one.ok("BEGIN; UPDATE t SET pad = 'new'").await;
+    let commit = tokio::spawn(async move { one.ok("COMMIT").await });
+    let ends = "(SELECT pad FROM t ORDER BY id DESC LIMIT 1) UNION SELECT pad FROM t WHERE id IN (1, 5000)";
+    while !commit.is_finished() {
+        assert_eq!(other.ok(ends).await.len(), 1);
+        tokio::task::yield_now().await;
+    }
+    commit.await.unwrap();
+    assert_eq!(other.ok(ends).await, ["new"]);
+}
+
+#[tokio::test]
+async fn a_commit_that_is_canceled_among_its_parts_leaves_no_trace() {
+    let (disk, store, mut one, mut other) = small_node().await;
+    one.ok(&format!("BEGIN; CREATE TABLE t AS {ROWS}")).await;
+    let (cancel, began) = (one.session.cancel_token(), Instant::now());
+    let until = async |holds: &dyn Fn() -> bool| {
+        while !holds() {
+            assert!(began.elapsed() < DEADLINE);
+            tokio::task::yield_now().await;
+        }
+    };
+    let mut commit = Box::pin(one.fails("COMMIT"));
+    while !has_parts(&disk) {
+        assert!(futures::poll!(&mut commit).is_pending() && began.elapsed() < DEADLINE);
+        tokio::task::yield_now().await;
+    }
+    cancel.cancel();
+    assert_eq!(commit.await, "57014");
+    until(&|| !has_parts(&disk) && store.lock_counts() == (0, 0)).await;
+    assert_eq!(other.fails("TABLE t").await, "42P01");
+}
+
+#[tokio::test]
+async fn a_copy_checks_the_foreign_key_of_each_row_in_whatever_order_they_come() {
+    let (_, _store, mut one, _) = small_node().await;
+    one.ok("CREATE TABLE c (id int PRIMARY KEY, parent int REFERENCES c)")
+        .await;
+    let mut copy = one.session.simple("COPY c FROM STDIN (FORMAT csv)");
+    assert!(matches!(
+        one.session.next_simple(&mut copy).await,
+        Some(Ok(Response::CopyIn(_)))
+    ));
+    let rows: String = (1..100).map(|id| format!("{id},\n")).collect();
+    one.session
+        .copy_in_data((rows + "0,777\n").into())
+        .await
+        .unwrap();
+    assert_eq!(
+        one.session.copy_in_done().await.unwrap_err().state.as_str(),
+        "23503"
+    );
+}
+
+#[test]
+fn a_parent_that_was_checked_early_stays_locked_though_the_statement_passes_over_it() {
+    let mut stage = crate::stage::Stage::new(1, 2);
+    stage.ok(
+        0,
+        "CREATE TABLE s (id int PRIMARY KEY, p int REFERENCES s, f int DEFAULT 0)",
+    );
+    let ids: Vec<String> = (1..=600).map(|id| format!("({id})")).collect();
+    stage.ok(0, &format!("INSERT INTO s VALUES {}", ids.join(",")));
+    stage.ok(1, "BEGIN; UPDATE s SET f = 1 WHERE id = 600");
+    let update = "BEGIN; UPDATE s SET p = CASE WHEN id < 10 THEN 600 ELSE 1 END WHERE f = 0";
+    assert!(stage.act(0, update).is_none());
+    stage.ok(1, "COMMIT");
+    assert!(stage.act(1, "DELETE FROM s WHERE id = 600").is_none());
+}
