@@ -272,8 +272,12 @@ impl Replica {
                     .map_or(Told::Now(()), Told::Later))
             }
             Known::Ended(_) | Known::Nothing => {
-                // It is known here that nobody else leads, or the answer would be worth nothing.
-                match state.lease {
+                // A replica whose lease has run out may only have missed the prepare. Its answer would let the other shards
+                // forget the outcome.
+                match state
+                    .lease
+                    .filter(|_| self.shared.time.peek() <= self.lease_end())
+                {
                     Some(_) => Ok(Told::Now(())),
                     None => Err(self.not_holder()),
                 }

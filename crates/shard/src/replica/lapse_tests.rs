@@ -136,3 +136,12 @@ fn parts_on_their_way_outlive_an_interruption_and_not_the_lease() {
     replica.revoke();
     assert!(second.try_recv().is_err());
 }
+
+#[test]
+fn a_replica_whose_lease_has_run_out_does_not_acknowledge_an_outcome() {
+    let replica = holder();
+    let decide = || replica.decide(TxnId(1), Some(millis(1500)));
+    assert!(matches!(decide(), Ok(Told::Now(()))));
+    replica.shared.time.observe(millis(2001));
+    assert!(matches!(decide(), Err(Failure::Refused(_))));
+}

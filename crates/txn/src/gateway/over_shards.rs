@@ -411,8 +411,13 @@ impl Shared {
                 if holds_all { last.clone() } else { at.clone() },
             );
             let server = self.server(asked.store);
-            let told = tell(&*server, asked.shard.id, &here);
-            match told.await {
+            let mut told = tell(&*server, asked.shard.id, &here).await;
+            if told.is_ok() && !holds_all {
+                // Refused if it was split once more: then the next shard begins earlier than is known here.
+                let as_known = [(asked.shard.id, asked.shard.generation)];
+                told = server.read_timestamp(&as_known).await.map(drop);
+            }
+            match told {
                 Ok(()) => match asked.shard.end {
                     Some(end) if !holds_all => {
                         at = end;
