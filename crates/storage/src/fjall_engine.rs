@@ -404,7 +404,12 @@ impl Engine for FjallEngine {
         // Any deletion brings the anchor back.
         let mut batch = WriteBatch::default();
         batch.delete(Keyspace::Intents, &[0u8, 0][..]);
-        self.commit(batch).map(|()| true)
+        self.commit(batch)?;
+        // fjall removes the files of dropped tables when it closes a memtable.
+        let closed = opened.intents.rotate_memtable();
+        closed
+            .map(|_| true)
+            .map_err(|error| opened.map_error(error, None))
     }
 
     fn check_room(&self, bytes: u64) -> Result<()> {
