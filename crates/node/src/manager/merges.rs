@@ -118,10 +118,7 @@ impl Manager {
         }
         let merged = result?;
         self.gateway.learn(std::slice::from_ref(&merged));
-        if let Err(error) = self
-            .put_rows(std::slice::from_ref(&merged), &[right.id])
-            .await
-        {
+        if let Err(error) = self.put_merged(&merged).await {
             // It is in the next round.
             tracing::warn!(%error, "the rows of a merge cannot be written yet");
         }
@@ -130,6 +127,17 @@ impl Manager {
             shard: merged.id,
             is_new: true,
         })
+    }
+
+    /// The rows say which shard it has taken in: the map may have had a guess there when the merge began.
+    async fn put_merged(&self, merged: &ShardDescriptor) -> Result<()> {
+        let rows = self.rows.shards().await?;
+        let absorbed: Vec<ShardId> = rows
+            .iter()
+            .filter(|row| merged.has_absorbed(row))
+            .map(|row| row.id)
+            .collect();
+        self.put_rows(std::slice::from_ref(merged), &absorbed).await
     }
 
     async fn merge(&self, at: &Bytes) -> Result<ShardDescriptor> {

@@ -65,7 +65,13 @@ fn strays(leaders: &Leaders<'_>, reports: &Reports) -> Vec<Stray> {
             // Stores that have the one that took it in find out by themselves.
             let mut others = leaders.values().map(|(_, leader)| &leader.descriptor);
             return others.any(|other| {
-                other.has_absorbed(&replica.descriptor) && other.replica_on(*store).is_none()
+                // Not so if it was split off again, and a copy has brought the left neighbour past both.
+                let is_passed = reports[store].replicas.iter().any(|left| {
+                    left.descriptor.end.as_ref() == Some(&replica.descriptor.start)
+                        && left.descriptor.generation >= other.generation
+                });
+                other.has_absorbed(&replica.descriptor)
+                    && (is_passed || other.replica_on(*store).is_none())
             });
         };
         let group = &leader.descriptor;
