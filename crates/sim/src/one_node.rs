@@ -11,18 +11,13 @@
 //! write skew under SERIALIZABLE; no read misses what was acknowledged before it; a snapshot is of
 //! one moment and does not move.
 
-#![allow(
-    clippy::disallowed_methods,
-    reason = "the simulated node has this thread to itself"
-)]
-
 use crate::dice::Dice;
 use crate::executor::{Executor, NodeId, Step};
 use crate::faulty_engine::{FaultyEngine, Plan};
 use crate::model::Model;
 use crate::workload::{Client, open_accounts};
 use consensus::GroupOptions;
-use futures::executor::block_on;
+use futures::FutureExt;
 use node::{Options, Store};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -39,6 +34,8 @@ use types::SqlState;
 pub const DEFAULT_STEPS: u64 = 20_000;
 /// Steps of one life, at most.
 const LIFE_STEPS: u64 = 3_000;
+/// Steps of a recovery or a shutdown, at most. A full disk delays them by some pauses of the writer.
+const MOST_STEPS: u64 = 20_000;
 /// Clients of one life, at most.
 const CLIENTS: u64 = 12;
 /// The only machine.
@@ -156,8 +153,10 @@ impl World {
         let env = self.executor.machines().env(NODE);
         match node::testing::open_alone(engine.clone(), env, options) {
             Ok(store) => {
-                self.check(&store)?;
-                self.work(store, &engine, steps)?;
+                self.check(&store, &engine)?;
+                if !engine.crashed() {
+                    self.work(store, &engine, steps)?;
+                }
             }
             // Died, or no space, while it recovered.
             Err(_) if engine.crashed() => {}
@@ -245,8 +244,6 @@ impl World {
     }
 
     fn shut_down(&mut self, store: Arc<Store>, engine: &FaultyEngine) -> Result<(), String> {
-        /// A full disk may delay the end by some pauses of the writer.
-        const MOST_STEPS: u64 = 20_000;
         let done = Arc::new(Mutex::new(false));
         let told = Arc::clone(&done);
         self.executor.machines().env(NODE).spawn.spawn(
@@ -281,36 +278,47 @@ impl World {
         model.note(6, report.batches_lost as u64);
     }
 
-    /// Reads everything and compares it with the model.
-    fn check(&mut self, store: &Store) -> Result<(), String> {
-        let coordinator = store.coordinator(Limits::default());
-        let rows = self.read_all(&coordinator)?;
-        self.model.lock().check_restarted(&rows)
-    }
-
-    fn read_all(&mut self, coordinator: &Coordinator) -> Result<BTreeMap<String, String>, String> {
+    /// Reads everything and compares it with the model, unless the process dies first.
+    fn check(&mut self, store: &Store, engine: &FaultyEngine) -> Result<(), String> {
         let limit = 1 + self.dice.below(100) as usize;
-        let mut txn = coordinator.begin(Isolation::RepeatableRead, true);
-        let unreadable = |error| format!("the restarted store is unreadable: {error}");
-        block_on(txn.begin_statement(ReadScope::All)).map_err(unreadable)?;
-        let mut span = Span {
-            start: "a".into(),
-            end: "z".into(),
-        };
-        let mut rows = BTreeMap::new();
-        loop {
-            let page = block_on(txn.scan(span.clone(), false, limit, 1 << 20));
-            let page = page.map_err(unreadable)?;
-            for (key, value, _) in page.rows {
-                rows.insert(
-                    String::from_utf8_lossy(&key).into_owned(),
-                    String::from_utf8_lossy(&value).into_owned(),
-                );
+        let mut reading = Box::pin(read_all(store.coordinator(Limits::default()), limit));
+        // The read waits while the node's tasks settle commits that the crash interrupted.
+        for _ in 0..MOST_STEPS {
+            match reading.as_mut().now_or_never() {
+                _ if engine.crashed() => return Ok(()),
+                Some(Ok(rows)) => return self.model.lock().check_restarted(&rows),
+                Some(Err(error)) => {
+                    return Err(format!("the restarted store is unreadable: {error}"));
+                }
+                None => self.step()?,
             }
-            match page.resume {
-                Some(at) => span.start = at,
-                None => return Ok(rows),
-            }
+        }
+        Err("the restarted store does not answer".to_owned())
+    }
+}
+
+async fn read_all(
+    coordinator: Coordinator,
+    limit: usize,
+) -> types::Result<BTreeMap<String, String>> {
+    let mut txn = coordinator.begin(Isolation::RepeatableRead, true);
+    txn.begin_statement(ReadScope::All).await?;
+    let mut span = Span {
+        start: "a".into(),
+        end: "z".into(),
+    };
+    let mut rows = BTreeMap::new();
+    loop {
+        let page = txn.scan(span.clone(), false, limit, 1 << 20).await?;
+        for (key, value, _) in page.rows {
+            rows.insert(
+                String::from_utf8_lossy(&key).into_owned(),
+                String::from_utf8_lossy(&value).into_owned(),
+            );
+        }
+        match page.resume {
+            Some(at) => span.start = at,
+            None => return Ok(rows),
         }
     }
 }
