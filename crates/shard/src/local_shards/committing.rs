@@ -111,7 +111,9 @@ impl LocalShards {
                     return Ok(Ok(Submitted::Wait(Box::pin(wait.map(drop)), same)));
                 }
                 Submit::Late(same) => {
-                    let wait = self.clone().until_lease_goes_on(Arc::clone(replica));
+                    // A lease can be late at the commit's timestamp and over by the clock: that wait alone would end at once.
+                    let lease = self.clone().until_lease_goes_on(Arc::clone(replica));
+                    let wait = self.clock.sleep(super::LATE_PAUSE).then(|()| lease);
                     return Ok(Ok(Submitted::Wait(Box::pin(wait), same)));
                 }
                 Submit::Promised(same) => {

@@ -267,7 +267,7 @@ fn whoever_was_full_catches_up() {
 /// for more to be committed, and what was told to a store while its disk was full: each was found by one of these.
 #[test]
 fn seeds_that_once_failed_do_not() {
-    for seed in [7129, 2265, 1946, 1389, 1016, 13402, 105] {
+    for seed in [7129, 2265, 1946, 1389, 1016, 13402, 105, 1468] {
         if let Err(violation) = run(seed, &Options::default()) {
             panic!("{violation}");
         }
