@@ -486,7 +486,11 @@ impl ShardServer for LocalShards {
     }
 
     fn changes(&self, shard: ShardId, span: &Span, after: Timestamp, upto: Timestamp) -> Changes {
-        match self.replicas.get(shard) {
+        match self
+            .replicas
+            .get(shard)
+            .filter(|_| self.may_serve(upto).is_ok())
+        {
             Some(replica) => {
                 let changes = match upto <= replica.lease_end() {
                     true => replica.changes(span, after, upto),

@@ -6,9 +6,10 @@
 
 use crate::replica::{Body, Request};
 use parking_lot::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use txn::TxnId;
 use txn::kv::{Key, Span};
+use txn::node_clock::NodeClock;
 use txn::sequencer::{meeting, meets};
 use types::Timestamp;
 
@@ -23,36 +24,53 @@ struct Promise {
 #[derive(Default)]
 pub struct Promises {
     any: AtomicBool,
+    ended_at: AtomicU64,
     promises: Mutex<Vec<Promise>>,
 }
 
 impl Promises {
     pub fn add(&self, txn: TxnId, until: Timestamp, spans: Vec<Span>, now: Timestamp) {
         let mut promises = self.promises.lock();
-        promises.retain(|promise| promise.until >= now);
+        self.remove(&mut promises, now, |promise| promise.until < now);
         promises.push(Promise { txn, until, spans });
         self.any.store(true, Ordering::SeqCst);
     }
 
-    /// The transaction has ended.
-    pub fn end(&self, txn: TxnId) {
-        if !self.any.load(Ordering::SeqCst) {
-            return;
+    /// The transaction has ended. The clock has seen its commit timestamp, if it has one.
+    pub fn end(&self, txn: TxnId, time: &NodeClock) {
+        if self.any.load(Ordering::SeqCst) {
+            self.remove(&mut self.promises.lock(), time.peek(), |promise| {
+                promise.txn == txn
+            });
         }
-        let mut promises = self.promises.lock();
-        promises.retain(|promise| promise.txn != txn);
+    }
+
+    /// A commit at or below this could break a promise that is no longer listed. To be asked after [`Promises::forbid`].
+    pub fn ended_at(&self) -> Timestamp {
+        Timestamp(self.ended_at.load(Ordering::SeqCst))
+    }
+
+    fn remove(
+        &self,
+        promises: &mut Vec<Promise>,
+        now: Timestamp,
+        is_over: impl Fn(&Promise) -> bool,
+    ) {
+        for ended in promises.extract_if(.., |promise| is_over(promise)) {
+            self.ended_at
+                .fetch_max(ended.until.min(now).0, Ordering::SeqCst);
+        }
         self.any.store(!promises.is_empty(), Ordering::SeqCst);
     }
 
-    /// Where a commit at `at` would break one.
-    pub fn forbid(&self, request: &Request, at: Timestamp) -> Option<Key> {
+    /// Where a commit would break one now.
+    pub fn forbid(&self, request: &Request, time: &NodeClock) -> Option<Key> {
         if !self.any.load(Ordering::SeqCst) {
             return None;
         }
-        let promises = self.promises.lock();
-        let mut others = promises
-            .iter()
-            .filter(|promise| promise.txn != request.txn && promise.until >= at);
+        let (mut promises, now) = (self.promises.lock(), time.peek());
+        self.remove(&mut promises, now, |promise| promise.until < now);
+        let mut others = promises.iter().filter(|promise| promise.txn != request.txn);
         others.find_map(|promise| match &request.body {
             Body::Whole(writes) => writes
                 .iter()

@@ -13,6 +13,8 @@ mod merging;
 mod reading;
 mod splitting;
 mod staging;
+#[cfg(test)]
+mod timestamp_tests;
 
 pub use deciding::{Told, Unfinished};
 pub use errors::{lease_moved, unknown_outcome};
@@ -111,7 +113,7 @@ impl Shared {
     pub fn release(&self, transactions: impl IntoIterator<Item = TxnId> + Clone) {
         self.locks.unlock_all(transactions.clone());
         for txn in transactions {
-            self.promises.end(txn);
+            self.promises.end(txn, &self.time);
         }
     }
 
@@ -396,6 +398,8 @@ impl Replica {
         if state.lease.is_none() {
             return Changes::Unknown;
         }
+        // The answer stands in for a read, so it must stay true as that would.
+        self.observe(&mut state, upto);
         state.table_changes.between(span, after, upto)
     }
 
@@ -457,7 +461,14 @@ impl Replica {
                 return Err(Other::committed(at, request.read_at).error(&key).into());
             }
         }
-        let at = state.timestamp_for(&request, &self.shared.time, now);
+        if let Some(key) = self.shared.promises.forbid(&request, &self.shared.time) {
+            return match request.reads_promised {
+                // The other one may be about to wait for this one.
+                true => Err(Other::Read.error(&key).into()),
+                false => Ok(Submit::Promised(request)),
+            };
+        }
+        let at = state.timestamp_for(&request, &self.shared, now);
         if at > self.lease_end() {
             // Whoever has no locks here may as well ask elsewhere.
             let may_go_on = self.lease_may_go_on(at) || state.has_lapsed(at);
@@ -468,13 +479,6 @@ impl Replica {
         }
         if at > request.not_after {
             return Err(Failure::Refused(Refusal::Late));
-        }
-        if let Some(key) = self.shared.promises.forbid(&request, at) {
-            return match request.reads_promised {
-                // The other one may be about to wait for this one.
-                true => Err(Other::Read.error(&key).into()),
-                false => Ok(Submit::Promised(request)),
-            };
         }
         let mut catalog_before = Timestamp::ZERO;
         if writes_catalog {

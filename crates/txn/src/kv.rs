@@ -308,8 +308,8 @@ pub trait Shards: Send + Sync + 'static {
     /// What commits above `after` and not above `upto`, done or in flight, have written into a span,
     /// which lies within one index of one table.
     ///
-    /// A commit that is given its timestamp after this call gets one above every
-    /// [`Shards::read_timestamp`] given before it. So nothing written in a span between two snapshots
+    /// A commit that is given its timestamp after this call gets one above `upto`.
+    /// So nothing written in a span between two snapshots
     /// means that both see the same rows there, now and later.
     fn changes(&self, _span: &Span, _after: Timestamp, _upto: Timestamp) -> Changes {
         Changes::Unknown

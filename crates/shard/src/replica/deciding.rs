@@ -7,7 +7,7 @@
 //! where it meets the transaction's keys.
 
 use super::errors::shutting_down;
-use super::{Body, Replica, Request, State};
+use super::{Body, Replica, Request, Shared, State};
 use crate::command::{Command, CommitName, Outcome, Prepare};
 use crate::prepared::{Known, Open};
 use crate::store_loop::Proposal;
@@ -15,7 +15,6 @@ use futures::channel::oneshot;
 use std::sync::atomic::Ordering;
 use txn::conflict::Other;
 use txn::kv::{Committed, TxnId};
-use txn::node_clock::NodeClock;
 use txn::shard_server::{ConfirmRequest, Failure, Fate, LeaseId, SentCommit};
 use types::{Error, SqlState, Timestamp};
 
@@ -59,15 +58,19 @@ impl State {
     }
 
     /// The gateway's own timestamp, where nothing was given above it: then all shards of the transaction give the same.
+    ///
+    /// It may lie below this node's clock. So an answer that must stay true up to a timestamp has to raise the sequencer;
+    /// that the clock has seen the timestamp is not enough.
     pub(super) fn timestamp_for(
         &self,
         request: &Request,
-        time: &NodeClock,
+        shared: &Shared,
         now: impl FnOnce() -> Timestamp,
     ) -> Timestamp {
+        let floor = self.sequencer.last().max(shared.promises.ended_at());
         match &request.participants {
-            Some(participants) if participants.begun > self.sequencer.last() => {
-                time.observe(participants.begun);
+            Some(participants) if participants.begun > floor => {
+                shared.time.observe(participants.begun);
                 participants.begun
             }
             _ => now(),

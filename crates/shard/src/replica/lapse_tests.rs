@@ -18,7 +18,7 @@ const CONFIRMED: LeaseId = LeaseId {
     confirmed: 1,
 };
 
-fn millis(millis: u64) -> Timestamp {
+pub(super) fn millis(millis: u64) -> Timestamp {
     Timestamp::from_millis(millis)
 }
 
@@ -36,7 +36,7 @@ impl StoreLoop for NoLog {
 }
 
 /// A replica that was given `HELD` at 1 s, to 2 s.
-fn holder() -> Replica {
+pub(super) fn holder() -> Replica {
     let clock = still_env(1_000_000, 0).clock;
     let metrics = Arc::new(Metrics::new());
     let locks = LockManager::new(Default::default(), Arc::clone(&clock), Arc::clone(&metrics));
