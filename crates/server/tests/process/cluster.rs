@@ -131,7 +131,9 @@ async fn build_and_hold(
         let builder = node.connect().await;
         let build = tokio::spawn(async move { builder.batch_execute(sql).await });
         let begun = "SELECT count(*) FROM pg_index WHERE NOT indisvalid";
-        until(other, begun, 1).await;
+        while !build.is_finished() && number(other, begun).await == 0 {
+            assert!(began.elapsed() < DEADLINE, "the build does not begin");
+        }
         let locked = "BEGIN; DELETE FROM t WHERE id = 20000";
         other.batch_execute(locked).await.expect("a free row");
         let progress = "SELECT coalesce(max(tuples_done), -1) FROM pg_stat_progress_create_index";

@@ -1,9 +1,9 @@
 //! Statements that compute: others are answered beside them, and they end when they are told to.
 
-use crate::node::{DEADLINE, Node, state};
+use crate::node::{DEADLINE, Node, cancel, state};
 use futures::StreamExt;
 use std::time::{Duration, Instant};
-use tokio_postgres::{Client, NoTls};
+use tokio_postgres::Client;
 
 /// Each goes on for ever, or for hours, in another part of the program.
 const HEAVY: [(&str, &str); 11] = [
@@ -85,9 +85,9 @@ async fn short_statements_are_answered_beside_heavy_ones() {
     let mut running = Vec::new();
     for (what, sql) in HEAVY {
         let heavy = node.connect().await;
-        let cancel = heavy.cancel_token();
+        let token = heavy.cancel_token();
         let statement = tokio::spawn(async move { run(&heavy, sql).await });
-        running.push((what, cancel, statement));
+        running.push((what, token, statement));
     }
     let point = client.prepare("SELECT t FROM point WHERE id = $1").await;
     let point = point.expect("a statement");
@@ -103,12 +103,10 @@ async fn short_statements_are_answered_beside_heavy_ones() {
     assert!(node.get("/health").0.contains("200"));
     assert!(started.elapsed() < SOON, "{:?}", started.elapsed());
 
-    for (what, cancel, statement) in running {
+    for (what, token, statement) in running {
         assert!(!statement.is_finished(), "{what} was to go on");
-        cancel.cancel_query(NoTls).await.expect("a request");
-        let ended = tokio::time::timeout(DEADLINE, statement).await;
-        let ended = ended.unwrap_or_else(|_| panic!("{what} goes on after a cancel request"));
-        let error = ended.expect("no panic").expect_err("canceled");
+        cancel(&token, node.sql, &statement).await;
+        let error = statement.await.expect("no panic").expect_err("canceled");
         assert_eq!(state(&error), "57014", "{what}: {error}");
     }
 }

@@ -1,9 +1,8 @@
 //! From the ready line to the last session.
 
-use crate::node::{DEADLINE, Node, eventually, last_words, state};
-use std::time::Instant;
+use crate::node::{Node, cancel, eventually, last_words, state};
 use tokio::task::JoinHandle;
-use tokio_postgres::{Client, Error, NoTls};
+use tokio_postgres::{Client, Error};
 
 const STATEMENTS: &str = "phantomdb_sql_statements_total";
 
@@ -89,12 +88,7 @@ async fn a_cancel_request_stops_a_statement() {
     let sleeper = node.connect().await;
     let token = sleeper.cancel_token();
     let statement = run(&node, sleeper, "SELECT pg_sleep(3600)");
-    // A request that comes before the statement has begun is for nothing, so it is made again.
-    let began = Instant::now();
-    while !statement.is_finished() {
-        assert!(began.elapsed() < DEADLINE, "it is not cancelled");
-        token.cancel_query(NoTls).await.expect("a cancel request");
-    }
+    cancel(&token, node.sql, &statement).await;
     let (slept, sleeper) = statement.await.expect("no panic");
     assert_eq!(state(&slept.expect_err("it was cancelled")), "57014");
     sleeper

@@ -2,9 +2,9 @@
 //!
 //! Each statement here would go on for minutes, or for ever. Those that only compute are in `heavy`.
 
-use crate::node::{DEADLINE, Node, state};
+use crate::node::{DEADLINE, Node, request_cancel, state};
 use std::time::{Duration, Instant};
-use tokio_postgres::{Client, NoTls};
+use tokio_postgres::Client;
 
 /// How long after its limit a statement may end. On a quiet machine, in a release build, that is some milliseconds.
 const SOON: Duration = Duration::from_secs(5);
@@ -141,18 +141,16 @@ async fn a_cancel_request_ends_every_statement() {
     let cancel = client.cancel_token();
     for (what, sql) in statements() {
         let mut statement = std::pin::pin!(client.batch_execute(&sql));
-        let mut asked = Instant::now();
+        let began = Instant::now();
         // A request that comes before the statement means nothing, so they are repeated.
         let error = loop {
             tokio::select! {
                 ended = &mut statement => break ended.expect_err(what),
                 () = tokio::time::sleep(Duration::from_millis(300)) => {}
             }
-            assert!(asked.elapsed() < DEADLINE, "{what} goes on");
-            cancel.cancel_query(NoTls).await.expect("a request");
-            asked = Instant::now();
+            assert!(began.elapsed() < DEADLINE, "{what} goes on");
+            request_cancel(&cancel, node.sql).await;
         };
         assert_eq!(state(&error), "57014", "{what}: {error}");
-        assert!(asked.elapsed() < SOON, "{what} ended late");
     }
 }

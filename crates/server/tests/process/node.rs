@@ -8,7 +8,8 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
-use tokio_postgres::{Client, NoTls};
+use tokio::io::AsyncReadExt;
+use tokio_postgres::{CancelToken, Client, NoTls};
 
 /// For everything that a node does at once on a quiet machine; a busy one may take its time.
 pub const DEADLINE: Duration = Duration::from_secs(60);
@@ -228,6 +229,36 @@ pub fn eventually<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
         }
         assert!(began.elapsed() < DEADLINE, "not after {DEADLINE:?}: {what}");
         std::thread::sleep(POLL);
+    }
+}
+
+/// Sends a cancel request and waits until the server has acted and hung up, as libpq does. The driver alone returns once
+/// the request is written, so that it could meet the session's next statement.
+pub async fn request_cancel(token: &CancelToken, server: SocketAddr) {
+    let mut stream = tokio::net::TcpStream::connect(server)
+        .await
+        .expect("the server listens");
+    token
+        .cancel_query_raw(&mut stream, NoTls)
+        .await
+        .expect("a cancel request");
+    let closed = tokio::time::timeout(DEADLINE, stream.read_u8()).await;
+    closed
+        .expect("the server hangs up")
+        .expect_err("it has no answer");
+}
+
+/// Asks until the statement ends. A request that comes before the statement has begun is for nothing.
+pub async fn cancel<T>(
+    token: &CancelToken,
+    server: SocketAddr,
+    statement: &tokio::task::JoinHandle<T>,
+) {
+    let began = Instant::now();
+    while !statement.is_finished() {
+        assert!(began.elapsed() < DEADLINE, "it is not cancelled");
+        request_cancel(token, server).await;
+        tokio::time::sleep(POLL).await;
     }
 }
 
