@@ -47,7 +47,7 @@ pub async fn prepare(dsn: &str, warehouses: i32, told: impl Fn(i32)) -> Result<(
         told(warehouse);
         run_all(&session, &WAREHOUSE.replace("$w", &warehouse.to_string())).await?;
     }
-    Ok(())
+    run_all(&session, "ANALYZE").await
 }
 
 /// Puts the large tables into three shards each, if there are three warehouses, and the small ones apart from the catalog and
@@ -80,7 +80,8 @@ pub async fn kill_nodes(cluster: &mut Cluster, warehouses: i32, kills: usize) ->
             .zip(dsns.iter().cycle())
             .take(3 * dsns.len())
         {
-            let terminal = Terminal::open(dsn, home, warehouses, rand::random()).await?;
+            let terminal =
+                Terminal::open(dsn, home, warehouses, (kill * 1000 + tasks.len()) as u64).await?;
             tasks.push(tokio::spawn(
                 terminal.work_until(Instant::now() + 3 * BEFORE_KILL),
             ));
