@@ -61,9 +61,37 @@ pub fn start(stack_bytes: usize) -> std::io::Result<Runtime> {
             if let Err(error) = rustix::process::setpriority_process(None, NICENESS) {
                 tracing::debug!(%error, "a thread keeps its priority");
             }
+            #[cfg(target_os = "linux")]
+            if let Err(error) = lengthen_slice() {
+                tracing::debug!(%error, "a thread keeps its time slice");
+            }
         })
         .enable_all()
         .build()
+}
+
+/// Since Linux 6.12 a thread that wakes interrupts one with a longer time slice at once (`sched_setattr(2)`). Niceness alone
+/// lets it wait for a tick or two: beside eight statements a point read's p99 was 8 ms, and is 0.4 ms so. Older kernels ignore it.
+#[cfg(target_os = "linux")]
+#[expect(unsafe_code, reason = "neither rustix nor libc wraps this call")]
+fn lengthen_slice() -> std::io::Result<()> {
+    /// The kernel's own are below 3 ms.
+    const SLICE_NANOS: u64 = 10_000_000;
+    let attributes = libc::sched_attr {
+        size: size_of::<libc::sched_attr>() as u32,
+        sched_policy: libc::SCHED_OTHER as u32,
+        sched_flags: 0,
+        sched_nice: NICENESS,
+        sched_priority: 0,
+        sched_runtime: SLICE_NANOS,
+        sched_deadline: 0,
+        sched_period: 0,
+    };
+    // SAFETY: the kernel reads `size` bytes of the structure, during the call.
+    match unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) } {
+        0 => Ok(()),
+        _ => Err(std::io::Error::last_os_error()),
+    }
 }
 
 impl Compute {
