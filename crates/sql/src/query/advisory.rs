@@ -130,6 +130,7 @@ impl Binder<'_> {
                 return Err(undefined_function(name, &types));
             }
         };
+        self.has_effects = true;
         self.saw_volatility(OwnVolatility::Volatile);
         let mut bound = Vec::with_capacity(arguments.len());
         for argument in arguments {

@@ -70,6 +70,8 @@ pub(crate) struct Binder<'p> {
     parameters: Vec<Option<SqlType>>,
     tables: Vec<(ObjectId, u64)>,
     pub volatility: Volatility,
+    /// See [`super::planner::AnalyzedQuery::has_effects`].
+    pub has_effects: bool,
     pub locking: Vec<Locking>,
     qualifiers: BTreeSet<String>,
     pub common_tables: Vec<CommonTable>,
@@ -91,6 +93,8 @@ pub(crate) struct Parts {
     pub parameter_types: Vec<SqlType>,
     pub tables: Vec<(ObjectId, u64)>,
     pub volatility: Volatility,
+    /// See [`super::planner::AnalyzedQuery::has_effects`].
+    pub has_effects: bool,
     pub locking: Vec<Locking>,
     pub acts: Option<&'static Action>,
 }
@@ -102,6 +106,7 @@ impl<'p> Binder<'p> {
             parameters,
             tables: Vec::new(),
             volatility: Volatility::Immutable,
+            has_effects: false,
             locking: Vec::new(),
             qualifiers: BTreeSet::new(),
             common_tables: Vec::new(),
@@ -124,6 +129,7 @@ impl<'p> Binder<'p> {
                 .collect(),
             tables: self.tables,
             volatility: self.volatility,
+            has_effects: self.has_effects,
             locking: self.locking,
             acts: self.acts,
         }

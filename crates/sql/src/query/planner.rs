@@ -38,6 +38,8 @@ pub struct AnalyzedQuery {
     /// Tables and views it depends on, with their versions.
     pub tables: Vec<(ObjectId, u64)>,
     pub volatility: Volatility,
+    /// It takes advisory locks or changes settings, so it must have run before its transaction ends.
+    pub has_effects: bool,
     /// FOR UPDATE and its kin, in the order written.
     pub locking: Vec<Locking>,
 }
@@ -93,6 +95,7 @@ impl<'a> Planner<'a> {
             parameter_types: parts.parameter_types,
             tables: parts.tables,
             volatility: parts.volatility,
+            has_effects: parts.has_effects,
             locking: parts.locking,
         })
     }

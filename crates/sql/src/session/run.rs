@@ -162,8 +162,8 @@ impl Session {
             .runtime
             .execute(analyzed, params, ctx.clone())
             .await?;
-        let rows = match self.needs_reads_noted() {
-            // What is read must be known before the transaction goes on.
+        let rows = match self.needs_reads_noted() || analyzed.has_effects {
+            // What is read or done must be known before the transaction goes on.
             true => {
                 let mut memory = self.instance.runtime.kept_rows();
                 RowSource::counted(set.collect_in(&mut memory).await?, memory)
