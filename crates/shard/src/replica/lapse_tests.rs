@@ -145,3 +145,11 @@ fn a_replica_whose_lease_has_run_out_does_not_acknowledge_an_outcome() {
     replica.shared.time.observe(millis(2001));
     assert!(matches!(decide(), Err(Failure::Refused(_))));
 }
+
+#[test]
+fn a_frozen_shard_keeps_its_generation() {
+    let replica = holder();
+    assert!(replica.begin_renounce(1).is_ok());
+    replica.begin_freeze(1, 0).expect("it is not in use");
+    assert!(replica.begin_renounce(1).is_err());
+}

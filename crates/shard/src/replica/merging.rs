@@ -315,10 +315,13 @@ impl Replica {
         }
     }
 
-    /// Queues that this shard is not to take a neighbour in as one of this generation.
+    /// Queues that this shard is not to take a neighbour in as one of this generation. Not while it is frozen itself: the
+    /// shard that takes it in must have a later generation than it ever had, or maps would keep it for ever.
     pub fn begin_renounce(&self, generation: u64) -> std::result::Result<(), Failure> {
         let state = self.state.lock();
-        let lease = state.lease.filter(|_| state.closed.is_none());
+        let lease = state
+            .lease
+            .filter(|_| state.closed.is_none() && state.frozen.is_none());
         let lease = lease.ok_or_else(|| self.not_holder())?;
         self.shared.store_loop.propose(Proposal {
             shard: self.shard,
