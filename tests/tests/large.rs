@@ -61,7 +61,11 @@ async fn a_transaction_reads_changes_and_undoes_what_it_has_spilled() {
     one.ok("COMMIT").await;
     assert_eq!(other.ok("SELECT sum(id) FROM t").await, ["150004999"]);
     assert_eq!(other.ok("SELECT id FROM t WHERE u = 7919").await, ["10001"]);
-    assert!(!has_parts(&disk));
+    let began = Instant::now();
+    while has_parts(&disk) {
+        assert!(began.elapsed() < DEADLINE);
+        tokio::task::yield_now().await;
+    }
 }
 
 #[tokio::test]

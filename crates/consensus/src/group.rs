@@ -107,6 +107,8 @@ pub struct Group {
     changes: VecDeque<(u64, Vec<Change>)>,
     /// The members after changes that raft-rs has applied and whose record is not written yet.
     unwritten_membership: Option<Membership>,
+    /// Where the last snapshot has arrived, unless that replica was out of reach since.
+    copied: Option<ReplicaId>,
 }
 
 struct Pending {
@@ -144,6 +146,7 @@ impl Group {
             pending: None,
             changes: VecDeque::new(),
             unwritten_membership: None,
+            copied: None,
         })
     }
 
@@ -380,6 +383,7 @@ impl Group {
 
     /// Messages to this replica are being lost: stop sending ahead.
     pub fn unreachable(&mut self, replica: ReplicaId) {
+        self.copied.take_if(|copied| *copied == replica);
         self.node.report_unreachable(replica.0);
     }
 
@@ -389,6 +393,7 @@ impl Group {
             true => SnapshotStatus::Finish,
             false => SnapshotStatus::Failure,
         };
+        self.copied = arrived.then_some(to);
         self.node.report_snapshot(to.0, status);
     }
 
@@ -561,6 +566,24 @@ impl Group {
         {
             return u64::MAX;
         }
+        // Or a copy that takes longer than the log lasts would be followed by another one, without end.
+        let copied = self
+            .node
+            .raft
+            .prs()
+            .iter()
+            .filter_map(|(id, it)| match it.state {
+                raft::ProgressState::Snapshot => Some(it.pending_snapshot),
+                raft::ProgressState::Probe if self.copied == Some(ReplicaId(*id)) => {
+                    Some(it.next_idx - 1)
+                }
+                _ => None,
+            });
+        copied.fold(self.replicated(), u64::min)
+    }
+
+    /// Of a leader: up to where all replicas that are being sent entries have acknowledged them.
+    pub fn replicated(&self) -> u64 {
         let followers = self.node.raft.prs().iter();
         let followed = followers.filter(|(_, it)| it.state == raft::ProgressState::Replicate);
         followed.map(|(_, it)| it.matched).min().unwrap_or(u64::MAX)

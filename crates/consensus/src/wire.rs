@@ -164,6 +164,14 @@ pub fn brings_entries(message: &Message) -> bool {
     message.get_msg_type() == MessageType::MsgAppend && !message.get_entries().is_empty()
 }
 
+/// Whether the message is a follower's answer to entries or to a heartbeat.
+pub fn is_answer(message: &Message) -> bool {
+    matches!(
+        message.get_msg_type(),
+        MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse
+    )
+}
+
 /// Makes one message of two that bring a follower entries, where those of `next` follow on `first`'s. Otherwise gives
 /// `next` back.
 pub fn join(first: &mut Message, mut next: Message) -> Option<Message> {

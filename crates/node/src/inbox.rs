@@ -18,10 +18,12 @@ use parking_lot::Mutex;
 use shard::{Command, Proposal};
 use sharding::{ShardDescriptor, ShardId};
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use storage::Damage;
 use storage::gc::Tombstone;
 use tokio::sync::watch;
+use types::env::Spawn;
 use types::{Error, StoreId};
 
 /// Commits in one write and sync. At more, the acknowledgement of the first waits for too many.
@@ -153,16 +155,18 @@ struct State {
 /// See the module.
 pub(crate) struct Inbox {
     state: Mutex<State>,
-    waker: AtomicWaker,
+    waker: Arc<AtomicWaker>,
+    spawn: Arc<dyn Spawn>,
     failed: watch::Sender<Option<Error>>,
     ended: watch::Sender<Ended>,
 }
 
 impl Inbox {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(spawn: Arc<dyn Spawn>) -> Self {
         Inbox {
             state: Mutex::default(),
-            waker: AtomicWaker::new(),
+            waker: Arc::default(),
+            spawn,
             failed: watch::Sender::new(None),
             ended: watch::Sender::new(Ended::None),
         }
@@ -178,7 +182,21 @@ impl Inbox {
 
     /// The order of a shard's proposals is that of these calls.
     pub(crate) fn propose(&self, proposal: Proposal) {
-        self.put(|state| state.proposals.push_back(proposal));
+        if !matches!(proposal.command, Command::Prepare(_) | Command::Outcome(_)) {
+            return self.put(|state| state.proposals.push_back(proposal));
+        }
+        // Those for the transaction's other shards on this store are about to come, and are to share its sync.
+        let mut state = self.state.lock();
+        state.proposals.push_back(proposal);
+        if state.loop_waits && state.proposals.len() == 1 {
+            drop(state);
+            let waker = Arc::clone(&self.waker);
+            let wake = async move {
+                crate::log_writer::breathe().await;
+                waker.wake();
+            };
+            self.spawn.spawn("wake", Box::pin(wake));
+        }
     }
 
     pub(crate) fn request(&self, request: Request) {

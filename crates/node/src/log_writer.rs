@@ -37,9 +37,11 @@
 
 mod apply;
 mod births;
+mod cleared;
 mod damage;
 mod driver;
 mod handover;
+mod pacing;
 mod parts;
 mod replaced;
 mod requests;
@@ -49,7 +51,7 @@ mod timers;
 mod unions;
 mod writing;
 
-pub(crate) use driver::run;
+pub(crate) use driver::{breathe, run};
 
 use crate::health::Fitness;
 use crate::inbox::Work;
@@ -132,6 +134,11 @@ pub struct LogWriter {
     reclaims: bool,
     /// The shard whose turn it is to resolve parts.
     resolver: Option<ShardId>,
+    /// Oldest first; one for each large transaction and shard.
+    held: Vec<pacing::Held>,
+    /// When another commit was last under way while some were held: monotonic nanoseconds.
+    last_commit_nanos: u64,
+    cleared: cleared::ClearedSpan,
     /// Turns in a row whose batch a full disk has refused.
     refused_turns: u32,
 }
@@ -200,6 +207,9 @@ impl LogWriter {
             recovering: true,
             reclaims: true,
             resolver: None,
+            held: Vec::new(),
+            last_commit_nanos: 0,
+            cleared: Default::default(),
             refused_turns: 0,
         };
         for record in ReplicaRecord::load_all(&*writer.engine)? {
@@ -271,12 +281,16 @@ impl LogWriter {
         }
     }
 
-    /// Whether all replicas of one voter lead, and all that was committed is applied.
+    /// Whether all replicas without peers lead, and all that was committed is applied.
     pub(crate) fn is_recovered(&self) -> bool {
         self.members.values().all(|member| {
-            member.committed_to.is_none()
-                && (!member.is_alone()
-                    || member.ground.as_ref().is_some_and(|ground| ground.granted))
+            let is_granted = member.ground.as_ref().is_some_and(|ground| ground.granted);
+            match member.is_alone() {
+                // A learner may hold a read lease, whose end takes time and not turns.
+                true if member.record.descriptor.replicas.len() > 1 => true,
+                true => member.committed_to.is_none() && is_granted,
+                false => member.committed_to.is_none(),
+            }
         })
     }
 
@@ -326,7 +340,8 @@ impl LogWriter {
         self.stand_for_elections();
         let now = self.env.clock.monotonic_nanos();
         self.outbox.take_due(now);
-        self.propose(work.proposals);
+        let proposals = self.pace(work.proposals);
+        self.propose(proposals);
         if let Err(error) = self.write_effects() {
             outcome.failure = Some(error);
         }

@@ -120,8 +120,10 @@ impl Outbox {
         start: Option<&Bytes>,
         message: &Message,
     ) -> bool {
-        // Nothing overtakes what waits.
-        self.catch_up(to);
+        // Only answers overtake what waits: they are of groups that the peer leads, and cost it no sync.
+        if !wire::is_answer(message) {
+            self.catch_up(to);
+        }
         let mut encoded = Vec::new();
         if !wire::encode(message, &mut encoded) {
             return false;

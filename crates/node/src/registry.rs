@@ -27,8 +27,9 @@ impl Registry {
         metrics: Arc<Metrics>,
         time: Arc<NodeClock>,
         offset_millis: u64,
+        spawn: Arc<dyn types::env::Spawn>,
     ) -> Self {
-        let inbox = Arc::new(Inbox::new());
+        let inbox = Arc::new(Inbox::new(spawn));
         let store_loop = Arc::clone(&inbox) as Arc<dyn StoreLoop>;
         let shared = Shared::new(store, store_loop, locks, metrics, time, offset_millis);
         Registry {

@@ -184,6 +184,7 @@ impl Store {
             Arc::clone(&metrics),
             Arc::clone(&time),
             offset_millis,
+            Arc::clone(&env.spawn),
         ));
         let snapshots = Snapshots::new(
             Arc::clone(&engine),

@@ -12,7 +12,7 @@ use crate::lock_manager::LockManager;
 use crate::read_leases;
 use crate::replica::{Body, Frozen, Replica, Request, lease_moved};
 use crate::replicas::Replicas;
-use committing::{COMMIT_PATIENCE, check_writes};
+use committing::{COMMIT_PATIENCE, check_keys};
 use futures::future::select;
 use sharding::{ShardDescriptor, ShardId};
 use std::sync::Arc;
@@ -140,7 +140,7 @@ impl LocalShards {
         at: Timestamp,
         (start, end): (Key, Option<Key>),
         holds: impl FnOnce(&Replica) -> bool + Send + 'static,
-        read: impl FnOnce(&dyn Engine) -> storage::Result<T> + Send + 'static,
+        read: impl FnOnce(&Replica, &dyn Engine) -> storage::Result<T> + Send + 'static,
     ) -> Answer<T> {
         if let Err(error) = self.may_serve(at) {
             return MaybeReady::ready(Err(error.into()));
@@ -154,7 +154,10 @@ impl LocalShards {
         };
         match waits {
             None => {
-                let found = ready!(self.replicas.checked(&replica, read(&*self.engine)));
+                let found = ready!(
+                    self.replicas
+                        .checked(&replica, read(&replica, &*self.engine))
+                );
                 ready!(self.not_cleared(&first, at));
                 let held = answers(&replica, at) && holds(&replica);
                 MaybeReady::ready(self.if_held(&replica, held, found))
@@ -167,7 +170,7 @@ impl LocalShards {
                     while let Some(outcome) = undecided(&replica) {
                         outcome.await.map_err(|_| holder_is_unknown())?;
                     }
-                    let read = read(&*shards.engine);
+                    let read = read(&replica, &*shards.engine);
                     let found = shards.replicas.checked(&replica, read)?;
                     shards.not_cleared(&first, at)?;
                     shards.if_held(&replica, holds(&replica), found)
@@ -372,7 +375,7 @@ impl ShardServer for LocalShards {
         let key = Key::copy_from_slice(key);
         let asked = key.clone();
         let holds = move |replica: &Replica| replica.holds_key(&asked);
-        self.read_at(replica, at, (key.clone(), None), holds, move |engine| {
+        self.read_at(replica, at, (key.clone(), None), holds, move |_, engine| {
             mvcc::get(engine, &key, at)
         })
     }
@@ -418,16 +421,8 @@ impl ShardServer for LocalShards {
             None => {}
         }
         let keys = (request.span.start.clone(), Some(request.span.end.clone()));
-        self.read_at(replica, request.at, keys, holds, move |engine| {
-            let page = mvcc::scan(
-                &*engine.snapshot(),
-                &request.span.start,
-                &request.span.end,
-                request.at,
-                request.reverse,
-                request.limit,
-                request.limit_bytes,
-            )?;
+        self.read_at(replica, request.at, keys, holds, move |replica, engine| {
+            let page = replica.scan(engine, &request)?;
             Ok(ScanPage {
                 rows: page.rows,
                 resume: page.resume.or(border),
@@ -522,7 +517,7 @@ impl ShardServer for LocalShards {
         let locked = self.locks.lock(txn, key, mode, policy);
         if replica.has_prepared() {
             let key = Key::copy_from_slice(key);
-            return self.lock_decided(replica, lease, key, policy, locked);
+            return self.lock_decided(replica, lease, key, locked);
         }
         // A lock that is granted under a lease that is over already is found out at the commit.
         locked.map(move |granted| match granted {
@@ -631,7 +626,7 @@ impl ShardServer for LocalShards {
         if gateway != self.store && locked_under.is_some() && !self.locks.is_known(txn) {
             return MaybeReady::ready(Err(lease_moved().into()));
         }
-        let submitted = check_writes(&request.writes).and_then(|()| {
+        let submitted = check_keys(request.writes.iter().map(|(key, _)| &key[..])).and_then(|()| {
             let request = Request {
                 txn,
                 read_at: request.read_at,

@@ -207,6 +207,6 @@ impl Drop for Place {
     }
 }
 
-pub(crate) fn not_available(message: &str) -> Error {
+fn not_available(message: &str) -> Error {
     Error::new(SqlState::LOCK_NOT_AVAILABLE, message)
 }

@@ -359,6 +359,8 @@ impl Prepared {
     pub fn remove_unapplied(&mut self) -> Vec<oneshot::Sender<Result<Committed, Error>>> {
         for open in self.open.values_mut() {
             open.is_decided = false;
+            // Its gateway may have been lost with the last lease holder, and has had its time.
+            open.since_nanos = 0;
         }
         let unapplied = self.open.iter().filter(|(_, open)| !open.is_applied);
         let names: Vec<CommitName> = unapplied.map(|(name, _)| *name).collect();

@@ -11,6 +11,7 @@ mod lapse_tests;
 mod leasing;
 mod merging;
 mod reading;
+mod scanning;
 mod splitting;
 mod staging;
 #[cfg(test)]

@@ -71,6 +71,11 @@ impl DiskSpace {
         self.require(reserve, bytes)
     }
 
+    /// The same for a table of so many bytes that keeps a promise.
+    pub fn admit_promised(&self, bytes: u64) -> Result<()> {
+        self.require(self.reserve_bytes / 2, 2 * bytes)
+    }
+
     /// Refuses so many bytes when they would eat into the reserve.
     pub fn check_room(&self, bytes: u64) -> Result<()> {
         self.require(self.reserve_bytes, bytes)

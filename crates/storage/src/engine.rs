@@ -108,6 +108,13 @@ pub type Pairs<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes)>> + Send + 'a
 pub trait Snapshot: Send + Sync {
     fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>>;
     fn scan(&self, keyspace: Keyspace, range: KeyRange, reverse: bool) -> Pairs<'_>;
+
+    /// A forward scan that outlives the snapshot, for a slow reader: an open snapshot keeps in memory all that is written
+    /// meanwhile. The default suits an engine that is in memory anyway.
+    fn detached_scan(&self, keyspace: Keyspace, range: KeyRange) -> Pairs<'static> {
+        let pairs: Vec<_> = self.scan(keyspace, range, false).collect();
+        Box::new(pairs.into_iter())
+    }
 }
 
 /// A store's disk. Implementations: `fjall` for real, `sim_disk` which forgets unsynced bytes.
@@ -121,14 +128,23 @@ pub trait Engine: Send + Sync + 'static {
     /// and then so does every batch written before it.
     fn write(&self, batch: WriteBatch) -> Result<()>;
 
-    /// Like [`Engine::write`] for many values of one keyspace in ascending order of their keys, which the engine may make
-    /// a table of at once.
-    fn write_sorted(&self, batch: WriteBatch) -> Result<()> {
-        self.write(batch)
+    /// Like [`Engine::write`]; the engine may make a table of it at once.
+    fn write_sorted(&self, batch: crate::SortedBatch) -> Result<()> {
+        self.write(batch.into())
+    }
+
+    /// Whether compactions lag so far behind that a few more sorted batches would stop all writes for a while.
+    fn lags(&self) -> bool {
+        false
     }
 
     /// Frees the space of [`Keyspace::Intents`], all of whose keys are deleted. `false`: not now.
     fn reclaim_intents(&self) -> Result<bool> {
+        Ok(true)
+    }
+
+    /// Frees the tables that lie within a range all of whose keys are deleted: compactions might never meet them. `false`: not now.
+    fn reclaim_range(&self, _keyspace: Keyspace, _range: KeyRange) -> Result<bool> {
         Ok(true)
     }
 

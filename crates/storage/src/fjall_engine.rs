@@ -46,8 +46,11 @@ mod tests;
 
 pub use options::{CACHE_DEFAULT_BYTES, FjallOptions};
 
+use crate::SortedBatch;
 use crate::disk_space::DiskSpace;
-use crate::engine::{Damage, Engine, Error, Keyspace, Result, Snapshot, TableRef, WriteBatch};
+use crate::engine::{
+    Damage, Engine, Error, KeyRange, Keyspace, Result, Snapshot, TableRef, WriteBatch,
+};
 use crate::folder_lock::FolderLock;
 use crate::frontier::Frontier;
 use crate::journal_check::{self, MARK_KEY};
@@ -211,6 +214,29 @@ impl FjallEngine {
         })
     }
 
+    /// fjall removes the files of dropped tables when it closes a memtable after a later write.
+    fn remove_dropped_files(&self, opened: &Opened) -> Result<()> {
+        // Any deletion brings the anchor back.
+        let mut batch = WriteBatch::default();
+        batch.delete(Keyspace::Intents, &[0u8, 0][..]);
+        self.commit(batch)?;
+        let closed = opened.intents.rotate_memtable();
+        closed
+            .map(drop)
+            .map_err(|error| opened.map_error(error, None))
+    }
+
+    /// A table could not be written.
+    fn table_failed(&self, opened: &Opened, error: fjall::Error) -> Error {
+        match error {
+            fjall::Error::Poisoned => self.poisoned(),
+            error => match opened.map_error(error, None) {
+                full @ Error::DiskFull(_) => full,
+                other => self.fail(other),
+            },
+        }
+    }
+
     fn commit(&self, batch: WriteBatch) -> Result<()> {
         let number = self.committed.load(Ordering::Relaxed) + 1;
         let opened = self.opened()?;
@@ -260,6 +286,9 @@ impl FjallEngine {
                 Err(fjall::Error::Poisoned) => return Err(self.poisoned()),
                 Err(error) => return Err(self.fail(opened.map_error(error, None))),
             }
+            opened
+                .compact_if_idle()
+                .map_err(|error| self.table_failed(&opened, error))?;
             drop(opened);
             #[expect(
                 clippy::disallowed_methods,
@@ -349,7 +378,8 @@ impl Engine for FjallEngine {
         if batch.is_empty() {
             return Ok(());
         }
-        check_sizes(&batch)?;
+        let ops = batch.ops.iter();
+        check_sizes(ops.map(|(_, key, value)| (key.len(), value.as_ref().map_or(0, Bytes::len))))?;
         let mut unchecked_bytes = self.writer.lock();
         self.check_usable()?;
         self.space.admit(&batch)?;
@@ -367,27 +397,24 @@ impl Engine for FjallEngine {
         self.commit(batch)
     }
 
-    fn write_sorted(&self, batch: WriteBatch) -> Result<()> {
+    fn write_sorted(&self, batch: SortedBatch) -> Result<()> {
         if batch.bytes() < TABLE_LEAST_BYTES || self.ended.load(Ordering::Relaxed) {
-            return self.write(batch);
+            return self.write(batch.into());
         }
-        // The usual way leads to flushes, which start compactions and add runs no faster than those take them.
-        if self.opened()?.needs_compaction(batch.ops[0].0) {
-            return self.write(batch);
-        }
-        check_sizes(&batch)?;
+        check_sizes(batch.lengths())?;
         let _writer = self.writer.lock();
-        self.space.admit(&batch)?;
+        self.space.admit_promised(batch.bytes())?;
+        self.wait_for_backlog()?;
         // The table is durable at once, so all that comes before it must be.
         self.sync()?;
         let opened = self.opened()?;
-        opened.ingest(batch).map_err(|error| match error {
-            fjall::Error::Poisoned => self.poisoned(),
-            error => match opened.map_error(error, None) {
-                full @ Error::DiskFull(_) => full,
-                other => self.fail(other),
-            },
-        })
+        opened
+            .ingest(batch)
+            .map_err(|error| self.table_failed(&opened, error))
+    }
+
+    fn lags(&self) -> bool {
+        self.opened().is_ok_and(|opened| opened.lags())
     }
 
     fn reclaim_intents(&self) -> Result<bool> {
@@ -401,15 +428,22 @@ impl Engine for FjallEngine {
         if !opened.drop_intents()? {
             return Ok(false);
         }
-        // Any deletion brings the anchor back.
-        let mut batch = WriteBatch::default();
-        batch.delete(Keyspace::Intents, &[0u8, 0][..]);
-        self.commit(batch)?;
-        // fjall removes the files of dropped tables when it closes a memtable.
-        let closed = opened.intents.rotate_memtable();
-        closed
-            .map(|_| true)
-            .map_err(|error| opened.map_error(error, None))
+        self.remove_dropped_files(&opened).map(|()| true)
+    }
+
+    fn reclaim_range(&self, keyspace: Keyspace, range: KeyRange) -> Result<bool> {
+        let opened = self.opened()?;
+        if opened.dead_table(keyspace, &range).is_none() {
+            return Ok(true);
+        }
+        if opened.is_compacting(keyspace) {
+            return Ok(false);
+        }
+        let _writer = self.writer.lock();
+        // The deletions must not be lost where the rows are.
+        self.sync()?;
+        let is_done = opened.drop_dead_tables(keyspace, &range)?;
+        self.remove_dropped_files(&opened).map(|()| is_done)
     }
 
     fn check_room(&self, bytes: u64) -> Result<()> {
@@ -515,13 +549,12 @@ impl Drop for FjallEngine {
     }
 }
 
-fn check_sizes(batch: &WriteBatch) -> Result<()> {
-    for (_, key, value) in &batch.ops {
-        let value = value.as_ref().map_or(0, |value| value.len());
-        if key.is_empty() || key.len() > ENGINE_KEY_MAX_BYTES || value > ENGINE_VALUE_MAX_BYTES {
+/// Of keys and their values.
+fn check_sizes(lengths: impl Iterator<Item = (usize, usize)>) -> Result<()> {
+    for (key, value) in lengths {
+        if key == 0 || key > ENGINE_KEY_MAX_BYTES || value > ENGINE_VALUE_MAX_BYTES {
             return Err(Error::Io(format!(
-                "cannot store a key of {} and a value of {value} bytes",
-                key.len()
+                "cannot store a key of {key} and a value of {value} bytes"
             )));
         }
     }

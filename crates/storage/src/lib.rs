@@ -15,9 +15,11 @@ mod journal_check;
 mod manifest_check;
 pub mod mvcc;
 pub mod sim_disk;
+mod sorted_batch;
 
 pub use engine::{
     Damage, Engine, Error, KeyRange, Keyspace, Pairs, Result, Snapshot, TableRef, WriteBatch,
 };
 pub use fjall_engine::{CACHE_DEFAULT_BYTES, FjallEngine, FjallOptions};
 pub use sim_disk::SimDisk;
+pub use sorted_batch::SortedBatch;

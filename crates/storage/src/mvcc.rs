@@ -60,7 +60,7 @@ mod span;
 #[cfg(test)]
 mod tests;
 
-pub use apply::{Applier, apply, apply_sorted};
+pub use apply::{Applier, apply, apply_sorted, put_first_versions};
 pub use codec::MAX_KEY_BYTES;
 pub use scan::{Page, Row, Rows, scan, visit};
 pub use span::{intent_key, is_damaged, replica_ranges, span_ranges};

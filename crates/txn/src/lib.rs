@@ -12,6 +12,7 @@ mod advisory;
 mod budget;
 pub mod conflict;
 mod coordinator;
+mod dead_head;
 mod deadlock;
 mod fresh;
 pub mod gateway;
@@ -42,7 +43,7 @@ pub use kv::{Committed, Isolation, LockMode, ReadScope, Shards, Span, TxnId, Wai
 pub use lock_table::{Acquire, LockLimits, LockTable, Queue, Ticket, Waiting};
 pub use merge::OWN_WRITE;
 pub use overlay::Overlay;
-pub use part::{Part, PartOptions};
+pub use part::{Part, PartOptions, Unpacked};
 pub use savepoint::SavepointId;
 pub use sequencer::{Footprint, Sequencer};
 pub use snapshots::ActiveSnapshots;
@@ -50,3 +51,4 @@ pub use transaction::{LockedRow, SnapshotGuard, Transaction};
 
 #[cfg(test)]
 mod transaction_tests;
+pub use dead_head::DeadHead;

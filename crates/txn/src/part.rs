@@ -55,23 +55,38 @@ impl Part {
 
     /// XX001 if the body is not that of this part.
     pub fn writes(&self) -> Result<Vec<Write>> {
-        let writes = self.unpack();
-        writes.ok_or_else(|| Error::corrupt("a part of a transaction's writes is damaged"))
+        let Unpacked { plain, places } = self.unpack()?;
+        let write = |(key, value): Place| (plain.slice(key), value.map(|value| plain.slice(value)));
+        Ok(places.into_iter().map(write).collect())
     }
 
-    fn unpack(&self) -> Option<Vec<Write>> {
+    /// The same in half of the time, for a caller that keeps none of them.
+    pub fn unpack(&self) -> Result<Unpacked> {
+        self.decode()
+            .ok_or_else(|| Error::corrupt("a part of a transaction's writes is damaged"))
+    }
+
+    fn decode(&self) -> Option<Unpacked> {
         if self.bytes / MOST_EXPANSION > self.body.len() {
             return None;
         }
         let plain = lz4_flex::block::decompress(&self.body, self.bytes).ok()?;
-        let mut reader = Reader::new(plain.into());
-        let mut writes = Vec::new();
+        let plain = Bytes::from(plain);
+        let mut reader = Reader::new(plain.clone());
+        let mut places = Vec::new();
         while reader.left() > 0 {
-            writes.push((reader.bytes()?, reader.optional_bytes()?));
+            let length = usize::try_from(reader.varint()?).ok()?;
+            let key = reader.skip(length)?;
+            let value = match usize::try_from(reader.varint()?).ok()? {
+                0 => None,
+                length => Some(reader.skip(length - 1)?),
+            };
+            places.push((key, value));
         }
-        let is_sorted = writes.is_sorted_by(|a, b| a.0 < b.0);
-        (is_sorted && writes.first()?.0 == self.first && writes.last()?.0 == self.last)
-            .then_some(writes)
+        let key = |(key, _): &Place| &plain[key.clone()];
+        let is_sorted = places.is_sorted_by(|a, b| key(a) < key(b));
+        (is_sorted && key(places.first()?) == self.first && key(places.last()?) == self.last)
+            .then_some(Unpacked { plain, places })
     }
 
     /// The writes below `at`, and the others.
@@ -106,6 +121,25 @@ impl Part {
             bytes: usize::try_from(reader.varint()?).ok()?,
             body: reader.bytes()?,
         })
+    }
+}
+
+/// Where a key and its value lie.
+type Place = (Range<usize>, Option<Range<usize>>);
+
+/// The writes of a part, in one piece of memory.
+pub struct Unpacked {
+    plain: Bytes,
+    places: Vec<Place>,
+}
+
+impl Unpacked {
+    /// Keys and values in ascending order; `None` deletes.
+    pub fn iter(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> + Clone {
+        let bytes = |place: &Range<usize>| &self.plain[place.clone()];
+        self.places
+            .iter()
+            .map(move |(key, value)| (bytes(key), value.as_ref().map(bytes)))
     }
 }
 

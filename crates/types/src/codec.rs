@@ -23,6 +23,7 @@ pub fn unseal(record: &Bytes) -> Option<Bytes> {
 }
 
 /// LEB128.
+#[inline]
 pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
@@ -32,6 +33,7 @@ pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
 }
 
 /// Appends a length and the bytes.
+#[inline]
 pub fn put_bytes(out: &mut Vec<u8>, value: &[u8]) {
     put_varint(out, value.len() as u64);
     out.extend_from_slice(value);
@@ -51,6 +53,7 @@ pub fn put_number_field(out: &mut Vec<u8>, name: u64, value: u64) {
 }
 
 /// Appends 0 for nothing, or length + 1 and the bytes.
+#[inline]
 pub fn put_optional_bytes(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
     match bytes {
         None => out.push(0),
@@ -74,11 +77,13 @@ impl Reader {
     }
 
     /// Bytes not taken yet.
+    #[inline]
     pub fn left(&self) -> usize {
         self.bytes.len() - self.at
     }
 
     /// One byte.
+    #[inline]
     pub fn u8(&mut self) -> Option<u8> {
         let value = *self.bytes.get(self.at)?;
         self.at += 1;
@@ -94,6 +99,7 @@ impl Reader {
     }
 
     /// LEB128, at most 64 bits.
+    #[inline]
     pub fn varint(&mut self) -> Option<u64> {
         let mut value = 0u64;
         for shift in (0..64).step_by(7) {
@@ -111,6 +117,7 @@ impl Reader {
     }
 
     /// A length and that many bytes, shared with the record.
+    #[inline]
     pub fn bytes(&mut self) -> Option<Bytes> {
         let len = usize::try_from(self.varint()?).ok()?;
         self.take(len)
@@ -135,16 +142,24 @@ impl Reader {
     }
 
     /// So many bytes, shared with the record.
+    #[inline]
     pub fn take(&mut self, len: usize) -> Option<Bytes> {
+        let place = self.skip(len)?;
+        Some(self.bytes.slice(place))
+    }
+
+    /// Passes over so many bytes, and says where they lie in the record.
+    #[inline]
+    pub fn skip(&mut self, len: usize) -> Option<std::ops::Range<usize>> {
         if len > self.left() {
             return None;
         }
-        let field = self.bytes.slice(self.at..self.at + len);
         self.at += len;
-        Some(field)
+        Some(self.at - len..self.at)
     }
 
     /// 0 for nothing, or length + 1 and the bytes.
+    #[inline]
     pub fn optional_bytes(&mut self) -> Option<Option<Bytes>> {
         match self.varint()? {
             0 => Some(None),

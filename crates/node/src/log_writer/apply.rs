@@ -59,6 +59,7 @@ impl LogWriter {
             }
         }
         self.reclaim_parts()?;
+        self.cleared.reclaim(&*self.engine)?;
         Ok(any)
     }
 
@@ -202,6 +203,11 @@ impl LogWriter {
                 let newest = &self.registry.replicas.shared.newest_commit;
                 newest.fetch_max(member.commit_ts.0, Ordering::SeqCst);
                 member.group.applied(record);
+                if let Some((_, Effect::Clear(clear))) = member.committed.front()
+                    && member.record.presence == Presence::Whole
+                {
+                    self.cleared.add(clear);
+                }
                 let done = finish(member, count, changed, started_nanos, now);
                 if self.options.skip_readers {
                     member.readers = Granted::default();

@@ -105,7 +105,7 @@ async fn turn(writer: &mut LogWriter, work: Work, registry: &Registry) -> Turned
 
 /// Lets others run between the parts of a turn, where there is one thread for all; on a thread of its
 /// own it costs some nanoseconds. The sessions of a real node run there, too, so the simulator must.
-async fn breathe() {
+pub(crate) async fn breathe() {
     let mut yielded = false;
     poll_fn(|context| {
         if std::mem::replace(&mut yielded, true) {

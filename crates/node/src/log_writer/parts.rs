@@ -5,7 +5,8 @@ use crate::member::Effect;
 use crate::replica_record::Presence;
 use shard::{Resolve, provisional};
 use sharding::ShardId;
-use storage::{Engine, Keyspace, WriteBatch, mvcc};
+use std::ops::Bound::Included;
+use storage::{Engine, Keyspace, SortedBatch, WriteBatch, mvcc};
 use types::Timestamp;
 
 /// Writes the versions at once, and leaves the removal of the parts to `batch`: after a crash in between it is done again, which
@@ -16,28 +17,46 @@ pub(super) fn resolve(
     shard: ShardId,
     resolve: &Resolve,
 ) -> storage::Result<()> {
-    let mut versions = WriteBatch::default();
+    let [mut history, mut data] = [Keyspace::History, Keyspace::Data].map(SortedBatch::new);
+    let damaged = |error: types::Error| storage::Error::Corrupt(error.to_string());
     for number in &resolve.numbers {
-        if let Some(staged) = provisional::load_part(shard, resolve.name, *number, engine)? {
-            provisional::remove_part(shard, &staged, batch);
-            let writes = staged.part.writes();
-            let writes = writes.map_err(|error| storage::Error::Corrupt(error.to_string()))?;
-            mvcc::apply_sorted(engine, &mut versions, &writes, resolve.commit_ts)?;
+        let Some(staged) = provisional::load_part(shard, resolve.name, *number, engine)? else {
+            continue;
+        };
+        provisional::remove_part(shard, &staged, batch);
+        let part = &staged.part;
+        let span = (Included(part.first.clone()), Included(part.last.clone()));
+        if engine
+            .snapshot()
+            .scan(Keyspace::Data, span, false)
+            .next()
+            .is_none()
+        {
+            mvcc::put_first_versions(
+                &mut data,
+                part.unpack().map_err(damaged)?.iter(),
+                resolve.commit_ts,
+            );
+            continue;
+        }
+        let mut versions = WriteBatch::default();
+        mvcc::apply_sorted(
+            engine,
+            &mut versions,
+            &part.writes().map_err(damaged)?,
+            resolve.commit_ts,
+        )?;
+        for (keyspace, key, value) in versions.ops {
+            let value = value.expect("a deletion is a version, too");
+            match keyspace {
+                Keyspace::History => history.put(&key, &value),
+                _ => data.put(&key, &value),
+            }
         }
     }
     // History first: a read of the past looks there as soon as it finds the new version.
-    let history = versions
-        .ops
-        .extract_if(.., |(keyspace, ..)| *keyspace == Keyspace::History)
-        .collect();
-    for ops in [history, versions.ops] {
-        engine.write_sorted(WriteBatch {
-            ops,
-            keeps_promise: true,
-            promised_bytes: 0,
-        })?;
-    }
-    Ok(())
+    engine.write_sorted(history)?;
+    engine.write_sorted(data)
 }
 
 impl LogWriter {

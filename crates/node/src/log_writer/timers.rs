@@ -45,7 +45,8 @@ impl LogWriter {
             // One more: a wake within this millisecond would turn in circles until it is over.
             Duration::from_millis(millis + 1)
         });
-        [member, later, liveness].into_iter().flatten().min()
+        let held = (!self.held.is_empty()).then_some(super::pacing::HOLD_PAUSE);
+        [member, later, liveness, held].into_iter().flatten().min()
     }
 
     /// Sets when a replica is to be looked at next, if at all.

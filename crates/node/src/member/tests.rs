@@ -55,7 +55,7 @@ impl Node {
         let clock = Arc::new(NodeClock::new(wall(), Timestamp::ZERO));
         let shared = Shared::new(
             store,
-            Arc::new(Inbox::new()),
+            Arc::new(Inbox::new(Arc::clone(&env.spawn))),
             Arc::new(locks),
             metrics,
             Arc::clone(&clock),

@@ -217,6 +217,7 @@ mod tests {
             metrics,
             time,
             500,
+            Arc::clone(&env.spawn),
         ))
     }
 

@@ -75,6 +75,12 @@ impl Snapshots {
             return Err(Ends::Unfit);
         }
         head.replace_in(&mut message);
+        let descriptor = &record.descriptor;
+        let ranges = replica_ranges(&descriptor.start, descriptor.end.as_deref());
+        let unfinished = (Keyspace::Raft, provisional::range(shard, None));
+        let scan = |(keyspace, range)| (keyspace, snapshot.detached_scan(keyspace, range));
+        let scans: Vec<_> = ranges.into_iter().chain([unfinished]).map(scan).collect();
+        drop(snapshot);
         let copy = self.env.rng.next_u64();
         let offer = Call::Offer {
             copy,
@@ -86,11 +92,8 @@ impl Snapshots {
         let mut pieces = 0;
         let mut rows: Vec<Row> = Vec::new();
         let mut bytes = 0;
-        let descriptor = &record.descriptor;
-        let ranges = replica_ranges(&descriptor.start, descriptor.end.as_deref());
-        let unfinished = (Keyspace::Raft, provisional::range(shard, None));
-        for (keyspace, range) in ranges.into_iter().chain([unfinished]) {
-            for pair in snapshot.scan(keyspace, range, false) {
+        for (keyspace, pairs) in scans {
+            for pair in pairs {
                 let (key, value) = pair?;
                 bytes += key.len() + value.len();
                 rows.push((keyspace, key, value));

@@ -52,7 +52,7 @@ fn table_of(folder: &Path) -> PathBuf {
         let files = fs::read_dir(&tables).ok()?.flatten();
         let files = files.filter_map(|file| Some((file.metadata().ok()?.len(), file.path())));
         let (bytes, path) = files.max()?;
-        (bytes > 500_000).then_some(path)
+        (bytes > 20_000).then_some(path)
     })
 }
 

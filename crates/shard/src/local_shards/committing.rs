@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::mvcc;
 use txn::conflict::not_serializable;
-use txn::kv::{Committed, Key, TxnId, Value};
+use txn::kv::{Committed, TxnId};
 use txn::shard_server::{Answer, Failure, LeaseId, Refusal};
 use types::env::BoxFuture;
 use types::{Error, MaybeReady, SqlState};
@@ -157,9 +157,10 @@ impl LocalShards {
 }
 
 /// Before anything is proposed: what is in the log must be applicable.
-pub(super) fn check_writes(writes: &[(Key, Option<Value>)]) -> std::result::Result<(), Failure> {
-    let unfit = |key: &Key| key.is_empty() || key.len() > mvcc::MAX_KEY_BYTES;
-    if let Some((key, _)) = writes.iter().find(|(key, _)| unfit(key)) {
+pub(super) fn check_keys<'k>(
+    mut keys: impl Iterator<Item = &'k [u8]>,
+) -> std::result::Result<(), Failure> {
+    if let Some(key) = keys.find(|key| key.is_empty() || key.len() > mvcc::MAX_KEY_BYTES) {
         return Err(Error::new(
             SqlState::PROGRAM_LIMIT_EXCEEDED,
             format!(

@@ -2,7 +2,6 @@
 
 use super::committing::VALIDATION_ATTEMPTS;
 use super::{LocalShards, holder_is_unknown};
-use crate::lock_manager::not_available;
 use crate::replica::{Replica, Told, Unfinished, lease_moved};
 use sharding::ShardId;
 use std::sync::Arc;
@@ -10,7 +9,7 @@ use std::time::Duration;
 use storage::mvcc;
 use txn::TxnId;
 use txn::conflict::{Other, not_serializable, somewhere_in};
-use txn::kv::{Key, Span, WaitPolicy};
+use txn::kv::{Key, Span};
 use txn::shard_server::{Answer, ConfirmRequest, Failure, Fate, Granted, LeaseId, PROMISE};
 use types::{MaybeReady, Result, Timestamp};
 
@@ -140,33 +139,20 @@ impl LocalShards {
         Ok(told)
     }
 
-    /// A lock on a key that may be written by a transaction whose locks are gone and whose outcome is open.
+    /// A lock on a key that may be written by a transaction whose locks are gone and whose outcome is open. NOWAIT and
+    /// SKIP LOCKED wait for that, too: its client may have been told already that it is committed.
     pub(super) fn lock_decided(
         &self,
         replica: Arc<Replica>,
         lease: LeaseId,
         key: Key,
-        policy: WaitPolicy,
         locked: MaybeReady<Result<bool>>,
     ) -> Answer<Granted> {
         MaybeReady::pending(async move {
             let granted = locked.await?;
             if granted {
                 while let Some(outcome) = replica.await_outcome(&key, None, Timestamp::MAX) {
-                    match policy {
-                        WaitPolicy::SkipLocked => {
-                            return Ok(Granted {
-                                granted: false,
-                                lease,
-                            });
-                        }
-                        WaitPolicy::NoWait => {
-                            return Err(not_available("could not obtain lock on row").into());
-                        }
-                        WaitPolicy::Wait { .. } => {
-                            outcome.await.map_err(|_| holder_is_unknown())?;
-                        }
-                    }
+                    outcome.await.map_err(|_| holder_is_unknown())?;
                 }
             }
             Ok(Granted { granted, lease })

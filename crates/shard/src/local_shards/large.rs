@@ -1,6 +1,6 @@
 //! Parts of large transactions on their way into the log: see [`crate::provisional`].
 
-use super::committing::check_writes;
+use super::committing::check_keys;
 use super::{LocalShards, holder_is_unknown};
 use crate::command::{CommitName, StagedPart};
 use crate::replica::lease_moved;
@@ -31,7 +31,7 @@ impl LocalShards {
             let Some(lease) = replica.lease() else {
                 return Err(replica.not_holder());
             };
-            check_writes(&part.writes()?)?;
+            check_keys(part.unpack()?.iter().map(|(key, _)| key))?;
             shards.check_room(part.bytes as u64)?;
             // Those that are prepared from now on write other keys than this transaction, which has its locks.
             let (now, end) = (shards.time.now(), [&part.last[..], b"\0"].concat());

@@ -345,7 +345,7 @@ impl Replica {
     pub fn inquire(&self, txn: TxnId, refuse: bool) -> Result<Told<Fate>, Failure> {
         let name = CommitName(txn.0);
         let mut state = self.state.lock();
-        if state.lease.is_none() {
+        if state.lease.is_none() || state.closed.is_some() {
             return Err(self.not_holder());
         }
         Ok(match state.prepared.known(name) {

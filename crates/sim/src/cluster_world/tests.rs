@@ -228,7 +228,8 @@ fn shards_are_merged_while_nodes_are_lost() {
         faults
     };
     let mut merges = 0;
-    for seed in 0..8 {
+    // In the last two the only voter of a shard restarts while it has a learner.
+    for seed in (0..8).chain([26, 63]) {
         let options = Options {
             faults: Some(faults(seed)),
             fault_nanos: 8 * SECOND,

@@ -1,12 +1,14 @@
 //! An open fjall database with its four keyspaces.
 
 use super::FjallOptions;
-use crate::engine::{Damage, Error, Keyspace, Result, TableRef, WriteBatch};
-use crate::{journal_check, manifest_check};
+use super::options::{L0_TABLES, TABLE_BYTES, compaction};
+use crate::engine::{Damage, Error, KeyRange, Keyspace, Result, TableRef};
+use crate::{SortedBatch, journal_check, manifest_check};
 use bytes::Bytes;
 use fjall::Database;
-use lsm_tree::AbstractTree;
+use lsm_tree::{AbstractTree, AnyTree};
 use std::io::ErrorKind;
+use std::ops::{RangeBounds, RangeInclusive};
 use std::os::unix::fs::MetadataExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -22,7 +24,7 @@ const SEALED_MEMTABLES_MAX: usize = 3;
 const L0_RUNS_MAX: usize = 18;
 /// Runs and tables that sorted batches may gather in the first level. fjall would compact after four, half of them the nearly empty
 /// memtables that it flushes before each: that writes the whole next level again for every two batches.
-const INGESTED_RUNS: usize = 12;
+const INGESTED_RUNS: usize = 10;
 const INGESTED_TABLES: usize = 64;
 const KEYSPACES_IN_ORDER: [Keyspace; KEYSPACES] = [
     Keyspace::Data,
@@ -123,29 +125,83 @@ impl Opened {
     }
 
     /// Makes a table of a batch: see [`crate::Engine::write_sorted`]. Nothing else may be written meanwhile.
-    pub fn ingest(&self, batch: WriteBatch) -> fjall::Result<()> {
-        let Some(&(first, ..)) = batch.ops.first() else {
-            return Ok(());
-        };
-        let target = self.keyspace(first);
-        let mut table = target.tree.ingestion()?;
-        for (keyspace, key, value) in batch.ops {
-            assert_eq!(keyspace, first, "a sorted batch is of one keyspace");
-            table.write(key, value.expect("a sorted batch deletes nothing"))?;
+    pub fn ingest(&self, batch: SortedBatch) -> fjall::Result<()> {
+        let target = self.keyspace(batch.keyspace());
+        let mut pairs = batch.into_pairs();
+        // fjall's ingestion starts one compaction, the tree's own none.
+        if needs_compaction(&target.tree) {
+            let mut table = target.start_ingestion()?;
+            pairs.try_for_each(|(key, value)| table.write(key, value))?;
+            return table.finish();
         }
+        let mut table = target.tree.ingestion()?;
+        pairs.try_for_each(|(key, value)| table.write(key, value))?;
         Ok(table.finish()?)
     }
 
-    /// Whether enough has gathered by [`Opened::ingest`], which starts no compaction.
-    pub fn needs_compaction(&self, keyspace: Keyspace) -> bool {
+    /// See [`crate::Engine::lags`].
+    pub fn lags(&self) -> bool {
+        [&self.data.tree, &self.history.tree]
+            .into_iter()
+            .any(|tree| has_gathered(tree) && is_compacting(tree))
+    }
+
+    /// fjall starts compactions only after a flush or an ingestion, and there is neither while the writer waits.
+    pub fn compact_if_idle(&self) -> fjall::Result<()> {
+        for keyspace in KEYSPACES_IN_ORDER {
+            let tree = &self.keyspace(keyspace).tree;
+            if tree.l0_run_count() >= L0_RUNS_MAX && !is_compacting(tree) {
+                // It drops no version: which snapshots are open is fjall's to know.
+                tree.compact(compaction(), 0)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub fn is_compacting(&self, keyspace: Keyspace) -> bool {
+        is_compacting(&self.keyspace(keyspace).tree)
+    }
+
+    /// The keys of a table within a deleted range, if no table among them holds deletions: those may hide rows of tables that stay.
+    pub fn dead_table(
+        &self,
+        keyspace: Keyspace,
+        deleted: &KeyRange,
+    ) -> Option<RangeInclusive<Bytes>> {
+        let version = self.keyspace(keyspace).tree.current_version();
+        let keys = |table: &lsm_tree::Table| {
+            let keys = &table.metadata.key_range;
+            Bytes::from(keys.min().clone())..=Bytes::from(keys.max().clone())
+        };
+        let deletions = || {
+            version
+                .iter_tables()
+                .filter(|table| table.tombstone_count() > 0)
+                .map(keys)
+        };
+        let mut tables = version.iter_tables().map(keys);
+        tables
+            .find(|keys| lies_in(keys, deleted) && !deletions().any(|other| lies_in(&other, keys)))
+    }
+
+    /// `false`: the rest would wait for a compaction.
+    pub fn drop_dead_tables(&self, keyspace: Keyspace, deleted: &KeyRange) -> Result<bool> {
         let tree = &self.keyspace(keyspace).tree;
-        tree.l0_run_count() >= INGESTED_RUNS || tree.level_table_count(0) >= Some(INGESTED_TABLES)
+        let _no_flush = tree.get_flush_lock();
+        while !is_compacting(tree) {
+            let Some(keys) = self.dead_table(keyspace, deleted) else {
+                return Ok(true);
+            };
+            tree.drop_range(keys)
+                .map_err(|error| self.map_error(error.into(), None))?;
+        }
+        Ok(false)
     }
 
     /// Drops all tables of `intents`. `false`: that would wait for a compaction.
     pub fn drop_intents(&self) -> Result<bool> {
         let tree = &self.intents.tree;
-        if matches!(tree, lsm_tree::AnyTree::Standard(tree) if tree.is_compacting()) {
+        if is_compacting(tree) {
             return Ok(false);
         }
         let dropped = tree.drop_range::<&[u8], _>(..);
@@ -231,6 +287,32 @@ impl Opened {
                 .map(|metadata| metadata.blocks() * STAT_BLOCK_BYTES)
                 .sum::<u64>()
     }
+}
+
+fn lies_in(keys: &RangeInclusive<Bytes>, range: &impl RangeBounds<Bytes>) -> bool {
+    range.contains(keys.start()) && range.contains(keys.end())
+}
+
+fn is_compacting(tree: &AnyTree) -> bool {
+    matches!(tree, AnyTree::Standard(tree) if tree.is_compacting())
+}
+
+fn has_gathered(tree: &AnyTree) -> bool {
+    tree.l0_run_count() >= INGESTED_RUNS || tree.level_table_count(0) >= Some(INGESTED_TABLES)
+}
+
+/// Also if the level below the first is too large, which each compaction of the first would write again. fjall takes the level
+/// that is farthest over its size.
+fn needs_compaction(tree: &AnyTree) -> bool {
+    let version = tree.current_version();
+    let between = version
+        .iter_levels()
+        .take(version.level_count() - 1)
+        .skip(1);
+    let below = between.map(|level| level.size()).find(|bytes| *bytes > 0);
+    // With the two that an ingestion may add.
+    let tables = (version.l0().table_count() as u64 + 2).max(L0_TABLES.into());
+    has_gathered(tree) || below > Some(tables * TABLE_BYTES)
 }
 
 /// Compares the checksum of each table file of a keyspace. The version held here keeps its tables.

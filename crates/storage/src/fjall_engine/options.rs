@@ -3,10 +3,12 @@
 use crate::disk_space::FreeBytes;
 use fjall::CompressionType;
 use fjall::KeyspaceCreateOptions;
+use fjall::compaction::Leveled;
 use fjall::config::{
     BlockSizePolicy, BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry,
     HashRatioPolicy, PinningPolicy, RestartIntervalPolicy,
 };
+use std::sync::Arc;
 
 const MIB: u64 = 1 << 20;
 
@@ -29,6 +31,12 @@ const DATA_MEMTABLE_BYTES: u64 = 16 * MIB;
 const HISTORY_MEMTABLE_BYTES: u64 = 8 * MIB;
 const INTENTS_MEMTABLE_BYTES: u64 = 4 * MIB;
 const RAFT_MEMTABLE_BYTES: u64 = 8 * MIB;
+
+/// Of the tables that compactions write. Until one is finished, lsm-tree 3.1 keeps in memory the blocks from which its index
+/// has keys, uncompressed: with fjall's 64 MiB, rows that compress well took up to 430 MiB.
+pub(super) const TABLE_BYTES: u64 = 16 * MIB;
+/// Tables in the first level from which it is compacted; the level below has room for as many full ones.
+pub(super) const L0_TABLES: u8 = 4;
 
 /// Point reads want small blocks.
 const POINT_BLOCK_BYTES: u32 = 4 << 10;
@@ -84,6 +92,7 @@ impl FjallOptions {
     fn common(&self, memtable_bytes: u64) -> KeyspaceCreateOptions {
         KeyspaceCreateOptions::default()
             .manual_journal_persist(true)
+            .compaction_strategy(compaction())
             .max_memtable_size(memtable_bytes * self.memtable_permille / 1000)
     }
 
@@ -91,8 +100,14 @@ impl FjallOptions {
     /// inserted), filters and indexes always in memory: looking them up in the cache costs a tenth of
     /// a get. They are about 2 % of the data, and from the third level down, which begins at some
     /// gigabytes, they are cut in pieces of which only the directory stays.
+    ///
+    /// Only flushed memtables are not compressed. Sorted batches count as the second level, and a load waits for the disk.
     pub(super) fn data(&self) -> KeyspaceCreateOptions {
         self.common(DATA_MEMTABLE_BYTES)
+            .data_block_compression_policy(CompressionPolicy::new([
+                CompressionType::None,
+                CompressionType::Lz4,
+            ]))
             .data_block_size_policy(BlockSizePolicy::all(POINT_BLOCK_BYTES))
             .filter_policy(FilterPolicy::all(FilterPolicyEntry::Bloom(
                 BloomConstructionPolicy::BitsPerKey(BLOOM_BITS_PER_KEY),
@@ -123,4 +138,12 @@ impl FjallOptions {
             .data_block_size_policy(BlockSizePolicy::all(SCAN_BLOCK_BYTES))
             .data_block_compression_policy(CompressionPolicy::disabled())
     }
+}
+
+pub(super) fn compaction() -> Arc<Leveled> {
+    Arc::new(
+        Leveled::default()
+            .with_l0_threshold(L0_TABLES)
+            .with_table_target_size(TABLE_BYTES),
+    )
 }

@@ -6,6 +6,7 @@ use crate::journal_check::MARK_KEY;
 use crate::sim_disk::is_empty_range;
 use bytes::Bytes;
 use fjall::Readable;
+use lsm_tree::{AbstractTree, Guard};
 use std::sync::Arc;
 
 pub struct FjallSnapshot {
@@ -30,16 +31,39 @@ impl Snapshot for FjallSnapshot {
             Ok((key, value)) => Ok((Bytes::from(key), Bytes::from(value))),
             Err(error) => Err(self.opened.map_error(error, Some(keyspace))),
         };
-        let shown = move |pair: &Result<(Bytes, Bytes)>| match (keyspace, pair) {
-            (Keyspace::Raft, Ok((key, _))) => key != MARK_KEY,
-            (Keyspace::Intents, Ok((key, _))) => key != super::INTENTS_ANCHOR,
-            _ => true,
-        };
+        let shown = move |pair: &_| is_shown(keyspace, pair);
         if reverse {
             Box::new(rows.rev().map(pair).filter(shown))
         } else {
             Box::new(rows.map(pair).filter(shown))
         }
+    }
+
+    /// fjall 3.1 keeps every memtable that is flushed while a snapshot or one of its iterators is open. An iterator of the
+    /// tree itself keeps only the memtables and tables that it reads.
+    fn detached_scan(&self, keyspace: Keyspace, range: KeyRange) -> Pairs<'static> {
+        if is_empty_range(&range) {
+            return Box::new(std::iter::empty());
+        }
+        let opened = Arc::clone(&self.opened);
+        let rows = opened
+            .keyspace(keyspace)
+            .tree
+            .range(range, self.snapshot.seqno(), None);
+        let pairs = rows.map(move |guard| match guard.into_inner() {
+            Ok((key, value)) => Ok((Bytes::from(key), Bytes::from(value))),
+            Err(error) => Err(opened.map_error(error.into(), Some(keyspace))),
+        });
+        Box::new(pairs.filter(move |pair| is_shown(keyspace, pair)))
+    }
+}
+
+/// The engine's own keys are not.
+fn is_shown(keyspace: Keyspace, pair: &Result<(Bytes, Bytes)>) -> bool {
+    match (keyspace, pair) {
+        (Keyspace::Raft, Ok((key, _))) => key != MARK_KEY,
+        (Keyspace::Intents, Ok((key, _))) => key != super::INTENTS_ANCHOR,
+        _ => true,
     }
 }
 

@@ -227,8 +227,9 @@ fn a_sorted_batch_takes_its_place_among_others_also_after_a_restart() {
     deletion.delete(Keyspace::Data, "a");
     engine.write(deletion).unwrap();
     let before = engine.snapshot();
-    let mut sorted = put("a", "sorted");
-    sorted.put(Keyspace::Data, "b", large);
+    let mut sorted = SortedBatch::new(Keyspace::Data);
+    sorted.put(b"a", b"sorted");
+    sorted.put(b"b", large.as_bytes());
     engine.write_sorted(sorted).unwrap();
     assert!(!engine.tables().is_empty());
     assert_eq!(before.scan(Keyspace::Data, ALL, false).count(), 0);
@@ -247,12 +248,8 @@ fn a_sorted_batch_takes_its_place_among_others_also_after_a_restart() {
 fn deleted_intents_give_their_space_back_and_stay_deleted() {
     let folder = tempfile::tempdir().unwrap();
     let engine = FjallEngine::open(folder.path(), small()).unwrap();
-    let (mut parts, mut deletion) = (WriteBatch::default(), WriteBatch::default());
-    parts.put(
-        Keyspace::Intents,
-        "part",
-        vec![7; RECLAIM_LEAST_BYTES as usize],
-    );
+    let (mut parts, mut deletion) = (SortedBatch::new(Keyspace::Intents), WriteBatch::default());
+    parts.put(b"part", &vec![7; RECLAIM_LEAST_BYTES as usize]);
     deletion.delete(Keyspace::Intents, "part");
     engine.write_sorted(parts).unwrap();
     let copy = engine.snapshot();
@@ -269,5 +266,80 @@ fn deleted_intents_give_their_space_back_and_stay_deleted() {
             .scan(Keyspace::Intents, ALL, false)
             .count(),
         0
+    );
+}
+
+#[test]
+fn a_detached_scan_keeps_its_rows_and_not_what_is_written_meanwhile() {
+    use lsm_tree::AbstractTree;
+    let folder = tempfile::tempdir().unwrap();
+    let engine = FjallEngine::open(folder.path(), small()).unwrap();
+    let opened = engine.opened().unwrap();
+    engine.write(put("a", "old")).unwrap();
+    opened.data.rotate_memtable_and_wait().unwrap();
+    engine.write(put("b", "old")).unwrap();
+    let scan = engine.snapshot().detached_scan(Keyspace::Data, ALL);
+    for key in ["a", "b", "c"].repeat(10) {
+        engine.write(put(key, "new")).unwrap();
+        opened.data.rotate_memtable_and_wait().unwrap();
+    }
+    assert!(opened.data.tree.version_free_list_len() < 15);
+    let values: Vec<Bytes> = scan.map(|pair| pair.unwrap().1).collect();
+    assert_eq!(values, ["old", "old"]);
+}
+
+#[test]
+fn sorted_batches_that_overlap_are_compacted() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = FjallEngine::open(folder.path(), small()).unwrap();
+    for round in 0..50 {
+        let mut sorted = SortedBatch::new(Keyspace::Data);
+        sorted.put(b"a", &vec![round; TABLE_LEAST_BYTES as usize]);
+        engine.write_sorted(sorted).unwrap();
+    }
+    assert!(engine.tables().len() < 25);
+    assert_eq!(engine.get(Keyspace::Data, b"a").unwrap().unwrap()[0], 49);
+}
+
+#[test]
+fn tables_of_deleted_rows_are_freed_and_no_row_comes_back() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = FjallEngine::open(folder.path(), small()).unwrap();
+    let table = |keys: &[&str]| {
+        let mut sorted = SortedBatch::new(Keyspace::Data);
+        for key in keys {
+            sorted.put(key.as_bytes(), &vec![7; TABLE_LEAST_BYTES as usize]);
+        }
+        engine.write_sorted(sorted).unwrap();
+    };
+    let delete = |keys: &[&'static str]| {
+        let mut batch = WriteBatch::default();
+        keys.iter()
+            .for_each(|key| batch.delete(Keyspace::Data, *key));
+        engine.write(batch).unwrap();
+    };
+    table(&["a", "c"]);
+    table(&["b", "d"]);
+    // The next table flushes it, into the range of the second.
+    delete(&["c"]);
+    table(&["e", "f"]);
+    delete(&["b", "d", "e", "f"]);
+    let tables = || {
+        engine
+            .tables()
+            .iter()
+            .filter(|it| it.keyspace == Keyspace::Data)
+            .count()
+    };
+    let before = tables();
+    let deleted = (
+        std::ops::Bound::Included("b".into()),
+        std::ops::Bound::Unbounded,
+    );
+    assert!(engine.reclaim_range(Keyspace::Data, deleted).unwrap());
+    assert_eq!(tables(), before - 1);
+    assert_eq!(
+        engine.snapshot().scan(Keyspace::Data, ALL, false).count(),
+        1
     );
 }

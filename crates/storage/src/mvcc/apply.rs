@@ -4,11 +4,15 @@ use super::{
     Version, decode_version, encode_tombstone, encode_value, history_key, history_value, put_value,
     version_len,
 };
+use crate::SortedBatch;
 use crate::engine::{Engine, Keyspace, Result, WriteBatch};
 use bytes::Bytes;
 use rustc_hash::FxHashMap;
 use std::ops::Bound;
 use types::Timestamp;
+
+/// Up to so many keys are looked up one by one: filters spare a lookup most tables, while a scan seeks in all of them.
+const FEW_WRITES: usize = if cfg!(test) { 2 } else { 32 };
 
 /// Appends to `batch` what makes `writes` the newest versions, all at `commit_ts`.
 ///
@@ -38,9 +42,13 @@ pub fn apply_sorted<E: Engine + ?Sized>(
     writes: &[(Bytes, Option<Bytes>)],
     commit_ts: Timestamp,
 ) -> Result<()> {
-    let (Some((first, _)), Some((last, _))) = (writes.first(), writes.last()) else {
+    let mut part = WriteBatch::default();
+    if writes.len() <= FEW_WRITES {
+        apply(engine, &mut part, writes, commit_ts)?;
+        batch.ops.append(&mut part.ops);
         return Ok(());
-    };
+    }
+    let (first, last) = (&writes[0].0, &writes[writes.len() - 1].0);
     let span = (
         Bound::Included(first.clone()),
         Bound::Included(last.clone()),
@@ -49,10 +57,14 @@ pub fn apply_sorted<E: Engine + ?Sized>(
     let mut stored = snapshot.scan(Keyspace::Data, span, false);
     let mut next = stored.next().transpose()?;
     if next.is_none() {
-        put_versions(batch, writes, commit_ts);
+        let mut versions = SortedBatch::new(Keyspace::Data);
+        let writes = writes
+            .iter()
+            .map(|(key, value)| (&key[..], value.as_deref()));
+        put_first_versions(&mut versions, writes, commit_ts);
+        batch.ops.append(&mut WriteBatch::from(versions).ops);
         return Ok(());
     }
-    let mut part = WriteBatch::default();
     let mut applier = Applier::new(engine, &mut part);
     applier.pending.reserve(writes.len());
     // Rows that the scan may pass over: that costs about a quarter of a lookup.
@@ -74,24 +86,19 @@ pub fn apply_sorted<E: Engine + ?Sized>(
     Ok(())
 }
 
-/// First versions of keys. Deleting what does not exist changes nothing.
-fn put_versions(batch: &mut WriteBatch, writes: &[(Bytes, Option<Bytes>)], commit_ts: Timestamp) {
-    let puts = || {
-        writes
-            .iter()
-            .filter_map(|(key, value)| Some((key, value.as_ref()?)))
-    };
-    let bytes = puts().map(|(key, value)| key.len() + version_len(value));
-    let mut all = Vec::with_capacity(bytes.sum());
-    for (key, value) in puts() {
-        all.extend_from_slice(key);
-        put_value(&mut all, commit_ts, value);
+/// For `data`: versions of keys that have none yet. Deleting what does not exist changes nothing.
+pub fn put_first_versions<'w>(
+    data: &mut SortedBatch,
+    writes: impl Iterator<Item = (&'w [u8], Option<&'w [u8]>)>,
+    commit_ts: Timestamp,
+) {
+    for (key, value) in writes {
+        if let Some(value) = value {
+            data.put_with(key, version_len(value), |out| {
+                put_value(out, commit_ts, value)
+            });
+        }
     }
-    let mut all = Bytes::from(all);
-    batch.ops.extend(puts().map(|(key, value)| {
-        let key = all.split_to(key.len());
-        (Keyspace::Data, key, Some(all.split_to(version_len(value))))
-    }));
 }
 
 /// Applies any number of commits into one batch.

@@ -15,6 +15,8 @@ pub struct Page {
     pub rows: Vec<Row>,
     /// Set when a limit ended the page: the `start` of the next page, or its `end` in reverse.
     pub resume: Option<Bytes>,
+    /// Deleted rows that were passed over.
+    pub deleted: usize,
 }
 
 /// The rows of `[start, end)` visible at `at`, in key order or its reverse, at most `limit_rows`
@@ -34,7 +36,8 @@ pub fn scan(
         page.resume = Some(Bytes::copy_from_slice(if reverse { end } else { start }));
         return Ok(page);
     }
-    for row in Rows::new(snapshot, start, end, at, reverse) {
+    let mut rows = Rows::new(snapshot, start, end, at, reverse);
+    for row in &mut rows {
         let row = row?;
         bytes += row.0.len() + row.1.len();
         page.rows.push(row);
@@ -46,6 +49,7 @@ pub fn scan(
             break;
         }
     }
+    page.deleted = rows.deleted;
     Ok(page)
 }
 
@@ -148,6 +152,7 @@ fn resume_after(key: &Bytes, reverse: bool) -> Bytes {
 pub struct Rows<'a> {
     snapshot: &'a dyn Snapshot,
     newest: Pairs<'a>,
+    deleted: usize,
     at: Timestamp,
 }
 
@@ -163,6 +168,7 @@ impl<'a> Rows<'a> {
         Rows {
             snapshot,
             newest: snapshot.scan(Keyspace::Data, range, reverse),
+            deleted: 0,
             at,
         }
     }
@@ -184,8 +190,9 @@ impl Iterator for Rows<'_> {
             if version.timestamp <= self.at {
                 match version.value {
                     Some(value) => return Some(Ok((key, value, version.timestamp))),
-                    None => continue,
+                    None => self.deleted += 1,
                 }
+                continue;
             }
             match get_from_history(self.snapshot, &key, self.at) {
                 Ok(Some((value, timestamp))) => return Some(Ok((key, value, timestamp))),

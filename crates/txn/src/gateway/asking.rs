@@ -42,6 +42,8 @@ pub(super) struct Shared {
     peers: RwLock<BTreeMap<StoreId, Arc<dyn ShardServer>>>,
     pub(super) touched: Touched,
     pub(super) debts: Debts,
+    /// Of the large transactions that are committed here and not known to be resolved.
+    pub(super) unresolved_parts: AtomicU64,
     /// A connection was made since the last roll call.
     pub(super) has_met: AtomicBool,
     pub(super) node: Arc<NodeClock>,
@@ -106,6 +108,7 @@ impl Shared {
             connect,
             peers: RwLock::default(),
             touched: Touched::default(),
+            unresolved_parts: AtomicU64::new(0),
             debts: Debts::default(),
             has_met: AtomicBool::new(false),
             node,

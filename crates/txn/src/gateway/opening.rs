@@ -128,10 +128,13 @@ impl Shared {
         let policy = opening.policy;
         let shared = Arc::clone(self);
         Some(MaybeReady::pending(async move {
-            match shared.opened(request.txn, answer, touches).await? {
+            let opened = shared.opened(request.txn, answer, touches);
+            let (opened, catalog) =
+                futures::join!(opened, futures::future::OptionFuture::from(catalog));
+            match opened? {
                 Some(mut opened) => {
                     if let Some(catalog) = catalog {
-                        opened.at = opened.at.max(catalog.await?);
+                        opened.at = opened.at.max(catalog?);
                     }
                     Ok(opened)
                 }

@@ -23,8 +23,10 @@ use types::Result;
 /// Parts of one transaction on their way: with more of them other commits would wait longer, with fewer the disk and the
 /// network would.
 const PARTS_IN_FLIGHT: usize = 4;
+/// Parts that a gateway leaves to the shards without waiting for them: a few seconds of their work.
+const UNRESOLVED_PARTS: u64 = 512;
 /// Between two questions whether a shard has resolved all parts.
-const RESOLVED_PAUSE: Duration = Duration::from_millis(10);
+const RESOLVED_PAUSE: Duration = Duration::from_millis(50);
 /// How often the shares are worked out while shards keep changing. The commit then fails with 40001 if they are wrong.
 const SHARES_ATTEMPTS: usize = 8;
 
@@ -142,10 +144,22 @@ impl Shared {
 
     /// See [`crate::kv::Shards::resolved`].
     pub(super) async fn resolved(self: Arc<Self>, txn: TxnId, staged: Vec<Staged>) {
-        for share in staged {
-            while let Ok(Fate::Prepared(_)) = self.fate(txn, &share.last).await {
-                self.env.clock.sleep(RESOLVED_PAUSE).await;
+        let parts = staged.iter().map(|share| share.parts).sum();
+        let unresolved = self.unresolved_parts.fetch_add(parts, Ordering::Relaxed) + parts;
+        let (done, resolved) = futures::channel::oneshot::channel();
+        let shared = Arc::clone(&self);
+        let watch = async move {
+            for share in staged {
+                while let Ok(Fate::Prepared(_)) = shared.fate(txn, &share.last).await {
+                    shared.env.clock.sleep(RESOLVED_PAUSE).await;
+                }
             }
+            shared.unresolved_parts.fetch_sub(parts, Ordering::Relaxed);
+            let _ = done.send(());
+        };
+        self.env.spawn.spawn("resolving", Box::pin(watch));
+        if unresolved > UNRESOLVED_PARTS {
+            let _ = resolved.await;
         }
     }
 

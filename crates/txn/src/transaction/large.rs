@@ -34,8 +34,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// To be awaited after the commit of what was staged: returns once the shards have made rows of it, or cannot say. Until then
-    /// each access to those rows waits for a moment.
+    /// To be awaited after the commit of what was staged: returns once the shards have made rows of it, or cannot say; at once
+    /// if they have little left to do. Until it is done, each access to those rows waits for a moment.
     pub fn resolved(&self) -> impl Future<Output = ()> + use<> {
         let (shards, staged) = (Arc::clone(&self.shared.shards), self.staged.clone());
         let txn = self.id;

@@ -1,0 +1,55 @@
+//! Scans that do not walk over the same deleted rows again and again.
+
+use super::Replica;
+use storage::{Engine, mvcc};
+use txn::DeadHead;
+use txn::kv::{Key, ScanRequest, Span};
+use types::key;
+
+impl Replica {
+    /// A page of rows, once no commit at or below its snapshot is in flight. See [`DeadHead`].
+    pub fn scan(&self, engine: &dyn Engine, request: &ScanRequest) -> storage::Result<mvcc::Page> {
+        let ScanRequest {
+            span,
+            at,
+            reverse,
+            limit,
+            limit_bytes,
+        } = request;
+        let is_forward = !reverse && *limit > 0;
+        // Only a lease holder hears of each write.
+        let holder =
+            || Some(self.state.lock()).filter(|it| it.lease.is_some() && *at <= self.lease_end());
+        let later = is_forward
+            .then(|| holder()?.table_changes.skip_head(&span.start, *at))
+            .flatten();
+        let start = later.as_ref().unwrap_or(&span.start);
+        let page = mvcc::scan(
+            &*engine.snapshot(),
+            start,
+            &span.end,
+            *at,
+            *reverse,
+            *limit,
+            *limit_bytes,
+        )?;
+        let end = page.rows.first().map_or(&span.end, |(key, ..)| key);
+        // Writes are known by table.
+        let is_of_one_table = || {
+            key::split_index_prefix(&span.start)
+                .is_some_and(|(table, ..)| end.starts_with(&key::table_prefix(table)))
+        };
+        if is_forward
+            && page.deleted >= DeadHead::LEAST_ROWS
+            && is_of_one_table()
+            && let Some(mut state) = holder()
+        {
+            let span = Span {
+                start: Key::copy_from_slice(&span.start),
+                end: Key::copy_from_slice(end),
+            };
+            state.table_changes.note_head(DeadHead { span, at: *at });
+        }
+        Ok(page)
+    }
+}
