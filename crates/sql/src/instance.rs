@@ -287,11 +287,12 @@ impl Instance {
                     Ok(Some(rows)) => {
                         let since = clock.monotonic_nanos().saturating_sub(began_nanos);
                         let since = Duration::from_nanos(since);
-                        clock.sleep(cleanup::pause_after(rows, since)).await;
+                        clock.sleep(position.pause_after(rows, since)).await;
                     }
                     done => {
                         if let Err(error) = done {
                             tracing::warn!("rows of dropped tables are left for later: {error}");
+                            position = cleanup::Position::default();
                         }
                         let ended =
                             cleanups.compare_exchange(seen, 0, Ordering::AcqRel, Ordering::Acquire);

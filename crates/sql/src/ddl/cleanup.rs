@@ -6,7 +6,7 @@
 //! instance, after a commit that marked something and at start.
 //!
 //! Nobody waits for it; but who has just loaded a table (a primary key that is added to it rewrites it) is about to use it. So it begins slowly:
-//! [`pause_after`].
+//! [`Position::pause_after`].
 //!
 //! Queries that began before are not disturbed: it waits until they have ended. Then nobody can read the rows, so the store
 //! removes them for good, and many more of them with each batch (`node/src/log_writer/replaced.rs`).
@@ -33,6 +33,10 @@ pub(super) fn mark(txn: &mut Transaction, data_id: u32) -> Result<()> {
 pub struct Position {
     data_id: u32,
     next: Option<Key>,
+    /// The row that the last batch left for the next one.
+    spared: Option<Key>,
+    /// Batches in a row that have found it: the store does not remove rows for good yet.
+    plain_batches: u32,
 }
 
 /// A cleaner is slow for so long, and thorough afterwards.
@@ -41,17 +45,27 @@ const SLOW_TIME: Duration = Duration::from_secs(600);
 const SLOW_PAUSE: Duration = Duration::from_micros(250);
 const PAUSE: Duration = Duration::from_micros(50);
 
+/// Deleting rows one by one moves them to the history and frees nothing. That is for small tables; a large one waits until the
+/// store removes its rows for good, with a try now and then.
+const PLAIN_BATCHES: u32 = 10;
+const PLAIN_PAUSE: Duration = Duration::from_secs(5);
+
 /// Where somebody may still read what is to be deleted.
 const WAIT: Duration = Duration::from_millis(200);
 
-/// How long to rest after a batch of so many rows, `since` after the cleaner's begin.
-pub fn pause_after(rows: u32, since: Duration) -> Duration {
-    if rows == 0 {
-        return WAIT;
-    }
-    match since < SLOW_TIME {
-        true => SLOW_PAUSE * rows,
-        false => PAUSE * rows,
+impl Position {
+    /// How long to rest after a batch of so many rows, `since` after the cleaner's begin.
+    pub fn pause_after(&self, rows: u32, since: Duration) -> Duration {
+        if rows == 0 {
+            return WAIT;
+        }
+        if self.plain_batches >= PLAIN_BATCHES {
+            return PLAIN_PAUSE;
+        }
+        match since < SLOW_TIME {
+            true => SLOW_PAUSE * rows,
+            false => PAUSE * rows,
+        }
     }
 }
 
@@ -87,11 +101,23 @@ pub async fn delete_dropped(
     }
     let end = span.end.clone();
     // A page is of one shard, and so is what this transaction writes: the mark goes when no rows are left.
-    let rows = txn.scan(span, false, DELETE_ROWS, DELETE_BYTES).await?;
+    let mut rows = txn.scan(span, false, DELETE_ROWS, DELETE_BYTES).await?;
     let finished = rows.rows.is_empty() && rows.resume.is_none();
+    let is_plain = rows
+        .rows
+        .first()
+        .is_some_and(|(key, ..)| position.spared.as_ref() == Some(key));
+    let goes_on = rows.resume.is_some() && rows.rows.len() > 1;
+    let spared = rows.rows.pop_if(|_| goes_on).map(|(key, ..)| key);
     *position = Position {
         data_id,
-        next: Some(rows.resume.unwrap_or(end)),
+        next: Some(spared.clone().or(rows.resume).unwrap_or(end)),
+        spared,
+        plain_batches: if is_plain {
+            position.plain_batches + 1
+        } else {
+            0
+        },
     };
     let mut deleted = 0;
     for (key, _, _) in rows.rows {

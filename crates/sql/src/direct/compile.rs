@@ -272,6 +272,7 @@ impl<'p> Builder<'p> {
             let streaming = streaming_count(&self.steps);
             let waits = self.steps.iter().any(Step::waits);
             return Some(DirectQuery {
+                queue: Default::default(),
                 source: Source::OneRow,
                 waits,
                 may_leave: !waits && self.steps.iter().any(Step::may_take_long),
@@ -357,6 +358,7 @@ impl<'p> Builder<'p> {
             _ => None,
         };
         Some(DirectQuery {
+            queue: Default::default(),
             may_leave: lock.is_none() && !volatile && !path.is_point() && (!short || !ordered),
             repeatable: lock.is_none() && !volatile,
             may_take_long: self.steps.iter().any(Step::may_take_long)
@@ -380,6 +382,7 @@ impl<'p> Builder<'p> {
             wanted.extend(0..parts.width());
         }
         Some(DirectQuery {
+            queue: Default::default(),
             source: Source::Join(parts.order(wanted)?),
             steps: self.steps,
             waits: false,

@@ -5,6 +5,7 @@ use crate::context::ReadView;
 use crate::table_codec::{Access, Spans, TableCodec};
 use smallvec::smallvec;
 use std::collections::VecDeque;
+use std::iter::once;
 use std::sync::Arc;
 use txn::Transaction;
 use txn::kv::{Key, Span, Value};
@@ -16,6 +17,9 @@ const FIRST_PAGE_ROWS: usize = 64;
 pub(super) const MAX_PAGE_ROWS: usize = 1024;
 /// Most bytes in a page.
 pub(super) const PAGE_BYTES: usize = 1 << 20;
+
+/// Most keys that other nodes are asked for at once.
+const MAX_AHEAD: usize = 128;
 
 /// Where rows are read: a snapshot, or a transaction with its own writes.
 pub enum Reader<'a> {
@@ -75,6 +79,10 @@ pub struct Cursor {
     merge: Option<Merge>,
     page: std::vec::IntoIter<(Key, Value, types::Timestamp)>,
     page_rows: usize,
+    /// Those that index entries have led to.
+    rows: std::vec::IntoIter<(Key, Value)>,
+    /// How many keys go with the next one that has to be waited for.
+    ahead: usize,
     read: usize,
 }
 
@@ -95,6 +103,8 @@ impl Cursor {
             merge: None,
             page: Vec::new().into_iter(),
             page_rows: rows.map_or(FIRST_PAGE_ROWS, |rows| rows.clamp(1, MAX_PAGE_ROWS)),
+            rows: Vec::new().into_iter(),
+            ahead: if rows.is_some() { 0 } else { 3 },
             read: 0,
         }
     }
@@ -110,18 +120,40 @@ impl Cursor {
         self.points.extend(spans.map(Target::Span));
     }
 
+    /// Of a new cursor: its span, if that is all it reads.
+    pub(super) fn only_span(&mut self) -> Option<&mut Span> {
+        match self.points.make_contiguous() {
+            [Target::Span(span)] => Some(span),
+            _ => None,
+        }
+    }
+
     /// Key and value of the next row.
     pub async fn next(&mut self, reader: &mut Reader<'_>) -> Result<Option<(Key, Value)>> {
         loop {
+            if let Some(found) = self.rows.next() {
+                return Ok(Some(found));
+            }
             if let Some((key, value, _)) = self.page.next() {
                 self.read += 1;
-                match self.access {
-                    Access::Primary => return Ok(Some((key, value))),
-                    Access::Secondary(_) => match self.row_of(&value, reader).await? {
-                        Some(found) => return Ok(Some(found)),
-                        None => continue,
-                    },
+                if let Access::Primary = self.access {
+                    return Ok(Some((key, value)));
                 }
+                let key = self.codec.row_key_of_suffix(&value);
+                let answer = reader.get(&key);
+                if let MaybeReady::Pending(_) = answer {
+                    let entries = self.page.by_ref().take(self.ahead);
+                    let more: Vec<_> = entries
+                        .map(|(_, suffix, _)| self.codec.row_key_of_suffix(&suffix))
+                        .collect();
+                    self.read += more.len();
+                    self.rows = Box::pin(self.get_with(key, answer, more, reader))
+                        .await?
+                        .into_iter();
+                } else if let Some(row) = answer.await? {
+                    return Ok(Some((key.into(), row)));
+                }
+                continue;
             }
             if let Some(span) = self.span.take() {
                 let mut page = reader
@@ -149,12 +181,22 @@ impl Cursor {
             }
             match self.points.pop_front() {
                 None => return Ok(None),
-                Some(Target::Span(span)) => self.span = Some(span),
+                Some(Target::Span(span)) => self.span = Some(span).filter(|it| it.start < it.end),
                 Some(Target::Merged(spans)) => {
                     self.merge = Some(Merge::new(spans, self.reverse, self.page_rows));
                 }
                 Some(Target::Key(key)) => {
-                    let Some(value) = reader.get(&key).await? else {
+                    let answer = reader.get(&key);
+                    if matches!(answer, MaybeReady::Pending(_)) && !self.points.is_empty() {
+                        let more = self.next_keys();
+                        let found = Box::pin(self.get_with(key, answer, more, reader)).await?;
+                        let page = found
+                            .into_iter()
+                            .map(|(key, value)| (key, value, types::Timestamp::ZERO));
+                        self.page = page.collect::<Vec<_>>().into_iter();
+                        continue;
+                    }
+                    let Some(value) = answer.await? else {
                         continue;
                     };
                     self.read += 1;
@@ -191,6 +233,38 @@ impl Cursor {
     /// Rows and index entries read so far.
     pub fn rows_read(&self) -> usize {
         self.read
+    }
+
+    fn next_keys(&mut self) -> Vec<Vec<u8>> {
+        let mut keys = Vec::new();
+        while keys.len() < self.ahead
+            && let Some(Target::Key(key)) = self
+                .points
+                .pop_front_if(|next| matches!(next, Target::Key(_)))
+        {
+            keys.push(key);
+        }
+        keys
+    }
+
+    /// Waits for the answer for `key`, and asks for `more` meanwhile. Each time it is twice as many, while they fit into a page.
+    async fn get_with(
+        &mut self,
+        key: Vec<u8>,
+        answer: MaybeReady<Result<Option<Value>>>,
+        more: Vec<Vec<u8>>,
+        reader: &mut Reader<'_>,
+    ) -> Result<Vec<(Key, Value)>> {
+        let answers: Vec<_> = once(answer)
+            .chain(more.iter().map(|key| reader.get(key)))
+            .collect();
+        let values = futures::future::try_join_all(answers).await?;
+        let widest = values.iter().flatten().map(Value::len).fold(1, usize::max);
+        self.ahead = (2 * self.ahead + 1).min(MAX_AHEAD).min(PAGE_BYTES / widest);
+        let pairs = once(key).chain(more).zip(values);
+        Ok(pairs
+            .filter_map(|(key, value)| Some((key.into(), value?)))
+            .collect())
     }
 
     async fn row_of(

@@ -259,9 +259,14 @@ impl Join {
                 }
             }
         }
-        for (row, answer) in asked {
+        // A question leaves for another node when it is first awaited.
+        let (rows, asked): (Vec<_>, Vec<_>) = asked.into_iter().unzip();
+        for (row, found) in rows
+            .into_iter()
+            .zip(futures::future::try_join_all(asked).await?)
+        {
             ctx.pace().await?;
-            if let Some(value) = answer.await? {
+            if let Some(value) = found {
                 joined.extend(self.joined(lookup, row, &value, ctx)?);
             }
         }

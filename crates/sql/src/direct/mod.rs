@@ -21,6 +21,7 @@ mod join;
 mod merge;
 mod physical;
 pub mod query;
+mod queue;
 pub mod scalar;
 mod scalar_compile;
 mod scalar_eval;

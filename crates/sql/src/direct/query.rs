@@ -14,6 +14,8 @@ use txn::kv::{Key, LockMode, Value, WaitPolicy};
 use txn::{LockedRow, Transaction};
 use types::{Datum, Result, Row};
 
+/// Rows that SKIP LOCKED is likely to pass over: its first page has so many more.
+const LOCKED_BY_OTHERS: usize = 15;
 /// Rows a direct query may read before it leaves the statement to DataFusion, whose work per row is
 /// less once it has started.
 pub(super) const MAX_ROWS_READ: usize = 4096;
@@ -51,6 +53,7 @@ pub struct DirectQuery {
     /// The steps are one projection to these columns, and nothing else.
     pub(super) plain: Option<Vec<usize>>,
     pub(super) lock: Option<RowLock>,
+    pub(super) queue: super::queue::QueueHead,
     pub(super) may_leave: bool,
     /// Running it a second time does nothing twice.
     pub(super) repeatable: bool,
@@ -207,7 +210,7 @@ impl DirectQuery {
         lock: RowLock,
         is_gone: &mut bool,
     ) -> Result<Vec<Row>> {
-        let Source::Table { path, .. } = &self.source else {
+        let Source::Table { path, wanted, .. } = &self.source else {
             return Ok(Vec::new());
         };
         let path = &*path.for_execution(params, ctx);
@@ -222,11 +225,28 @@ impl DirectQuery {
         if order.is_none()
             && let Some(enough) = enough
         {
-            let mut cursor = path.open(params, ctx, Some(enough))?;
+            let skipped = if lock.wait == LockWait::SkipLocked {
+                LOCKED_BY_OTHERS
+            } else {
+                0
+            };
+            let mut cursor = path.open(params, ctx, Some(enough.saturating_add(skipped)))?;
+            let mut search = self.queue.skip(path, &mut cursor, transaction, ctx, params);
             while rows.len() < enough {
                 let next = cursor.next(&mut Reader::Transaction(transaction)).await?;
-                let Some((key, value)) = next else { break };
+                let Some((key, value)) = next else {
+                    search.into_iter().for_each(|search| search.finish());
+                    break;
+                };
                 ctx.pace().await?;
+                if let Some(going) = search {
+                    search = going.pass(
+                        &key,
+                        &decode_wanted(&path.codec, &value, wanted)?,
+                        ctx,
+                        params,
+                    )?;
+                }
                 if self.row(&value, path, ctx, params)?.is_some() {
                     let locked = self.lock_row(transaction, path, &key, ctx, params, lock, is_gone);
                     let locked = locked.await?;

@@ -224,7 +224,7 @@ impl Scalar {
         });
     }
 
-    fn any(&self, test: &mut dyn FnMut(&Scalar) -> bool) -> bool {
+    pub(super) fn any(&self, test: &mut dyn FnMut(&Scalar) -> bool) -> bool {
         if test(self) {
             return true;
         }
