@@ -123,6 +123,8 @@ impl Manager {
     /// Asks at all addresses at which others were, or may be, and the stores that have replicas of shards as this one:
     /// they may have moved since, and have found this one.
     async fn ask_around(&self) {
+        // After a restart of all nodes, each knows only the shards that it has a replica of.
+        self.gateway.learn(&self.known_shards());
         let mut targets = self.targets.lock().clone();
         // Of those who have moved since this one started, its own copy of the system shard may know.
         let known = nodes_here(&*self.shards.engine).unwrap_or_default();

@@ -406,10 +406,12 @@ impl Manager {
             let now = self.env.clock.monotonic_nanos();
             let before = now.saturating_sub(ABANDONED.as_nanos() as u64);
             for replica in self.registry.replicas.all() {
-                if replica.is_frozen()
-                    && replica.frozen_since(before).is_some()
-                    && let Err(failure) = self.thaw_here(replica.shard).await
-                {
+                if !replica.is_frozen() || replica.frozen_since(before).is_none() {
+                    continue;
+                }
+                // The neighbour that this node knows of may be gone, and its heir need not be the neighbour now.
+                self.gateway.learn(&self.ask_for_map().await);
+                if let Err(failure) = self.thaw_here(replica.shard).await {
                     tracing::debug!(
                         ?failure,
                         shard = replica.shard.0,

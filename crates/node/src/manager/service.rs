@@ -135,7 +135,7 @@ impl Manager {
             cluster: self.identity.cluster,
             store: self.identity.store,
             nodes,
-            shards: self.gateway.router().map().shards().to_vec(),
+            shards: self.known_shards(),
         })
     }
 

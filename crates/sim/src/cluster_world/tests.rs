@@ -228,8 +228,8 @@ fn shards_are_merged_while_nodes_are_lost() {
         faults
     };
     let mut merges = 0;
-    // In the last two the only voter of a shard restarts while it has a learner.
-    for seed in (0..8).chain([26, 63]) {
+    // In 26 the only voter of a shard restarts while it has a learner; in 182 a frozen shard's leader has an old map.
+    for seed in (0..8).chain([26, 182]) {
         let options = Options {
             faults: Some(faults(seed)),
             fault_nanos: 8 * SECOND,
@@ -268,7 +268,7 @@ fn whoever_was_full_catches_up() {
 /// for more to be committed, and what was told to a store while its disk was full: each was found by one of these.
 #[test]
 fn seeds_that_once_failed_do_not() {
-    for seed in [7129, 2265, 1946, 1389, 1016, 13402, 105, 1468] {
+    for seed in [7129, 2265, 1946, 1389, 1016, 13402, 105, 1468, 903] {
         if let Err(violation) = run(seed, &Options::default()) {
             panic!("{violation}");
         }
