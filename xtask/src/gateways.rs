@@ -101,6 +101,15 @@ async fn kill_all(args: &Args, scratch: &Scratch) -> Result<bool> {
         "rows were free again after {median} ms (median), {longest} ms at most; the limit is {} ms",
         args.limit_ms
     );
+    for (round, millis) in tally
+        .locked_millis
+        .iter()
+        .enumerate()
+        .filter(|(_, millis)| **millis > args.limit_ms)
+    {
+        let node = ["stayed away", "was started again at once"][round % 2];
+        println!("kill {}: {millis} ms; the node {node}", round + 1);
+    }
     Ok(longest <= args.limit_ms)
 }
 

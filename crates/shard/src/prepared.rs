@@ -49,6 +49,8 @@ pub struct Open {
     pub is_applied: bool,
     /// An outcome is on its way through the log.
     pub is_decided: bool,
+    /// Where it is known to commit.
+    pub commit_ts: Option<Timestamp>,
     /// Of the monotonic clock.
     pub since_nanos: u64,
     pub writes_catalog: bool,
@@ -99,6 +101,7 @@ impl Open {
             shards: Arc::clone(&prepare.shards),
             is_applied,
             is_decided: false,
+            commit_ts: None,
             since_nanos,
             writes_catalog,
             catalog_before: Timestamp::ZERO,
@@ -121,6 +124,7 @@ impl Open {
             shards: Arc::from([]),
             is_applied: false,
             is_decided: false,
+            commit_ts: None,
             since_nanos: u64::MAX,
             writes_catalog: false,
             catalog_before: Timestamp::ZERO,
@@ -238,9 +242,8 @@ impl Prepared {
 
     /// Waits for another transaction that writes among the parts of this one, if there is one.
     pub fn await_parts(&mut self, name: CommitName) -> Option<oneshot::Receiver<()>> {
-        let in_part = |part: &txn::Part| {
-            self.in_range(&part.first, Bound::Included(&part.last), Timestamp::MAX)
-        };
+        let in_part =
+            |part: &txn::Part| self.in_range(&part.first, Bound::Included(&part.last), |_| true);
         let other = self.staged.get(&name)?.iter().find_map(in_part)?;
         self.await_name(other)
     }
@@ -251,19 +254,20 @@ impl Prepared {
         end: Bound<&[u8]>,
         at: Timestamp,
     ) -> Option<oneshot::Receiver<()>> {
-        let name = self.in_range(start, end, at)?;
+        let name = self.in_range(start, end, |open| open.at <= at)?;
         if let Some(parts) = self.staged.get_mut(&name) {
             parts.want(start, end);
         }
         self.wait_for(name, at)
     }
 
-    /// Where an open transaction writes into one of the spans.
-    pub fn meeting(&self, spans: &[Span]) -> Option<Key> {
+    /// Where an open transaction writes into one of the spans, unless it is known to be a part of the snapshot `read_at`.
+    pub fn meeting(&self, spans: &[Span], read_at: Timestamp) -> Option<Key> {
+        let is_later = |open: &Open| open.commit_ts.is_none_or(|at| at > read_at);
         let is_written = |span: &&Span| {
             span.start < span.end
                 && self
-                    .in_range(&span.start, Bound::Excluded(&span.end), Timestamp::MAX)
+                    .in_range(&span.start, Bound::Excluded(&span.end), is_later)
                     .is_some()
         };
         spans
@@ -272,8 +276,13 @@ impl Prepared {
             .map(txn::conflict::somewhere_in)
     }
 
-    fn in_range(&self, start: &[u8], end: Bound<&[u8]>, at: Timestamp) -> Option<CommitName> {
-        let counts = |name: &CommitName| self.open.get(name).is_some_and(|open| open.at <= at);
+    fn in_range(
+        &self,
+        start: &[u8],
+        end: Bound<&[u8]>,
+        counts: impl Fn(&Open) -> bool,
+    ) -> Option<CommitName> {
+        let counts = |name: &CommitName| self.open.get(name).is_some_and(&counts);
         let range = (Bound::Included(start), end);
         let mut single = self.keys.range::<[u8], _>(range).map(|(_, name)| *name);
         let meets = |(first, last): &(Key, Key)| {

@@ -449,7 +449,7 @@ impl Replica {
             return Ok(Submit::Wait(wait, request));
         }
         if !request.read_spans.is_empty() {
-            if let Some(key) = state.prepared.meeting(&request.read_spans) {
+            if let Some(key) = state.prepared.meeting(&request.read_spans, request.read_at) {
                 self.shared.metrics.validation_failures.increment(1);
                 return Err(Other::Prepared.error(&key).into());
             }

@@ -11,8 +11,9 @@ use shard::{Command, Proposal};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The longest wait for an engine or a follower: statements may be waiting for the rows.
-const MOST_HOLD: Duration = Duration::from_secs(1);
+/// The longest wait for an engine or a follower, and the same while statements wait for the rows.
+const MOST_HOLD: Duration = Duration::from_secs(10);
+const MOST_HOLD_OF_WANTED: Duration = Duration::from_secs(1);
 /// The longest wait for a pause among other commits: about as long as they wait for one such entry.
 const MOST_YIELD: Duration = Duration::from_millis(100);
 /// Between two looks at an engine that lags. No other commit for so long is a pause.
@@ -70,7 +71,9 @@ impl LogWriter {
                 .get_or_insert((now, member.group.committed()));
             let waited = Duration::from_nanos(now - since);
             let is_stored = member.group.replicated() >= index && !self.engine.lags();
-            (is_stored || waited >= MOST_HOLD) && (is_pause || waited >= MOST_YIELD)
+            let is_overdue = waited >= MOST_HOLD
+                || (waited >= MOST_HOLD_OF_WANTED && member.replica.has_wanted_parts());
+            (is_stored || is_overdue) && (is_pause || waited >= MOST_YIELD)
         });
         proposals.extend(due.map(|held| held.proposal));
         proposals

@@ -146,7 +146,9 @@ fn cleared(
     let follow = (Bound::Excluded(last.clone()), Bound::Excluded(end.clone()));
     let snapshot = engine.snapshot();
     let mut rows = snapshot.scan(Keyspace::Data, follow, false);
-    let next = rows.nth(CLEARED_ROWS).transpose().ok()?;
+    // The cleaner rests when it finds that no more were removed than it asked for.
+    let more = if engine.lags() { 0 } else { CLEARED_ROWS };
+    let next = rows.nth(more).transpose().ok()?;
     Some(Clear {
         commit_ts: commit.commit_ts,
         dropped,

@@ -164,6 +164,8 @@ async fn a_build_survives_its_node() {
     let client = second.connect().await;
     let voters = "SELECT count(*) FROM phantom.replicas WHERE role = 'voter'";
     until(&client, voters, 3).await;
+    let done = "SELECT count(*) FROM phantom.moves WHERE state = 'done'";
+    until(&client, done, 2).await;
     client.batch_execute(FILL).await.expect("a filled table");
     let other = second.connect().await;
     let build = build_and_hold(&third, &other, "CREATE UNIQUE INDEX t_v ON t (v, id)").await;

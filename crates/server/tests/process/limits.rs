@@ -2,7 +2,7 @@
 //!
 //! Each statement here would go on for minutes, or for ever. Those that only compute are in `heavy`.
 
-use crate::node::{DEADLINE, Node, request_cancel, state};
+use crate::node::{Node, request_cancel, state};
 use std::time::{Duration, Instant};
 use tokio_postgres::Client;
 
@@ -148,7 +148,7 @@ async fn a_cancel_request_ends_every_statement() {
                 ended = &mut statement => break ended.expect_err(what),
                 () = tokio::time::sleep(Duration::from_millis(300)) => {}
             }
-            assert!(began.elapsed() < DEADLINE, "{what} goes on");
+            assert!(began.elapsed() < 3 * SOON, "{what} goes on");
             request_cancel(&cancel, node.sql).await;
         };
         assert_eq!(state(&error), "57014", "{what}: {error}");

@@ -43,6 +43,9 @@ async fn fill(client: &Client) {
         );
         at_last(async || client.execute(&rows, &[]).await).await;
     }
+    // Waits until the lease holder has stored them, and brings few of them into its cache.
+    let ends = "SELECT count(*) FROM t WHERE id IN (1000, 2000, 3000, 4000)";
+    assert_eq!(number(client, ends).await, 4);
 }
 
 /// The largest file of rows, once the node has written one.
@@ -93,12 +96,11 @@ async fn a_flipped_byte_at_the_lease_holder_or_a_follower_is_mended() {
     let (nodes, _) = three(&places).await;
     let client = nodes[2].connect().await;
     fill(&client).await;
-    let tables = places.each_ref().map(|place| table_of(place));
 
     // The lease holder: who reads is answered by another.
     let holder = number(&client, "SELECT node FROM phantom.leases").await;
     let before = replica_on(&client, holder).await;
-    flip(&tables[holder as usize - 1]);
+    flip(&table_of(&places[holder as usize - 1]));
     assert_eq!(number(&client, RIGHT).await, ROWS);
     until_replaced(&client, holder, before).await;
     for node in &nodes {
@@ -112,7 +114,7 @@ async fn a_flipped_byte_at_the_lease_holder_or_a_follower_is_mended() {
     let mut others = (1..=3).filter(|node| ![now, holder].contains(node));
     let follower = others.next().expect("three nodes");
     let before = replica_on(&client, follower).await;
-    flip(&tables[follower as usize - 1]);
+    flip(&table_of(&places[follower as usize - 1]));
     let update = "UPDATE t SET v = 'short'";
     at_last(async || client.execute(update, &[]).await).await;
     until_replaced(&client, follower, before).await;

@@ -76,6 +76,10 @@ impl Parts {
         true
     }
 
+    pub fn is_wanted(&self) -> bool {
+        !self.wanted.is_empty()
+    }
+
     /// The numbers of those to be resolved next: at most so many that follow each other in one index.
     pub fn next(&self, most: usize) -> Vec<u64> {
         let Some(first) = self.wanted.front().or(self.by_first.keys().next()) else {

@@ -304,6 +304,7 @@ impl Replica {
             if std::mem::replace(&mut open.is_decided, true) {
                 return Ok(());
             }
+            open.commit_ts = commit_ts;
             let (given, writes_catalog) = (open.at, open.writes_catalog);
             if let Some((parts, at)) = state.prepared.staged.get(&name).zip(commit_ts) {
                 // Its versions appear from now on.
@@ -505,7 +506,7 @@ impl Replica {
         }
         let (txn, spans) = (request.txn, &request.read_spans);
         if !spans.is_empty() {
-            if let Some(key) = state.prepared.meeting(spans) {
+            if let Some(key) = state.prepared.meeting(spans, request.read_at) {
                 return Err(Other::Prepared.error(&key).into());
             }
             if state.sequencer.remembers_since() > checked {

@@ -181,6 +181,16 @@ impl Replica {
         self.has_parts() || self.shared.locks.most_held() >= MANY_LOCKS
     }
 
+    /// Whether a statement waits for rows that are not resolved yet.
+    pub fn has_wanted_parts(&self) -> bool {
+        self.state
+            .lock()
+            .prepared
+            .staged
+            .values()
+            .any(|parts| parts.is_wanted())
+    }
+
     pub fn has_parts(&self) -> bool {
         !self.state.lock().prepared.staged.is_empty()
     }

@@ -77,3 +77,20 @@ fn a_writer_commits_after_the_reader_that_it_has_waited_for() {
 fn a_writer_commits_after_a_promise_that_has_run_out() {
     assert_eq!(prepared_at(&promising(), 1500), millis(1500));
 }
+
+#[test]
+fn a_commit_within_a_snapshot_is_no_conflict_while_it_is_being_applied() {
+    let replica = holder();
+    let at = prepared_at(&replica, 1300);
+    let conflicts = |read_at| {
+        replica
+            .state
+            .lock()
+            .prepared
+            .meeting(&[rows()], read_at)
+            .is_some()
+    };
+    assert!(conflicts(at));
+    assert!(replica.decide(TxnId(1), Some(at)).is_ok());
+    assert!(!conflicts(at) && conflicts(at.prev()));
+}

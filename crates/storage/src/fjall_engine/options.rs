@@ -6,7 +6,7 @@ use fjall::KeyspaceCreateOptions;
 use fjall::compaction::Leveled;
 use fjall::config::{
     BlockSizePolicy, BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry,
-    HashRatioPolicy, PinningPolicy, RestartIntervalPolicy,
+    HashRatioPolicy, PartitioningPolicy, PinningPolicy, RestartIntervalPolicy,
 };
 use std::sync::Arc;
 
@@ -32,8 +32,8 @@ const HISTORY_MEMTABLE_BYTES: u64 = 8 * MIB;
 const INTENTS_MEMTABLE_BYTES: u64 = 4 * MIB;
 const RAFT_MEMTABLE_BYTES: u64 = 8 * MIB;
 
-/// Of the tables that compactions write. Until one is finished, lsm-tree 3.1 keeps in memory the blocks from which its index
-/// has keys, uncompressed: with fjall's 64 MiB, rows that compress well took up to 430 MiB.
+/// Of the tables that compactions write, compressed. A quarter of fjall's: compactions are shorter, and the filter of one that
+/// is being written takes eight bytes a row.
 pub(super) const TABLE_BYTES: u64 = 16 * MIB;
 /// Tables in the first level from which it is compacted; the level below has room for as many full ones.
 pub(super) const L0_TABLES: u8 = 4;
@@ -93,13 +93,15 @@ impl FjallOptions {
         KeyspaceCreateOptions::default()
             .manual_journal_persist(true)
             .compaction_strategy(compaction())
+            // An index in one piece keeps a compaction's source blocks in memory until its table is finished: some hundred MiB
+            // (lsm-tree 3.1.10, `findings/lsm-tree-compaction-keeps-blocks.sh`).
+            .index_block_partitioning_policy(PartitioningPolicy::new([false, true]))
             .max_memtable_size(memtable_bytes * self.memtable_permille / 1000)
     }
 
     /// Point reads first: bloom filters on all levels (a new key is looked up before it is
-    /// inserted), filters and indexes always in memory: looking them up in the cache costs a tenth of
-    /// a get. They are about 2 % of the data, and from the third level down, which begins at some
-    /// gigabytes, they are cut in pieces of which only the directory stays.
+    /// inserted), always in memory, as are the directories of indexes. Filters take ten bits a row; those
+    /// written for the third level or below are cut in pieces of which only the directory stays.
     ///
     /// Only flushed memtables are not compressed. Sorted batches count as the second level, and a load waits for the disk.
     pub(super) fn data(&self) -> KeyspaceCreateOptions {
