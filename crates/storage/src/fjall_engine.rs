@@ -109,6 +109,26 @@ struct Syncer {
     file: File,
 }
 
+impl Syncer {
+    /// fjall may have gone on to a newer journal; it synced the older ones before. After many writes without a sync it may
+    /// have removed the next one again, and then this one before that.
+    fn follow_journal(&mut self, store: &Path) -> Result<()> {
+        let exists = |journal: u64| {
+            let path = store.join(format!("{journal}.jnl"));
+            match rustix::fs::access(&path, rustix::fs::Access::EXISTS) {
+                Err(rustix::io::Errno::NOENT) => Ok(false),
+                found => found
+                    .map(|()| true)
+                    .map_err(|error| io(&path, error.into())),
+            }
+        };
+        if exists(self.journal + 1)? || !exists(self.journal)? {
+            (self.journal, self.file) = newest_journal(store)?;
+        }
+        Ok(())
+    }
+}
+
 impl FjallEngine {
     /// Opens the store in `folder`, making both if need be.
     pub fn open(folder: impl AsRef<Path>, options: FjallOptions) -> Result<Self> {
@@ -472,18 +492,9 @@ impl Engine for FjallEngine {
                 });
             }
         }
-        // fjall may have gone on to a newer journal; it synced the older one before.
-        loop {
-            let path = self.store.join(format!("{}.jnl", syncer.journal + 1));
-            if !path
-                .try_exists()
-                .map_err(|error| self.fail(io(&path, error)))?
-            {
-                break;
-            }
-            syncer.file = File::open(&path).map_err(|error| self.fail(io(&path, error)))?;
-            syncer.journal += 1;
-        }
+        syncer
+            .follow_journal(&self.store)
+            .map_err(|error| self.fail(error))?;
         // After a failed fsync the kernel may have dropped the pages: never try again.
         syncer
             .file

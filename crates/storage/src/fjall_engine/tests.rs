@@ -343,3 +343,18 @@ fn tables_of_deleted_rows_are_freed_and_no_row_comes_back() {
         1
     );
 }
+
+#[test]
+fn syncs_follow_the_journal_also_over_one_that_came_and_went() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = FjallEngine::open(folder.path(), small()).unwrap();
+    let mut syncer = engine.syncer.lock();
+    for (journals, newest) in [(&[0][..], 0), (&[0, 1], 1), (&[3], 3), (&[5, 6], 6)] {
+        let store = tempfile::tempdir().unwrap();
+        for journal in journals {
+            File::create(store.path().join(format!("{journal}.jnl"))).unwrap();
+        }
+        syncer.follow_journal(store.path()).unwrap();
+        assert_eq!(syncer.journal, newest);
+    }
+}
