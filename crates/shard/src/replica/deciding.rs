@@ -21,6 +21,9 @@ use types::{Error, SqlState, Timestamp};
 /// A prepare that took longer on its way is refused: who asked for the transaction meanwhile was told that it is
 /// aborted, and that is not remembered for ever.
 const PREPARE_MILLIS: u64 = 60_000;
+/// So much of the time that a prepare has waited counts as silence of its gateway, which may have been lost meanwhile. One that
+/// lives says so in the time that is left.
+const SILENT_MILLIS: u64 = 500;
 /// How long it is remembered that a transaction was refused.
 const REFUSED_MILLIS: u64 = 10 * PREPARE_MILLIS;
 
@@ -90,13 +93,22 @@ impl Replica {
         lease: LeaseId,
         prepare: Prepare,
         begun: Timestamp,
-        open: Open,
+        mut open: Open,
     ) -> Result<(), Failure> {
         let (name, at) = (prepare.name, prepare.at);
         let late = begun.plus_millis(PREPARE_MILLIS) < self.shared.time.peek();
         if late || state.prepared.known(name) != Known::Nothing {
             return Err(given_up().into());
         }
+        let waited = self
+            .shared
+            .time
+            .peek()
+            .millis()
+            .saturating_sub(begun.millis());
+        open.since_nanos = open
+            .since_nanos
+            .saturating_sub(waited.min(SILENT_MILLIS) * 1_000_000);
         let keys = prepare.writes.iter().map(|(key, _)| key);
         state.table_changes.note(keys, at);
         if prepare.writes.is_empty() {

@@ -150,6 +150,6 @@ fn a_replica_whose_lease_has_run_out_does_not_acknowledge_an_outcome() {
 fn a_frozen_shard_keeps_its_generation() {
     let replica = holder();
     assert!(replica.begin_renounce(1).is_ok());
-    replica.begin_freeze(1, 0).expect("it is not in use");
+    assert!(replica.begin_freeze(1, 0).is_ok());
     assert!(replica.begin_renounce(1).is_err());
 }
