@@ -203,6 +203,27 @@ async fn a_failed_sync_stops_the_store_but_not_reads() {
 }
 
 #[tokio::test]
+async fn a_store_stops_though_it_has_no_room_to_apply_a_commit() {
+    let disk = SimDisk::new();
+    let (store, c) = open(&disk);
+    // Enough for the log's entry alone.
+    disk.set_faults(|faults| faults.full_after_bytes = Some(150_000));
+    let mut txn = c.begin(Isolation::ReadCommitted, false);
+    txn.lock(b"a", LockMode::Update, FOREVER).await.unwrap();
+    txn.put("a", vec![b'x'; 100_000]).unwrap();
+    let commit = txn.commit();
+    let stopped = tokio::time::timeout(Duration::from_secs(60), store.shutdown());
+    stopped.await.expect("it stops");
+    assert_eq!(
+        commit.await.unwrap_err().state,
+        SqlState::STATEMENT_COMPLETION_UNKNOWN
+    );
+    disk.set_faults(|faults| faults.full_after_bytes = None);
+    let (_store, c) = open(&disk);
+    assert!(get(&c, "a").await.is_some());
+}
+
+#[tokio::test]
 async fn a_full_disk_refuses_commits_until_there_is_space() {
     let disk = SimDisk::new();
     let (store, c) = open(&disk);

@@ -26,7 +26,8 @@ pub(crate) async fn run(mut writer: LogWriter, registry: Arc<Registry>) {
             let work = registry.inbox.take_work();
             turned = turn(&mut writer, work, &registry).await;
         }
-        if turned == Turned::Failed {
+        // Still blocked: the store closes on a full disk, and its next start applies what is left.
+        if turned != Turned::Done {
             break;
         }
     }
