@@ -14,6 +14,7 @@
 //! | an enum | Timestamp(µs, the type as text): the labels' positions |
 //! | json | LargeUtf8 |
 //! | jsonb | LargeBinary, the stored canonical form |
+//! | records | LargeBinary too, see [`types::described`] |
 //! | oid, reg* | UInt32 |
 //! | T[] | List(T); of an enum, see `query::enum_lists` |
 //! | unknown | Utf8; bare NULL is Null |
@@ -37,7 +38,7 @@ use datafusion::arrow::datatypes::{
 use datafusion::scalar::ScalarValue;
 use num_bigint::BigInt;
 use std::sync::Arc;
-use types::{Datum, EnumType, Error, Interval, Jsonb, Numeric, Result, SqlState, SqlType};
+use types::{Datum, EnumType, Error, Interval, Numeric, Result, SqlState, SqlType};
 
 /// Field metadata key whose value is the [`types::SqlType`] as JSON.
 pub const TYPE_KEY: &str = "phantom.type";
@@ -129,8 +130,7 @@ pub fn arrow_type(sql_type: &SqlType) -> DataType {
         | SqlType::Char(_)
         | SqlType::Name
         | SqlType::InternalChar
-        | SqlType::Unknown
-        | SqlType::Record => DataType::Utf8,
+        | SqlType::Unknown => DataType::Utf8,
         SqlType::Bytea => DataType::Binary,
         SqlType::Date => DataType::Date32,
         SqlType::Time(_) => DataType::Time64(TimeUnit::Microsecond),
@@ -143,7 +143,7 @@ pub fn arrow_type(sql_type: &SqlType) -> DataType {
             DataType::Timestamp(TimeUnit::Microsecond, Some(Arc::clone(own.written())))
         }
         SqlType::Json => DataType::LargeUtf8,
-        SqlType::Jsonb => DataType::LargeBinary,
+        SqlType::Jsonb | SqlType::Record | SqlType::Composite(_) => DataType::LargeBinary,
         SqlType::Oid
         | SqlType::Regclass
         | SqlType::Regtype
@@ -161,7 +161,7 @@ pub fn arrow_type(sql_type: &SqlType) -> DataType {
 /// A field of the type's Arrow form that remembers the SQL type.
 pub fn field(name: &str, sql_type: &SqlType, nullable: bool) -> Field {
     let plain = Field::new(name, arrow_type(sql_type), nullable);
-    if sql_type.user_type().is_some() {
+    if matches!(sql_type.without_array(), SqlType::Enum(_)) {
         // Its Arrow type says it all, and is long.
         return plain;
     }
@@ -292,8 +292,7 @@ pub fn datum_at(array: &dyn Array, row: usize, sql_type: &SqlType) -> Result<Dat
         | SqlType::Char(_)
         | SqlType::Name
         | SqlType::InternalChar
-        | SqlType::Unknown
-        | SqlType::Record => Datum::Text(text_at(array, row, sql_type)?.into()),
+        | SqlType::Unknown => Datum::Text(text_at(array, row, sql_type)?.into()),
         SqlType::Bytea => Datum::Bytea(bytes::Bytes::copy_from_slice(bytes_at(
             array, row, sql_type,
         )?)),
@@ -324,7 +323,9 @@ pub fn datum_at(array: &dyn Array, row: usize, sql_type: &SqlType) -> Result<Dat
             Datum::Enum(own.value_at(position)?)
         }
         SqlType::Json => Datum::Json(text_at(array, row, sql_type)?.into()),
-        SqlType::Jsonb => Datum::Jsonb(Jsonb::decode(bytes_at(array, row, sql_type)?)?),
+        SqlType::Jsonb | SqlType::Record | SqlType::Composite(_) => {
+            types::described::decode(bytes_at(array, row, sql_type)?)?
+        }
         SqlType::Oid
         | SqlType::Regclass
         | SqlType::Regtype
@@ -415,7 +416,12 @@ fn list_at(
     let elements = (0..items.len())
         .map(|i| datum_at(&items, i, element))
         .collect::<Result<Vec<_>>>()?;
-    let mut value = types::Array::from_elements(element.clone(), elements);
+    // `jsonb` may be a guess from the Arrow type, which it shares.
+    let element = match (element, elements.iter().find(|value| !value.is_null())) {
+        (SqlType::Jsonb, Some(first)) => crate::functions::operators::type_of_datum(first),
+        _ => element.clone(),
+    };
+    let mut value = types::Array::from_elements(element, elements);
     for dim in &mut value.dims {
         dim.lower_bound = lower_bound;
     }
@@ -527,8 +533,7 @@ pub fn array_from_datums<'a>(
         | SqlType::Char(_)
         | SqlType::Name
         | SqlType::InternalChar
-        | SqlType::Unknown
-        | SqlType::Record => {
+        | SqlType::Unknown => {
             let mut builder = StringBuilder::new();
             for datum in data {
                 match datum {
@@ -612,18 +617,17 @@ pub fn array_from_datums<'a>(
             }
             Arc::new(builder.finish())
         }
-        SqlType::Jsonb => {
+        SqlType::Jsonb | SqlType::Record | SqlType::Composite(_) => {
             let mut builder = LargeBinaryBuilder::new();
             let mut bytes = Vec::new();
             for datum in data {
                 match datum {
                     Datum::Null => builder.append_null(),
-                    Datum::Jsonb(v) => {
+                    value => {
                         bytes.clear();
-                        v.encode(&mut bytes);
+                        types::described::encode(value, &mut bytes)?;
                         builder.append_value(&bytes);
                     }
-                    other => return Err(misfit(other, sql_type)),
                 }
             }
             Arc::new(builder.finish())
@@ -791,7 +795,7 @@ mod tests {
         there_and_back(SqlType::Json, vec![Datum::Json("{ }".into())]);
         there_and_back(
             SqlType::Jsonb,
-            vec![Datum::Jsonb(Jsonb::Bool(true)), Datum::Null],
+            vec![Datum::Jsonb(types::Jsonb::Bool(true)), Datum::Null],
         );
         there_and_back(SqlType::Regclass, vec![Datum::Oid(16384)]);
     }

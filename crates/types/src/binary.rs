@@ -173,6 +173,7 @@ impl Datum {
                 }
                 return Ok(Datum::Jsonb(json::parse(utf8(r.0)?)?));
             }
+            SqlType::Composite(own) => read_record(&mut r, own)?,
             t if t.is_oid() => Datum::Oid(u32::from_be_bytes(r.fixed()?)),
             t if t.is_array() => {
                 let element = t.element_type().unwrap_or(SqlType::Unknown);
@@ -234,7 +235,21 @@ impl Datum {
                 out.push(JSONB_VERSION);
                 v.write_to(out);
             }
-            Datum::Array(v) => write_array(v, out),
+            Datum::Array(v) => match sql_type {
+                SqlType::Array(element)
+                    if v.element_type == SqlType::Jsonb || element.is_record() =>
+                {
+                    write_array(v, element, out)
+                }
+                _ => write_array(v, &v.element_type, out),
+            },
+            Datum::Record(v) => {
+                out.extend_from_slice(&(v.values.len() as i32).to_be_bytes());
+                for (_, sql_type, value) in v.fields() {
+                    out.extend_from_slice(&sql_type.oid().to_be_bytes());
+                    write_member(value, sql_type, out);
+                }
+            }
         }
     }
 }
@@ -396,37 +411,65 @@ fn read_array(r: &mut Reader<'_>, element_type: SqlType) -> Result<Array> {
     }
     let mut elements = Vec::with_capacity(product as usize);
     for _ in 0..product {
-        let len = r.i32()?;
-        if len == -1 {
-            elements.push(Datum::Null);
-            continue;
-        }
-        let len = usize::try_from(len).map_err(|_| insufficient())?;
-        elements.push(Datum::parse_binary(r.take(len)?, &element_type)?);
+        elements.push(read_member(r, &element_type)?);
     }
     Array::with_dims(element_type, dims, elements)
 }
 
-fn write_array(array: &Array, out: &mut Vec<u8>) {
+fn write_array(array: &Array, element_type: &SqlType, out: &mut Vec<u8>) {
     out.extend_from_slice(&(array.dims.len() as i32).to_be_bytes());
     let has_null = array.elements.iter().any(Datum::is_null);
     out.extend_from_slice(&i32::from(has_null).to_be_bytes());
-    out.extend_from_slice(&array.element_type.oid().to_be_bytes());
+    out.extend_from_slice(&element_type.oid().to_be_bytes());
     for dim in &array.dims {
         out.extend_from_slice(&dim.len.to_be_bytes());
         out.extend_from_slice(&dim.lower_bound.to_be_bytes());
     }
     for element in &array.elements {
-        if element.is_null() {
-            out.extend_from_slice(&(-1i32).to_be_bytes());
-            continue;
-        }
-        let place = out.len();
-        out.extend_from_slice(&[0; 4]);
-        element.write_binary(&array.element_type, out);
+        write_member(element, element_type, out);
+    }
+}
+
+/// An element or a field after its length, which is -1 for NULL.
+fn write_member(value: &Datum, sql_type: &SqlType, out: &mut Vec<u8>) {
+    let place = out.len();
+    out.extend_from_slice(&(-1i32).to_be_bytes());
+    if !value.is_null() {
+        value.write_binary(sql_type, out);
         let len = (out.len() - place - 4) as i32;
         out[place..place + 4].copy_from_slice(&len.to_be_bytes());
     }
+}
+
+fn read_member(r: &mut Reader<'_>, sql_type: &SqlType) -> Result<Datum> {
+    let len = r.i32()?;
+    if len == -1 {
+        return Ok(Datum::Null);
+    }
+    let len = usize::try_from(len).map_err(|_| insufficient())?;
+    Datum::parse_binary(r.take(len)?, sql_type)
+}
+
+fn read_record(r: &mut Reader<'_>, row_type: &crate::CompositeType) -> Result<Datum> {
+    let mismatch = |message: String| Err(Error::new(SqlState::DATATYPE_MISMATCH, message));
+    let (count, wanted) = (r.i32()?, row_type.fields().len());
+    if usize::try_from(count) != Ok(wanted) {
+        return mismatch(format!(
+            "wrong number of columns: {count}, expected {wanted}"
+        ));
+    }
+    let mut values = Vec::with_capacity(wanted);
+    for (sql_type, column) in row_type.field_types().zip(1..) {
+        let (sent, own) = (u32::from_be_bytes(r.fixed()?), sql_type.oid());
+        // Only the ids of built-in types are the same in all databases.
+        if sent != own && SqlType::from_oid(sent).is_some() && sql_type.user_type().is_none() {
+            return mismatch(format!(
+                "binary data has type {sent} instead of expected {own} in record column {column}"
+            ));
+        }
+        values.push(read_member(r, sql_type)?);
+    }
+    Ok(row_type.record(values))
 }
 
 #[cfg(test)]

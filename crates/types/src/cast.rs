@@ -29,6 +29,10 @@ pub fn can_cast(from: &SqlType, to: &SqlType) -> Option<CastContext> {
     if from.same_base(to) || matches!(from, T::Unknown) {
         return Some(Implicit);
     }
+    // Whether the fields fit is seen when they are converted.
+    if from.is_record() && to.is_record() {
+        return (from.same_base(&T::Record) || to.same_base(&T::Record)).then_some(Implicit);
+    }
     if matches!(to, T::Void | T::Record | T::Unknown) || matches!(from, T::Void) {
         return None;
     }
@@ -153,6 +157,8 @@ fn cast_value(
         }
         (Datum::Jsonb(value), _) => from_jsonb(value, datum_target(to), to, ctx),
         (Datum::Json(text), SqlType::Jsonb) => Ok(Datum::Jsonb(json::parse(text)?)),
+        (Datum::Record(record), SqlType::Composite(to)) => record.cast(to, context, ctx),
+        (Datum::Record(_), SqlType::Record) => Ok(datum),
         (Datum::Array(array), _) => cast_array(array, to, context, ctx),
         (Datum::Bool(v), SqlType::Int4) => Ok(Datum::Int4(i32::from(*v))),
         (Datum::Int4(v), SqlType::Bool) => Ok(Datum::Bool(*v != 0)),

@@ -67,6 +67,7 @@ impl Datum {
             (Datum::Json(a), Datum::Json(b)) => a.cmp(b),
             (Datum::Jsonb(a), Datum::Jsonb(b)) => a.cmp(b),
             (Datum::Array(a), Datum::Array(b)) => a.compare(b),
+            (Datum::Record(a), Datum::Record(b)) => a.compare(b),
             _ => match (self.as_number(), other.as_number()) {
                 (Some(a), Some(b)) => compare_numbers(a, b),
                 _ => self.rank().cmp(&other.rank()),
@@ -112,6 +113,7 @@ impl Datum {
             Datum::Uuid(v) => v.hash(state),
             Datum::Enum(v) => v.position().hash(state),
             Datum::Jsonb(v) => v.hash(state),
+            Datum::Record(v) => v.values.iter().for_each(|value| value.hash_into(state)),
             Datum::Array(v) => {
                 v.elements.len().hash(state);
                 for element in &v.elements {
@@ -142,7 +144,8 @@ impl Datum {
             Datum::Jsonb(_) => 10,
             Datum::Array(_) => 11,
             Datum::Enum(_) => 12,
-            Datum::Null => 13,
+            Datum::Record(_) => 13,
+            Datum::Null => u8::MAX,
         }
     }
 }

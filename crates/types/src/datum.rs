@@ -40,6 +40,7 @@ pub enum Datum {
     Jsonb(Jsonb),
     Enum(EnumValue),
     Array(Arc<crate::Array>),
+    Record(Arc<crate::Record>),
 }
 
 impl Datum {
@@ -78,6 +79,7 @@ impl Datum {
             Datum::Array(v) => {
                 HEAP_BYTES + v.elements.iter().map(Datum::memory_size).sum::<usize>()
             }
+            Datum::Record(v) => HEAP_BYTES + v.values.iter().map(Datum::memory_size).sum::<usize>(),
             _ => 0,
         };
         size_of::<Datum>() + heap

@@ -116,14 +116,7 @@ impl EnumType {
 
     /// The name as SQL has it.
     pub fn quoted_name(&self) -> String {
-        let name = self.name();
-        let plain = |(at, byte): (usize, u8)| {
-            byte.is_ascii_lowercase() || byte == b'_' || (at > 0 && byte.is_ascii_digit())
-        };
-        match name.bytes().enumerate().all(plain) {
-            true => name.to_string(),
-            false => format!("\"{}\"", name.replace('"', "\"\"")),
-        }
+        crate::sql_type::quoted(self.name())
     }
 
     /// In their order.

@@ -282,6 +282,13 @@ impl Jsonb {
             | Datum::Numeric(_) => number(datum.to_text(sql_type, ctx)),
             Datum::Json(text) => crate::json::parse(text)?,
             Datum::Jsonb(value) => value.clone(),
+            Datum::Record(record) => {
+                let mut members = Vec::with_capacity(record.values.len());
+                for (name, sql_type, value) in record.fields() {
+                    members.push((name.into(), Jsonb::from_datum(value, sql_type, ctx)?));
+                }
+                Jsonb::object(members)
+            }
             Datum::Array(array) => {
                 array_to_json(&array.dims, &mut array.elements.iter(), array, ctx)?
             }

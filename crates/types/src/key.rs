@@ -18,6 +18,7 @@
 //! | numeric | class, decimal exponent, pairs of digits without trailing zeros |
 //! | interval | its length by 30-day months |
 //! | arrays | marked elements, end mark, shape |
+//! | records | marked fields, end mark |
 //! | jsonb | PostgreSQL's order of kinds, counts before members |
 //!
 //! Values that are equal in SQL have one encoding (`1.0` and `1.00`, `1 mon` and `30 days`), so a key
@@ -235,6 +236,7 @@ fn encode_value(out: &mut Vec<u8>, datum: &Datum) {
         Datum::Uuid(v) => out.extend_from_slice(v),
         Datum::Jsonb(v) => encode_jsonb(out, v, true),
         Datum::Array(v) => encode_array(out, v),
+        Datum::Record(v) => encode_members(out, &v.values),
     }
 }
 
@@ -312,8 +314,8 @@ fn encode_numeric(out: &mut Vec<u8>, value: &Numeric) {
     }
 }
 
-fn encode_array(out: &mut Vec<u8>, array: &Array) {
-    for element in &array.elements {
+fn encode_members(out: &mut Vec<u8>, members: &[Datum]) {
+    for element in members {
         if element.is_null() {
             out.push(ARRAY_NULL);
         } else {
@@ -322,6 +324,10 @@ fn encode_array(out: &mut Vec<u8>, array: &Array) {
         }
     }
     out.push(ARRAY_END);
+}
+
+fn encode_array(out: &mut Vec<u8>, array: &Array) {
+    encode_members(out, &array.elements);
     out.push(array.dims.len() as u8);
     for dim in &array.dims {
         out.extend_from_slice(&dim.len.to_be_bytes());
@@ -520,6 +526,20 @@ fn decode_value(reader: &mut Reader<'_, '_>, sql_type: &SqlType) -> Result<Datum
                 return Err(malformed());
             }
             Datum::Array(Arc::new(decode_array(reader, element)?))
+        }
+        SqlType::Composite(own) => {
+            let mut values = Vec::with_capacity(own.fields().len());
+            for field in own.field_types() {
+                values.push(match reader.byte()? {
+                    ARRAY_VALUE => decode_value(reader, field)?,
+                    ARRAY_NULL => Datum::Null,
+                    _ => return Err(malformed()),
+                });
+            }
+            if reader.byte()? != ARRAY_END {
+                return Err(malformed());
+            }
+            own.record(values)
         }
         SqlType::Void | SqlType::Record => {
             return Err(Error::internal(format!(

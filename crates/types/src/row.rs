@@ -17,6 +17,7 @@
 //! types are stored alike.
 
 use crate::jsonb::Jsonb;
+use crate::record;
 use crate::stored::{self, take_array};
 use crate::{Array, Datum, Error, Interval, Numeric, Result, SqlState, SqlType};
 use bytes::Bytes;
@@ -538,6 +539,8 @@ fn encode_variable(datum: &Datum, sql_type: &SqlType, out: &mut Vec<u8>) -> Resu
         (Datum::Json(v), SqlType::Json) => out.extend_from_slice(v.as_bytes()),
         (Datum::Jsonb(v), SqlType::Jsonb) => v.encode(out),
         (Datum::Numeric(v), SqlType::Numeric(_)) => stored::encode_numeric(v, out),
+        (Datum::Record(v), SqlType::Composite(_)) => record::stored::encode(v, out)?,
+        (Datum::Record(v), SqlType::Record) => record::stored::encode_described(v, out)?,
         (Datum::Array(v), t) if t.is_array() => encode_array(v, t, out)?,
         _ => return Err(mismatch(datum, sql_type)),
     }
@@ -556,6 +559,8 @@ fn decode_variable(bytes: &[u8], sql_type: &SqlType) -> Result<Datum> {
         SqlType::Json => Datum::Json(text()?),
         SqlType::Jsonb => Datum::Jsonb(Jsonb::decode(bytes)?),
         SqlType::Numeric(_) => Datum::Numeric(stored::decode_numeric(bytes)?),
+        SqlType::Composite(own) => record::stored::decode(bytes, own)?,
+        SqlType::Record => record::stored::decode_described(bytes)?,
         t if t.is_array() => Datum::Array(Arc::new(decode_array(bytes, t)?)),
         _ => {
             return Err(Error::internal(format!(
@@ -563,6 +568,21 @@ fn decode_variable(bytes: &[u8], sql_type: &SqlType) -> Result<Datum> {
             )));
         }
     })
+}
+
+/// Appends an element or a field that is not NULL.
+pub(crate) fn encode_value(datum: &Datum, sql_type: &SqlType, out: &mut Vec<u8>) -> Result<()> {
+    match fixed_width(sql_type) {
+        Some(_) => encode_fixed(datum, sql_type, out),
+        None => encode_variable(datum, sql_type, out),
+    }
+}
+
+pub(crate) fn decode_value(mut bytes: &[u8], sql_type: &SqlType) -> Result<Datum> {
+    match fixed_width(sql_type) {
+        Some(_) => decode_fixed(&mut bytes, sql_type),
+        None => decode_variable(bytes, sql_type),
+    }
 }
 
 /// Element length that stands for NULL.
@@ -583,11 +603,7 @@ fn encode_array(array: &Array, sql_type: &SqlType, out: &mut Vec<u8>) -> Result<
         if element.is_null() {
             continue;
         }
-        if fixed_width(&element_type).is_some() {
-            encode_fixed(element, &element_type, out)?;
-        } else {
-            encode_variable(element, &element_type, out)?;
-        }
+        encode_value(element, &element_type, out)?;
         let len = u32::try_from(out.len() - place - 4)
             .map_err(|_| Error::internal("array element is too long"))?;
         out[place..place + 4].copy_from_slice(&len.to_le_bytes());
@@ -627,12 +643,8 @@ fn decode_array(mut bytes: &[u8], sql_type: &SqlType) -> Result<Array> {
             elements.push(Datum::Null);
             continue;
         }
-        let mut raw = stored::take(&mut bytes, len as usize)?;
-        elements.push(if fixed_width(&element_type).is_some() {
-            decode_fixed(&mut raw, &element_type)?
-        } else {
-            decode_variable(raw, &element_type)?
-        });
+        let raw = stored::take(&mut bytes, len as usize)?;
+        elements.push(decode_value(raw, &element_type)?);
     }
     Ok(Array {
         element_type,

@@ -1,6 +1,6 @@
 //! SQL types and their PostgreSQL object ids.
 
-use crate::EnumType;
+use crate::{CompositeType, EnumType};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -53,6 +53,8 @@ pub enum SqlType {
     Array(Box<SqlType>),
     /// A type that a user made, with its labels.
     Enum(EnumType),
+    /// A record whose fields are known.
+    Composite(CompositeType),
 }
 
 /// What `pg_type` says about one base type.
@@ -195,6 +197,8 @@ impl SqlType {
             SqlType::Record => facts(2249, 2287, "record", "record", -1, 'P', false),
             // Its name is asked for where names are.
             SqlType::Enum(own) => facts(own.oid(), own.array_oid(), "", "", 4, 'E', false),
+            SqlType::Composite(own) if own.is_anonymous() => SqlType::Record.facts(),
+            SqlType::Composite(own) => facts(own.oid(), own.array_oid(), "", "", -1, 'C', false),
             SqlType::Array(element) => {
                 let inner = element.facts();
                 Facts {
@@ -304,6 +308,7 @@ impl SqlType {
             SqlType::Interval(Some(digits)) => format!("interval({digits})"),
             SqlType::Array(element) => format!("{}[]", element.name()),
             SqlType::Enum(own) => own.quoted_name(),
+            SqlType::Composite(own) => quoted(own.name()),
             other => other.facts().display.into(),
         }
     }
@@ -313,6 +318,7 @@ impl SqlType {
         match self {
             SqlType::Array(element) => format!("{}[]", element.bare_name()),
             SqlType::Enum(own) => own.quoted_name(),
+            SqlType::Composite(own) => quoted(own.name()),
             other => other.facts().display.into(),
         }
     }
@@ -322,6 +328,7 @@ impl SqlType {
         match self {
             SqlType::Array(element) => format!("_{}", element.internal_name()),
             SqlType::Enum(own) => own.name().to_string(),
+            SqlType::Composite(own) => own.name().to_string(),
             other => other.facts().name.into(),
         }
     }
@@ -395,6 +402,28 @@ impl SqlType {
         )
     }
 
+    /// A type whose values are `Datum::Record`.
+    pub fn is_record(&self) -> bool {
+        matches!(self, SqlType::Record | SqlType::Composite(_))
+    }
+
+    /// The type itself, or that of its elements.
+    pub fn without_array(&self) -> &SqlType {
+        match self {
+            SqlType::Array(element) => element.without_array(),
+            other => other,
+        }
+    }
+
+    /// Whether the type with this object id is this one, or that of its elements or fields at any depth.
+    pub fn contains(&self, oid: u32) -> bool {
+        match self.without_array() {
+            own if own.oid() == oid => true,
+            SqlType::Composite(own) => own.field_types().any(|field| field.contains(oid)),
+            _ => false,
+        }
+    }
+
     /// The element type of an array.
     pub fn element_type(&self) -> Option<SqlType> {
         match self {
@@ -409,6 +438,7 @@ impl SqlType {
     pub fn user_type(&self) -> Option<u32> {
         match self {
             SqlType::Enum(own) => Some(own.oid()),
+            SqlType::Composite(own) if !own.is_anonymous() => Some(own.oid()),
             SqlType::Array(element) => element.user_type(),
             _ => None,
         }
@@ -419,10 +449,11 @@ impl SqlType {
         self.oid() == other.oid()
     }
 
-    /// Whether values of the type can be ordered (`json` and `record` cannot).
+    /// Whether values of the type can be ordered (`json` cannot).
     pub fn is_orderable(&self) -> bool {
         match self {
-            SqlType::Json | SqlType::Void | SqlType::Record => false,
+            SqlType::Json | SqlType::Void => false,
+            SqlType::Composite(own) => own.field_types().all(SqlType::is_orderable),
             SqlType::Array(element) => element.is_orderable(),
             _ => true,
         }
@@ -432,5 +463,16 @@ impl SqlType {
 impl fmt::Display for SqlType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name())
+    }
+}
+
+/// A type's name as SQL has it.
+pub(crate) fn quoted(name: &str) -> String {
+    let plain = |(at, byte): (usize, u8)| {
+        byte.is_ascii_lowercase() || byte == b'_' || (at > 0 && byte.is_ascii_digit())
+    };
+    match name.bytes().enumerate().all(plain) {
+        true => name.to_string(),
+        false => format!("\"{}\"", name.replace('"', "\"\"")),
     }
 }

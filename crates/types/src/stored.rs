@@ -97,3 +97,19 @@ pub(crate) fn decode_numeric(mut bytes: &[u8]) -> Result<Numeric> {
         _ => return Err(Error::corrupt("stored numeric has an unknown kind")),
     })
 }
+
+/// Bytes after their number.
+pub(crate) fn put_counted(bytes: &[u8], out: &mut Vec<u8>) {
+    put_varint(bytes.len() as u64, out);
+    out.extend_from_slice(bytes);
+}
+
+pub(crate) fn take_counted<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8]> {
+    let len = take_varint(bytes)?;
+    take(bytes, len as usize)
+}
+
+pub(crate) fn take_text<'a>(bytes: &mut &'a [u8]) -> Result<&'a str> {
+    std::str::from_utf8(take_counted(bytes)?)
+        .map_err(|_| Error::corrupt("stored text is not valid UTF-8"))
+}

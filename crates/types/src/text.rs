@@ -107,6 +107,13 @@ impl Datum {
             }
             SqlType::Jsonb => Datum::Jsonb(json::parse(text)?),
             SqlType::Enum(own) => Datum::Enum(own.value(text)?),
+            SqlType::Composite(own) => crate::record::text::parse(text, own, ctx)?,
+            SqlType::Record => {
+                return Err(Error::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "input of anonymous composite types is not implemented",
+                ));
+            }
             t if t.is_oid() => Datum::Oid(read_oid(text)?),
             SqlType::Int2Vector | SqlType::OidVector => {
                 Datum::Array(Arc::new(array_text::parse_vector(text, sql_type, ctx)?))
@@ -161,6 +168,7 @@ impl Datum {
             Datum::Uuid(v) => write_uuid(v, out),
             Datum::Enum(v) => out.extend_from_slice(v.label().as_bytes()),
             Datum::Jsonb(v) => v.write_to(out),
+            Datum::Record(v) => crate::record::text::write(v, ctx, out),
             Datum::Array(v) => match sql_type {
                 SqlType::Int2Vector | SqlType::OidVector => array_text::write_vector(v, ctx, out),
                 _ => array_text::write_array(v, ctx, out),

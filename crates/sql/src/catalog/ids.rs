@@ -74,6 +74,9 @@ impl IdAllocator {
         let (next, end) = advance(&self.coordinator, counter, |found| {
             let next = found.map_or(first, u32::from_be_bytes);
             let end = next.checked_add(BLOCK).ok_or_else(used_up)?;
+            if matches!(counter, Counter::Objects) && end > super::row_types::DERIVED_ID_STEP {
+                return Err(used_up());
+            }
             Ok(((next, end), end.to_be_bytes()))
         })
         .await?;

@@ -8,6 +8,7 @@ pub mod descriptor;
 pub mod ids;
 pub(crate) mod named_types;
 mod relation_names;
+pub mod row_types;
 pub mod sequences;
 pub mod sharding;
 pub mod shared;

@@ -22,18 +22,19 @@ impl Catalog {
             .find(|named| named.schema == schema && named.name == name)
     }
 
-    /// Finds a type that a user made by an optionally qualified name along the search path.
+    /// Finds a type that a user made, or a row type, by an optionally qualified name along the search path.
     pub fn resolve_type(
         &self,
         database: ObjectId,
         search_path: &[String],
         schema: Option<&str>,
         name: &str,
-    ) -> Option<&Arc<NamedType>> {
-        if self.types.is_empty() {
-            return None;
-        }
-        let within = |schema: &str| self.type_in(self.schema_by_name(database, schema)?.oid, name);
+    ) -> Option<Arc<NamedType>> {
+        let within = |schema: &str| {
+            let schema = self.schema_by_name(database, schema)?.oid;
+            let own = self.type_in(schema, name).cloned();
+            own.or_else(|| self.relation_in(schema, name)?.named_type())
+        };
         match schema {
             Some(schema) => within(schema),
             None => search_path.iter().find_map(|schema| within(schema)),
@@ -61,8 +62,11 @@ impl Catalog {
         if let Some(built_in) = SqlType::from_oid_typmod(oid, modifier) {
             return Some(built_in);
         }
-        if let Some(named) = self.types.get(&oid) {
+        if let Some(named) = self.any_type(oid) {
             return Some(named.sql_type.clone());
+        }
+        if let Some(element) = oid.checked_sub(super::row_types::DERIVED_ID_STEP) {
+            return Some(SqlType::array_of(self.any_type(element)?.sql_type.clone()));
         }
         let array = self
             .types
@@ -89,8 +93,8 @@ impl Catalog {
             SqlType::Array(element) if element.user_type().is_some() => {
                 format!("{}[]", self.shown_type(search_path, element))
             }
-            _ => match sql_type.user_type().and_then(|oid| self.named_type(oid)) {
-                Some(named) => self.type_name(search_path, named),
+            _ => match sql_type.user_type().and_then(|oid| self.any_type(oid)) {
+                Some(named) => self.type_name(search_path, &named),
                 None => sql_type.name(),
             },
         }
@@ -132,8 +136,9 @@ impl Catalog {
         }
     }
 
-    fn renewed(&self, sql_type: &mut SqlType) {
-        if let Some(named) = sql_type.user_type().and_then(|oid| self.named_type(oid)) {
+    /// Brings a copy of a type up to date.
+    pub fn renewed(&self, sql_type: &mut SqlType) {
+        if let Some(named) = sql_type.user_type().and_then(|oid| self.any_type(oid)) {
             renew(sql_type, &named.sql_type);
         }
     }

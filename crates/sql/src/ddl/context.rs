@@ -329,7 +329,12 @@ impl DdlContext<'_> {
         let found = resolve(self)?;
         match found.user_type() {
             Some(oid) => {
-                self.refresh(oid, LockMode::KeyShare).await?;
+                // A row type is kept by its relation.
+                self.refresh(
+                    oid % crate::catalog::row_types::DERIVED_ID_STEP,
+                    LockMode::KeyShare,
+                )
+                .await?;
                 resolve(self)
             }
             None => Ok(found),

@@ -83,7 +83,7 @@ pub(super) async fn create_table_as(
         };
         let sql_type = match &column.sql_type {
             SqlType::Unknown => SqlType::Text,
-            SqlType::Void | SqlType::Record => {
+            pseudo if pseudo.without_array().category() == 'P' => {
                 return Err(Error::new(
                     SqlState::INVALID_TABLE_DEFINITION,
                     format!(

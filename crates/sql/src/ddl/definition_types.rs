@@ -23,7 +23,7 @@ pub(super) fn bound(d: &DdlContext<'_>, statement: &Statement) -> Option<Stateme
             | Statement::CreateIndex(_)
             | Statement::CreateView(_)
     );
-    if !keeps || d.catalog.named_types(d.database).next().is_none() {
+    if !keeps {
         return None;
     }
     let mut bound = statement.clone();

@@ -75,7 +75,14 @@ pub(super) fn require(d: &DdlContext<'_>, name: &ObjectName) -> Result<Arc<Named
         .catalog
         .resolve_type(d.database, path, schema.as_deref(), &own);
     if let Some(found) = found {
-        return Ok(Arc::clone(found));
+        if d.catalog.named_type(found.oid).is_none() {
+            return Err(Error::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("{own} is a table's row type"),
+            )
+            .hint("Use ALTER TABLE instead."));
+        }
+        return Ok(found);
     }
     Err(type_missing(&match schema {
         Some(schema) => format!("{schema}.{own}"),

@@ -141,6 +141,7 @@ reader!(timestamptz, TimestampTz, i64);
 reader!(interval, Interval, Interval);
 reader!(array, Array, Arc<Array>);
 reader!(jsonb, Jsonb, Jsonb);
+reader!(record, Record, Arc<types::Record>);
 
 pub(super) fn text(args: &[Datum], index: usize) -> Result<&str> {
     args.get(index)

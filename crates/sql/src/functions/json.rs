@@ -39,6 +39,7 @@ impl JsonWriter<'_> {
             Datum::Json(text) => self.out.extend_from_slice(text.as_bytes()),
             Datum::Null => self.out.extend_from_slice(b"null"),
             Datum::Array(array) => self.array(array)?,
+            Datum::Record(record) => self.record(record, ",")?,
             // Numbers keep their digits; only what JSON has no number for is a string.
             Datum::Int2(_)
             | Datum::Int4(_)
@@ -60,6 +61,20 @@ impl JsonWriter<'_> {
                     .write_to(&mut self.out);
             }
         }
+        Ok(())
+    }
+
+    pub fn record(&mut self, record: &types::Record, separator: &str) -> Result<()> {
+        self.out.push(b'{');
+        for (at, (name, _, value)) in record.fields().enumerate() {
+            if at > 0 {
+                self.out.extend_from_slice(separator.as_bytes());
+            }
+            types::json::write_string(name, &mut self.out);
+            self.out.push(b':');
+            self.value(value)?;
+        }
+        self.out.push(b'}');
         Ok(())
     }
 
@@ -115,7 +130,7 @@ pub(super) fn key_text(key: &Datum, format: &FormatContext) -> Result<String> {
             SqlState::INVALID_PARAMETER_VALUE,
             "argument of a JSON object's key must not be null",
         )),
-        Datum::Array(_) | Datum::Json(_) | Datum::Jsonb(_) => Err(invalid(
+        Datum::Record(_) | Datum::Array(_) | Datum::Json(_) | Datum::Jsonb(_) => Err(invalid(
             "key value must be scalar, not array, composite, or json",
         )),
         // `true`, not `t`.

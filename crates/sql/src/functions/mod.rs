@@ -23,6 +23,7 @@ mod kernels;
 mod math;
 pub mod operators;
 pub mod pattern;
+mod records;
 mod regexp;
 pub(crate) mod session;
 pub mod sets;
@@ -172,6 +173,7 @@ impl Registry {
         json::register(&mut registry);
         arrays::register(&mut registry);
         enums::register(&mut registry);
+        records::register(&mut registry);
         backends::register(&mut registry);
         session::register(&mut registry);
         sets::register(&mut registry);

@@ -4,7 +4,7 @@
 use super::define::*;
 use super::{Registry, Volatility};
 use std::sync::Arc;
-use types::{Array, Datum, Error, Jsonb, Result, SqlState, SqlType, json};
+use types::{Array, Datum, Error, Jsonb, Result, SqlType, json};
 
 /// The registry name of a set-returning function.
 pub fn set_function(name: &str) -> String {
@@ -87,19 +87,7 @@ pub(super) fn register(registry: &mut Registry) {
         let values = members.map(|(_, value)| json::written_text(value));
         Ok(text_array(values.collect::<Result<Vec<_>>>()?))
     });
-    d.strict("set _pg_expandarray(anyarray) record[]", |_, args| {
-        let all = array(args, 0)?;
-        let context = types::FormatContext::default();
-        let record = |(element, n): (&Datum, usize)| {
-            let shown = match element {
-                Datum::Null => String::new(),
-                element => element.to_text(&all.element_type, &context),
-            };
-            Datum::Text(format!("({shown},{n})").into())
-        };
-        let records = all.elements.iter().zip(1..).map(record);
-        Ok(rows(SqlType::Record, records))
-    });
+
     d.strict("set _pg_expandarray x(anyarray) anyarray", |_, args| {
         Ok(Datum::Array(array(args, 0)?))
     });
@@ -107,9 +95,7 @@ pub(super) fn register(registry: &mut Registry) {
         let numbers = (1..).map(Datum::Int4).take(array(args, 0)?.elements.len());
         Ok(rows(SqlType::Int4, numbers))
     });
-    d.strict("record x(record) int4", |_, args| record_field(args, 0));
-    d.strict("record n(record) int4", |_, args| record_field(args, 1));
-    record_columns(&mut d);
+
     for signature in [
         "set regexp_split_to_table(text, text) text[]",
         "set regexp_split_to_table(text, text, text) text[]",
@@ -131,103 +117,8 @@ pub(super) fn register(registry: &mut Registry) {
     });
 }
 
-/// Columns of `json_to_record` and `json_to_recordset` by their names, in a form that can be converted to their types.
-fn record_columns(d: &mut Definitions<'_>) {
-    d.strict("set record texts(jsonb, text) text[]", |_, args| {
-        Ok(text_array(fields(args, false)?.iter().map(field_text)))
-    });
-    d.strict("set recordset texts(jsonb, text) text[]", |_, args| {
-        Ok(text_array(fields(args, true)?.iter().map(field_text)))
-    });
-    d.strict("set record values(jsonb, text) jsonb[]", |_, args| {
-        let fields = fields(args, false)?.into_iter();
-        Ok(rows(SqlType::Jsonb, fields.map(document_or_null)))
-    });
-    d.strict("set recordset values(jsonb, text) jsonb[]", |_, args| {
-        let fields = fields(args, true)?.into_iter();
-        Ok(rows(SqlType::Jsonb, fields.map(document_or_null)))
-    });
-    d.strict("set record arrays(jsonb, text) text[]", |_, args| {
-        array_literals(args, false, Jsonb::as_text)
-    });
-    d.strict("set recordset arrays(jsonb, text) text[]", |_, args| {
-        array_literals(args, true, Jsonb::as_text)
-    });
-    d.strict(
-        "set record document arrays(jsonb, text) text[]",
-        |_, args| array_literals(args, false, |item| Some(item.to_string())),
-    );
-    d.strict(
-        "set recordset document arrays(jsonb, text) text[]",
-        |_, args| array_literals(args, true, |item| Some(item.to_string())),
-    );
-}
-
-/// A field of a document, or of each of its elements.
-fn fields(args: &[Datum], of_elements: bool) -> Result<Vec<Option<Jsonb>>> {
-    let (document, key) = (jsonb(args, 0)?, text(args, 1)?);
-    if !of_elements {
-        return Ok(vec![field_of("jsonb_to_record", &document, key)?.cloned()]);
-    }
-    let items = array_of("jsonb_to_recordset", &document)?.iter();
-    items
-        .map(|item| Ok(field_of("jsonb_to_recordset", item, key)?.cloned()))
-        .collect()
-}
-
-fn field_text(field: &Option<Jsonb>) -> Option<String> {
-    field.as_ref().and_then(Jsonb::as_text)
-}
-
-/// Fields that are arrays, as the text of SQL's arrays.
-fn array_literals(
-    args: &[Datum],
-    of_elements: bool,
-    shown: fn(&Jsonb) -> Option<String>,
-) -> Result<Datum> {
-    let format = types::FormatContext::default();
-    let mut literals = Vec::new();
-    for field in fields(args, of_elements)? {
-        literals.push(match field {
-            None | Some(Jsonb::Null) => None,
-            Some(Jsonb::String(text)) => Some(text.to_string()),
-            Some(Jsonb::Array(items)) => {
-                let array = Datum::Array(Arc::new(sql_array(&items, shown)?));
-                let ty = SqlType::Array(Box::new(SqlType::Text));
-                Some(array.to_text(&ty, &format))
-            }
-            Some(_) => return Err(malformed("expected JSON array")),
-        });
-    }
-    Ok(text_array(literals))
-}
-
-/// A JSON array as one of texts. If its first element is an array, it has another dimension.
-fn sql_array(items: &[Jsonb], shown: fn(&Jsonb) -> Option<String>) -> Result<Array> {
-    if !matches!(items.first(), Some(Jsonb::Array(_))) {
-        let texts = items.iter().map(|item| match item {
-            Jsonb::Null => Datum::Null,
-            item => shown(item).map_or(Datum::Null, |text| Datum::Text(text.into())),
-        });
-        return Ok(Array::from_elements(SqlType::Text, texts.collect()));
-    }
-    let mut parts = Vec::with_capacity(items.len());
-    for item in items {
-        match item {
-            Jsonb::Array(items) => parts.push(sql_array(items, shown)?),
-            _ => return Err(malformed("malformed JSON array")),
-        }
-    }
-    let parts: Vec<&Array> = parts.iter().collect();
-    Array::nest(SqlType::Text, &parts).map_err(|_| malformed("malformed JSON array"))
-}
-
-fn malformed(message: &str) -> Error {
-    Error::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
-}
-
 /// The elements of a `json` array as they are written.
-fn written_elements<'a>(function: &str, args: &'a [Datum]) -> Result<Vec<&'a str>> {
+pub(super) fn written_elements<'a>(function: &str, args: &'a [Datum]) -> Result<Vec<&'a str>> {
     let document = text(args, 0)?;
     match json::written_elements(document)? {
         Some(elements) => Ok(elements),
@@ -252,13 +143,6 @@ fn no_array(function: &str, is_object: bool) -> Error {
     invalid(format!("cannot call {function} on {kind}"))
 }
 
-fn array_of<'a>(function: &str, document: &'a Jsonb) -> Result<&'a [Jsonb]> {
-    match document {
-        Jsonb::Array(items) => Ok(items),
-        other => Err(no_array(function, matches!(other, Jsonb::Object(_)))),
-    }
-}
-
 fn members<'a>(function: &str, document: &'a Jsonb) -> Result<&'a [(Arc<str>, Jsonb)]> {
     match document {
         Jsonb::Object(members) => Ok(members),
@@ -267,31 +151,10 @@ fn members<'a>(function: &str, document: &'a Jsonb) -> Result<&'a [(Arc<str>, Js
     }
 }
 
-fn field_of<'a>(function: &str, document: &'a Jsonb, key: &str) -> Result<Option<&'a Jsonb>> {
-    let found = members(function, document)?
-        .iter()
-        .find(|(own, _)| own.as_ref() == key);
-    Ok(found.map(|(_, value)| value))
-}
-
-fn document_or_null(field: Option<Jsonb>) -> Datum {
-    field.map_or(Datum::Null, Datum::Jsonb)
-}
-
 fn rows(element: SqlType, items: impl Iterator<Item = Datum>) -> Datum {
     Datum::Array(Arc::new(Array::from_elements(element, items.collect())))
 }
 
 fn texts_of(items: &[Jsonb]) -> Datum {
     text_array(items.iter().map(Jsonb::as_text))
-}
-/// A field of a record of numbers, as `_pg_expandarray` gives them.
-fn record_field(args: &[Datum], at: usize) -> Result<Datum> {
-    let record = text(args, 0)?.trim_matches(['(', ')']);
-    let field = record.split(',').nth(at).unwrap_or_default();
-    if field.is_empty() {
-        return Ok(Datum::Null);
-    }
-    let number = field.parse().map(Datum::Int4);
-    number.map_err(|_| Error::unsupported("a field of this record"))
 }

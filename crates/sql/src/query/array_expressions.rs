@@ -104,14 +104,11 @@ impl Binder<'_> {
                         "jsonb subscript does not support slices",
                     ));
                 }
-                ast::AccessExpr::Dot(ast::Expr::Identifier(field))
-                    if value.ty == SqlType::Record =>
-                {
-                    self.field_of_record(value, &fold(field))?
+                ast::AccessExpr::Dot(ast::Expr::Identifier(field)) => {
+                    self.field(value, &fold(field))?
                 }
-                ast::AccessExpr::Dot(_) => {
-                    return Err(Error::unsupported("field of a composite value"));
-                }
+                // Outside of a list, `(r).*` is the record.
+                ast::AccessExpr::Dot(_) => value,
             };
         }
         Ok(value)
@@ -224,17 +221,6 @@ impl Binder<'_> {
         }
         self.set_returning(&format!("{name} {column}"), arguments, site)
             .map(Some)
-    }
-
-    /// The only records with fields are those of `_pg_expandarray`.
-    fn field_of_record(&mut self, record: Typed, field: &str) -> Result<Typed> {
-        if !columns_of("_pg_expandarray").contains(&field) {
-            return Err(Error::new(
-                SqlState::UNDEFINED_COLUMN,
-                format!("could not identify column \"{field}\" in record data type"),
-            ));
-        }
-        self.call(&format!("record {field}"), vec![record])
     }
 
     /// A name is an array of `"char"` that counts from zero.

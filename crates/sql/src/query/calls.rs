@@ -109,6 +109,9 @@ impl Binder<'_> {
             return self.function(&ordered, site);
         }
         let call = parts(function)?;
+        if call.name == "row" {
+            return self.row(&call.arguments, None, site);
+        }
         if function.over.is_some() {
             return self.window_call(function, &call, site);
         }
@@ -156,7 +159,7 @@ impl Binder<'_> {
     }
 
     /// Forms that look like functions and have rules of their own, then ordinary functions.
-    fn special_or_call(&mut self, name: &str, arguments: Vec<Typed>) -> Result<Typed> {
+    pub(super) fn special_or_call(&mut self, name: &str, arguments: Vec<Typed>) -> Result<Typed> {
         match name {
             "pg_sleep" if arguments.len() == 1 => {
                 self.saw_volatility(crate::functions::Volatility::Volatile);
@@ -217,6 +220,7 @@ impl Binder<'_> {
                 let arguments = bound.into_iter().map(|b| b.expr).collect();
                 Ok(Typed::new(call.call(arguments), ty))
             }
+            "json_populate_record" | "jsonb_populate_record" => self.populate(name, arguments),
             "enum_first" | "enum_last" | "enum_range" => self.enum_function(name, arguments),
             // Only here is the declared type known.
             "pg_typeof" if arguments.len() == 1 => {

@@ -78,6 +78,7 @@ fn is_relabelling(from: &SqlType, to: &SqlType) -> bool {
             matches!(from, SqlType::Text | SqlType::Varchar(_) | SqlType::Name)
         }
         _ if from.is_oid() && to.is_oid() => true,
+        (SqlType::Composite(_), SqlType::Record) => true,
         (SqlType::Interval(_), SqlType::Interval(None)) => true,
         _ if from.is_datetime() && to.typmod() == -1 => from.same_base(to),
         // A numeric that is too wide for a decimal is carried as one without bounds.
@@ -146,7 +147,7 @@ impl CastUdf {
     pub fn new(from: SqlType, to: SqlType, explicit: bool) -> Self {
         // The session's time zone and styles, the clock or the catalog take part in some conversions.
         let stable = |t: &SqlType| {
-            matches!(t, SqlType::TimestampTz(_)) || t.is_oid() || {
+            t.is_record() || matches!(t, SqlType::TimestampTz(_)) || t.is_oid() || {
                 matches!(t.element_type(), Some(SqlType::TimestampTz(_)))
             }
         };

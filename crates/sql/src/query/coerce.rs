@@ -1,5 +1,6 @@
 //! Which type may become which, and the type that several expressions share.
 
+use super::records::common_record;
 use types::{Error, Result, SqlState, SqlType};
 
 pub use types::cast::CastContext;
@@ -67,6 +68,9 @@ pub(crate) fn comparison_type(left: &SqlType, right: &SqlType) -> Option<SqlType
             T::Numeric(_) => T::Numeric(None),
             other => other.without_typmod(),
         },
+        _ if left.is_record() && right.is_record() => {
+            common_record(left, right).unwrap_or(T::Record)
+        }
         (T::Numeric(_), T::Numeric(_)) => wider_numeric(left, right),
         _ if left.same_base(right) => match left {
             T::Varchar(_) => T::Text,
@@ -144,6 +148,19 @@ pub fn common_type<'a>(
             continue;
         };
         if current == next {
+            continue;
+        }
+        let (a, b) = (current.without_array(), next.without_array());
+        if a.is_record()
+            && b.is_record()
+            && current.is_array() == next.is_array()
+            && let Some(common) = common_record(a, b)
+        {
+            chosen = Some(if next.is_array() {
+                SqlType::array_of(common)
+            } else {
+                common
+            });
             continue;
         }
         if current.same_base(next) {

@@ -198,29 +198,7 @@ fn build_array(_: &StatementContext, arguments: &[Datum]) -> Result<Datum> {
 
 /// A type whose values look like `value`.
 pub(super) fn type_of_value(value: &Datum) -> Option<SqlType> {
-    Some(match value {
-        Datum::Null => return None,
-        Datum::Bool(_) => SqlType::Bool,
-        Datum::Int2(_) => SqlType::Int2,
-        Datum::Int4(_) => SqlType::Int4,
-        Datum::Int8(_) => SqlType::Int8,
-        Datum::Oid(_) => SqlType::Oid,
-        Datum::Float4(_) => SqlType::Float4,
-        Datum::Float8(_) => SqlType::Float8,
-        Datum::Numeric(_) => SqlType::Numeric(None),
-        Datum::Text(_) => SqlType::Text,
-        Datum::Bytea(_) => SqlType::Bytea,
-        Datum::Date(_) => SqlType::Date,
-        Datum::Time(_) => SqlType::Time(None),
-        Datum::Timestamp(_) => SqlType::Timestamp(None),
-        Datum::TimestampTz(_) => SqlType::TimestampTz(None),
-        Datum::Interval(_) => SqlType::Interval(None),
-        Datum::Uuid(_) => SqlType::Uuid,
-        Datum::Enum(value) => SqlType::Enum(value.enum_type().clone()),
-        Datum::Json(_) => SqlType::Json,
-        Datum::Jsonb(_) => SqlType::Jsonb,
-        Datum::Array(array) => SqlType::Array(Box::new(array.element_type.clone())),
-    })
+    (!value.is_null()).then(|| crate::functions::operators::type_of_datum(value))
 }
 
 /// `ARRAY[a, b, …]`.

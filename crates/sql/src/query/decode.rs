@@ -76,7 +76,7 @@ impl ColumnDecoder {
             DataType::Binary => {
                 Builder::Bytes(BinaryBuilder::with_capacity(rows, rows * TEXT_GUESS))
             }
-            DataType::LargeBinary => {
+            DataType::LargeBinary if sql_type == SqlType::Jsonb => {
                 Builder::Jsonb(LargeBinaryBuilder::with_capacity(rows, rows * TEXT_GUESS))
             }
             DataType::BinaryView => Builder::Numeric(BinaryViewBuilder::with_capacity(rows)),

@@ -18,7 +18,7 @@ use types::SqlType;
 /// An array whose elements Unnest gives as values of their type.
 pub(super) fn to_unnest(array: Expr, sql_type: &SqlType) -> Expr {
     match sql_type {
-        SqlType::Array(element) if sql_type.user_type().is_some() => {
+        SqlType::Array(element) if matches!(sql_type.without_array(), SqlType::Enum(_)) => {
             // Never computed ahead: the constant would be shown.
             relabel(array, list_of_whole(element), Volatility::Volatile)
         }
@@ -28,7 +28,7 @@ pub(super) fn to_unnest(array: Expr, sql_type: &SqlType) -> Expr {
 
 /// An array that `array_agg` of DataFusion has made.
 pub(super) fn collected(array: Expr, sql_type: &SqlType) -> Expr {
-    match sql_type.is_array() && sql_type.user_type().is_some() {
+    match sql_type.is_array() && matches!(sql_type.without_array(), SqlType::Enum(_)) {
         true => relabel(array, arrow_type(sql_type), Volatility::Immutable),
         false => array,
     }

@@ -183,12 +183,10 @@ impl Binder<'_> {
             E::IsUnknown(inner) => self.truth_test(inner, site, Expr::IsUnknown),
             E::IsNotUnknown(inner) => self.truth_test(inner, site, Expr::IsNotUnknown),
             E::IsDistinctFrom(left, right) => {
-                let (left, right) = (self.expr(left, site)?, self.expr(right, site)?);
-                self.compare(left, Operator::IsDistinctFrom, right)
+                self.distinct_test(left, Operator::IsDistinctFrom, right, site)
             }
             E::IsNotDistinctFrom(left, right) => {
-                let (left, right) = (self.expr(left, site)?, self.expr(right, site)?);
-                self.compare(left, Operator::IsNotDistinctFrom, right)
+                self.distinct_test(left, Operator::IsNotDistinctFrom, right, site)
             }
             E::Between {
                 expr,
@@ -377,7 +375,8 @@ impl Binder<'_> {
                 }
                 self.settled_expr(expr, site)
             }
-            E::Tuple(_) => Err(Error::unsupported("a row value outside a comparison")),
+            E::Tuple(items) => self.row(&items.iter().collect::<Vec<_>>(), None, site),
+            E::QualifiedWildcard(name, _) => self.whole_row(super::records::starred(name, site)?),
             other => Err(Error::unsupported(format!("the expression {other}"))),
         }
     }
@@ -407,8 +406,8 @@ impl Binder<'_> {
         if let Some(found) = site.scope.scalar_row(name) {
             return Ok(found.value);
         }
-        if site.scope.find_relation(None, name).is_some() {
-            return Err(Error::unsupported("a whole row as a value"));
+        if let Some(relation) = site.scope.relation(None, name) {
+            return self.whole_row(relation);
         }
         if let Some(refusal) = super::missing::column(name) {
             return Err(refusal);
@@ -444,6 +443,11 @@ impl Binder<'_> {
     }
 
     pub fn cast(&mut self, inner: &ast::Expr, to: &SqlType, site: &Site<'_>) -> Result<Typed> {
+        if let SqlType::Composite(to) = to
+            && let Some(items) = super::predicates::row_items(unnested(inner))
+        {
+            return self.row(&items, Some(to), site);
+        }
         // ARRAY[] has a type only through its cast.
         if let (ast::Expr::Array(array), Some(element)) = (unnested(inner), to.element_type()) {
             let mut bound = Vec::new();

@@ -146,6 +146,14 @@ impl Binder<'_> {
         };
         let mut names = left_names.clone();
         names.append(right.names.clone())?;
+        for (at, relation) in names.relations.iter_mut().enumerate() {
+            let kept = if at < left_names.relations.len() {
+                JoinType::Left
+            } else {
+                JoinType::Right
+            };
+            relation.row.nullable |= kind != JoinType::Inner && kind != kept;
+        }
         let (conditions, names) = match constraint {
             ast::JoinConstraint::None if cross => (Vec::new(), names),
             ast::JoinConstraint::None => {

@@ -35,11 +35,11 @@ impl Binder<'_> {
             bound.push(self.expr(argument, &site)?);
         }
         let returns_set = super::set_functions::is_set_returning(name)
-            || super::set_functions::is_record_function(name);
+            || matches!(name, "json_to_recordset" | "jsonb_to_recordset");
         let mut values = match self.record_columns(name, &mut bound, alias)? {
             Some(values) => values,
             None if returns_set => self.set_columns(name, bound)?,
-            None => vec![(None, self.call(name, bound)?)],
+            None => vec![(None, self.special_or_call(name, bound)?)],
         };
         let keep = returns_set && left.is_some() && kind == JoinType::Left;
         if keep {
@@ -108,6 +108,14 @@ impl Binder<'_> {
                 .unnest_columns_with_options(sets, UnnestOptions::new().with_preserve_nulls(keep))
                 .map_err(from_datafusion)?;
         }
+        let has_records = columns
+            .iter()
+            .any(|(_, ty)| matches!(ty, SqlType::Composite(_)));
+        let first = if has_records { columns.len() } else { 0 };
+        let internal = |n: usize| internal(first + n);
+        if has_records {
+            builder = self.spread_records(builder, &mut columns, internal)?;
+        }
         let relation = TableReference::bare(qualifier.clone());
         if !uses_left {
             builder = builder.alias(relation.clone()).map_err(from_datafusion)?;
@@ -138,7 +146,11 @@ impl Binder<'_> {
             schema: None,
             columns,
             source: None,
-            scalar,
+            scalar: scalar && !has_records,
+            row: super::scope::WholeRow {
+                view: None,
+                nullable: has_records,
+            },
         })?;
         Ok(Factor {
             plan,
@@ -165,36 +177,46 @@ impl Binder<'_> {
                 "a column definition list is required for functions returning \"record\"",
             ));
         }
-        let document = arguments.remove(0);
-        let document = self.coerce(document, &SqlType::Jsonb, true)?;
-        let kind = match name.ends_with("set") {
-            true => "recordset",
-            false => "record",
-        };
-        let mut columns = Vec::with_capacity(definitions.len());
+        let mut fields = Vec::with_capacity(definitions.len());
         for definition in definitions {
-            let column = fold(&definition.name);
-            let Some(data_type) = &definition.data_type else {
-                continue;
-            };
-            let ty = self.planner.sql_type(data_type)?;
-            let is_document = |ty: &SqlType| matches!(ty, SqlType::Json | SqlType::Jsonb);
-            let what = match ty.element_type() {
-                Some(element) if is_document(&element) => "document arrays",
-                Some(_) => "arrays",
-                None if is_document(&ty) => "values",
-                None => "texts",
-            };
-            let key = Typed::new(
-                super::binder::literal(&Datum::Text(column.as_str().into()), &SqlType::Text)?,
-                SqlType::Text,
-            );
-            let function = crate::functions::sets::set_function(&format!("{kind} {what}"));
-            let found = self.call(&function, vec![document.clone(), key])?;
-            let found = self.coerce(found, &SqlType::Array(Box::new(ty)), true)?;
-            columns.push((Some(column), found));
+            if let Some(data_type) = &definition.data_type {
+                fields.push((fold(&definition.name), self.planner.sql_type(data_type)?));
+            }
         }
-        Ok(Some(columns))
+        let ty = SqlType::Composite(types::CompositeType::anonymous(fields));
+        let base = Typed::new(super::binder::literal(&Datum::Null, &ty)?, ty);
+        Ok(Some(vec![(
+            None,
+            self.populate(name, vec![base, arguments.remove(0)])?,
+        )]))
+    }
+
+    /// Replaces those of a function's columns that are records by their fields. They are the plan's last columns.
+    fn spread_records(
+        &mut self,
+        builder: LogicalPlanBuilder,
+        columns: &mut Vec<(String, SqlType)>,
+        internal: impl Fn(usize) -> String,
+    ) -> Result<LogicalPlanBuilder> {
+        let mut exprs: Vec<Expr> = builder
+            .schema()
+            .columns()
+            .into_iter()
+            .map(Expr::Column)
+            .collect();
+        let own = exprs.split_off(exprs.len() - columns.len());
+        for (expr, (name, ty)) in own.into_iter().zip(std::mem::take(columns)) {
+            let value = Typed::new(expr, ty);
+            let fields = match value.ty {
+                SqlType::Composite(_) => self.fields(&value)?,
+                _ => vec![(name, value)],
+            };
+            for (name, field) in fields {
+                exprs.push(field.expr.alias(internal(columns.len())));
+                columns.push((name, field.ty));
+            }
+        }
+        builder.project(exprs).map_err(from_datafusion)
     }
 }
 

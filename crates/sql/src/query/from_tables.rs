@@ -217,6 +217,7 @@ impl Binder<'_> {
             columns,
             source: table,
             scalar: false,
+            row: Default::default(),
         })?;
         Ok(Factor {
             plan,
@@ -240,7 +241,11 @@ impl Binder<'_> {
         rename(&mut bound.columns, &declared, &view.name)?;
         bound.columns.truncate(self.known_columns(view.oid));
         let shown = alias.map_or_else(|| view.name.clone(), |a| fold(&a.name));
-        self.derived(bound, &shown, alias, false)
+        let mut factor = self.derived(bound, &shown, alias, false)?;
+        for relation in &mut factor.names.relations {
+            relation.row.view = Some(Arc::clone(view));
+        }
+        Ok(factor)
     }
 
     pub(super) fn derived(
@@ -290,6 +295,7 @@ impl Binder<'_> {
             columns,
             source: None,
             scalar: false,
+            row: Default::default(),
         })?;
         Ok(Factor {
             plan,

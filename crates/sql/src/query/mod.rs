@@ -89,6 +89,7 @@ mod pool;
 pub(crate) mod predicates;
 pub mod provider;
 pub(crate) mod quantified;
+pub(crate) mod records;
 pub mod returned;
 mod returned_values;
 mod row_order;

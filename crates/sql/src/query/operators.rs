@@ -115,6 +115,9 @@ impl Binder<'_> {
         };
         let common = comparison_type(&left.ty, &right.ty)
             .ok_or_else(|| undefined_operator(&symbol(), Some(&left.ty), &right.ty))?;
+        if common == SqlType::Record {
+            super::records::check_comparable(&left.ty, &right.ty)?;
+        }
         let (left, right) = match common {
             SqlType::Char(_) => {
                 // Blanks at the end do not count, so both sides are padded to the longer one's length.

@@ -34,6 +34,14 @@ impl Binder<'_> {
                 format!("could not determine data type of parameter ${number}"),
             ));
         }
+        if value.ty.is_record() {
+            let test = if negated {
+                "record is not null"
+            } else {
+                "record is null"
+            };
+            return self.internal_call(test, vec![value], SqlType::Bool);
+        }
         let value = self.settle(value)?.expr;
         let expr = if negated {
             Expr::IsNotNull(Box::new(value))
@@ -262,7 +270,7 @@ fn like_symbol(negated: bool, case_insensitive: bool) -> &'static str {
 }
 
 /// The parts of `(a, b)` or `ROW(a)`.
-fn row_items(expr: &ast::Expr) -> Option<Vec<&ast::Expr>> {
+pub(super) fn row_items(expr: &ast::Expr) -> Option<Vec<&ast::Expr>> {
     match expr {
         ast::Expr::Tuple(items) => Some(items.iter().collect()),
         ast::Expr::Function(call) => arguments_of(call, "row"),

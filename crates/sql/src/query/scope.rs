@@ -52,6 +52,16 @@ pub(crate) struct Relation {
     pub source: Option<Arc<Table>>,
     /// A function that returns scalars: its name alone means its one column.
     pub scalar: bool,
+    pub row: WholeRow,
+}
+
+/// What a relation's row needs beside its columns to be one value.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct WholeRow {
+    /// The view whose type it has.
+    pub view: Option<Arc<crate::catalog::descriptor::View>>,
+    /// An outer join may find no row.
+    pub nullable: bool,
 }
 
 /// The names of one query level, with those of the enclosing levels behind `parent`.
@@ -132,6 +142,7 @@ impl<'p> Scope<'p> {
                         columns: vec![visible.clone()],
                         source: None,
                         scalar: false,
+                        row: WholeRow::default(),
                     }),
                 }
             }
@@ -143,6 +154,18 @@ impl<'p> Scope<'p> {
     pub fn find_relation(&self, schema: Option<&str>, name: &str) -> Option<&Relation> {
         self.relations.iter().find(|r| {
             r.alias == name && schema.is_none_or(|schema| r.schema.as_deref() == Some(schema))
+        })
+    }
+
+    /// Finds a relation here or outside; the columns of an outer one come back as outer references.
+    pub fn relation(&self, schema: Option<&str>, name: &str) -> Option<Relation> {
+        let mut levels = std::iter::successors(Some(self), |scope| scope.parent).enumerate();
+        levels.find_map(|(depth, scope)| {
+            let mut found = scope.find_relation(schema, name)?.clone();
+            for column in &mut found.columns {
+                *column = at_depth(column, depth);
+            }
+            Some(found)
         })
     }
 

@@ -2,7 +2,7 @@
 
 use super::binder::{Binder, unnested};
 use super::expressions::Site;
-use super::names::{fold, object_name, output_name};
+use super::names::{fold, output_name};
 use super::scope::{Scope, Typed};
 use datafusion::logical_expr::Expr;
 use sqlparser::ast;
@@ -38,6 +38,16 @@ impl Binder<'_> {
         for item in projection {
             match item {
                 ast::SelectItem::UnnamedExpr(expr) => {
+                    if let Some(fields) = self.expansion(expr, &site)? {
+                        items.extend(fields.into_iter().map(|(name, value)| Item {
+                            value,
+                            name,
+                            table: 0,
+                            attribute: 0,
+                            declared_modifier: true,
+                        }));
+                        continue;
+                    }
                     let name = output_name(expr);
                     items.push(self.item(expr, name, &site)?);
                 }
@@ -56,28 +66,9 @@ impl Binder<'_> {
                 ast::SelectItem::QualifiedWildcard(kind, options) => {
                     refuse_wildcard_options(options)?;
                     let ast::SelectItemQualifiedWildcardKind::ObjectName(name) = kind else {
-                        return Err(Error::unsupported("expansion of a composite value"));
+                        return Err(Error::unsupported(format!("the select item {item}")));
                     };
-                    let names = object_name(name);
-                    let (schema, relation) = match names.as_slice() {
-                        [relation] => (None, relation),
-                        [schema, relation] => (Some(schema.as_str()), relation),
-                        _ => return Err(Error::syntax("improper qualified name")),
-                    };
-                    let mut level = Some(scope);
-                    let mut found = None;
-                    if let Some(scope) = level.take() {
-                        found = scope.find_relation(schema, relation);
-                    }
-                    let found = found.ok_or_else(|| {
-                        Error::new(
-                            SqlState::UNDEFINED_TABLE,
-                            format!(
-                                "missing FROM-clause entry for table \"{}\"",
-                                names.join(".")
-                            ),
-                        )
-                    })?;
+                    let found = super::records::starred(name, &site)?;
                     items.extend(found.columns.iter().map(item_of));
                 }
                 other => return Err(Error::unsupported(format!("the select item {other}"))),

@@ -42,6 +42,8 @@ pub(crate) fn is_set_returning(name: &str) -> bool {
             | "jsonb_each_text"
             | "json_each"
             | "json_each_text"
+            | "json_populate_recordset"
+            | "jsonb_populate_recordset"
             | "jsonb_path_query"
             | "pg_options_to_table"
             | "pg_get_keywords"
@@ -84,6 +86,15 @@ impl Binder<'_> {
                 SqlState::FEATURE_NOT_SUPPORTED,
                 format!("set-returning functions are not allowed in {}", site.clause),
             ));
+        }
+        if !columns_of(name).is_empty() {
+            let mut fields = Vec::new();
+            for column in columns_of(name) {
+                let value =
+                    self.set_returning(&format!("{name} {column}"), arguments.clone(), site)?;
+                fields.push((column.to_string(), value));
+            }
+            return self.anonymous_record(fields);
         }
         let array = self.set_array(name, arguments)?;
         let element = array
@@ -163,7 +174,7 @@ impl Binder<'_> {
     pub fn set_array(&mut self, name: &str, mut arguments: Vec<Typed>) -> Result<Typed> {
         let types: Vec<SqlType> = arguments.iter().map(|a| a.ty.clone()).collect();
         match (name, types.len()) {
-            ("unnest", 1) => {
+            ("json_populate_recordset" | "jsonb_populate_recordset", _) => self.populate(name, arguments), ("unnest", 1) => {
                 let array = arguments.remove(0);
                 if array.ty.is_array() {
                     let expr = super::enum_lists::to_unnest(array.expr, &array.ty);

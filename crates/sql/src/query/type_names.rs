@@ -30,7 +30,7 @@ pub fn in_catalog(
     search_path: &[String],
 ) -> Result<SqlType> {
     sql_type_with(data_type, &|schema, name| match kept_id(name) {
-        Some(oid) => Some(catalog.named_type(oid)?.sql_type.clone()),
+        Some(oid) => Some(catalog.any_type(oid)?.sql_type.clone()),
         None => catalog.resolve_sql_type(database, search_path, schema, name),
     })
 }
@@ -185,11 +185,11 @@ pub fn shown(text: &str, catalog: &Catalog, search_path: &[String]) -> String {
         let after = &rest[at + KEPT.len()..];
         let digits = after.bytes().take_while(u8::is_ascii_digit).count();
         let oid = after[..digits].parse().ok();
-        let named = oid.and_then(|oid| catalog.named_type(oid));
+        let named = oid.and_then(|oid| catalog.any_type(oid));
         match (named, rest[..at].rfind('"')) {
             (Some(named), Some(open)) if after[digits..].starts_with('"') => {
                 out.push_str(&rest[..open]);
-                out.push_str(&catalog.type_name(search_path, named));
+                out.push_str(&catalog.type_name(search_path, &named));
                 rest = &after[digits + 1..];
             }
             _ => {

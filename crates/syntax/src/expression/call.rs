@@ -82,7 +82,9 @@ impl Parser<'_> {
 
     fn argument(&mut self) -> Result<FunctionArg> {
         if !self.at_named_argument() {
-            return Ok(FunctionArg::Unnamed(self.expression()?.into()));
+            return Ok(FunctionArg::Unnamed(FunctionArgExpr::Expr(
+                self.expression()?,
+            )));
         }
         let name = self.label()?;
         let operator = match self.eat(Symbol::Arrow) {
@@ -138,7 +140,9 @@ pub(super) fn function_of(name: &str, arguments: Vec<Expr>) -> Expr {
     let args = arguments.into_iter();
     let list = FunctionArgumentList {
         duplicate_treatment: None,
-        args: args.map(|arg| FunctionArg::Unnamed(arg.into())).collect(),
+        args: args
+            .map(|arg| FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)))
+            .collect(),
         clauses: Vec::new(),
     };
     Expr::Function(call_of(named(name), FunctionArguments::List(list)))

@@ -13,7 +13,7 @@ use sqlparser::ast::{
     DollarQuotedString, Expr, Ident, Interval, ObjectName, Query, SelectItem, SetExpr, Subscript,
     TypedString, Value, ValueWithSpan,
 };
-use types::{Error, Result};
+use types::Result;
 
 impl Parser<'_> {
     /// An operand without operators around it.
@@ -162,7 +162,9 @@ impl Parser<'_> {
             if self.eat(Symbol::LeftBracket) {
                 access_chain.push(AccessExpr::Subscript(self.subscript()?));
             } else if self.at(Symbol::Dot) && self.is(1, Symbol::Star) {
-                return Err(Error::unsupported("(…).*"));
+                self.next();
+                self.next();
+                access_chain.push(AccessExpr::Dot(Expr::Wildcard(AttachedToken::empty())));
             } else if self.eat(Symbol::Dot) {
                 access_chain.push(AccessExpr::Dot(Expr::Identifier(self.label()?)));
             } else if access_chain.is_empty() {

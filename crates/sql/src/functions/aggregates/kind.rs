@@ -137,7 +137,11 @@ fn json_array(rows: &[Arguments]) -> Result<Datum> {
         if at > 0 {
             writer.out.extend_from_slice(b", ");
         }
-        writer.value(&value(row, 0)?)?;
+        let element = value(row, 0)?;
+        if at > 0 && matches!(element, Datum::Record(_) | Datum::Array(_)) {
+            writer.out.extend_from_slice(b"\n ");
+        }
+        writer.value(&element)?;
     }
     writer.out.push(b']');
     Ok(writer.finish())

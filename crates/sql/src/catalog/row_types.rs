@@ -1,0 +1,74 @@
+//! The composite type that each table and view has under its own name.
+//!
+//! It has no descriptor. Its fields are the relation's columns, and its object ids follow from the relation's.
+
+use super::descriptor::{Column, NamedType, ObjectId, Table, View};
+use super::{Catalog, Relation};
+use std::sync::Arc;
+use types::{CompositeType, SqlType};
+
+/// All object ids that are handed out are below this. A row type's is one such step above its relation's, and that of its
+/// array two. They stay below 2³¹, as some drivers want.
+pub const DERIVED_ID_STEP: ObjectId = 500_000_000;
+
+/// The object id of a relation's row type.
+pub fn row_type_oid(relation: ObjectId) -> ObjectId {
+    relation + DERIVED_ID_STEP
+}
+
+/// The live ones of these columns as fields, with their attribute numbers.
+pub(crate) fn numbered(columns: &[Column]) -> impl Iterator<Item = (u16, (String, SqlType))> {
+    let live = (1..).zip(columns).filter(|(_, column)| !column.dropped);
+    live.map(|(number, column)| (number, (column.name.clone(), column.sql_type.clone())))
+}
+
+impl Table {
+    /// The type of its rows, without dropped columns.
+    pub fn row_type(&self) -> CompositeType {
+        let oid = row_type_oid(self.oid);
+        CompositeType::named(
+            oid,
+            oid + DERIVED_ID_STEP,
+            &self.name,
+            numbered(&self.columns),
+        )
+    }
+}
+
+impl View {
+    /// The type of its rows.
+    pub fn row_type(&self) -> CompositeType {
+        let (oid, fields) = (row_type_oid(self.oid), self.columns.iter().cloned());
+        CompositeType::named(oid, oid + DERIVED_ID_STEP, &self.name, (1..).zip(fields))
+    }
+}
+
+impl Relation {
+    /// The row type of a table or view, as if it had a descriptor.
+    pub fn named_type(&self) -> Option<Arc<NamedType>> {
+        let (database, schema, owner, own) = match self {
+            Relation::Table(t) => (t.database, t.schema, t.owner, t.row_type()),
+            Relation::View(v) => (v.database, v.schema, v.owner, v.row_type()),
+            _ => return None,
+        };
+        Some(Arc::new(NamedType {
+            oid: own.oid(),
+            database,
+            schema,
+            name: own.name().to_string(),
+            owner,
+            comment: None,
+            sql_type: SqlType::Composite(own),
+        }))
+    }
+}
+
+impl Catalog {
+    /// A type that a user made, or the row type of a table or view.
+    pub fn any_type(&self, oid: ObjectId) -> Option<Arc<NamedType>> {
+        match oid.checked_sub(DERIVED_ID_STEP) {
+            Some(relation) => self.relation(relation)?.named_type(),
+            None => self.named_type(oid).cloned(),
+        }
+    }
+}

@@ -1,0 +1,30 @@
+//! Values as bytes that say what type they have.
+//!
+//! Arrow has fewer types than SQL, and DataFusion keeps nothing of a column but its Arrow type. So `jsonb` shares its Arrow
+//! type with all types that have none of their own, and the first byte of a value tells them apart.
+
+use crate::{Datum, Error, Jsonb, Result, record};
+
+/// No stored `jsonb` begins with this.
+const RECORD: u8 = 0xff;
+
+/// Appends a value that is not NULL.
+pub fn encode(datum: &Datum, out: &mut Vec<u8>) -> Result<()> {
+    match datum {
+        Datum::Jsonb(value) => value.encode(out),
+        Datum::Record(value) => {
+            out.push(RECORD);
+            record::stored::encode_described(value, out)?;
+        }
+        other => return Err(Error::internal(format!("{other:?} has no described form"))),
+    }
+    Ok(())
+}
+
+/// Reads what [`encode`] wrote.
+pub fn decode(bytes: &[u8]) -> Result<Datum> {
+    match bytes {
+        [RECORD, rest @ ..] => record::stored::decode_described(rest),
+        _ => Jsonb::decode(bytes).map(Datum::Jsonb),
+    }
+}
