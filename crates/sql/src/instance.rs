@@ -85,6 +85,8 @@ pub struct Instance {
     pub plans: PlanCache,
     pub row_ids: Arc<RowIds>,
     pub(crate) jobs: Jobs,
+    /// The temporary schemas of this instance's sessions.
+    pub(crate) temporary_schemas: Mutex<std::collections::BTreeSet<u32>>,
     /// Set once by a node that belongs to a cluster.
     pub cluster: OnceLock<Arc<dyn ClusterStatus>>,
     /// The same.
@@ -145,6 +147,7 @@ impl Instance {
             plans: PlanCache::new(options.query_memory_bytes / 8),
             row_ids: Arc::new(RowIds::new(coordinator.clone())),
             jobs: Jobs::default(),
+            temporary_schemas: Mutex::default(),
             cluster: OnceLock::new(),
             cluster_actions: Arc::default(),
             max_connections: options.max_connections,
@@ -156,6 +159,7 @@ impl Instance {
         });
         instance.after_definition();
         instance.watch_jobs();
+        instance.watch_temporary_schemas();
         Ok(instance)
     }
 

@@ -30,6 +30,17 @@ pub enum Statement {
         /// `false`: WITH NO DATA.
         with_data: bool,
     },
+    CreateMaterializedView {
+        /// A CREATE VIEW that says so.
+        definition: Box<ast::Statement>,
+        with_data: bool,
+    },
+    /// REFRESH MATERIALIZED VIEW.
+    Refresh {
+        name: ast::ObjectName,
+        concurrently: bool,
+        with_data: bool,
+    },
     Copy(Box<CopyStatement>),
     Explain {
         analyze: bool,
@@ -232,6 +243,7 @@ impl Parser<'_> {
             K::Alter => Self::alter,
             K::Drop => Self::drop,
             K::Truncate => Self::truncate,
+            K::Refresh => Self::refresh,
             K::Comment => Self::comment,
             K::Grant => Self::grant,
             K::Revoke => Self::revoke,
@@ -252,7 +264,6 @@ const FOREIGN: &[&[K]] = &[
     &[K::Merge],
     &[K::Notify],
     &[K::Reassign, K::Owned],
-    &[K::Refresh, K::Materialized, K::View],
     &[K::Security, K::Label],
 ];
 

@@ -109,6 +109,15 @@ pub struct Table {
     /// UNLOGGED, as given; such tables are as durable as others.
     #[serde(default)]
     pub unlogged: bool,
+    /// Of a temporary table.
+    #[serde(default)]
+    pub on_commit: Option<OnCommit>,
+    /// The index of CLUSTER ON, to be shown; rows are always in the order of their primary key.
+    #[serde(default)]
+    pub clustered_on: Option<ObjectId>,
+    /// It is a materialized view: only REFRESH writes its rows.
+    #[serde(default)]
+    pub materialized: Option<Box<Materialized>>,
     /// DISABLE TRIGGER ALL: changes of its rows look at no foreign key, neither its own nor those that refer to it.
     #[serde(default)]
     pub triggers_disabled: bool,
@@ -131,6 +140,9 @@ pub struct Column {
     pub identity: Option<Identity>,
     /// SQL text of `GENERATED ALWAYS AS (…) STORED`.
     pub generated: Option<String>,
+    /// It says VIRTUAL. Its values are stored all the same: they are those that a reader would compute.
+    #[serde(default)]
+    pub is_virtual: bool,
     /// For rows stored before the column was added: its value in text format.
     pub missing: Option<String>,
     pub dropped: bool,
@@ -173,7 +185,7 @@ pub struct Index {
     /// failed.
     #[serde(default = "yes")]
     pub valid: bool,
-    /// Is maintained by writers; not any more once its build has failed.
+    /// Is maintained by writers; not any more once its build has failed, and never if its method has no entries here.
     #[serde(default = "yes")]
     pub ready: bool,
     /// ADD PRIMARY KEY is under way: writers put no NULL into its columns.
@@ -181,13 +193,31 @@ pub struct Index {
     pub becomes_primary: bool,
     /// SQL text of a partial index's predicate.
     pub predicate: Option<String>,
-    /// `btree`, as given.
+    /// The access method, as given: see `ddl/index_method.rs`.
     pub method: String,
+    #[serde(default)]
+    pub tuning: IndexTuning,
     /// Positions of INCLUDE columns; shown, not stored in the index.
     #[serde(default)]
     pub include: Vec<usize>,
     #[serde(default)]
     pub comment: Option<String>,
+}
+
+impl Index {
+    /// Has an entry for every row, so that rows can be looked for in it.
+    pub fn is_usable(&self) -> bool {
+        self.valid && self.ready
+    }
+}
+
+/// What is kept and shown of an index, and does not change its entries.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct IndexTuning {
+    /// Operator classes other than the default ones, as SQL, by the place of their column in the index.
+    pub classes: BTreeMap<usize, String>,
+    /// `WITH (…)`.
+    pub options: Vec<(String, String)>,
 }
 
 fn yes() -> bool {
@@ -266,6 +296,9 @@ pub struct View {
     /// Tables and views that the query names.
     #[serde(default)]
     pub depends_on: Vec<ObjectId>,
+    /// Those of them whose columns it selects because their primary key is in a GROUP BY.
+    #[serde(default)]
+    pub grouped_by_keys: Vec<ObjectId>,
     /// How many columns each of them had when the query was written, dropped ones included. It sees no later ones.
     #[serde(default)]
     pub known_columns: Vec<(ObjectId, usize)>,
@@ -273,6 +306,42 @@ pub struct View {
     /// By position.
     #[serde(default)]
     pub column_comments: BTreeMap<usize, String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OnCommit {
+    DeleteRows,
+    Drop,
+}
+
+/// What a materialized view has beside its table.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Materialized {
+    /// Its query. Names and owner are those of the table: [`Table::defining_view`].
+    pub view: View,
+    /// `false` after WITH NO DATA: it cannot be read.
+    pub populated: bool,
+}
+
+impl Table {
+    /// The view whose rows a materialized view stores.
+    pub fn defining_view(&self) -> Option<View> {
+        let columns = self
+            .columns
+            .iter()
+            .map(|column| (column.name.clone(), column.sql_type.clone()));
+        Some(View {
+            schema: self.schema,
+            name: self.name.clone(),
+            owner: self.owner,
+            columns: columns.collect(),
+            ..self.materialized.as_ref()?.view.clone()
+        })
+    }
+
+    pub fn is_populated(&self) -> bool {
+        self.materialized.as_ref().is_none_or(|it| it.populated)
+    }
 }
 
 impl View {
@@ -350,6 +419,7 @@ impl Column {
             default: None,
             identity: None,
             generated: None,
+            is_virtual: false,
             missing: None,
             dropped: false,
             owned_sequence: None,

@@ -13,6 +13,7 @@ pub mod sequences;
 pub mod sharding;
 pub mod shared;
 pub mod store;
+pub mod temporary;
 
 use descriptor::*;
 use relation_names::RelationNames;
@@ -31,6 +32,24 @@ pub enum Relation {
 }
 
 impl Relation {
+    pub fn schema(&self) -> ObjectId {
+        match self {
+            Relation::Table(table) | Relation::Index(table, _) => table.schema,
+            Relation::View(view) => view.schema,
+            Relation::Sequence(sequence) => sequence.schema,
+        }
+    }
+
+    /// What messages call it.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Relation::Table(table) => table.kind(),
+            Relation::View(_) => "view",
+            Relation::Sequence(_) => "sequence",
+            Relation::Index(..) => "index",
+        }
+    }
+
     pub fn oid(&self) -> ObjectId {
         match self {
             Relation::Table(t) => t.oid,
@@ -48,12 +67,16 @@ pub struct Catalog {
     schemas: BTreeMap<ObjectId, Arc<Schema>>,
     tables: BTreeMap<ObjectId, Arc<Table>>,
     views: BTreeMap<ObjectId, Arc<View>>,
+    /// The queries of materialized views, under the object ids of their tables.
+    materialized: BTreeMap<ObjectId, Arc<View>>,
     sequences: BTreeMap<ObjectId, Arc<Sequence>>,
     types: BTreeMap<ObjectId, Arc<NamedType>>,
     /// Indexes have a name and an object id of their own.
     relation_names: RelationNames,
     /// Index object id → its table's.
     index_tables: BTreeMap<ObjectId, ObjectId>,
+    /// The same for constraints.
+    constraint_tables: BTreeMap<ObjectId, ObjectId>,
     /// Referenced table → referencing tables.
     referencing: BTreeMap<ObjectId, Vec<ObjectId>>,
     newest: Timestamp,
@@ -110,6 +133,11 @@ impl Catalog {
                         from.push(table.oid);
                     }
                 }
+                self.constraint_tables
+                    .extend(table.constraint_oids().map(|oid| (oid, table.oid)));
+                if let Some(view) = table.defining_view() {
+                    self.materialized.insert(table.oid, Arc::new(view));
+                }
                 self.tables.insert(table.oid, Arc::new(table));
             }
         }
@@ -129,6 +157,10 @@ impl Catalog {
                 .release(sequence.schema, &sequence.name, oid);
         }
         if let Some(table) = self.tables.remove(&oid) {
+            self.materialized.remove(&oid);
+            for constraint in table.constraint_oids() {
+                self.constraint_tables.remove(&constraint);
+            }
             self.relation_names.release(table.schema, &table.name, oid);
             for (name, index) in table_index_names(&table) {
                 self.relation_names.release(table.schema, name, index);
@@ -237,7 +269,28 @@ impl Catalog {
         self.tables.values().filter(move |t| t.database == database)
     }
 
+    /// All stored queries that may depend on an object: those of views and of materialized views.
     pub fn views(&self, database: ObjectId) -> impl Iterator<Item = &Arc<View>> {
+        let materialized = self
+            .materialized
+            .values()
+            .filter(move |v| v.database == database);
+        self.plain_views(database).chain(materialized)
+    }
+
+    /// One of [`Catalog::views`].
+    pub fn stored_query(&self, oid: ObjectId) -> Option<&Arc<View>> {
+        self.view(oid).or_else(|| self.materialized.get(&oid))
+    }
+
+    /// Tables that are not materialized views.
+    pub fn plain_tables(&self, database: ObjectId) -> impl Iterator<Item = &Arc<Table>> {
+        self.tables(database)
+            .filter(|table| table.materialized.is_none())
+    }
+
+    /// Views that are not materialized.
+    pub fn plain_views(&self, database: ObjectId) -> impl Iterator<Item = &Arc<View>> {
         self.views.values().filter(move |v| v.database == database)
     }
 
@@ -261,6 +314,10 @@ impl Catalog {
         self.index_tables
             .get(&index)
             .and_then(|table| self.tables.get(table))
+    }
+
+    pub fn table_of_constraint(&self, constraint: ObjectId) -> Option<&Arc<Table>> {
+        self.table(*self.constraint_tables.get(&constraint)?)
     }
 
     pub fn relation_in(&self, schema: ObjectId, name: &str) -> Option<Relation> {
@@ -296,7 +353,10 @@ impl Catalog {
         name: &str,
     ) -> Option<Relation> {
         match schema {
-            Some(schema) => self.relation_in(self.schema_by_name(database, schema)?.oid, name),
+            Some(schema) => self.relation_in(
+                self.qualifying_schema(database, search_path, schema)?.oid,
+                name,
+            ),
             None => search_path.iter().find_map(|schema| {
                 self.relation_in(self.schema_by_name(database, schema)?.oid, name)
             }),
@@ -313,6 +373,12 @@ impl Catalog {
     ) -> Result<Relation> {
         self.resolve(database, search_path, schema, name)
             .ok_or_else(|| {
+                if schema.is_some_and(|schema| temporary::is_foreign(search_path, schema)) {
+                    return Error::new(
+                        SqlState::FEATURE_NOT_SUPPORTED,
+                        "cannot access temporary tables of other sessions",
+                    );
+                }
                 let shown = match schema {
                     Some(schema) => format!("{schema}.{name}"),
                     None => name.to_string(),
@@ -352,6 +418,14 @@ pub fn table_index_names(table: &Table) -> impl Iterator<Item = (&str, ObjectId)
 }
 
 impl Table {
+    /// What messages call it.
+    pub fn kind(&self) -> &'static str {
+        match self.materialized {
+            Some(_) => "materialized view",
+            None => "table",
+        }
+    }
+
     /// A constraint's name belongs to one of the table's keys, checks or foreign keys.
     pub fn has_constraint(&self, name: &str) -> bool {
         self.primary_key
@@ -363,6 +437,14 @@ impl Table {
                 .indexes
                 .iter()
                 .any(|index| index.constraint_oid.is_some() && index.name == name)
+    }
+
+    fn constraint_oids(&self) -> impl Iterator<Item = ObjectId> {
+        let primary = self.primary_key.iter().map(|key| key.constraint_oid);
+        primary
+            .chain(self.indexes.iter().filter_map(|index| index.constraint_oid))
+            .chain(self.checks.iter().map(|check| check.oid))
+            .chain(self.foreign_keys.iter().map(|key| key.oid))
     }
 
     /// Live columns with their positions.

@@ -31,7 +31,7 @@ impl Catalog {
         name: &str,
     ) -> Option<Arc<NamedType>> {
         let within = |schema: &str| {
-            let schema = self.schema_by_name(database, schema)?.oid;
+            let schema = self.qualifying_schema(database, search_path, schema)?.oid;
             let own = self.type_in(schema, name).cloned();
             own.or_else(|| self.relation_in(schema, name)?.named_type())
         };

@@ -70,6 +70,7 @@ mod tests {
             columns: Vec::new(),
             query: String::new(),
             depends_on: Vec::new(),
+            grouped_by_keys: Vec::new(),
             known_columns: Vec::new(),
             comment: None,
             column_comments: BTreeMap::new(),

@@ -12,6 +12,7 @@
 //! | 5 | namespace, name | the object id that has the name |
 //! | 6 | data id | what the table asks of its shards: [`sharding::TableRule`] |
 //! | 7 | job's id | the [`crate::jobs::Job`] as JSON |
+//! | 11 | a temporary schema's object id | empty: written again and again while its session lives |
 //!
 //! A name row is what keeps two transactions from making the same name: whoever creates, renames or
 //! drops an object locks its name row first and reads the newest version under the lock. In the same
@@ -38,6 +39,7 @@ const SEQUENCES: u32 = 3;
 const DROPPED_SPANS: u32 = key::DROPPED_TABLE_ID;
 const NAMES: u32 = 5;
 const JOBS: u32 = 7;
+const TEMPORARY_SCHEMAS: u32 = 11;
 
 /// Rows in one page when the catalog is read; bounds the memory of a page, not of the catalog.
 const PAGE_ROWS: usize = 1000;
@@ -78,6 +80,25 @@ pub fn sequence_key(oid: ObjectId, generation: u32) -> Vec<u8> {
 
 pub fn dropped_span_key(data_id: u32) -> Vec<u8> {
     key::dropped_span_key(data_id)
+}
+
+pub fn temporary_key(schema: ObjectId) -> Vec<u8> {
+    system_key(TEMPORARY_SCHEMAS, &schema.to_be_bytes())
+}
+
+/// The temporary schemas, each with the timestamp of its session's last sign of life.
+pub async fn temporary_schemas(
+    shards: &Arc<dyn Shards>,
+    at: Timestamp,
+) -> Result<Vec<(ObjectId, Timestamp)>> {
+    let mut found = Vec::new();
+    let span = span_of(&key::table_prefix(TEMPORARY_SCHEMAS));
+    for_each_row(shards, span, at, |key, _, written_at| {
+        found.push((described(key)?, written_at));
+        Ok(())
+    })
+    .await?;
+    Ok(found)
 }
 
 pub fn job_key(id: ObjectId) -> Vec<u8> {

@@ -137,15 +137,15 @@ async fn set_data_type(
             "cannot specify USING when altering type of generated column",
         ));
     }
-    let used_by_view = d
-        .catalog
-        .views(table.database)
-        .any(|view| view.depends_on.contains(&table.oid));
-    if used_by_view {
-        return Err(Error::unsupported(
-            "altering the type of a column of a table that a view uses",
+    if let Some(view) = super::view_text::views_of_column(d, table, position)?.first() {
+        return Err(Error::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "cannot alter type of a column used by a view or rule",
         )
-        .detail("Drop the view, alter the column, and create the view again."));
+        .detail(format!(
+            "rule _RETURN on view {} depends on column \"{}\"",
+            view.name, old.name
+        )));
     }
     let mut changed = (**table).clone();
     let column = &mut changed.columns[position];
@@ -248,7 +248,7 @@ fn check_foreign_keys(
     old: &SqlType,
     new: &SqlType,
 ) -> Result<()> {
-    if old.same_base(new) || (old.is_integer() && new.is_integer()) {
+    if super::constraints::keys_compare(old, new) {
         return Ok(());
     }
     let own = table

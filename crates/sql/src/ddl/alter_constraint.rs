@@ -1,10 +1,13 @@
 //! `ALTER TABLE … RENAME | VALIDATE | DROP CONSTRAINT`.
 
+use super::constraints::{self, Pending};
 use super::context::DdlContext;
 use super::drop::{drop_orphaned_foreign_keys, drop_secondary_index, drop_views_of_key};
+use super::names::ident;
 use super::{index, online, rewrite, rows};
 use crate::catalog::descriptor::*;
 use crate::catalog::store::NameKind;
+use sqlparser::ast;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use types::{Error, Result, SqlState};
@@ -143,4 +146,118 @@ fn no_constraint(table: &Table, name: &str, what: &str) -> Error {
         ),
     };
     Error::new(SqlState::UNDEFINED_OBJECT, message)
+}
+
+/// `ADD PRIMARY KEY | UNIQUE USING INDEX`.
+pub(super) async fn constraint_of_index(
+    d: &mut DdlContext<'_>,
+    table: &Arc<Table>,
+    using: &ast::ConstraintUsingIndex,
+    primary: bool,
+) -> Result<()> {
+    let name = ident(&using.index_name);
+    let at = table
+        .indexes
+        .iter()
+        .position(|index| index.name == name)
+        .ok_or_else(|| {
+            Error::new(
+                SqlState::UNDEFINED_OBJECT,
+                format!("index \"{name}\" does not exist"),
+            )
+        })?;
+    let index = &table.indexes[at];
+    let positions = key_of_index(index)?;
+    if constraints::deferral(using.characteristics.as_ref()).0 {
+        return Err(Error::unsupported("USING INDEX … DEFERRABLE"));
+    }
+    let given = using.name.as_ref().unwrap_or(&using.index_name);
+    let new = ident(given);
+    if new != name {
+        d.notice(format!(
+            "ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index \"{name}\" to \"{new}\""
+        ));
+    }
+    let mut changed = (**table).clone();
+    if !primary {
+        if new != name {
+            d.rename_relation(table.schema, &name, &new, index.oid)
+                .await?;
+        }
+        changed.indexes[at].name = new;
+        changed.indexes[at].constraint_oid = Some(d.ids.object_id().await?);
+        return d.put_table(changed).map(drop);
+    }
+    // Rows move to their new keys. The index goes in the same transaction, so no job can do that.
+    d.jobs = None;
+    changed.indexes.remove(at);
+    d.free_name(NameKind::Relation, table.schema, &name).await?;
+    let columns: Vec<String> = positions
+        .iter()
+        .map(|at| table.columns[*at].name.clone())
+        .collect();
+    let added = constraints::add_primary_key(
+        d,
+        &mut changed,
+        Some(given),
+        &columns,
+        &mut Pending::default(),
+    )
+    .await?;
+    super::alter_table::settle(d, table, changed, vec![added]).await
+}
+
+/// The columns of an index that can serve a constraint.
+fn key_of_index(index: &Index) -> Result<Vec<usize>> {
+    let name = &index.name;
+    let not_ready = |why| {
+        Err(Error::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            format!("index \"{name}\" {why}"),
+        ))
+    };
+    let unfit = match constraints::index_positions(index) {
+        _ if index.constraint_oid.is_some() => {
+            return not_ready("is already associated with a constraint");
+        }
+        _ if !index.valid => return not_ready("is not valid"),
+        _ if !index.unique => format!("\"{name}\" is not a unique index"),
+        None => format!("index \"{name}\" contains expressions"),
+        _ if index.predicate.is_some() => format!("\"{name}\" is a partial index"),
+        _ if index
+            .columns
+            .iter()
+            .any(|column| column.descending || column.nulls_first) =>
+        {
+            format!("index \"{name}\" does not have default sorting behavior")
+        }
+        Some(positions) => return Ok(positions),
+    };
+    Err(Error::new(SqlState::WRONG_OBJECT_TYPE, unfit)
+        .detail("Cannot create a primary key or unique constraint using such an index."))
+}
+
+/// `ALTER CONSTRAINT name DEFERRABLE …`.
+pub(super) fn set_deferral(
+    table: &mut Table,
+    name: &str,
+    given: Option<&ast::ConstraintCharacteristics>,
+) -> Result<()> {
+    if given.is_some_and(|given| given.enforced.is_some()) {
+        return Err(Error::unsupported("ALTER CONSTRAINT … ENFORCED"));
+    }
+    if !table.has_constraint(name) {
+        return Err(no_constraint(table, name, "relation"));
+    }
+    let Some(key) = table.foreign_keys.iter_mut().find(|key| key.name == name) else {
+        return Err(Error::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!(
+                "constraint \"{name}\" of relation \"{}\" is not a foreign key constraint",
+                table.name
+            ),
+        ));
+    };
+    (key.deferrable, key.initially_deferred) = constraints::deferral(given);
+    Ok(())
 }

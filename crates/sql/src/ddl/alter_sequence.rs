@@ -49,7 +49,7 @@ pub(super) async fn alter_sequence(
         changed.name = new;
     }
     if let Some(schema) = &alter.schema {
-        let schema = d.creation_schema(Some(&ident(schema))).await?;
+        let schema = d.target_schema(sequence.schema, &ident(schema)).await?;
         refuse_owned(d, &changed, schema.oid)?;
         move_name(d, changed.schema, schema.oid, &changed.name, changed.oid).await?;
         changed.schema = schema.oid;

@@ -5,13 +5,16 @@
 
 use super::add_column::add_column;
 use super::alter_column;
-use super::alter_constraint::{drop_constraint, rename_constraint, validate_constraint};
+use super::alter_constraint::{
+    constraint_of_index, drop_constraint, rename_constraint, validate_constraint,
+};
 use super::constraints::{self, Added, Pending};
 use super::context::{DdlContext, wrong_kind};
 use super::create_table::table_options;
 use super::drop_column::drop_column;
 use super::names::{ident, no_column, object_name, simple_name};
-use super::rename::{refuse_viewed, rename_column};
+use super::rename::{rename_column, rename_view_column};
+use super::table_change;
 use super::{index, namespace, online, rewrite, rows, sharding};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
@@ -21,16 +24,33 @@ use sqlparser::ast::{
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use syntax::TableChange;
 use types::{Error, Result, SqlState};
 
 pub(super) async fn alter_table(
     d: &mut DdlContext<'_>,
     alter: &ast::AlterTable,
 ) -> Result<&'static str> {
-    let (schema, name) = object_name(d, &alter.name)?;
+    let changes: Vec<_> = alter
+        .operations
+        .iter()
+        .cloned()
+        .map(TableChange::Known)
+        .collect();
+    alter_relation(d, &alter.name, alter.if_exists, &changes).await
+}
+
+/// ALTER TABLE, VIEW, MATERIALIZED VIEW or INDEX.
+pub(super) async fn alter_relation(
+    d: &mut DdlContext<'_>,
+    name: &ast::ObjectName,
+    if_exists: bool,
+    changes: &[TableChange],
+) -> Result<&'static str> {
+    let (schema, name) = object_name(d, name)?;
     let relation = match d.resolve(schema.as_deref(), &name) {
         Some(relation) => relation,
-        None if alter.if_exists => {
+        None if if_exists => {
             d.notice(format!("relation \"{name}\" does not exist, skipping"));
             return Ok("ALTER TABLE");
         }
@@ -40,45 +60,69 @@ pub(super) async fn alter_table(
         Relation::Table(table) => {
             d.must_own(table.owner, "table", &name)?;
             d.lock_named_table(&table).await?;
-            if !leaves_work(&alter.operations) {
+            if !leaves_work(changes) {
                 d.jobs = None;
             }
-            for operation in &alter.operations {
-                d.lock_table(table.oid).await?;
-                apply(d, table.oid, operation).await?;
+            for change in changes {
+                let table = d.lock_table(table.oid).await?;
+                super::materialized::check_change(&table, change)?;
+                table_change::apply(d, &table, change).await?;
             }
             Ok("ALTER TABLE")
         }
-        other => alter_other(d, &other, &name, &alter.operations).await,
+        other => alter_other(d, &other, &name, changes).await,
     }
 }
 
 /// Whether a job may do what is left of a statement. Of several actions none may stay if another fails.
-fn leaves_work(operations: &[AlterTableOperation]) -> bool {
+fn leaves_work(changes: &[TableChange]) -> bool {
     matches!(
-        operations,
-        [AlterTableOperation::AddConstraint { .. }
-            | AlterTableOperation::ValidateConstraint { .. }
-            | AlterTableOperation::SetOptionsParens { .. }]
+        changes,
+        [TableChange::Known(
+            AlterTableOperation::AddConstraint { .. }
+                | AlterTableOperation::ValidateConstraint { .. }
+                | AlterTableOperation::SetOptionsParens { .. }
+        )]
     )
 }
 
 /// ALTER TABLE also renames and gives away relations of other kinds.
-pub(super) async fn alter_other(
+async fn alter_other(
     d: &mut DdlContext<'_>,
     relation: &Relation,
     name: &str,
-    operations: &[AlterTableOperation],
+    changes: &[TableChange],
 ) -> Result<&'static str> {
-    for operation in operations {
+    for change in changes {
+        if table_change::set_options(d, relation, change).await? {
+            continue;
+        }
+        let TableChange::Known(operation) = change else {
+            return Err(wrong_kind(name, "a table"));
+        };
         match (relation, operation) {
+            (
+                Relation::View(view),
+                AlterTableOperation::RenameColumn {
+                    old_column_name,
+                    new_column_name,
+                },
+            ) => {
+                rename_view_column(
+                    d,
+                    view.oid,
+                    &ident(old_column_name),
+                    &ident(new_column_name),
+                )
+                .await?;
+            }
             (Relation::View(view), AlterTableOperation::RenameTable { table_name }) => {
                 let new = new_name(table_name)?;
                 let mut changed = (*d.lock_view(view.oid).await?).clone();
                 d.must_own(changed.owner, "view", name)?;
                 d.rename_relation(changed.schema, &changed.name, &new, changed.oid)
                     .await?;
-                refuse_viewed(d, changed.oid)?;
+
                 changed.name = new;
                 changed.version += 1;
                 d.put(Descriptor::View(changed))?;
@@ -122,7 +166,7 @@ fn new_name(name: &RenameTableNameKind) -> Result<String> {
     simple_name(name)
 }
 
-async fn apply(
+pub(super) async fn apply(
     d: &mut DdlContext<'_>,
     oid: ObjectId,
     operation: &AlterTableOperation,
@@ -149,12 +193,12 @@ async fn apply(
         AlterTableOperation::RenameColumn {
             old_column_name,
             new_column_name,
-        } => rename_column(d, &table, &ident(old_column_name), ident(new_column_name)),
+        } => rename_column(d, &table, &ident(old_column_name), ident(new_column_name)).await,
         AlterTableOperation::RenameTable { table_name } => {
             let new = new_name(table_name)?;
             d.rename_relation(table.schema, &table.name, &new, oid)
                 .await?;
-            refuse_viewed(d, oid)?;
+
             let mut changed = (*table).clone();
             changed.name = new;
             d.put_table(changed)?;
@@ -170,6 +214,14 @@ async fn apply(
                 .ok_or_else(|| no_column(&table.name, &name))?;
             alter_column::alter_column(d, &table, position, op).await
         }
+        AlterTableOperation::AddConstraint {
+            constraint: ast::TableConstraint::PrimaryKeyUsingIndex(using),
+            ..
+        } => constraint_of_index(d, &table, using, true).await,
+        AlterTableOperation::AddConstraint {
+            constraint: ast::TableConstraint::UniqueUsingIndex(using),
+            ..
+        } => constraint_of_index(d, &table, using, false).await,
         AlterTableOperation::AddConstraint {
             constraint,
             not_valid,

@@ -34,6 +34,16 @@ pub trait Analyser: Send + Sync {
         target: Option<&SqlType>,
     ) -> Result<Analysed>;
 
+    /// For each reference to a column in a query's plan, its place in the input; `None` for one of an outer query. Texts that
+    /// differ in nothing but names mean the same if these are the same.
+    fn column_places(
+        &self,
+        _catalog: &Arc<Catalog>,
+        _query: &ast::Query,
+    ) -> Result<Vec<Option<usize>>> {
+        Ok(Vec::new())
+    }
+
     /// The result columns of a query.
     fn query(&self, catalog: &Arc<Catalog>, query: &ast::Query) -> Result<Vec<ResultColumn>>;
 }

@@ -19,10 +19,12 @@ pub(super) async fn comment_on(
         .filter(|text| !text.is_empty())
         .map(ToString::to_string);
     match kind {
-        CommentObject::Table => {
+        CommentObject::Table | CommentObject::MaterializedView => {
             let (schema, name) = object_name(d, name)?;
-            let Relation::Table(table) = d.require(schema.as_deref(), &name)? else {
-                return Err(wrong_kind(&name, "a table"));
+            let wanted = kind.to_string().to_lowercase();
+            let table = match d.require(schema.as_deref(), &name)? {
+                Relation::Table(table) if table.kind() == wanted => table,
+                _ => return Err(wrong_kind(&name, &format!("a {wanted}"))),
             };
             let mut changed = (*d.lock_table(table.oid).await?).clone();
             changed.comment = comment;

@@ -74,7 +74,10 @@ pub(super) async fn add(
             add_foreign_key(d, table, key, &columns, not_valid).await
         }
         TableConstraint::PrimaryKeyUsingIndex(_) | TableConstraint::UniqueUsingIndex(_) => {
-            Err(Error::unsupported("ADD CONSTRAINT USING INDEX"))
+            Err(Error::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cannot use an existing index in CREATE TABLE",
+            ))
         }
         TableConstraint::Index(_) | TableConstraint::FulltextOrSpatial(_) => Err(Error::syntax(
             format!("syntax error at or near \"{constraint}\""),
@@ -161,21 +164,21 @@ fn positions(table: &Table, columns: &[String], what: &str) -> Result<Vec<usize>
                 format!("column \"{name}\" appears twice in {what} constraint"),
             ));
         }
-        must_be_orderable(&table.columns[position].sql_type)?;
+        must_have_class(&table.columns[position].sql_type, "btree")?;
         out.push(position);
     }
     Ok(out)
 }
 
 /// Only types with an order can be in a key.
-pub(super) fn must_be_orderable(sql_type: &SqlType) -> Result<()> {
+pub(super) fn must_have_class(sql_type: &SqlType, method: &str) -> Result<()> {
     if sql_type.is_orderable() {
         return Ok(());
     }
     Err(Error::new(
         SqlState::UNDEFINED_OBJECT,
         format!(
-            "data type {} has no default operator class for access method \"btree\"",
+            "data type {} has no default operator class for access method \"{method}\"",
             sql_type.bare_name()
         ),
     )
@@ -198,7 +201,7 @@ fn refuse_duplicate(table: &Table, name: &str) -> Result<()> {
     Ok(())
 }
 
-async fn add_primary_key(
+pub(super) async fn add_primary_key(
     d: &mut DdlContext<'_>,
     table: &mut Table,
     name: Option<&Ident>,
@@ -293,6 +296,7 @@ async fn add_unique(
         becomes_primary: false,
         predicate: None,
         method: "btree".into(),
+        tuning: Default::default(),
         include: Vec::new(),
         comment: None,
     });
@@ -378,6 +382,7 @@ async fn add_foreign_key(
         })?);
     }
     let referenced = referenced_table(d, table, &key.foreign_table).await?;
+    super::temporary::check_reference(d, table, &referenced)?;
     let referenced_columns = referenced_columns(&referenced, &key.referred_columns)?;
     if referenced_columns.len() != positions.len() {
         return Err(Error::new(
@@ -456,7 +461,9 @@ async fn referenced_table(
     }
     match d.require(schema.as_deref(), &name)? {
         Relation::Table(found) if found.oid == table.oid => Ok(table.clone()),
-        Relation::Table(found) => Ok((*d.lock_table(found.oid).await?).clone()),
+        Relation::Table(found) if found.materialized.is_none() => {
+            Ok((*d.lock_table(found.oid).await?).clone())
+        }
         _ => Err(Error::new(
             SqlState::WRONG_OBJECT_TYPE,
             format!("referenced relation \"{name}\" is not a table"),
@@ -524,12 +531,12 @@ pub(super) fn index_positions(index: &Index) -> Option<Vec<usize>> {
 }
 
 /// Types whose values can be looked up in each other's keys.
-fn keys_compare(from: &SqlType, to: &SqlType) -> bool {
+pub(super) fn keys_compare(from: &SqlType, to: &SqlType) -> bool {
     let text = |t: &SqlType| matches!(t, SqlType::Text | SqlType::Varchar(_) | SqlType::Name);
     from.same_base(to) || (from.is_integer() && to.is_integer()) || (text(from) && text(to))
 }
 
-fn deferral(given: Option<&ConstraintCharacteristics>) -> (bool, bool) {
+pub(super) fn deferral(given: Option<&ConstraintCharacteristics>) -> (bool, bool) {
     let deferred = given.is_some_and(|given| given.initially == Some(DeferrableInitial::Deferred));
     let deferrable = given.and_then(|given| given.deferrable).unwrap_or(deferred);
     (deferrable, deferred)

@@ -6,9 +6,11 @@ use crate::catalog::descriptor::*;
 use crate::catalog::ids::IdAllocator;
 use crate::catalog::shared::CatalogChange;
 use crate::catalog::store::{self, NameKind};
+use crate::catalog::temporary;
 use crate::catalog::{Catalog, Relation, descriptor_oid};
 use crate::context::{ReadView, SessionContext, StatementContext};
 use crate::jobs::Job;
+use crate::pg_catalog::relations::schema_name;
 use crate::query::type_names;
 use crate::response::Notice;
 use crate::table_codec::table_lock_key;
@@ -108,6 +110,7 @@ impl DdlContext<'_> {
 
     /// Writes a descriptor and puts it into the working copy. The caller holds its lock or made it.
     pub(super) fn put(&mut self, descriptor: Descriptor) -> Result<()> {
+        let descriptor = super::materialized::with_table(self.catalog, descriptor);
         if let Descriptor::Table(table) = &descriptor {
             super::sharding::check(table)?;
             self.put_rule(table)?;
@@ -250,6 +253,8 @@ impl DdlContext<'_> {
     ) -> Result<()> {
         self.claim_name(NameKind::Relation, schema, new, oid)
             .await?;
+        let within = schema_name(self.catalog, schema);
+        super::view_text::relation_moved(self, oid, [&within, old], [&within, new]).await?;
         self.free_name(NameKind::Relation, schema, old).await
     }
 
@@ -311,7 +316,10 @@ impl DdlContext<'_> {
 
     pub(super) async fn lock_view(&mut self, oid: ObjectId) -> Result<Arc<View>> {
         self.refresh(oid, LockMode::Update).await?;
-        self.catalog.view(oid).cloned().ok_or_else(|| gone(oid))
+        self.catalog
+            .stored_query(oid)
+            .cloned()
+            .ok_or_else(|| gone(oid))
     }
 
     pub(super) async fn lock_type(&mut self, oid: ObjectId) -> Result<Arc<NamedType>> {
@@ -392,28 +400,24 @@ impl DdlContext<'_> {
 
     /// The schema in which a new object of this name goes, kept from being dropped meanwhile.
     pub(super) async fn creation_schema(&mut self, schema: Option<&str>) -> Result<Arc<Schema>> {
-        let found = match schema {
-            Some(name) => self.require_schema(name)?,
-            None => {
-                let path = self.statement.settings.search_path.clone();
-                let user = self.statement.settings.user.clone();
-                path.iter()
-                    .map(|name| {
-                        if name == "$user" {
-                            &user
-                        } else {
-                            name.as_str()
-                        }
-                    })
-                    .find_map(|name| self.catalog.schema_by_name(self.database, name).cloned())
-                    .ok_or_else(|| {
-                        Error::new(
-                            SqlState::INVALID_SCHEMA_NAME,
-                            "no schema has been selected to create in",
-                        )
-                    })?
-            }
+        let path = Arc::clone(&self.statement.settings.search_path);
+        let mut named = path
+            .iter()
+            .map(String::as_str)
+            .filter(|name| !temporary::is_temporary(name));
+        let exists = |name: &&str| {
+            *name == temporary::ALIAS || self.catalog.schema_by_name(self.database, name).is_some()
         };
+        let name = schema.or_else(|| named.find(exists)).ok_or_else(|| {
+            Error::new(
+                SqlState::INVALID_SCHEMA_NAME,
+                "no schema has been selected to create in",
+            )
+        })?;
+        if name == temporary::ALIAS || temporary::is_temporary(name) {
+            return self.temporary_schema(name);
+        }
+        let found = self.require_schema(name)?;
         self.refresh(found.oid, LockMode::KeyShare).await?;
         self.catalog
             .schema(found.oid)
@@ -447,6 +451,7 @@ impl DdlContext<'_> {
     pub(super) fn missing_schema(&self, schema: Option<&str>) -> Option<Error> {
         let schema = schema?;
         let there = is_built_in_schema(schema)
+            || schema == temporary::ALIAS
             || self.catalog.schema_by_name(self.database, schema).is_some();
         (!there).then(|| schema_missing(schema))
     }

@@ -104,13 +104,11 @@ pub(super) async fn create_table_as(
 
 fn refuse_unsupported(create: &ast::CreateTable) -> Result<()> {
     let refused = [
-        (create.temporary, "CREATE TEMPORARY TABLE"),
         (create.external, "CREATE EXTERNAL TABLE"),
         (create.or_replace, "CREATE OR REPLACE TABLE"),
         (create.partition_by.is_some(), "CREATE TABLE … PARTITION BY"),
         (create.partition_of.is_some(), "CREATE TABLE … PARTITION OF"),
         (create.inherits.is_some(), "CREATE TABLE … INHERITS"),
-        (create.on_commit.is_some(), "CREATE TABLE … ON COMMIT"),
         (create.clone.is_some(), "CREATE TABLE … CLONE"),
         (create.global == Some(true), "CREATE GLOBAL TABLE"),
         (
@@ -127,7 +125,9 @@ fn refuse_unsupported(create: &ast::CreateTable) -> Result<()> {
 /// Claims the name and makes an empty descriptor; `None` if the table exists and may.
 async fn begin(d: &mut DdlContext<'_>, create: &ast::CreateTable) -> Result<Option<Table>> {
     let (schema, name) = object_name(d, &create.name)?;
-    let schema = d.creation_schema(schema.as_deref()).await?;
+    let schema = d
+        .relation_schema(schema.as_deref(), create.temporary)
+        .await?;
     if d.name_is_taken(NameKind::Relation, schema.oid, &name)
         .await?
     {
@@ -168,6 +168,9 @@ async fn begin(d: &mut DdlContext<'_>, create: &ast::CreateTable) -> Result<Opti
         sharding: Sharding::default(),
         replication_factor: None,
         unlogged: create.transient,
+        on_commit: super::temporary::on_commit(create, &schema)?,
+        materialized: None,
+        clustered_on: None,
         triggers_disabled: false,
         successor: None,
         part_comments: Default::default(),
@@ -350,12 +353,8 @@ pub(super) async fn define_column(
                 ..
             } => {
                 if let Some(expression) = generation_expr {
-                    if matches!(
-                        generation_expr_mode,
-                        Some(ast::GeneratedExpressionMode::Virtual)
-                    ) {
-                        return Err(Error::unsupported("GENERATED … VIRTUAL"));
-                    }
+                    table.columns[position].is_virtual =
+                        *generation_expr_mode == Some(ast::GeneratedExpressionMode::Virtual);
                     table.columns[position].generated = Some(expression.to_string());
                 } else {
                     let kind = match generated_as {
@@ -458,7 +457,7 @@ async fn add_column(
         .collect())
 }
 
-fn check_collation(collation: &ast::ObjectName) -> Result<()> {
+pub(super) fn check_collation(collation: &ast::ObjectName) -> Result<()> {
     let name = collation.to_string().replace('"', "");
     match name.rsplit('.').next() {
         Some("C" | "POSIX" | "default" | "ucs_basic") => Ok(()),

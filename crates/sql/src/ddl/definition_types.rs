@@ -12,6 +12,7 @@ use sqlparser::ast::{
 };
 use std::convert::Infallible;
 use std::ops::ControlFlow;
+use syntax::{ColumnChange, TableChange};
 use types::{Error, Result, SqlState};
 
 /// A statement whose expressions may be kept, with its types bound; `None` if there is nothing to bind.
@@ -29,6 +30,21 @@ pub(super) fn bound(d: &DdlContext<'_>, statement: &Statement) -> Option<Stateme
     let mut bound = statement.clone();
     let _ = VisitMut::visit(&mut bound, &mut Binder { d });
     Some(bound)
+}
+
+/// The same for the actions of an ALTER.
+pub(super) fn bound_changes(d: &DdlContext<'_>, changes: &[TableChange]) -> Vec<TableChange> {
+    let mut bound = changes.to_vec();
+    for change in &mut bound {
+        let _ = match change {
+            TableChange::Known(operation) => VisitMut::visit(operation, &mut Binder { d }),
+            TableChange::Column(_, ColumnChange::SetExpression(expr)) => {
+                VisitMut::visit(expr, &mut Binder { d })
+            }
+            _ => continue,
+        };
+    }
+    bound
 }
 
 struct Binder<'a, 'b> {

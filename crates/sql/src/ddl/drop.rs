@@ -51,7 +51,7 @@ pub(super) async fn drop_objects(
             Ok("DROP SEQUENCE")
         }
         ObjectType::MaterializedView => {
-            missing_only(d, "materialized view", if_exists, names)?;
+            drop_relations(d, "materialized view", if_exists, names, cascade).await?;
             Ok("DROP MATERIALIZED VIEW")
         }
         ObjectType::Type => {
@@ -84,26 +84,6 @@ pub(super) async fn drop_objects(
         }
         other => Err(Error::unsupported(format!("DROP {other}"))),
     }
-}
-
-/// For kinds of which none can exist.
-fn missing_only(
-    d: &mut DdlContext<'_>,
-    kind: &str,
-    if_exists: bool,
-    names: &[ObjectName],
-) -> Result<()> {
-    for name in names {
-        let (schema, name) = object_name(d, name)?;
-        if d.resolve(schema.as_deref(), &name).is_some() {
-            return Err(wrong_kind(&name, &format!("a {kind}")));
-        }
-        if !if_exists {
-            return Err(missing_relation(kind, &name));
-        }
-        d.notice(format!("{kind} \"{name}\" does not exist, skipping"));
-    }
-    Ok(())
 }
 
 fn missing_relation(kind: &str, name: &str) -> Error {
@@ -145,7 +125,7 @@ async fn drop_relations(
             }
         };
         let owner = match (&relation, kind) {
-            (Relation::Table(table), "table") => table.owner,
+            (Relation::Table(table), _) if table.kind() == kind => table.owner,
             (Relation::View(view), "view") => view.owner,
             (Relation::Sequence(sequence), "sequence") => sequence.owner,
             (other, _) => return Err(wrong_kind_to_drop(&name, kind, other)),
@@ -175,7 +155,9 @@ async fn drop_relations(
                 let table = d.lock_named_table(table).await?;
                 plan.depend_on_table(d, &table)?;
             }
-            Relation::View(view) => plan.depend_on_relation(d, view.oid, &view.name),
+            Relation::View(view) => {
+                plan.depend_on_relation(d, view.oid, &format!("view {}", view.name))
+            }
             Relation::Sequence(sequence) => plan.depend_on_sequence(d, sequence)?,
             Relation::Index(..) => {}
         }
@@ -185,11 +167,9 @@ async fn drop_relations(
 }
 
 fn wrong_kind_to_drop(name: &str, kind: &str, found: &Relation) -> Error {
-    let hint = match found {
-        Relation::Table(_) => "Use DROP TABLE to remove a table.",
-        Relation::View(_) => "Use DROP VIEW to remove a view.",
-        Relation::Sequence(_) => "Use DROP SEQUENCE to remove a sequence.",
-        Relation::Index(..) => "Use DROP INDEX to remove an index.",
+    let hint = match found.kind() {
+        "index" => "Use DROP INDEX to remove an index.".to_string(),
+        own => format!("Use DROP {} to remove a {own}.", own.to_uppercase()),
     };
     let article = if kind == "index" { "an" } else { "a" };
     wrong_kind(name, &format!("{article} {kind}")).hint(hint)
@@ -197,7 +177,7 @@ fn wrong_kind_to_drop(name: &str, kind: &str, found: &Relation) -> Error {
 
 impl Plan {
     /// Finds what goes with a table: its sequences and what takes values from them, foreign keys to it, views over it.
-    fn depend_on_table(&mut self, d: &DdlContext<'_>, table: &Arc<Table>) -> Result<()> {
+    pub fn depend_on_table(&mut self, d: &DdlContext<'_>, table: &Arc<Table>) -> Result<()> {
         for (_, column) in table.live_columns() {
             if let Some(sequence) = column.owned_sequence {
                 self.sequences.insert(sequence);
@@ -234,7 +214,7 @@ impl Plan {
                 }
             }
         }
-        self.depend_on_relation(d, table.oid, &format!("table {}", table.name));
+        self.depend_on_relation(d, table.oid, &format!("{} {}", table.kind(), table.name));
         Ok(())
     }
 
@@ -242,13 +222,25 @@ impl Plan {
     pub fn depend_on_relation(&mut self, d: &DdlContext<'_>, oid: ObjectId, shown: &str) {
         let views: Vec<Arc<View>> = d.catalog.views(d.database).cloned().collect();
         for view in views {
-            if view.depends_on.contains(&oid) && self.views.insert(view.oid) {
-                self.details
-                    .push(format!("view {} depends on {shown}", view.name));
-                self.cascaded.push(format!("view {}", view.name));
-                self.depend_on_relation(d, view.oid, &format!("view {}", view.name));
+            if view.depends_on.contains(&oid) {
+                self.add_view(d, &view, shown);
             }
         }
+    }
+
+    /// Adds a view or materialized view that needs `needed`, and those over it.
+    pub fn add_view(&mut self, d: &DdlContext<'_>, view: &View, needed: &str) {
+        if self.tables.contains(&view.oid) || !self.views.insert(view.oid) {
+            return;
+        }
+        let kind = d
+            .catalog
+            .table(view.oid)
+            .map_or("view", |table| table.kind());
+        let what = format!("{kind} {}", shown(d, view.schema, &view.name, view.oid));
+        self.details.push(format!("{what} depends on {needed}"));
+        self.cascaded.push(what.clone());
+        self.depend_on_relation(d, view.oid, &what);
     }
 
     fn depend_on_sequence(&mut self, d: &DdlContext<'_>, sequence: &Sequence) -> Result<()> {
@@ -293,7 +285,12 @@ impl Plan {
         }
     }
 
-    pub async fn execute(self, d: &mut DdlContext<'_>, what: &str, cascade: bool) -> Result<()> {
+    pub async fn execute(
+        mut self,
+        d: &mut DdlContext<'_>,
+        what: &str,
+        cascade: bool,
+    ) -> Result<()> {
         if !self.cascaded.is_empty() {
             if !cascade {
                 return Err(Error::new(
@@ -319,6 +316,11 @@ impl Plan {
             d.put_table(changed)?;
         }
         for oid in &self.views {
+            if d.catalog.table(*oid).is_some() {
+                // A materialized view.
+                self.tables.insert(*oid);
+                continue;
+            }
             let view = d.lock_view(*oid).await?;
             d.free_name(NameKind::Relation, view.schema, &view.name)
                 .await?;
@@ -531,11 +533,8 @@ pub(super) async fn drop_views_of_key(
     let mut plan = Plan::default();
     for view in views {
         let query = parse_query(&view.query)?;
-        if d.analyser.query(&without_key, &query).is_err() && plan.views.insert(view.oid) {
-            plan.details
-                .push(format!("view {} depends on {what}", view.name));
-            plan.cascaded.push(format!("view {}", view.name));
-            plan.depend_on_relation(d, view.oid, &format!("view {}", view.name));
+        if d.analyser.query(&without_key, &query).is_err() {
+            plan.add_view(d, &view, what);
         }
     }
     plan.execute(d, what, cascade).await
@@ -567,6 +566,15 @@ async fn drop_schema(
         return Ok(());
     };
     d.must_own(schema.owner, "schema", name)?;
+    remove_schema(d, &schema, cascade).await
+}
+
+pub(super) async fn remove_schema(
+    d: &mut DdlContext<'_>,
+    schema: &Schema,
+    cascade: bool,
+) -> Result<()> {
+    let name = &schema.name;
     let schema = d.lock_schema(schema.oid).await?;
     let mut plan = Plan::default();
     let tables: Vec<Arc<Table>> = d
@@ -578,16 +586,14 @@ async fn drop_schema(
     for table in &tables {
         let shown = shown(d, schema.oid, &table.name, table.oid);
         plan.tables.insert(table.oid);
-        plan.cascaded.push(format!("table {shown}"));
+        let kind = table.kind();
+        plan.cascaded.push(format!("{kind} {shown}"));
         plan.details
-            .push(format!("table {shown} depends on schema {name}"));
+            .push(format!("{kind} {shown} depends on schema {name}"));
     }
-    for view in d.catalog.views(d.database) {
-        if view.schema == schema.oid && plan.views.insert(view.oid) {
-            let shown = shown(d, schema.oid, &view.name, view.oid);
-            plan.cascaded.push(format!("view {shown}"));
-            plan.details
-                .push(format!("view {shown} depends on schema {name}"));
+    for view in d.catalog.plain_views(d.database) {
+        if view.schema == schema.oid {
+            plan.add_view(d, view, &format!("schema {name}"));
         }
     }
     for table in &tables {

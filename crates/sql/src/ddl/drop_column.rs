@@ -6,12 +6,12 @@ use super::constraints::{columns_used, parse_expression};
 use super::context::DdlContext;
 use super::drop::{drop_defaults_of, drop_orphaned_foreign_keys, remove_sequence};
 use super::names::no_column;
-use super::rename::uses_column;
+use super::view_text::views_of_column;
 use super::{index, rewrite, rows};
 use crate::catalog::descriptor::*;
 use crate::catalog::store::NameKind;
 use std::collections::BTreeMap;
-use types::{Error, Result, SqlState};
+use types::Result;
 
 pub(super) async fn drop_column(
     d: &mut DdlContext<'_>,
@@ -32,32 +32,26 @@ pub(super) async fn drop_column(
         return Ok(());
     };
     let what = format!("column {name} of table {}", table.name);
-    for view in d.catalog.views(table.database) {
-        if uses_column(view, &table, name) {
-            return Err(Error::new(
-                SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
-                format!("cannot drop {what} because other objects depend on it"),
-            )
-            .detail(format!("view {} depends on {what}", view.name))
-            .hint("Drop the view first."));
-        }
+    let mut plan = super::drop::Plan::default();
+    for view in views_of_column(d, &table, position)? {
+        plan.add_view(d, &view, &what);
     }
-    // Generated columns of others need it.
-    for (other, column) in table.live_columns() {
+    let mut generated = Vec::new();
+    for (_, column) in table.live_columns() {
         if let Some(text) = &column.generated
-            && other != position
             && columns_used(&table, &parse_expression(text)?).contains(&position)
         {
-            return Err(Error::new(
-                SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
-                format!("cannot drop {what} because other objects depend on it"),
-            )
-            .detail(format!(
-                "column {} of table {} depends on {what}",
-                column.name, table.name
-            )));
+            let dependent = format!("column {} of table {}", column.name, table.name);
+            plan.details.push(format!("{dependent} depends on {what}"));
+            plan.cascaded.push(dependent);
+            generated.push(&column.name);
         }
     }
+    plan.execute(d, &what, cascade).await?;
+    for name in generated {
+        Box::pin(drop_column(d, oid, name, false, cascade)).await?;
+    }
+    let table = current(d, oid)?;
     let mut changed = (*table).clone();
     let primary = changed
         .primary_key

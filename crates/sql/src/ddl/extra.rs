@@ -2,16 +2,14 @@
 
 use super::alter_sequence::alter_sequence;
 use super::context::{DdlContext, wrong_kind};
-use super::names::{ident, no_column, object_name};
+use super::names::{ident, object_name};
 use super::role::{change_role, make_role, no_effect};
 use super::sequence::{CreateSequence, create_sequence};
 use super::set_schema::set_schema;
-use super::{alter_column, alter_table, comment, named_type, namespace, sharding};
-use crate::catalog::Relation;
+use super::{alter_table, comment, named_type, namespace, sharding};
 use crate::catalog::descriptor::*;
 use crate::catalog::store::NameKind;
-use sqlparser::ast::{GeneratedAs, Ident, ObjectName, Owner};
-use std::sync::Arc;
+use sqlparser::ast::{Ident, ObjectName, Owner};
 use syntax::ExtraStatement;
 use types::{Error, Result, SqlState};
 
@@ -27,6 +25,7 @@ pub async fn execute(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Resu
         } => {
             let request = CreateSequence {
                 name,
+                temporary: false,
                 if_not_exists: *if_not_exists,
                 data_type: data_type.as_ref(),
                 options,
@@ -41,31 +40,19 @@ pub async fn execute(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Resu
             schema,
             tag,
         } => {
-            if *tag == "ALTER VIEW" {
-                must_be_view(d, name)?;
-            }
+            must_be_kind(d, name, tag)?;
             set_schema(d, name, *if_exists, &ident(schema)).await?;
             tag
         }
         ExtraStatement::AlterRelation {
             name,
             if_exists,
-            operation,
+            changes,
             tag,
         } => {
-            let (schema, name) = object_name(d, name)?;
-            if *if_exists && d.resolve(schema.as_deref(), &name).is_none() {
-                d.notice(format!("relation \"{name}\" does not exist, skipping"));
-                return Ok(tag.to_string());
-            }
-            let relation = d.require(schema.as_deref(), &name)?;
-            match (*tag, &relation) {
-                ("ALTER VIEW", Relation::View(_)) | ("ALTER INDEX", Relation::Index(..)) => {}
-                ("ALTER VIEW", _) => return Err(wrong_kind(&name, "a view")),
-                _ => return Err(wrong_kind(&name, "an index")),
-            }
-            let operations = std::slice::from_ref(operation);
-            alter_table::alter_other(d, &relation, &name, operations).await?;
+            must_be_kind(d, name, tag)?;
+            let changes = super::definition_types::bound_changes(d, changes);
+            alter_table::alter_relation(d, name, *if_exists, &changes).await?;
             tag
         }
         ExtraStatement::AlterType { name, change } => {
@@ -84,49 +71,7 @@ pub async fn execute(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Resu
             comment::comment_on_constraint(d, &ident(constraint), table, comment.clone()).await?;
             "COMMENT"
         }
-        ExtraStatement::AddIdentity {
-            table,
-            column,
-            kind,
-            options,
-            sequence_name,
-        } => {
-            let (table, position) = column_to_alter(d, table, column).await?;
-            let named = match sequence_name {
-                Some(named) => {
-                    let (schema, named) = object_name(d, named)?;
-                    let own = d.catalog.schema(table.schema).map(|found| &found.name);
-                    if schema.is_some_and(|schema| Some(&schema) != own) {
-                        return Err(Error::new(
-                            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                            "sequence must be in same schema as table it is linked to",
-                        ));
-                    }
-                    Some(named)
-                }
-                None => None,
-            };
-            let kind = match kind {
-                GeneratedAs::ByDefault => Identity::ByDefault,
-                _ => Identity::Always,
-            };
-            alter_column::add_identity(d, &table, position, kind, options, named).await?;
-            "ALTER TABLE"
-        }
-        ExtraStatement::DropIdentity {
-            table,
-            column,
-            if_exists,
-        } => {
-            let (table, position) = column_to_alter(d, table, column).await?;
-            alter_column::drop_identity(d, &table, position, *if_exists).await?;
-            "ALTER TABLE"
-        }
-        ExtraStatement::ColumnTuning { table } => {
-            let (schema, name) = object_name(d, table)?;
-            d.require(schema.as_deref(), &name)?;
-            "ALTER TABLE"
-        }
+
         ExtraStatement::CreateRole { name, change } => {
             make_role(d, ident(name), false, change.clone()).await?;
             "CREATE ROLE"
@@ -161,31 +106,19 @@ pub async fn execute(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Resu
     Ok(tag.to_string())
 }
 
-/// ALTER VIEW takes nothing else; what is missing is said later.
-fn must_be_view(d: &DdlContext<'_>, name: &ObjectName) -> Result<()> {
+/// ALTER TABLE takes any relation, the others only their own kind; what is missing is said later.
+fn must_be_kind(d: &DdlContext<'_>, name: &ObjectName, tag: &str) -> Result<()> {
+    let (article, kind) = match tag {
+        "ALTER VIEW" => ("a", "view"),
+        "ALTER MATERIALIZED VIEW" => ("a", "materialized view"),
+        "ALTER INDEX" => ("an", "index"),
+        _ => return Ok(()),
+    };
     let (schema, name) = object_name(d, name)?;
     match d.resolve(schema.as_deref(), &name) {
-        None | Some(Relation::View(_)) => Ok(()),
-        Some(_) => Err(wrong_kind(&name, "a view")),
+        Some(found) if found.kind() != kind => Err(wrong_kind(&name, &format!("{article} {kind}"))),
+        _ => Ok(()),
     }
-}
-
-/// A table by its name, locked, and the position of one of its columns.
-async fn column_to_alter(
-    d: &mut DdlContext<'_>,
-    table: &ObjectName,
-    column: &Ident,
-) -> Result<(Arc<Table>, usize)> {
-    let (schema, name) = object_name(d, table)?;
-    let Relation::Table(table) = d.require(schema.as_deref(), &name)? else {
-        return Err(wrong_kind(&name, "a table"));
-    };
-    d.must_own(table.owner, "table", &name)?;
-    let table = d.lock_named_table(&table).await?;
-    let column = ident(column);
-    let position = table.column_position(&column);
-    let position = position.ok_or_else(|| no_column(&name, &column))?;
-    Ok((table, position))
 }
 
 async fn alter_database(

@@ -1,9 +1,7 @@
 //! CREATE INDEX and ALTER INDEX.
 
 use super::DdlContext;
-use super::constraints::{
-    MAX_KEY_COLUMNS, columns_used, has_subquery, must_be_orderable, take_index_id,
-};
+use super::constraints::{MAX_KEY_COLUMNS, columns_used, has_subquery, take_index_id};
 use super::context::{gone, wrong_kind};
 use super::names::{
     INVALID_OBJECT_DEFINITION, choose_relation_name, ident, join_columns, object_name,
@@ -13,7 +11,7 @@ use crate::catalog::descriptor::*;
 use crate::catalog::store::{self, NameKind};
 use crate::catalog::{Relation, table_index_names};
 use crate::functions::Volatility;
-use sqlparser::ast::{self, AlterIndexOperation, Expr, IndexType, ObjectName};
+use sqlparser::ast::{self, Expr};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use types::{Error, Result, SqlState, SqlType};
@@ -22,7 +20,7 @@ pub(super) async fn create_index(
     d: &mut DdlContext<'_>,
     create: &ast::CreateIndex,
 ) -> Result<&'static str> {
-    let method = method(create.using.as_ref())?;
+    let method = super::index_method::Method::of(create)?;
     let (schema, table_name) = object_name(d, &create.table_name)?;
     let table = match d.require(schema.as_deref(), &table_name)? {
         Relation::Table(table) => table,
@@ -74,6 +72,8 @@ pub(super) async fn create_index(
     d.claim_name(NameKind::Relation, table.schema, &name, oid)
         .await?;
     let id = take_index_id(&mut changed)?;
+    let tuning = method.tuning(create, &table, &columns)?;
+    method.announce(d, &name);
     changed.indexes.push(Index {
         oid,
         id,
@@ -84,13 +84,18 @@ pub(super) async fn create_index(
         deferred_unique: None,
         constraint_oid: None,
         valid: true,
-        ready: true,
+        ready: method.has_entries(),
         becomes_primary: false,
         predicate,
-        method,
+        method: method.name.clone(),
+        tuning,
         include,
         comment: None,
     });
+    if !method.has_entries() {
+        d.put_table(changed)?;
+        return Ok("CREATE INDEX");
+    }
     let at = changed.indexes.len() - 1;
     let by_job = match create.concurrently && d.jobs.is_some() {
         true => !rows::is_empty(d, &table).await?,
@@ -134,29 +139,6 @@ pub async fn complete_indexes(
     Ok(())
 }
 
-fn method(using: Option<&IndexType>) -> Result<String> {
-    let name = match using {
-        None | Some(IndexType::BTree) => return Ok("btree".into()),
-        Some(IndexType::Hash) => "hash".into(),
-        Some(IndexType::GIN) => "gin".into(),
-        Some(IndexType::GiST) => "gist".into(),
-        Some(IndexType::SPGiST) => "spgist".into(),
-        Some(IndexType::BRIN) => "brin".into(),
-        Some(IndexType::Bloom) => "bloom".into(),
-        Some(IndexType::Custom(name)) => {
-            let name = ident(name);
-            if !matches!(name.as_str(), "hash" | "gin" | "gist" | "spgist" | "brin") {
-                return Err(Error::new(
-                    SqlState::UNDEFINED_OBJECT,
-                    format!("access method \"{name}\" does not exist"),
-                ));
-            }
-            name
-        }
-    };
-    Err(Error::unsupported(format!("index access method {name}")))
-}
-
 fn missing_column(name: &str) -> Error {
     Error::new(
         SqlState::UNDEFINED_COLUMN,
@@ -177,20 +159,11 @@ fn index_columns(
     }
     let mut out = Vec::with_capacity(given.len());
     for column in given {
-        if let Some(class) = &column.operator_class {
-            let class = class.to_string().to_ascii_lowercase();
-            // In collation C the pattern classes order like the default ones.
-            if !class.ends_with("_ops") {
-                return Err(Error::new(
-                    SqlState::UNDEFINED_OBJECT,
-                    format!(
-                        "operator class \"{class}\" does not exist for access method \"btree\""
-                    ),
-                ));
-            }
-        }
         let mut expr = &column.column.expr;
-        while let Expr::Nested(inner) = expr {
+        while let Expr::Nested(inner) | Expr::Collate { expr: inner, .. } = expr {
+            if let Expr::Collate { collation, .. } = expr {
+                super::create_table::check_collation(collation)?;
+            }
             expr = inner;
         }
         let key = match expr {
@@ -199,7 +172,7 @@ fn index_columns(
                 let position = table
                     .column_position(&name)
                     .ok_or_else(|| missing_column(&name))?;
-                must_be_orderable(&table.columns[position].sql_type)?;
+
                 IndexKey::Column(position)
             }
             expression => {
@@ -222,7 +195,7 @@ fn index_columns(
                     SqlType::Unknown => SqlType::Text,
                     known => known,
                 };
-                must_be_orderable(&sql_type)?;
+
                 IndexKey::Expression(expression.to_string(), sql_type)
             }
         };
@@ -280,21 +253,6 @@ fn automatic_name(d: &DdlContext<'_>, table: &Table, columns: &[IndexColumn]) ->
         "idx",
         &BTreeSet::new(),
     )
-}
-
-pub(super) async fn alter_index(
-    d: &mut DdlContext<'_>,
-    name: &ObjectName,
-    operation: &AlterIndexOperation,
-) -> Result<&'static str> {
-    let AlterIndexOperation::RenameIndex { index_name } = operation;
-    let (schema, name) = object_name(d, name)?;
-    let Relation::Index(table, oid) = d.require(schema.as_deref(), &name)? else {
-        return Err(wrong_kind(&name, "an index"));
-    };
-    let (_, new) = object_name(d, index_name)?;
-    rename_index(d, table.oid, oid, &new).await?;
-    Ok("ALTER INDEX")
 }
 
 /// Renames an index, and with it the constraint that it serves.

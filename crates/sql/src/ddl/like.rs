@@ -197,18 +197,22 @@ fn indexes(
 ) -> Result<()> {
     let valid = table.indexes.iter().filter(|index| index.valid);
     for index in valid.filter(|i| i.constraint_oid.is_none()) {
-        let keys = index.columns.iter().map(|column| {
+        let keys = index.columns.iter().enumerate().map(|(at, column)| {
             let key = match &column.key {
                 IndexKey::Column(position) => quote_ident(&table.columns[*position].name),
                 IndexKey::Expression(text, _) => format!("({text})"),
             };
-            let order = if column.descending { "DESC" } else { "ASC" };
-            let nulls = if column.nulls_first { "FIRST" } else { "LAST" };
-            format!("{key} {order} NULLS {nulls}")
+            format!(
+                "{key}{}",
+                crate::pg_catalog::deparse::key_options(index, at)
+            )
         });
         let keys = keys.collect::<Vec<_>>().join(", ");
         let unique = if index.unique { "UNIQUE " } else { "" };
-        let mut text = format!("CREATE {unique}INDEX ON {target} ({keys})");
+        let mut text = format!(
+            "CREATE {unique}INDEX ON {target} USING {} ({keys})",
+            index.method
+        );
         if !index.include.is_empty() {
             text.push_str(&format!(
                 " INCLUDE ({})",

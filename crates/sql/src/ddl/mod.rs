@@ -40,7 +40,9 @@ mod drop_column;
 mod drop_type;
 pub mod extra;
 mod index;
+mod index_method;
 mod like;
+pub(crate) mod materialized;
 mod named_type;
 mod names;
 mod namespace;
@@ -54,16 +56,20 @@ pub mod scram;
 mod sequence;
 mod set_schema;
 mod sharding;
+mod table_change;
+pub(crate) mod temporary;
 #[cfg(test)]
 mod tests;
 mod truncate;
 mod view;
+mod view_text;
 
 pub use constraints::{columns_used, parse_expression};
 pub use context::DdlContext;
 pub use index::complete_indexes;
 pub use names::quote_ident;
 pub use namespace::BUILT_IN_EXTENSIONS;
+pub(crate) use view::qualified;
 
 use sqlparser::ast::{self, Statement};
 use types::{Error, Result};
@@ -90,7 +96,6 @@ pub fn is_ddl(statement: &Statement) -> bool {
             | Statement::CreateServer(_)
             | Statement::CreateOperator(_)
             | Statement::AlterTable(_)
-            | Statement::AlterIndex { .. }
             | Statement::AlterView { .. }
             | Statement::AlterSchema(_)
             | Statement::AlterRole { .. }
@@ -138,11 +143,9 @@ pub async fn execute(statement: &Statement, d: &mut DdlContext<'_>) -> Result<St
             sequence_options,
             owned_by,
         } => {
-            if *temporary {
-                return Err(Error::unsupported("CREATE TEMPORARY SEQUENCE"));
-            }
             let request = sequence::CreateSequence {
                 name,
+                temporary: *temporary,
                 if_not_exists: *if_not_exists,
                 data_type: data_type.as_ref(),
                 options: sequence_options,
@@ -159,7 +162,7 @@ pub async fn execute(statement: &Statement, d: &mut DdlContext<'_>) -> Result<St
         }
         Statement::AlterUser(alter) => role::alter_user(d, alter).await?,
         Statement::AlterTable(alter) => alter_table::alter_table(d, alter).await?,
-        Statement::AlterIndex { name, operation } => index::alter_index(d, name, operation).await?,
+
         Statement::Drop {
             object_type,
             if_exists,

@@ -99,7 +99,16 @@ pub(super) async fn alter_schema(
             AlterSchemaOperation::Rename { name } => {
                 let new = simple_name(name)?;
                 check_schema_name(&new)?;
-                refuse_views_in(d, &schema)?;
+                let catalog = std::sync::Arc::clone(d.catalog);
+                for (relation, oid) in catalog.relation_names(schema.oid) {
+                    super::view_text::relation_moved(
+                        d,
+                        oid,
+                        [&schema.name, relation],
+                        [&new, relation],
+                    )
+                    .await?;
+                }
                 d.claim_name(NameKind::Schema, d.database, &new, schema.oid)
                     .await?;
                 d.free_name(NameKind::Schema, d.database, &schema.name)
@@ -112,27 +121,6 @@ pub(super) async fn alter_schema(
     }
     d.put(Descriptor::Schema(changed))?;
     Ok("ALTER SCHEMA")
-}
-
-/// Views name what they use by schema, so such a schema cannot be renamed yet.
-fn refuse_views_in(d: &DdlContext<'_>, schema: &Schema) -> Result<()> {
-    let used = |oid: &ObjectId| {
-        d.catalog
-            .table(*oid)
-            .is_some_and(|table| table.schema == schema.oid)
-            || d.catalog
-                .view(*oid)
-                .is_some_and(|view| view.schema == schema.oid)
-    };
-    if d.catalog
-        .views(schema.database)
-        .any(|view| view.depends_on.iter().any(used))
-    {
-        return Err(Error::unsupported(
-            "renaming a schema whose relations are used by views",
-        ));
-    }
-    Ok(())
 }
 
 pub(super) async fn create_database(

@@ -1,12 +1,13 @@
-//! New names for columns and relations, and what may not get one because a view names it.
+//! New names for columns and relations.
 
 use super::alter_column;
 use super::context::DdlContext;
+use super::view_text;
 use crate::catalog::descriptor::*;
 use std::sync::Arc;
 use types::{Error, Result, SqlState};
 
-pub(super) fn rename_column(
+pub(super) async fn rename_column(
     d: &mut DdlContext<'_>,
     table: &Arc<Table>,
     old: &str,
@@ -27,10 +28,7 @@ pub(super) fn rename_column(
             ),
         ));
     }
-    let used = |view: &Arc<View>| uses_column(view, table, old);
-    if d.catalog.views(table.database).any(used) {
-        return Err(Error::unsupported("renaming a column that a view uses"));
-    }
+
     let mut changed = (**table).clone();
     changed.columns[position].name.clone_from(&new);
     let rename = |text: &str| alter_column::rename_in(text, old, &new);
@@ -52,8 +50,59 @@ pub(super) fn rename_column(
             }
         }
     }
-    d.put_table(changed)?;
+    if let Some(materialized) = &mut changed.materialized {
+        rename_output(&mut materialized.view, position, &new)?;
+    }
+    view_text::rename_column(d, table, position, changed).await
+}
+
+fn rename_output(view: &mut View, position: usize, new: &str) -> Result<()> {
+    let names = |view: &View| -> Vec<String> {
+        view.columns.iter().map(|(name, _)| name.clone()).collect()
+    };
+    let (old, mut query) = (names(view), syntax::query(&view.query)?);
+    view.columns[position].0 = new.to_string();
+    view_text::name_columns(&mut query, &old, &names(view))?;
+    view.query = query.to_string();
+    view.version += 1;
     Ok(())
+}
+
+pub(super) async fn rename_view_column(
+    d: &mut DdlContext<'_>,
+    view: ObjectId,
+    old: &str,
+    new: &str,
+) -> Result<()> {
+    let mut view = (*d.lock_view(view).await?).clone();
+    d.must_own(view.owner, "view", &view.name)?;
+    let position = |wanted: &str| view.columns.iter().position(|(name, _)| name == wanted);
+    if position(new).is_some() {
+        return Err(Error::new(
+            SqlState::DUPLICATE_COLUMN,
+            format!(
+                "column \"{new}\" of relation \"{}\" already exists",
+                view.name
+            ),
+        ));
+    }
+    let position = position(old).ok_or_else(|| {
+        Error::new(
+            SqlState::UNDEFINED_COLUMN,
+            format!("column \"{old}\" does not exist"),
+        )
+    })?;
+    let uses = |other: &Arc<View>| {
+        other.depends_on.contains(&view.oid)
+            && [old, new].iter().any(|name| mentions(&other.query, name))
+    };
+    if d.catalog.views(d.database).any(uses) {
+        return Err(Error::unsupported(
+            "renaming a column of a view that another view uses",
+        ));
+    }
+    rename_output(&mut view, position, new)?;
+    d.put(Descriptor::View(view))
 }
 
 /// Whether a view may use a column of a table.
@@ -71,15 +120,4 @@ fn mentions(text: &str, word: &str) -> bool {
         // A name with other characters, or the star of a select list; `count(*)` and `a * b` name no column.
         || text.contains(&format!("\"{}\"", word.replace('"', "\"\"")))
         || ["*,", "* FROM", ".*", " NATURAL "].iter().any(|all| text.contains(all))
-}
-
-/// Views name relations as `schema.name`, so such a relation keeps its name for now.
-pub(super) fn refuse_viewed(d: &DdlContext<'_>, oid: ObjectId) -> Result<()> {
-    if d.catalog
-        .views(d.database)
-        .any(|view| view.depends_on.contains(&oid))
-    {
-        return Err(Error::unsupported("renaming a relation that a view uses"));
-    }
-    Ok(())
 }

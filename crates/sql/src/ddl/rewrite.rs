@@ -75,7 +75,7 @@ pub(super) async fn rewrite(
     }
     for (at, index) in new.indexes.iter().enumerate() {
         // Others are begun anew by who builds them.
-        if index.valid {
+        if index.is_usable() {
             build_index(d, new, at).await?;
         }
     }

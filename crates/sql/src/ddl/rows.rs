@@ -6,6 +6,7 @@ use super::analysis::{Analysed, RowExpression};
 use super::constraints::parse_expression;
 use super::new_rows::NewRows;
 use crate::catalog::descriptor::*;
+use crate::catalog::store::span_of;
 use crate::context::{ReadView, StatementContext};
 use crate::table_codec::{Access, TableCodec};
 use std::collections::VecDeque;
@@ -242,8 +243,18 @@ pub(super) async fn delete_index_entries(
     if is_large(d, table).await? {
         return super::online::delete_later(d, table, index).await;
     }
+    let spans = TableCodec::new(Arc::clone(table))?.spans(Access::Secondary(at));
+    delete_spans(d, spans).await
+}
+
+/// Deletes the rows and index entries of a table that no other transaction writes. Older snapshots still see them.
+pub(super) async fn delete_all(d: &mut DdlContext<'_>, table: &Table) -> Result<()> {
+    delete_spans(d, [span_of(&types::key::table_prefix(table.data_id))]).await
+}
+
+async fn delete_spans(d: &mut DdlContext<'_>, spans: impl IntoIterator<Item = Span>) -> Result<()> {
     let view = d.newest_view().await?;
-    for mut span in TableCodec::new(Arc::clone(table))?.spans(Access::Secondary(at)) {
+    for mut span in spans {
         loop {
             d.statement.pause().await?;
             let page = view

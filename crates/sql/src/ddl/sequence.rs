@@ -16,6 +16,7 @@ use types::{Error, Result, SqlState, SqlType};
 pub(super) struct CreateSequence<'a> {
     pub name: &'a ObjectName,
     pub if_not_exists: bool,
+    pub temporary: bool,
     pub data_type: Option<&'a DataType>,
     pub options: &'a [SequenceOptions],
     pub owned_by: Option<&'a ObjectName>,
@@ -26,7 +27,9 @@ pub(super) async fn create_sequence(
     create: CreateSequence<'_>,
 ) -> Result<&'static str> {
     let (schema, name) = object_name(d, create.name)?;
-    let schema = d.creation_schema(schema.as_deref()).await?;
+    let schema = d
+        .relation_schema(schema.as_deref(), create.temporary)
+        .await?;
     if d.name_is_taken(NameKind::Relation, schema.oid, &name)
         .await?
     {

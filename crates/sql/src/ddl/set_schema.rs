@@ -3,7 +3,7 @@
 use super::alter_sequence::move_name;
 use super::context::{DdlContext, wrong_kind};
 use super::names::object_name;
-use super::rename::refuse_viewed;
+
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
 use sqlparser::ast::ObjectName;
@@ -29,7 +29,10 @@ pub(super) async fn set_schema(
     if let Relation::Index(..) = relation {
         return Err(wrong_kind(&name, "a table"));
     }
-    let schema = d.creation_schema(Some(schema)).await?;
+    let schema = d.target_schema(relation.schema(), schema).await?;
+    let from = crate::pg_catalog::relations::schema_name(d.catalog, relation.schema());
+    super::view_text::relation_moved(d, relation.oid(), [&from, &name], [&schema.name, &name])
+        .await?;
     match relation {
         Relation::Table(table) => {
             d.must_own(table.owner, "table", &name)?;
@@ -37,7 +40,7 @@ pub(super) async fn set_schema(
             if table.schema == schema.oid {
                 return Ok("ALTER TABLE");
             }
-            refuse_viewed(d, table.oid)?;
+
             move_name(d, table.schema, schema.oid, &table.name, table.oid).await?;
             for (index, oid) in crate::catalog::table_index_names(&table) {
                 move_name(d, table.schema, schema.oid, index, oid).await?;
@@ -66,7 +69,7 @@ pub(super) async fn set_schema(
             if view.schema == schema.oid {
                 return Ok("ALTER TABLE");
             }
-            refuse_viewed(d, view.oid)?;
+
             move_name(d, view.schema, schema.oid, &view.name, view.oid).await?;
             let mut changed = (*view).clone();
             changed.schema = schema.oid;

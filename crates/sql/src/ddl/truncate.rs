@@ -19,7 +19,7 @@ pub(super) async fn truncate(
     for target in &truncate.table_names {
         let (schema, name) = object_name(d, &target.name)?;
         match d.require(schema.as_deref(), &name)? {
-            Relation::Table(table) => {
+            Relation::Table(table) if table.materialized.is_none() => {
                 d.must_own(table.owner, "table", &name)?;
                 if !tables.contains(&table.oid) {
                     tables.push(table.oid);

@@ -15,22 +15,31 @@ use sqlparser::ast::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use types::{Error, Result, SqlState, SqlType};
 
 pub(super) async fn create_view(
     d: &mut DdlContext<'_>,
     create: &ast::CreateView,
 ) -> Result<&'static str> {
-    if create.materialized {
-        return Err(Error::unsupported("CREATE MATERIALIZED VIEW"));
-    }
-    if create.temporary {
-        return Err(Error::unsupported("CREATE TEMPORARY VIEW"));
-    }
     let (schema, name) = object_name(d, &create.name)?;
-    let schema = d.creation_schema(schema.as_deref()).await?;
-    let (query, depends_on) = bind_relations(d, &create.query)?;
+    let (mut query, depends_on) = bind_relations(d, &create.query)?;
     let found = d.analyser.query(d.catalog, &query)?;
+    let mut read = depends_on.iter().filter_map(|oid| d.catalog.relation(*oid));
+    let reads_temporary = read.any(|relation| d.catalog.is_temporary_schema(relation.schema()));
+    if reads_temporary && create.materialized {
+        return Err(Error::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "materialized views must not use temporary tables or views",
+        ));
+    }
+    if reads_temporary && !create.temporary {
+        d.notice(format!("view \"{name}\" will be a temporary view"));
+    }
+    let schema = d
+        .relation_schema(schema.as_deref(), create.temporary || reads_temporary)
+        .await?;
+    let own_names: Vec<String> = found.iter().map(|column| column.name.clone()).collect();
     if create.columns.len() > found.len() {
         return Err(Error::syntax(
             "CREATE VIEW specifies more column names than columns",
@@ -54,6 +63,8 @@ pub(super) async fn create_view(
         }
         columns.push((name, sql_type));
     }
+    let names: Vec<String> = columns.iter().map(|(name, _)| name.clone()).collect();
+    super::view_text::name_columns(&mut query, &own_names, &names)?;
     let columns_of = |oid: &ObjectId| match d.catalog.table(*oid) {
         Some(table) => Some((*oid, table.columns.len())),
         None => Some((*oid, d.catalog.view(*oid)?.columns.len())),
@@ -64,6 +75,7 @@ pub(super) async fn create_view(
             d.hold_table(*oid).await?;
         }
     }
+    let grouped_by_keys = keys_needed(d, &query, &depends_on);
     let old = match d.catalog.relation_in(schema.oid, &name) {
         None => None,
         Some(_) if create.if_not_exists => {
@@ -88,6 +100,7 @@ pub(super) async fn create_view(
             changed.columns = columns;
             changed.query = query.to_string();
             changed.depends_on = depends_on;
+            changed.grouped_by_keys = grouped_by_keys;
             changed.known_columns = known_columns;
             changed
         }
@@ -106,12 +119,16 @@ pub(super) async fn create_view(
                 query: query.to_string(),
                 depends_on,
                 known_columns,
+                grouped_by_keys,
                 comment: None,
                 column_comments: BTreeMap::new(),
             }
         }
     };
-    d.put(Descriptor::View(view))?;
+    match create.materialized {
+        true => super::materialized::create(d, create, view).await?,
+        false => d.put(Descriptor::View(view))?,
+    }
     Ok("CREATE VIEW")
 }
 
@@ -231,14 +248,9 @@ impl VisitorMut for Binder<'_, '_> {
             // A built-in relation, or one that the analyser will miss.
             return ControlFlow::Continue(());
         };
-        let in_schema = match &found {
-            Relation::Table(table) => table.schema,
-            Relation::View(view) => view.schema,
-            Relation::Sequence(sequence) => sequence.schema,
-            Relation::Index(table, _) => table.schema,
-        };
+
         self.found.insert(found.oid());
-        if let Some(schema) = self.d.catalog.schema(in_schema) {
+        if let Some(schema) = self.d.catalog.schema(found.schema()) {
             *relation = ObjectName(vec![quoted(&schema.name), quoted(&name)]);
         }
         ControlFlow::Continue(())
@@ -249,7 +261,7 @@ fn quoted(name: &str) -> ObjectNamePart {
     ObjectNamePart::Identifier(quoted_ident(name))
 }
 
-fn quoted_ident(name: &str) -> Ident {
+pub(super) fn quoted_ident(name: &str) -> Ident {
     if quote_ident(name) == name {
         Ident::new(name)
     } else {
@@ -401,5 +413,33 @@ fn bind_relations(d: &DdlContext<'_>, query: &Query) -> Result<(Query, Vec<Objec
     match VisitMut::visit(&mut bound, &mut binder) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok((bound, binder.found.into_iter().collect())),
+    }
+}
+
+/// The query with the schemas of its relations, so that it means the same after another relation has got one of their names.
+pub(crate) fn qualified(d: &DdlContext<'_>, query: &Query) -> Result<Query> {
+    Ok(bind_relations(d, query)?.0)
+}
+
+/// The tables without whose primary key the query would be refused.
+fn keys_needed(d: &DdlContext<'_>, query: &Query, relations: &[ObjectId]) -> Vec<ObjectId> {
+    let fails_without = |relations: &[ObjectId]| {
+        let mut catalog = Arc::clone(d.catalog);
+        let tables = relations.iter().filter_map(|oid| d.catalog.table(*oid));
+        for table in tables.filter(|table| table.primary_key.is_some()) {
+            Arc::make_mut(&mut catalog).put(Descriptor::Table(Table {
+                primary_key: None,
+                ..(**table).clone()
+            }));
+        }
+        !Arc::ptr_eq(&catalog, d.catalog) && d.analyser.query(&catalog, query).is_err()
+    };
+    match fails_without(relations) {
+        true => relations
+            .iter()
+            .copied()
+            .filter(|oid| fails_without(&[*oid]))
+            .collect(),
+        false => Vec::new(),
     }
 }

@@ -118,7 +118,7 @@ impl AccessPath {
             .indexes
             .iter()
             .enumerate()
-            .filter(|(_, index)| index.predicate.is_none() && index.valid)
+            .filter(|(_, index)| index.predicate.is_none() && index.is_usable())
             .map(|(number, _)| Access::Secondary(number));
         let best = primary
             .into_iter()

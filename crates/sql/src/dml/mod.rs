@@ -417,6 +417,10 @@ fn target_table(planner: &Planner<'_>, name: &ast::ObjectName, verb: &str) -> Re
         .catalog
         .require(planner.database, path, schema, relation)?
     {
+        Relation::Table(table) if table.materialized.is_some() => Err(Error::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("cannot change materialized view \"{relation}\""),
+        )),
         Relation::Table(table) => Ok(table),
         Relation::View(_) => Err(Error::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,

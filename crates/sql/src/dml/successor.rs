@@ -26,7 +26,7 @@ impl Successor {
         // What is not valid is built anew in the new place.
         let indexes = next.indexes.iter().enumerate();
         let indexes = indexes
-            .filter(|(_, index)| index.valid)
+            .filter(|(_, index)| index.is_usable())
             .filter_map(|(to, index)| {
                 let from = table
                     .indexes

@@ -69,7 +69,11 @@ pub fn pg_attribute(ctx: &StatementContext) -> Result<Vec<Row>> {
                 Some(Identity::ByDefault) => "d",
                 None => "",
             };
-            let generated = if column.generated.is_some() { "s" } else { "" };
+            let generated = match column.generated {
+                Some(_) if column.is_virtual => "v",
+                Some(_) => "s",
+                None => "",
+            };
             let mut more = vec![
                 ("attnotnull", bool(column.not_null)),
                 (
@@ -112,7 +116,7 @@ pub fn pg_attribute(ctx: &StatementContext) -> Result<Vec<Row>> {
             }
         }
     }
-    for view in ctx.catalog.views(database) {
+    for view in ctx.catalog.plain_views(database) {
         for (at, (name, sql_type)) in view.columns.iter().enumerate() {
             add(view.oid, at + 1, name, sql_type, &[])?;
         }

@@ -95,6 +95,15 @@ pub fn index_column(table: &Table, column: &IndexColumn, pretty: bool) -> String
     }
 }
 
+/// What follows a key column of an index: operator class and order.
+pub fn key_options(index: &Index, at: usize) -> String {
+    let order = index_order(&index.columns[at]);
+    match index.tuning.classes.get(&at) {
+        Some(class) => format!(" {class}{order}"),
+        None => order.to_string(),
+    }
+}
+
 fn index_order(column: &IndexColumn) -> &'static str {
     match (column.descending, column.nulls_first) {
         (false, false) => "",
@@ -128,7 +137,8 @@ pub fn index_definition(
     let columns: Vec<String> = index
         .columns
         .iter()
-        .map(|column| {
+        .enumerate()
+        .map(|(at, column)| {
             let key = match &column.key {
                 // An expression that is no function call stands in parentheses of its own.
                 IndexKey::Expression(text, _) => match crate::ddl::parse_expression(text) {
@@ -137,7 +147,7 @@ pub fn index_definition(
                 },
                 IndexKey::Column(_) => index_column(table, column, pretty),
             };
-            format!("{key}{}", index_order(column))
+            format!("{key}{}", key_options(index, at))
         })
         .collect();
     let mut out = format!(
@@ -155,6 +165,21 @@ pub fn index_definition(
     }
     if index.nulls_not_distinct {
         out.push_str(" NULLS NOT DISTINCT");
+    }
+    if !index.tuning.options.is_empty() {
+        let options =
+            index
+                .tuning
+                .options
+                .iter()
+                .map(|(name, value)| match quote_ident(value) == *value {
+                    true => format!("{name}={value}"),
+                    false => format!("{name}='{}'", value.replace('\'', "''")),
+                });
+        out.push_str(&format!(
+            " WITH ({})",
+            options.collect::<Vec<_>>().join(", ")
+        ));
     }
     if let Some(predicate) = &index.predicate {
         out.push_str(&format!(
@@ -262,16 +287,7 @@ pub fn table_of_constraint(
     database: ObjectId,
     oid: ObjectId,
 ) -> Option<&std::sync::Arc<Table>> {
-    catalog.tables(database).find(|table| {
-        table
-            .primary_key
-            .as_ref()
-            .is_some_and(|key| key.constraint_oid == oid)
-            || table
-                .indexes
-                .iter()
-                .any(|index| index.constraint_oid == Some(oid))
-            || table.checks.iter().any(|check| check.oid == oid)
-            || table.foreign_keys.iter().any(|key| key.oid == oid)
-    })
+    catalog
+        .table_of_constraint(oid)
+        .filter(|table| table.database == database)
 }

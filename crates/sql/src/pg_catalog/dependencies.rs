@@ -66,6 +66,9 @@ pub fn pg_description(ctx: &StatementContext) -> Result<Vec<Row>> {
 pub fn pg_depend(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_depend")?;
     let database = database(ctx);
+    for view in ctx.catalog.views(database) {
+        view_dependencies(ctx, view, &mut out)?;
+    }
     for sequence in ctx.catalog.sequences(database) {
         let Some((table, position)) = sequence.owned_by else {
             continue;
@@ -139,7 +142,7 @@ pub fn pg_rewrite(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_rewrite")?;
     for view in ctx.catalog.views(database(ctx)) {
         out.push(&[
-            ("oid", oid(view.oid | 0x8000_0000)),
+            ("oid", oid(rule_oid(view.oid))),
             ("rulename", text("_RETURN")),
             ("ev_class", oid(view.oid)),
             ("ev_type", character('1')),
@@ -150,4 +153,33 @@ pub fn pg_rewrite(ctx: &StatementContext) -> Result<Vec<Row>> {
         ])?;
     }
     Ok(out.rows)
+}
+
+const PG_REWRITE: u32 = 2618;
+
+/// A view's rule has no object id of its own.
+fn rule_oid(view: ObjectId) -> ObjectId {
+    view | 0x8000_0000
+}
+
+/// A view's rule needs its relations, and the primary keys that its GROUP BY relies on.
+fn view_dependencies(ctx: &StatementContext, view: &View, out: &mut RowBuilder) -> Result<()> {
+    let relations = view
+        .depends_on
+        .iter()
+        .map(|relation| (PG_CLASS, *relation, 'n'));
+    let keys = view.grouped_by_keys.iter().filter_map(|table| {
+        let key = ctx.catalog.table(*table)?.primary_key.as_ref()?;
+        Some((PG_CONSTRAINT, key.constraint_oid, 'n'))
+    });
+    for (class, object, kind) in relations.chain(keys).chain([(PG_CLASS, view.oid, 'i')]) {
+        out.push(&[
+            ("classid", oid(PG_REWRITE)),
+            ("objid", oid(rule_oid(view.oid))),
+            ("refclassid", oid(class)),
+            ("refobjid", oid(object)),
+            ("deptype", character(kind)),
+        ])?;
+    }
+    Ok(())
 }

@@ -2,6 +2,7 @@
 
 use super::definitions::RowBuilder;
 use super::expression_text;
+use super::operator_classes;
 use super::relations::{DEFAULT_COLLATION, database};
 use super::value::{bool, int2, int2_vector, oid, oid_vector, text};
 use crate::catalog::descriptor::*;
@@ -16,6 +17,23 @@ pub struct IndexView<'a> {
     pub unique: bool,
     pub primary: bool,
     pub index: Option<&'a Index>,
+}
+
+impl IndexView<'_> {
+    /// The object id of its access method.
+    pub fn method(&self) -> u32 {
+        self.index
+            .and_then(|index| operator_classes::method_oid(&index.method))
+            .unwrap_or(operator_classes::BTREE)
+    }
+
+    fn class(&self, at: usize, sql_type: &SqlType) -> u32 {
+        let given = self.index.and_then(|index| {
+            operator_classes::by_name(self.method(), index.tuning.classes.get(&at)?)
+        });
+        let class = given.or_else(|| operator_classes::default_for(self.method(), sql_type));
+        class.map_or_else(|| operator_class(sql_type), |class| class.oid)
+    }
 }
 
 pub fn indexes(table: &Table) -> Vec<IndexView<'_>> {
@@ -97,7 +115,7 @@ pub fn pg_index(ctx: &StatementContext) -> Result<Vec<Row>> {
                         sql_type.clone()
                     }
                 };
-                classes.push(operator_class(&sql_type));
+                classes.push(view.class(classes.len(), &sql_type));
                 collations.push(if sql_type.is_string() {
                     DEFAULT_COLLATION
                 } else {
@@ -128,6 +146,7 @@ pub fn pg_index(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ("indisvalid", bool(view.index.is_none_or(|i| i.valid))),
                 ("indisready", bool(view.index.is_none_or(|i| i.valid))),
                 ("indislive", bool(true)),
+                ("indisclustered", bool(table.clustered_on == Some(view.oid))),
                 ("indkey", int2_vector(keys)),
                 ("indcollation", oid_vector(collations)),
                 ("indclass", oid_vector(classes)),

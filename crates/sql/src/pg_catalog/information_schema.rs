@@ -5,6 +5,7 @@ use super::constraints::referenced_index;
 use super::definitions::{RowBuilder, definitions};
 use super::expression_text;
 use super::indexes::indexes;
+use super::relations::is_of_other_session;
 use super::relations::{database, role_name, schema_name};
 use super::value::{int4, optional_text, text};
 use super::with_types;
@@ -54,16 +55,25 @@ pub fn tables(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("table_catalog", catalog_name(ctx)),
             ("table_schema", text(schema)),
             ("table_name", text(name)),
-            ("table_type", text(if view { "VIEW" } else { "BASE TABLE" })),
+            (
+                "table_type",
+                text(if crate::catalog::temporary::is_temporary(schema) {
+                    "LOCAL TEMPORARY"
+                } else if view {
+                    "VIEW"
+                } else {
+                    "BASE TABLE"
+                }),
+            ),
             ("is_insertable_into", yes_no(!view)),
             ("is_typed", yes_no(false)),
         ])
     };
-    let database = database(ctx);
-    for table in ctx.catalog.tables(database) {
+
+    for table in shown_tables(ctx) {
         add(&schema_name(&ctx.catalog, table.schema), &table.name, false)?;
     }
-    for view in ctx.catalog.views(database) {
+    for view in shown_views(ctx) {
         add(&schema_name(&ctx.catalog, view.schema), &view.name, true)?;
     }
     for definition in definitions() {
@@ -167,8 +177,8 @@ pub fn columns(ctx: &StatementContext) -> Result<Vec<Row>> {
         all.extend(more);
         out.push(&all)
     };
-    let database = database(ctx);
-    for table in ctx.catalog.tables(database) {
+
+    for table in shown_tables(ctx) {
         let schema = schema_name(&ctx.catalog, table.schema);
         for (position, column) in table.live_columns() {
             let mut more = vec![
@@ -209,7 +219,7 @@ pub fn columns(ctx: &StatementContext) -> Result<Vec<Row>> {
             )?;
         }
     }
-    for view in ctx.catalog.views(database) {
+    for view in shown_views(ctx) {
         let schema = schema_name(&ctx.catalog, view.schema);
         for (at, (name, sql_type)) in view.columns.iter().enumerate() {
             add(&schema, &view.name, at + 1, name, sql_type, Vec::new())?;
@@ -285,7 +295,7 @@ fn constraints(table: &Table) -> Vec<Constraint<'_>> {
 
 pub fn table_constraints(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "table_constraints")?;
-    for table in ctx.catalog.tables(database(ctx)) {
+    for table in shown_tables(ctx) {
         let schema = text(&schema_name(&ctx.catalog, table.schema));
         for constraint in constraints(table) {
             out.push(&[
@@ -313,7 +323,7 @@ pub fn table_constraints(ctx: &StatementContext) -> Result<Vec<Row>> {
 
 pub fn key_column_usage(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "key_column_usage")?;
-    for table in ctx.catalog.tables(database(ctx)) {
+    for table in shown_tables(ctx) {
         let schema = text(&schema_name(&ctx.catalog, table.schema));
         for constraint in constraints(table) {
             for (at, position) in constraint.columns.iter().enumerate() {
@@ -359,7 +369,7 @@ fn used_columns(
 
 pub fn constraint_column_usage(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "constraint_column_usage")?;
-    for table in ctx.catalog.tables(database(ctx)) {
+    for table in shown_tables(ctx) {
         for constraint in constraints(table) {
             let Some((used, positions)) = used_columns(ctx, table, &constraint) else {
                 continue;
@@ -388,7 +398,7 @@ pub fn constraint_column_usage(ctx: &StatementContext) -> Result<Vec<Row>> {
 
 pub fn constraint_table_usage(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "constraint_table_usage")?;
-    for table in ctx.catalog.tables(database(ctx)) {
+    for table in shown_tables(ctx) {
         for constraint in constraints(table) {
             let Some((used, _)) = used_columns(ctx, table, &constraint) else {
                 continue;
@@ -424,7 +434,7 @@ fn action(action: ReferentialAction) -> Datum {
 
 pub fn referential_constraints(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "referential_constraints")?;
-    for table in ctx.catalog.tables(database(ctx)) {
+    for table in shown_tables(ctx) {
         let schema = text(&schema_name(&ctx.catalog, table.schema));
         for key in &table.foreign_keys {
             let index = referenced_index(&ctx.catalog, key);
@@ -456,7 +466,7 @@ pub fn referential_constraints(ctx: &StatementContext) -> Result<Vec<Row>> {
 
 pub fn check_constraints(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "check_constraints")?;
-    for table in ctx.catalog.tables(database(ctx)) {
+    for table in shown_tables(ctx) {
         let schema = text(&schema_name(&ctx.catalog, table.schema));
         for check in &table.checks {
             out.push(&[
@@ -481,7 +491,7 @@ pub fn check_constraints(ctx: &StatementContext) -> Result<Vec<Row>> {
 
 pub fn views(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "views")?;
-    for view in ctx.catalog.views(database(ctx)) {
+    for view in shown_views(ctx) {
         out.push(&[
             ("table_catalog", catalog_name(ctx)),
             (
@@ -535,4 +545,17 @@ pub fn sequences(ctx: &StatementContext) -> Result<Vec<Row>> {
         ])?;
     }
     Ok(out.rows)
+}
+
+/// The standard knows neither materialized views nor the temporary objects of other sessions.
+fn shown_tables(ctx: &StatementContext) -> impl Iterator<Item = &std::sync::Arc<Table>> {
+    ctx.catalog
+        .plain_tables(database(ctx))
+        .filter(|table| !is_of_other_session(ctx, table.schema))
+}
+
+fn shown_views(ctx: &StatementContext) -> impl Iterator<Item = &std::sync::Arc<View>> {
+    ctx.catalog
+        .plain_views(database(ctx))
+        .filter(|view| !is_of_other_session(ctx, view.schema))
 }

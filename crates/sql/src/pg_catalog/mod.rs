@@ -11,6 +11,7 @@ pub mod indexes;
 mod information_schema;
 pub mod keywords;
 pub mod names;
+pub mod operator_classes;
 pub mod relations;
 mod server;
 mod session;
@@ -112,6 +113,7 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ("pg_catalog", "pg_tables", server::pg_tables),
     ("pg_catalog", "pg_indexes", server::pg_indexes),
     ("pg_catalog", "pg_views", server::pg_views),
+    ("pg_catalog", "pg_matviews", relations::pg_matviews),
     ("pg_catalog", "pg_sequences", server::pg_sequences),
     (
         "pg_catalog",

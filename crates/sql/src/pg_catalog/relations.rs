@@ -9,9 +9,9 @@ use crate::context::StatementContext;
 use std::sync::Arc;
 use types::{Datum, Result, Row, SqlType};
 
-/// Object ids of access methods in pg_am.
+/// Object id of the access method of tables in pg_am.
 const HEAP: u32 = 2;
-const BTREE: u32 = 403;
+
 /// Object ids of catalogs, for `classid` columns.
 pub const PG_CLASS: u32 = 1259;
 pub const PG_TYPE: u32 = 1247;
@@ -50,16 +50,6 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
         out.push(&all)
     };
     for table in ctx.catalog.tables(database) {
-        let options: Vec<Datum> = table
-            .shown_options()
-            .iter()
-            .map(|(key, value)| text(&format!("{key}={value}")))
-            .collect();
-        let options = if options.is_empty() {
-            Datum::Null
-        } else {
-            super::value::array(SqlType::Text, options)
-        };
         add(&[
             ("oid", oid(table.oid)),
             ("relname", text(&table.name)),
@@ -67,10 +57,19 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("relowner", oid(table.owner)),
             ("relam", oid(HEAP)),
             ("relfilenode", oid(table.data_id)),
-            ("relkind", character('r')),
+            (
+                "relkind",
+                character(if table.materialized.is_some() {
+                    'm'
+                } else {
+                    'r'
+                }),
+            ),
+            ("relispopulated", bool(table.is_populated())),
+            ("relhasrules", bool(table.materialized.is_some())),
             (
                 "relpersistence",
-                character(if table.unlogged { 'u' } else { 'p' }),
+                persistence(ctx, table.schema, table.unlogged),
             ),
             ("relnatts", int2(table.columns.len())),
             ("relchecks", int2(table.checks.len())),
@@ -87,7 +86,7 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ),
             ),
             ("relreplident", character('d')),
-            ("reloptions", options),
+            ("reloptions", options(&table.shown_options())),
         ])?;
         for index in indexes(table) {
             add(&[
@@ -95,12 +94,16 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ("relname", text(index.name)),
                 ("relnamespace", oid(table.schema)),
                 ("relowner", oid(table.owner)),
-                ("relam", oid(BTREE)),
+                ("relam", oid(index.method())),
+                (
+                    "reloptions",
+                    options(index.index.map_or(&[], |index| &index.tuning.options)),
+                ),
                 ("relfilenode", oid(index.oid)),
                 ("relkind", character('i')),
                 (
                     "relpersistence",
-                    character(if table.unlogged { 'u' } else { 'p' }),
+                    persistence(ctx, table.schema, table.unlogged),
                 ),
                 (
                     "relnatts",
@@ -109,13 +112,14 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
             ])?;
         }
     }
-    for view in ctx.catalog.views(database) {
+    for view in ctx.catalog.plain_views(database) {
         add(&[
             ("oid", oid(view.oid)),
             ("relname", text(&view.name)),
             ("relnamespace", oid(view.schema)),
             ("relowner", oid(view.owner)),
             ("relkind", character('v')),
+            ("relpersistence", persistence(ctx, view.schema, false)),
             ("relnatts", int2(view.columns.len())),
             ("relhasrules", bool(true)),
         ])?;
@@ -128,6 +132,7 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("relowner", oid(sequence.owner)),
             ("relfilenode", oid(sequence.oid)),
             ("relkind", character('S')),
+            ("relpersistence", persistence(ctx, sequence.schema, false)),
             ("relnatts", int2(3)),
         ])?;
     }
@@ -177,4 +182,48 @@ pub fn role_name(catalog: &Catalog, oid: ObjectId) -> Datum {
     catalog
         .role(oid)
         .map_or(Datum::Null, |role| text(&role.name))
+}
+
+fn options(options: &[(String, String)]) -> Datum {
+    let shown = options
+        .iter()
+        .map(|(key, value)| text(&format!("{key}={value}")));
+    match options {
+        [] => Datum::Null,
+        _ => super::value::array(SqlType::Text, shown.collect()),
+    }
+}
+
+fn persistence(ctx: &StatementContext, schema: ObjectId, unlogged: bool) -> Datum {
+    character(match ctx.catalog.is_temporary_schema(schema) {
+        true => 't',
+        false if unlogged => 'u',
+        false => 'p',
+    })
+}
+
+/// Whether this is the temporary schema of another session.
+pub fn is_of_other_session(ctx: &StatementContext, schema: ObjectId) -> bool {
+    ctx.catalog.schema(schema).is_some_and(|schema| {
+        crate::catalog::temporary::is_foreign(&ctx.settings.search_path, &schema.name)
+    })
+}
+
+pub fn pg_matviews(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_matviews")?;
+    for table in ctx.catalog.tables(database(ctx)) {
+        let Some(materialized) = &table.materialized else {
+            continue;
+        };
+        let query = format!(" {};", syntax::readable(&materialized.view.query));
+        out.push(&[
+            ("schemaname", text(&schema_name(&ctx.catalog, table.schema))),
+            ("matviewname", text(&table.name)),
+            ("matviewowner", role_name(&ctx.catalog, table.owner)),
+            ("hasindexes", bool(!table.indexes.is_empty())),
+            ("ispopulated", bool(materialized.populated)),
+            ("definition", text(&super::with_types(ctx, &query))),
+        ])?;
+    }
+    Ok(out.rows)
 }

@@ -293,7 +293,7 @@ pub fn pg_stat_database(ctx: &StatementContext) -> Result<Vec<Row>> {
 
 pub fn pg_tables(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_tables")?;
-    for table in ctx.catalog.tables(database(ctx)) {
+    for table in ctx.catalog.plain_tables(database(ctx)) {
         out.push(&[
             ("schemaname", text(&schema_name(&ctx.catalog, table.schema))),
             ("tablename", text(&table.name)),
@@ -339,7 +339,7 @@ pub fn pg_indexes(ctx: &StatementContext) -> Result<Vec<Row>> {
 
 pub fn pg_views(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_views")?;
-    for view in ctx.catalog.views(database(ctx)) {
+    for view in ctx.catalog.plain_views(database(ctx)) {
         out.push(&[
             ("schemaname", text(&schema_name(&ctx.catalog, view.schema))),
             ("viewname", text(&view.name)),

@@ -57,6 +57,7 @@ fn column(name: &str, ty: SqlType) -> Column {
         default: None,
         identity: None,
         generated: None,
+        is_virtual: false,
         missing: None,
         dropped: false,
         owned_sequence: None,

@@ -113,6 +113,36 @@ impl Analyser for SessionAnalyser {
         })
     }
 
+    fn column_places(
+        &self,
+        catalog: &Arc<Catalog>,
+        query: &ast::Query,
+    ) -> Result<Vec<Option<usize>>> {
+        let mut places = Vec::new();
+        let plan = self.planner(catalog).query(query, &[])?.plan;
+        let walked = plan.apply_with_subqueries(|node| {
+            let inputs: Vec<_> = node
+                .inputs()
+                .iter()
+                .flat_map(|input| input.schema().columns())
+                .collect();
+            node.apply_expressions(|expr| {
+                expr.apply(|part| {
+                    match part {
+                        Expr::Column(column) => {
+                            places.push(inputs.iter().position(|input| input == column))
+                        }
+                        Expr::OuterReferenceColumn(..) => places.push(None),
+                        _ => {}
+                    }
+                    Ok(TreeNodeRecursion::Continue)
+                })
+            })
+        });
+        walked.map_err(|error| Error::internal(error.to_string()))?;
+        Ok(places)
+    }
+
     fn query(&self, catalog: &Arc<Catalog>, query: &ast::Query) -> Result<Vec<ResultColumn>> {
         Ok(self.planner(catalog).query(query, &[])?.columns.to_vec())
     }

@@ -72,6 +72,12 @@ impl Session {
         };
         let encoding = self.copy_encoding(&copy.options)?;
         let table = self.copy_table(schema.as_deref(), table)?;
+        if table.materialized.is_some() {
+            return Err(Error::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("cannot copy to materialized view \"{}\"", table.name),
+            ));
+        }
         let policy = self.wait_policy();
         let active = self.active_mut()?;
         active

@@ -43,6 +43,7 @@ impl Session {
         let statement = Statement::Query(Box::new(query.clone()));
         let prepared: Arc<Prepared> =
             Arc::new(self.plan(text, statement, declaration.declared_types())?);
+        prepared.check_populated()?;
         let rows = match self.traced(query, &prepared, hold, params).await? {
             Some(rows) => rows,
             None => match Box::pin(self.run_query(prepared, params)).await? {

@@ -23,6 +23,7 @@ pub mod extended;
 mod kept;
 pub mod limits;
 pub mod listed;
+mod materialized;
 mod modes;
 mod portals;
 pub mod prepared;
@@ -35,6 +36,7 @@ pub(crate) mod settings_table;
 mod settings_units;
 pub mod shared;
 pub mod simple;
+pub(crate) mod temporary;
 pub mod transaction;
 mod utility;
 pub(crate) mod worker;
@@ -71,6 +73,7 @@ pub struct Session {
     /// How many cursors were declared so far.
     cursors_declared: u64,
     copy: Option<copy::CopyIn>,
+    temporary: Option<temporary::TemporarySchema>,
     notices: Vec<Notice>,
     expr_settings: Arc<ExprSettings>,
     /// See [`crate::plan_cache::PlanCache::space`].
@@ -130,6 +133,7 @@ impl Session {
             cursors: BTreeMap::new(),
             cursors_declared: 0,
             copy: None,
+            temporary: None,
             notices: Vec::new(),
             expr_settings: Arc::new(expr_settings),
             plan_space: 0,
@@ -226,6 +230,9 @@ impl Session {
             self.cursors.retain(|_, cursor| cursor.outlives(committed));
         }
         self.end_settings(committed);
+        if let Some(temporary) = &mut self.temporary {
+            temporary.look();
+        }
     }
 
     fn end_settings(&self, committed: bool) {

@@ -33,6 +33,8 @@ pub struct Prepared {
     space: u64,
     /// The keys of its tables.
     spans: Box<[Span]>,
+    /// A materialized view among them that has no data. It may be planned with, and not read.
+    unpopulated: Option<Box<str>>,
     /// What its tree and its plan take ([`Session::parse_counted`]).
     pub(super) memory: KeptRows,
 }
@@ -86,6 +88,17 @@ impl Prepared {
         &self.spans
     }
 
+    pub(super) fn check_populated(&self) -> Result<()> {
+        let Some(name) = &self.unpopulated else {
+            return Ok(());
+        };
+        Err(Error::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            format!("materialized view \"{name}\" has not been populated"),
+        )
+        .hint("Use the REFRESH MATERIALIZED VIEW command."))
+    }
+
     /// Runs without DataFusion.
     pub fn is_direct(&self) -> bool {
         match &self.plan {
@@ -137,6 +150,7 @@ impl Session {
     ) -> Result<Prepared> {
         self.refresh_settings();
         let catalog = self.catalog();
+        self.check_temporary()?;
         let planner = Planner {
             catalog: &catalog,
             database: self.database_oid,
@@ -188,11 +202,14 @@ impl Session {
             catalog,
             space: self.plan_space,
             spans: Box::default(),
+            unpopulated: None,
             memory: KeptRows::default(),
         };
         let tables = prepared.tables().into_iter();
         // A view among them has no keys; its tables are among them, too.
         let tables = tables.filter_map(|(oid, _)| prepared.catalog.table(oid));
+        let unpopulated = tables.clone().find(|table| !table.is_populated());
+        prepared.unpopulated = unpopulated.map(|table| table.name.as_str().into());
         let spans = tables.map(|table| prefix_span(&key::table_prefix(table.data_id)));
         prepared.spans = spans.collect();
         Ok(prepared)

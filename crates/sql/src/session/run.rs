@@ -292,7 +292,7 @@ impl Session {
     async fn fits_snapshot(&mut self, prepared: &Prepared) -> Result<bool> {
         let snapshot = self.active_mut()?.txn.read_timestamp()?;
         if prepared.catalog().newest() <= snapshot {
-            return Ok(true);
+            return prepared.check_populated().map(|()| true);
         }
         if self.restart_statement().await? {
             return Ok(false);
@@ -331,7 +331,7 @@ impl Session {
                 ));
             }
         }
-        Ok(true)
+        prepared.check_populated().map(|()| true)
     }
 
     /// A transaction is open: the block's, or one for this statement or pipeline.
@@ -373,6 +373,12 @@ impl Session {
     pub(super) async fn commit_active(&mut self) -> Result<()> {
         if !self.active_mut()?.deferred.is_empty()
             && let Err(error) = Box::pin(self.deferred_checks()).await
+        {
+            self.abort();
+            return Err(error);
+        }
+        if self.temporary.is_some()
+            && let Err(error) = Box::pin(self.temporary_on_commit()).await
         {
             self.abort();
             return Err(error);

@@ -15,6 +15,8 @@ use types::{Error, Result, SqlState};
 /// The settings of one session: defaults, what start-up gave, and what SET changed.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
+    /// The session's temporary schema, which is on every search path.
+    pub temporary_schema: Option<u32>,
     /// Lower-case name → value; absent means default. Shared with savepoints: some drivers set one before each
     /// statement, and release none.
     values: Arc<BTreeMap<String, String>>,
@@ -215,7 +217,7 @@ impl Settings {
     /// The search path's schemas; `$user` stands for the role's name.
     pub fn search_path(&self, user: &str) -> Vec<String> {
         let path = self.get("search_path").unwrap_or_default();
-        split_identifiers(&path)
+        let path = split_identifiers(&path)
             .into_iter()
             .map(|name| {
                 if name == "$user" {
@@ -224,7 +226,8 @@ impl Settings {
                     name
                 }
             })
-            .collect()
+            .collect();
+        crate::catalog::temporary::on_path(path, self.temporary_schema)
     }
 
     fn replace(&mut self, name: String, value: Option<String>, local: bool) {

@@ -55,6 +55,16 @@ impl Session {
         prepared: &Prepared,
         params: &[Datum],
     ) -> Result<Response> {
+        match self.run_utility(prepared, params).await {
+            Err(error) if error.state == ddl::temporary::NO_TEMPORARY_SCHEMA => {
+                Box::pin(self.begin_temporary()).await?;
+                Box::pin(self.run_utility(prepared, params)).await
+            }
+            done => done,
+        }
+    }
+
+    async fn run_utility(&mut self, prepared: &Prepared, params: &[Datum]) -> Result<Response> {
         if let Some(what) = run::prevents_block(&prepared.statement)
             && self
                 .active
@@ -121,7 +131,24 @@ impl Session {
                 self.shared.with_settings(|settings| settings.reset_all());
                 "RESET"
             }
-            Statement::Discard(what) => self.run_discard(*what),
+            Statement::Discard(what) => {
+                if self.temporary.is_some() && matches!(what, Discard::All | Discard::Temporary) {
+                    Box::pin(self.discard_temporary()).await?;
+                }
+                self.run_discard(*what)
+            }
+            Statement::CreateMaterializedView {
+                definition,
+                with_data,
+            } => {
+                let create = self.run_create_materialized(definition, *with_data);
+                return Box::pin(create).await.map(Response::Complete);
+            }
+            Statement::Refresh {
+                name,
+                concurrently,
+                with_data,
+            } => Box::pin(self.run_refresh(name, *concurrently, *with_data)).await?,
             Statement::Prepare {
                 name,
                 types,
@@ -606,7 +633,7 @@ impl Session {
     }
 
     /// Runs a definition on the transaction's copy of the catalog, undone if it fails.
-    async fn with_ddl<T>(
+    pub(super) async fn with_ddl<T>(
         &mut self,
         run: impl AsyncFnOnce(&mut DdlContext<'_>) -> Result<T>,
     ) -> Result<T> {
@@ -619,6 +646,7 @@ impl Session {
         run: impl AsyncFnOnce(&mut DdlContext<'_>) -> Result<T>,
     ) -> Result<T> {
         self.begin_statement().await?;
+        self.check_temporary()?;
         let statement = self.statement_context(false)?;
         let analyser = self.analyser();
         let instance = Arc::clone(&self.instance);
@@ -666,7 +694,21 @@ impl Session {
         self.refuse_if_read_only("CREATE TABLE AS")?;
         let text: Arc<str> = query.to_string().into();
         let inner = Statement::Query(Box::new(query.clone()));
-        let source = self.plan(text, inner, statement.declared_types())?;
+        let mut source = self.plan(Arc::clone(&text), inner, statement.declared_types())?;
+        let name = crate::query::names::object_name(&table.name)
+            .pop()
+            .unwrap_or_default();
+        if self.relation(None, &name).is_ok() {
+            // The new table may hide one that the query reads.
+            let query = self
+                .with_ddl(async |d: &mut DdlContext<'_>| ddl::qualified(d, query))
+                .await?;
+            source = self.plan(
+                text,
+                Statement::Query(Box::new(query)),
+                statement.declared_types(),
+            )?;
+        }
         let columns = source.columns.clone().unwrap_or_else(|| Arc::new([]));
         let made = self
             .with_ddl(async |d: &mut DdlContext<'_>| ddl::create_table_as(table, &columns, d).await)

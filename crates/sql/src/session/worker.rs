@@ -106,7 +106,7 @@ fn lacks_room(error: &Error) -> bool {
 }
 
 impl Session {
-    fn of_job(instance: &Arc<Instance>, database: ObjectId) -> Session {
+    pub(super) fn of_job(instance: &Arc<Instance>, database: ObjectId) -> Session {
         let catalog = instance.catalog.current();
         let name = catalog
             .database(database)

@@ -1,14 +1,11 @@
 //! ALTER of everything but tables.
 
-use super::{ExtraStatement, define, define_extra, foreign};
+use super::{define, foreign};
 use crate::keywords::Keyword as K;
 use crate::lexer::TokenKind;
 use crate::parser::Parser;
 use crate::statement::Statement;
-use sqlparser::ast::{
-    self, AlterIndexOperation, AlterSchema, AlterSchemaOperation, AlterTableOperation, Owner,
-    RenameTableNameKind,
-};
+use sqlparser::ast::{self, AlterSchema, AlterSchemaOperation, Owner};
 use types::{Error, Result};
 
 impl Parser<'_> {
@@ -27,6 +24,7 @@ impl Parser<'_> {
             K::Table => Self::alter_table,
             K::Index => Self::alter_index,
             K::View => Self::alter_view,
+            K::Materialized => Self::alter_materialized_view,
             K::Sequence => Self::alter_sequence,
             K::Schema => Self::alter_schema,
             K::Role | K::User => Self::alter_role,
@@ -39,60 +37,16 @@ impl Parser<'_> {
     }
 
     fn alter_index(&mut self) -> Result<Statement> {
-        if self.at(K::All) {
-            return Err(Error::unsupported("ALTER INDEX ALL IN TABLESPACE"));
-        }
-        let if_exists = self.if_exists();
-        let name = self.qualified_name()?;
-        if !self.eat_all(&[K::Rename, K::To]) {
-            return Err(self.unsupported_action("ALTER INDEX"));
-        }
-        let index_name = vec![self.column_id()?].into();
-        if if_exists {
-            let operation = AlterTableOperation::RenameTable {
-                table_name: RenameTableNameKind::To(index_name),
-            };
-            return Ok(define_extra(ExtraStatement::AlterRelation {
-                name,
-                if_exists,
-                operation,
-                tag: "ALTER INDEX",
-            }));
-        }
-        Ok(define(ast::Statement::AlterIndex {
-            name,
-            operation: AlterIndexOperation::RenameIndex { index_name },
-        }))
+        self.alter_relation("ALTER INDEX")
     }
 
     fn alter_view(&mut self) -> Result<Statement> {
-        let if_exists = self.if_exists();
-        let name = self.qualified_name()?;
-        if self.eat_all(&[K::Set, K::Schema]) {
-            return Ok(define_extra(ExtraStatement::SetSchema {
-                name,
-                if_exists,
-                schema: self.column_id()?,
-                tag: "ALTER VIEW",
-            }));
-        }
-        let operation = if self.eat_all(&[K::Rename, K::To]) {
-            AlterTableOperation::RenameTable {
-                table_name: RenameTableNameKind::To(vec![self.column_id()?].into()),
-            }
-        } else if self.eat_all(&[K::Owner, K::To]) {
-            AlterTableOperation::OwnerTo {
-                new_owner: self.owner()?,
-            }
-        } else {
-            return Err(self.unsupported_action("ALTER VIEW"));
-        };
-        Ok(define_extra(ExtraStatement::AlterRelation {
-            name,
-            if_exists,
-            operation,
-            tag: "ALTER VIEW",
-        }))
+        self.alter_relation("ALTER VIEW")
+    }
+
+    fn alter_materialized_view(&mut self) -> Result<Statement> {
+        self.expect(K::View)?;
+        self.alter_relation("ALTER MATERIALIZED VIEW")
     }
 
     fn alter_schema(&mut self) -> Result<Statement> {

@@ -1,34 +1,28 @@
 //! ALTER TABLE.
 
-use super::sequence::ordered;
+use super::{ColumnChange, TableChange};
 use super::{ExtraStatement, define, define_extra};
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
-use crate::names::folded;
 use crate::parser::Parser;
 use crate::statement::Statement;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
-    self, AlterColumnOperation, AlterTable, AlterTableOperation as Operation, Ident, ObjectName,
+    self, AlterColumnOperation, AlterTable, AlterTableOperation as Operation, ObjectName,
     RenameTableNameKind, ReplicaIdentity,
 };
-use types::{Error, Result, SqlState};
-
-/// What columns can be told of in parentheses: for the planner, and (since PostgreSQL 15.20) a number of the server's own
-/// that dumps have.
-const COLUMN_OPTIONS: &[&str] = &["n_distinct", "n_distinct_inherited", "pg_attver"];
-
-enum Action {
-    Known(Operation),
-    /// One that the tree can say of a statement only.
-    Extra(ExtraStatement),
-}
+use types::{Error, Result};
 
 impl Parser<'_> {
     /// After ALTER TABLE.
     pub(super) fn alter_table(&mut self) -> Result<Statement> {
+        self.alter_relation("ALTER TABLE")
+    }
+
+    /// After the words of `tag`. All kinds of relations have one grammar.
+    pub(super) fn alter_relation(&mut self, tag: &'static str) -> Result<Statement> {
         if self.at(K::All) && self.is(1, K::In) {
-            return Err(Error::unsupported("ALTER TABLE ALL IN TABLESPACE"));
+            return Err(Error::unsupported(format!("{tag} ALL IN TABLESPACE")));
         }
         let if_exists = self.if_exists();
         let name = self.relation()?;
@@ -37,44 +31,23 @@ impl Parser<'_> {
                 name,
                 if_exists,
                 schema: self.column_id()?,
-                tag: "ALTER TABLE",
+                tag,
             }));
         }
-        let mut actions = self.list(|p| p.table_action(&name))?;
-        if actions.len() == 1
-            && let Some(Action::Extra(_)) = actions.first()
-            && let Some(Action::Extra(extra)) = actions.pop()
-        {
-            return Ok(define_extra(extra));
-        }
-        let mut operations = Vec::with_capacity(actions.len());
-        for action in actions {
-            match action {
-                Action::Known(operation) => operations.push(operation),
-                // It changes nothing, and the others name the table too.
-                Action::Extra(ExtraStatement::ColumnTuning { .. }) => {}
-                Action::Extra(ExtraStatement::AddIdentity {
-                    column,
-                    kind,
-                    options,
-                    sequence_name: None,
-                    ..
-                }) => operations.push(Operation::AlterColumn {
-                    column_name: column,
-                    op: AlterColumnOperation::AddGenerated {
-                        generated_as: Some(kind),
-                        sequence_options: Some(ordered(options)),
-                    },
-                }),
-                Action::Extra(_) => {
-                    return Err(Error::unsupported("DROP IDENTITY beside other actions"));
-                }
-            }
-        }
-        if operations.is_empty() {
-            return Ok(define_extra(ExtraStatement::ColumnTuning { table: name }));
-        }
-        Ok(self.altered_table(name, if_exists, operations))
+        let changes = self.list(|p| p.table_action(tag))?.concat();
+        let known = changes.iter().map(|change| match change {
+            TableChange::Known(operation) if tag == "ALTER TABLE" => Some(operation.clone()),
+            _ => None,
+        });
+        Ok(match known.collect() {
+            Some(operations) => self.altered_table(name, if_exists, operations),
+            None => define_extra(ExtraStatement::AlterRelation {
+                name,
+                if_exists,
+                changes,
+                tag,
+            }),
+        })
     }
 
     pub(super) fn altered_table(
@@ -95,7 +68,10 @@ impl Parser<'_> {
         }))
     }
 
-    fn table_action(&mut self, table: &ObjectName) -> Result<Action> {
+    fn table_action(&mut self, tag: &str) -> Result<Vec<TableChange>> {
+        if let Some(change) = self.table_change()? {
+            return Ok(vec![change]);
+        }
         let known = if self.eat(K::Add) {
             self.add()?
         } else if self.eat(K::Drop) {
@@ -103,7 +79,7 @@ impl Parser<'_> {
         } else if self.eat(K::Rename) {
             self.rename()?
         } else if self.eat(K::Alter) {
-            return self.alter_column(table);
+            return self.alter_column();
         } else if self.eat_all(&[K::Owner, K::To]) {
             Operation::OwnerTo {
                 new_owner: self.owner()?,
@@ -124,9 +100,9 @@ impl Parser<'_> {
         } else if let Some(switch) = self.switch()? {
             switch
         } else {
-            return Err(self.unsupported_action("ALTER TABLE"));
+            return Err(self.unsupported_action(tag));
         };
-        Ok(Action::Known(known))
+        Ok(vec![TableChange::Known(known)])
     }
 
     fn add(&mut self) -> Result<Operation> {
@@ -244,15 +220,19 @@ impl Parser<'_> {
         }))
     }
 
-    fn alter_column(&mut self, table: &ObjectName) -> Result<Action> {
-        if self.at(K::Constraint) {
-            return Err(Error::unsupported("ALTER TABLE … ALTER CONSTRAINT"));
-        }
+    fn alter_column(&mut self) -> Result<Vec<TableChange>> {
         self.eat(K::Column);
-        let column = self.column_id()?;
-        if let Some(extra) = self.column_extra(table, &column)? {
-            return Ok(Action::Extra(extra));
+        // The columns of an index go by their numbers.
+        if self.eat(crate::lexer::TokenKind::Integer) {
+            self.expect_all(&[K::Set, K::Statistics])?;
+            self.integer()?;
+            return Ok(vec![TableChange::Storage]);
         }
+        let column = self.column_id()?;
+        if let Some(change) = self.column_change()? {
+            return Ok(vec![TableChange::Column(column, change)]);
+        }
+        let mut changes = Vec::new();
         let op = if self.eat_all(&[K::Set, K::Not, K::Null]) {
             AlterColumnOperation::SetNotNull
         } else if self.eat_all(&[K::Drop, K::Not, K::Null]) {
@@ -268,8 +248,11 @@ impl Parser<'_> {
             self.eat(K::Data);
             self.next();
             let data_type = self.data_type()?;
-            if self.at(K::Collate) {
-                return Err(Error::unsupported("ALTER COLUMN … TYPE … COLLATE"));
+            if self.eat(K::Collate) {
+                changes.push(TableChange::Column(
+                    column.clone(),
+                    ColumnChange::Collation(self.any_name()?),
+                ));
             }
             AlterColumnOperation::SetDataType {
                 data_type,
@@ -282,63 +265,10 @@ impl Parser<'_> {
         } else {
             return Err(self.unsupported_action("ALTER COLUMN"));
         };
-        Ok(Action::Known(Operation::AlterColumn {
+        changes.push(TableChange::Known(Operation::AlterColumn {
             column_name: column,
             op,
-        }))
-    }
-
-    fn column_extra(
-        &mut self,
-        table: &ObjectName,
-        column: &Ident,
-    ) -> Result<Option<ExtraStatement>> {
-        if self.eat_all(&[K::Drop, K::Identity]) {
-            return Ok(Some(ExtraStatement::DropIdentity {
-                table: table.clone(),
-                column: column.clone(),
-                if_exists: self.if_exists(),
-            }));
-        }
-        if self.eat_all(&[K::Add, K::Generated]) {
-            let kind = self.generated_when()?;
-            self.expect_all(&[K::As, K::Identity])?;
-            let parts = self.identity_options()?;
-            return Ok(Some(ExtraStatement::AddIdentity {
-                table: table.clone(),
-                column: column.clone(),
-                kind,
-                options: parts.options,
-                sequence_name: parts.sequence_name,
-            }));
-        }
-        if self.at_any(&[K::Set, K::Reset]) && self.is(1, Symbol::LeftParen) {
-            self.next();
-            self.in_parens(|p| {
-                let option = folded(&p.label()?);
-                if !COLUMN_OPTIONS.contains(&option.as_str()) {
-                    return Err(Error::new(
-                        SqlState::INVALID_PARAMETER_VALUE,
-                        format!("unrecognized parameter \"{option}\""),
-                    ));
-                }
-                if p.eat(Symbol::Equal) {
-                    p.signed_number()?;
-                }
-                Ok(())
-            })?;
-        } else if self.eat_all(&[K::Set, K::Statistics]) {
-            match self.at(K::Default) {
-                true => drop(self.next()),
-                false => drop(self.integer()?),
-            }
-        } else if self.eat_all(&[K::Set, K::Storage]) || self.eat_all(&[K::Set, K::Compression]) {
-            self.label()?;
-        } else {
-            return Ok(None);
-        }
-        Ok(Some(ExtraStatement::ColumnTuning {
-            table: table.clone(),
-        }))
+        }));
+        Ok(changes)
     }
 }

@@ -256,16 +256,17 @@ impl Parser<'_> {
             let message = "for a generated column, GENERATED ALWAYS must be specified";
             return Err(Error::syntax(message));
         }
+        let mut mode = GeneratedExpressionMode::Stored;
         if !self.eat(K::Stored) {
             // Since PostgreSQL 18 they are virtual unless it says otherwise.
             self.eat_word("virtual");
-            return Err(Error::unsupported("GENERATED … VIRTUAL"));
+            mode = GeneratedExpressionMode::Virtual;
         }
         let option = ColumnOption::Generated {
             generated_as: GeneratedAs::ExpStored,
             sequence_options: None,
             generation_expr: Some(expression),
-            generation_expr_mode: Some(GeneratedExpressionMode::Stored),
+            generation_expr_mode: Some(mode),
             generated_keyword: true,
         };
         Ok((option, None))

@@ -1,8 +1,6 @@
 //! Definitions that `sqlparser`'s tree cannot say.
 
-use sqlparser::ast::{
-    AlterTableOperation, CommentObject, DataType, GeneratedAs, Ident, ObjectName, SequenceOptions,
-};
+use sqlparser::ast::{CommentObject, DataType, Ident, ObjectName, SequenceOptions};
 use types::enumeration::LabelPlace;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -22,11 +20,11 @@ pub enum ExtraStatement {
         schema: Ident,
         tag: &'static str,
     },
-    /// `ALTER VIEW … RENAME TO | OWNER TO`, `ALTER INDEX IF EXISTS … RENAME TO`.
+    /// ALTER VIEW, MATERIALIZED VIEW and INDEX, and an ALTER TABLE with actions that the tree cannot say.
     AlterRelation {
         name: ObjectName,
         if_exists: bool,
-        operation: AlterTableOperation,
+        changes: Vec<super::TableChange>,
         tag: &'static str,
     },
     AlterType {
@@ -43,24 +41,7 @@ pub enum ExtraStatement {
         table: ObjectName,
         comment: Option<String>,
     },
-    /// `ALTER COLUMN … ADD GENERATED … AS IDENTITY`, as dumps have it.
-    AddIdentity {
-        table: ObjectName,
-        column: Ident,
-        /// ALWAYS or BY DEFAULT.
-        kind: GeneratedAs,
-        options: Vec<SequenceOptions>,
-        sequence_name: Option<ObjectName>,
-    },
-    DropIdentity {
-        table: ObjectName,
-        column: Ident,
-        if_exists: bool,
-    },
-    /// Of a column: statistics target, storage, compression, planner's options. They change nothing here.
-    ColumnTuning {
-        table: ObjectName,
-    },
+
     CreateRole {
         name: Ident,
         change: RoleChange,

@@ -31,7 +31,6 @@ const KINDS: &[(&str, Verbs)] = &[
     ("group", ALTER),
     ("language", REPLACE | CREATE | ALTER | DROP | COMMENT),
     ("large object", ALTER | COMMENT),
-    ("materialized view", CREATE | ALTER | COMMENT),
     ("operator class", CREATE | ALTER | DROP | COMMENT),
     ("operator family", CREATE | ALTER | DROP | COMMENT),
     ("operator", CREATE | ALTER | DROP | COMMENT),

@@ -8,7 +8,7 @@ use crate::statement::Statement;
 use sqlparser::ast::{
     self, CreateIndex, Expr, IndexColumn, IndexType, NullsDistinctOption, OrderByExpr,
 };
-use types::{Error, Result};
+use types::Result;
 
 impl Parser<'_> {
     /// After CREATE [UNIQUE] INDEX.
@@ -102,7 +102,8 @@ impl Parser<'_> {
             false => None,
         };
         if self.at(Symbol::LeftParen) {
-            return Err(Error::unsupported("options of an operator class"));
+            // Only classes of methods without entries have options.
+            self.storage_options()?;
         }
         Ok(IndexColumn {
             column: OrderByExpr {

@@ -17,12 +17,14 @@ mod role;
 mod routine;
 mod sequence;
 mod table;
+mod table_change;
 mod user_type;
 mod view;
 
 pub use extra::{AlterSequence, ExtraStatement, RoleChange, TypeChange};
 pub use table::LikeClause;
 pub(crate) use table::select_into;
+pub use table_change::{ColumnChange, TableChange};
 
 use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, TokenKind};
@@ -70,6 +72,7 @@ impl Parser<'_> {
             return Err(foreign::refuse(self, foreign::REPLACE));
         }
         match keyword {
+            K::Materialized => self.create_materialized_view(),
             K::Index => {
                 self.next();
                 self.create_index(unique)
@@ -189,6 +192,10 @@ impl Parser<'_> {
             TokenKind::Keyword(K::Table) => CommentObject::Table,
             TokenKind::Keyword(K::Column) => CommentObject::Column,
             TokenKind::Keyword(K::View) => CommentObject::View,
+            TokenKind::Keyword(K::Materialized) if self.is(1, K::View) => {
+                self.next();
+                CommentObject::MaterializedView
+            }
             TokenKind::Keyword(K::Index) => CommentObject::Index,
             TokenKind::Keyword(K::Sequence) => CommentObject::Sequence,
             TokenKind::Keyword(K::Schema) => CommentObject::Schema,

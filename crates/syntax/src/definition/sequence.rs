@@ -19,7 +19,7 @@ pub(super) struct SequenceParts {
 
 impl Parser<'_> {
     /// One option, if there is one.
-    fn sequence_part(&mut self, parts: &mut SequenceParts) -> Result<bool> {
+    pub(super) fn sequence_part(&mut self, parts: &mut SequenceParts) -> Result<bool> {
         let option = if self.eat(K::As) {
             parts.data_type = Some(self.data_type()?);
             return Ok(true);
@@ -107,15 +107,7 @@ impl Parser<'_> {
         }
         loop {
             if self.eat(K::Restart) {
-                let with = self.eat(K::With);
-                let value = matches!(
-                    self.peek().kind,
-                    TokenKind::Integer | TokenKind::Symbol(Symbol::Minus | Symbol::Plus)
-                );
-                alter.restart = Some(match with || value {
-                    true => Some(self.integer()?),
-                    false => None,
-                });
+                alter.restart = Some(self.restart_value()?);
             } else if self.eat_all(&[K::Owner, K::To]) {
                 alter.owner = Some(self.role()?);
             } else if self.eat_all(&[K::Rename, K::To]) {
@@ -132,6 +124,15 @@ impl Parser<'_> {
         alter.options = parts.options;
         alter.owned_by = parts.owned_by;
         Ok(define_extra(ExtraStatement::AlterSequence(alter)))
+    }
+
+    /// After RESTART.
+    pub(super) fn restart_value(&mut self) -> Result<Option<i64>> {
+        let given = self.eat(K::With)
+            || self.at(TokenKind::Integer)
+            || self.at(Symbol::Minus)
+            || self.at(Symbol::Plus);
+        given.then(|| self.integer()).transpose()
     }
 
     /// A whole number with an optional sign.

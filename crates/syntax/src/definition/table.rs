@@ -43,12 +43,7 @@ impl Parser<'_> {
         if self.at_all(&[K::Partition, K::By]) {
             return Err(Error::unsupported("CREATE TABLE … PARTITION BY"));
         }
-        if self.eat(K::Using) {
-            match self.column_id()?.value.as_str() {
-                "heap" => {}
-                other => return Err(Error::unsupported(format!("table access method {other}"))),
-            }
-        }
+        self.access_method()?;
         table.table_options = self.with_options()?;
         if self.at(K::Without) && self.is_word(1, "oids") {
             self.next();
@@ -92,6 +87,26 @@ impl Parser<'_> {
         false
     }
 
+    pub(super) fn access_method(&mut self) -> Result<()> {
+        if !self.eat(K::Using) {
+            return Ok(());
+        }
+        match self.column_id()?.value.as_str() {
+            "heap" => Ok(()),
+            other => Err(Error::unsupported(format!("table access method {other}"))),
+        }
+    }
+
+    /// `false` after WITH NO DATA.
+    pub(super) fn with_data(&mut self) -> Result<bool> {
+        if !self.eat(K::With) {
+            return Ok(true);
+        }
+        let with_data = !self.eat(K::No);
+        self.expect(K::Data)?;
+        Ok(with_data)
+    }
+
     fn rows_of_table(&mut self, table: CreateTable) -> Result<Statement> {
         if self.at(K::Execute) {
             return Err(Error::unsupported("CREATE TABLE … AS EXECUTE"));
@@ -100,11 +115,7 @@ impl Parser<'_> {
             return Err(self.unexpected());
         }
         let query = self.query()?;
-        let mut with_data = true;
-        if self.eat(K::With) {
-            with_data = !self.eat(K::No);
-            self.expect(K::Data)?;
-        }
+        let with_data = self.with_data()?;
         Ok(Statement::CreateTableAs {
             table: Box::new(table),
             query,

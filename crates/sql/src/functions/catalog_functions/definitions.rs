@@ -154,7 +154,7 @@ fn index_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
 }
 
 fn view_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
-    let view = ctx.catalog.view(oid_at(args, 0)?);
+    let view = ctx.catalog.stored_query(oid_at(args, 0)?);
     Ok(match view {
         Some(view) => {
             let query = syntax::readable(&view.query);

@@ -1,6 +1,7 @@
 //! The session: version, database, role, settings, backend.
 
 use super::*;
+use crate::catalog::temporary;
 
 pub(super) fn session(to: &mut Register<'_>) {
     to.add("version", &[], Text, |_, _| Ok(text(VERSION_TEXT)));
@@ -14,7 +15,9 @@ pub(super) fn session(to: &mut Register<'_>) {
         Ok(text(&ctx.settings.session_user))
     });
     to.add("current_schema", &[], Name, |ctx, _| {
-        Ok(optional_text(search_path(ctx).first().map(|s| s.as_str())))
+        Ok(optional_text(
+            named_schemas(ctx).first().map(|s| s.as_str()),
+        ))
     });
     to.add(
         "current_schemas",
@@ -23,9 +26,17 @@ pub(super) fn session(to: &mut Register<'_>) {
         |ctx, args| {
             let mut out = Vec::new();
             if args.first() == Some(&Datum::Bool(true)) {
-                out.push(text("pg_catalog"));
+                let named = named_schemas(ctx);
+                let implied = search_path(ctx)
+                    .into_iter()
+                    .chain(["pg_catalog".to_string()]);
+                out.extend(
+                    implied
+                        .filter(|name| !named.contains(name))
+                        .map(|name| text(&name)),
+                );
             }
-            out.extend(search_path(ctx).iter().map(|schema| text(schema)));
+            out.extend(named_schemas(ctx).iter().map(|schema| text(schema)));
             Ok(array(Name, out))
         },
     );
@@ -43,9 +54,15 @@ pub(super) fn session(to: &mut Register<'_>) {
     to.add("pg_is_wal_replay_paused", &[], Bool, |_, _| {
         Ok(Datum::Bool(false))
     });
-    to.add("pg_my_temp_schema", &[], Oid, |_, _| Ok(Datum::Oid(0)));
-    to.add("pg_is_other_temp_schema", &[Oid], Bool, |_, _| {
-        Ok(Datum::Bool(false))
+    to.add("pg_my_temp_schema", &[], Oid, |ctx, _| {
+        let own = temporary::own_schema(&ctx.settings.search_path)
+            .and_then(|oid| ctx.catalog.schema(oid));
+        Ok(Datum::Oid(own.map_or(0, |schema| schema.oid)))
+    });
+    to.add("pg_is_other_temp_schema", &[Oid], Bool, |ctx, args| {
+        Ok(Datum::Bool(
+            crate::pg_catalog::relations::is_of_other_session(ctx, oid_at(args, 0)?),
+        ))
     });
     to.add("pg_client_encoding", &[], Name, |context, _| {
         let name = context.effects.setting("client_encoding");
@@ -88,4 +105,18 @@ pub(super) fn search_path(ctx: &StatementContext) -> Vec<String> {
                 || ctx.catalog.schema_by_name(database, name).is_some()
         })
         .collect()
+}
+
+/// The same without a temporary schema that the setting does not name.
+fn named_schemas(ctx: &StatementContext) -> Vec<String> {
+    let mut path = search_path(ctx);
+    if !ctx
+        .settings
+        .search_path
+        .iter()
+        .any(|name| name == temporary::ALIAS)
+    {
+        path.retain(|name| !temporary::is_temporary(name));
+    }
+    path
 }

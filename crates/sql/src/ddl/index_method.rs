@@ -1,0 +1,150 @@
+//! Access methods and operator classes of CREATE INDEX.
+//!
+//! There is one kind of index, an ordered one. It serves for `btree` and `hash`. An index of another method is a definition
+//! without entries: it is shown and dumped, writers and queries pass it by, and a notice says so. No such index can be unique, so
+//! only speed depends on it.
+
+use super::DdlContext;
+use super::names::{ident, quote_ident};
+use crate::catalog::descriptor::{IndexColumn, IndexKey, IndexTuning, Table};
+use crate::pg_catalog::operator_classes;
+use crate::query::names::object_name;
+use sqlparser::ast::{self, Expr, IndexType};
+use types::{Error, Result, SqlState, SqlType};
+
+/// Operator classes of PostgreSQL's own extensions, with their methods.
+const OF_EXTENSIONS: &[(&str, &str)] = &[
+    ("btree", "citext_ops"),
+    ("btree", "citext_pattern_ops"),
+    ("btree", "btree_hstore_ops"),
+    ("hash", "citext_ops"),
+    ("hash", "hash_hstore_ops"),
+    ("gin", "gin_hstore_ops"),
+    ("gin", "gin_trgm_ops"),
+    ("gin", "gin__int_ops"),
+    ("gist", "gist_hstore_ops"),
+    ("gist", "gist_trgm_ops"),
+    ("gist", "gist__int_ops"),
+    ("gist", "gist__intbig_ops"),
+];
+
+pub(super) struct Method {
+    pub name: String,
+    oid: u32,
+}
+
+impl Method {
+    /// The statement's method, if it can do what the statement asks.
+    pub fn of(create: &ast::CreateIndex) -> Result<Method> {
+        let name = match &create.using {
+            None => "btree".to_string(),
+            Some(IndexType::Custom(name)) => ident(name),
+            Some(known) => known.to_string().to_lowercase(),
+        };
+        let oid = operator_classes::method_oid(&name).ok_or_else(|| {
+            Error::new(
+                SqlState::UNDEFINED_OBJECT,
+                format!("access method \"{name}\" does not exist"),
+            )
+        })?;
+        let orders = || create.columns.iter().map(|column| &column.column.options);
+        let missing = match name.as_str() {
+            "btree" => return Ok(Method { name, oid }),
+            _ if create.unique => "unique indexes",
+            "hash" | "gin" | "brin" if !create.include.is_empty() => "included columns",
+            "hash" | "spgist" if create.columns.len() > 1 => "multicolumn indexes",
+            _ if orders().any(|order| order.asc.is_some()) => "ASC/DESC options",
+            _ if orders().any(|order| order.nulls_first.is_some()) => "NULLS FIRST/LAST options",
+            _ => return Ok(Method { name, oid }),
+        };
+        Err(Error::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("access method \"{name}\" does not support {missing}"),
+        ))
+    }
+
+    pub fn has_entries(&self) -> bool {
+        matches!(self.name.as_str(), "btree" | "hash")
+    }
+
+    /// Tells the client what it gets in place of the method.
+    pub fn announce(&self, d: &mut DdlContext<'_>, index: &str) {
+        let instead = match self.name.as_str() {
+            "btree" => return,
+            "hash" => "is built as a btree index",
+            _ => "is recorded, and queries do not use it",
+        };
+        d.notice(format!(
+            "access method \"{}\" is not implemented: index \"{index}\" {instead}",
+            self.name
+        ));
+    }
+
+    /// Checks the types and operator classes of an index's columns.
+    pub fn tuning(
+        &self,
+        create: &ast::CreateIndex,
+        table: &Table,
+        columns: &[IndexColumn],
+    ) -> Result<IndexTuning> {
+        let mut tuning = IndexTuning {
+            options: create.with.iter().map(option).collect(),
+            ..IndexTuning::default()
+        };
+        for (at, (given, column)) in create.columns.iter().zip(columns).enumerate() {
+            let sql_type = match &column.key {
+                IndexKey::Column(position) => &table.columns[*position].sql_type,
+                IndexKey::Expression(_, sql_type) => sql_type,
+            };
+            if self.has_entries() || *sql_type == SqlType::Json {
+                super::constraints::must_have_class(sql_type, &self.name)?;
+            }
+            if let Some(class) = &given.operator_class
+                && let Some(class) = self.class(class, sql_type)?
+            {
+                tuning.classes.insert(at, class);
+            }
+        }
+        Ok(tuning)
+    }
+
+    /// An operator class as it is shown; `None` for the type's default. In collation C all of a type order alike.
+    fn class(&self, given: &ast::ObjectName, sql_type: &SqlType) -> Result<Option<String>> {
+        let parts = object_name(given);
+        let name = parts.last().map_or("", String::as_str);
+        if let Some(class) = operator_classes::by_name(self.oid, name) {
+            let default = operator_classes::default_for(self.oid, sql_type);
+            return Ok(default
+                .is_none_or(|default| default.oid != class.oid)
+                .then(|| name.to_string()));
+        }
+        if OF_EXTENSIONS.contains(&(self.name.as_str(), name)) {
+            let parts: Vec<String> = parts.iter().map(|part| quote_ident(part)).collect();
+            return Ok(Some(parts.join(".")));
+        }
+        Err(Error::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!(
+                "operator class \"{}\" does not exist for access method \"{}\"",
+                parts.join("."),
+                self.name
+            ),
+        ))
+    }
+}
+
+fn option(given: &Expr) -> (String, String) {
+    let text = |expr: &Expr| match expr {
+        Expr::Identifier(name) => ident(name),
+        Expr::Value(value) => value
+            .value
+            .clone()
+            .into_string()
+            .unwrap_or_else(|| value.to_string()),
+        other => other.to_string(),
+    };
+    match given {
+        Expr::BinaryOp { left, right, .. } => (text(left), text(right)),
+        flag => (text(flag), "true".into()),
+    }
+}

@@ -1,0 +1,355 @@
+//! Keeping the texts of views true when what they name is renamed.
+//!
+//! Relations stand in a view's text with their schemas, so they are found by name. Which of its words mean a certain column
+//! depends on scopes that only the analyser knows. So it is asked, with a catalog in which the column is missing or has two
+//! names.
+
+use super::DdlContext;
+use super::names::{ident, quote_ident};
+use super::view::quoted_ident;
+use crate::catalog::Catalog;
+use crate::catalog::descriptor::*;
+use crate::query::names::object_name;
+use sqlparser::ast::{self, Expr, Ident, Query, SelectItem, SetExpr, VisitMut, VisitorMut};
+use std::convert::Infallible;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use types::{Error, Result};
+
+/// Stands for a column while the analyser is asked. It is no name of a user's.
+const PROBE: &str = "........pg.renamed........";
+
+fn views_over(d: &DdlContext<'_>, relation: ObjectId) -> Vec<Arc<View>> {
+    let views = d.catalog.views(d.database);
+    views
+        .filter(|view| view.depends_on.contains(&relation))
+        .cloned()
+        .collect()
+}
+
+fn put_query(d: &mut DdlContext<'_>, view: &View, query: &Query) -> Result<()> {
+    d.put(Descriptor::View(View {
+        query: query.to_string(),
+        version: view.version + 1,
+        ..view.clone()
+    }))
+}
+
+/// Makes a query whose columns are called `own` call them `wanted`: dumps have only the query of a view.
+pub(super) fn name_columns(query: &mut Query, own: &[String], wanted: &[String]) -> Result<()> {
+    if own == wanted {
+        return Ok(());
+    }
+    let renamed: Vec<_> = own
+        .iter()
+        .zip(wanted)
+        .filter(|(own, wanted)| own != wanted)
+        .collect();
+    // ORDER BY and GROUP BY may mean an output column by its name.
+    let means_output = |expr: &Expr| matches!(expr, Expr::Identifier(name) if renamed.iter().any(|(own, wanted)| [*own, *wanted].contains(&&ident(name))));
+    let is_ordered = query.order_by.iter().any(|order| matches!(&order.kind, ast::OrderByKind::Expressions(keys) if keys.iter().any(|key| means_output(&key.expr))));
+    if let SetExpr::Select(select) = &mut *query.body
+        && !is_ordered
+        && !matches!(&select.group_by, ast::GroupByExpr::Expressions(keys, _) if keys.iter().any(means_output))
+        && !matches!(&select.distinct, Some(ast::Distinct::On(keys)) if keys.iter().any(means_output))
+        && let Some(values) = select
+            .projection
+            .iter()
+            .map(value_of)
+            .collect::<Option<Vec<_>>>()
+        && values.len() == wanted.len()
+    {
+        let items = values
+            .into_iter()
+            .zip(wanted)
+            .map(|(expr, name)| SelectItem::ExprWithAlias {
+                expr: expr.clone(),
+                alias: quoted_ident(name),
+            });
+        select.projection = items.collect();
+        return Ok(());
+    }
+    let names: Vec<String> = wanted.iter().map(|name| quote_ident(name)).collect();
+    let names = names.join(", ");
+    *query = *syntax::query(&format!("SELECT {names} FROM ({query}) AS named ({names})"))?;
+    Ok(())
+}
+
+fn value_of(item: &SelectItem) -> Option<&Expr> {
+    match item {
+        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
+        _ => None,
+    }
+}
+
+/// Gives a relation another schema or name in all views over it. Both are `[schema, name]`.
+pub(super) async fn relation_moved(
+    d: &mut DdlContext<'_>,
+    relation: ObjectId,
+    old: [&str; 2],
+    new: [&str; 2],
+) -> Result<()> {
+    for view in views_over(d, relation) {
+        let view = d.lock_view(view.oid).await?;
+        let mut query = syntax::query(&view.query)?;
+        let _ = query.visit(&mut Moved { old, new });
+        put_query(d, &view, &query)?;
+    }
+    Ok(())
+}
+
+struct Moved<'a> {
+    old: [&'a str; 2],
+    new: [&'a str; 2],
+}
+
+impl VisitorMut for Moved<'_> {
+    type Break = Infallible;
+
+    fn pre_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<Infallible> {
+        if let ast::TableFactor::Table {
+            name,
+            alias,
+            args: None,
+            ..
+        } = factor
+            && object_name(name) == self.old
+        {
+            *name = self.new.map(quoted_ident).to_vec().into();
+            alias.get_or_insert_with(|| ast::TableAlias {
+                explicit: true,
+                name: quoted_ident(self.old[1]),
+                columns: Vec::new(),
+                at: None,
+            });
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+/// The catalog as a view sees it, without the columns that are newer than the view. A column of `relation` is called
+/// [`PROBE`] there, and with `both` has its own name too.
+fn probing(
+    d: &DdlContext<'_>,
+    view: &View,
+    relation: ObjectId,
+    position: usize,
+    both: bool,
+) -> Arc<Catalog> {
+    let mut catalog = (**d.catalog).clone();
+    for table in view
+        .depends_on
+        .iter()
+        .filter_map(|oid| d.catalog.table(*oid))
+    {
+        let mut table = (**table).clone();
+        for column in table
+            .columns
+            .iter_mut()
+            .skip(view.known_columns_of(table.oid))
+        {
+            column.dropped = true;
+        }
+        if table.oid == relation {
+            if both {
+                table.columns.push(table.columns[position].clone());
+            }
+            table.columns[position].name = PROBE.into();
+        }
+        catalog.put(Descriptor::Table(table));
+    }
+    Arc::new(catalog)
+}
+
+/// The views and materialized views that need a column.
+pub(super) fn views_of_column(
+    d: &DdlContext<'_>,
+    table: &Table,
+    position: usize,
+) -> Result<Vec<Arc<View>>> {
+    let name = &table.columns[position].name;
+    let mut found = Vec::new();
+    for view in views_over(d, table.oid) {
+        if !super::rename::uses_column(&view, table, name) {
+            continue;
+        }
+        let mut query = syntax::query(&view.query)?;
+        let without = d
+            .analyser
+            .query(&probing(d, &view, table.oid, position, false), &query);
+        if !without.is_ok_and(|columns| columns.iter().all(|column| column.name != PROBE))
+            || query.visit(&mut UnnamedUses).is_break()
+            || !references(d, &view, &query, table, position).is_empty()
+        {
+            found.push(view);
+        }
+    }
+    Ok(found)
+}
+
+/// Finds what uses columns without their names: NATURAL joins, and aliases for the columns of a relation.
+struct UnnamedUses;
+
+impl VisitorMut for UnnamedUses {
+    type Break = ();
+
+    fn pre_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<()> {
+        match select.from.iter().any(is_natural) {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(()),
+        }
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<()> {
+        match factor {
+            ast::TableFactor::NestedJoin {
+                table_with_joins, ..
+            } if is_natural(table_with_joins) => ControlFlow::Break(()),
+            ast::TableFactor::Table {
+                alias: Some(alias),
+                args: None,
+                ..
+            } if !alias.columns.is_empty() => ControlFlow::Break(()),
+            _ => ControlFlow::Continue(()),
+        }
+    }
+}
+
+fn is_natural(from: &ast::TableWithJoins) -> bool {
+    use ast::JoinOperator as J;
+    from.joins.iter().any(|join| match &join.join_operator {
+        J::Join(on)
+        | J::Inner(on)
+        | J::Left(on)
+        | J::LeftOuter(on)
+        | J::Right(on)
+        | J::RightOuter(on)
+        | J::FullOuter(on) => *on == ast::JoinConstraint::Natural,
+        _ => false,
+    })
+}
+
+/// Which of the references with a column's name mean that column, as their numbers in the query.
+fn references(
+    d: &DdlContext<'_>,
+    view: &View,
+    query: &Query,
+    table: &Table,
+    position: usize,
+) -> Vec<usize> {
+    let catalog = probing(d, view, table.oid, position, true);
+    let mut found = Vec::new();
+    for number in 0.. {
+        let (probe, count) = renamed(query, &table.columns[position].name, PROBE, &[number]);
+        if number >= count {
+            break;
+        }
+        // GROUP BY may still have the other name.
+        let analysed = d.analyser.query(&catalog, &probe);
+        if !analysed.is_err_and(|error| error.state == types::SqlState::UNDEFINED_COLUMN) {
+            found.push(number);
+        }
+    }
+    found
+}
+
+/// The query with some of the references to `old` renamed, and how many there are. Output columns keep their names.
+fn renamed(query: &Query, old: &str, new: &str, numbers: &[usize]) -> (Query, usize) {
+    let mut renaming = Renaming {
+        old,
+        new,
+        numbers,
+        seen: 0,
+    };
+    let mut query = query.clone();
+    let _ = VisitMut::visit(&mut query, &mut renaming);
+    (query, renaming.seen)
+}
+
+struct Renaming<'a> {
+    old: &'a str,
+    new: &'a str,
+    numbers: &'a [usize],
+    seen: usize,
+}
+
+impl VisitorMut for Renaming<'_> {
+    type Break = Infallible;
+
+    fn pre_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<Infallible> {
+        for item in &mut select.projection {
+            if let SelectItem::UnnamedExpr(expr) = item
+                && crate::query::names::key_name(&expr.to_string()) == self.old
+            {
+                *item = SelectItem::ExprWithAlias {
+                    expr: expr.clone(),
+                    alias: quoted_ident(self.old),
+                };
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
+        let name: Option<&mut Ident> = match expr {
+            Expr::Identifier(name) => Some(name),
+            Expr::CompoundIdentifier(path) => path.last_mut(),
+            _ => None,
+        };
+        if let Some(name) = name.filter(|name| ident(name) == self.old) {
+            if self.numbers.contains(&self.seen) {
+                *name = quoted_ident(self.new);
+            }
+            self.seen += 1;
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+/// Writes `changed`, in which a column of `table` has a new name, and the views over it. Each must have the plan that it had.
+pub(super) async fn rename_column(
+    d: &mut DdlContext<'_>,
+    table: &Table,
+    position: usize,
+    changed: Table,
+) -> Result<()> {
+    let (old, new) = (
+        &table.columns[position].name,
+        changed.columns[position].name.clone(),
+    );
+    let mut views = Vec::new();
+    for view in views_over(d, table.oid) {
+        let view = d.lock_view(view.oid).await?;
+        let query = syntax::query(&view.query)?;
+        let numbers = references(d, &view, &query, table, position);
+        let before = columns_read(d, &view)?;
+        views.push((
+            view,
+            (!numbers.is_empty()).then(|| renamed(&query, old, &new, &numbers).0),
+            before,
+        ));
+    }
+    d.put_table(changed)?;
+    for (view, query, _) in &views {
+        if let Some(query) = query {
+            put_query(d, view, query)?;
+        }
+    }
+    for (view, _, before) in views {
+        let view = d.lock_view(view.oid).await?;
+        if !columns_read(d, &view).is_ok_and(|now| now == before) {
+            return Err(Error::unsupported(format!(
+                "renaming a column in the way that view \"{}\" uses it",
+                view.name
+            ))
+            .hint("Drop the view, rename the column, and create the view again."));
+        }
+    }
+    Ok(())
+}
+
+fn columns_read(d: &DdlContext<'_>, view: &View) -> Result<Vec<Option<usize>>> {
+    let catalog = probing(d, view, 0, 0, false);
+    d.analyser
+        .column_places(&catalog, &*syntax::query(&view.query)?)
+}
