@@ -26,7 +26,7 @@ use parking_lot::Mutex;
 use sql::instance::Instance;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use storage::Engine;
 use tokio::net::TcpListener;
@@ -58,6 +58,8 @@ pub struct ClusterNode {
     pub store: Arc<Store>,
     pub directory: Arc<GossipDirectory>,
     pub addresses: Addresses,
+    peers: Arc<RpcTransport>,
+    instance: Arc<OnceLock<Weak<Instance>>>,
     ears: Arc<Ears>,
     /// Why this node may not be what its operator thinks.
     pub doubt: Doubtful,
@@ -68,6 +70,12 @@ pub struct ClusterNode {
 }
 
 impl ClusterNode {
+    /// Lets the node's one instance talk to those of the others.
+    pub fn attach(&self, instance: &Arc<Instance>) {
+        instance.peers.get_or_init(|| self.peers.clone());
+        self.instance.get_or_init(|| Arc::downgrade(instance));
+    }
+
     /// The nodes as this one knows them, for proxies.
     pub fn list(&self) -> NodeList {
         let me = self.store.identity().store;
@@ -184,6 +192,7 @@ pub async fn open(
         Arc::clone(&ears) as Arc<dyn Peer>,
         stop,
     ));
+    let peers = Arc::clone(&transport);
     let transport = transport as Arc<dyn Transport>;
 
     let lan = match settings.lan {
@@ -293,7 +302,9 @@ pub async fn open(
     // Before the others are found: a node that has moved may be found by them only through this.
     let facts = facts(identity.store, &addresses, config, env);
     directory.publish(facts.clone());
+    let instance = Arc::default();
     ears.hear(Arc::new(Taking {
+        instance: Arc::clone(&instance),
         member: Member {
             cluster: identity.cluster,
             cluster_name: settings.cluster_name.clone(),
@@ -319,6 +330,8 @@ pub async fn open(
         directory,
         addresses,
         ears,
+        peers,
+        instance,
         doubt: Doubtful { founds, stray },
         facts,
         _lan: lan,
@@ -517,6 +530,7 @@ impl Peer for Searching {
 
 /// A member.
 struct Taking {
+    instance: Arc<OnceLock<Weak<Instance>>>,
     member: Member,
     store: Arc<dyn Peer>,
     directory: Arc<GossipDirectory>,
@@ -527,6 +541,10 @@ impl Peer for Taking {
     fn message(&self, from: StoreId, message: Bytes) {
         if Part::of(&message) == Some(Part::Gossip) {
             self.directory.message(from, &message.slice(1..));
+        } else if Part::of(&message) == Some(Part::Sessions) {
+            if let Some(instance) = self.instance.get().and_then(Weak::upgrade) {
+                instance.hear(&message);
+            }
         } else {
             self.store.message(from, message);
         }

@@ -336,6 +336,7 @@ async fn open(
                     .cluster
                     .set(ClusterViews::new(&node.store, &node.directory));
                 let _ = instance.cluster_actions.set(Actions::new(&node.store));
+                node.attach(&instance);
                 return Ok((node, instance));
             }
             // Too few nodes are up, or two founded the catalog at once.

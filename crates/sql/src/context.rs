@@ -322,6 +322,14 @@ pub trait SessionEffects: Send + Sync {
     fn advisory_locks(&self) -> Result<Arc<txn::AdvisoryLocks>> {
         Err(Error::unsupported("advisory locks in this place"))
     }
+    /// `pg_notify`.
+    fn notify(&self, _channel: &str, _payload: &str) -> Result<()> {
+        Err(Error::unsupported("pg_notify() in this place"))
+    }
+    /// The channels that the session listens to.
+    fn channels(&self) -> Vec<Arc<str>> {
+        Vec::new()
+    }
     /// Cancels what another session of this node runs, or ends that session. `false`: there is none.
     fn signal(&self, _pid: i32, _ends: bool) -> bool {
         false

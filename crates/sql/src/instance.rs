@@ -9,6 +9,8 @@ use crate::context::ReadView;
 use crate::ddl::cleanup;
 use crate::functions::Registry;
 use crate::jobs::Jobs;
+use crate::notify::Hub;
+use crate::peers::Peers;
 use crate::pg_catalog::{VirtualTables, virtual_tables};
 use crate::plan_cache::PlanCache;
 use crate::query::Runtime;
@@ -23,6 +25,9 @@ use std::time::Duration;
 use txn::{Coordinator, Isolation, Limits, ReadScope};
 use types::env::Env;
 use types::{Error, Result, SqlState, long_work};
+
+/// Process ids that one node gives before it begins again.
+const PIDS_PER_NODE: i32 = 1_000_000;
 
 #[derive(Clone, Debug)]
 pub struct InstanceOptions {
@@ -91,6 +96,9 @@ pub struct Instance {
     pub cluster: OnceLock<Arc<dyn ClusterStatus>>,
     /// The same.
     pub cluster_actions: Arc<OnceLock<Arc<dyn ClusterActions>>>,
+    /// The same.
+    pub peers: OnceLock<Arc<dyn Peers>>,
+    pub(crate) hub: Arc<Hub>,
     max_connections: usize,
     sessions: Mutex<BTreeMap<i32, SessionEntry>>,
     next_pid: AtomicI32,
@@ -150,6 +158,8 @@ impl Instance {
             temporary_schemas: Mutex::default(),
             cluster: OnceLock::new(),
             cluster_actions: Arc::default(),
+            peers: OnceLock::new(),
+            hub: Hub::new(coordinator.clone(), env.clone()),
             max_connections: options.max_connections,
             sessions: Mutex::default(),
             next_pid: AtomicI32::new(1),
@@ -176,8 +186,19 @@ impl Instance {
         self.catch_up().await
     }
 
+    /// The node's number, followed by six digits that no other session of the node has.
     pub(crate) fn new_pid(&self) -> i32 {
-        self.next_pid.fetch_add(1, Ordering::Relaxed)
+        let node = self.peers.get().map_or(0, |peers| peers.own_node().0);
+        let first = (node % (i32::MAX / PIDS_PER_NODE) as u64) as i32 * PIDS_PER_NODE;
+        loop {
+            let number = self
+                .next_pid
+                .fetch_add(1, Ordering::Relaxed)
+                .rem_euclid(PIDS_PER_NODE);
+            if number != 0 && !self.sessions.lock().contains_key(&(first + number)) {
+                return first + number;
+            }
+        }
     }
 
     /// Makes a session for an authenticated role.

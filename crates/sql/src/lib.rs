@@ -17,6 +17,8 @@ pub mod dml;
 pub mod functions;
 pub mod instance;
 pub mod jobs;
+pub mod notify;
+pub mod peers;
 pub mod pg_catalog;
 pub mod plan_cache;
 pub mod query;

@@ -1,5 +1,6 @@
 //! Statements that steer the session.
 
+use crate::ChannelStatement;
 use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, TokenKind};
 use crate::names::{COLUMNS, FREE, folded};
@@ -92,16 +93,20 @@ impl Parser<'_> {
                 relations: Vec::new(),
             },
             K::Lock => self.lock()?,
+            K::Listen => Statement::Channel(ChannelStatement::Listen(self.folded_name()?)),
             K::Unlisten => {
-                // Nobody can listen, so there is nothing to end; drivers say so whenever they return a connection.
-                if !self.eat(Symbol::Star) {
-                    self.column_id()?;
-                }
-                Statement::Maintenance {
-                    tag: "UNLISTEN",
-                    relations: Vec::new(),
-                }
+                Statement::Channel(ChannelStatement::Unlisten(match self.eat(Symbol::Star) {
+                    true => None,
+                    false => Some(self.folded_name()?),
+                }))
             }
+            K::Notify => Statement::Channel(ChannelStatement::Notify {
+                channel: self.folded_name()?,
+                payload: match self.eat(Symbol::Comma) {
+                    true => self.string()?,
+                    false => String::new(),
+                },
+            }),
             _ => {
                 self.back_to(first.start());
                 return Err(self.unknown_statement());

@@ -77,6 +77,7 @@ pub enum Statement {
     Reset(String),
     ResetAll,
     Discard(Discard),
+    Channel(ChannelStatement),
     Prepare {
         name: String,
         types: Vec<String>,
@@ -107,6 +108,17 @@ pub enum Statement {
         relations: Vec<(Option<String>, String)>,
         exclusive: bool,
         no_wait: bool,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ChannelStatement {
+    Listen(String),
+    /// `None`: all.
+    Unlisten(Option<String>),
+    Notify {
+        channel: String,
+        payload: String,
     },
 }
 
@@ -259,10 +271,8 @@ const FOREIGN: &[&[K]] = &[
     &[K::Call],
     &[K::Do],
     &[K::Import, K::Foreign, K::Schema],
-    &[K::Listen],
     &[K::Load],
     &[K::Merge],
-    &[K::Notify],
     &[K::Reassign, K::Owned],
     &[K::Security, K::Label],
 ];

@@ -102,7 +102,6 @@ fn syntax_errors_name_the_first_word_that_does_not_fit() {
 #[test]
 fn what_is_not_here_yet_is_no_syntax_error() {
     for (sql, name) in [
-        ("LISTEN x", "LISTEN"),
         (
             "create or replace function f() returns int as $$",
             "CREATE FUNCTION",

@@ -18,10 +18,12 @@ pub enum Part {
     Gossip = 0x60,
     /// Of nodes that look for their cluster.
     Discovery = 0x70,
+    /// Notifications, and what sessions ask about those of other nodes.
+    Sessions = 0x80,
 }
 
 impl Part {
-    const ALL: [Part; 7] = [
+    const ALL: [Part; 8] = [
         Part::Raft,
         Part::Outcomes,
         Part::Kv,
@@ -29,6 +31,7 @@ impl Part {
         Part::Snapshot,
         Part::Gossip,
         Part::Discovery,
+        Part::Sessions,
     ];
 
     /// Whose this message or call is. `None`: of a newer version than this program.

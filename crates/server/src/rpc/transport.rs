@@ -111,6 +111,16 @@ impl Transport for RpcTransport {
     }
 }
 
+impl sql::peers::Peers for RpcTransport {
+    fn own_node(&self) -> StoreId {
+        self.setup.me.borrow().store.unwrap_or(StoreId(0))
+    }
+
+    fn other_nodes(&self) -> Vec<StoreId> {
+        self.links.read().keys().copied().collect()
+    }
+}
+
 impl Drop for RpcTransport {
     fn drop(&mut self) {
         self.tasks.get_mut().abort_all();

@@ -198,6 +198,14 @@ impl Output {
         self.end();
     }
 
+    pub fn notification(&mut self, pid: i32, notification: &sql::notify::Notification) {
+        self.begin(b'A');
+        self.put_i32(pid);
+        self.put_text(&notification.channel);
+        self.put_text(&notification.payload);
+        self.end();
+    }
+
     pub fn backend_key_data(&mut self, pid: i32, secret: i32) {
         self.begin(b'K');
         self.put_i32(pid);

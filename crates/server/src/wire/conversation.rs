@@ -28,6 +28,7 @@ use sql::session::limits::TimeLimit;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 use tokio::sync::watch;
 use types::encoding::Encoding;
@@ -162,6 +163,8 @@ impl<'a, S: Transport> Conversation<'a, S> {
         }
         let mut idle = pin!(idle_too_long(None));
         let mut is_sent = false;
+        let mut starts_idling = idles;
+        let inbox = self.session.inbox().filter(|_| self.at_rest).cloned();
         loop {
             let exchange = async {
                 match is_sent {
@@ -176,7 +179,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
                     // The client is idle once it has its answer.
                     Ok(None) => {
                         is_sent = true;
-                        if idles && let Some(limit) = self.idle_limit() {
+                        if std::mem::take(&mut starts_idling) && let Some(limit) = self.idle_limit() {
                             idle.set(idle_too_long(Some(limit)));
                         }
                     }
@@ -189,6 +192,15 @@ impl<'a, S: Transport> Conversation<'a, S> {
                     }
                 }
                 error = &mut idle => return Err(End::Fatal(error)),
+                arrived = poll_fn(|cx| match &inbox {
+                    Some(inbox) if is_sent => inbox.poll(cx),
+                    _ => Poll::Pending,
+                }) => {
+                    arrived.map_err(End::Fatal)?;
+                    self.say_notifications();
+                    self.io.output.mark_awaited();
+                    is_sent = false;
+                }
             }
         }
     }
@@ -353,12 +365,21 @@ impl<'a, S: Transport> Conversation<'a, S> {
     /// Tells that the next query may come.
     fn ready(&mut self) {
         self.say_notices();
+        self.say_notifications();
         for (name, value) in self.session.take_parameter_changes() {
             self.io.output.parameter_status(&name, &value);
         }
         self.io.output.ready_for_query(self.session.status());
         self.io.output.mark_awaited();
         self.at_rest = true;
+    }
+
+    fn say_notifications(&mut self) {
+        if let Some(inbox) = self.session.inbox() {
+            for (pid, notification) in inbox.take() {
+                self.io.output.notification(pid, &notification);
+            }
+        }
     }
 
     pub(super) fn say_notices(&mut self) {

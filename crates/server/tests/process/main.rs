@@ -18,6 +18,7 @@ mod lifecycle;
 mod limits;
 mod memory;
 mod node;
+mod notifications;
 mod numbers;
 mod operate;
 mod proxy;

@@ -13,6 +13,7 @@
 //! | 6 | data id | what the table asks of its shards: [`sharding::TableRule`] |
 //! | 7 | job's id | the [`crate::jobs::Job`] as JSON |
 //! | 11 | a temporary schema's object id | empty: written again and again while its session lives |
+//! | 20 | lane | the newest notifications there: [`crate::notify`] |
 //!
 //! A name row is what keeps two transactions from making the same name: whoever creates, renames or
 //! drops an object locks its name row first and reads the newest version under the lock. In the same
@@ -40,6 +41,7 @@ const DROPPED_SPANS: u32 = key::DROPPED_TABLE_ID;
 const NAMES: u32 = 5;
 const JOBS: u32 = 7;
 const TEMPORARY_SCHEMAS: u32 = 11;
+pub(crate) const NOTIFICATIONS: u32 = 20;
 
 /// Rows in one page when the catalog is read; bounds the memory of a page, not of the catalog.
 const PAGE_ROWS: usize = 1000;
@@ -55,7 +57,7 @@ const DEFAULT_DATABASE_OID: ObjectId = 6;
 /// Object id of `public` in the default database.
 pub const PUBLIC_SCHEMA_OID: ObjectId = 2200;
 
-fn system_key(data_id: u32, rest: &[u8]) -> Vec<u8> {
+pub(crate) fn system_key(data_id: u32, rest: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(key::INDEX_PREFIX_LEN + rest.len());
     key.extend_from_slice(&key::index_prefix(data_id, PRIMARY_INDEX_ID));
     key.extend_from_slice(rest);

@@ -15,7 +15,23 @@ pub(super) fn register(registry: &mut Registry) {
     d.strict("pg_terminate_backend(int4, int8) bool", |context, args| {
         signal(context, int4(args, 0)?, true)
     });
+    d.nullable("pg_notify(text, text) void", |context, args| {
+        let [channel, payload] = [0, 1].map(|at| args[at].as_str().unwrap_or_default());
+        context
+            .effects
+            .notify(channel, payload)
+            .map(|()| Datum::Null)
+    });
+    // There is no queue that a slow listener could fill.
+    d.strict("pg_notification_queue_usage() float8", |_, _| {
+        Ok(Datum::Float8(0.0))
+    });
     let mut d = Definitions::new(registry, Volatility::Stable);
+    d.strict("set pg_listening_channels() text[]", |context, _| {
+        Ok(super::define::text_array(
+            context.effects.channels().into_iter().map(Some),
+        ))
+    });
     d.strict("txid_current() int8", |context, _| {
         Ok(Datum::Int8(context.effects.transaction_number()))
     });

@@ -147,7 +147,7 @@ impl Binder<'_> {
         if super::set_functions::is_set_returning(&call.name) {
             return self.set_returning(&call.name, arguments, site);
         }
-        self.has_effects |= call.name == "set_config";
+        self.has_effects |= matches!(call.name.as_str(), "set_config" | "pg_notify");
         let arguments = match self.advisory(&call.name, arguments)? {
             Ok(locking) => return Ok(locking),
             Err(arguments) => arguments,

@@ -258,6 +258,7 @@ impl Binder<'_> {
         let qualifier = self.qualifier(shown);
         let reference = TableReference::bare(qualifier.clone());
         let plan = unqualified(bound.plan, &bound.columns)?;
+        let plan = with_effects_kept(plan, &bound.columns)?;
         let outer_ref_columns = plan.all_out_ref_exprs();
         let plan = if lateral && !outer_ref_columns.is_empty() {
             LogicalPlan::Subquery(Subquery {
@@ -323,4 +324,28 @@ pub(super) fn column_aliases(
         ));
     }
     Ok(aliases)
+}
+
+/// A column of type void is there for what its calls do. A condition that always holds reads it, so that it is computed even
+/// if the query around has no use for it.
+fn with_effects_kept(
+    mut plan: LogicalPlan,
+    columns: &[super::binder::OutputColumn],
+) -> Result<LogicalPlan> {
+    for column in columns.iter().filter(|column| column.ty == SqlType::Void) {
+        let mut first = super::comparisons::first_argument();
+        first.volatility = crate::functions::Volatility::Volatile;
+        let first = super::FunctionUdf::new(
+            Arc::new(first),
+            vec![SqlType::Bool, SqlType::Void],
+            SqlType::Bool,
+        );
+        let value = Expr::Column(Column::new_unqualified(&column.internal));
+        let holds = first.call(vec![datafusion::logical_expr::lit(true), value]);
+        plan = LogicalPlanBuilder::from(plan)
+            .filter(holds)
+            .and_then(|b| b.build())
+            .map_err(from_datafusion)?;
+    }
+    Ok(plan)
 }

@@ -3,7 +3,7 @@
 use types::{Error, SqlType};
 
 /// A feature, and the functions with which its use begins.
-const FUNCTIONS: [(&str, &str); 7] = [
+const FUNCTIONS: [(&str, &str); 6] = [
     (
         "full-text search",
         "to_tsvector to_tsquery plainto_tsquery phraseto_tsquery websearch_to_tsquery ts_headline ts_rank ts_rank_cd setweight",
@@ -13,7 +13,6 @@ const FUNCTIONS: [(&str, &str); 7] = [
         "int4range int8range numrange daterange tsrange tstzrange",
     ),
     ("a geometric type", "point box circle line lseg polygon"),
-    ("NOTIFY", "pg_notify pg_listening_channels"),
     (
         "a large object",
         "lo_creat lo_create lo_from_bytea lo_get lo_open lo_unlink",

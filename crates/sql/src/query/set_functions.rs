@@ -45,6 +45,7 @@ pub(crate) fn is_set_returning(name: &str) -> bool {
             | "json_populate_recordset"
             | "jsonb_populate_recordset"
             | "jsonb_path_query"
+            | "pg_listening_channels"
             | "pg_options_to_table"
             | "pg_get_keywords"
             | "_pg_expandarray"

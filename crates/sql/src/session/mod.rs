@@ -14,6 +14,7 @@
 //! 4. Without a block the transaction commits before the response is given out.
 
 mod analyser;
+mod channels;
 mod constraints;
 mod copy;
 mod copy_encoding;
@@ -75,6 +76,8 @@ pub struct Session {
     copy: Option<copy::CopyIn>,
     temporary: Option<temporary::TemporarySchema>,
     notices: Vec<Notice>,
+    /// From its first LISTEN on.
+    inbox: Option<Arc<crate::notify::Inbox>>,
     expr_settings: Arc<ExprSettings>,
     /// See [`crate::plan_cache::PlanCache::space`].
     plan_space: u64,
@@ -135,6 +138,7 @@ impl Session {
             copy: None,
             temporary: None,
             notices: Vec::new(),
+            inbox: None,
             expr_settings: Arc::new(expr_settings),
             plan_space: 0,
             deadline: None,
@@ -225,6 +229,7 @@ impl Session {
 
     fn after_transaction(&mut self, committed: bool) {
         self.portals.clear();
+        self.shared.channel_requests.undo_to(0);
         self.shared.advisory.end_transaction();
         if !self.cursors.is_empty() {
             self.cursors.retain(|_, cursor| cursor.outlives(committed));
@@ -245,6 +250,7 @@ impl Drop for Session {
     fn drop(&mut self) {
         self.shared.advisory.end_transaction();
         self.shared.advisory.unlock_all();
+        self.keep_channels(&[]);
         self.instance.forget(self.pid);
     }
 }

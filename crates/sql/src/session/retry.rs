@@ -80,6 +80,7 @@ impl Session {
             debug_assert_eq!(active.state, BlockState::Implicit);
             active.txn.rollback();
         }
+        self.shared.channel_requests.undo_to(0);
         self.end_settings(false);
     }
 

@@ -383,6 +383,13 @@ impl Session {
             self.abort();
             return Err(error);
         }
+        if self.shared.channel_requests.mark() > 0 {
+            return Box::pin(self.commit_with_channels()).await;
+        }
+        self.commit_writes().await
+    }
+
+    pub(super) async fn commit_writes(&mut self) -> Result<()> {
         match self.active_mut()?.txn.is_large() {
             true => Box::pin(self.commit_large()).await,
             false => self.commit_checked().await,

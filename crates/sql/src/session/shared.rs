@@ -8,6 +8,7 @@ use crate::catalog::descriptor::ObjectId;
 use crate::cluster::{ClusterActions, ClusterStatus};
 use crate::context::{CancelToken, SessionEffects};
 use crate::instance::Instance;
+use crate::notify::pending::Pending;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -29,6 +30,9 @@ pub struct SessionShared {
     pub(super) statements: Listed<ListedStatement>,
     pub(super) cursors: Listed<ListedCursor>,
     pub(super) advisory: Arc<AdvisoryLocks>,
+    /// Those that it listens to.
+    pub(super) channels: Mutex<Vec<Arc<str>>>,
+    pub(super) channel_requests: Pending,
     /// Warnings of functions, until the session takes them.
     warnings: Mutex<Vec<Error>>,
     has_warnings: AtomicBool,
@@ -53,6 +57,8 @@ impl SessionShared {
             sequences: Mutex::default(),
             statements: Listed::default(),
             cursors: Listed::default(),
+            channels: Mutex::default(),
+            channel_requests: Pending::default(),
             advisory: Arc::new(AdvisoryLocks::new(Arc::clone(
                 instance.coordinator.shards(),
             ))),
@@ -208,6 +214,14 @@ impl SessionEffects for Effects {
 
     fn advisory_locks(&self) -> Result<Arc<AdvisoryLocks>> {
         Ok(Arc::clone(&self.shared.advisory))
+    }
+
+    fn notify(&self, channel: &str, payload: &str) -> Result<()> {
+        self.shared.channel_requests.notify(channel, payload)
+    }
+
+    fn channels(&self) -> Vec<Arc<str>> {
+        self.shared.channels.lock().clone()
     }
 
     fn signal(&self, pid: i32, ends: bool) -> bool {

@@ -101,6 +101,8 @@ pub struct SessionMark {
     pub locks: usize,
     /// Cursors that had been declared.
     pub cursors: u64,
+    /// What LISTEN, UNLISTEN and NOTIFY had asked for.
+    pub channel_requests: usize,
 }
 
 struct Savepoint {

@@ -89,6 +89,7 @@ impl Session {
                     settings: self.shared.settings.lock().mark(),
                     locks: self.shared.advisory.mark(),
                     cursors: self.cursors_declared,
+                    channel_requests: self.shared.channel_requests.mark(),
                 };
                 self.block("SAVEPOINT")?.set_savepoint(name.clone(), mark);
                 "SAVEPOINT"
@@ -104,6 +105,7 @@ impl Session {
                 self.shared
                     .with_settings(|current| current.undo_to(&mark.settings));
                 self.shared.advisory.undo_to(mark.locks);
+                self.shared.channel_requests.undo_to(mark.channel_requests);
                 self.cursors
                     .retain(|_, cursor| cursor.is_older_than(mark.cursors));
                 "ROLLBACK"
@@ -115,6 +117,7 @@ impl Session {
             Statement::SetConstraints { names, deferred } => {
                 self.run_set_constraints(names, *deferred).await?
             }
+            Statement::Channel(statement) => self.run_channel(statement)?,
             Statement::Show(name) => return self.run_show(name),
             Statement::ShowAll => return Ok(self.run_show_all()),
             Statement::Reset(name) if matches!(name.as_str(), "role" | "session_authorization") => {
@@ -436,6 +439,7 @@ impl Session {
                 self.statements.clear();
                 self.shared.forget_sequences();
                 self.shared.advisory.unlock_all();
+                self.keep_channels(&[]);
                 self.shared.with_settings(|settings| settings.reset_all());
                 "DISCARD ALL"
             }
