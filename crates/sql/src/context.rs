@@ -142,6 +142,7 @@ pub struct ExprSettings {
     pub style: types::text::Style,
     pub user: Arc<str>,
     pub session_user: Arc<str>,
+    pub authority: crate::access::Authority,
     pub database: Arc<str>,
     /// Schemas searched for unqualified names, `pg_catalog` implied first.
     pub search_path: Arc<[String]>,

@@ -1,5 +1,7 @@
 //! One node's SQL side: what all its sessions share.
 
+use crate::access::{Privileges, denied};
+use crate::catalog::descriptor::{ObjectId, Role};
 use crate::catalog::ids::{IdAllocator, RowIds};
 use crate::catalog::sequences::Sequences;
 use crate::catalog::shared::SharedCatalog;
@@ -107,6 +109,8 @@ pub struct Instance {
 }
 
 struct SessionEntry {
+    /// That has logged in.
+    role: ObjectId,
     secret: i32,
     shared: Arc<SessionShared>,
 }
@@ -208,12 +212,12 @@ impl Instance {
         let role = catalog
             .role_by_name(&params.user)
             .filter(|role| role.can_login);
-        if role.is_none() {
+        let Some(role) = role else {
             return Err(Error::new(
                 SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
                 format!("role \"{}\" does not exist or may not log in", params.user),
             ));
-        }
+        };
         let name = match params.database.is_empty() {
             true => params.user.clone(),
             false => params.database,
@@ -225,9 +229,15 @@ impl Instance {
             )
         })?;
         let mut settings = Settings::new(self.max_connections);
-        settings.set_startup("application_name", &params.application_name)?;
-        for (name, value) in &params.options {
-            settings.set_startup(name, value)?;
+        let mut options = params.options;
+        if !params.application_name.is_empty() {
+            options.insert(0, ("application_name".into(), params.application_name));
+        }
+        settings.log_in(&catalog, role, database.oid, &options)?;
+        let rights = settings.authority().rights(&catalog).of(role.oid);
+        if !rights.on(database.object()).has_any(Privileges::CONNECT) {
+            return Err(denied(format!("permission denied for database \"{name}\""))
+                .detail("User does not have CONNECT privilege."));
         }
         let identity = Identity {
             pid: self.new_pid(),
@@ -239,10 +249,29 @@ impl Instance {
         let shared = Arc::new(SessionShared::new(self, settings));
         let entry = SessionEntry {
             secret: identity.secret,
+            role: role.oid,
             shared: Arc::clone(&shared),
         };
-        self.sessions.lock().insert(identity.pid, entry);
+        self.admit(role, identity.pid, entry)?;
         Ok(Session::new(Arc::clone(self), shared, identity))
+    }
+
+    fn admit(&self, role: &Role, pid: i32, entry: SessionEntry) -> Result<()> {
+        let mut sessions = self.sessions.lock();
+        if let Some(limit) = role.connection_limit.filter(|_| !role.superuser)
+            && sessions
+                .values()
+                .filter(|other| other.role == role.oid)
+                .count()
+                >= limit as usize
+        {
+            return Err(Error::new(
+                SqlState::TOO_MANY_CONNECTIONS,
+                format!("too many connections for role \"{}\"", role.name),
+            ));
+        }
+        sessions.insert(pid, entry);
+        Ok(())
     }
 
     /// Cancels what the session runs; `ends`: and has its connection closed. `false`: there is none.
@@ -265,7 +294,10 @@ impl Instance {
         let role = catalog.role_by_name(user);
         Ok(role.map(|role| RoleAuth {
             can_login: role.can_login,
-            verifier: role.password.clone(),
+            verifier: role.password.clone().filter(|_| {
+                role.valid_until
+                    .is_none_or(|end| self.env.clock.wall_micros() <= end)
+            }),
         }))
     }
 

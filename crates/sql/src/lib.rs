@@ -5,6 +5,7 @@
 //! and single-table changes then run on the [`direct`] executor; everything else is a DataFusion
 //! physical plan. Both roads evaluate the same analysed expressions.
 
+pub mod access;
 pub mod arrow_bridge;
 pub mod cancel;
 pub mod catalog;

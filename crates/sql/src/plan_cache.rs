@@ -1,9 +1,11 @@
 //! Plans shared by all sessions of an instance, found by statement text.
 
+use crate::access::Authority;
 use crate::context::ExprSettings;
 use crate::session::prepared::Prepared;
 use parking_lot::RwLock;
 use rustc_hash::{FxBuildHasher, FxHashMap};
+use sha2::{Digest, Sha256};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -55,10 +57,21 @@ impl PlanCache {
     /// Statements mean the same in sessions with the same of these.
     ///
     /// Literals of dates and their like are read when a plan is made, hence the zone and the styles.
-    pub fn space(&self, database: u32, user: &str, settings: &ExprSettings) -> u64 {
-        let reading = (&settings.time_zone, settings.style);
-        self.hasher
-            .hash_one((database, user, &settings.search_path, reading))
+    pub fn space(&self, settings: &ExprSettings) -> u64 {
+        let Authority {
+            role,
+            database,
+            row_security,
+        } = settings.authority;
+        let rest = (&settings.search_path, &settings.time_zone, settings.style);
+        // Privileges are checked when a plan is made, so no choice of settings may lead to the space of another role.
+        let digest = Sha256::new()
+            .chain_update(role.to_be_bytes())
+            .chain_update(database.to_be_bytes())
+            .chain_update([u8::from(row_security)])
+            .chain_update(self.hasher.hash_one(rest).to_be_bytes())
+            .finalize();
+        u64::from_be_bytes(std::array::from_fn(|at| digest[at]))
     }
 
     pub fn get(&self, key: PlanKey<'_>) -> Option<Arc<Prepared>> {

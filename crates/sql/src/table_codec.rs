@@ -583,6 +583,8 @@ mod tests {
             schema: 1,
             name: "t".into(),
             owner: 1,
+            grants: Default::default(),
+            row_security: Default::default(),
             version: 1,
             data_id: 500,
             columns: vec![

@@ -74,6 +74,7 @@ impl World {
             database: DATABASE,
             name: "public".into(),
             owner: 10,
+            grants: Default::default(),
             comment: None,
         }));
         let mut registry = Registry::default();
@@ -90,6 +91,7 @@ impl World {
                 style: Default::default(),
                 user: "phantom".into(),
                 session_user: "phantom".into(),
+                authority: crate::access::Authority::SYSTEM,
                 database: "phantom".into(),
                 search_path: vec!["public".to_string()].into(),
                 application_name: "test".into(),
@@ -135,6 +137,8 @@ impl World {
             schema: SCHEMA,
             name: name.into(),
             owner: 10,
+            grants: Default::default(),
+            row_security: Default::default(),
             version: 1,
             data_id: oid,
             columns,

@@ -39,6 +39,7 @@ pub mod text;
 pub use change::{MARK, OVERRIDING_SYSTEM, OVERRIDING_USER, current_of};
 pub use copy::{CopyDirection, CopyKind, CopyOptions, CopySource, CopyStatement};
 pub use cursor::{FetchCount, FetchStatement};
+pub use definition::access;
 pub use definition::{AlterSequence, ExtraStatement, LikeClause, RoleChange, TypeChange};
 pub use definition::{ColumnChange, TableChange};
 pub use expression::{SYMMETRIC, readable};

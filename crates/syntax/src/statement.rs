@@ -259,6 +259,7 @@ impl Parser<'_> {
             K::Comment => Self::comment,
             K::Grant => Self::grant,
             K::Revoke => Self::revoke,
+            K::Reassign => Self::reassign_owned,
             _ => return self.session_statement(keyword),
         };
         self.next();
@@ -273,7 +274,6 @@ const FOREIGN: &[&[K]] = &[
     &[K::Import, K::Foreign, K::Schema],
     &[K::Load],
     &[K::Merge],
-    &[K::Reassign, K::Owned],
     &[K::Security, K::Label],
 ];
 

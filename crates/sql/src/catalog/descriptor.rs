@@ -5,6 +5,9 @@
 //! disturb plans over another.
 
 use super::sharding::Sharding;
+use crate::access::Grants;
+use crate::access::policy::RowSecurity;
+use crate::access::roles::{DefaultAcl, Membership, StoredSetting};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use types::SqlType;
@@ -36,7 +39,7 @@ pub enum Descriptor {
     Type(NamedType),
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Role {
     pub oid: ObjectId,
     pub name: String,
@@ -48,6 +51,25 @@ pub struct Role {
     pub create_database: bool,
     #[serde(default)]
     pub create_role: bool,
+    /// NOINHERIT: the default for its new memberships.
+    #[serde(default)]
+    pub no_inherit: bool,
+    #[serde(default)]
+    pub replication: bool,
+    #[serde(default)]
+    pub bypass_row_security: bool,
+    /// Sessions at each node.
+    #[serde(default)]
+    pub connection_limit: Option<i32>,
+    /// Of its password, in Unix microseconds.
+    #[serde(default)]
+    pub valid_until: Option<i64>,
+    #[serde(default)]
+    pub member_of: Vec<Membership>,
+    #[serde(default)]
+    pub default_acls: Vec<DefaultAcl>,
+    #[serde(default)]
+    pub settings: Vec<StoredSetting>,
     #[serde(default)]
     pub comment: Option<String>,
 }
@@ -57,6 +79,8 @@ pub struct Database {
     pub oid: ObjectId,
     pub name: String,
     pub owner: ObjectId,
+    #[serde(default)]
+    pub grants: Grants,
     pub comment: Option<String>,
     /// Templates are shown but not connected to.
     #[serde(default)]
@@ -72,6 +96,8 @@ pub struct Schema {
     pub database: ObjectId,
     pub name: String,
     pub owner: ObjectId,
+    #[serde(default)]
+    pub grants: Grants,
     pub comment: Option<String>,
 }
 
@@ -82,6 +108,8 @@ pub struct Table {
     pub schema: ObjectId,
     pub name: String,
     pub owner: ObjectId,
+    #[serde(default)]
+    pub grants: Grants,
     /// Counts changes of this descriptor; cached plans remember it.
     pub version: u64,
     /// Key prefix of its rows. A new one is given by TRUNCATE.
@@ -97,6 +125,8 @@ pub struct Table {
     /// Foreign keys of which this table is the referencing side.
     pub foreign_keys: Vec<ForeignKey>,
     pub next_index_id: u16,
+    #[serde(default)]
+    pub row_security: RowSecurity,
     pub comment: Option<String>,
     /// `WITH (…)` options as given, but for those that have a field here.
     pub options: Vec<(String, String)>,
@@ -288,6 +318,8 @@ pub struct View {
     pub schema: ObjectId,
     pub name: String,
     pub owner: ObjectId,
+    #[serde(default)]
+    pub grants: Grants,
     pub version: u64,
     /// Name and type of each output column.
     pub columns: Vec<(String, SqlType)>,
@@ -306,6 +338,9 @@ pub struct View {
     /// By position.
     #[serde(default)]
     pub column_comments: BTreeMap<usize, String>,
+    /// `WITH (…)` options as given.
+    #[serde(default)]
+    pub options: Vec<(String, String)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -345,6 +380,14 @@ impl Table {
 }
 
 impl View {
+    /// Whether a Boolean option is on.
+    pub fn has_option(&self, name: &str) -> bool {
+        self.options.iter().any(|(key, value)| {
+            key == name
+                && crate::session::settings_units::boolean(&value.to_lowercase()) == Some(true)
+        })
+    }
+
     /// The query sees a relation's columns below this position.
     pub fn known_columns_of(&self, relation: ObjectId) -> usize {
         let known = self.known_columns.iter().find(|(oid, _)| *oid == relation);
@@ -359,6 +402,8 @@ pub struct Sequence {
     pub schema: ObjectId,
     pub name: String,
     pub owner: ObjectId,
+    #[serde(default)]
+    pub grants: Grants,
     pub version: u64,
     pub sql_type: SqlType,
     pub start: i64,
@@ -388,6 +433,8 @@ pub struct NamedType {
     pub schema: ObjectId,
     pub name: String,
     pub owner: ObjectId,
+    #[serde(default)]
+    pub grants: Grants,
     pub comment: Option<String>,
     /// The type itself.
     pub sql_type: SqlType,

@@ -15,6 +15,7 @@ pub mod shared;
 pub mod store;
 pub mod temporary;
 
+use crate::access::roles;
 use descriptor::*;
 use relation_names::RelationNames;
 use std::collections::BTreeMap;
@@ -214,15 +215,15 @@ impl Catalog {
     }
 
     pub fn role(&self, oid: ObjectId) -> Option<&Arc<Role>> {
-        self.roles.get(&oid)
+        self.roles.get(&oid).or_else(|| roles::predefined(oid))
     }
 
     pub fn role_by_name(&self, name: &str) -> Option<&Arc<Role>> {
-        self.roles.values().find(|r| r.name == name)
+        self.roles().find(|r| r.name == name)
     }
 
     pub fn roles(&self) -> impl Iterator<Item = &Arc<Role>> {
-        self.roles.values()
+        self.roles.values().chain(roles::PREDEFINED.iter())
     }
 
     pub fn database(&self, oid: ObjectId) -> Option<&Arc<Database>> {

@@ -66,6 +66,8 @@ mod tests {
             schema,
             name: name.to_string(),
             owner: 10,
+            grants: Default::default(),
+            options: Vec::new(),
             version: 1,
             columns: Vec::new(),
             query: String::new(),

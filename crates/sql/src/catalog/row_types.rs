@@ -57,6 +57,7 @@ impl Relation {
             schema,
             name: own.name().to_string(),
             owner,
+            grants: Default::default(),
             comment: None,
             sql_type: SqlType::Composite(own),
         }))

@@ -337,6 +337,7 @@ mod tests {
             schema: 2200,
             name: "s".into(),
             owner: 10,
+            grants: Default::default(),
             version: 1,
             sql_type: SqlType::Int8,
             start: if increment > 0 { min } else { max },

@@ -244,6 +244,7 @@ mod tests {
             database: 5,
             name: name.into(),
             owner: 10,
+            grants: Default::default(),
             comment: None,
         })
     }

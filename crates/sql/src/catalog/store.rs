@@ -23,6 +23,8 @@
 use super::Catalog;
 use super::descriptor::*;
 use super::shared::CatalogChange;
+use crate::access::roles::DATABASE_OWNER;
+use crate::access::{Grants, Privileges};
 use crate::context::ReadView;
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -167,8 +169,19 @@ pub fn delete(txn: &mut Transaction, oid: ObjectId) -> Result<()> {
 }
 
 fn decode(bytes: &[u8]) -> Result<Descriptor> {
-    serde_json::from_slice(bytes)
-        .map_err(|error| Error::corrupt(format!("descriptor cannot be read: {error}")))
+    let unreadable = |error| Error::corrupt(format!("descriptor cannot be read: {error}"));
+    let mut descriptor = serde_json::from_slice(bytes).map_err(unreadable)?;
+    if let Descriptor::Schema(schema) = &mut descriptor
+        && schema.name == "public"
+    {
+        // One from before there were privileges stays open to all roles.
+        let stored: serde_json::Value = serde_json::from_slice(bytes).map_err(unreadable)?;
+        if stored["Schema"]["grants"].is_null() {
+            schema.grants =
+                Grants::of_public_schema(schema.owner, Privileges::USAGE | Privileges::CREATE);
+        }
+    }
+    Ok(descriptor)
 }
 
 /// An object's descriptor as it was.
@@ -360,7 +373,9 @@ fn built_in() -> Vec<Descriptor> {
             password: None,
             create_database: true,
             create_role: true,
-            comment: None,
+            replication: true,
+            bypass_row_security: true,
+            ..Role::default()
         })
     };
     let database = |oid, name: &str, template, comment: &str| {
@@ -368,6 +383,7 @@ fn built_in() -> Vec<Descriptor> {
             oid,
             name: name.into(),
             owner: BOOTSTRAP_ROLE_OID,
+            grants: Default::default(),
             comment: Some(comment.into()),
             template,
             replication_factor: None,
@@ -378,7 +394,8 @@ fn built_in() -> Vec<Descriptor> {
             oid,
             database,
             name: "public".into(),
-            owner: BOOTSTRAP_ROLE_OID,
+            owner: DATABASE_OWNER,
+            grants: Grants::of_public_schema(DATABASE_OWNER, Privileges::USAGE),
             comment: Some("standard public schema".into()),
         })
     };

@@ -165,8 +165,7 @@ impl Action {
     }
 
     fn refuse_unless_superuser(&self, context: &StatementContext) -> Result<()> {
-        let role = context.catalog.role_by_name(&context.settings.user);
-        if role.is_some_and(|role| role.superuser) {
+        if context.rights().is_superuser {
             return Ok(());
         }
         let message = format!("permission denied for function {}", self.full_name);

@@ -40,7 +40,7 @@ pub(super) async fn alter_sequence(
         changed.owned_by = owner_column(d, column, changed.schema)?;
     }
     if let Some(owner) = &alter.owner {
-        changed.owner = d.require_role(&ident(owner))?;
+        changed.owner = d.role_named(owner)?;
     }
     if let Some(new) = &alter.rename {
         let new = ident(new);

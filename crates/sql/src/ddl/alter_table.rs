@@ -93,6 +93,12 @@ async fn alter_other(
     name: &str,
     changes: &[TableChange],
 ) -> Result<&'static str> {
+    match relation {
+        Relation::Index(table, _) => d.must_own(table.owner, "index", name)?,
+        other => {
+            d.owned(other.oid())?;
+        }
+    }
     for change in changes {
         if table_change::set_options(d, relation, change).await? {
             continue;
@@ -244,10 +250,20 @@ pub(super) async fn apply(
             drop_constraint(d, &table, &ident(name), *if_exists, cascade).await
         }
         AlterTableOperation::OwnerTo { new_owner } => {
+            d.change_owner(oid, namespace::role_of(d, new_owner)?).await
+        }
+        AlterTableOperation::EnableRowLevelSecurity
+        | AlterTableOperation::DisableRowLevelSecurity => {
             let mut changed = (*table).clone();
-            changed.owner = namespace::role_of(d, new_owner)?;
-            d.put_table(changed)?;
-            Ok(())
+            changed.row_security.enabled =
+                *operation == AlterTableOperation::EnableRowLevelSecurity;
+            d.put_table(changed).map(|_| ())
+        }
+        AlterTableOperation::ForceRowLevelSecurity
+        | AlterTableOperation::NoForceRowLevelSecurity => {
+            let mut changed = (*table).clone();
+            changed.row_security.forced = *operation == AlterTableOperation::ForceRowLevelSecurity;
+            d.put_table(changed).map(|_| ())
         }
         AlterTableOperation::SetOptionsParens { options } => {
             let options = table_options(&CreateTableOptions::With(options.clone()))?;

@@ -46,4 +46,15 @@ pub trait Analyser: Send + Sync {
 
     /// The result columns of a query.
     fn query(&self, catalog: &Arc<Catalog>, query: &ast::Query) -> Result<Vec<ResultColumn>>;
+
+    /// The columns of all relations that a policy's condition uses. `is_stored`: it is from the catalog.
+    fn columns_read(
+        &self,
+        _catalog: &Arc<Catalog>,
+        _table: &Table,
+        _condition: &ast::Expr,
+        _is_stored: bool,
+    ) -> Result<Vec<crate::query::permission::ColumnId>> {
+        Err(types::Error::unsupported("a policy in this place"))
+    }
 }

@@ -26,7 +26,7 @@ pub(super) async fn comment_on(
                 Relation::Table(table) if table.kind() == wanted => table,
                 _ => return Err(wrong_kind(&name, &format!("a {wanted}"))),
             };
-            let mut changed = (*d.lock_table(table.oid).await?).clone();
+            let mut changed = (*d.lock_table(d.owned(table.oid)?).await?).clone();
             changed.comment = comment;
             d.put_table(changed)?;
         }
@@ -36,7 +36,7 @@ pub(super) async fn comment_on(
             let Relation::View(view) = d.require(schema.as_deref(), &name)? else {
                 return Err(wrong_kind(&name, "a view"));
             };
-            let mut changed = (*d.lock_view(view.oid).await?).clone();
+            let mut changed = (*d.lock_view(d.owned(view.oid)?).await?).clone();
             changed.comment = comment;
             d.put(Descriptor::View(changed))?;
         }
@@ -45,7 +45,7 @@ pub(super) async fn comment_on(
             let Relation::Sequence(sequence) = d.require(schema.as_deref(), &name)? else {
                 return Err(wrong_kind(&name, "a sequence"));
             };
-            let mut changed = (*d.lock_sequence(sequence.oid).await?).clone();
+            let mut changed = (*d.lock_sequence(d.owned(sequence.oid)?).await?).clone();
             changed.comment = comment;
             d.put(Descriptor::Sequence(changed))?;
         }
@@ -54,7 +54,7 @@ pub(super) async fn comment_on(
             let Relation::Index(table, oid) = d.require(schema.as_deref(), &name)? else {
                 return Err(wrong_kind(&name, "an index"));
             };
-            let mut changed = (*d.lock_table(table.oid).await?).clone();
+            let mut changed = (*d.lock_table(d.owned(table.oid)?).await?).clone();
             match changed.indexes.iter_mut().find(|index| index.oid == oid) {
                 Some(index) => index.comment = comment,
                 None => set(&mut changed.part_comments, oid, comment),
@@ -63,7 +63,7 @@ pub(super) async fn comment_on(
         }
         CommentObject::Schema => {
             let schema = d.require_schema(&simple_name(name)?)?;
-            let mut changed = (*d.lock_schema(schema.oid).await?).clone();
+            let mut changed = (*d.lock_schema(d.owned(schema.oid)?).await?).clone();
             changed.comment = comment;
             d.put(Descriptor::Schema(changed))?;
         }
@@ -71,19 +71,20 @@ pub(super) async fn comment_on(
             let name = simple_name(name)?;
             let found = d.catalog.database_by_name(&name).map(|found| found.oid);
             let oid = found.ok_or_else(|| super::namespace::database_missing(&name))?;
-            let mut changed = (*d.lock_database(oid).await?).clone();
+            let mut changed = (*d.lock_database(d.owned(oid)?).await?).clone();
             changed.comment = comment;
             d.put(Descriptor::Database(changed))?;
         }
         CommentObject::Role | CommentObject::User => {
             let oid = d.require_role(&simple_name(name)?)?;
+            super::role::must_manage(d, oid, "alter")?;
             let mut changed = (*d.lock_role(oid).await?).clone();
             changed.comment = comment;
             d.put(Descriptor::Role(changed))?;
         }
         CommentObject::Type => {
             let named = named_type::require(d, name)?;
-            let mut changed = (*d.lock_type(named.oid).await?).clone();
+            let mut changed = (*d.lock_type(d.owned(named.oid)?).await?).clone();
             changed.comment = comment;
             d.put(Descriptor::Type(changed))?;
         }
@@ -112,6 +113,7 @@ pub(super) async fn comment_on_constraint(
     let Relation::Table(table) = d.require(schema.as_deref(), &name)? else {
         return Err(wrong_kind(&name, "a table"));
     };
+    d.owned(table.oid)?;
     let mut changed = (*d.lock_named_table(&table).await?).clone();
     let found = constraint_oid(&changed, constraint);
     let oid = found.ok_or_else(|| {
@@ -152,7 +154,7 @@ async fn comment_on_column(
     let (schema, name) = object_name(d, &ObjectName(parts))?;
     match d.require(schema.as_deref(), &name)? {
         Relation::Table(table) => {
-            let mut changed = (*d.lock_table(table.oid).await?).clone();
+            let mut changed = (*d.lock_table(d.owned(table.oid)?).await?).clone();
             let position = changed
                 .column_position(&column)
                 .ok_or_else(|| no_column(&name, &column))?;
@@ -161,7 +163,7 @@ async fn comment_on_column(
             Ok(())
         }
         Relation::View(view) => {
-            let mut changed = (*d.lock_view(view.oid).await?).clone();
+            let mut changed = (*d.lock_view(d.owned(view.oid)?).await?).clone();
             let position = changed.columns.iter().position(|(name, _)| *name == column);
             let position = position.ok_or_else(|| no_column(&name, &column))?;
             set(&mut changed.column_comments, position, comment);

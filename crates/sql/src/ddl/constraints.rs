@@ -384,6 +384,11 @@ async fn add_foreign_key(
     let referenced = referenced_table(d, table, &key.foreign_table).await?;
     super::temporary::check_reference(d, table, &referenced)?;
     let referenced_columns = referenced_columns(&referenced, &key.referred_columns)?;
+    d.rights().require_columns(
+        referenced.object(),
+        crate::access::Privileges::REFERENCES,
+        &referenced_columns,
+    )?;
     if referenced_columns.len() != positions.len() {
         return Err(Error::new(
             SqlState::INVALID_FOREIGN_KEY,
@@ -574,7 +579,7 @@ pub fn columns_used(table: &Table, expr: &Expr) -> BTreeSet<usize> {
     used
 }
 
-pub(super) fn has_subquery(expr: &Expr) -> bool {
+pub(crate) fn has_subquery(expr: &Expr) -> bool {
     let found = ast::visit_expressions(expr, |part| match part {
         Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),

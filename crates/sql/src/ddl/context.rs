@@ -2,6 +2,7 @@
 
 use super::analysis::Analyser;
 use super::cleanup;
+use crate::access::{Privileges, roles};
 use crate::catalog::descriptor::*;
 use crate::catalog::ids::IdAllocator;
 use crate::catalog::shared::CatalogChange;
@@ -41,6 +42,8 @@ pub struct DdlContext<'a> {
     /// Work on rows that the statement has left to jobs, and waits for after its commit. `None`: it must do all of it
     /// itself, because others follow it in its transaction.
     pub jobs: Option<Vec<Job>>,
+    /// The statement has dropped something with CASCADE: policies that needed it go at its end.
+    pub cascades: bool,
 }
 
 impl DdlContext<'_> {
@@ -83,21 +86,17 @@ impl DdlContext<'_> {
         ctx
     }
 
-    /// The object id of the current user; unknown users own nothing and pass as the bootstrap role.
+    /// The current role.
     pub(super) fn owner(&self) -> ObjectId {
-        self.catalog
-            .role_by_name(&self.statement.settings.user)
-            .map_or(store::BOOTSTRAP_ROLE_OID, |role| role.oid)
+        self.statement.settings.authority.role
     }
 
     pub(super) fn is_superuser(&self) -> bool {
-        self.catalog
-            .role_by_name(&self.statement.settings.user)
-            .is_some_and(|role| role.superuser)
+        self.rights().is_superuser
     }
 
     pub(super) fn must_own(&self, owner: ObjectId, what: &str, name: &str) -> Result<()> {
-        if self.is_superuser() || self.owner() == owner {
+        if self.rights().inherits(owner) {
             return Ok(());
         }
         Err(Error::new(
@@ -115,6 +114,7 @@ impl DdlContext<'_> {
             super::sharding::check(table)?;
             self.put_rule(table)?;
         }
+        let descriptor = self.with_access(descriptor)?;
         store::write(self.txn, &descriptor)?;
         let oid = descriptor_oid(&descriptor);
         Arc::make_mut(self.catalog).put(descriptor.clone());
@@ -261,7 +261,7 @@ impl DdlContext<'_> {
     // ---- locking and refreshing -------------------------------------------------------------
 
     /// Locks an object and brings the working copy to its newest state.
-    async fn refresh(&mut self, oid: ObjectId, mode: LockMode) -> Result<bool> {
+    pub(super) async fn refresh(&mut self, oid: ObjectId, mode: LockMode) -> Result<bool> {
         let found = store::refresh(self.txn, oid, mode, self.wait).await?;
         match found {
             Some(descriptor) => {
@@ -337,6 +337,7 @@ impl DdlContext<'_> {
         let found = resolve(self)?;
         match found.user_type() {
             Some(oid) => {
+                self.rights().require_on(oid, Privileges::USAGE)?;
                 // A row type is kept by its relation.
                 self.refresh(
                     oid % crate::catalog::row_types::DERIVED_ID_STEP,
@@ -355,6 +356,9 @@ impl DdlContext<'_> {
     }
 
     pub(super) async fn lock_role(&mut self, oid: ObjectId) -> Result<Arc<Role>> {
+        if let Some(predefined) = roles::predefined(oid) {
+            super::role::check_name(&predefined.name)?;
+        }
         self.refresh(oid, LockMode::Update).await?;
         self.catalog.role(oid).cloned().ok_or_else(|| gone(oid))
     }
@@ -406,7 +410,9 @@ impl DdlContext<'_> {
             .map(String::as_str)
             .filter(|name| !temporary::is_temporary(name));
         let exists = |name: &&str| {
-            *name == temporary::ALIAS || self.catalog.schema_by_name(self.database, name).is_some()
+            *name == temporary::ALIAS
+                || self.catalog.schema_by_name(self.database, name).is_some()
+                    && self.rights().use_schema(name).is_ok()
         };
         let name = schema.or_else(|| named.find(exists)).ok_or_else(|| {
             Error::new(
@@ -418,6 +424,7 @@ impl DdlContext<'_> {
             return self.temporary_schema(name);
         }
         let found = self.require_schema(name)?;
+        self.rights().require(found.object(), Privileges::CREATE)?;
         self.refresh(found.oid, LockMode::KeyShare).await?;
         self.catalog
             .schema(found.oid)
@@ -441,7 +448,7 @@ impl DdlContext<'_> {
     pub(super) fn resolve(&self, schema: Option<&str>, name: &str) -> Option<Relation> {
         self.catalog.resolve(
             self.database,
-            &self.statement.settings.search_path,
+            &self.rights().usable(&self.statement.settings.search_path),
             schema,
             name,
         )
@@ -460,7 +467,7 @@ impl DdlContext<'_> {
         if let Some(missing) = self.missing_schema(schema) {
             return Err(missing);
         }
-        self.catalog.require(
+        self.rights().relation(
             self.database,
             &self.statement.settings.search_path,
             schema,

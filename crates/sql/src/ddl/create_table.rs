@@ -155,6 +155,8 @@ async fn begin(d: &mut DdlContext<'_>, create: &ast::CreateTable) -> Result<Opti
         schema: schema.oid,
         name,
         owner: d.owner(),
+        grants: Default::default(),
+        row_security: Default::default(),
         version: 1,
         data_id: 0,
         columns: Vec::with_capacity(create.columns.len()),

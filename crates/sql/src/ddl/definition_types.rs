@@ -47,6 +47,11 @@ pub(super) fn bound_changes(d: &DdlContext<'_>, changes: &[TableChange]) -> Vec<
     bound
 }
 
+/// The same for the condition of a policy.
+pub(super) fn bind_expression(d: &DdlContext<'_>, expr: &mut Expr) {
+    let _ = VisitMut::visit(expr, &mut Binder { d });
+}
+
 struct Binder<'a, 'b> {
     d: &'a DdlContext<'b>,
 }

@@ -130,7 +130,10 @@ async fn drop_relations(
             (Relation::Sequence(sequence), "sequence") => sequence.owner,
             (other, _) => return Err(wrong_kind_to_drop(&name, kind, other)),
         };
-        d.must_own(owner, kind, &name)?;
+        // The owner of a schema may drop all that is in it.
+        if d.owned(relation.schema()).is_err() {
+            d.must_own(owner, kind, &name)?;
+        }
         first.get_or_insert_with(|| format!("{kind} {name}"));
         wanted.push(relation);
     }
@@ -291,6 +294,7 @@ impl Plan {
         what: &str,
         cascade: bool,
     ) -> Result<()> {
+        d.cascades |= cascade;
         if !self.cascaded.is_empty() {
             if !cascade {
                 return Err(Error::new(

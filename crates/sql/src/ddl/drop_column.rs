@@ -20,6 +20,7 @@ pub(super) async fn drop_column(
     if_exists: bool,
     cascade: bool,
 ) -> Result<()> {
+    d.cascades |= cascade;
     let table = current(d, oid)?;
     let Some(position) = table.column_position(name) else {
         if !if_exists {

@@ -3,7 +3,7 @@
 use super::alter_sequence::alter_sequence;
 use super::context::{DdlContext, wrong_kind};
 use super::names::{ident, object_name};
-use super::role::{change_role, make_role, no_effect};
+use super::role::{change_role, make_role};
 use super::sequence::{CreateSequence, create_sequence};
 use super::set_schema::set_schema;
 use super::{alter_table, comment, named_type, namespace, sharding};
@@ -73,11 +73,11 @@ pub async fn execute(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Resu
         }
 
         ExtraStatement::CreateRole { name, change } => {
-            make_role(d, ident(name), false, change.clone()).await?;
+            make_role(d, ident(name), change).await?;
             "CREATE ROLE"
         }
         ExtraStatement::AlterRole { name, change } => {
-            change_role(d, &ident(name), change.clone()).await?;
+            change_role(d, name, change).await?;
             "ALTER ROLE"
         }
         ExtraStatement::CreateDatabase { name, owner } => {
@@ -98,10 +98,7 @@ pub async fn execute(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Resu
             alter_database(d, &ident(name), rename, owner, options).await?;
             "ALTER DATABASE"
         }
-        ExtraStatement::DefaultPrivileges => {
-            no_effect(d, "ALTER DEFAULT PRIVILEGES");
-            "ALTER DEFAULT PRIVILEGES"
-        }
+        ExtraStatement::Access(statement) => super::access::execute(d, statement).await?,
     };
     Ok(tag.to_string())
 }
@@ -133,6 +130,11 @@ async fn alter_database(
     let mut database = (*d.lock_database(oid).await?).clone();
     d.must_own(database.owner, "database", name)?;
     if let Some(new) = rename {
+        if !d.rights().has_attribute(|role| role.create_database) {
+            return Err(crate::access::denied(
+                "permission denied to rename database",
+            ));
+        }
         if oid == d.database {
             return Err(Error::unsupported("renaming the current database"));
         }

@@ -284,7 +284,7 @@ pub(super) async fn rename_index(
 }
 
 /// Columns that an index needs: its own, those of its expressions and of its predicate.
-pub(super) fn columns_needed(table: &Table, index: &Index) -> Result<BTreeSet<usize>> {
+pub(crate) fn columns_needed(table: &Table, index: &Index) -> Result<BTreeSet<usize>> {
     let mut out: BTreeSet<usize> = index.include.iter().copied().collect();
     for column in &index.columns {
         match &column.key {

@@ -52,7 +52,10 @@ pub(super) fn expand(
         let (source, including) = read(&clause)?;
         let (schema, name) = object_name(d, &source)?;
         let mut texts = Vec::new();
-        match d.require(schema.as_deref(), &name)? {
+        let source = d.require(schema.as_deref(), &name)?;
+        d.rights()
+            .require_on(source.oid(), crate::access::Privileges::SELECT)?;
+        match source {
             Relation::Table(table) => {
                 for (_, column) in table.live_columns() {
                     texts.push(column_text(d, column, including)?);

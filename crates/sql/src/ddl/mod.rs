@@ -23,6 +23,7 @@
 //! A dropped or truncated table's rows stay behind under a data id that a durable row marks as
 //! waiting for deletion; [`cleanup`] deletes them in bounded transactions.
 
+pub(crate) mod access;
 mod add_column;
 mod alter_column;
 mod alter_constraint;
@@ -64,8 +65,10 @@ mod truncate;
 mod view;
 mod view_text;
 
+pub(crate) use constraints::has_subquery;
 pub use constraints::{columns_used, parse_expression};
 pub use context::DdlContext;
+pub(crate) use index::columns_needed;
 pub use index::complete_indexes;
 pub use names::quote_ident;
 pub use namespace::BUILT_IN_EXTENSIONS;
@@ -153,14 +156,10 @@ pub async fn execute(statement: &Statement, d: &mut DdlContext<'_>) -> Result<St
             };
             sequence::create_sequence(d, request).await?
         }
-        Statement::CreateRole(create) => role::create_role(d, create).await?,
-        Statement::AlterRole { name, operation } => role::alter_role(d, name, operation).await?,
-        Statement::CreateUser(_) => {
-            return Err(Error::syntax(
-                "CREATE USER options could not be read; use CREATE ROLE … LOGIN",
-            ));
-        }
-        Statement::AlterUser(alter) => role::alter_user(d, alter).await?,
+        Statement::AlterRole {
+            name,
+            operation: ast::AlterRoleOperation::RenameRole { role_name },
+        } => role::rename_role(d, name, role_name).await?,
         Statement::AlterTable(alter) => alter_table::alter_table(d, alter).await?,
 
         Statement::Drop {
@@ -179,8 +178,6 @@ pub async fn execute(statement: &Statement, d: &mut DdlContext<'_>) -> Result<St
         } => comment::comment_on(d, object_type, object_name, comment.as_deref()).await?,
         Statement::CreateExtension(create) => namespace::create_extension(d, create)?,
         Statement::DropExtension(drop) => namespace::drop_extension(d, drop)?,
-        Statement::Grant(grant) => role::grant(d, grant)?,
-        Statement::Revoke(revoke) => role::revoke(d, revoke)?,
         Statement::CreateDomain(_) => return Err(Error::unsupported("CREATE DOMAIN")),
         Statement::CreateType {
             name,
@@ -191,10 +188,8 @@ pub async fn execute(statement: &Statement, d: &mut DdlContext<'_>) -> Result<St
         Statement::CreateFunction(_) => return Err(Error::unsupported("CREATE FUNCTION")),
         Statement::CreateProcedure { .. } => return Err(Error::unsupported("CREATE PROCEDURE")),
         Statement::CreateTrigger(_) => return Err(Error::unsupported("CREATE TRIGGER")),
-        Statement::CreatePolicy(_) => return Err(Error::unsupported("CREATE POLICY")),
         Statement::CreateServer(_) => return Err(Error::unsupported("CREATE SERVER")),
         Statement::CreateOperator(_) => return Err(Error::unsupported("CREATE OPERATOR")),
-        Statement::AlterPolicy(_) => return Err(Error::unsupported("ALTER POLICY")),
         Statement::DropFunction(drop) => drop::drop_function(d, drop)?,
         Statement::DropTrigger(drop) => drop::drop_trigger(d, drop)?,
         Statement::DropDomain(_) => return Err(Error::unsupported("DROP DOMAIN")),

@@ -50,6 +50,7 @@ pub(super) async fn create_type(
         schema: schema.oid,
         name,
         owner: d.owner(),
+        grants: Default::default(),
         comment: None,
         sql_type: SqlType::Enum(own),
     }))?;

@@ -2,6 +2,8 @@
 
 use super::context::{DdlContext, is_built_in_schema, schema_missing};
 use super::names::{ident, simple_name};
+use crate::access::roles::DATABASE_OWNER;
+use crate::access::{Grants, Privileges};
 use crate::catalog::descriptor::*;
 use crate::catalog::store::{self, NameKind};
 use sqlparser::ast::{self, AlterSchemaOperation, Owner, SchemaName};
@@ -20,14 +22,13 @@ pub(super) async fn create_schema(
     let (name, owner) = match name {
         SchemaName::Simple(name) => (simple_name(name)?, d.owner()),
         SchemaName::UnnamedAuthorization(role) => {
-            let role = ident(role);
-            let owner = d.require_role(&role)?;
-            (role, owner)
+            let owner = d.role_named(role)?;
+            (d.catalog.role_text(owner), owner)
         }
-        SchemaName::NamedAuthorization(name, role) => {
-            (simple_name(name)?, d.require_role(&ident(role))?)
-        }
+        SchemaName::NamedAuthorization(name, role) => (simple_name(name)?, d.role_named(role)?),
     };
+    d.rights().require_on(d.database, Privileges::CREATE)?;
+    d.rights().must_become(owner)?;
     check_schema_name(&name)?;
     if d.name_is_taken(NameKind::Schema, d.database, &name).await? {
         let taken = store::name_taken(NameKind::Schema, &name);
@@ -45,6 +46,7 @@ pub(super) async fn create_schema(
         database: d.database,
         name,
         owner,
+        grants: Default::default(),
         comment: None,
     }))?;
     Ok("CREATE SCHEMA")
@@ -66,14 +68,7 @@ fn check_schema_name(name: &str) -> Result<()> {
 
 pub(super) fn role_of(d: &DdlContext<'_>, owner: &Owner) -> Result<ObjectId> {
     match owner {
-        Owner::Ident(name) => {
-            let name = ident(name);
-            match name.as_str() {
-                "current_user" | "current_role" => Ok(d.owner()),
-                "session_user" => d.require_role(&d.statement.settings.session_user),
-                _ => d.require_role(&name),
-            }
-        }
+        Owner::Ident(name) => d.role_named(name),
         Owner::CurrentRole | Owner::CurrentUser => Ok(d.owner()),
         Owner::SessionUser => d.require_role(&d.statement.settings.session_user),
     }
@@ -98,6 +93,7 @@ pub(super) async fn alter_schema(
         match operation {
             AlterSchemaOperation::Rename { name } => {
                 let new = simple_name(name)?;
+                d.rights().require_on(d.database, Privileges::CREATE)?;
                 check_schema_name(&new)?;
                 let catalog = std::sync::Arc::clone(d.catalog);
                 for (relation, oid) in catalog.relation_names(schema.oid) {
@@ -158,12 +154,14 @@ pub(super) async fn make_database(
         ));
     }
     let owner = owner.unwrap_or_else(|| d.owner());
+    d.rights().must_become(owner)?;
     let oid = d.ids.object_id().await?;
     d.claim_name(NameKind::Database, 0, &name, oid).await?;
     d.put(Descriptor::Database(Database {
         oid,
         name,
         owner,
+        grants: Default::default(),
         comment: None,
         template: false,
         replication_factor: None,
@@ -175,7 +173,8 @@ pub(super) async fn make_database(
         oid: schema,
         database: oid,
         name: "public".into(),
-        owner,
+        owner: DATABASE_OWNER,
+        grants: Grants::of_public_schema(DATABASE_OWNER, Privileges::USAGE),
         comment: Some("standard public schema".into()),
     }))
 }

@@ -1,27 +1,84 @@
-//! Roles, passwords, GRANT and REVOKE.
+//! Roles: their attributes and passwords, and the settings that their sessions begin with.
 //!
-//! Privileges on objects are not kept yet: GRANT and REVOKE say so in a warning. Ownership and the
-//! superuser attribute are enforced where DDL asks for them.
+//! A role with CREATEROLE manages those on which it has the ADMIN option, which it gets on all that it creates. It gives them
+//! only attributes that it has itself.
 
+use super::access::{members, owned};
 use super::context::DdlContext;
-use super::names::{ident, simple_name};
-use super::scram;
+use super::names::ident;
+use super::{namespace, scram};
+use crate::access::denied;
+use crate::access::roles::{self, Membership, StoredSetting};
 use crate::catalog::descriptor::*;
-use crate::catalog::store::{self, BOOTSTRAP_ROLE_OID, NameKind};
-use sqlparser::ast::{
-    self, Action, AlterRoleOperation, Expr, GrantObjects, Ident, Password, Privileges, RoleOption,
-    Value,
-};
+use crate::catalog::store::{BOOTSTRAP_ROLE_OID, NameKind};
+use crate::session::settings::{Settings, may_set};
+use crate::session::settings_table::{definition, display_name};
+use sqlparser::ast::Ident;
 use syntax::RoleChange;
-use types::{Error, Result, SqlState};
+use syntax::access::SettingChange;
+use types::{Datum, Error, Result, SqlState, SqlType};
 
-fn apply(change: RoleChange, d: &DdlContext<'_>, role: &mut Role) -> Result<()> {
-    role.superuser = change.superuser.unwrap_or(role.superuser);
+/// `verb`: create or alter.
+fn apply(change: &RoleChange, d: &DdlContext<'_>, role: &mut Role, verb: &str) -> Result<()> {
+    let rights = d.rights();
+    let guarded = [
+        (
+            "SUPERUSER",
+            &mut role.superuser,
+            change.superuser,
+            rights.is_superuser,
+        ),
+        (
+            "CREATEDB",
+            &mut role.create_database,
+            change.create_database,
+            rights.has_attribute(|own| own.create_database),
+        ),
+        (
+            "REPLICATION",
+            &mut role.replication,
+            change.replication,
+            rights.has_attribute(|own| own.replication),
+        ),
+        (
+            "BYPASSRLS",
+            &mut role.bypass_row_security,
+            change.bypass_row_security,
+            rights.has_attribute(|own| own.bypass_row_security),
+        ),
+    ];
+    for (name, attribute, wanted, may) in guarded {
+        let wanted = wanted.unwrap_or(*attribute);
+        if wanted != *attribute && !may {
+            return Err(denied(format!("permission denied to {verb} role")).detail(format!("Only roles with the {name} attribute may {verb} roles with the {name} attribute.")));
+        }
+        *attribute = wanted;
+    }
     role.can_login = change.can_login.unwrap_or(role.can_login);
-    role.create_database = change.create_database.unwrap_or(role.create_database);
     role.create_role = change.create_role.unwrap_or(role.create_role);
-    if let Some(password) = change.password {
-        role.password = password.map(|text| stored_password(d, &text)).transpose()?;
+    role.no_inherit = change.inherit.map_or(role.no_inherit, |inherit| !inherit);
+    if let Some(limit) = change.connection_limit {
+        role.connection_limit = match i32::try_from(limit) {
+            Ok(-1) => None,
+            Ok(limit @ 0..) => Some(limit),
+            _ => {
+                return Err(Error::new(
+                    SqlState::INVALID_PARAMETER_VALUE,
+                    format!("invalid connection limit: {limit}"),
+                ));
+            }
+        };
+    }
+    let format = crate::query::casts::format_context(&d.statement.settings);
+    if let Some(text) = &change.valid_until
+        && let Datum::TimestampTz(end) =
+            Datum::parse_text(text, &SqlType::TimestampTz(None), &format)?
+    {
+        role.valid_until = Some(end);
+    }
+    if let Some(password) = &change.password {
+        let password = password.as_ref().filter(|text| !text.is_empty());
+        role.password = password.map(|text| stored_password(d, text)).transpose()?;
     }
     Ok(())
 }
@@ -38,286 +95,230 @@ fn stored_password(d: &DdlContext<'_>, text: &str) -> Result<String> {
     scram::verifier(text, &salt, scram::ITERATIONS)
 }
 
-fn password_of(password: &Password) -> Result<Option<String>> {
-    match password {
-        Password::NullPassword => Ok(None),
-        Password::Password(Expr::Value(value)) => match &value.value {
-            Value::Null => Ok(None),
-            other => other
-                .clone()
-                .into_string()
-                .map(Some)
-                .ok_or_else(|| Error::syntax("a password must be a string")),
-        },
-        Password::Password(_) => Err(Error::syntax("a password must be a string")),
-    }
-}
-
-fn may_manage_roles(d: &DdlContext<'_>, superuser: bool) -> Result<()> {
-    let own = d.catalog.role(d.owner());
-    let allowed = own.is_some_and(|role| role.superuser || (role.create_role && !superuser));
-    if allowed {
-        return Ok(());
-    }
-    let message = if superuser {
-        "must be superuser to create or alter superusers"
+pub(super) fn must_manage(d: &DdlContext<'_>, role: ObjectId, verb: &str) -> Result<()> {
+    let rights = d.rights();
+    let why = if rights.of(role).is_superuser && !rights.is_superuser {
+        format!(
+            "Only roles with the SUPERUSER attribute may {verb} roles with the SUPERUSER attribute."
+        )
+    } else if !rights.has_attribute(|own| own.create_role)
+        || rights.administrator_of(role).is_none()
+    {
+        let name = d.catalog.role_text(role);
+        format!(
+            "Only roles with the CREATEROLE attribute and the ADMIN option on role \"{name}\" may {verb} this role."
+        )
     } else {
-        "permission denied to create role"
+        return Ok(());
     };
-    Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
+    Err(denied(format!("permission denied to {verb} role")).detail(why))
 }
 
-pub(super) async fn create_role(
-    d: &mut DdlContext<'_>,
-    create: &ast::CreateRole,
-) -> Result<&'static str> {
-    let memberships = [
-        &create.in_role,
-        &create.in_group,
-        &create.role,
-        &create.user,
-        &create.admin,
-    ];
-    if memberships.iter().any(|list| !list.is_empty()) {
-        return Err(Error::unsupported("role membership"));
+pub(super) fn check_name(name: &str) -> Result<()> {
+    match name.starts_with("pg_")
+        || matches!(
+            name,
+            "public" | "none" | "current_user" | "current_role" | "session_user"
+        ) {
+        true => Err(Error::new(
+            SqlState::RESERVED_NAME,
+            format!("role name \"{name}\" is reserved"),
+        )),
+        false => Ok(()),
     }
-    let change = RoleChange {
-        superuser: create.superuser,
-        can_login: create.login,
-        create_database: create.create_db,
-        create_role: create.create_role,
-        password: create.password.as_ref().map(password_of).transpose()?,
-    };
-    for name in &create.names {
-        make_role(d, simple_name(name)?, create.if_not_exists, change.clone()).await?;
-    }
-    Ok("CREATE ROLE")
 }
 
 pub(super) async fn make_role(
     d: &mut DdlContext<'_>,
     name: String,
-    if_not_exists: bool,
-    change: RoleChange,
+    change: &RoleChange,
 ) -> Result<()> {
-    may_manage_roles(d, change.superuser == Some(true))?;
-    if name.starts_with("pg_") || matches!(name.as_str(), "public" | "none") {
-        return Err(Error::new(
-            SqlState::RESERVED_NAME,
-            format!("role name \"{name}\" is reserved"),
-        ));
+    if !d.rights().has_attribute(|own| own.create_role) {
+        return Err(denied("permission denied to create role")
+            .detail("Only roles with the CREATEROLE attribute may create roles."));
     }
-    if d.name_is_taken(NameKind::Role, 0, &name).await? {
-        let taken = store::name_taken(NameKind::Role, &name);
-        if !if_not_exists {
-            return Err(taken);
-        }
-        d.notice_of(taken.state, format!("{}, skipping", taken.message));
-        return Ok(());
-    }
+    check_name(&name)?;
     let oid = d.ids.object_id().await?;
+    d.claim_name(NameKind::Role, 0, &name, oid).await?;
     let mut role = Role {
         oid,
-        name: name.clone(),
-        superuser: false,
-        can_login: false,
-        password: None,
-        create_database: false,
-        create_role: false,
-        comment: None,
+        name,
+        ..Role::default()
     };
-    apply(change, d, &mut role)?;
-    d.claim_name(NameKind::Role, 0, &name, oid).await?;
-    d.put(Descriptor::Role(role))
-}
-
-pub(super) async fn alter_role(
-    d: &mut DdlContext<'_>,
-    name: &Ident,
-    operation: &AlterRoleOperation,
-) -> Result<&'static str> {
-    let name = role_name(d, &ident(name));
-    match operation {
-        AlterRoleOperation::RenameRole { role_name } => {
-            may_manage_roles(d, false)?;
-            let new = ident(role_name);
-            let oid = d.require_role(&name)?;
-            d.claim_name(NameKind::Role, 0, &new, oid).await?;
-            d.free_name(NameKind::Role, 0, &name).await?;
-            let mut role = (*d.lock_role(oid).await?).clone();
-            role.name = new;
-            d.put(Descriptor::Role(role))?;
-        }
-        AlterRoleOperation::WithOptions { options } => {
-            let mut change = RoleChange::default();
-            for option in options {
-                match option {
-                    RoleOption::SuperUser(on) => change.superuser = Some(*on),
-                    RoleOption::Login(on) => change.can_login = Some(*on),
-                    RoleOption::CreateDB(on) => change.create_database = Some(*on),
-                    RoleOption::CreateRole(on) => change.create_role = Some(*on),
-                    RoleOption::Password(password) => {
-                        change.password = Some(password_of(password)?);
-                    }
-                    RoleOption::Inherit(_) => {}
-                    other => return Err(Error::unsupported(format!("role option {other}"))),
-                }
-            }
-            change_role(d, &name, change).await?;
-        }
-        AlterRoleOperation::Set { .. } | AlterRoleOperation::Reset { .. } => {
-            return Err(Error::unsupported("ALTER ROLE … SET"));
-        }
-        AlterRoleOperation::AddMember { .. } | AlterRoleOperation::DropMember { .. } => {
-            return Err(Error::unsupported("role membership"));
-        }
+    apply(change, d, &mut role, "create")?;
+    d.put(Descriptor::Role(role))?;
+    if !d.is_superuser() {
+        let mut creator = (*d.lock_role(d.owner()).await?).clone();
+        creator.member_of.push(Membership {
+            role: oid,
+            grantor: BOOTSTRAP_ROLE_OID,
+            admin: true,
+            inherit: false,
+            set: false,
+        });
+        d.put(Descriptor::Role(creator))?;
     }
-    Ok("ALTER ROLE")
+    add_memberships(d, change).await
 }
 
-/// `CURRENT_USER` and the like as a role's name.
-fn role_name(d: &DdlContext<'_>, name: &str) -> String {
-    match name {
-        "current_user" | "current_role" => d.statement.settings.user.to_string(),
-        "session_user" => d.statement.settings.session_user.to_string(),
-        other => other.to_string(),
+async fn add_memberships(d: &mut DdlContext<'_>, change: &RoleChange) -> Result<()> {
+    for membership in &change.memberships {
+        members::change_members(d, membership).await?;
     }
+    Ok(())
 }
 
-/// Everybody may change the own password; the rest needs the right to manage roles.
+/// Every role may change its own password.
 pub(super) async fn change_role(
     d: &mut DdlContext<'_>,
-    name: &str,
-    change: RoleChange,
+    name: &Ident,
+    change: &RoleChange,
 ) -> Result<()> {
-    let name = role_name(d, name);
-    let oid = d.require_role(&name)?;
+    let oid = d.role_named(name)?;
     let only_password = RoleChange {
         password: change.password.clone(),
         ..RoleChange::default()
-    } == change;
-    let role = d.lock_role(oid).await?;
-    if !(only_password && oid == d.owner()) {
-        may_manage_roles(d, role.superuser || change.superuser == Some(true))?;
+    };
+    let mut role = (*d.lock_role(oid).await?).clone();
+    if *change != only_password || oid != d.owner() {
+        must_manage(d, oid, "alter")?;
     }
-    let mut role = (*role).clone();
-    apply(change, d, &mut role)?;
+    apply(change, d, &mut role, "alter")?;
     if oid == BOOTSTRAP_ROLE_OID && !role.superuser {
         return Err(Error::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             "the bootstrap user must have the SUPERUSER attribute",
         ));
     }
-    d.put(Descriptor::Role(role))
+    d.put(Descriptor::Role(role))?;
+    add_memberships(d, change).await
 }
 
-pub(super) async fn alter_user(
+/// What the role is to this session, if anything.
+fn in_use(d: &DdlContext<'_>, role: &Role) -> Option<&'static str> {
+    if role.oid == d.owner() {
+        return Some("current user");
+    }
+    (*role.name == *d.statement.settings.session_user).then_some("session user")
+}
+
+pub(super) async fn rename_role(
     d: &mut DdlContext<'_>,
-    alter: &ast::AlterUser,
+    name: &Ident,
+    new: &Ident,
 ) -> Result<&'static str> {
-    let Some(password) = &alter.password else {
-        return Err(Error::unsupported("this form of ALTER USER"));
-    };
-    let change = RoleChange {
-        password: Some(password.password.clone()),
-        ..RoleChange::default()
-    };
-    change_role(d, &ident(&alter.name), change).await?;
+    let (oid, new) = (d.role_named(name)?, ident(new));
+    let mut role = (*d.lock_role(oid).await?).clone();
+    if let Some(user) = in_use(d, &role) {
+        return Err(Error::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("{user} cannot be renamed"),
+        ));
+    }
+    check_name(&new)?;
+    must_manage(d, oid, "rename")?;
+    d.claim_name(NameKind::Role, 0, &new, oid).await?;
+    d.free_name(NameKind::Role, 0, &role.name).await?;
+    role.name = new;
+    d.put(Descriptor::Role(role))?;
     Ok("ALTER ROLE")
 }
 
 pub(super) async fn drop_role(d: &mut DdlContext<'_>, name: &str, if_exists: bool) -> Result<()> {
-    let Some(role) = d.catalog.role_by_name(name).cloned() else {
-        let text = format!("role \"{name}\" does not exist");
-        if !if_exists {
-            return Err(Error::new(SqlState::UNDEFINED_OBJECT, text));
+    let oid = match d.require_role(name) {
+        Err(missing) if if_exists => {
+            d.notice(format!("{}, skipping", missing.message));
+            return Ok(());
         }
-        d.notice(format!("{text}, skipping"));
-        return Ok(());
+        found => found?,
     };
-    may_manage_roles(d, role.superuser)?;
-    if role.oid == d.owner() {
+    must_manage(d, oid, "drop")?;
+    if let Some(user) = d.catalog.role(oid).and_then(|role| in_use(d, role)) {
         return Err(Error::new(
             SqlState::OBJECT_IN_USE,
-            "current user cannot be dropped",
+            format!("{user} cannot be dropped"),
         ));
     }
-    if role.oid == BOOTSTRAP_ROLE_OID {
+    if oid == BOOTSTRAP_ROLE_OID || roles::predefined(oid).is_some() {
         return Err(Error::new(
             SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
             format!("cannot drop role {name} because it is required by the database system"),
         ));
     }
-    let mut owned = Vec::new();
-    for database in d.catalog.databases() {
-        if database.owner == role.oid {
-            owned.push(format!("owner of database {}", database.name));
-        }
-        let schemas = d.catalog.schemas(database.oid);
-        owned.extend(
-            schemas
-                .filter(|schema| schema.owner == role.oid)
-                .map(|schema| format!("owner of schema {}", schema.name)),
-        );
-        let tables = d.catalog.tables(database.oid);
-        owned.extend(
-            tables
-                .filter(|table| table.owner == role.oid)
-                .map(|table| format!("owner of table {}", table.name)),
-        );
-    }
-    if !owned.is_empty() {
+    d.lock_role(oid).await?;
+    members::end_memberships(d, |membership| membership.role == oid).await?;
+    let dependents = owned::dependents(d.catalog, oid);
+    if !dependents.is_empty() {
         return Err(Error::new(
             SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
             format!("role \"{name}\" cannot be dropped because some objects depend on it"),
         )
-        .detail(owned.join("\n")));
+        .detail(dependents.join("\n")));
     }
-    d.lock_role(role.oid).await?;
     d.free_name(NameKind::Role, 0, name).await?;
-    d.remove(role.oid)
+    d.remove(oid)
 }
 
-pub(super) fn no_effect(d: &mut DdlContext<'_>, command: &str) {
-    d.warning(
-        SqlState::WARNING,
-        format!("{command} has no effect: privileges are not enforced yet"),
-    );
-}
-
-/// Refuses role membership, and checks that the tables named are there.
-fn check_grant(
-    d: &DdlContext<'_>,
-    privileges: &Privileges,
-    objects: Option<&GrantObjects>,
+/// ALTER ROLE or DATABASE with SET or RESET.
+pub(super) async fn store_setting(
+    d: &mut DdlContext<'_>,
+    role: Option<&Ident>,
+    database: Option<&Ident>,
+    change: &SettingChange,
 ) -> Result<()> {
-    if let Privileges::Actions(actions) = privileges
-        && (objects.is_none() || actions.iter().any(|a| matches!(a, Action::Role { .. })))
-    {
-        return Err(Error::unsupported("role membership"));
+    let role = role.map(|name| d.role_named(name)).transpose()?;
+    let find = |name: String| {
+        d.catalog
+            .database_by_name(&name)
+            .map(|it| it.oid)
+            .ok_or_else(|| namespace::database_missing(&name))
+    };
+    let database = database.map(ident).map(find).transpose()?;
+    match (role, database) {
+        (Some(role), _) if role != d.owner() => must_manage(d, role, "alter")?,
+        (None, Some(database)) => {
+            d.owned(database)?;
+        }
+        (None, None) if !d.is_superuser() => {
+            return Err(denied("permission denied to alter setting"));
+        }
+        _ => {}
     }
-    if let Some(GrantObjects::Tables(names)) = objects {
-        for name in names {
-            let (schema, name) = super::names::object_name(d, name)?;
-            if schema
-                .as_deref()
-                .is_none_or(|schema| !super::context::is_built_in_schema(schema))
+    let mut keeper = (*d.lock_role(role.unwrap_or(BOOTSTRAP_ROLE_OID)).await?).clone();
+    let allowed = |name: &str| may_set(d.catalog, d.statement.settings.authority, name);
+    let is_here = |it: &StoredSetting| (it.role, it.database) == (role, database);
+    let settings = &mut keeper.settings;
+    settings.retain(|it| {
+        it.database
+            .is_none_or(|oid| d.catalog.database(oid).is_some())
+    });
+    match change {
+        SettingChange::ResetAll => settings.retain(|it| !is_here(it) || allowed(&it.name).is_err()),
+        SettingChange::Reset(name) => {
+            allowed(name)?;
+            settings.retain(|it| !is_here(it) || !it.name.eq_ignore_ascii_case(name));
+        }
+        SettingChange::Set { name, value } => {
+            allowed(name)?;
+            // Whether a role can be set depends on the one that logs in.
+            if name != "role" {
+                Settings::default().assign(name, value, false)?;
+            }
+            let name = definition(&name.to_ascii_lowercase())
+                .map_or(name.as_str(), |it| display_name(it.name));
+            match settings
+                .iter_mut()
+                .find(|it| is_here(it) && it.name == name)
             {
-                d.require(schema.as_deref(), &name)?;
+                Some(old) => old.value.clone_from(value),
+                None => settings.push(StoredSetting {
+                    role,
+                    database,
+                    name: name.into(),
+                    value: value.clone(),
+                }),
             }
         }
     }
-    Ok(())
-}
-
-pub(super) fn grant(d: &mut DdlContext<'_>, grant: &ast::Grant) -> Result<&'static str> {
-    check_grant(d, &grant.privileges, grant.objects.as_ref())?;
-    no_effect(d, "GRANT");
-    Ok("GRANT")
-}
-
-pub(super) fn revoke(d: &mut DdlContext<'_>, revoke: &ast::Revoke) -> Result<&'static str> {
-    check_grant(d, &revoke.privileges, revoke.objects.as_ref())?;
-    no_effect(d, "REVOKE");
-    Ok("REVOKE")
+    d.put(Descriptor::Role(keeper))
 }

@@ -79,6 +79,7 @@ pub(super) fn owner_column(
             format!("sequence cannot be owned by relation \"{table}\""),
         ));
     };
+    d.owned(table.oid)?;
     if table.schema != schema {
         return Err(Error::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
@@ -137,6 +138,7 @@ fn blank(
         schema,
         name,
         owner: d.owner(),
+        grants: Default::default(),
         version: 1,
         sql_type,
         start: 1,
@@ -348,6 +350,7 @@ mod tests {
             schema: 1,
             name: "s".into(),
             owner: 1,
+            grants: Default::default(),
             version: 1,
             max: type_bounds(&sql_type).map_or(0, |bounds| bounds.1),
             sql_type,

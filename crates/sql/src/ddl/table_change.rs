@@ -100,6 +100,12 @@ pub(super) async fn set_options(
             }
             d.put_table(changed)?;
         }
+        Relation::View(view) => {
+            let mut changed = (*d.lock_view(view.oid).await?).clone();
+            merge(&mut changed.options);
+            super::view::check_options(&changed)?;
+            d.put(Descriptor::View(changed))?;
+        }
         _ => return Ok(false),
     }
     Ok(true)

@@ -1,6 +1,7 @@
 //! Temporary objects in definitions: their schema, what may refer to them, ON COMMIT.
 
 use super::{DdlContext, drop, rows};
+use crate::access::{Privileges, denied};
 use crate::catalog::descriptor::*;
 use crate::catalog::store;
 use crate::catalog::temporary::{self, ALIAS};
@@ -36,6 +37,17 @@ impl DdlContext<'_> {
 
     /// The session's temporary schema under one of its names; it is made when it is first needed.
     pub(super) fn temporary_schema(&mut self, name: &str) -> Result<Arc<Schema>> {
+        if let Some(database) = self.catalog.database(self.database)
+            && self
+                .rights()
+                .require(database.object(), Privileges::TEMPORARY)
+                .is_err()
+        {
+            return Err(denied(format!(
+                "permission denied to create temporary tables in database \"{}\"",
+                database.name
+            )));
+        }
         let path = &self.statement.settings.search_path;
         if temporary::is_foreign(path, name) {
             return Err(invalid(
@@ -53,6 +65,7 @@ impl DdlContext<'_> {
             database: self.database,
             name: temporary::schema_name(oid),
             owner: store::BOOTSTRAP_ROLE_OID,
+            grants: Default::default(),
             comment: None,
         };
         self.txn.put(store::temporary_key(oid), Vec::new())?;

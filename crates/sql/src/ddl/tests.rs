@@ -104,6 +104,7 @@ impl World {
             style: Default::default(),
             user: SUPERUSER.into(),
             session_user: SUPERUSER.into(),
+            authority: crate::access::Authority::SYSTEM,
             database: DEFAULT_DATABASE.into(),
             search_path: vec!["$user".to_string(), "public".to_string()].into(),
             application_name: "".into(),
@@ -185,6 +186,7 @@ impl World {
                 analyser: &TinyAnalyser,
                 wait: WaitPolicy::NoWait,
                 jobs: None,
+                cascades: false,
             };
             match syntax::Statement::parse(piece)? {
                 syntax::Statement::DefineExtra(statement) => {

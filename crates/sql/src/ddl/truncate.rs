@@ -3,6 +3,7 @@
 use super::context::{DdlContext, wrong_kind};
 use super::names::object_name;
 use super::{alter_sequence, cleanup};
+use crate::access::Privileges;
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
 use sqlparser::ast::{self, CascadeOption, TruncateIdentityOption};
@@ -20,7 +21,7 @@ pub(super) async fn truncate(
         let (schema, name) = object_name(d, &target.name)?;
         match d.require(schema.as_deref(), &name)? {
             Relation::Table(table) if table.materialized.is_none() => {
-                d.must_own(table.owner, "table", &name)?;
+                d.rights().require(table.object(), Privileges::TRUNCATE)?;
                 if !tables.contains(&table.oid) {
                     tables.push(table.oid);
                 }
@@ -51,7 +52,7 @@ pub(super) async fn truncate(
                 .map(|sequence| sequence.oid)
                 .collect();
             for sequence in owned {
-                alter_sequence::restart(d, sequence, None).await?;
+                alter_sequence::restart(d, d.owned(sequence)?, None).await?;
             }
         }
     }
@@ -92,6 +93,7 @@ fn include_referencing(
                     "Truncate table \"{name}\" at the same time, or use TRUNCATE ... CASCADE."
                 )));
             }
+            d.rights().require_on(other, Privileges::TRUNCATE)?;
             d.notice(format!("truncate cascades to table \"{name}\""));
             tables.push(other);
         }

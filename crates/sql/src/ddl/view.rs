@@ -23,7 +23,7 @@ pub(super) async fn create_view(
     create: &ast::CreateView,
 ) -> Result<&'static str> {
     let (schema, name) = object_name(d, &create.name)?;
-    let (mut query, depends_on) = bind_relations(d, &create.query)?;
+    let (mut query, depends_on) = bind_relations(d, &*create.query)?;
     let found = d.analyser.query(d.catalog, &query)?;
     let mut read = depends_on.iter().filter_map(|oid| d.catalog.relation(*oid));
     let reads_temporary = read.any(|relation| d.catalog.is_temporary_schema(relation.schema()));
@@ -91,7 +91,7 @@ pub(super) async fn create_view(
         Some(Relation::View(old)) => Some(d.lock_view(old.oid).await?),
         Some(_) => return Err(wrong_kind(&name, "a view")),
     };
-    let view = match old {
+    let mut view = match old {
         Some(old) => {
             d.must_own(old.owner, "view", &name)?;
             check_replacement(&old, &columns)?;
@@ -114,6 +114,8 @@ pub(super) async fn create_view(
                 schema: schema.oid,
                 name,
                 owner: d.owner(),
+                grants: Default::default(),
+                options: Vec::new(),
                 version: 1,
                 columns,
                 query: query.to_string(),
@@ -127,9 +129,30 @@ pub(super) async fn create_view(
     };
     match create.materialized {
         true => super::materialized::create(d, create, view).await?,
-        false => d.put(Descriptor::View(view))?,
+        false => {
+            view.options = super::create_table::table_options(&create.options)?;
+            check_options(&view)?;
+            d.put(Descriptor::View(view))?;
+        }
     }
     Ok("CREATE VIEW")
+}
+
+pub(super) fn check_options(view: &View) -> Result<()> {
+    for (name, value) in &view.options {
+        let message = match name.as_str() {
+            "check_option" => return Err(Error::unsupported("WITH CHECK OPTION")),
+            "security_invoker" | "security_barrier" => {
+                match crate::session::settings_units::boolean(&value.to_lowercase()) {
+                    Some(_) => continue,
+                    None => format!("invalid value for boolean option \"{name}\": {value}"),
+                }
+            }
+            _ => format!("unrecognized parameter \"{name}\""),
+        };
+        return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
+    Ok(())
 }
 
 /// A view may only grow at its end (42P16).
@@ -403,7 +426,10 @@ fn all_columns(source: &FromSource) -> Vec<SelectItem> {
         .collect()
 }
 
-fn bind_relations(d: &DdlContext<'_>, query: &Query) -> Result<(Query, Vec<ObjectId>)> {
+pub(super) fn bind_relations<T: VisitMut + Clone>(
+    d: &DdlContext<'_>,
+    query: &T,
+) -> Result<(T, Vec<ObjectId>)> {
     let mut bound = query.clone();
     let mut binder = Binder {
         d,

@@ -66,6 +66,9 @@ struct Builder<'p> {
 
 impl<'p> Builder<'p> {
     fn plan(&mut self, plan: &'p LogicalPlan) -> Option<()> {
+        if let Some(hidden) = crate::query::barrier::behind(plan) {
+            return self.plan(hidden);
+        }
         if is_join(plan) {
             self.join = Some(Parts::of(plan, self.parameters?)?);
             return Some(());

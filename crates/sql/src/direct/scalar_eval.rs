@@ -17,6 +17,15 @@ impl Scalar {
 
     /// A condition: only TRUE is true.
     pub fn holds(&self, row: &[Datum], params: &[Datum], ctx: &StatementContext) -> Result<bool> {
+        // Policies rely on this: no term sees a row for which one before it is false or NULL.
+        if let Scalar::And(terms) = self {
+            for term in terms {
+                if !term.holds(row, params, ctx)? {
+                    return Ok(false);
+                }
+            }
+            return Ok(true);
+        }
         Ok(self.truth(row, params, ctx)? == Some(true))
     }
 

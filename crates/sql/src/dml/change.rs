@@ -330,6 +330,12 @@ pub(super) fn plan_one(
             None => needs_query = true,
         }
     }
+    let guard = super::permission::of_change(planner, &table, &statement, declared)?;
+    if let Some(guard) = &guard {
+        guard.mark(&mut found);
+        condition = guard.before(condition.as_ref());
+        needs_query |= condition.is_none();
+    }
     let mut tables = Vec::new();
     let cursor = current_of(statement.selection);
     if cursor.is_some() && (joined || !left.is_empty()) {
@@ -403,7 +409,8 @@ pub(super) fn plan_one(
         work,
         returned,
         tables,
-    ))
+    )
+    .guarded(guard))
 }
 
 /// The target's own columns, as expressions see them.
@@ -475,6 +482,13 @@ impl Change {
                 let locked = writer.txn.lock_and_get(key, self.mode, policy).await?;
                 if let Some(value) = found(locked) {
                     let old = plan.target.codec.decode_whole_row(&value)?;
+                    if let Some(guard) = &plan.guard
+                        && Box::pin(guard.stored.unmet(&old, writer.ctx, runtime))
+                            .await?
+                            .is_some()
+                    {
+                        return Ok(result);
+                    }
                     let given = &mut result;
                     self.apply(plan, writer, runtime, key, old, None, &[], params, given)
                         .await?;

@@ -47,6 +47,10 @@ impl DmlPlan {
             && self.tables.iter().all(|(oid, _)| *oid == table.oid)
             && self.set.tables().count() == 1
             && table.foreign_keys.is_empty()
+            && self
+                .guard
+                .as_ref()
+                .is_none_or(|guard| guard.tables().next().is_none())
             && self.target.successor.is_none()
             && table
                 .indexes

@@ -3,7 +3,8 @@
 //! The query shows the table's primary key, or the rows' own keys where there is none.
 
 use crate::catalog::descriptor::Table;
-use crate::query::{ROW_KEY, with_row_keys};
+use crate::query::ROW_KEY;
+use crate::query::permission::Mark;
 use crate::table_codec::TableCodec;
 use sqlparser::ast;
 use std::sync::Arc;
@@ -39,7 +40,7 @@ impl RowIdentity {
                 .iter()
                 .for_each(|position| show(&table.columns[*position].name)),
             None => {
-                with_row_keys(relation);
+                Mark::Keys.put_on(relation);
                 show(ROW_KEY);
             }
         }

@@ -9,6 +9,7 @@ use super::{
     DmlPlan, DmlResult, Work, adopt, defaulted, is_default, target_column, target_factor,
     target_table,
 };
+use crate::access::policy;
 use crate::catalog::descriptor::{Identity, Table};
 use crate::context::StatementContext;
 use crate::direct::convert;
@@ -16,6 +17,7 @@ use crate::query::Runtime;
 use crate::query::casts::CastUdf;
 use crate::query::coerce::{CastContext, can_cast};
 use crate::query::names;
+use crate::query::permission::Mark;
 use crate::query::planner::{AnalyzedQuery, Planner};
 use crate::response::{RowChunk, RowSource};
 use conflict::Conflict;
@@ -159,6 +161,11 @@ pub fn plan(
         &relation,
         declared,
     )?;
+    let arbiters = conflict
+        .as_ref()
+        .map_or(Ok(Vec::new()), |conflict| conflict.columns(&table))?;
+    let guard =
+        super::permission::of_insert(planner, &table, insert, &columns, &arbiters, declared)?;
     let mut missing = defaulted(&target, &columns);
     if overriding == Overriding::User {
         let given = columns.iter().copied();
@@ -178,12 +185,13 @@ pub fn plan(
         work,
         returned,
         tables,
-    ))
+    )
+    .guarded(guard))
 }
 
 /// The target as a FROM item.
 pub fn table_factor(name: &ast::ObjectName, alias: Option<&ast::Ident>) -> ast::TableFactor {
-    ast::TableFactor::Table {
+    let mut factor = ast::TableFactor::Table {
         name: name.clone(),
         alias: alias.map(|alias| ast::TableAlias {
             explicit: true,
@@ -199,7 +207,9 @@ pub fn table_factor(name: &ast::ObjectName, alias: Option<&ast::Ident>) -> ast::
         json_path: None,
         sample: None,
         index_hints: Vec::new(),
-    }
+    };
+    Mark::Target.put_on(&mut factor);
+    factor
 }
 
 /// The rows of a plain VALUES list.
@@ -488,6 +498,16 @@ impl Insert {
             row[*position] = plan.target.default_value(*position, ctx).await?;
         }
         if let Some(conflict) = &self.conflict {
+            if let Some(guard) = &plan.guard {
+                Box::pin(guard.inserted.require(
+                    &plan.target,
+                    &row,
+                    policy::Rows::New,
+                    ctx,
+                    runtime,
+                ))
+                .await?;
+            }
             plan.target.complete(&mut row, ctx)?;
             let other = conflict::find(&plan.target, writer, conflict, &row).await?;
             if let Some(key) = other {

@@ -21,6 +21,7 @@ mod identity;
 mod insert;
 mod locked_parts;
 mod part_rows;
+pub(crate) mod permission;
 pub mod prepared;
 mod returning;
 mod row_locks;
@@ -45,6 +46,7 @@ pub use constraint_modes::ConstraintModes;
 use prepared::{Prepared, PreparedSet};
 use returning::Returning;
 pub use row_locks::{TracedQuery, TracedRows};
+pub(crate) use row_query::highest_parameter;
 use rpds::VectorSync;
 use sqlparser::ast;
 use std::sync::Arc;
@@ -155,6 +157,7 @@ pub struct DmlPlan {
     target: Arc<Prepared>,
     work: Work,
     returned: Option<Returning>,
+    guard: Option<permission::Guard>,
 }
 
 /// Analyses an INSERT, UPDATE or DELETE. `declared` are the parameter types that the client gave.
@@ -223,10 +226,13 @@ impl DmlPlan {
         txn.lock(&self.target.lock_key, LockMode::KeyShare, policy)
             .await?;
         let mut writer = Writer::new(&self.set, txn, ctx);
+        writer.guard = self.guard.as_ref().map(|guard| (guard, runtime));
         let mut result = match &self.work {
             Work::Insert(insert) => insert.run(self, &mut writer, runtime, params).await?,
             Work::Change(change) => change.run(self, &mut writer, runtime, params).await?,
         };
+        // Actions of foreign keys are subject to no policies.
+        writer.guard = None;
         writer.finish().await?;
         let deferred = std::mem::take(&mut writer.deferred);
         if !deferred.is_empty() {
@@ -293,7 +299,15 @@ impl DmlPlan {
             target,
             work,
             returned,
+            guard: None,
         }
+    }
+
+    fn guarded(mut self, guard: Option<permission::Guard>) -> DmlPlan {
+        self.tables
+            .extend(guard.iter().flat_map(|guard| guard.tables()));
+        self.guard = guard;
+        self
     }
 }
 
@@ -414,8 +428,8 @@ fn target_table(planner: &Planner<'_>, name: &ast::ObjectName, verb: &str) -> Re
     };
     let path = &planner.settings.search_path;
     match planner
-        .catalog
-        .require(planner.database, path, schema, relation)?
+        .rights()
+        .relation(planner.database, path, schema, relation)?
     {
         Relation::Table(table) if table.materialized.is_some() => Err(Error::new(
             SqlState::WRONG_OBJECT_TYPE,

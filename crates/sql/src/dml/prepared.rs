@@ -365,11 +365,17 @@ impl Prepared {
         })
     }
 
-    /// Computes generated columns, then looks at NOT NULL and CHECK constraints.
-    pub fn complete(&self, row: &mut Row, ctx: &StatementContext) -> Result<()> {
+    /// Computes generated columns.
+    pub fn generate(&self, row: &mut Row, ctx: &StatementContext) -> Result<()> {
         for (position, value) in &self.generated {
             row[*position] = value.eval(row, &[], ctx)?;
         }
+        Ok(())
+    }
+
+    /// Computes generated columns, then looks at NOT NULL and CHECK constraints.
+    pub fn complete(&self, row: &mut Row, ctx: &StatementContext) -> Result<()> {
+        self.generate(row, ctx)?;
         for position in &self.not_null {
             if row[*position].is_null() {
                 return Err(super::violations::not_null(self, *position, row, ctx));

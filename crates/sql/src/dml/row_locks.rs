@@ -12,11 +12,13 @@ use super::adopt;
 use super::identity::RowIdentity;
 use super::insert::Rows;
 use super::locked_parts::locks_inside;
+use crate::access::policy::Command;
 use crate::catalog::Relation;
 use crate::catalog::descriptor::{ObjectId, Table};
 use crate::context::StatementContext;
 use crate::direct::{DirectQuery, Input, Scalar, compile_query, limits};
 use crate::query::coerce::CastContext;
+use crate::query::permission::Mark;
 use crate::query::planner::{AnalyzedQuery, LockStrength, LockWait, Planner};
 use crate::query::{Runtime, errors, names};
 use crate::response::ResultColumn;
@@ -192,6 +194,9 @@ impl TracedQuery {
                     SqlState::FEATURE_NOT_SUPPORTED,
                     "FOR UPDATE cannot be applied to the nullable side of an outer join",
                 ));
+            }
+            if lock.is_some() {
+                Mark::Policies(Command::Update).put_on(item.factor);
             }
             let oid = table.oid;
             let codec = Arc::new(TableCodec::new(table)?);
@@ -545,7 +550,8 @@ impl Known<'_> {
         }
         let path = &planner.settings.search_path;
         planner
-            .catalog
-            .resolve(planner.database, path, schema, name)
+            .rights()
+            .relation(planner.database, path, schema, name)
+            .ok()
     }
 }

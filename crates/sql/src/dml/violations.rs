@@ -1,6 +1,7 @@
 //! Constraint errors in PostgreSQL's words.
 
 use super::prepared::Prepared;
+use crate::access::Privileges;
 use crate::catalog::descriptor::ForeignKey;
 use crate::context::StatementContext;
 use crate::query::casts::format_context;
@@ -13,6 +14,24 @@ fn at(error: Error, prepared: &Prepared) -> Error {
     error
         .schema(prepared.schema_name.clone())
         .table(prepared.table.name.clone())
+}
+
+/// Takes the detail away unless the role may read these columns in all rows: it may show stored values.
+fn discreet(
+    mut error: Error,
+    prepared: &Prepared,
+    columns: &[usize],
+    ctx: &StatementContext,
+) -> Error {
+    let (rights, table) = (ctx.rights(), &prepared.table);
+    if rights.is_restricted(table)
+        || rights
+            .require_columns(table.object(), Privileges::SELECT, columns)
+            .is_err()
+    {
+        error.fields.detail = None;
+    }
+    error
 }
 
 fn shown(value: &Datum, sql_type: &SqlType, ctx: &StatementContext) -> String {
@@ -58,9 +77,8 @@ pub fn not_null(
             prepared.table.name
         ),
     );
-    at(error, prepared)
-        .detail(failing_row(prepared, row, ctx))
-        .column(column.clone())
+    let error = at(error, prepared).detail(failing_row(prepared, row, ctx));
+    discreet(error, prepared, &prepared.live, ctx).column(column.clone())
 }
 
 pub fn check(prepared: &Prepared, name: &str, row: &[Datum], ctx: &StatementContext) -> Error {
@@ -71,9 +89,8 @@ pub fn check(prepared: &Prepared, name: &str, row: &[Datum], ctx: &StatementCont
             prepared.table.name
         ),
     );
-    at(error, prepared)
-        .detail(failing_row(prepared, row, ctx))
-        .constraint(name)
+    let error = at(error, prepared).detail(failing_row(prepared, row, ctx));
+    discreet(error, prepared, &prepared.live, ctx).constraint(name)
 }
 
 /// `(a, b)=(1, x)`
@@ -118,12 +135,11 @@ pub fn unique(
         SqlState::UNIQUE_VIOLATION,
         format!("duplicate key value violates unique constraint \"{name}\""),
     );
-    at(error, prepared)
-        .detail(format!(
-            "Key {} already exists.",
-            key_text(&names, &values, ctx)
-        ))
-        .constraint(name)
+    let error = at(error, prepared).detail(format!(
+        "Key {} already exists.",
+        key_text(&names, &values, ctx)
+    ));
+    discreet(error, prepared, &prepared.live, ctx).constraint(name)
 }
 
 fn columns_of(
@@ -160,12 +176,11 @@ pub fn missing_parent(
             child.table.name, key.name
         ),
     );
-    at(error, child)
-        .detail(format!(
-            "Key {} is not present in table \"{parent_name}\".",
-            key_text(&names, &values, ctx)
-        ))
-        .constraint(key.name.clone())
+    let error = at(error, child).detail(format!(
+        "Key {} is not present in table \"{parent_name}\".",
+        key_text(&names, &values, ctx)
+    ));
+    discreet(error, child, &key.columns, ctx).constraint(key.name.clone())
 }
 
 /// 23503: MATCH FULL with some NULLs.
@@ -191,7 +206,7 @@ pub fn still_referenced(
     ctx: &StatementContext,
 ) -> Error {
     let (names, values) = columns_of(&parent.table, &key.referenced_columns, values);
-    Error::new(
+    let error = Error::new(
         SqlState::FOREIGN_KEY_VIOLATION,
         format!(
             "update or delete on table \"{}\" violates foreign key constraint \"{}\" on table \"{}\"",
@@ -202,8 +217,9 @@ pub fn still_referenced(
         "Key {} is still referenced from table \"{}\".",
         key_text(&names, &values, ctx),
         child.name
-    ))
-    .schema(parent.schema_name.clone())
-    .table(child.name.clone())
-    .constraint(key.name.clone())
+    ));
+    discreet(error, parent, &key.referenced_columns, ctx)
+        .schema(parent.schema_name.clone())
+        .table(child.name.clone())
+        .constraint(key.name.clone())
 }

@@ -115,6 +115,7 @@ fn plan_parts(
             let surrounding = Surrounding {
                 with: Some(&before),
                 returned: &returned,
+                ..planner.surrounding
             };
             let planner = within(planner, surrounding);
             let columns;
@@ -138,6 +139,7 @@ fn plan_parts(
         let surrounding = Surrounding {
             with: Some(with),
             returned: &returned,
+            ..planner.surrounding
         };
         let planner = within(planner, surrounding);
         Main::Change(Box::new(plan_body(&planner, query, &mut declared)?))
@@ -145,6 +147,7 @@ fn plan_parts(
         let surrounding = Surrounding {
             with: None,
             returned: &returned,
+            ..planner.surrounding
         };
         let planner = within(planner, surrounding);
         if query.locks.is_empty() {

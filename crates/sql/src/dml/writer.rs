@@ -12,13 +12,16 @@
 
 mod early;
 
+use super::permission::Guard;
 use super::prepared::{Incoming, Prepared, PreparedSet};
 use super::{MAX_RESTARTS, violations};
+use crate::access::policy::Rows;
 use crate::catalog::descriptor::{ForeignKey, ObjectId, ReferentialAction, Table};
 use crate::catalog::store::span_of;
 use crate::context::{ReadView, StatementContext};
 use crate::direct::cursor::Reader;
 use crate::query::KeptRows;
+use crate::query::Runtime;
 use crate::table_codec::{Access, IndexEntryKey};
 use std::collections::VecDeque;
 use std::ops::Bound;
@@ -77,6 +80,8 @@ pub struct Writer<'a> {
     pub set: &'a PreparedSet,
     pub txn: &'a mut Transaction,
     pub ctx: &'a StatementContext,
+    /// Policies for the rows that the statement itself writes.
+    pub(super) guard: Option<(&'a Guard, &'a Runtime)>,
     pending: VecDeque<Pending>,
     /// So many of them, from the first on, could not be settled early.
     unsettled: usize,
@@ -109,6 +114,7 @@ impl<'a> Writer<'a> {
             set,
             txn,
             ctx,
+            guard: None,
             pending: VecDeque::new(),
             unsettled: 0,
             memory: None,
@@ -190,6 +196,14 @@ impl<'a> Writer<'a> {
 
     /// A new row, complete but for its generated columns. Returns its key and itself.
     pub async fn insert(&mut self, prepared: &Prepared, mut row: Row) -> Result<(Key, Row)> {
+        if let Some((guard, runtime)) = self.guard {
+            Box::pin(
+                guard
+                    .inserted
+                    .require(prepared, &row, Rows::New, self.ctx, runtime),
+            )
+            .await?;
+        }
         prepared.complete(&mut row, self.ctx)?;
         let key = if prepared.codec.has_primary_key() {
             let key = prepared.codec.row_key(&row);
@@ -222,6 +236,7 @@ impl<'a> Writer<'a> {
         let deferrable = indexes.any(|index| index.deferred_unique.is_some());
         if rows.len() >= FRESH_ROWS_MIN
             && !deferrable
+            && self.guard.is_none()
             && prepared.successor.is_none()
             && self.txn.takes_fresh()
             && self.insert_fresh(prepared, &mut rows).await?
@@ -357,6 +372,14 @@ impl<'a> Writer<'a> {
         old: &Row,
         mut new: Row,
     ) -> Result<(Key, Row)> {
+        if let Some((guard, runtime)) = self.guard {
+            Box::pin(
+                guard
+                    .updated
+                    .require(prepared, &new, Rows::New, self.ctx, runtime),
+            )
+            .await?;
+        }
         prepared.complete(&mut new, self.ctx)?;
         let mut new_key = key.clone();
         if let Some(primary) = &prepared.table.primary_key

@@ -3,6 +3,7 @@
 
 use super::define::*;
 use super::{Registry, ScalarFunction, Volatility};
+use crate::access::Privileges;
 use crate::catalog::Relation;
 use crate::catalog::descriptor::ObjectId;
 use crate::context::StatementContext;
@@ -18,10 +19,11 @@ pub(super) fn register(registry: &mut Registry) {
 
 // ---- sequences --------------------------------------------------------------------------------
 
-/// The object id of a sequence, 42809 for anything else.
-fn sequence(context: &StatementContext, args: &[Datum]) -> Result<u32> {
+/// The object id of a sequence on which the role has one of these privileges, 42809 for anything else.
+fn sequence(context: &StatementContext, args: &[Datum], any: Privileges) -> Result<u32> {
     let oid = oid(args, 0)?;
-    if context.catalog.sequence(oid).is_some() {
+    if let Some(sequence) = context.catalog.sequence(oid) {
+        context.rights().require(sequence.object(), any)?;
         return Ok(oid);
     }
     Err(match context.catalog.relation(oid) {
@@ -90,12 +92,20 @@ pub fn next_value(context: &StatementContext, sequence: ObjectId) -> Result<i64>
 fn sequences(registry: &mut Registry) {
     let mut d = Definitions::new(registry, Volatility::Volatile);
     d.strict("nextval(regclass) int8", |context, args| {
-        next_value(context, sequence(context, args)?).map(Datum::Int8)
+        next_value(
+            context,
+            sequence(context, args, Privileges::USAGE | Privileges::UPDATE)?,
+        )
+        .map(Datum::Int8)
     });
     d.strict("currval(regclass) int8", |context, args| {
         context
             .effects
-            .currval(sequence(context, args)?)
+            .currval(sequence(
+                context,
+                args,
+                Privileges::USAGE | Privileges::SELECT,
+            )?)
             .map(Datum::Int8)
     });
     d.strict("lastval() int8", |context, _| {
@@ -103,14 +113,28 @@ fn sequences(registry: &mut Registry) {
     });
     d.strict("setval(regclass, int8) int8", |context, args| {
         let value = int8(args, 1)?;
-        set_sequence(context, sequence(context, args)?, value, true)
+        set_sequence(
+            context,
+            sequence(context, args, Privileges::UPDATE)?,
+            value,
+            true,
+        )
     });
     d.strict("setval(regclass, int8, bool) int8", |context, args| {
         let (value, is_called) = (int8(args, 1)?, boolean(args, 2)?);
-        set_sequence(context, sequence(context, args)?, value, is_called)
+        set_sequence(
+            context,
+            sequence(context, args, Privileges::UPDATE)?,
+            value,
+            is_called,
+        )
     });
     d.strict("pg_sequence_last_value(regclass) int8", |context, args| {
-        let state = context.effects.sequence_state(sequence(context, args)?);
+        let state = context.effects.sequence_state(sequence(
+            context,
+            args,
+            Privileges::USAGE | Privileges::SELECT,
+        )?);
         Ok(match state {
             Some((value, true)) => Datum::Int8(value),
             _ => Datum::Null,

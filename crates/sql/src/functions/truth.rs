@@ -58,6 +58,7 @@ pub(super) fn context() -> StatementContext {
             style: Default::default(),
             user: "phantom".into(),
             session_user: "phantom".into(),
+            authority: crate::access::Authority::SYSTEM,
             database: "phantom".into(),
             search_path: Arc::from(vec!["public".to_string()]),
             application_name: "".into(),

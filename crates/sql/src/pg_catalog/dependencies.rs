@@ -26,6 +26,9 @@ pub fn pg_description(ctx: &StatementContext) -> Result<Vec<Row>> {
     };
     for table in ctx.catalog.tables(database) {
         add(table.oid, PG_CLASS, 0, &table.comment)?;
+        for policy in &table.row_security.policies {
+            add(policy.oid, super::policies::PG_POLICY, 0, &policy.comment)?;
+        }
         for (position, column) in table.live_columns() {
             add(table.oid, PG_CLASS, position + 1, &column.comment)?;
         }

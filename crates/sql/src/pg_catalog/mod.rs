@@ -7,12 +7,15 @@ pub mod deparse;
 mod dependencies;
 pub mod expression_text;
 pub(crate) mod function_names;
+pub(crate) mod grants;
 pub mod indexes;
 mod information_schema;
 pub mod keywords;
 pub mod names;
 pub mod operator_classes;
+pub(crate) mod policies;
 pub mod relations;
+mod roles;
 mod server;
 mod session;
 mod shard_views;
@@ -95,10 +98,71 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ("pg_catalog", "pg_rewrite", dependencies::pg_rewrite),
     ("pg_catalog", "pg_namespace", server::pg_namespace),
     ("pg_catalog", "pg_database", server::pg_database),
-    ("pg_catalog", "pg_roles", server::pg_roles),
-    ("pg_catalog", "pg_authid", server::pg_authid),
-    ("pg_catalog", "pg_user", server::pg_user),
-    ("pg_catalog", "pg_shadow", server::pg_shadow),
+    ("pg_catalog", "pg_roles", roles::pg_roles),
+    ("pg_catalog", "pg_authid", roles::pg_authid),
+    ("pg_catalog", "pg_user", roles::pg_user),
+    ("pg_catalog", "pg_shadow", roles::pg_shadow),
+    ("pg_catalog", "pg_group", roles::pg_group),
+    ("pg_catalog", "pg_auth_members", roles::pg_auth_members),
+    (
+        "pg_catalog",
+        "pg_db_role_setting",
+        roles::pg_db_role_setting,
+    ),
+    ("pg_catalog", "pg_default_acl", grants::pg_default_acl),
+    ("pg_catalog", "pg_policy", policies::pg_policy),
+    ("pg_catalog", "pg_policies", policies::pg_policies),
+    ("information_schema", "enabled_roles", roles::enabled_roles),
+    (
+        "information_schema",
+        "applicable_roles",
+        roles::applicable_roles,
+    ),
+    (
+        "information_schema",
+        "administrable_role_authorizations",
+        roles::administrable_role_authorizations,
+    ),
+    (
+        "information_schema",
+        "table_privileges",
+        grants::tables::<true>,
+    ),
+    (
+        "information_schema",
+        "role_table_grants",
+        grants::tables::<false>,
+    ),
+    (
+        "information_schema",
+        "column_privileges",
+        grants::columns::<true>,
+    ),
+    (
+        "information_schema",
+        "role_column_grants",
+        grants::columns::<false>,
+    ),
+    (
+        "information_schema",
+        "usage_privileges",
+        grants::usage::<true>,
+    ),
+    (
+        "information_schema",
+        "role_usage_grants",
+        grants::usage::<false>,
+    ),
+    (
+        "information_schema",
+        "routine_privileges",
+        grants::routines::<true>,
+    ),
+    (
+        "information_schema",
+        "role_routine_grants",
+        grants::routines::<false>,
+    ),
     ("pg_catalog", "pg_shdescription", server::pg_shdescription),
     ("pg_catalog", "pg_extension", server::pg_extension),
     ("pg_catalog", "pg_settings", server::pg_settings),

@@ -73,6 +73,8 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
             ),
             ("relnatts", int2(table.columns.len())),
             ("relchecks", int2(table.checks.len())),
+            ("relrowsecurity", bool(table.row_security.enabled)),
+            ("relforcerowsecurity", bool(table.row_security.forced)),
             (
                 "relhasindex",
                 bool(table_index_names(table).next().is_some()),
@@ -119,6 +121,7 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("relnamespace", oid(view.schema)),
             ("relowner", oid(view.owner)),
             ("relkind", character('v')),
+            ("reloptions", options(&view.options)),
             ("relpersistence", persistence(ctx, view.schema, false)),
             ("relnatts", int2(view.columns.len())),
             ("relhasrules", bool(true)),

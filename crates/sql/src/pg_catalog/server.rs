@@ -7,6 +7,7 @@ use super::indexes::indexes;
 use super::relations::{PG_AUTHID, PG_DATABASE, database, role_name, schema_name};
 use super::value::{array, bool, character, oid, optional_text, text};
 use super::with_types;
+use crate::access::Privileges;
 use crate::catalog::descriptor::*;
 use crate::catalog::store::BOOTSTRAP_ROLE_OID;
 use crate::context::StatementContext;
@@ -17,23 +18,6 @@ use types::{Datum, Result, Row, SqlType};
 pub const UTF8: i32 = 6;
 const DEFAULT_TABLESPACE: u32 = 1663;
 const PLPGSQL_EXTENSION: u32 = 13562;
-
-/// PostgreSQL's roles that stand for a set of rights. They are listed, since tools look for them; privileges
-/// are not enforced, so nobody needs to be a member.
-const PREDEFINED_ROLES: [(u32, &str); 12] = [
-    (3373, "pg_monitor"),
-    (3374, "pg_read_all_settings"),
-    (3375, "pg_read_all_stats"),
-    (3377, "pg_stat_scan_tables"),
-    (4200, "pg_signal_backend"),
-    (4544, "pg_checkpoint"),
-    (4569, "pg_read_server_files"),
-    (4570, "pg_write_server_files"),
-    (4571, "pg_execute_server_program"),
-    (6171, "pg_database_owner"),
-    (6181, "pg_read_all_data"),
-    (6182, "pg_write_all_data"),
-];
 
 pub fn pg_namespace(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_namespace")?;
@@ -76,97 +60,6 @@ pub fn pg_database(ctx: &StatementContext) -> Result<Vec<Row>> {
         ])?;
     }
     Ok(out.rows)
-}
-
-/// Attributes under the names of pg_authid; pg_roles has them too.
-fn role_rows(ctx: &StatementContext, table: &str) -> Result<Vec<Row>> {
-    let mut out = RowBuilder::new("pg_catalog", table)?;
-    let superuser = ctx
-        .catalog
-        .role_by_name(&ctx.settings.user)
-        .is_some_and(|role| role.superuser);
-    for role in ctx.catalog.roles() {
-        let password = match (table, &role.password) {
-            ("pg_roles", _) => text("********"),
-            (_, Some(verifier)) if superuser => text(verifier),
-            _ => Datum::Null,
-        };
-        out.push(&[
-            ("oid", oid(role.oid)),
-            ("rolname", text(&role.name)),
-            ("rolsuper", bool(role.superuser)),
-            ("rolinherit", bool(true)),
-            ("rolcreaterole", bool(role.superuser || role.create_role)),
-            ("rolcreatedb", bool(role.superuser || role.create_database)),
-            ("rolcanlogin", bool(role.can_login)),
-            ("rolreplication", bool(false)),
-            ("rolbypassrls", bool(role.superuser)),
-            ("rolconnlimit", Datum::Int4(-1)),
-            ("rolpassword", password),
-        ])?;
-    }
-    for (id, name) in PREDEFINED_ROLES {
-        out.push(&[
-            ("oid", oid(id)),
-            ("rolname", text(name)),
-            ("rolsuper", bool(false)),
-            ("rolinherit", bool(true)),
-            ("rolcreaterole", bool(false)),
-            ("rolcreatedb", bool(false)),
-            ("rolcanlogin", bool(false)),
-            ("rolreplication", bool(false)),
-            ("rolbypassrls", bool(false)),
-            ("rolconnlimit", Datum::Int4(-1)),
-            (
-                "rolpassword",
-                if table == "pg_roles" {
-                    text("********")
-                } else {
-                    Datum::Null
-                },
-            ),
-        ])?;
-    }
-    Ok(out.rows)
-}
-
-pub fn pg_roles(ctx: &StatementContext) -> Result<Vec<Row>> {
-    role_rows(ctx, "pg_roles")
-}
-
-pub fn pg_authid(ctx: &StatementContext) -> Result<Vec<Row>> {
-    role_rows(ctx, "pg_authid")
-}
-
-fn user_rows(ctx: &StatementContext, table: &str) -> Result<Vec<Row>> {
-    let mut out = RowBuilder::new("pg_catalog", table)?;
-    for role in ctx.catalog.roles().filter(|role| role.can_login) {
-        out.push(&[
-            ("usename", text(&role.name)),
-            ("usesysid", oid(role.oid)),
-            ("usecreatedb", bool(role.superuser || role.create_database)),
-            ("usesuper", bool(role.superuser)),
-            ("userepl", bool(false)),
-            ("usebypassrls", bool(role.superuser)),
-            (
-                "passwd",
-                if table == "pg_user" {
-                    text("********")
-                } else {
-                    Datum::Null
-                },
-            ),
-        ])?;
-    }
-    Ok(out.rows)
-}
-
-pub fn pg_user(ctx: &StatementContext) -> Result<Vec<Row>> {
-    user_rows(ctx, "pg_user")
-}
-
-pub fn pg_shadow(ctx: &StatementContext) -> Result<Vec<Row>> {
-    user_rows(ctx, "pg_shadow")
 }
 
 pub fn pg_shdescription(ctx: &StatementContext) -> Result<Vec<Row>> {
@@ -301,7 +194,7 @@ pub fn pg_tables(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("hasindexes", bool(!indexes(table).is_empty())),
             ("hasrules", bool(false)),
             ("hastriggers", bool(!table.foreign_keys.is_empty())),
-            ("rowsecurity", bool(false)),
+            ("rowsecurity", bool(table.row_security.enabled)),
         ])?;
     }
     for definition in definitions().iter().filter(|found| found.kind == 'r') {
@@ -360,7 +253,14 @@ pub fn pg_sequences(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_sequences")?;
     for sequence in ctx.catalog.sequences(database(ctx)) {
         let last = match ctx.effects.sequence_state(sequence.oid) {
-            Some((last, true)) => Datum::Int8(last),
+            Some((last, true))
+                if ctx
+                    .rights()
+                    .on(sequence.object())
+                    .has_any(Privileges::SELECT | Privileges::USAGE) =>
+            {
+                Datum::Int8(last)
+            }
             _ => Datum::Null,
         };
         out.push(&[

@@ -8,6 +8,7 @@
 use super::casts::{cast_expr, format_context};
 use super::coerce::{CastContext, can_cast};
 use super::outer_aggregates::MovedOut;
+use super::permission::Permission;
 use super::planner::{Locking, Planner};
 use super::scope::{Scope, Typed};
 use crate::arrow_bridge::{field, null_scalar, scalar_value};
@@ -67,6 +68,7 @@ pub(crate) struct CommonTable {
 
 pub(crate) struct Binder<'p> {
     pub planner: &'p Planner<'p>,
+    pub permission: Permission<'p>,
     parameters: Vec<Option<SqlType>>,
     tables: Vec<(ObjectId, u64)>,
     pub volatility: Volatility,
@@ -103,6 +105,7 @@ impl<'p> Binder<'p> {
     pub fn new(planner: &'p Planner<'p>, parameters: Vec<Option<SqlType>>) -> Self {
         Binder {
             planner,
+            permission: Permission::new(planner),
             parameters,
             tables: Vec::new(),
             volatility: Volatility::Immutable,
@@ -187,7 +190,9 @@ impl<'p> Binder<'p> {
     /// A subquery of an expression.
     pub fn expression_query(&mut self, query: &ast::Query, scope: &Scope<'_>) -> Result<Bound> {
         let outside = std::mem::replace(&mut self.unique_outputs, true);
+        let locked = self.permission.locked.take();
         let bound = self.deeper(|binder| binder.query(query, Some(scope)));
+        self.permission.locked = locked;
         self.unique_outputs = outside;
         bound
     }

@@ -58,7 +58,9 @@ impl Binder<'_> {
         {
             return self.logical_chain(expr, op, site);
         }
-        self.deeper(|binder| binder.expr_at_level(expr, site))
+        let typed = self.deeper(|binder| binder.expr_at_level(expr, site))?;
+        self.permission.uses(&typed.expr)?;
+        Ok(typed)
     }
 
     /// An expression whose unknown type, if any, is settled as text.

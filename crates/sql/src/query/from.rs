@@ -5,7 +5,7 @@ use super::errors::from_datafusion;
 use super::expressions::Site;
 use super::from_functions::plain_arguments;
 use super::names::{fold, object_name};
-use super::provider::ROW_KEY;
+use super::permission::Mark;
 use super::scope::{Scope, Typed, Visible};
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, LogicalPlanBuilder, Operator};
@@ -264,6 +264,7 @@ impl Binder<'_> {
             };
             let (l, r) = (find(left, "left")?, find(right, "right")?);
             let equal = self.compare(l.value.clone(), Operator::Eq, r.value.clone())?;
+            self.permission.uses(&equal.expr)?;
             conditions.push(equal.expr);
             let common = super::coerce::common_type([&l.value.ty, &r.value.ty], "JOIN/USING")?;
             merged.push(match kind {
@@ -325,9 +326,8 @@ impl Binder<'_> {
                 partitions,
                 sample: None,
                 ..
-            } if partitions.is_empty() && shows_keys(with_hints).is_some() => {
-                let keyed = shows_keys(with_hints).unwrap_or(false);
-                self.table(name, alias.as_ref(), keyed)
+            } if partitions.is_empty() => {
+                self.table(name, alias.as_ref(), &Mark::all_of(with_hints))
             }
             ast::TableFactor::Table {
                 name,
@@ -418,23 +418,6 @@ impl Binder<'_> {
             }
             other => Err(Error::unsupported(format!("the FROM item {other}"))),
         }
-    }
-}
-
-/// Whether a table is to be scanned with its rows' keys: [`with_row_keys`]. `None`: it has the hints of another dialect.
-fn shows_keys(hints: &[ast::Expr]) -> Option<bool> {
-    match hints {
-        [] => Some(false),
-        [ast::Expr::Identifier(hint)] if hint.value == ROW_KEY => Some(true),
-        _ => None,
-    }
-}
-
-/// Has a stored table as a FROM item show its rows' keys, as a column called [`ROW_KEY`] that only `table.column`
-/// finds.
-pub(crate) fn with_row_keys(factor: &mut ast::TableFactor) {
-    if let ast::TableFactor::Table { with_hints, .. } = factor {
-        *with_hints = vec![ast::Expr::Identifier(ast::Ident::new(ROW_KEY))];
     }
 }
 

@@ -6,6 +6,7 @@ use super::from::Factor;
 use super::names::{fold, object_name};
 use super::output_columns::rename;
 use super::output_columns::unqualified;
+use super::permission::Mark;
 use super::provider::TableData;
 use super::scope::{Relation, Scope, Typed, Visible};
 use super::select::parse_query;
@@ -26,8 +27,9 @@ impl Binder<'_> {
         &mut self,
         name: &ast::ObjectName,
         alias: Option<&ast::TableAlias>,
-        keyed: bool,
+        marks: &[Mark],
     ) -> Result<Factor> {
+        let keyed = marks.contains(&Mark::Keys);
         let names = object_name(name);
         let (schema, relation) = match names.as_slice() {
             [relation] => (None, relation.as_str()),
@@ -60,14 +62,15 @@ impl Binder<'_> {
             None => virtual_tables.lookup("pg_catalog", relation),
         };
         if let Some(table) = built_in {
+            self.may_read_built_in(table)?;
             return self.virtual_table(table, alias);
         }
         let planner = self.planner;
         let search_path = self.search_path();
-        match planner
-            .catalog
-            .require(planner.database, &search_path, schema, relation)?
-        {
+        let found =
+            self.naming_rights()
+                .relation(planner.database, &search_path, schema, relation)?;
+        let factor = match found.clone() {
             CatalogRelation::Table(table) => self.stored_table(&table, schema, alias, keyed),
             CatalogRelation::View(view) => self.view(&view, alias),
             CatalogRelation::Sequence(sequence) => self.sequence(&sequence, schema, alias),
@@ -76,7 +79,8 @@ impl Binder<'_> {
                 format!("cannot open relation \"{relation}\""),
             )
             .detail("This operation is not supported for indexes.")),
-        }
+        }?;
+        self.permitted(&found, factor, marks)
     }
 
     fn search_path(&self) -> Vec<String> {
@@ -232,11 +236,16 @@ impl Binder<'_> {
         // The view's text was written where none of this statement's WITH queries is known.
         let hidden = std::mem::take(&mut self.common_tables);
         let outer = self.in_view.replace(Arc::clone(view));
-        let bound = self.deeper(|binder| binder.query(&query, None));
+        let bound = self.as_view(view, |binder| {
+            binder.deeper(|binder| binder.query(&query, None))
+        });
         self.in_view = outer;
         self.common_tables = hidden;
         let bound = self.settle_unknowns(bound?)?;
         let mut bound = bound;
+        if view.has_option("security_barrier") {
+            bound.plan = super::barrier::barrier(bound.plan);
+        }
         let declared: Vec<String> = view.columns.iter().map(|(name, _)| name.clone()).collect();
         rename(&mut bound.columns, &declared, &view.name)?;
         bound.columns.truncate(self.known_columns(view.oid));

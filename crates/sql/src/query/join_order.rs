@@ -8,6 +8,7 @@
 //! needs several tables and those are not joined first. Here no condition can get lost: each is a key of one
 //! join, or stays in the filter above them all, from where `push_down_filter` takes it to its place.
 
+use super::barrier::PassHarmless;
 use super::errors::external;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{NullEquality, Result};
@@ -33,6 +34,10 @@ pub(crate) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
     let mut rules = Optimizer::new().rules;
     let place = rules.iter_mut().find(|rule| rule.name() == REPLACED);
     *place.expect("DataFusion has the rule that is replaced") = Arc::new(JoinOrder);
+    let place = rules
+        .iter_mut()
+        .find(|rule| rule.name() == PassHarmless.name());
+    *place.expect("DataFusion has the rule that is replaced") = Arc::new(PassHarmless);
     let ending = |rule| -> Arc<dyn OptimizerRule + Send + Sync> { Arc::new(Ending(rule)) };
     rules.into_iter().map(ending).collect()
 }

@@ -31,6 +31,10 @@ pub struct Surrounding<'a> {
     pub with: Option<&'a ast::With>,
     /// Those among them that change or lock rows, in the order in which they run.
     pub returned: &'a [ReturnedRows],
+    /// The text is from the catalog: its names are found in all schemas.
+    pub is_stored: bool,
+    /// The plan is made for a definition and never runs: privileges on relations and policies do not count.
+    pub is_unchecked: bool,
 }
 
 /// A WITH query that changes or locks rows, and was planned.

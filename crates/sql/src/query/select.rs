@@ -83,7 +83,9 @@ impl Binder<'_> {
         parent: Option<&Scope<'_>>,
         locks: &[ast::LockClause],
     ) -> Result<Bound> {
+        let locked = self.permission.lock(locks);
         let (mut plan, mut scope) = self.from(&select.from, parent)?;
+        self.permission.locked = locked;
         if let Some(condition) = &select.selection {
             let filter = self.condition(condition, &Site::plain(&scope, "WHERE"), "WHERE")?;
             plan = LogicalPlanBuilder::from(plan)

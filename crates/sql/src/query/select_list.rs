@@ -80,6 +80,9 @@ impl Binder<'_> {
                 ));
             }
         }
+        for item in &items {
+            self.permission.uses(&item.value.expr)?;
+        }
         Ok(items)
     }
 

@@ -48,6 +48,7 @@ pub(crate) fn is_set_returning(name: &str) -> bool {
             | "pg_listening_channels"
             | "pg_options_to_table"
             | "pg_get_keywords"
+            | "aclexplode"
             | "_pg_expandarray"
     )
 }
@@ -59,6 +60,7 @@ pub(super) fn columns_of(name: &str) -> &'static [&'static str] {
         "pg_options_to_table" => &["option_name", "option_value"],
         "pg_get_keywords" => &["word", "catcode", "barelabel", "catdesc", "baredesc"],
         "_pg_expandarray" => &["x", "n"],
+        "aclexplode" => &["grantor", "grantee", "privilege_type", "is_grantable"],
         _ => &[],
     }
 }
@@ -150,7 +152,7 @@ impl Binder<'_> {
                 let array = self.set_array(name, arguments)?;
                 Ok(vec![(Some("value".to_string()), array)])
             }
-            "pg_options_to_table" | "pg_get_keywords" | "_pg_expandarray" => {
+            "pg_options_to_table" | "pg_get_keywords" | "aclexplode" | "_pg_expandarray" => {
                 self.named_columns(name, &arguments)
             }
             _ => Ok(vec![(None, self.set_array(name, arguments)?)]),

@@ -80,6 +80,7 @@ impl World {
             oid: DATABASE,
             name: "phantom".into(),
             owner: 10,
+            grants: Default::default(),
             comment: None,
             template: false,
             replication_factor: None,
@@ -89,6 +90,7 @@ impl World {
             database: DATABASE,
             name: "public".into(),
             owner: 10,
+            grants: Default::default(),
             comment: None,
         }));
         let mut stored: BTreeMap<Key, Value> = BTreeMap::new();
@@ -145,6 +147,7 @@ impl World {
                 style: Default::default(),
                 user: "phantom".into(),
                 session_user: "phantom".into(),
+                authority: crate::access::Authority::SYSTEM,
                 database: "phantom".into(),
                 search_path: vec!["public".to_string()].into(),
                 application_name: "".into(),

@@ -68,7 +68,8 @@ impl TableProvider for VirtualData {
                 None => (self.table.rows)(context),
             },
         };
-        let rows = rows.map_err(external)?;
+        let rows =
+            crate::pg_catalog::grants::complete(&self.table, context, rows.map_err(external)?);
         let all: Vec<usize> = (0..self.schema.fields().len()).collect();
         let wanted = projection.unwrap_or(&all);
         let schema: SchemaRef = Arc::new(self.schema.project(wanted)?);

@@ -8,6 +8,8 @@ use crate::ddl::analysis::{Analysed, Analyser, RowExpression};
 use crate::direct::{Input, Scalar};
 use crate::functions::Volatility;
 use crate::instance::Instance;
+use crate::query::permission::{ColumnId, Noting};
+use crate::query::returned::Surrounding;
 use crate::query::{CastContext, Planner};
 use crate::response::ResultColumn;
 use datafusion::common::DFSchema;
@@ -68,7 +70,10 @@ impl SessionAnalyser {
             settings: &self.settings,
             registry: &self.instance.registry,
             virtual_tables: &self.instance.virtual_tables,
-            surrounding: Default::default(),
+            surrounding: Surrounding {
+                is_unchecked: true,
+                ..Surrounding::default()
+            },
         }
     }
 }
@@ -141,6 +146,23 @@ impl Analyser for SessionAnalyser {
         });
         walked.map_err(|error| Error::internal(error.to_string()))?;
         Ok(places)
+    }
+
+    fn columns_read(
+        &self,
+        catalog: &Arc<Catalog>,
+        table: &Table,
+        condition: &ast::Expr,
+        is_stored: bool,
+    ) -> Result<Vec<ColumnId>> {
+        let mut planner = self.planner(catalog);
+        planner.surrounding.is_stored = is_stored;
+        let from = [crate::dml::permission::target_item(
+            catalog,
+            table,
+            &table.name,
+        )];
+        planner.columns_read(&from, Some(condition), &[], Noting::Named, &[])
     }
 
     fn query(&self, catalog: &Arc<Catalog>, query: &ast::Query) -> Result<Vec<ResultColumn>> {

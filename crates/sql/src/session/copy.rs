@@ -3,6 +3,8 @@
 use super::Session;
 use super::copy_encoding::Incoming;
 use super::prepared::Prepared;
+use crate::access::Privileges;
+use crate::access::policy::{Command, Rows};
 use crate::arrow_bridge::datum_at;
 use crate::catalog::Relation;
 use crate::catalog::descriptor::{ObjectId, Table};
@@ -91,6 +93,18 @@ impl Session {
             .cloned()
             .ok_or_else(|| vanished(&table.name))?;
         let places = copy_columns(&table, columns)?;
+        let rights = self.expr_settings.authority.rights(&catalog);
+        rights.require_columns(table.object(), Privileges::INSERT, &places)?;
+        if !rights
+            .conditions(&table, &[Command::Insert], Rows::New)?
+            .is_empty()
+        {
+            return Err(Error::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "COPY FROM not supported with row-level security",
+            )
+            .hint("Use INSERT statements instead."));
+        }
         let forced = |names: &[String]| -> Vec<bool> {
             places
                 .iter()

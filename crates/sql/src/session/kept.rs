@@ -133,12 +133,16 @@ impl Session {
 
     #[cold]
     fn take_over_settings(&mut self, version: u64) {
+        let catalog = self.catalog();
         let settings = self.shared.settings.lock();
         let copy = Arc::make_mut(&mut self.expr_settings);
+        copy.authority = settings.authority();
+        copy.user = catalog.role_text(copy.authority.role).into();
+        copy.session_user = catalog.role_text(settings.session_role()).into();
         copy.style = settings.style();
         copy.time_zone = settings.get("timezone").unwrap_or_default().into();
         copy.application_name = settings.get("application_name").unwrap_or_default().into();
-        copy.search_path = settings.search_path(&self.user).into();
+        copy.search_path = settings.search_path(&copy.user).into();
         let kept = &mut self.kept;
         kept.settings_version = version;
         kept.client_encoding = settings.client_encoding();
@@ -150,10 +154,7 @@ impl Session {
         kept.default_isolation = settings.default_isolation();
         kept.default_read_only = settings.flag("default_transaction_read_only");
         drop(settings);
-        self.plan_space =
-            self.instance
-                .plans
-                .space(self.database_oid, &self.user, &self.expr_settings);
+        self.plan_space = self.instance.plans.space(&self.expr_settings);
         self.make_context();
     }
 

@@ -34,7 +34,7 @@ mod scroll;
 pub mod settings;
 mod settings_foreign;
 pub(crate) mod settings_table;
-mod settings_units;
+pub(crate) mod settings_units;
 pub mod shared;
 pub mod simple;
 pub(crate) mod temporary;
@@ -103,6 +103,7 @@ impl Session {
             style: Default::default(),
             user: Arc::clone(&identity.user),
             session_user: Arc::clone(&identity.user),
+            authority: shared.settings.lock().authority(),
             database: Arc::clone(&identity.database),
             search_path: Arc::new([]),
             application_name: "".into(),
@@ -175,9 +176,7 @@ impl Session {
 
     /// ParameterStatus messages at the end of start-up.
     pub fn startup_parameters(&self) -> Vec<(String, String)> {
-        let mut all = self.shared.settings.lock().reported();
-        all.push(("session_authorization".to_string(), self.user.to_string()));
-        all
+        self.shared.settings.lock().reported()
     }
 
     pub fn take_notices(&mut self) -> Vec<Notice> {

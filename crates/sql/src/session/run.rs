@@ -620,6 +620,11 @@ fn is_concurrent_index(statement: &Statement) -> bool {
 
 /// Is carried out from its syntax, and looks names up before its snapshot is taken.
 pub(super) fn looks_names_up(statement: &Statement) -> bool {
+    if let Statement::Set { name, .. } = statement {
+        return ["role", "session_authorization"]
+            .iter()
+            .any(|known| known.eq_ignore_ascii_case(name));
+    }
     matches!(
         statement,
         Statement::Execute { .. }

@@ -1,8 +1,13 @@
 //! Session settings: PostgreSQL's run-time parameters (manual, chapter 19) as `SET` and `SHOW` see
 //! them. A name with a dot is a custom setting; any other unknown name is 42704.
 
+mod identity;
+
+pub use identity::may_set;
+
 use super::settings_table::{Definition, Kind, definition, definitions, display_name};
 use super::settings_units::{boolean, kilobytes, milliseconds, on_off, with_size, with_unit};
+use crate::catalog::descriptor::ObjectId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,8 +29,10 @@ pub struct Settings {
     startup: BTreeMap<String, String>,
     /// Values before each SET of the current transaction, which ROLLBACK restores.
     undo: Vec<(String, Option<String>)>,
-    /// Values before each SET LOCAL, which COMMIT restores too.
-    local_undo: Vec<(String, Option<String>)>,
+    /// The values of those without LOCAL, which COMMIT keeps.
+    lasting: Vec<(String, Option<String>)>,
+    /// See [`Settings::login`].
+    login: (ObjectId, ObjectId),
     /// Names to tell the client of.
     changed: Vec<&'static str>,
     /// What the client was told last.
@@ -37,7 +44,7 @@ pub struct Settings {
 pub struct SettingsMark {
     values: Arc<BTreeMap<String, String>>,
     undo: usize,
-    local_undo: usize,
+    lasting: usize,
 }
 
 impl Settings {
@@ -47,18 +54,6 @@ impl Settings {
         settings.put("max_connections".into(), Some(max_connections.to_string()));
         settings.startup = (*settings.values).clone();
         settings
-    }
-
-    /// Sets a parameter of the start-up packet.
-    pub fn set_startup(&mut self, name: &str, value: &str) -> Result<()> {
-        self.assign(name, value, false)?;
-        self.undo.clear();
-        self.changed.clear();
-        let name = name.to_ascii_lowercase();
-        if let Some(value) = self.values.get(&name) {
-            self.startup.insert(name, value.clone());
-        }
-        Ok(())
     }
 
     pub fn get(&self, name: &str) -> Option<String> {
@@ -118,7 +113,10 @@ impl Settings {
 
     pub fn reset_all(&mut self) {
         let names: Vec<String> = self.values.keys().cloned().collect();
-        for name in names {
+        for name in names
+            .into_iter()
+            .filter(|name| !identity::KEYS.contains(&name.as_str()))
+        {
             let value = self.startup.get(&name).cloned();
             self.replace(name, value, false);
         }
@@ -127,18 +125,18 @@ impl Settings {
     /// The end of a transaction: SET LOCAL ends, and after a rollback SET is undone too.
     /// Returns whether anything changed.
     pub fn end_transaction(&mut self, committed: bool) -> bool {
-        if self.undo.is_empty() && self.local_undo.is_empty() {
+        if self.undo.is_empty() {
             return false;
         }
-        let local = std::mem::take(&mut self.local_undo);
-        let plain = std::mem::take(&mut self.undo);
-        for (name, before) in local.into_iter().rev() {
-            self.put(name, before);
-        }
-        if !committed {
-            for (name, before) in plain.into_iter().rev() {
-                self.put(name, before);
-            }
+        let lasting = std::mem::take(&mut self.lasting)
+            .into_iter()
+            .filter(|_| committed);
+        for (name, value) in std::mem::take(&mut self.undo)
+            .into_iter()
+            .rev()
+            .chain(lasting)
+        {
+            self.put(name, value);
         }
         true
     }
@@ -148,13 +146,13 @@ impl Settings {
         SettingsMark {
             values: Arc::clone(&self.values),
             undo: self.undo.len(),
-            local_undo: self.local_undo.len(),
+            lasting: self.lasting.len(),
         }
     }
 
     pub fn undo_to(&mut self, mark: &SettingsMark) {
         self.undo.truncate(mark.undo);
-        self.local_undo.truncate(mark.local_undo);
+        self.lasting.truncate(mark.lasting);
         let mut names: Vec<String> = self.values.keys().cloned().collect();
         names.extend(mark.values.keys().cloned());
         for name in names {
@@ -231,13 +229,11 @@ impl Settings {
     }
 
     fn replace(&mut self, name: String, value: Option<String>, local: bool) {
+        if !local {
+            self.lasting.push((name.clone(), value.clone()));
+        }
         let before = self.put(name.clone(), value);
-        let log = if local {
-            &mut self.local_undo
-        } else {
-            &mut self.undo
-        };
-        log.push((name, before));
+        self.undo.push((name, before));
     }
 
     fn put(&mut self, name: String, value: Option<String>) -> Option<String> {

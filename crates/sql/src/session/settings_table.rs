@@ -84,6 +84,7 @@ const EFFECTIVE: &[Definition] = &[
     silent("idle_session_timeout", Kind::Milliseconds, "0"),
     reported("intervalstyle", INTERVAL_STYLES, "postgres"),
     silent("lock_timeout", Kind::Milliseconds, "0"),
+    silent("row_security", Kind::Bool, "on"),
     reported("search_path", Kind::Text, "\"$user\", public"),
     silent("statement_timeout", Kind::Milliseconds, "0"),
     reported("timezone", Kind::TimeZone, "Etc/UTC"),
@@ -98,6 +99,9 @@ const FIXED: &[Definition] = &[
     reported("in_hot_standby", Kind::Fixed, "off"),
     reported("integer_datetimes", Kind::Fixed, "on"),
     reported("is_superuser", Kind::Fixed, "on"),
+    // These two have rules of their own: see `Settings::set`.
+    silent("role", Kind::Fixed, "none"),
+    reported("session_authorization", Kind::Fixed, ""),
     silent("lc_collate", Kind::Fixed, "C"),
     silent("lc_ctype", Kind::Fixed, "C.UTF-8"),
     // Of the node: see `Settings::new`.
@@ -167,7 +171,6 @@ const ACCEPTED: &[Definition] = &[
     silent("plan_cache_mode", Kind::Text, "auto"),
     silent("quote_all_identifiers", Kind::Bool, "off"),
     silent("random_page_cost", Kind::Real, "4"),
-    silent("row_security", Kind::Bool, "on"),
     silent(
         "session_replication_role",
         Kind::Stays(&["origin", "replica", "local"]),

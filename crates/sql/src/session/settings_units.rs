@@ -2,7 +2,7 @@
 //! section 20.1.1).
 
 /// Any beginning of a word that no other has.
-pub(super) fn boolean(word: &str) -> Option<bool> {
+pub(crate) fn boolean(word: &str) -> Option<bool> {
     let lower = word.to_ascii_lowercase();
     let begins = |whole: &str, least: usize| lower.len() >= least && whole.starts_with(&lower);
     if begins("on", 2) || begins("true", 1) || begins("yes", 1) || lower == "1" {

@@ -255,7 +255,7 @@ impl SessionEffects for Effects {
     fn set_setting(&self, name: &str, value: &str, local: bool) -> Result<String> {
         self.shared.modes.refuse_function(name, value)?;
         self.shared.with_settings(|settings| {
-            settings.assign(name, value, local)?;
+            settings.set(&self.catalog, name, Some(value), local)?;
             settings.show(name)
         })
     }

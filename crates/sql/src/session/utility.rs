@@ -5,6 +5,7 @@ use super::prepared::{Prepared, columns_changed, same_columns};
 use super::settings::isolation_name;
 use super::transaction::{BlockState, SessionMark, Working};
 use super::{Session, modes, run};
+use crate::access::Privileges;
 use crate::catalog::Relation;
 use crate::catalog::descriptor::Index;
 use crate::ddl::{self, DdlContext};
@@ -120,13 +121,8 @@ impl Session {
             Statement::Channel(statement) => self.run_channel(statement)?,
             Statement::Show(name) => return self.run_show(name),
             Statement::ShowAll => return Ok(self.run_show_all()),
-            Statement::Reset(name) if matches!(name.as_str(), "role" | "session_authorization") => {
-                self.run_set_role(&SetValue::Default)?;
-                "RESET"
-            }
             Statement::Reset(name) => {
-                self.ensure_active();
-                self.shared.with_settings(|settings| settings.reset(name))?;
+                self.run_set(name, &SetValue::Default, false)?;
                 "RESET"
             }
             Statement::ResetAll => {
@@ -327,15 +323,13 @@ impl Session {
     }
 
     fn run_set(&mut self, name: &str, value: &SetValue, local: bool) -> Result<&'static str> {
-        if matches!(name, "session_authorization" | "role") {
-            return self.run_set_role(value);
-        }
+        let catalog = self.catalog();
         if let (Some(_), SetValue::Text(text)) = (&self.active, value) {
             self.apply_modes(modes::set_by_name(name, text))?;
         }
         self.shared.with_settings(|settings| match value {
-            SetValue::Default => settings.reset(name),
-            SetValue::Text(text) => settings.assign(name, text, local),
+            SetValue::Default => settings.set(&catalog, name, None, local),
+            SetValue::Text(text) => settings.set(&catalog, name, Some(text), local),
         })?;
         if local
             && self
@@ -350,15 +344,6 @@ impl Session {
         }
         self.ensure_active();
         Ok("SET")
-    }
-
-    /// Only to what the session already is.
-    fn run_set_role(&mut self, value: &SetValue) -> Result<&'static str> {
-        match value {
-            SetValue::Default => Ok("SET"),
-            SetValue::Text(name) if **name == *self.user || name == "none" => Ok("SET"),
-            SetValue::Text(_) => Err(Error::unsupported("SET ROLE to another role")),
-        }
     }
 
     fn run_set_transaction(
@@ -398,10 +383,9 @@ impl Session {
 
     fn run_show(&mut self, name: &str) -> Result<Response> {
         self.note_modes();
-        let value = match (name, self.shared.modes.shown(name)) {
-            (_, Some(own)) => own.to_string(),
-            ("session_authorization" | "role", _) => self.user.to_string(),
-            _ => self.shared.settings.lock().show(name)?,
+        let value = match self.shared.modes.shown(name) {
+            Some(own) => own.to_string(),
+            None => self.shared.settings.lock().show(name)?,
         };
         let columns = text_columns(&[&name.to_lowercase()]);
         Ok(rows(
@@ -440,6 +424,8 @@ impl Session {
                 self.shared.forget_sequences();
                 self.shared.advisory.unlock_all();
                 self.keep_channels(&[]);
+                self.shared
+                    .with_settings(|settings| settings.reset_identity(false));
                 self.shared.with_settings(|settings| settings.reset_all());
                 "DISCARD ALL"
             }
@@ -530,8 +516,9 @@ impl Session {
 
     pub(super) fn relation(&self, schema: Option<&str>, name: &str) -> Result<Relation> {
         let path = &self.expr_settings.search_path;
-        self.catalog()
-            .require(self.database_oid, path, schema, name)
+        let catalog = self.catalog();
+        let rights = self.expr_settings.authority.rights(&catalog);
+        rights.relation(self.database_oid, path, schema, name)
     }
 
     async fn run_lock(
@@ -556,6 +543,11 @@ impl Session {
                     ));
                 }
             };
+            let needed = Privileges::of(if exclusive { "wdDm" } else { "arwdDm" });
+            self.expr_settings
+                .authority
+                .rights(&self.catalog())
+                .require_on(oid, needed)?;
             let policy = if no_wait {
                 WaitPolicy::NoWait
             } else {
@@ -615,6 +607,10 @@ impl Session {
             Relation::Index(table, oid) => (table, Some(oid)),
             Relation::View(_) | Relation::Sequence(_) => return Ok(()),
         };
+        self.expr_settings
+            .authority
+            .rights(&self.catalog())
+            .require(table.object(), Privileges::MAINTAIN)?;
         let wanted = |found: &Index| !found.valid && index.is_none_or(|oid| oid == found.oid);
         if !table.indexes.iter().any(wanted) {
             return Ok(());
@@ -671,8 +667,14 @@ impl Session {
             analyser: &analyser,
             wait,
             jobs: is_alone.then(Vec::new),
+            cascades: false,
         };
-        let result = run(&mut d).await;
+        let mut result = run(&mut d).await;
+        if result.is_ok()
+            && let Err(error) = ddl::access::follow_changes(&mut d).await
+        {
+            result = Err(error);
+        }
         let jobs = d.jobs.take();
         match &result {
             Ok(_) => {

@@ -118,7 +118,7 @@ impl Session {
             database: name.into(),
             database_oid: database,
         };
-        let shared = Arc::new(SessionShared::new(instance, Settings::new(0)));
+        let shared = Arc::new(SessionShared::new(instance, Settings::of_system(database)));
         Session::new(Arc::clone(instance), shared, identity)
     }
 

@@ -29,6 +29,8 @@ impl Parser<'_> {
             K::Type => ObjectType::Type,
             K::Database => ObjectType::Database,
             K::Role | K::Group => ObjectType::Role,
+            K::Owned => return self.drop_owned(),
+            K::Policy => return self.drop_policy(),
             K::User if !self.is(1, K::Mapping) => ObjectType::User,
             K::Function => return self.drop_function(),
             K::Trigger => return self.drop_trigger(),

@@ -61,8 +61,7 @@ pub enum ExtraStatement {
         /// `SET (…)`.
         options: Vec<(String, String)>,
     },
-    /// ALTER DEFAULT PRIVILEGES, which has no more effect than GRANT.
-    DefaultPrivileges,
+    Access(Box<super::access::AccessStatement>),
 }
 
 /// What ALTER TYPE asks for.
@@ -103,6 +102,14 @@ pub struct RoleChange {
     pub can_login: Option<bool>,
     pub create_database: Option<bool>,
     pub create_role: Option<bool>,
+    pub inherit: Option<bool>,
+    pub replication: Option<bool>,
+    pub bypass_row_security: Option<bool>,
+    /// -1 is no limit.
+    pub connection_limit: Option<i64>,
+    pub valid_until: Option<String>,
+    /// IN ROLE, ROLE and ADMIN.
+    pub memberships: Vec<super::access::MemberChange>,
     /// `Some(None)` is `PASSWORD NULL`.
     pub password: Option<Option<String>>,
 }

@@ -1,100 +1,164 @@
-//! GRANT and REVOKE.
+//! GRANT and REVOKE, default privileges, and what is done to all that a role owns.
 
-use super::{ExtraStatement, define, define_extra};
+use super::access::*;
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
-use crate::names::folded;
 use crate::parser::Parser;
-use crate::statement::Statement;
-use sqlparser::ast::{
-    self, Action, CascadeOption, Grant, GrantObjects, Grantee, GranteeName, GranteesType, Ident,
-    Privileges, Revoke,
-};
-use types::{Error, Result};
+use crate::{Statement, folded};
+use sqlparser::ast::{DropBehavior, Ident};
+use types::{Error, Result, SqlState};
+
+/// Kinds of objects: the word for one, and for all.
+const KINDS: [(K, Option<K>, GrantedKind); 9] = [
+    (K::Table, Some(K::Tables), GrantedKind::Table),
+    (K::Sequence, Some(K::Sequences), GrantedKind::Sequence),
+    (K::Function, Some(K::Functions), GrantedKind::Function),
+    (K::Procedure, Some(K::Procedures), GrantedKind::Procedure),
+    (K::Routine, Some(K::Routines), GrantedKind::Routine),
+    (K::Schema, Some(K::Schemas), GrantedKind::Schema),
+    (K::Type, Some(K::Types), GrantedKind::Type),
+    (K::Domain, None, GrantedKind::Type),
+    (K::Database, None, GrantedKind::Database),
+];
 
 impl Parser<'_> {
     /// After GRANT.
     pub fn grant(&mut self) -> Result<Statement> {
-        let (privileges, objects) = self.privileges()?;
-        self.expect(K::To)?;
-        let grantees = self.list(Self::grantee)?;
-        let with_grant_option = self.eat_all(&[K::With, K::Grant, K::Option]);
-        Ok(define(ast::Statement::Grant(Grant {
-            privileges,
-            objects: Some(objects),
-            grantees,
-            with_grant_option,
-            as_grantor: None,
-            granted_by: self.granted_by()?,
-            current_grants: None,
-        })))
+        self.grant_or_revoke(false)
     }
 
     /// After REVOKE.
     pub fn revoke(&mut self) -> Result<Statement> {
-        self.eat_all(&[K::Grant, K::Option, K::For]);
-        let (privileges, objects) = self.privileges()?;
-        self.expect(K::From)?;
-        let grantees = self.list(Self::grantee)?;
-        let granted_by = self.granted_by()?;
-        let cascade = match self.eat_any(&[K::Cascade, K::Restrict]) {
-            Some(K::Cascade) => Some(CascadeOption::Cascade),
-            Some(_) => Some(CascadeOption::Restrict),
-            None => None,
+        self.grant_or_revoke(true)
+    }
+
+    fn grant_or_revoke(&mut self, revokes: bool) -> Result<Statement> {
+        let mut members = MemberChange {
+            revokes,
+            ..MemberChange::default()
         };
-        Ok(define(ast::Statement::Revoke(Revoke {
-            privileges,
-            objects: Some(objects),
-            grantees,
-            granted_by,
-            cascade,
-        })))
+        if revokes && !self.at(K::Grant) && self.is(1, K::Option) {
+            *self.member_option(&mut members)? = Some(false);
+            self.expect_all(&[K::Option, K::For])?;
+            members.roles = self.list(Self::role)?;
+            return self.members(members);
+        }
+        let mut change = self.privileges(revokes)?;
+        if self.eat(K::On) {
+            let (kind, objects) = self.granted_objects()?;
+            self.grantees(&mut change)?;
+            return Ok(AccessStatement::Privileges {
+                change,
+                kind,
+                objects,
+            }
+            .into());
+        }
+        // They were names of roles.
+        for (name, columns) in change.privileges {
+            if !columns.is_empty() {
+                return Err(Error::new(
+                    SqlState::INVALID_GRANT_OPERATION,
+                    "column names cannot be included in GRANT/REVOKE ROLE",
+                ));
+            }
+            let name = name.filter(|_| !change.grant_option);
+            members.roles.push(Ident::with_quote(
+                '"',
+                name.ok_or_else(|| self.unexpected())?,
+            ));
+        }
+        self.members(members)
+    }
+
+    fn members(&mut self, mut change: MemberChange) -> Result<Statement> {
+        self.expect(if change.revokes { K::From } else { K::To })?;
+        change.members = self.list(Self::role)?;
+        if !change.revokes && self.eat(K::With) {
+            self.list(|p| {
+                let option = p.member_option(&mut change)?;
+                let word = p.eat_any(&[K::Option, K::True, K::False]);
+                *option = Some(word.ok_or_else(|| p.unexpected())? != K::False);
+                Ok(())
+            })?;
+        }
+        change.granted_by = self.granted_by()?;
+        change.cascade = change.revokes && self.ends_with_cascade();
+        let tag = if change.revokes {
+            "REVOKE ROLE"
+        } else {
+            "GRANT ROLE"
+        };
+        Ok(AccessStatement::Members { change, tag }.into())
+    }
+
+    fn member_option<'c>(&mut self, change: &'c mut MemberChange) -> Result<&'c mut Option<bool>> {
+        let first = self.peek();
+        match folded(&self.label()?).as_str() {
+            "admin" => Ok(&mut change.admin),
+            "inherit" => Ok(&mut change.inherit),
+            "set" => Ok(&mut change.set),
+            other => Err(self.refuse(first, format!("unrecognized role option \"{other}\""))),
+        }
     }
 
     /// After ALTER DEFAULT PRIVILEGES.
     pub(super) fn default_privileges(&mut self) -> Result<Statement> {
+        let (mut creators, mut schemas) = (Vec::new(), Vec::new());
         loop {
-            if self.eat(K::For) {
-                if self.eat_any(&[K::Role, K::User]).is_none() {
-                    return Err(self.unexpected());
-                }
-                self.list(Self::role)?;
+            if self.eat_all(&[K::For, K::Role]) || self.eat_all(&[K::For, K::User]) {
+                creators = self.list(Self::role)?;
             } else if self.eat_all(&[K::In, K::Schema]) {
-                self.list(Self::column_id)?;
+                schemas = self.list(Self::column_id)?;
             } else {
                 break;
             }
         }
         let revokes = self.eat(K::Revoke);
-        if revokes {
-            self.eat_all(&[K::Grant, K::Option, K::For]);
-        } else {
+        if !revokes {
             self.expect(K::Grant)?;
         }
-        if self.eat(K::All) {
-            self.eat(K::Privileges);
-        } else {
-            self.list(Self::privilege)?;
-        }
+        let mut change = self.privileges(revokes)?;
         self.expect(K::On)?;
-        const KINDS: &[K] = &[
-            K::Tables,
-            K::Functions,
-            K::Routines,
-            K::Sequences,
-            K::Types,
-            K::Schemas,
-        ];
-        if !self.eat_all(&[K::Large, K::Objects]) && self.eat_any(KINDS).is_none() {
-            return Err(self.unexpected());
+        if self.at(K::Large) {
+            return Err(Error::unsupported("GRANT on LARGE OBJECTS"));
         }
-        self.expect(if revokes { K::From } else { K::To })?;
-        self.list(Self::grantee)?;
-        match revokes {
-            true => drop(self.drop_behavior()),
-            false => drop(self.eat_all(&[K::With, K::Grant, K::Option])),
+        let kind = self.plural_kind(&[K::Procedures])?;
+        self.grantees(&mut change)?;
+        Ok(AccessStatement::DefaultPrivileges {
+            change,
+            kind,
+            creators,
+            schemas,
         }
-        Ok(define_extra(ExtraStatement::DefaultPrivileges))
+        .into())
+    }
+
+    /// After REASSIGN.
+    pub fn reassign_owned(&mut self) -> Result<Statement> {
+        self.expect_all(&[K::Owned, K::By])?;
+        let roles = self.list(Self::role)?;
+        self.expect(K::To)?;
+        Ok(AccessStatement::ReassignOwned {
+            roles,
+            to: self.role()?,
+        }
+        .into())
+    }
+
+    /// After DROP.
+    pub(super) fn drop_owned(&mut self) -> Result<Statement> {
+        self.expect_all(&[K::Owned, K::By])?;
+        let roles = self.list(Self::role)?;
+        Ok(AccessStatement::DropOwned {
+            roles,
+            cascade: self.ends_with_cascade(),
+        }
+        .into())
+    }
+
+    fn ends_with_cascade(&mut self) -> bool {
+        self.drop_behavior() == Some(DropBehavior::Cascade)
     }
 
     fn granted_by(&mut self) -> Result<Option<Ident>> {
@@ -104,128 +168,82 @@ impl Parser<'_> {
         }
     }
 
-    fn grantee(&mut self) -> Result<Grantee> {
-        self.eat(K::Group);
-        let name = self.role()?;
-        let public = name.quote_style.is_none() && folded(&name) == "public";
-        Ok(match public {
-            true => Grantee {
-                grantee_type: GranteesType::Public,
-                name: None,
-            },
-            false => Grantee {
-                grantee_type: GranteesType::None,
-                name: Some(GranteeName::ObjectName(vec![name].into())),
-            },
-        })
+    /// From TO or FROM to the end.
+    fn grantees(&mut self, change: &mut PrivilegeChange) -> Result<()> {
+        self.expect(if change.revokes { K::From } else { K::To })?;
+        change.grantees = self.list(|p| {
+            p.eat(K::Group);
+            p.role()
+        })?;
+        change.grant_option |= !change.revokes && self.eat_all(&[K::With, K::Grant, K::Option]);
+        change.granted_by = self.granted_by()?;
+        change.cascade = change.revokes && self.ends_with_cascade();
+        Ok(())
     }
 
-    fn privileges(&mut self) -> Result<(Privileges, GrantObjects)> {
-        let privileges = if self.at(K::All) {
-            self.next();
-            let with_privileges_keyword = self.eat(K::Privileges);
-            if self.at(Symbol::LeftParen) {
-                return Err(Error::unsupported("ALL PRIVILEGES of some columns"));
-            }
-            Privileges::All {
-                with_privileges_keyword,
-            }
+    fn privileges(&mut self, revokes: bool) -> Result<PrivilegeChange> {
+        let grant_option = revokes && self.eat_all(&[K::Grant, K::Option, K::For]);
+        if self.at_all(&[K::Alter, K::System]) {
+            return Err(Error::unsupported("GRANT on PARAMETER"));
+        }
+        let privileges = if self.eat(K::All) {
+            self.eat(K::Privileges);
+            vec![(None, self.optional_columns()?)]
         } else {
-            Privileges::Actions(self.list(Self::privilege)?)
+            self.list(|p| Ok((Some(folded(&p.label()?)), p.optional_columns()?)))?
         };
-        if self.at_any(&[K::To, K::From]) {
-            return Err(Error::unsupported("role membership"));
-        }
-        self.expect(K::On)?;
-        Ok((privileges, self.granted_objects()?))
-    }
-
-    fn privilege(&mut self) -> Result<Action> {
-        let first = self.peek();
-        let name = folded(&self.label()?);
-        let mut columns = None;
-        if self.at(Symbol::LeftParen) {
-            columns = Some(self.columns()?);
-        }
-        Ok(match name.as_str() {
-            "select" => Action::Select { columns },
-            "insert" => Action::Insert { columns },
-            "update" => Action::Update { columns },
-            "references" => Action::References { columns },
-            "delete" => Action::Delete,
-            "truncate" => Action::Truncate,
-            "trigger" => Action::Trigger,
-            "usage" => Action::Usage,
-            "connect" => Action::Connect,
-            "temporary" | "temp" => Action::Temporary,
-            "create" => Action::Create { obj_type: None },
-            "execute" => Action::Execute { obj_type: None },
-            _ if self.at(Symbol::Comma) || self.at_any(&[K::To, K::From]) => Action::Role {
-                role: vec![self.ident_of(first)?].into(),
-            },
-            _ => return Err(Error::unsupported(format!("privilege {name}"))),
+        Ok(PrivilegeChange {
+            revokes,
+            privileges,
+            grant_option,
+            ..PrivilegeChange::default()
         })
     }
 
-    fn granted_objects(&mut self) -> Result<GrantObjects> {
+    fn plural_kind(&mut self, refused: &[K]) -> Result<GrantedKind> {
+        let mut kinds = KINDS.iter();
+        let found = kinds.find(|(_, plural, _)| {
+            plural.is_some_and(|word| !refused.contains(&word) && self.eat(word))
+        });
+        found
+            .map(|(_, _, kind)| *kind)
+            .ok_or_else(|| self.unexpected())
+    }
+
+    fn granted_objects(&mut self) -> Result<(GrantedKind, GrantedObjects)> {
         if self.eat(K::All) {
-            let Some(kind) = self.eat_any(&[
-                K::Tables,
-                K::Sequences,
-                K::Functions,
-                K::Procedures,
-                K::Routines,
-            ]) else {
-                return Err(self.unexpected());
-            };
+            let kind = self.plural_kind(&[K::Schemas, K::Types])?;
             self.expect_all(&[K::In, K::Schema])?;
-            let schemas = self.list(|p| Ok(vec![p.column_id()?].into()))?;
-            return Ok(match kind {
-                K::Tables => GrantObjects::AllTablesInSchema { schemas },
-                K::Sequences => GrantObjects::AllSequencesInSchema { schemas },
-                _ => GrantObjects::AllFunctionsInSchema { schemas },
-            });
+            return Ok((
+                kind,
+                GrantedObjects::AllInSchemas(self.list(Self::column_id)?),
+            ));
         }
-        if self.eat(K::Schema) {
-            return self.qualified_names().map(GrantObjects::Schemas);
-        }
-        if self.eat(K::Database) {
-            return self.qualified_names().map(GrantObjects::Databases);
-        }
-        if self.eat(K::Sequence) {
-            return self.qualified_names().map(GrantObjects::Sequences);
-        }
-        if self.at_any(&[K::Function, K::Procedure, K::Routine]) {
-            let procedure = self.at(K::Procedure);
-            self.next();
-            let name = self.function_name_to_find()?;
-            let mut arg_types = Vec::new();
-            if self.at(Symbol::LeftParen) {
-                let parameters = self.parameters()?;
-                arg_types = parameters.into_iter().map(|p| p.data_type).collect();
-            }
-            if self.at(Symbol::Comma) {
-                return Err(Error::unsupported("GRANT on several functions"));
-            }
-            return Ok(match procedure {
-                true => GrantObjects::Procedure { name, arg_types },
-                false => GrantObjects::Function { name, arg_types },
-            });
-        }
-        const OTHERS: &[K] = &[
-            K::Domain,
-            K::Foreign,
-            K::Language,
-            K::Large,
-            K::Parameter,
-            K::Tablespace,
-            K::Type,
-        ];
-        if self.at_any(OTHERS) && !self.is(1, K::To) && !self.is(1, K::From) {
+        // A table may have the name of a kind.
+        let is_name = self.is(1, K::To)
+            || self.is(1, K::From)
+            || self.is(1, Symbol::Comma)
+            || self.is(1, Symbol::Dot);
+        if !is_name
+            && self.at_any(&[
+                K::Foreign,
+                K::Language,
+                K::Large,
+                K::Parameter,
+                K::Tablespace,
+            ])
+        {
             let what = self.token_text(self.peek()).to_ascii_uppercase();
             return Err(Error::unsupported(format!("GRANT on {what}")));
         }
-        self.eat(K::Table);
-        self.qualified_names().map(GrantObjects::Tables)
+        let found = KINDS.iter().find(|(word, ..)| !is_name && self.eat(*word));
+        let kind = found.map_or(GrantedKind::Table, |(_, _, kind)| *kind);
+        if matches!(
+            kind,
+            GrantedKind::Function | GrantedKind::Procedure | GrantedKind::Routine
+        ) {
+            return Err(Error::unsupported("GRANT on a function"));
+        }
+        Ok((kind, GrantedObjects::Named(self.qualified_names()?)))
     }
 }

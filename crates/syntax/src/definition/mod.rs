@@ -3,6 +3,7 @@
 //! What `sqlparser`'s tree can say becomes one of its statements, the rest an [`ExtraStatement`]. What PostgreSQL has and
 //! this program has not is refused by its name as soon as it is known ([`foreign`]).
 
+pub mod access;
 mod alter;
 mod alter_table;
 mod column;
@@ -13,6 +14,7 @@ mod foreign;
 mod grant;
 mod index;
 mod options;
+mod policy;
 mod role;
 mod routine;
 mod sequence;
@@ -77,6 +79,7 @@ impl Parser<'_> {
                 self.next();
                 self.create_index(unique)
             }
+            K::Policy => self.create_policy(),
             K::Schema => {
                 self.next();
                 self.create_schema()
@@ -175,6 +178,9 @@ impl Parser<'_> {
     /// After COMMENT.
     pub fn comment(&mut self) -> Result<Statement> {
         self.expect(K::On)?;
+        if self.eat(K::Policy) {
+            return self.comment_on_policy();
+        }
         if self.eat(K::Constraint) {
             let constraint = self.column_id()?;
             self.expect(K::On)?;

@@ -1,6 +1,8 @@
 //! CREATE and ALTER of roles and databases.
 
+use super::access::{AccessStatement, MemberChange, SettingChange};
 use super::{ExtraStatement, RoleChange, define, define_extra};
+use crate::SetValue;
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
 use crate::names::{LABELS, folded};
@@ -17,14 +19,14 @@ impl Parser<'_> {
             can_login: Some(login),
             ..RoleChange::default()
         };
-        let change = self.role_attributes(change)?;
+        let change = self.role_attributes(&name, change)?;
         Ok(define_extra(ExtraStatement::CreateRole { name, change }))
     }
 
     /// After ALTER ROLE or USER.
     pub(super) fn alter_role(&mut self) -> Result<Statement> {
-        if self.at(K::All) {
-            return Err(Error::unsupported("ALTER ROLE … SET"));
+        if self.eat(K::All) {
+            return self.role_setting(None);
         }
         let name = self.role()?;
         if self.eat_all(&[K::Rename, K::To]) {
@@ -35,14 +37,85 @@ impl Parser<'_> {
             }));
         }
         if self.at_any(&[K::Set, K::Reset, K::In]) {
-            return Err(Error::unsupported("ALTER ROLE … SET"));
+            return self.role_setting(Some(name));
         }
-        let change = self.role_attributes(RoleChange::default())?;
+        if let Some(verb) = self.eat_any(&[K::Add, K::Drop]) {
+            self.expect(K::User)?;
+            let change = MemberChange {
+                revokes: verb == K::Drop,
+                roles: vec![name],
+                members: self.list(Self::role)?,
+                ..MemberChange::default()
+            };
+            return Ok(AccessStatement::Members {
+                change,
+                tag: "ALTER ROLE",
+            }
+            .into());
+        }
+        let change = self.role_attributes(&name, RoleChange::default())?;
         Ok(define_extra(ExtraStatement::AlterRole { name, change }))
     }
 
+    fn role_setting(&mut self, role: Option<Ident>) -> Result<Statement> {
+        let database = match self.eat_all(&[K::In, K::Database]) {
+            true => Some(self.column_id()?),
+            false => None,
+        };
+        self.stored_setting(role, database, "ALTER ROLE")
+    }
+
+    /// SET or RESET, as in a session.
+    fn stored_setting(
+        &mut self,
+        role: Option<Ident>,
+        database: Option<Ident>,
+        tag: &'static str,
+    ) -> Result<Statement> {
+        let first = self.peek();
+        if !self.at_any(&[K::Set, K::Reset]) {
+            return Err(self.unexpected());
+        }
+        let change = match self.statement()? {
+            Statement::Set {
+                name,
+                value: SetValue::Text(value),
+                local: false,
+            } => SettingChange::Set { name, value },
+            Statement::Set {
+                name, local: false, ..
+            }
+            | Statement::Reset(name) => SettingChange::Reset(name),
+            Statement::ResetAll => SettingChange::ResetAll,
+            _ => return Err(self.error_at(first, "syntax error")),
+        };
+        Ok(AccessStatement::Setting {
+            role,
+            database,
+            change,
+            tag,
+        }
+        .into())
+    }
+
+    /// IN ROLE, ROLE, ADMIN and their older names.
+    fn role_members(&mut self, name: &Ident) -> Result<Option<MemberChange>> {
+        let mut change = MemberChange::default();
+        if self.eat_all(&[K::In, K::Role]) || self.eat_all(&[K::In, K::Group]) {
+            change.roles = self.list(Self::role)?;
+            change.members.push(name.clone());
+        } else if let Some(word) = self.eat_any(&[K::Role, K::User, K::Admin]) {
+            change.members = self.list(Self::role)?;
+            change.roles.push(name.clone());
+            change.admin = Some(word == K::Admin);
+        } else {
+            return Ok(None);
+        }
+        Ok(Some(change))
+    }
+
     /// Attributes up to the end of the statement.
-    fn role_attributes(&mut self, mut change: RoleChange) -> Result<RoleChange> {
+    fn role_attributes(&mut self, name: &Ident, mut change: RoleChange) -> Result<RoleChange> {
         self.eat(K::With);
         while !self.at_end() && !self.at(Symbol::Semicolon) {
             if self.eat(K::Password) {
@@ -57,16 +130,15 @@ impl Parser<'_> {
                 continue;
             }
             if self.eat_all(&[K::Connection, K::Limit]) {
-                // -1 is no limit.
-                if self.integer()? != -1 {
-                    return Err(Error::unsupported("CONNECTION LIMIT of a role"));
-                }
+                change.connection_limit = Some(self.integer()?);
                 continue;
             }
             if self.eat_all(&[K::Valid, K::Until]) {
-                if !self.string()?.eq_ignore_ascii_case("infinity") {
-                    return Err(Error::unsupported("VALID UNTIL of a role"));
-                }
+                change.valid_until = Some(self.string()?);
+                continue;
+            }
+            if let Some(members) = self.role_members(name)? {
+                change.memberships.push(members);
                 continue;
             }
             let first = self.peek();
@@ -80,11 +152,13 @@ impl Parser<'_> {
                 "nocreatedb" => change.create_database = Some(false),
                 "createrole" => change.create_role = Some(true),
                 "nocreaterole" => change.create_role = Some(false),
-                // What every role has here anyway.
-                "inherit" | "noinherit" | "noreplication" | "nobypassrls" => {}
-                "replication" | "bypassrls" | "in" | "role" | "user" | "admin" | "sysid" => {
-                    return Err(Error::unsupported(format!("role option {word}")));
+                "inherit" | "noinherit" => change.inherit = Some(word == "inherit"),
+                "replication" | "noreplication" => change.replication = Some(word == "replication"),
+                "bypassrls" | "nobypassrls" => {
+                    change.bypass_row_security = Some(word == "bypassrls")
                 }
+                // PostgreSQL ignores it, too.
+                "sysid" => drop(self.integer()?),
                 _ => {
                     let message = format!("unrecognized role option \"{word}\"");
                     return Err(self.refuse(first, message));
@@ -157,8 +231,12 @@ impl Parser<'_> {
                 p.expect(Symbol::Equal)?;
                 Ok((name, p.option_name()?.value))
             })?;
+        } else if self.at_any(&[K::Set, K::Reset]) && !self.is(1, K::Tablespace) {
+            return self.stored_setting(None, Some(name), "ALTER DATABASE");
         } else {
-            return Err(Error::unsupported("ALTER DATABASE … SET"));
+            return Err(Error::unsupported(
+                "ALTER DATABASE with options of CREATE DATABASE",
+            ));
         }
         Ok(define_extra(ExtraStatement::AlterDatabase {
             name,

@@ -1,6 +1,7 @@
 //! INSERT … ON CONFLICT.
 
 use super::assignment_cast;
+use crate::access::policy::Rows;
 use crate::catalog::descriptor::{IndexKey, Table};
 use crate::direct::{Input, Scalar, convert};
 use crate::dml::change;
@@ -54,6 +55,20 @@ pub(super) struct Conflict {
 }
 
 impl Conflict {
+    /// Those by which rows in the way are found.
+    pub(super) fn columns(&self, table: &Table) -> Result<Vec<usize>> {
+        let mut columns = Vec::new();
+        for arbiter in &self.arbiters {
+            match arbiter {
+                None => columns.extend(table.primary_key.iter().flat_map(|key| &key.columns)),
+                Some(index) => {
+                    columns.extend(crate::ddl::columns_needed(table, &table.indexes[*index])?)
+                }
+            }
+        }
+        Ok(columns)
+    }
+
     /// Whether it may change the row in the way.
     pub(super) fn updates(&self) -> bool {
         matches!(self.action, Action::Update { .. })
@@ -377,6 +392,15 @@ pub(super) async fn act(
         ));
     };
     let old = plan.target.codec.decode_whole_row(&value)?;
+    // Before the statement's own condition, which must not see a row that is hidden.
+    if let Some(guard) = &plan.guard {
+        Box::pin(
+            guard
+                .stored
+                .require(&plan.target, &old, Rows::Stored, ctx, runtime),
+        )
+        .await?;
+    }
     let mut both = old.clone();
     both.extend(proposed);
     let holds = match condition {

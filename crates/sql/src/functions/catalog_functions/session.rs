@@ -100,6 +100,7 @@ pub(super) fn search_path(ctx: &StatementContext) -> Vec<String> {
             "$user" => ctx.settings.user.to_string(),
             other => other.to_string(),
         })
+        .filter(|name| ctx.rights().use_schema(name).is_ok())
         .filter(|name| {
             matches!(name.as_str(), "pg_catalog" | "information_schema")
                 || ctx.catalog.schema_by_name(database, name).is_some()

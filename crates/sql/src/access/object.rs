@@ -1,0 +1,180 @@
+//! What all objects with an owner have in common, whatever their descriptors are.
+
+use super::{Acl, Grants, PUBLIC, Privileges};
+use crate::catalog::Catalog;
+use crate::catalog::descriptor::*;
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+
+/// Objects of one kind have the same privileges.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ObjectKind {
+    Database,
+    Schema,
+    /// A table or a view.
+    Relation,
+    Sequence,
+    Type,
+    Routine,
+}
+
+impl ObjectKind {
+    /// What ALL stands for. MAINTAIN is not among it: tools take this server for one that has no such privilege.
+    pub fn all(self) -> Privileges {
+        match self {
+            ObjectKind::Database => const { Privileges::of("CTc") },
+            ObjectKind::Schema => const { Privileges::of("UC") },
+            ObjectKind::Relation => const { Privileges::of("arwdDxt") },
+            ObjectKind::Sequence => const { Privileges::of("rwU") },
+            ObjectKind::Type => Privileges::USAGE,
+            ObjectKind::Routine => Privileges::EXECUTE,
+        }
+    }
+
+    /// What can be granted.
+    pub fn possible(self) -> Privileges {
+        match self {
+            ObjectKind::Relation => self.all() | Privileges::MAINTAIN,
+            _ => self.all(),
+        }
+    }
+
+    /// What holds as long as nothing was granted or revoked.
+    pub fn initial_acl(self, owner: ObjectId) -> Acl {
+        let public = match self {
+            ObjectKind::Database => Privileges::TEMPORARY | Privileges::CONNECT,
+            ObjectKind::Type | ObjectKind::Routine => self.all(),
+            _ => Privileges::NONE,
+        };
+        Acl::of(owner, &[(PUBLIC, public), (owner, self.all())])
+    }
+
+    pub fn noun(self) -> &'static str {
+        match self {
+            ObjectKind::Database => "database",
+            ObjectKind::Schema => "schema",
+            ObjectKind::Relation => "relation",
+            ObjectKind::Sequence => "sequence",
+            ObjectKind::Type => "type",
+            ObjectKind::Routine => "function",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Object<'a> {
+    pub oid: ObjectId,
+    pub kind: ObjectKind,
+    /// What messages call it.
+    pub noun: &'static str,
+    pub name: &'a str,
+    pub owner: ObjectId,
+    pub database: ObjectId,
+    pub schema: Option<ObjectId>,
+    pub grants: &'a Grants,
+}
+
+impl Object<'_> {
+    pub fn acl(&self) -> Cow<'_, Acl> {
+        match &self.grants.acl {
+            Some(acl) => Cow::Borrowed(acl),
+            None => Cow::Owned(self.kind.initial_acl(self.owner)),
+        }
+    }
+
+    /// Together with that of a column.
+    pub fn acl_with(&self, column: Option<usize>) -> Acl {
+        let own = column.and_then(|position| self.grants.columns.get(&position));
+        self.acl()
+            .0
+            .iter()
+            .chain(own.iter().flat_map(|acl| &acl.0))
+            .copied()
+            .collect()
+    }
+
+    pub fn denied(&self) -> types::Error {
+        super::denied(format!("permission denied for {} {}", self.noun, self.name))
+    }
+}
+
+/// For each variant of [`Descriptor`]: its type, how the catalog finds it, and its kind, noun, database and schema.
+macro_rules! objects {
+    ($($variant:ident($type:ty), $find:ident, $kind:ident, |$it:ident| $place:expr;)*) => {
+        $(impl $type {
+            pub fn object(&self) -> Object<'_> {
+                let $it = self;
+                let (noun, database, schema) = $place;
+                Object {
+                    oid: self.oid,
+                    kind: ObjectKind::$kind,
+                    noun,
+                    name: &self.name,
+                    owner: self.owner,
+                    database,
+                    schema,
+                    grants: &self.grants,
+                }
+            }
+        })*
+
+        impl Descriptor {
+            /// `None`: there are no privileges on it.
+            pub fn object(&self) -> Option<Object<'_>> {
+                match self {
+                    $(Descriptor::$variant(found) => Some(found.object()),)*
+                    _ => None,
+                }
+            }
+
+            pub fn owner_and_grants(&mut self) -> Option<(&mut ObjectId, &mut Grants)> {
+                match self {
+                    $(Descriptor::$variant(found) => Some((&mut found.owner, &mut found.grants)),)*
+                    _ => None,
+                }
+            }
+        }
+
+        impl Catalog {
+            pub fn object(&self, oid: ObjectId) -> Option<Object<'_>> {
+                $(if let Some(found) = self.$find(oid) {
+                    return Some(found.object());
+                })*
+                None
+            }
+        }
+    };
+}
+
+objects! {
+    Table(Table), table, Relation, |it| (it.kind(), it.database, Some(it.schema));
+    View(View), view, Relation, |it| ("view", it.database, Some(it.schema));
+    Sequence(Sequence), sequence, Sequence, |it| ("sequence", it.database, Some(it.schema));
+    Type(NamedType), named_type, Type, |it| ("type", it.database, Some(it.schema));
+    Schema(Schema), schema, Schema, |it| ("schema", it.database, None);
+    Database(Database), database, Database, |it| ("database", it.oid, None);
+}
+
+impl Catalog {
+    /// Of all databases.
+    pub fn objects(&self) -> impl Iterator<Item = Object<'_>> {
+        self.object_ids().filter_map(|oid| self.object(oid))
+    }
+
+    /// Positions and names of the columns of a table or view.
+    pub fn column_names(&self, relation: ObjectId) -> Vec<(usize, &str)> {
+        match (self.table(relation), self.view(relation)) {
+            (Some(table), _) => table
+                .live_columns()
+                .map(|(at, column)| (at, column.name.as_str()))
+                .collect(),
+            (_, Some(view)) => view
+                .columns
+                .iter()
+                .map(|(name, _)| name.as_str())
+                .enumerate()
+                .collect(),
+            _ => Vec::new(),
+        }
+    }
+}

@@ -1,0 +1,305 @@
+//! Keeps policies true when what they name is renamed, changed or dropped.
+//!
+//! It runs after every definition and compares the catalog before with the one after, so no statement can forget it. A
+//! condition gets the new names, and must then use the same columns as before. If it does not, the statement is refused, or,
+//! with CASCADE, the policy is dropped.
+
+use crate::access::policy::Policy;
+use crate::catalog::Catalog;
+use crate::catalog::descriptor::*;
+use crate::ddl::context::DdlContext;
+use crate::ddl::names::ident;
+use crate::ddl::parse_expression;
+use crate::ddl::view::quoted_ident;
+use crate::pg_catalog::relations::schema_name;
+use crate::query::names::object_name;
+use crate::query::permission::ColumnId;
+use sqlparser::ast::{Expr, Ident, TableFactor, VisitMut, VisitorMut, visit_expressions_mut};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use types::{Error, Result, SqlState};
+
+/// A second name of a column while the analyser is asked which words mean it.
+const PROBE: &str = "........pg.probed........";
+
+pub(crate) async fn follow_changes(d: &mut DdlContext<'_>) -> Result<()> {
+    let before = Arc::clone(&d.statement.catalog);
+    let changed: Vec<ObjectId> = d
+        .changes
+        .keys()
+        .copied()
+        .filter(|oid| differs(&before, d.catalog, *oid))
+        .collect();
+    if changed.is_empty() {
+        return Ok(());
+    }
+    // Which types, functions and schemas a policy names is not kept.
+    let concerns_all = changed.iter().any(|oid| before.relation(*oid).is_none());
+    let tables: Vec<Arc<Table>> = before
+        .tables(d.database)
+        .filter(|it| !it.row_security.policies.is_empty())
+        .cloned()
+        .collect();
+    for old in tables {
+        let Some(table) = d.catalog.table(old.oid).cloned() else {
+            continue;
+        };
+        for policy in &table.row_security.policies {
+            if !concerns_all
+                && !changed
+                    .iter()
+                    .any(|oid| *oid == old.oid || policy.depends_on.contains(oid))
+            {
+                continue;
+            }
+            let followed = Change {
+                d,
+                before: &before,
+                old: &old,
+                new: &table,
+            }
+            .policy(policy);
+            if followed.as_ref() == Ok(policy) {
+                continue;
+            }
+            let what = format!("policy {} on table {}", policy.name, table.name);
+            let mut table = (*d.lock_table(table.oid).await?).clone();
+            let policies = &mut table.row_security.policies;
+            match (
+                followed,
+                policies.iter().position(|other| other.oid == policy.oid),
+            ) {
+                (_, None) => {}
+                (Ok(followed), Some(place)) => policies[place] = followed,
+                (Err(error), Some(place))
+                    if d.cascades && error.state == SqlState::DEPENDENT_OBJECTS_STILL_EXIST =>
+                {
+                    policies.remove(place);
+                    d.notice(format!("drop cascades to {what}"));
+                }
+                (Err(error), _) => return Err(error.detail(format!("{what} depends on it"))),
+            }
+            d.put_table(table)?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether an object was there before, and has changed in a way that a condition could notice.
+fn differs(before: &Catalog, after: &Catalog, oid: ObjectId) -> bool {
+    let Some(old) = before.object(oid) else {
+        return false;
+    };
+    let Some(new) = after.object(oid) else {
+        return true;
+    };
+    if std::ptr::eq(old.grants, new.grants) {
+        return false;
+    }
+    let types = |catalog: &Catalog| -> Vec<_> {
+        let columns = catalog
+            .table(oid)
+            .into_iter()
+            .flat_map(|table| &table.columns);
+        columns
+            .map(|it| &it.sql_type)
+            .chain(catalog.named_type(oid).map(|it| &it.sql_type))
+            .cloned()
+            .collect()
+    };
+    (old.name, old.schema) != (new.name, new.schema)
+        || before.column_names(oid) != after.column_names(oid)
+        || types(before) != types(after)
+}
+
+/// A statement's effect on the policies of one table.
+struct Change<'a, 'b> {
+    d: &'a DdlContext<'b>,
+    before: &'a Arc<Catalog>,
+    old: &'a Table,
+    new: &'a Table,
+}
+
+impl Change<'_, '_> {
+    fn policy(&self, policy: &Policy) -> Result<Policy> {
+        let mut followed = policy.clone();
+        for text in followed.using.iter_mut().chain(&mut followed.check) {
+            *text = self
+                .condition(&parse_expression(text)?, &policy.depends_on)?
+                .to_string();
+        }
+        Ok(followed)
+    }
+
+    fn condition(&self, original: &Expr, relations: &[ObjectId]) -> Result<Expr> {
+        let after = &*self.d.catalog;
+        let read = self
+            .d
+            .analyser
+            .columns_read(self.before, self.old, original, true)?;
+        let mut condition = original.clone();
+        for column in read.iter().collect::<std::collections::BTreeSet<_>>() {
+            self.follow_column(original, &mut condition, *column, &read)?;
+        }
+        for oid in relations.iter().chain([&self.old.oid]) {
+            if let (Some(old), Some(new)) = (full_name(self.before, *oid), full_name(after, *oid))
+                && old != new
+            {
+                let _ = VisitMut::visit(&mut condition, &mut Moved { old, new });
+            }
+        }
+        let now = self
+            .d
+            .analyser
+            .columns_read(after, self.new, &condition, true);
+        crate::cancel::check()?;
+        if now.is_ok_and(|now| {
+            read.iter()
+                .all(|column| count(&now, *column) >= count(&read, *column))
+        }) {
+            return Ok(condition);
+        }
+        let mut dropped = self
+            .d
+            .changes
+            .keys()
+            .filter(|oid| after.object(**oid).is_none());
+        Err(match dropped.find_map(|oid| self.before.object(*oid)) {
+            Some(object) => needed(&format!("{} {}", object.noun, object.name)),
+            None => Error::unsupported("a change that gives a policy's condition another meaning"),
+        })
+    }
+
+    fn follow_column(
+        &self,
+        original: &Expr,
+        condition: &mut Expr,
+        column: ColumnId,
+        read: &[ColumnId],
+    ) -> Result<()> {
+        let (Some(table), Some(now)) =
+            (self.before.table(column.0), self.d.catalog.table(column.0))
+        else {
+            return Ok(());
+        };
+        let (old, new) = (&table.columns[column.1], &now.columns[column.1]);
+        if new.dropped {
+            return Err(needed(&format!(
+                "column {} of table {}",
+                old.name, table.name
+            )));
+        }
+        if old.sql_type.oid() != new.sql_type.oid() {
+            return Err(Error::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cannot alter type of a column used in a policy definition",
+            ));
+        }
+        if old.name == new.name {
+            return Ok(());
+        }
+        let (mut probing, mut table) = ((**self.before).clone(), (**table).clone());
+        table.columns.push(Column::new(PROBE, old.sql_type.clone()));
+        probing.put(Descriptor::Table(table));
+        let probing = Arc::new(probing);
+        for number in 0.. {
+            let mut probe = original.clone();
+            if !rename_reference(&mut probe, number, PROBE) {
+                break;
+            }
+            let found = self
+                .d
+                .analyser
+                .columns_read(&probing, self.old, &probe, true);
+            if found.is_ok_and(|found| count(&found, column) < count(read, column)) {
+                rename_reference(condition, number, &new.name);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn needed(what: &str) -> Error {
+    Error::new(
+        SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+        format!("cannot drop {what} because other objects depend on it"),
+    )
+    .hint("Use DROP ... CASCADE to drop the dependent objects too.")
+}
+
+fn count(read: &[ColumnId], column: ColumnId) -> usize {
+    read.iter().filter(|other| **other == column).count()
+}
+
+fn full_name(catalog: &Catalog, relation: ObjectId) -> Option<[String; 2]> {
+    let object = catalog.object(relation)?;
+    Some([
+        schema_name(catalog, object.schema?).to_string(),
+        object.name.to_string(),
+    ])
+}
+
+/// Gives the nth reference to a column another name. `false`: there are not so many.
+fn rename_reference(condition: &mut Expr, mut nth: usize, new: &str) -> bool {
+    let visited = visit_expressions_mut(condition, |part| {
+        let name = match part {
+            Expr::Identifier(name) => Some(name),
+            Expr::CompoundIdentifier(path) => path.last_mut(),
+            _ => None,
+        };
+        match name {
+            Some(name) if nth == 0 => {
+                *name = quoted_ident(new);
+                return ControlFlow::Break(());
+            }
+            Some(_) => nth -= 1,
+            None => {}
+        }
+        ControlFlow::Continue(())
+    });
+    visited.is_break()
+}
+
+/// Gives a relation another schema or name. Aliases and qualifiers with its old name all get the new one, so they still match.
+struct Moved {
+    old: [String; 2],
+    new: [String; 2],
+}
+
+impl Moved {
+    fn rename(&self, name: &mut Ident) {
+        if ident(name) == self.old[1] {
+            *name = quoted_ident(&self.new[1]);
+        }
+    }
+}
+
+impl VisitorMut for Moved {
+    type Break = ();
+
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
+        if let TableFactor::Table { name, alias, .. } = factor {
+            if object_name(name) == self.old {
+                *name = self
+                    .new
+                    .iter()
+                    .map(|part| quoted_ident(part))
+                    .collect::<Vec<_>>()
+                    .into();
+            }
+            if let Some(alias) = alias {
+                self.rename(&mut alias.name);
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        if let Expr::CompoundIdentifier(path) = expr
+            && let [qualifier, _] = &mut path[..]
+        {
+            self.rename(qualifier);
+        }
+        ControlFlow::Continue(())
+    }
+}

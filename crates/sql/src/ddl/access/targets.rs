@@ -1,0 +1,117 @@
+//! The objects that GRANT and REVOKE name.
+
+use crate::access::{ObjectKind, PUBLIC, Privileges};
+use crate::catalog::Relation;
+use crate::catalog::descriptor::ObjectId;
+use crate::ddl::context::{DdlContext, is_built_in_schema, wrong_kind};
+use crate::ddl::names::{ident, object_name, simple_name};
+use crate::ddl::{named_type, namespace};
+use sqlparser::ast::ObjectName;
+use syntax::access::{GrantedKind, GrantedObjects};
+use types::{Error, Result, SqlState};
+
+pub(super) enum Target {
+    Stored(ObjectId),
+    /// It has no descriptor; all roles have these privileges on it.
+    BuiltIn(String, Privileges),
+}
+
+pub(super) fn object_kind(kind: GrantedKind) -> ObjectKind {
+    match kind {
+        GrantedKind::Table => ObjectKind::Relation,
+        GrantedKind::Sequence => ObjectKind::Sequence,
+        GrantedKind::Schema => ObjectKind::Schema,
+        GrantedKind::Database => ObjectKind::Database,
+        GrantedKind::Type => ObjectKind::Type,
+        GrantedKind::Function | GrantedKind::Procedure | GrantedKind::Routine => {
+            ObjectKind::Routine
+        }
+    }
+}
+
+pub(super) fn find(
+    d: &DdlContext<'_>,
+    kind: GrantedKind,
+    objects: &GrantedObjects,
+) -> Result<Vec<Target>> {
+    let schemas = match objects {
+        GrantedObjects::Named(names) => {
+            return names.iter().map(|name| named(d, kind, name)).collect();
+        }
+        GrantedObjects::AllInSchemas(schemas) => schemas,
+    };
+    let mut found = Vec::new();
+    for name in schemas.iter().map(ident) {
+        if is_built_in_schema(&name) {
+            let open = if name == "information_schema" {
+                Privileges::SELECT
+            } else {
+                Privileges::EXECUTE
+            };
+            found.push(Target::BuiltIn(name, open));
+            continue;
+        }
+        d.rights().use_schema(&name)?;
+        let schema = d.require_schema(&name)?.oid;
+        let within = d
+            .catalog
+            .objects()
+            .filter(|it| it.schema == Some(schema) && it.kind == object_kind(kind));
+        found.extend(within.map(|object| Target::Stored(object.oid)));
+    }
+    Ok(found)
+}
+
+fn named(d: &DdlContext<'_>, kind: GrantedKind, name: &ObjectName) -> Result<Target> {
+    Ok(Target::Stored(match kind {
+        GrantedKind::Database => {
+            let name = simple_name(name)?;
+            d.catalog
+                .database_by_name(&name)
+                .ok_or_else(|| namespace::database_missing(&name))?
+                .oid
+        }
+        GrantedKind::Schema => match simple_name(name)? {
+            name if is_built_in_schema(&name) => {
+                return Ok(Target::BuiltIn(name, Privileges::USAGE));
+            }
+            name => d.require_schema(&name)?.oid,
+        },
+        GrantedKind::Type => match named_type::require(d, name)? {
+            of_rows if d.catalog.object(of_rows.oid).is_none() => {
+                return Ok(Target::BuiltIn(of_rows.name.clone(), Privileges::USAGE));
+            }
+            named => named.oid,
+        },
+        _ => return relation(d, kind, name),
+    }))
+}
+
+fn relation(d: &DdlContext<'_>, kind: GrantedKind, name: &ObjectName) -> Result<Target> {
+    let (schema, name) = object_name(d, name)?;
+    let built_in = crate::pg_catalog::virtual_tables();
+    if let Some(table) = built_in.lookup(schema.as_deref().unwrap_or("pg_catalog"), &name) {
+        let is_open = d
+            .rights()
+            .of(PUBLIC)
+            .reads_built_in(table.schema, table.name);
+        return Ok(Target::BuiltIn(
+            name,
+            if is_open {
+                Privileges::SELECT
+            } else {
+                Privileges::NONE
+            },
+        ));
+    }
+    match d.require(schema.as_deref(), &name)? {
+        Relation::Index(..) => Err(Error::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("\"{name}\" is an index"),
+        )),
+        Relation::Table(_) | Relation::View(_) if kind == GrantedKind::Sequence => {
+            Err(wrong_kind(&name, "a sequence"))
+        }
+        relation => Ok(Target::Stored(relation.oid())),
+    }
+}

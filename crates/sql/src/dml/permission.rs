@@ -1,0 +1,323 @@
+//! Privileges and policies on the table that a statement changes.
+//!
+//! A statement that uses columns of its target, in a condition, a value or RETURNING, also needs SELECT on them, and is subject
+//! to the policies for SELECT. Which columns it uses is found out only where that makes a difference.
+//!
+//! Policies for stored rows become a part of the search. Those for new rows are [`RowChecks`], which the writer runs.
+
+use super::change::{Statement, each_assignment};
+use super::insert::table_factor;
+use super::prepared::Prepared;
+use super::row_query::RowQuery;
+use crate::access::policy::{Command, Rows};
+use crate::access::{Privileges, denied};
+use crate::catalog::Catalog;
+use crate::catalog::descriptor::{ObjectId, Table};
+use crate::context::StatementContext;
+use crate::direct::{Input, Scalar};
+use crate::pg_catalog::relations::schema_name;
+use crate::query::permission::{Mark, Noting};
+use crate::query::returned::Surrounding;
+use crate::query::{CastContext, Planner, Runtime, names};
+use crate::waiting::settled;
+use sqlparser::ast;
+use types::{Datum, Result, SqlType};
+
+/// What policies ask of a statement's rows.
+#[derive(Default)]
+pub struct Guard {
+    /// Whose policies decide which stored rows may be changed.
+    commands: Vec<Command>,
+    /// The same for a row that is not found by a query.
+    pub stored: RowChecks,
+    pub inserted: RowChecks,
+    pub updated: RowChecks,
+}
+
+/// Conditions, with the names of restrictive policies.
+#[derive(Default)]
+pub struct RowChecks(Vec<(Option<String>, RowCheck)>);
+
+enum RowCheck {
+    Scalar(Scalar),
+    Query(Box<RowQuery>),
+}
+
+/// A table as a marked FROM item.
+pub(crate) fn target_item(catalog: &Catalog, table: &Table, alias: &str) -> ast::TableWithJoins {
+    let quoted = |name: &str| ast::Ident::with_quote('"', name);
+    let name = vec![
+        quoted(&schema_name(catalog, table.schema)),
+        quoted(&table.name),
+    ];
+    ast::TableWithJoins {
+        relation: table_factor(&name.into(), Some(&quoted(alias))),
+        joins: Vec::new(),
+    }
+}
+
+/// Checks an UPDATE or DELETE. `None`: no policies apply.
+pub(super) fn of_change(
+    planner: &Planner<'_>,
+    table: &Table,
+    statement: &Statement<'_>,
+    declared: &[Option<SqlType>],
+) -> Result<Option<Guard>> {
+    let rights = planner.rights();
+    if rights.is_superuser {
+        return Ok(None);
+    }
+    let mut items = assigned_values(planner, table, statement.assignments)?;
+    let deletes = statement.assignments.is_empty();
+    if deletes {
+        rights.require(table.object(), Privileges::DELETE)?;
+    }
+    items.extend(statement.returning.into_iter().flatten().cloned());
+    let alias = statement
+        .alias
+        .map_or_else(|| table.name.clone(), names::fold);
+    let mut from = vec![target_item(planner.catalog, table, &alias)];
+    from.extend(statement.from.iter().cloned());
+    let condition = statement
+        .selection
+        .filter(|_| syntax::current_of(statement.selection).is_none());
+    let reads = reads_target(planner, table, &from, condition, &items, declared)?;
+    if !rights.is_restricted(table) {
+        return Ok(None);
+    }
+    Guard::new(
+        planner,
+        table,
+        if deletes {
+            Command::Delete
+        } else {
+            Command::Update
+        },
+        reads,
+    )
+    .map(Some)
+}
+
+/// Checks an INSERT into the columns `given`. `arbiters`: the columns by which ON CONFLICT looks for rows, if it names some.
+pub(super) fn of_insert(
+    planner: &Planner<'_>,
+    table: &Table,
+    insert: &ast::Insert,
+    given: &[usize],
+    arbiters: &[usize],
+    declared: &[Option<SqlType>],
+) -> Result<Option<Guard>> {
+    let rights = planner.rights();
+    if rights.is_superuser {
+        return Ok(None);
+    }
+    rights.require_columns(table.object(), Privileges::INSERT, given)?;
+    let alias = insert
+        .table_alias
+        .as_ref()
+        .map_or_else(|| table.name.clone(), |it| names::fold(&it.alias));
+    let from = [alias.as_str(), "excluded"].map(|alias| target_item(planner.catalog, table, alias));
+    let returned = insert.returning.as_deref().unwrap_or_default();
+    let mut reads = reads_target(planner, table, &from[..1], None, returned, declared)?;
+    let mut guard = Guard::default();
+    if let Some(ast::OnInsert::OnConflict(on)) = &insert.on
+        && on.conflict_target.is_some()
+    {
+        rights.require_columns(table.object(), Privileges::SELECT, arbiters)?;
+        reads = true;
+        if let ast::OnConflictAction::DoUpdate(update) = &on.action {
+            let items = assigned_values(planner, table, &update.assignments)?;
+            reads_target(
+                planner,
+                table,
+                &from,
+                update.selection.as_ref(),
+                &items,
+                declared,
+            )?;
+            guard = Guard::new(planner, table, Command::Update, reads)?;
+        }
+    }
+    guard.inserted = RowChecks::plan(planner, table, &commands(Command::Insert, reads), Rows::New)?;
+    Ok(rights.is_restricted(table).then_some(guard))
+}
+
+fn commands(own: Command, reads: bool) -> Vec<Command> {
+    std::iter::once(own)
+        .chain(reads.then_some(Command::Select))
+        .collect()
+}
+
+/// Checks that the columns may be updated.
+fn assigned_values(
+    planner: &Planner<'_>,
+    table: &Table,
+    assignments: &[ast::Assignment],
+) -> Result<Vec<ast::SelectItem>> {
+    let (rights, mut values) = (planner.rights(), Vec::new());
+    each_assignment(assignments, table, |position, value| {
+        values.extend(value.cloned().map(ast::SelectItem::UnnamedExpr));
+        rights.require_columns(table.object(), Privileges::UPDATE, &[position])
+    })?;
+    Ok(values)
+}
+
+/// Checks that the target's columns may be read. `false`: none is, or it makes no difference.
+fn reads_target(
+    planner: &Planner<'_>,
+    table: &Table,
+    from: &[ast::TableWithJoins],
+    condition: Option<&ast::Expr>,
+    items: &[ast::SelectItem],
+    declared: &[Option<SqlType>],
+) -> Result<bool> {
+    let rights = planner.rights();
+    if rights.on(table.object()).has_any(Privileges::SELECT) && !rights.is_restricted(table) {
+        return Ok(false);
+    }
+    let read = planner.columns_read(from, condition, items, Noting::Targets, declared)?;
+    for (_, position) in &read {
+        rights.require_columns(table.object(), Privileges::SELECT, &[*position])?;
+    }
+    Ok(!read.is_empty())
+}
+
+impl Guard {
+    fn new(planner: &Planner<'_>, table: &Table, command: Command, reads: bool) -> Result<Guard> {
+        let commands = commands(command, reads);
+        Ok(Guard {
+            stored: RowChecks::plan(planner, table, &commands, Rows::Stored)?,
+            inserted: RowChecks::default(),
+            updated: match command {
+                Command::Update => RowChecks::plan(planner, table, &commands, Rows::New)?,
+                _ => RowChecks::default(),
+            },
+            commands,
+        })
+    }
+
+    /// Limits the rows that a query finds.
+    pub(super) fn mark(&self, target: &mut ast::TableFactor) {
+        for command in &self.commands {
+            Mark::Policies(*command).put_on(target);
+        }
+    }
+
+    /// Limits the rows that a condition finds, and that it sees. `None`: that takes a query.
+    pub(super) fn before(&self, condition: Option<&Scalar>) -> Option<Scalar> {
+        let own = self.stored.0.iter().map(|(_, check)| match check {
+            RowCheck::Scalar(scalar) if !scalar.waits() => Some(scalar),
+            _ => None,
+        });
+        let own: Vec<&Scalar> = own.collect::<Option<_>>()?;
+        let terms = own
+            .into_iter()
+            .chain(condition)
+            .flat_map(crate::direct::access::conjuncts);
+        Some(Scalar::And(terms.cloned().collect()))
+    }
+
+    /// What the policies' subqueries read.
+    pub(super) fn tables(&self) -> impl Iterator<Item = (ObjectId, u64)> {
+        let checks = [&self.stored, &self.inserted, &self.updated]
+            .into_iter()
+            .flat_map(|checks| &checks.0);
+        checks
+            .flat_map(|(_, check)| match check {
+                RowCheck::Scalar(_) => &[][..],
+                RowCheck::Query(row) => &row.query.tables[..],
+            })
+            .copied()
+    }
+}
+
+impl RowChecks {
+    fn plan(
+        planner: &Planner<'_>,
+        table: &Table,
+        commands: &[Command],
+        rows: Rows,
+    ) -> Result<RowChecks> {
+        let planner = Planner {
+            surrounding: Surrounding {
+                is_stored: true,
+                ..Surrounding::default()
+            },
+            ..*planner
+        };
+        let schema = Planner::table_schema(table, &table.name)?;
+        let places: Vec<usize> = table.live_columns().map(|(position, _)| position).collect();
+        let input = Input {
+            schema: &schema,
+            places: Some(&places),
+        };
+        let mut checks = Vec::new();
+        for condition in planner.rights().conditions(table, commands, rows)? {
+            let boolean = Some((&SqlType::Bool, CastContext::Implicit));
+            let bound = planner.scalar(&condition.expr, &schema, boolean, &mut Vec::new())?;
+            let check = match Scalar::compile(&bound, &input) {
+                Some(scalar) => RowCheck::Scalar(scalar),
+                None => {
+                    let items = vec![ast::SelectItem::UnnamedExpr(condition.expr)];
+                    RowCheck::Query(Box::new(RowQuery::plan(
+                        &planner,
+                        items,
+                        &[(&table.name, table)],
+                        &mut Vec::new(),
+                    )?))
+                }
+            };
+            checks.push((condition.policy, check));
+        }
+        Ok(RowChecks(checks))
+    }
+
+    /// The first condition that the row does not meet.
+    pub(super) async fn unmet(
+        &self,
+        row: &[Datum],
+        ctx: &StatementContext,
+        runtime: &Runtime,
+    ) -> Result<Option<&Option<String>>> {
+        for (policy, check) in &self.0 {
+            let holds = match check {
+                RowCheck::Scalar(scalar) => settled(ctx, |ctx| scalar.holds(row, &[], ctx)).await?,
+                RowCheck::Query(query) => {
+                    query.run(row, &[], ctx, runtime).await? == [Datum::Bool(true)]
+                }
+            };
+            if !holds {
+                return Ok(Some(policy));
+            }
+        }
+        Ok(None)
+    }
+
+    /// 42501 unless the row meets all.
+    pub(super) async fn require(
+        &self,
+        target: &Prepared,
+        row: &[Datum],
+        rows: Rows,
+        ctx: &StatementContext,
+        runtime: &Runtime,
+    ) -> Result<()> {
+        let mut row = row.to_vec();
+        target.generate(&mut row, ctx)?;
+        let Some(policy) = self.unmet(&row, ctx, runtime).await? else {
+            return Ok(());
+        };
+        let policy = policy
+            .as_ref()
+            .map_or_else(String::new, |name| format!(" \"{name}\""));
+        let clause = if rows == Rows::Stored {
+            " (USING expression)"
+        } else {
+            ""
+        };
+        Err(denied(format!(
+            "new row violates row-level security policy{policy}{clause} for table \"{}\"",
+            target.table.name
+        )))
+    }
+}

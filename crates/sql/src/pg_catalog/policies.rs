@@ -1,0 +1,87 @@
+//! Catalogs of row-level security.
+
+use super::definitions::RowBuilder;
+use super::relations::{database, schema_name};
+use super::value::*;
+use super::{expression_text, with_types};
+use crate::access::PUBLIC;
+use crate::access::policy::Policy;
+use crate::catalog::descriptor::Table;
+use crate::context::StatementContext;
+use types::{Datum, Result, Row, SqlType};
+
+/// Its object id, for `classid` columns.
+pub const PG_POLICY: u32 = 3256;
+
+pub fn all(ctx: &StatementContext) -> impl Iterator<Item = (&Table, &Policy)> {
+    let tables = ctx.catalog.tables(database(ctx));
+    tables.flat_map(|table| {
+        table
+            .row_security
+            .policies
+            .iter()
+            .map(move |policy| (&**table, policy))
+    })
+}
+
+fn shown(ctx: &StatementContext, table: &Table, condition: Option<&String>) -> Datum {
+    condition.map_or(Datum::Null, |it| {
+        text(&with_types(
+            ctx,
+            &expression_text::shown(&syntax::readable(it), Some(table)),
+        ))
+    })
+}
+
+pub fn pg_policy(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_policy")?;
+    for (table, policy) in all(ctx) {
+        let roles = policy.roles.iter().copied().map(oid).collect();
+        out.push(&[
+            ("oid", oid(policy.oid)),
+            ("polname", text(&policy.name)),
+            ("polrelid", oid(table.oid)),
+            ("polcmd", character(policy.command)),
+            ("polpermissive", bool(policy.permissive)),
+            ("polroles", array(SqlType::Oid, roles)),
+            ("polqual", shown(ctx, table, policy.using.as_ref())),
+            ("polwithcheck", shown(ctx, table, policy.check.as_ref())),
+        ])?;
+    }
+    Ok(out.rows)
+}
+
+pub fn pg_policies(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_policies")?;
+    for (table, policy) in all(ctx) {
+        let name = |role: &u32| match *role {
+            PUBLIC => text("public"),
+            role => text(&ctx.catalog.role_text(role)),
+        };
+        let mut roles: Vec<Datum> = policy.roles.iter().map(name).collect();
+        roles.sort_by(Datum::compare);
+        let command = match policy.command {
+            'r' => "SELECT",
+            'a' => "INSERT",
+            'w' => "UPDATE",
+            'd' => "DELETE",
+            _ => "ALL",
+        };
+        let kind = if policy.permissive {
+            "PERMISSIVE"
+        } else {
+            "RESTRICTIVE"
+        };
+        out.push(&[
+            ("schemaname", text(&schema_name(&ctx.catalog, table.schema))),
+            ("tablename", text(&table.name)),
+            ("policyname", text(&policy.name)),
+            ("permissive", text(kind)),
+            ("roles", array(SqlType::Name, roles)),
+            ("cmd", text(command)),
+            ("qual", shown(ctx, table, policy.using.as_ref())),
+            ("with_check", shown(ctx, table, policy.check.as_ref())),
+        ])?;
+    }
+    Ok(out.rows)
+}

@@ -1,0 +1,335 @@
+//! Privileges and policies on what a query reads.
+//!
+//! A relation is checked when FROM names it, with the rights of the session's role, or within a view with those of its owner.
+//! If the role may read only some columns, the others are *watched*: an expression that comes to one is refused. Policies
+//! become a filter on the table's scan, behind a [`barrier`].
+//!
+//! Changes of rows make queries of their own, and tell by [`Mark`]s what a FROM item is for.
+
+use super::barrier::barrier;
+use super::binder::Binder;
+use super::errors::from_datafusion;
+use super::expressions::Site;
+use super::from::Factor;
+use super::names::object_name;
+use super::scope::Scope;
+use super::{Planner, ROW_KEY};
+use crate::access::policy::{Command, Rows};
+use crate::access::{Object, Privileges, Rights, denied};
+use crate::catalog::Relation;
+use crate::catalog::descriptor::{ObjectId, Table, View};
+use crate::pg_catalog::VirtualTable;
+use datafusion::common::Column;
+use datafusion::logical_expr::{Expr, Filter, LogicalPlan};
+use sqlparser::ast;
+use std::sync::Arc;
+use types::{Error, Result, SqlState, SqlType};
+
+/// Stands among the hints of a FROM item, which no statement's text can have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mark {
+    /// See [`ROW_KEY`].
+    Keys,
+    /// The table that is changed. Its privileges are checked by `dml::permission`, and only marked policies apply.
+    Target,
+    Policies(Command),
+}
+
+const MARKS: [(Mark, &str); 5] = [
+    (Mark::Keys, ROW_KEY),
+    (Mark::Target, "\u{1}target"),
+    (Mark::Policies(Command::Select), "\u{1}select"),
+    (Mark::Policies(Command::Update), "\u{1}update"),
+    (Mark::Policies(Command::Delete), "\u{1}delete"),
+];
+
+impl Mark {
+    pub fn put_on(self, factor: &mut ast::TableFactor) {
+        if let ast::TableFactor::Table { with_hints, .. } = factor {
+            let names = MARKS.iter().filter(|(mark, _)| *mark == self);
+            with_hints.extend(names.map(|(_, name)| ast::Expr::Identifier(ast::Ident::new(*name))));
+        }
+    }
+
+    pub fn all_of(hints: &[ast::Expr]) -> Vec<Mark> {
+        let has = |name: &str| {
+            hints
+                .iter()
+                .any(|hint| matches!(hint, ast::Expr::Identifier(hint) if hint.value == name))
+        };
+        MARKS
+            .iter()
+            .filter(|(_, name)| has(name))
+            .map(|(mark, _)| *mark)
+            .collect()
+    }
+}
+
+/// A relation and the position of one of its columns.
+pub type ColumnId = (ObjectId, usize);
+
+/// Whose columns are noted when they are used.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Noting {
+    Nothing,
+    Targets,
+    /// All relations that the text itself names.
+    Named,
+}
+
+/// The binder's state in this.
+pub(crate) struct Permission<'p> {
+    rights: Rights<'p>,
+    /// With what a use of each is refused; without an error it is noted.
+    watched: Vec<(Column, ColumnId, Option<Error>)>,
+    noting: Noting,
+    noted: Vec<ColumnId>,
+    /// The FROM items that are being bound are locked: these, or all if there are none.
+    pub locked: Option<Vec<String>>,
+    /// Tables whose policies are being bound.
+    in_policies: Vec<ObjectId>,
+}
+
+impl<'p> Permission<'p> {
+    pub fn new(planner: &Planner<'p>) -> Self {
+        Permission {
+            rights: planner.rights(),
+            watched: Vec::new(),
+            noting: Noting::Nothing,
+            noted: Vec::new(),
+            locked: None,
+            in_policies: Vec::new(),
+        }
+    }
+
+    /// Before the FROM clause of a query with these clauses. Returns what `locked` is to be afterwards.
+    pub fn lock(&mut self, locks: &[ast::LockClause]) -> Option<Vec<String>> {
+        if locks.is_empty() {
+            return self.locked.clone();
+        }
+        let names = |lock: &ast::LockClause| {
+            let of = lock.of.as_ref().map(object_name).unwrap_or_default();
+            let names = syntax::marked_lock(&of).map_or(&of[..], |(_, names)| names);
+            (!names.is_empty()).then(|| names.to_vec())
+        };
+        let names: Option<Vec<_>> = locks.iter().map(names).collect();
+        self.locked.replace(names.unwrap_or_default().concat())
+    }
+
+    /// To be told of every value that is made of columns by their names.
+    pub fn uses(&mut self, expr: &Expr) -> Result<()> {
+        if self.watched.is_empty() {
+            return Ok(());
+        }
+        let is_column =
+            |part: &Expr| matches!(part, Expr::Column(_) | Expr::OuterReferenceColumn(..));
+        for part in super::subexpressions::collect(std::iter::once(expr), is_column) {
+            let (Expr::Column(column) | Expr::OuterReferenceColumn(_, column)) = part else {
+                continue;
+            };
+            match self.watched.iter().find(|(watched, ..)| *watched == column) {
+                Some((_, _, Some(refusal))) => return Err(refusal.clone()),
+                Some((_, id, None)) => self.noted.push(*id),
+                None => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<'a> Planner<'a> {
+    pub fn rights(&self) -> Rights<'a> {
+        self.settings.authority.rights(self.catalog)
+    }
+
+    /// The columns that a condition and a select list use, each as often as the binder comes by it.
+    pub(crate) fn columns_read(
+        &self,
+        from: &[ast::TableWithJoins],
+        condition: Option<&ast::Expr>,
+        items: &[ast::SelectItem],
+        noting: Noting,
+        declared: &[Option<SqlType>],
+    ) -> Result<Vec<ColumnId>> {
+        let mut binder = Binder::new(self, declared.to_vec());
+        binder.permission.noting = noting;
+        let clause = match noting {
+            Noting::Named => "POLICY",
+            _ => "WHERE",
+        };
+        binder.surrounded(|binder| {
+            let (_, scope) = binder.from(from, None)?;
+            if let Some(condition) = condition {
+                binder.condition(condition, &Site::plain(&scope, clause), clause)?;
+            }
+            binder.items(items, &scope).map(drop)
+        })?;
+        Ok(binder.permission.noted)
+    }
+}
+
+impl<'p> Binder<'p> {
+    /// The rights with which names are looked up. Those in views and policies were when these were defined.
+    pub(super) fn naming_rights(&self) -> Rights<'p> {
+        let is_stored = self.in_view.is_some()
+            || !self.permission.in_policies.is_empty()
+            || self.planner.surrounding.is_stored;
+        match is_stored {
+            true => crate::access::Authority::SYSTEM.rights(self.planner.catalog),
+            false => self.permission.rights.clone(),
+        }
+    }
+
+    pub(super) fn may_read_built_in(&self, table: &VirtualTable) -> Result<()> {
+        if self.planner.surrounding.is_unchecked
+            || self
+                .permission
+                .rights
+                .reads_built_in(table.schema, table.name)
+        {
+            return Ok(());
+        }
+        let definition = crate::pg_catalog::definitions::definition(table.schema, table.name);
+        let noun = if definition.is_some_and(|it| it.kind == 'r') {
+            "table"
+        } else {
+            "view"
+        };
+        Err(denied(format!(
+            "permission denied for {noun} {}",
+            table.name
+        )))
+    }
+
+    /// Binds the query of a view with the rights that it has.
+    pub(super) fn as_view<T>(&mut self, view: &View, bind: impl FnOnce(&mut Self) -> T) -> T {
+        let rights = match view.has_option("security_invoker") {
+            true => self.planner.rights(),
+            false => self.permission.rights.of(view.owner),
+        };
+        let outer = std::mem::replace(&mut self.permission.rights, rights);
+        let bound = bind(self);
+        self.permission.rights = outer;
+        bound
+    }
+
+    /// What the role may see of a FROM item.
+    pub(super) fn permitted(
+        &mut self,
+        relation: &Relation,
+        mut factor: Factor,
+        marks: &[Mark],
+    ) -> Result<Factor> {
+        let (Some(object), [item]) = (
+            self.planner.catalog.object(relation.oid()),
+            &factor.names.relations[..],
+        ) else {
+            return Err(Error::internal("a FROM item is no relation"));
+        };
+        let is_target = marks.contains(&Mark::Target);
+        let is_checked =
+            !self.planner.surrounding.is_unchecked && !self.permission.rights.is_superuser;
+        if is_checked {
+            let mut commands = Vec::new();
+            if !is_target {
+                let rights = &self.permission.rights;
+                rights.require_columns(object, Privileges::SELECT, &[])?;
+                commands.push(Command::Select);
+                if self
+                    .permission
+                    .locked
+                    .as_ref()
+                    .is_some_and(|names| names.is_empty() || names.contains(&item.alias))
+                {
+                    rights.require_columns(object, Privileges::UPDATE, &[])?;
+                    commands.push(Command::Update);
+                }
+            }
+            commands.extend(marks.iter().filter_map(|mark| match mark {
+                Mark::Policies(command) => Some(*command),
+                _ => None,
+            }));
+            if let Relation::Table(table) = relation {
+                factor.plan = self.behind_policies(table, &commands, factor.plan)?;
+            }
+        }
+        let is_noted = match self.permission.noting {
+            Noting::Nothing => false,
+            Noting::Targets => is_target,
+            Noting::Named => self.in_view.is_none(),
+        };
+        if is_noted || is_checked && !is_target && !object.grants.columns.is_empty() {
+            self.watch(object, &factor, is_noted);
+        }
+        Ok(factor)
+    }
+
+    fn watch(&mut self, object: Object<'_>, factor: &Factor, is_noted: bool) {
+        let permission = &mut self.permission;
+        let positions = self.planner.catalog.column_names(object.oid);
+        for ((position, _), visible) in positions.into_iter().zip(&factor.names.visible) {
+            if is_noted
+                || !permission
+                    .rights
+                    .on_column(object, position)
+                    .has_any(Privileges::SELECT)
+            {
+                for column in visible.value.expr.column_refs() {
+                    permission.watched.push((
+                        column.clone(),
+                        (object.oid, position),
+                        (!is_noted).then(|| object.denied()),
+                    ));
+                }
+            }
+        }
+    }
+
+    fn behind_policies(
+        &mut self,
+        table: &Table,
+        commands: &[Command],
+        scan: LogicalPlan,
+    ) -> Result<LogicalPlan> {
+        let conditions = self
+            .permission
+            .rights
+            .conditions(table, commands, Rows::Stored)?;
+        if conditions.is_empty() {
+            return Ok(scan);
+        }
+        let has_subquery = conditions
+            .iter()
+            .any(|it| crate::ddl::has_subquery(&it.expr));
+        if has_subquery && self.permission.in_policies.contains(&table.oid) {
+            return Err(Error::new(
+                SqlState(*b"42P17"),
+                format!(
+                    "infinite recursion detected in policy for relation \"{}\"",
+                    table.name
+                ),
+            ));
+        }
+        // A policy knows the table by its own name, and nothing of the statement around it.
+        let mut scope = Scope::of_schema(scan.schema());
+        scope
+            .relations
+            .iter_mut()
+            .for_each(|relation| relation.alias.clone_from(&table.name));
+        let outer = (std::mem::take(&mut self.common_tables), self.in_view.take());
+        self.permission.in_policies.push(table.oid);
+        let site = Site::plain(&scope, "POLICY");
+        let bound: Result<Vec<Expr>> = conditions
+            .iter()
+            .map(|it| self.condition(&it.expr, &site, "POLICY"))
+            .collect();
+        self.permission.in_policies.pop();
+        (self.common_tables, self.in_view) = outer;
+        let all = bound?
+            .into_iter()
+            .reduce(Expr::and)
+            .expect("there are conditions");
+        let filter = Filter::try_new(all, Arc::new(scan)).map_err(from_datafusion)?;
+        Ok(barrier(LogicalPlan::Filter(filter)))
+    }
+}
