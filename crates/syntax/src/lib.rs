@@ -41,7 +41,7 @@ pub use copy::{CopyDirection, CopyKind, CopyOptions, CopySource, CopyStatement};
 pub use cursor::{FetchCount, FetchStatement};
 pub use definition::access;
 pub use definition::{AlterSequence, ExtraStatement, LikeClause, RoleChange, TypeChange};
-pub use definition::{ColumnChange, TableChange};
+pub use definition::{AttributeChange, ColumnChange, DomainChange, TableChange};
 pub use expression::{SYMMETRIC, readable};
 pub use names::folded;
 pub use parser::MAX_DEPTH;

@@ -4,6 +4,7 @@
 //! is as transactional as any other write. Each has its own version: changing one object does not
 //! disturb plans over another.
 
+use super::domains::{Domain, DomainUse};
 use super::sharding::Sharding;
 use crate::access::Grants;
 use crate::access::policy::RowSecurity;
@@ -164,6 +165,9 @@ pub struct Table {
 pub struct Column {
     pub name: String,
     pub sql_type: SqlType,
+    /// The domain that it was declared with; `sql_type` is then the base type.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub domain: Option<DomainUse>,
     pub not_null: bool,
     /// SQL text of the DEFAULT expression.
     pub default: Option<String>,
@@ -436,14 +440,41 @@ pub struct NamedType {
     #[serde(default)]
     pub grants: Grants,
     pub comment: Option<String>,
-    /// The type itself.
+    /// The type that its values have: the type itself, or the base type of a domain.
     pub sql_type: SqlType,
+    /// Of a composite type, dropped ones included: position + 1 = `attnum`.
+    #[serde(default)]
+    pub attributes: Vec<Column>,
+    #[serde(default)]
+    pub domain: Option<Domain>,
 }
 
 impl NamedType {
     /// The name under which arrays of it are found.
     pub fn array_name(&self) -> String {
-        SqlType::array_of(self.sql_type.clone()).internal_name()
+        format!("_{}", self.name)
+    }
+
+    /// Its object id in `pg_type`, and that of its arrays.
+    pub fn type_oids(&self) -> (ObjectId, ObjectId) {
+        match self.domain {
+            Some(_) => (
+                self.oid,
+                DomainUse {
+                    oid: self.oid,
+                    array: true,
+                }
+                .type_oid(),
+            ),
+            None => (self.sql_type.oid(), self.sql_type.array_oid()),
+        }
+    }
+
+    /// The object id that a composite type has in `pg_class`.
+    pub fn class_oid(&self) -> Option<ObjectId> {
+        use super::row_types::DERIVED_ID_STEP as STEP;
+        let composite = self.domain.is_none() && self.sql_type.is_record();
+        composite.then(|| self.oid.checked_sub(STEP).unwrap_or(self.oid + STEP))
     }
 }
 
@@ -462,6 +493,7 @@ impl Column {
         Column {
             name: name.into(),
             sql_type,
+            domain: None,
             not_null: false,
             default: None,
             identity: None,

@@ -5,6 +5,7 @@
 //! when it commits. Descriptors are `Arc`s, so a copy costs a pointer for each object.
 
 pub mod descriptor;
+pub mod domains;
 pub mod ids;
 pub(crate) mod named_types;
 mod relation_names;

@@ -2,6 +2,8 @@
 
 use super::Catalog;
 use super::descriptor::*;
+use super::row_types::DERIVED_ID_STEP;
+use crate::context::ExprSettings;
 use std::sync::Arc;
 use types::SqlType;
 
@@ -62,17 +64,45 @@ impl Catalog {
         if let Some(built_in) = SqlType::from_oid_typmod(oid, modifier) {
             return Some(built_in);
         }
+        let (named, is_array) = self.user_type(oid)?;
+        let own = named.sql_type.clone();
+        Some(if is_array {
+            SqlType::array_of(own)
+        } else {
+            own
+        })
+    }
+
+    /// The type that a user made which has this object id, and whether the id is that of its arrays.
+    fn user_type(&self, oid: u32) -> Option<(Arc<NamedType>, bool)> {
+        if oid < super::descriptor::FIRST_USER_OBJECT_ID {
+            return None;
+        }
         if let Some(named) = self.any_type(oid) {
-            return Some(named.sql_type.clone());
+            return Some((named, false));
         }
-        if let Some(element) = oid.checked_sub(super::row_types::DERIVED_ID_STEP) {
-            return Some(SqlType::array_of(self.any_type(element)?.sql_type.clone()));
-        }
-        let array = self
-            .types
-            .values()
-            .find(|named| named.sql_type.array_oid() == oid && oid != 0)?;
-        Some(SqlType::array_of(array.sql_type.clone()))
+        let of_rows = oid
+            .checked_sub(2 * DERIVED_ID_STEP)
+            .and_then(|oid| self.relation(oid)?.named_type());
+        let element = of_rows.or_else(|| {
+            self.types
+                .values()
+                .find(|named| named.type_oids().1 == oid)
+                .cloned()
+        });
+        Some((element?, true))
+    }
+
+    /// What a row of `pg_type` outside of `pg_catalog` stands for, and whether it is the array of that.
+    pub fn listed_type(&self, settings: &ExprSettings, oid: u32) -> Option<(Arc<NamedType>, bool)> {
+        let _ = settings;
+        self.user_type(oid)
+    }
+
+    /// What `format_type` shows for such a row.
+    pub fn listed_type_name(&self, settings: &ExprSettings, oid: u32) -> Option<String> {
+        let (named, is_array) = self.listed_type(settings, oid)?;
+        Some(self.type_name(&settings.search_path, &named) + if is_array { "[]" } else { "" })
     }
 
     /// A type's name, with its schema if the search path does not find it, and quoted where SQL needs it.
@@ -115,7 +145,20 @@ impl Catalog {
                 }
             }
             Descriptor::Type(named) => {
-                let uses = |sql_type: &SqlType| sql_type.user_type() == Some(named.oid);
+                named
+                    .inner_types_mut()
+                    .into_iter()
+                    .for_each(|own| self.renewed(own));
+                let uses = |sql_type: &SqlType| sql_type.contains(named.oid);
+                for other in self
+                    .types
+                    .values_mut()
+                    .filter(|other| uses(&other.sql_type))
+                {
+                    for own in Arc::make_mut(other).inner_types_mut() {
+                        renew(own, &named.sql_type);
+                    }
+                }
                 for table in self.tables.values_mut() {
                     if table.types().any(uses) {
                         let types = Arc::make_mut(table).types_mut();
@@ -149,6 +192,7 @@ pub(crate) fn renew(old: &mut SqlType, new: &SqlType) {
     match old {
         SqlType::Array(element) => renew(element, new),
         _ if old.user_type().is_some() && old.user_type() == new.user_type() => *old = new.clone(),
+        SqlType::Composite(own) => own.field_types_mut().for_each(|field| renew(field, new)),
         _ => {}
     }
 }
@@ -164,7 +208,35 @@ impl Table {
         }))
     }
 
-    /// The same, and those of what the table becomes.
+    /// The SQL texts of its defaults, generated columns, checks and indexes, each with the type of its value.
+    pub fn expressions(&self) -> Vec<(&String, &SqlType)> {
+        let mut all = Vec::new();
+        for column in &self.columns {
+            all.extend(
+                column
+                    .default
+                    .iter()
+                    .chain(&column.generated)
+                    .map(|text| (text, &column.sql_type)),
+            );
+        }
+        all.extend(
+            self.checks
+                .iter()
+                .map(|check| (&check.expression, &SqlType::Bool)),
+        );
+        for index in &self.indexes {
+            all.extend(index.predicate.iter().map(|text| (text, &SqlType::Bool)));
+            for column in &index.columns {
+                if let IndexKey::Expression(text, sql_type) = &column.key {
+                    all.push((text, sql_type));
+                }
+            }
+        }
+        all
+    }
+
+    /// [`Table::types`], and those of what the table becomes.
     pub fn types_mut(&mut self) -> Vec<&mut SqlType> {
         let columns = self.columns.iter_mut().map(|column| &mut column.sql_type);
         let keys = self.indexes.iter_mut().flat_map(|index| &mut index.columns);
@@ -177,5 +249,20 @@ impl Table {
             all.append(&mut next.types_mut());
         }
         all
+    }
+}
+
+impl NamedType {
+    /// The copies of other types in it.
+    fn inner_types_mut(&mut self) -> Vec<&mut SqlType> {
+        let attributes = self
+            .attributes
+            .iter_mut()
+            .map(|column| &mut column.sql_type);
+        match (&self.domain, &mut self.sql_type) {
+            (Some(_), base) => vec![base],
+            (None, SqlType::Composite(own)) => attributes.chain(own.field_types_mut()).collect(),
+            _ => Vec::new(),
+        }
     }
 }

@@ -59,12 +59,19 @@ impl Relation {
             owner,
             grants: Default::default(),
             comment: None,
+            attributes: Vec::new(),
+            domain: None,
             sql_type: SqlType::Composite(own),
         }))
     }
 }
 
 impl Catalog {
+    /// The composite type that has this object id in `pg_class`.
+    pub fn composite_of_class(&self, oid: ObjectId) -> Option<&Arc<NamedType>> {
+        self.named_type(oid.checked_sub(DERIVED_ID_STEP)?)
+    }
+
     /// A type that a user made, or the row type of a table or view.
     pub fn any_type(&self, oid: ObjectId) -> Option<Arc<NamedType>> {
         match oid.checked_sub(DERIVED_ID_STEP) {

@@ -39,6 +39,7 @@ pub(super) async fn add_column(
     check_generated(d, &changed)?;
     // Keys and checks of the column come after its values.
     let filled = fill_column(d, table, changed, position).await?;
+    super::domain::check_column(d, filled.oid, position).await?;
     for (name, option) in rest {
         let mut changed = (*current(d, filled.oid)?).clone();
         let before = current(d, filled.oid)?;
@@ -78,7 +79,7 @@ async fn fill_column(
             Some(&column.sql_type),
         )?;
         rewrite::NewValue::Of(found.expression)
-    } else if let Some(text) = &column.default {
+    } else if let Some(text) = d.catalog.default_of(&column) {
         let found = d.analyser.expression(
             d.catalog,
             None,

@@ -62,7 +62,10 @@ pub(super) async fn alter_column(
         }
         AlterColumnOperation::SetDataType {
             data_type, using, ..
-        } => return set_data_type(d, table, position, data_type, using.as_ref()).await,
+        } => {
+            set_data_type(d, table, position, data_type, using.as_ref()).await?;
+            return super::domain::check_column(d, table.oid, position).await;
+        }
         AlterColumnOperation::AddGenerated {
             generated_as,
             sequence_options,
@@ -150,6 +153,7 @@ async fn set_data_type(
     let mut changed = (**table).clone();
     let column = &mut changed.columns[position];
     column.sql_type = sql_type.clone();
+    column.domain = d.domain(data_type).await?;
     if let Some(text) = &column.default {
         let value = parse_expression(text)?;
         let probe = column.clone();

@@ -2,9 +2,10 @@
 //! descriptors keep as text, and the columns of a view's query.
 
 use crate::catalog::Catalog;
-use crate::catalog::descriptor::Table;
+use crate::catalog::descriptor::{Column, Table};
 use crate::context::StatementContext;
 use crate::functions::Volatility;
+use crate::query::domains::DomainRules;
 use crate::response::ResultColumn;
 use sqlparser::ast;
 use std::sync::Arc;
@@ -43,6 +44,9 @@ pub trait Analyser: Send + Sync {
     ) -> Result<Vec<Option<usize>>> {
         Ok(Vec::new())
     }
+
+    /// What the domains in a column's type ask of its values.
+    fn domain_rules(&self, catalog: &Arc<Catalog>, column: &Column) -> Result<Option<DomainRules>>;
 
     /// The result columns of a query.
     fn query(&self, catalog: &Arc<Catalog>, query: &ast::Query) -> Result<Vec<ResultColumn>>;

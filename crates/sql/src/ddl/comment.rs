@@ -82,7 +82,7 @@ pub(super) async fn comment_on(
             changed.comment = comment;
             d.put(Descriptor::Role(changed))?;
         }
-        CommentObject::Type => {
+        CommentObject::Type | CommentObject::Domain => {
             let named = named_type::require(d, name)?;
             let mut changed = (*d.lock_type(d.owned(named.oid)?).await?).clone();
             changed.comment = comment;
@@ -151,6 +151,9 @@ async fn comment_on_column(
         return Err(Error::syntax("column name must be qualified"));
     };
     let column = simple_name(&ObjectName(vec![column]))?;
+    if let Ok(named) = named_type::require(d, &ObjectName(parts.clone())) {
+        return super::composite::comment_on_attribute(d, &named, &column, comment).await;
+    }
     let (schema, name) = object_name(d, &ObjectName(parts))?;
     match d.require(schema.as_deref(), &name)? {
         Relation::Table(table) => {

@@ -350,6 +350,21 @@ impl DdlContext<'_> {
         }
     }
 
+    /// The domain that a definition names as a type, kept as it is meanwhile.
+    pub(super) async fn domain(
+        &mut self,
+        data_type: &DataType,
+    ) -> Result<Option<crate::catalog::domains::DomainUse>> {
+        let path = &self.statement.settings.search_path;
+        let found = type_names::domain(data_type, self.catalog, self.database, path)?;
+        if let Some(used) = found
+            && !self.refresh(used.oid, LockMode::KeyShare).await?
+        {
+            return Err(type_missing(&data_type.to_string()));
+        }
+        Ok(found)
+    }
+
     pub(super) async fn lock_schema(&mut self, oid: ObjectId) -> Result<Arc<Schema>> {
         self.refresh(oid, LockMode::Update).await?;
         self.catalog.schema(oid).cloned().ok_or_else(|| gone(oid))

@@ -83,16 +83,7 @@ pub(super) async fn create_table_as(
         };
         let sql_type = match &column.sql_type {
             SqlType::Unknown => SqlType::Text,
-            pseudo if pseudo.without_array().category() == 'P' => {
-                return Err(Error::new(
-                    SqlState::INVALID_TABLE_DEFINITION,
-                    format!(
-                        "column \"{name}\" has pseudo-type {}",
-                        column.sql_type.name()
-                    ),
-                ));
-            }
-            known => known.clone(),
+            known => storable(&name, known.clone())?,
         };
         push_column(&mut table, Column::new(name, sql_type))?;
     }
@@ -307,13 +298,20 @@ pub(super) async fn column_type(
         Err(error) if error.state == SqlState::UNDEFINED_OBJECT => d.sql_type(data_type).await?,
         built_in => built_in?,
     };
-    match sql_type {
-        SqlType::Void | SqlType::Record | SqlType::Unknown => Err(Error::new(
+    storable(column, sql_type)
+}
+
+fn storable(column: &str, sql_type: SqlType) -> Result<SqlType> {
+    if matches!(sql_type.without_array().category(), 'P' | 'X') {
+        return Err(Error::new(
             SqlState::INVALID_TABLE_DEFINITION,
-            format!("column \"{column}\" has pseudo-type {}", sql_type.name()),
-        )),
-        stored => Ok(stored),
+            format!("column \"{column}\" has pseudo-type {sql_type}"),
+        ));
     }
+    if sql_type.user_type() >= Some(crate::catalog::row_types::DERIVED_ID_STEP) {
+        return Err(Error::unsupported("a column of a table's row type"));
+    }
+    Ok(sql_type)
 }
 
 /// Reads a column definition with everything but its default ([`settle_defaults`]) and its constraints, which are returned.
@@ -330,6 +328,9 @@ pub(super) async fn define_column(
         None => column_type(d, &name, &definition.data_type).await?,
     };
     let position = push_column(table, Column::new(name.clone(), sql_type.clone()))?;
+    if serial.is_none() {
+        table.columns[position].domain = d.domain(&definition.data_type).await?;
+    }
     let mut rest = Vec::new();
     let mut null = false;
     let mut identity: Option<(Identity, Vec<SequenceOptions>)> = None;
@@ -475,6 +476,7 @@ pub(super) fn default_text(
 ) -> Result<Option<String>> {
     if let Expr::Value(value) = value
         && value.value == ast::Value::Null
+        && column.domain.is_none()
     {
         return Ok(None);
     }

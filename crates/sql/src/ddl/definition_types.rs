@@ -52,6 +52,13 @@ pub(super) fn bind_expression(d: &DdlContext<'_>, expr: &mut Expr) {
     let _ = VisitMut::visit(expr, &mut Binder { d });
 }
 
+/// An expression that a definition keeps, with its types bound.
+pub(super) fn bound_expression(d: &DdlContext<'_>, expr: &Expr) -> Expr {
+    let mut bound = expr.clone();
+    let _ = VisitMut::visit(&mut bound, &mut Binder { d });
+    bound
+}
+
 struct Binder<'a, 'b> {
     d: &'a DdlContext<'b>,
 }

@@ -6,9 +6,11 @@ use super::names::{object_name, simple_name};
 use super::{cleanup, rows};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
+use crate::catalog::row_types::row_type_oid;
 use crate::catalog::store::{self, NameKind};
 use crate::pg_catalog::deparse;
 use crate::query::select::parse_query;
+use crate::query::type_names::mentions;
 use sqlparser::ast::{self, ObjectName, ObjectType};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -225,7 +227,7 @@ impl Plan {
     pub fn depend_on_relation(&mut self, d: &DdlContext<'_>, oid: ObjectId, shown: &str) {
         let views: Vec<Arc<View>> = d.catalog.views(d.database).cloned().collect();
         for view in views {
-            if view.depends_on.contains(&oid) {
+            if view.depends_on.contains(&oid) || mentions(&view.query, row_type_oid(oid)) {
                 self.add_view(d, &view, shown);
             }
         }

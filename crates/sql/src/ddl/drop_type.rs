@@ -17,6 +17,12 @@ use types::{Error, Result, SqlState, SqlType};
 #[derive(Default)]
 pub(super) struct OfTypes {
     types: Vec<ObjectId>,
+    /// Those that the statement names.
+    named: Vec<ObjectId>,
+    /// Composite type and name.
+    attributes: Vec<(ObjectId, String)>,
+    /// Domain and check.
+    domain_checks: Vec<(ObjectId, ObjectId)>,
     /// Table and name.
     columns: Vec<(ObjectId, String)>,
     checks: Vec<(ObjectId, ObjectId)>,
@@ -58,6 +64,7 @@ pub(super) async fn drop_types(
     };
     let what = format!("type {}", shown(d, first));
     let (mut plan, mut of_types) = (Plan::default(), OfTypes::default());
+    of_types.named = wanted.iter().map(|named| named.oid).collect();
     for named in &wanted {
         of_types.add(d, named, &mut plan)?;
     }
@@ -83,9 +90,41 @@ impl OfTypes {
             plan.details.push(format!("{what} depends on {depended}"));
             plan.cascaded.push(what);
         };
+        if self.types.contains(&named.oid) {
+            return Ok(());
+        }
         self.types.push(named.oid);
-        let is_own = |sql_type: &SqlType| sql_type.user_type() == Some(named.oid);
+        let is_own = |sql_type: &SqlType| sql_type.without_array().oid() == named.type_oids().0;
         let uses = |text: &str| mentions(text, named.oid);
+        for other in d.catalog.named_types(named.database) {
+            if self.named.contains(&other.oid) || self.types.contains(&other.oid) {
+                continue;
+            }
+            for attribute in other.attributes.iter().filter(|own| own.is_of(named)) {
+                found(
+                    plan,
+                    format!(
+                        "column {} of composite type {}",
+                        attribute.name,
+                        shown(d, other)
+                    ),
+                );
+                self.attributes.push((other.oid, attribute.name.clone()));
+            }
+            let Some(domain) = &other.domain else {
+                continue;
+            };
+            if other.parts().any(|value| value.is_of(named))
+                || domain.default.as_deref().is_some_and(uses)
+            {
+                found(plan, format!("type {}", shown(d, other)));
+                self.add(d, other, plan)?;
+            }
+            for check in domain.checks.iter().filter(|check| uses(&check.expression)) {
+                found(plan, format!("constraint {}", check.name));
+                self.domain_checks.push((other.oid, check.oid));
+            }
+        }
         let (tables, database) = (plan.tables.clone(), named.database);
         let mut views: BTreeSet<ObjectId> = BTreeSet::new();
         for table in d.catalog.tables(database) {
@@ -96,7 +135,7 @@ impl OfTypes {
             for (position, column) in table.live_columns() {
                 let name = &column.name;
                 let generated = column.generated.as_deref().is_some_and(uses);
-                if is_own(&column.sql_type) || generated {
+                if column.is_of(named) || generated {
                     found(plan, format!("column {name} {of_table}"));
                     self.columns.push((table.oid, name.clone()));
                     let over = d
@@ -153,6 +192,23 @@ impl OfTypes {
             d.lock_table(table).await?;
             // Another column that went may have taken it along.
             drop_column(d, table, &name, true, true).await?;
+        }
+        for (oid, name) in self.attributes {
+            if !self.types.contains(&oid) {
+                let named = (*d.lock_type(oid).await?).clone();
+                let change = syntax::AttributeChange::Drop {
+                    name: sqlparser::ast::Ident::with_quote('"', name),
+                    if_exists: true,
+                };
+                super::composite::alter(d, named, &[change]).await?;
+            }
+        }
+        for (oid, check) in self.domain_checks {
+            let mut named = (*d.lock_type(oid).await?).clone();
+            if let Some(domain) = &mut named.domain {
+                domain.checks.retain(|own| own.oid != check);
+            }
+            d.put(crate::catalog::descriptor::Descriptor::Type(named))?;
         }
         for oid in self.types {
             let Some(named) = d.catalog.named_type(oid).cloned() else {

@@ -58,6 +58,20 @@ pub async fn execute(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Resu
         ExtraStatement::AlterType { name, change } => {
             named_type::alter_type(d, name, change).await?
         }
+        ExtraStatement::CreateComposite { name, attributes } => {
+            super::composite::create(d, name, attributes).await?
+        }
+        ExtraStatement::CreateDomain { name, value } => {
+            super::domain::create(d, name, value).await?
+        }
+        ExtraStatement::AlterDomain { name, change } => {
+            super::domain::alter(d, name, change).await?
+        }
+        ExtraStatement::DropDomain {
+            names,
+            if_exists,
+            cascade,
+        } => super::domain::drop(d, *if_exists, names, *cascade).await?,
         ExtraStatement::Comment {
             kind,
             name,

@@ -124,7 +124,11 @@ fn read(clause: &str) -> Result<(ast::ObjectName, Including)> {
 }
 
 fn column_text(d: &DdlContext<'_>, column: &Column, including: Including) -> Result<String> {
-    let mut text = format!("{} {}", quote_ident(&column.name), column.sql_type.name());
+    let declared = d
+        .catalog
+        .listed_type_name(&d.statement.settings, column.type_oid());
+    let declared = declared.unwrap_or_else(|| column.sql_type.name());
+    let mut text = format!("{} {declared}", quote_ident(&column.name));
     if column.not_null {
         text.push_str(" NOT NULL");
     }

@@ -32,10 +32,12 @@ mod alter_table;
 pub mod analysis;
 pub mod cleanup;
 mod comment;
+mod composite;
 mod constraints;
 mod context;
 mod create_table;
 mod definition_types;
+mod domain;
 mod drop;
 mod drop_column;
 mod drop_type;
@@ -90,7 +92,6 @@ pub fn is_ddl(statement: &Statement) -> bool {
             | Statement::CreateRole(_)
             | Statement::CreateUser(_)
             | Statement::CreateExtension(_)
-            | Statement::CreateDomain(_)
             | Statement::CreateType { .. }
             | Statement::CreateFunction(_)
             | Statement::CreateProcedure { .. }
@@ -109,7 +110,6 @@ pub fn is_ddl(statement: &Statement) -> bool {
             | Statement::DropExtension(_)
             | Statement::DropFunction(_)
             | Statement::DropTrigger(_)
-            | Statement::DropDomain(_)
             | Statement::Truncate(_)
             | Statement::Comment { .. }
             | Statement::Grant(_)
@@ -178,7 +178,6 @@ pub async fn execute(statement: &Statement, d: &mut DdlContext<'_>) -> Result<St
         } => comment::comment_on(d, object_type, object_name, comment.as_deref()).await?,
         Statement::CreateExtension(create) => namespace::create_extension(d, create)?,
         Statement::DropExtension(drop) => namespace::drop_extension(d, drop)?,
-        Statement::CreateDomain(_) => return Err(Error::unsupported("CREATE DOMAIN")),
         Statement::CreateType {
             name,
             representation,
@@ -192,7 +191,6 @@ pub async fn execute(statement: &Statement, d: &mut DdlContext<'_>) -> Result<St
         Statement::CreateOperator(_) => return Err(Error::unsupported("CREATE OPERATOR")),
         Statement::DropFunction(drop) => drop::drop_function(d, drop)?,
         Statement::DropTrigger(drop) => drop::drop_trigger(d, drop)?,
-        Statement::DropDomain(_) => return Err(Error::unsupported("DROP DOMAIN")),
         other => {
             let text = other.to_string();
             let words: Vec<&str> = text.split_whitespace().take(2).collect();

@@ -1,4 +1,4 @@
-//! CREATE TYPE and ALTER TYPE: enum types.
+//! CREATE TYPE and ALTER TYPE: enum types, and what all types that users make have in common.
 //!
 //! A change of a type is a change of its descriptor alone: columns have a copy of it that the catalog renews, and
 //! rows hold the labels' positions, which stay. A label's new name is also put where definitions and a table's shards
@@ -24,27 +24,27 @@ pub(super) async fn create_type(
     name: &ObjectName,
     representation: Option<&UserDefinedTypeRepresentation>,
 ) -> Result<&'static str> {
-    let labels = match representation {
-        Some(UserDefinedTypeRepresentation::Enum { labels }) => labels,
-        Some(UserDefinedTypeRepresentation::Composite { .. }) => {
-            return Err(Error::unsupported("CREATE TYPE of a composite type"));
-        }
-        Some(UserDefinedTypeRepresentation::Range { .. }) => {
-            return Err(Error::unsupported("CREATE TYPE AS RANGE"));
-        }
-        _ => return Err(Error::unsupported("CREATE TYPE of a base type")),
+    let Some(UserDefinedTypeRepresentation::Enum { labels }) = representation else {
+        return Err(Error::unsupported("this form of CREATE TYPE"));
     };
-    let (schema, name) = object_name(d, name)?;
-    let schema = d.creation_schema(schema.as_deref()).await?;
-    let oid = d.ids.object_id().await?;
-    claim(d, schema.oid, &name, oid).await?;
+    let mut named = begin(d, name).await?;
     let array_oid = d.ids.object_id().await?;
     let mut numbered = Vec::with_capacity(labels.len());
     for label in labels {
         numbered.push((d.ids.object_id().await?, label.value.clone()));
     }
-    let own = EnumType::new(oid, array_oid, &name, numbered)?;
-    d.put(Descriptor::Type(NamedType {
+    named.sql_type = SqlType::Enum(EnumType::new(named.oid, array_oid, &named.name, numbered)?);
+    d.put(Descriptor::Type(named))?;
+    Ok("CREATE TYPE")
+}
+
+/// Claims a name for a new type, whose descriptor the caller completes and writes.
+pub(super) async fn begin(d: &mut DdlContext<'_>, name: &ObjectName) -> Result<NamedType> {
+    let (schema, name) = object_name(d, name)?;
+    let schema = d.creation_schema(schema.as_deref()).await?;
+    let oid = d.ids.object_id().await?;
+    claim(d, schema.oid, &name, oid).await?;
+    Ok(NamedType {
         oid,
         database: d.database,
         schema: schema.oid,
@@ -52,9 +52,10 @@ pub(super) async fn create_type(
         owner: d.owner(),
         grants: Default::default(),
         comment: None,
-        sql_type: SqlType::Enum(own),
-    }))?;
-    Ok("CREATE TYPE")
+        sql_type: SqlType::Unknown,
+        attributes: Vec::new(),
+        domain: None,
+    })
 }
 
 /// Gives a name to a type. In PostgreSQL each table and view has a type of its name.
@@ -110,17 +111,21 @@ pub(super) async fn alter_type(
     };
     d.must_own(named.owner, "type", &named.name)?;
     let mut named = (*d.lock_type(named.oid).await?).clone();
-    let SqlType::Enum(own) = named.sql_type.clone() else {
-        return Err(Error::unsupported(
-            "this ALTER TYPE of a type that is no enum",
-        ));
+    let as_enum = match (&named.sql_type, &named.domain) {
+        (SqlType::Enum(own), None) => Ok(own.clone()),
+        _ => Err(Error::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("{} is not an enum", named.name),
+        )),
     };
     match change {
+        TypeChange::Attributes(changes) => return super::composite::alter(d, named, changes).await,
         TypeChange::AddLabel {
             label,
             place,
             if_not_exists,
         } => {
+            let own = as_enum?;
             let there = own.labels().iter().any(|own| own.name == *label);
             if there && *if_not_exists {
                 let text = format!("enum label \"{label}\" already exists, skipping");
@@ -131,7 +136,7 @@ pub(super) async fn alter_type(
             named.sql_type = SqlType::Enum(own.with_label(oid, label, place)?);
         }
         TypeChange::RenameLabel { old, new } => {
-            named.sql_type = SqlType::Enum(own.with_renamed_label(old, new)?);
+            named.sql_type = SqlType::Enum(as_enum?.with_renamed_label(old, new)?);
             return rename_label(d, named, old, new).await;
         }
         TypeChange::Rename(new) => {
@@ -139,8 +144,12 @@ pub(super) async fn alter_type(
             claim(d, named.schema, &new, named.oid).await?;
             d.free_name(NameKind::Type, named.schema, &named.name)
                 .await?;
-            named.sql_type = SqlType::Enum(own.renamed(&new));
             named.name = new;
+            if let Ok(own) = as_enum {
+                named.sql_type = SqlType::Enum(own.renamed(&named.name));
+            } else if named.class_oid().is_some() {
+                named.sql_type = super::composite::type_of(&named, named.sql_type.array_oid());
+            }
         }
         TypeChange::SetSchema(schema) => {
             let schema = d.creation_schema(Some(&ident(schema))).await?;
@@ -194,6 +203,7 @@ async fn rename_label(
             changed_views.push(changed);
         }
     }
+    super::domain::rename_label(d, oid, old, new).await?;
     d.put(Descriptor::Type(named))?;
     for mut table in changed_tables {
         // Its checks are to read the new name.
@@ -248,7 +258,7 @@ fn relabel_table(
     // Values as text, in the columns' own types.
     let format = FormatContext::default();
     let value = |text: &mut String, sql_type: &SqlType| {
-        if sql_type.user_type() != renamed.user_type() {
+        if !sql_type.contains(renamed.oid()) {
             return Ok(());
         }
         let mut after = sql_type.clone();

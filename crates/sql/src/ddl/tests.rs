@@ -43,6 +43,14 @@ impl RowExpression for Tiny {
 }
 
 impl Analyser for TinyAnalyser {
+    fn domain_rules(
+        &self,
+        _: &Arc<Catalog>,
+        _: &crate::catalog::descriptor::Column,
+    ) -> Result<Option<crate::query::domains::DomainRules>> {
+        Ok(None)
+    }
+
     fn expression(
         &self,
         _: &Arc<Catalog>,

@@ -202,7 +202,7 @@ pub(super) fn order_of(
 fn plain_column(scalar: &Scalar) -> Option<usize> {
     match scalar {
         Scalar::Column(column) => Some(*column),
-        Scalar::Cast { operand, cast } => {
+        Scalar::Cast { operand, cast } if cast.rules.is_none() => {
             let widens = match (&cast.from, &cast.to) {
                 (SqlType::Int2, SqlType::Int4 | SqlType::Int8) => true,
                 (SqlType::Int4, SqlType::Int8) => true,

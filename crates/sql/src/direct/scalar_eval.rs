@@ -265,6 +265,7 @@ impl Scalar {
 /// A cast; NULL stays NULL. The ones that point statements make often go without the settings.
 pub fn convert(value: Datum, cast: &CastUdf, ctx: &StatementContext) -> Result<Datum> {
     match (&value, &cast.to) {
+        _ if cast.rules.is_some() => cast.convert(&value, ctx),
         (Datum::Null, _) => Ok(value),
         (Datum::Int4(v), SqlType::Int8) => Ok(Datum::Int8(i64::from(*v))),
         (Datum::Int4(_), SqlType::Int4) | (Datum::Int8(_), SqlType::Int8) => Ok(value),

@@ -161,7 +161,7 @@ pub fn each_assignment(
         seen.push(position);
         assign(position, Some(expr).filter(|expr| !is_default(expr)))
     };
-    for assignment in assignments {
+    for assignment in super::fields::as_whole_columns(assignments, table)?.iter() {
         match &assignment.target {
             ast::AssignmentTarget::ColumnName(name) => one(name, &assignment.value)?,
             ast::AssignmentTarget::Tuple(names) => {

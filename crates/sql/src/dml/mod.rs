@@ -17,6 +17,7 @@
 mod change;
 mod constraint_modes;
 mod describe;
+mod fields;
 mod identity;
 mod insert;
 mod locked_parts;

@@ -114,6 +114,7 @@ pub struct Prepared {
     /// By position.
     pub defaults: Vec<ColumnDefault>,
     generated: Vec<(usize, Assigned)>,
+    domains: Vec<(usize, crate::query::domains::DomainRules)>,
     not_null: Vec<usize>,
     checks: Vec<(String, Scalar)>,
     pub indexes: Vec<PreparedIndex>,
@@ -256,6 +257,7 @@ impl Prepared {
         let mut defaults = vec![ColumnDefault::Null; table.columns.len()];
         let mut generated = Vec::new();
         let mut not_null = Vec::new();
+        let mut domains = Vec::new();
         let in_next_key = |position: usize| {
             let mut next = table.indexes.iter().filter(|index| index.becomes_primary);
             next.any(|index| {
@@ -264,6 +266,9 @@ impl Prepared {
             })
         };
         for (position, column) in table.live_columns() {
+            if let Some(rules) = planner.domain_rules(&column.sql_type, column.domain)? {
+                domains.push((position, rules));
+            }
             if column.not_null || in_next_key(position) {
                 not_null.push(position);
             }
@@ -276,7 +281,7 @@ impl Prepared {
                 ));
             } else if let (Some(_), Some(sequence)) = (column.identity, column.owned_sequence) {
                 defaults[position] = ColumnDefault::Sequence(sequence);
-            } else if let Some(text) = &column.default {
+            } else if let Some(text) = planner.catalog.default_of(column) {
                 let expr = parse_expression(text)?;
                 let value = assigned(planner, &expr, column, &empty, &[], &mut declared)?;
                 defaults[position] =
@@ -356,6 +361,7 @@ impl Prepared {
             live,
             defaults,
             generated,
+            domains,
             not_null,
             checks,
             indexes,
@@ -376,6 +382,9 @@ impl Prepared {
     /// Computes generated columns, then looks at NOT NULL and CHECK constraints.
     pub fn complete(&self, row: &mut Row, ctx: &StatementContext) -> Result<()> {
         self.generate(row, ctx)?;
+        for (position, rules) in &self.domains {
+            rules.check(&row[*position], ctx)?;
+        }
         for position in &self.not_null {
             if row[*position].is_null() {
                 return Err(super::violations::not_null(self, *position, row, ctx));

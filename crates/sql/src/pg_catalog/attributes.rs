@@ -10,7 +10,7 @@ use crate::context::StatementContext;
 use types::{Datum, Result, Row, SqlType};
 
 /// Columns of all types have these in common.
-fn type_columns(sql_type: &SqlType) -> [(&'static str, Datum); 6] {
+pub(super) fn type_columns(sql_type: &SqlType) -> [(&'static str, Datum); 6] {
     let len = sql_type.typlen();
     let by_value = matches!(len, 1 | 2 | 4 | 8);
     let align = match len {
@@ -37,6 +37,18 @@ fn type_columns(sql_type: &SqlType) -> [(&'static str, Datum); 6] {
         ("attstorage", character(storage)),
         ("attcollation", oid(collation)),
     ]
+}
+
+/// Where the type of a column is not that of its values.
+fn declared_type(column: &Column) -> Vec<(&'static str, Datum)> {
+    match column.domain {
+        _ if column.dropped => vec![("atttypid", oid(0)), ("attisdropped", bool(true))],
+        Some(used) => vec![
+            ("atttypid", oid(used.type_oid())),
+            ("atttypmod", Datum::Int4(-1)),
+        ],
+        None => Vec::new(),
+    }
 }
 
 pub fn pg_attribute(ctx: &StatementContext) -> Result<Vec<Row>> {
@@ -83,11 +95,8 @@ pub fn pg_attribute(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ("atthasmissing", bool(column.missing.is_some())),
                 ("attidentity", text(identity)),
                 ("attgenerated", text(generated)),
-                ("attisdropped", bool(column.dropped)),
             ];
-            if column.dropped {
-                more.push(("atttypid", oid(0)));
-            }
+            more.extend(declared_type(column));
             add(
                 table.oid,
                 position + 1,
@@ -119,6 +128,18 @@ pub fn pg_attribute(ctx: &StatementContext) -> Result<Vec<Row>> {
     for view in ctx.catalog.plain_views(database) {
         for (at, (name, sql_type)) in view.columns.iter().enumerate() {
             add(view.oid, at + 1, name, sql_type, &[])?;
+        }
+    }
+    for named in ctx.catalog.named_types(database) {
+        let class = named.class_oid().unwrap_or(0);
+        for (column, number) in named.attributes.iter().zip(1..) {
+            add(
+                class,
+                number,
+                &column.name,
+                &column.sql_type,
+                &declared_type(column),
+            )?;
         }
     }
     for sequence in ctx.catalog.sequences(database) {

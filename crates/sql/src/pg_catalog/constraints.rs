@@ -56,6 +56,7 @@ pub fn referenced_index(catalog: &Catalog, key: &ForeignKey) -> ObjectId {
 
 pub fn pg_constraint(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_constraint")?;
+    super::domains::constraints(ctx, &mut out)?;
     for table in ctx.catalog.tables(database(ctx)) {
         let mut add = |constraint: ObjectId,
                        name: &str,

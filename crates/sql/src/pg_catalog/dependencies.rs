@@ -55,6 +55,24 @@ pub fn pg_description(ctx: &StatementContext) -> Result<Vec<Row>> {
     }
     for named in ctx.catalog.named_types(database) {
         add(named.oid, PG_TYPE, 0, &named.comment)?;
+        for (column, number) in named.attributes.iter().zip(1..) {
+            add(
+                named.class_oid().unwrap_or(0),
+                PG_CLASS,
+                number,
+                &column.comment,
+            )?;
+        }
+        if let Some(domain) = &named.domain {
+            for check in &domain.checks {
+                add(
+                    check.oid,
+                    PG_CONSTRAINT,
+                    0,
+                    &domain.check_comments.get(&check.oid).cloned(),
+                )?;
+            }
+        }
     }
     for schema in ctx.catalog.schemas(database) {
         add(schema.oid, PG_NAMESPACE, 0, &schema.comment)?;
@@ -68,6 +86,7 @@ pub fn pg_description(ctx: &StatementContext) -> Result<Vec<Row>> {
 /// constraints on other tables. pg_dump orders what it writes by them.
 pub fn pg_depend(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_depend")?;
+    super::user_types::dependencies(ctx, &mut out)?;
     let database = database(ctx);
     for view in ctx.catalog.views(database) {
         view_dependencies(ctx, view, &mut out)?;

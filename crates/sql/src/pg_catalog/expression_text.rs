@@ -37,7 +37,30 @@ pub fn shown(text: &str, table: Option<&Table>) -> String {
 
 /// The same, if `pretty` with parentheses only where they are needed.
 pub fn shown_as(text: &str, table: Option<&Table>, pretty: bool) -> String {
-    let writer = Writer { table, pretty };
+    written(
+        text,
+        &Writer {
+            table,
+            pretty,
+            value: None,
+        },
+    )
+}
+
+/// The condition of a domain over this base type.
+pub fn shown_of_domain(text: &str, base: &SqlType, pretty: bool) -> String {
+    written(
+        text,
+        &Writer {
+            table: None,
+            pretty,
+            value: Some(base),
+        },
+    )
+}
+
+fn written(text: &str, writer: &Writer<'_>) -> String {
+    let pretty = writer.pretty;
     let part = parse_expression(text).ok();
     let part = part.and_then(|expression| writer.write(&expression));
     match part {
@@ -137,6 +160,7 @@ pub(super) fn type_name(sql_type: &SqlType) -> String {
     match sql_type {
         SqlType::Array(element) => format!("{}[]", type_name(element)),
         SqlType::Enum(own) => type_names::kept_name(own.name(), own.oid()),
+        SqlType::Composite(own) => type_names::kept_name(own.name(), own.oid()),
         SqlType::Char(0) => "bpchar".to_string(),
         other => other.name(),
     }
@@ -144,13 +168,19 @@ pub(super) fn type_name(sql_type: &SqlType) -> String {
 
 struct Writer<'t> {
     table: Option<&'t Table>,
+    /// The type of VALUE, in the check of a domain.
+    value: Option<&'t SqlType>,
     pretty: bool,
 }
 
 impl Writer<'_> {
     /// Of the types that users made, those of the table's columns are known.
     fn type_of(&self, data_type: &DataType) -> Option<SqlType> {
-        let known = self.table.iter().flat_map(|table| table.types());
+        let known = self
+            .table
+            .iter()
+            .flat_map(|table| table.types())
+            .chain(self.value);
         type_names::among(data_type, &known.collect::<Vec<_>>()).ok()
     }
 
@@ -211,6 +241,9 @@ impl Writer<'_> {
         let simple = |text: String, sql_type| Part::new(Kind::Simple, text, Some(sql_type));
         Some(match expression {
             Expr::Nested(inner) => self.write(inner)?,
+            Expr::Identifier(_) if self.value.is_some() => {
+                Part::new(Kind::Simple, "VALUE".into(), self.value.cloned())
+            }
             Expr::Identifier(name) => {
                 let name = fold(name);
                 let column = self.table.and_then(|table| {

@@ -83,23 +83,21 @@ pub fn tables(ctx: &StatementContext) -> Result<Vec<Row>> {
 }
 
 /// What the standard says about a column's type.
-fn type_facts(ctx: &StatementContext, sql_type: &SqlType) -> Vec<(&'static str, Datum)> {
+pub(super) fn type_facts(ctx: &StatementContext, sql_type: &SqlType) -> Vec<(&'static str, Datum)> {
     let number = |value: i32| Datum::Int4(value);
     let mut facts = Vec::new();
+    let named = ctx.catalog.listed_type(&ctx.settings, sql_type.oid());
     let shown = match sql_type {
         SqlType::Array(_) | SqlType::Int2Vector | SqlType::OidVector => "ARRAY".to_string(),
-        SqlType::Enum(_) => "USER-DEFINED".to_string(),
+        _ if named.is_some() => "USER-DEFINED".to_string(),
         other => match other.without_typmod() {
             SqlType::Char(_) => "character".to_string(),
             bare => bare.name(),
         },
     };
     facts.push(("data_type", text(&shown)));
-    let named = sql_type
-        .user_type()
-        .and_then(|oid| ctx.catalog.named_type(oid));
     let schema = match named {
-        Some(named) => schema_name(&ctx.catalog, named.schema),
+        Some((named, _)) => schema_name(&ctx.catalog, named.schema),
         None => "pg_catalog".into(),
     };
     facts.push(("udt_schema", text(&schema)));
@@ -185,6 +183,7 @@ pub fn columns(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ("is_nullable", yes_no(!column.not_null)),
                 ("is_updatable", yes_no(true)),
             ];
+            more.extend(super::domains::column_facts(ctx, column));
             let shown = default_shown(ctx, table, column);
             if column.generated.is_some() {
                 more.push(("is_generated", text("ALWAYS")));

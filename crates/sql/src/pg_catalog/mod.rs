@@ -5,6 +5,7 @@ mod constraints;
 pub mod definitions;
 pub mod deparse;
 mod dependencies;
+pub mod domains;
 pub mod expression_text;
 pub(crate) mod function_names;
 pub(crate) mod grants;
@@ -232,6 +233,13 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
         "check_constraints",
         information_schema::check_constraints,
     ),
+    ("information_schema", "domains", domains::domains),
+    (
+        "information_schema",
+        "domain_constraints",
+        domains::domain_constraints,
+    ),
+    ("information_schema", "attributes", domains::attributes),
     ("information_schema", "views", information_schema::views),
     (
         "information_schema",

@@ -4,6 +4,7 @@ use super::definitions::{RowBuilder, definitions};
 use super::indexes::indexes;
 use super::value::{bool, character, int2, oid, text};
 use crate::catalog::descriptor::*;
+use crate::catalog::row_types::row_type_oid;
 use crate::catalog::{Catalog, table_index_names};
 use crate::context::StatementContext;
 use std::sync::Arc;
@@ -52,6 +53,7 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
     for table in ctx.catalog.tables(database) {
         add(&[
             ("oid", oid(table.oid)),
+            ("reltype", oid(row_type_oid(table.oid))),
             ("relname", text(&table.name)),
             ("relnamespace", oid(table.schema)),
             ("relowner", oid(table.owner)),
@@ -117,6 +119,7 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
     for view in ctx.catalog.plain_views(database) {
         add(&[
             ("oid", oid(view.oid)),
+            ("reltype", oid(row_type_oid(view.oid))),
             ("relname", text(&view.name)),
             ("relnamespace", oid(view.schema)),
             ("relowner", oid(view.owner)),
@@ -138,6 +141,19 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("relpersistence", persistence(ctx, sequence.schema, false)),
             ("relnatts", int2(3)),
         ])?;
+    }
+    for named in ctx.catalog.named_types(database) {
+        if let Some(class) = named.class_oid() {
+            add(&[
+                ("oid", oid(class)),
+                ("reltype", oid(named.oid)),
+                ("relname", text(&named.name)),
+                ("relnamespace", oid(named.schema)),
+                ("relowner", oid(named.owner)),
+                ("relkind", character('c')),
+                ("relnatts", int2(named.attributes.len())),
+            ])?;
+        }
     }
     for definition in definitions() {
         add(&[

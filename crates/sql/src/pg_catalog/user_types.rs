@@ -2,77 +2,129 @@
 
 use super::definitions::{self, RowBuilder};
 use super::relations::database;
+use super::relations::{PG_CLASS, PG_TYPE};
 use super::value::{bool, character, oid, text};
+use crate::catalog::descriptor::NamedType;
 use crate::context::StatementContext;
 use types::{Datum, Result, Row, SqlType};
 
-/// Object ids of the functions behind every enum, and behind every array.
-const ENUM_IN: u32 = 3506;
-const ENUM_OUT: u32 = 3507;
-const ENUM_RECV: u32 = 3532;
-const ENUM_SEND: u32 = 3533;
-const ARRAY_IN: u32 = 750;
-const ARRAY_OUT: u32 = 751;
-const ARRAY_RECV: u32 = 2400;
-const ARRAY_SEND: u32 = 2401;
+/// Object ids of the functions that read, write, receive and send the values of each kind of type.
+const ENUM_FUNCTIONS: [u32; 4] = [3506, 3507, 3532, 3533];
+const ARRAY_FUNCTIONS: [u32; 4] = [750, 751, 2400, 2401];
+const RECORD_FUNCTIONS: [u32; 4] = [2290, 2291, 2402, 2403];
+const DOMAIN_FUNCTIONS: [u32; 4] = [2597, 0, 2598, 0];
 const ARRAY_TYPANALYZE: u32 = 3816;
 const ARRAY_SUBSCRIPT_HANDLER: u32 = 6179;
 
 pub fn pg_type(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_type")?;
-    for named in ctx.catalog.named_types(database(ctx)) {
-        let own = &named.sql_type;
-        let common = [
-            ("typnamespace", oid(named.schema)),
-            ("typowner", oid(named.owner)),
-            ("typisdefined", bool(true)),
-            ("typdelim", character(',')),
-            ("typalign", character('i')),
-            ("typtypmod", Datum::Int4(-1)),
-        ];
-        let mut row = common.to_vec();
+    out.rows = definitions::pg_type(ctx)?;
+    let (catalog, database) = (&ctx.catalog, database(ctx));
+    let relations = catalog
+        .tables(database)
+        .map(|table| table.oid)
+        .chain(catalog.views(database).map(|view| view.oid));
+    let row_types = relations.filter_map(|oid| catalog.relation(oid)?.named_type());
+    for named in catalog.named_types(database).cloned().chain(row_types) {
+        let (own, array) = named.type_oids();
+        let (kind, functions) = match &named.sql_type {
+            _ if named.domain.is_some() => ('d', DOMAIN_FUNCTIONS),
+            SqlType::Enum(_) => ('e', ENUM_FUNCTIONS),
+            SqlType::Composite(_) => ('c', RECORD_FUNCTIONS),
+            _ => ('b', [0; 4]),
+        };
+        let mut row = type_row(&named, &named.sql_type, functions);
         row.extend([
-            ("oid", oid(named.oid)),
+            ("oid", oid(own)),
             ("typname", text(&named.name)),
-            ("typlen", Datum::Int2(own.typlen())),
-            ("typbyval", bool(true)),
-            ("typtype", character('e')),
-            ("typcategory", character(own.category())),
-            ("typarray", oid(own.array_oid())),
-            ("typinput", oid(ENUM_IN)),
-            ("typoutput", oid(ENUM_OUT)),
-            ("typreceive", oid(ENUM_RECV)),
-            ("typsend", oid(ENUM_SEND)),
-            ("typstorage", character('p')),
+            ("typtype", character(kind)),
+            ("typarray", oid(array)),
+            ("typrelid", oid(named.class_oid().unwrap_or(0))),
         ]);
+        row.extend(super::domains::type_columns(ctx, &named));
         out.push(&row)?;
-        let mut row = common.to_vec();
+        let mut row = type_row(
+            &named,
+            &SqlType::array_of(named.sql_type.clone()),
+            ARRAY_FUNCTIONS,
+        );
         row.extend([
-            ("oid", oid(own.array_oid())),
+            ("oid", oid(array)),
             ("typname", text(&named.array_name())),
-            ("typlen", Datum::Int2(-1)),
             ("typtype", character('b')),
-            ("typcategory", character('A')),
             ("typsubscript", oid(ARRAY_SUBSCRIPT_HANDLER)),
-            ("typelem", oid(named.oid)),
-            ("typinput", oid(ARRAY_IN)),
-            ("typoutput", oid(ARRAY_OUT)),
-            ("typreceive", oid(ARRAY_RECV)),
-            ("typsend", oid(ARRAY_SEND)),
+            ("typelem", oid(own)),
             ("typanalyze", oid(ARRAY_TYPANALYZE)),
-            ("typstorage", character('x')),
         ]);
         out.push(&row)?;
     }
-    let mut rows = definitions::pg_type(ctx)?;
-    rows.append(&mut out.rows);
-    Ok(rows)
+    Ok(out.rows)
+}
+
+fn type_row(
+    named: &NamedType,
+    values: &SqlType,
+    functions: [u32; 4],
+) -> Vec<(&'static str, Datum)> {
+    let [_, len, by_value, align, storage, collation] = super::attributes::type_columns(values);
+    let mut row = vec![
+        ("typnamespace", oid(named.schema)),
+        ("typowner", oid(named.owner)),
+        ("typisdefined", bool(true)),
+        ("typdelim", character(',')),
+        ("typtypmod", Datum::Int4(-1)),
+        ("typcategory", character(values.category())),
+        ("typlen", len.1),
+        ("typbyval", by_value.1),
+        ("typalign", align.1),
+        ("typstorage", storage.1),
+        ("typcollation", collation.1),
+    ];
+    row.extend(
+        ["typinput", "typoutput", "typreceive", "typsend"]
+            .into_iter()
+            .zip(functions.map(oid)),
+    );
+    row
+}
+
+/// Rows of `pg_depend` from types to those that they are made of, by which pg_dump orders them.
+pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Result<()> {
+    let mut add = |class, object, on, kind| {
+        out.push(&[
+            ("classid", oid(class)),
+            ("objid", oid(object)),
+            ("refclassid", oid(PG_TYPE)),
+            ("refobjid", oid(on)),
+            ("deptype", character(kind)),
+        ])
+    };
+    for named in ctx.catalog.named_types(database(ctx)) {
+        let (own, array) = named.type_oids();
+        add(PG_TYPE, array, own, 'i')?;
+        let (class, object) = named
+            .class_oid()
+            .map_or((PG_TYPE, own), |relation| (PG_CLASS, relation));
+        if class == PG_CLASS {
+            add(class, object, own, 'i')?;
+        }
+        for part in named.parts() {
+            if ctx
+                .catalog
+                .listed_type(&ctx.settings, part.type_oid())
+                .is_some()
+            {
+                add(class, object, part.type_oid(), 'n')?;
+            }
+        }
+    }
+    Ok(())
 }
 
 pub fn pg_enum(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_enum")?;
     for named in ctx.catalog.named_types(database(ctx)) {
-        let SqlType::Enum(own) = &named.sql_type else {
+        let (SqlType::Enum(own), None) = (&named.sql_type, &named.domain) else {
             continue;
         };
         for (number, label) in own.labels().iter().enumerate() {

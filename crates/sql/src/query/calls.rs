@@ -147,6 +147,12 @@ impl Binder<'_> {
         if super::set_functions::is_set_returning(&call.name) {
             return self.set_returning(&call.name, arguments, site);
         }
+        if let ("pg_typeof", [value]) = (call.name.as_str(), arguments.as_slice())
+            && let Some(domain) = self.domain_of(call.arguments[0], value, site)
+        {
+            let oid = super::binder::literal(&Datum::Oid(domain.type_oid()), &SqlType::Regtype)?;
+            return Ok(Typed::new(oid, SqlType::Regtype));
+        }
         self.has_effects |= matches!(call.name.as_str(), "set_config" | "pg_notify");
         let arguments = match self.advisory(&call.name, arguments)? {
             Ok(locking) => return Ok(locking),

@@ -117,7 +117,7 @@ fn decimal_branch(branch: &Expr) -> Option<Option<Typed>> {
             }
         }
         Expr::ScalarFunction(call) => {
-            let cast = CastUdf::of(&call.func)?;
+            let cast = CastUdf::of(&call.func).filter(|cast| cast.rules.is_none())?;
             numeric_shape(&cast.from)?;
             let [argument] = call.args.as_slice() else {
                 return None;

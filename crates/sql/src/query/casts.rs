@@ -5,6 +5,7 @@
 //! [`CastUdf`], whose rows are converted one by one with PostgreSQL's rules.
 
 use super::coerce::{CastContext, numeric_shape};
+use super::domains::DomainRules;
 use super::errors::external;
 use super::statement::Statement;
 use crate::arrow_bridge::{
@@ -48,13 +49,18 @@ pub struct CastUdf {
     pub to: SqlType,
     /// Written by the user: `varchar(n)` cuts instead of failing.
     pub explicit: bool,
+    /// What the value must meet, NULL too.
+    pub rules: Option<Arc<DomainRules>>,
     name: String,
     signature: Signature,
 }
 
 impl PartialEq for CastUdf {
     fn eq(&self, other: &Self) -> bool {
-        self.from == other.from && self.to == other.to && self.explicit == other.explicit
+        self.from == other.from
+            && self.to == other.to
+            && self.explicit == other.explicit
+            && self.name == other.name
     }
 }
 
@@ -163,7 +169,17 @@ impl CastUdf {
             from,
             to,
             explicit,
+            rules: None,
             signature: Signature::any(1, volatility),
+        }
+    }
+
+    /// A conversion that changes nothing, and checks the constraints of a domain.
+    pub fn checking(ty: SqlType, rules: Arc<DomainRules>) -> Self {
+        CastUdf {
+            name: format!("check of {}", rules.name()),
+            rules: Some(rules),
+            ..CastUdf::new(ty.clone(), ty, false)
         }
     }
 
@@ -178,6 +194,9 @@ impl CastUdf {
 
     /// Converts one value; what the direct road calls.
     pub fn convert(&self, value: &Datum, context: &StatementContext) -> Result<Datum> {
+        if let Some(rules) = &self.rules {
+            return rules.check(value, context).map(|()| value.clone());
+        }
         let format = format_context(&context.settings);
         cast_datum(value, &self.from, &self.to, self.explicit, &format, context)
     }
@@ -233,7 +252,9 @@ impl ScalarUDFImpl for CastUdf {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        if args.args.iter().all(super::functions::is_all_null) {
+        // While it plans, DataFusion probes with NULLs outside any statement.
+        let checks = self.rules.is_some() && Statement::of(&args.config_options).is_ok();
+        if args.args.iter().all(super::functions::is_all_null) && !checks {
             return Ok(ColumnarValue::Scalar(crate::arrow_bridge::null_scalar(
                 &self.to,
             )));
@@ -241,6 +262,9 @@ impl ScalarUDFImpl for CastUdf {
         let context = Statement::of(&args.config_options)?;
         let format = format_context(&context.settings);
         let cast = |value: &Datum| {
+            if checks {
+                return self.convert(value, context).map_err(external);
+            }
             cast_datum(value, &self.from, &self.to, self.explicit, &format, context)
                 .map_err(external)
         };

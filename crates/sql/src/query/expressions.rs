@@ -158,7 +158,8 @@ impl Binder<'_> {
                     return self.cut_cast(&value, &cut, site);
                 }
                 let ty = self.planner.sql_type(&typed.data_type)?;
-                self.coerce(unknown_text(text), &ty, true)
+                let value = self.coerce(unknown_text(text), &ty, true)?;
+                self.constrained(value, &typed.data_type)
             }
             E::Interval(interval) => self.interval(interval, site),
             E::Cast {
@@ -172,7 +173,8 @@ impl Binder<'_> {
                     return self.cut_cast(expr, &cut, site);
                 }
                 let ty = self.planner.sql_type(data_type)?;
-                self.cast(expr, &ty, site)
+                let value = self.cast(expr, &ty, site)?;
+                self.constrained(value, data_type)
             }
             E::BinaryOp { left, op, right } => self.binary(left, op, right, site),
             E::UnaryOp { op, expr } => self.unary(op, expr, site),

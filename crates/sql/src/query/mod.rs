@@ -50,6 +50,7 @@ pub mod columns;
 pub mod common_rows;
 pub(crate) mod comparisons;
 pub(crate) mod decode;
+pub mod domains;
 mod enum_lists;
 pub(crate) mod equality;
 pub mod errors;

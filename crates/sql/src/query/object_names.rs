@@ -89,6 +89,11 @@ pub fn parse(
                 catalog
                     .resolve(database, &settings.search_path, schema, name)
                     .map(|relation| relation.oid())
+                    .or_else(|| {
+                        catalog
+                            .resolve_type(database, &settings.search_path, schema, name)?
+                            .class_oid()
+                    })
             });
             stored
                 .or_else(virtual_oid)
@@ -97,7 +102,7 @@ pub fn parse(
         SqlType::Regtype => match type_names::type_oid(text) {
             Some(oid) => oid,
             // With the parser's own words.
-            None => super::type_names::from_text(text, catalog, settings)?.oid(),
+            None => super::type_names::oid_from_text(text, catalog, settings)?,
         },
         SqlType::Regnamespace => match name {
             "pg_catalog" => crate::catalog::descriptor::PG_CATALOG_OID,
@@ -123,13 +128,10 @@ pub fn show(oid: u32, from: &SqlType, catalog: &Catalog, settings: &ExprSettings
     }
     let name = match from {
         SqlType::Regclass => relation_name(oid, catalog, settings),
-        SqlType::Regtype => SqlType::from_oid(oid)
-            .map(|t| t.bare_name())
-            .or_else(|| type_names::shown(oid))
-            .or_else(|| {
-                let found = catalog.sql_type(oid, -1)?;
-                Some(catalog.shown_type(&settings.search_path, &found))
-            }),
+        SqlType::Regtype => catalog
+            .listed_type_name(settings, oid)
+            .or_else(|| Some(SqlType::from_oid(oid)?.bare_name()))
+            .or_else(|| type_names::shown(oid)),
         SqlType::Regnamespace => match oid {
             crate::catalog::descriptor::PG_CATALOG_OID => Some("pg_catalog".into()),
             crate::catalog::descriptor::INFORMATION_SCHEMA_OID => Some("information_schema".into()),
@@ -146,6 +148,9 @@ pub fn show(oid: u32, from: &SqlType, catalog: &Catalog, settings: &ExprSettings
 /// The relation's name, with its schema if the search path does not find it.
 fn relation_name(oid: u32, catalog: &Catalog, settings: &ExprSettings) -> Option<String> {
     use crate::catalog::Relation;
+    if let Some(named) = catalog.composite_of_class(oid) {
+        return Some(catalog.type_name(&settings.search_path, named));
+    }
     let Some(relation) = catalog.relation(oid) else {
         let tables = crate::pg_catalog::virtual_tables();
         let table = tables.by_oid(oid)?;

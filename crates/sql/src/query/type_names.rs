@@ -6,6 +6,7 @@
 
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
+use crate::catalog::domains::DomainUse;
 use crate::context::ExprSettings;
 use crate::pg_catalog::names::split_qualified;
 use sqlparser::ast;
@@ -33,6 +34,48 @@ pub fn in_catalog(
         Some(oid) => Some(catalog.any_type(oid)?.sql_type.clone()),
         None => catalog.resolve_sql_type(database, search_path, schema, name),
     })
+}
+
+/// The domain that a statement names as a type, or as that of an array's elements.
+pub fn domain(
+    data_type: &ast::DataType,
+    catalog: &Catalog,
+    database: ObjectId,
+    search_path: &[String],
+) -> Result<Option<DomainUse>> {
+    use ast::{ArrayElemTypeDef as E, DataType as D};
+    let (name, array) = match data_type {
+        D::Array(E::SquareBracket(inner, _) | E::AngleBracket(inner) | E::Parenthesis(inner)) => {
+            (&**inner, true)
+        }
+        other => (other, false),
+    };
+    if !matches!(name, D::Custom(..) | D::Array(_)) {
+        return Ok(None);
+    }
+    let found = std::cell::RefCell::new(None);
+    sql_type_with(name, &|schema, name| {
+        let by_name = |name: &str| catalog.resolve_type(database, search_path, schema, name);
+        let own = kept_id(name).map_or_else(|| by_name(name), |oid| catalog.any_type(oid));
+        let (named, array) = match own {
+            Some(own) => (own, array),
+            None => (by_name(name.strip_prefix('_')?)?, true),
+        };
+        found.replace(Some((named.clone(), array)));
+        Some(named.sql_type.clone())
+    })?;
+    match found
+        .into_inner()
+        .filter(|(named, _)| named.domain.is_some())
+    {
+        Some((named, true)) if named.sql_type.is_array() => {
+            Err(Error::unsupported("an array of a domain over an array"))
+        }
+        found => Ok(found.map(|(named, array)| DomainUse {
+            oid: named.oid,
+            array,
+        })),
+    }
 }
 
 /// The SQL type that a definition's text names, if it is built in or one of these.
@@ -120,11 +163,20 @@ fn sql_type_with(data_type: &ast::DataType, find: Find<'_>) -> Result<SqlType> {
     })
 }
 
-/// The type of this name as it is written in a string: `mood`, `public."Mood"[]`, `int`.
+/// The type of the values of the type of this name, as it is written in a string.
 pub fn from_text(text: &str, catalog: &Catalog, settings: &ExprSettings) -> Result<SqlType> {
+    SqlType::parse(text).or_else(|missing| {
+        catalog
+            .sql_type(oid_from_text(text, catalog, settings)?, -1)
+            .ok_or(missing)
+    })
+}
+
+/// The object id of the type of this name as it is written in a string: `mood`, `public."Mood"[]`, `int`.
+pub fn oid_from_text(text: &str, catalog: &Catalog, settings: &ExprSettings) -> Result<u32> {
     let missing = match SqlType::parse(text) {
         Err(missing) if missing.state == SqlState::UNDEFINED_OBJECT => missing,
-        known => return known,
+        known => return Ok(known?.oid()),
     };
     let text = text.trim();
     let (name, is_array) = match text.strip_suffix("[]") {
@@ -134,15 +186,16 @@ pub fn from_text(text: &str, catalog: &Catalog, settings: &ExprSettings) -> Resu
     let Ok((schema, name)) = split_qualified(name) else {
         return Err(missing);
     };
-    let database = catalog.database_by_name(&settings.database);
-    let found = database.and_then(|database| {
-        let path = &settings.search_path;
-        catalog.resolve_sql_type(database.oid, path, schema.as_deref(), &name)
-    });
-    match found {
-        Some(element) if is_array => Ok(SqlType::array_of(element)),
-        found => found.ok_or(missing),
-    }
+    let find = |name: &str| {
+        let database = catalog.database_by_name(&settings.database)?.oid;
+        let found =
+            catalog.resolve_type(database, &settings.search_path, schema.as_deref(), name)?;
+        Some(found.type_oids())
+    };
+    let found = find(&name).map(|(own, array)| if is_array { array } else { own });
+    found
+        .or_else(|| Some(find(name.strip_prefix('_')?)?.1))
+        .ok_or(missing)
 }
 
 /// A column's name after the type to which its value is cast.

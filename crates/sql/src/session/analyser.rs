@@ -165,6 +165,15 @@ impl Analyser for SessionAnalyser {
         planner.columns_read(&from, Some(condition), &[], Noting::Named, &[])
     }
 
+    fn domain_rules(
+        &self,
+        catalog: &Arc<Catalog>,
+        column: &crate::catalog::descriptor::Column,
+    ) -> Result<Option<crate::query::domains::DomainRules>> {
+        self.planner(catalog)
+            .domain_rules(&column.sql_type, column.domain)
+    }
+
     fn query(&self, catalog: &Arc<Catalog>, query: &ast::Query) -> Result<Vec<ResultColumn>> {
         Ok(self.planner(catalog).query(query, &[])?.columns.to_vec())
     }

@@ -31,6 +31,7 @@ impl Parser<'_> {
             K::Policy => Self::alter_policy,
             K::Database => Self::alter_database,
             K::Type => Self::alter_type,
+            K::Domain => Self::alter_domain,
             _ => return Err(foreign::refuse(self, foreign::ALTER)),
         };
         self.next();

@@ -16,6 +16,11 @@ use types::{Error, Result};
 impl Parser<'_> {
     pub(super) fn column_definition(&mut self) -> Result<ColumnDef> {
         let name = self.column_id()?;
+        self.column_named(name)
+    }
+
+    /// After the name.
+    pub(super) fn column_named(&mut self, name: sqlparser::ast::Ident) -> Result<ColumnDef> {
         let data_type = self.data_type()?;
         if self.eat(K::Storage) || self.eat(K::Compression) {
             // How values lie on disk is the same for all columns.

@@ -27,6 +27,7 @@ impl Parser<'_> {
             K::Sequence => ObjectType::Sequence,
             K::Schema => ObjectType::Schema,
             K::Type => ObjectType::Type,
+            K::Domain => return self.drop_domain(),
             K::Database => ObjectType::Database,
             K::Role | K::Group => ObjectType::Role,
             K::Owned => return self.drop_owned(),

@@ -1,6 +1,8 @@
 //! Definitions that `sqlparser`'s tree cannot say.
 
-use sqlparser::ast::{CommentObject, DataType, Ident, ObjectName, SequenceOptions};
+use sqlparser::ast::{
+    ColumnDef, CommentObject, DataType, Expr, Ident, ObjectName, SequenceOptions,
+};
 use types::enumeration::LabelPlace;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -30,6 +32,24 @@ pub enum ExtraStatement {
     AlterType {
         name: ObjectName,
         change: TypeChange,
+    },
+    CreateComposite {
+        name: ObjectName,
+        attributes: Vec<ColumnDef>,
+    },
+    /// The domain is defined as a column called `value`.
+    CreateDomain {
+        name: ObjectName,
+        value: ColumnDef,
+    },
+    AlterDomain {
+        name: ObjectName,
+        change: DomainChange,
+    },
+    DropDomain {
+        names: Vec<ObjectName>,
+        if_exists: bool,
+        cascade: bool,
     },
     Comment {
         kind: CommentObject,
@@ -79,6 +99,44 @@ pub enum TypeChange {
     Rename(Ident),
     SetSchema(Ident),
     SetOwner(Ident),
+    Attributes(Vec<AttributeChange>),
+}
+
+/// What ALTER TYPE asks of a composite type.
+#[derive(Clone, Debug, PartialEq)]
+pub enum AttributeChange {
+    Add(ColumnDef),
+    Drop { name: Ident, if_exists: bool },
+    SetType(ColumnDef),
+    Rename { old: Ident, new: Ident },
+}
+
+/// What ALTER DOMAIN asks for.
+#[derive(Clone, Debug, PartialEq)]
+pub enum DomainChange {
+    Default(Option<Box<Expr>>),
+    NotNull(bool),
+    AddCheck {
+        name: Option<Ident>,
+        condition: Box<Expr>,
+        not_valid: bool,
+    },
+    DropConstraint {
+        name: Ident,
+        if_exists: bool,
+    },
+    RenameConstraint {
+        old: Ident,
+        new: Ident,
+    },
+    ValidateConstraint(Ident),
+    /// COMMENT ON CONSTRAINT … ON DOMAIN.
+    Comment {
+        constraint: Ident,
+        comment: Option<String>,
+    },
+    /// What any type can have changed.
+    Type(TypeChange),
 }
 
 #[derive(Clone, Debug, PartialEq)]

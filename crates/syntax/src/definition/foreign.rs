@@ -22,7 +22,6 @@ const KINDS: &[(&str, Verbs)] = &[
     ("constraint trigger", REPLACE | CREATE),
     ("conversion", CREATE | ALTER | DROP | COMMENT),
     ("default conversion", CREATE),
-    ("domain", CREATE | ALTER | DROP | COMMENT),
     ("event trigger", CREATE | ALTER | DROP | COMMENT),
     ("extension", ALTER),
     ("foreign data wrapper", CREATE | ALTER | DROP | COMMENT),

@@ -8,6 +8,7 @@ mod alter;
 mod alter_table;
 mod column;
 mod constraint;
+mod domain;
 mod drop;
 mod extra;
 mod foreign;
@@ -23,7 +24,9 @@ mod table_change;
 mod user_type;
 mod view;
 
-pub use extra::{AlterSequence, ExtraStatement, RoleChange, TypeChange};
+pub use extra::{
+    AlterSequence, AttributeChange, DomainChange, ExtraStatement, RoleChange, TypeChange,
+};
 pub use table::LikeClause;
 pub(crate) use table::select_into;
 pub use table_change::{ColumnChange, TableChange};
@@ -96,6 +99,7 @@ impl Parser<'_> {
                 self.next();
                 self.create_extension()
             }
+            K::Domain => self.create_domain(),
             K::Type => {
                 self.next();
                 self.create_type()
@@ -184,8 +188,8 @@ impl Parser<'_> {
         if self.eat(K::Constraint) {
             let constraint = self.column_id()?;
             self.expect(K::On)?;
-            if self.at(K::Domain) {
-                return Err(Error::unsupported("COMMENT ON CONSTRAINT … ON DOMAIN"));
+            if self.at(K::Domain) && !self.is(1, K::Is) && !self.is(1, Symbol::Dot) {
+                return self.comment_on_domain_constraint(constraint);
             }
             let table = self.any_name()?;
             return Ok(define_extra(ExtraStatement::CommentOnConstraint {
@@ -209,6 +213,7 @@ impl Parser<'_> {
             TokenKind::Keyword(K::Role) => CommentObject::Role,
             TokenKind::Keyword(K::Extension) => CommentObject::Extension,
             TokenKind::Keyword(K::Type) => CommentObject::Type,
+            TokenKind::Keyword(K::Domain) => CommentObject::Domain,
             _ => return Err(foreign::refuse(self, foreign::COMMENT)),
         };
         self.next();

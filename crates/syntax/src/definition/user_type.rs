@@ -1,5 +1,6 @@
-//! CREATE TYPE and ALTER TYPE: enum types.
+//! CREATE TYPE and ALTER TYPE: enum and composite types.
 
+use super::AttributeChange;
 use super::{ExtraStatement, TypeChange, define, define_extra};
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
@@ -13,9 +14,24 @@ impl Parser<'_> {
     /// After CREATE TYPE.
     pub(super) fn create_type(&mut self) -> Result<Statement> {
         let name = self.any_name()?;
-        if !self.eat_all(&[K::As, K::Enum]) {
-            return Err(Error::unsupported("CREATE TYPE of anything but an enum"));
+        if !self.eat(K::As) {
+            return Err(Error::unsupported("CREATE TYPE of a base type"));
         }
+        if self.at(K::Range) {
+            return Err(Error::unsupported("CREATE TYPE AS RANGE"));
+        }
+        if self.eat(Symbol::LeftParen) {
+            let attributes = match self.at(Symbol::RightParen) {
+                true => Vec::new(),
+                false => self.list(Self::attribute)?,
+            };
+            self.expect(Symbol::RightParen)?;
+            return Ok(define_extra(ExtraStatement::CreateComposite {
+                name,
+                attributes,
+            }));
+        }
+        self.expect(K::Enum)?;
         let mut labels = Vec::new();
         self.expect(Symbol::LeftParen)?;
         if !self.at(Symbol::RightParen) {
@@ -53,17 +69,71 @@ impl Parser<'_> {
                 old,
                 new: self.string()?,
             }
-        } else if self.eat_all(&[K::Rename, K::To]) {
-            TypeChange::Rename(self.column_id()?)
-        } else if self.eat_all(&[K::Set, K::Schema]) {
-            TypeChange::SetSchema(self.column_id()?)
-        } else if self.eat_all(&[K::Owner, K::To]) {
-            TypeChange::SetOwner(self.role()?)
-        } else if self.at_any(&[K::Add, K::Drop, K::Alter, K::Set, K::Rename]) {
-            return Err(Error::unsupported("this form of ALTER TYPE"));
+        } else if self.is(1, K::Attribute) {
+            TypeChange::Attributes(self.list(Self::attribute_change)?)
         } else {
-            return Err(self.unexpected());
+            self.change_of_any_type()?
         };
         Ok(define_extra(ExtraStatement::AlterType { name, change }))
+    }
+
+    pub(super) fn change_of_any_type(&mut self) -> Result<TypeChange> {
+        if self.eat_all(&[K::Rename, K::To]) {
+            Ok(TypeChange::Rename(self.column_id()?))
+        } else if self.eat_all(&[K::Set, K::Schema]) {
+            Ok(TypeChange::SetSchema(self.column_id()?))
+        } else if self.eat_all(&[K::Owner, K::To]) {
+            Ok(TypeChange::SetOwner(self.role()?))
+        } else if self.at_any(&[K::Set, K::Drop]) {
+            Err(Error::unsupported("this form of ALTER TYPE"))
+        } else {
+            Err(self.unexpected())
+        }
+    }
+
+    fn attribute(&mut self) -> Result<ast::ColumnDef> {
+        let name = self.column_id()?;
+        self.attribute_named(name)
+    }
+
+    fn attribute_named(&mut self, name: Ident) -> Result<ast::ColumnDef> {
+        let data_type = self.data_type()?;
+        let mut options = Vec::new();
+        if self.eat(K::Collate) {
+            let option = ast::ColumnOption::Collation(self.any_name()?);
+            options.push(ast::ColumnOptionDef { name: None, option });
+        }
+        Ok(ast::ColumnDef {
+            name,
+            data_type,
+            options,
+        })
+    }
+
+    fn attribute_change(&mut self) -> Result<AttributeChange> {
+        let change = if self.eat_all(&[K::Add, K::Attribute]) {
+            AttributeChange::Add(self.attribute()?)
+        } else if self.eat_all(&[K::Drop, K::Attribute]) {
+            AttributeChange::Drop {
+                if_exists: self.if_exists(),
+                name: self.column_id()?,
+            }
+        } else if self.eat_all(&[K::Rename, K::Attribute]) {
+            let old = self.column_id()?;
+            self.expect(K::To)?;
+            AttributeChange::Rename {
+                old,
+                new: self.column_id()?,
+            }
+        } else {
+            self.expect_all(&[K::Alter, K::Attribute])?;
+            let name = self.column_id()?;
+            self.eat_all(&[K::Set, K::Data]);
+            self.expect(K::Type)?;
+            AttributeChange::SetType(self.attribute_named(name)?)
+        };
+        // It is about typed tables, of which there are none.
+        self.drop_behavior();
+        Ok(change)
     }
 }

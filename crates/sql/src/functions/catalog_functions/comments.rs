@@ -40,7 +40,10 @@ pub(super) fn comments(to: &mut Register<'_>) {
                 column.and_then(|column| column.comment.clone())
             }
             Some(Relation::View(view)) => view.column_comments.get(&position).cloned(),
-            _ => None,
+            _ => ctx
+                .catalog
+                .composite_of_class(relation)
+                .and_then(|named| named.attributes.get(position)?.comment.clone()),
         };
         Ok(optional_text(comment.as_deref()))
     });
@@ -63,11 +66,8 @@ fn describe_object(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
             let schema = ctx.catalog.schema(oid);
             schema.map(|schema| format!("schema {}", quote_ident(&schema.name)))
         }
-        PG_TYPE => Some(match ctx.catalog.sql_type(oid, -1) {
-            Some(own) if own.user_type().is_some() => {
-                let path = &ctx.settings.search_path;
-                format!("type {}", ctx.catalog.shown_type(path, &own))
-            }
+        PG_TYPE => Some(match ctx.catalog.listed_type_name(&ctx.settings, oid) {
+            Some(name) => format!("type {name}"),
             _ => format!("type {}", format_type(oid, Some(-1))),
         }),
         PG_CLASS => match (relation_place(ctx, oid), ctx.catalog.relation(oid)) {
@@ -110,7 +110,10 @@ fn comment_of(ctx: &StatementContext, oid: u32, class: u32) -> Datum {
         PG_NAMESPACE => catalog.schema(oid).and_then(|s| s.comment.as_deref()),
         PG_CONSTRAINT => {
             let table = deparse::table_of_constraint(catalog, database(ctx), oid);
-            table.and_then(|table| table.part_comments.get(&oid).map(String::as_str))
+            let comments = table
+                .map(|table| &table.part_comments)
+                .or_else(|| Some(&catalog.domain_check(oid)?.0.domain.as_ref()?.check_comments));
+            comments.and_then(|comments| comments.get(&oid).map(String::as_str))
         }
         PG_TYPE => catalog.named_type(oid).and_then(|t| t.comment.as_deref()),
         PG_DATABASE => catalog.database(oid).and_then(|d| d.comment.as_deref()),

@@ -13,10 +13,8 @@ pub(super) fn definitions(to: &mut Register<'_>) {
             Some(Datum::Int4(modifier)) => Some(*modifier),
             _ => None,
         };
-        let own = ctx.catalog.sql_type(*oid, -1);
-        if let Some(own) = own.filter(|own| own.user_type().is_some()) {
-            let path = &ctx.settings.search_path;
-            return Ok(text(&ctx.catalog.shown_type(path, &own)));
+        if let Some(name) = ctx.catalog.listed_type_name(&ctx.settings, *oid) {
+            return Ok(text(&name));
         }
         Ok(text(&format_type(*oid, modifier)))
     });
@@ -114,6 +112,7 @@ fn constraint_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum
     let pretty = is_pretty(args);
     let shown = deparse::table_of_constraint(&ctx.catalog, database(ctx), oid)
         .and_then(|t| deparse::constraint_definition(&ctx.catalog, &ctx.settings, t, oid, pretty))
+        .or_else(|| crate::pg_catalog::domains::check_definition(ctx, oid, pretty))
         .map(|shown| with_types(ctx, &shown));
     Ok(optional_text(shown.as_deref()))
 }

@@ -19,8 +19,8 @@ pub(super) fn lookups(to: &mut Register<'_>) {
     to.add("to_regtype", &[Text], SqlType::Regtype, |ctx, args| {
         let name = text_at(args, 0)?;
         let found = crate::pg_catalog::type_names::type_oid(name).or_else(|| {
-            let own = crate::query::type_names::from_text(name, &ctx.catalog, &ctx.settings);
-            own.ok().map(|own| own.oid())
+            let own = crate::query::type_names::oid_from_text(name, &ctx.catalog, &ctx.settings);
+            own.ok()
         });
         Ok(found.map_or(Datum::Null, Datum::Oid))
     });

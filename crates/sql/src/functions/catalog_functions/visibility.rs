@@ -9,18 +9,18 @@ pub(super) fn visibility(to: &mut Register<'_>) {
     });
     to.add("pg_type_is_visible", &[Oid], Bool, |ctx, args| {
         let oid = oid_at(args, 0)?;
-        let found = ctx.catalog.sql_type(oid, -1);
-        let named = found.and_then(|found| ctx.catalog.named_type(found.user_type()?));
-        Ok(Datum::Bool(match named {
-            Some(named) => {
-                let path = search_path(ctx);
-                let first = ctx
-                    .catalog
-                    .resolve_type(named.database, &path, None, &named.name);
-                first.is_some_and(|first| first.oid == named.oid)
-            }
-            None => SqlType::from_oid(oid).is_some(),
-        }))
+        Ok(Datum::Bool(
+            match ctx.catalog.listed_type(&ctx.settings, oid) {
+                Some((named, _)) => {
+                    let path = search_path(ctx);
+                    let first = ctx
+                        .catalog
+                        .resolve_type(named.database, &path, None, &named.name);
+                    first.is_some_and(|first| first.oid == named.oid)
+                }
+                None => SqlType::from_oid(oid).is_some(),
+            },
+        ))
     });
     // What these are about is all in pg_catalog.
     for name in [
@@ -49,6 +49,14 @@ fn relation_is_visible(ctx: &StatementContext, oid: u32) -> Result<Datum> {
                 .iter()
                 .any(|s| s == built_in.schema);
         return Ok(Datum::Bool(visible));
+    }
+    if let Some(named) = ctx.catalog.composite_of_class(oid) {
+        let first = ctx
+            .catalog
+            .resolve_type(named.database, &search_path(ctx), None, &named.name);
+        return Ok(Datum::Bool(
+            first.is_some_and(|first| first.oid == named.oid),
+        ));
     }
     let Some((database, _, name)) = relation_place(ctx, oid) else {
         return Ok(Datum::Null);

@@ -1,0 +1,365 @@
+//! CREATE, ALTER and DROP DOMAIN. [`crate::catalog::domains`] says what a domain is here.
+//!
+//! A change locks the tables that hold values of the domain. A new constraint is checked on their rows within the transaction.
+
+use super::composite::{check_size, lock_columns_of, part};
+use super::constraints::parse_expression;
+use super::create_table::default_text;
+use super::definition_types::{bound_expression, with_label};
+use super::names::{ident, make_object_name};
+use super::rows::Rows;
+use super::{DdlContext, named_type};
+use crate::catalog::Catalog;
+use crate::catalog::descriptor::{Check, Column, Descriptor, NamedType, ObjectId, Table};
+use crate::catalog::domains::{Domain, DomainUse};
+use crate::query::domains::DomainRules;
+use crate::query::type_names::mentions;
+use crate::waiting::settled;
+use sqlparser::ast::{ColumnDef, ColumnOption, Expr, Ident, ObjectName};
+use std::sync::Arc;
+use syntax::DomainChange;
+use types::{Error, Result, SqlState};
+
+/// A domain that is being defined or changed.
+struct Draft {
+    named: NamedType,
+    domain: Domain,
+}
+
+pub(super) async fn create(
+    d: &mut DdlContext<'_>,
+    name: &ObjectName,
+    definition: &ColumnDef,
+) -> Result<&'static str> {
+    let mut named = named_type::begin(d, name).await?;
+    let value = part(d, &named, definition).await?;
+    let domain = Domain {
+        over: value.domain,
+        default: d.catalog.default_of(&value).cloned(),
+        ..Domain::default()
+    };
+    named.sql_type = value.sql_type;
+    let (mut draft, mut null) = (Draft { named, domain }, false);
+    for option in &definition.options {
+        let impossible = |what| Err(Error::syntax(format!("{what} not possible for domains")));
+        match &option.option {
+            ColumnOption::NotNull => draft.domain.not_null = true,
+            ColumnOption::Null => null = true,
+            ColumnOption::Default(value) => draft.set_default(d, value)?,
+            ColumnOption::Check(check) => {
+                let check = draft
+                    .new_check(d, option.name.as_ref(), &check.expr)
+                    .await?;
+                draft.domain.checks.push(check);
+            }
+            ColumnOption::Collation(_) => {}
+            ColumnOption::Unique(_) => return impossible("unique constraints"),
+            ColumnOption::PrimaryKey(_) => return impossible("primary key constraints"),
+            ColumnOption::ForeignKey(_) => return impossible("foreign key constraints"),
+            _ => return impossible("generation"),
+        }
+    }
+    if null && draft.domain.not_null {
+        return Err(Error::syntax("conflicting NULL/NOT NULL constraints"));
+    }
+    draft.put(d)?;
+    Ok("CREATE DOMAIN")
+}
+
+pub(super) async fn alter(
+    d: &mut DdlContext<'_>,
+    name: &ObjectName,
+    change: &DomainChange,
+) -> Result<&'static str> {
+    let named = named_type::require(d, name)?;
+    d.must_own(named.owner, "type", &named.name)?;
+    let mut draft = Draft::of(&*d.lock_type(named.oid).await?)?;
+    // What stored values have to meet now.
+    let mut new = Domain::default();
+    match change {
+        DomainChange::Type(change) => {
+            named_type::alter_type(d, name, change).await?;
+            return Ok("ALTER DOMAIN");
+        }
+        DomainChange::Comment {
+            constraint,
+            comment,
+        } => {
+            let oid = draft.check(constraint)?.oid;
+            draft.domain.check_comments.remove(&oid);
+            draft
+                .domain
+                .check_comments
+                .extend(comment.clone().map(|text| (oid, text)));
+            return draft.put(d).map(|()| "COMMENT");
+        }
+        DomainChange::Default(Some(value)) => draft.set_default(d, value)?,
+        DomainChange::Default(None) => draft.domain.default = None,
+        DomainChange::NotNull(not_null) => {
+            (draft.domain.not_null, new.not_null) = (*not_null, *not_null)
+        }
+        DomainChange::AddCheck {
+            name,
+            condition,
+            not_valid,
+        } => {
+            let mut check = draft.new_check(d, name.as_ref(), condition).await?;
+            check.not_valid = *not_valid;
+            new.checks.extend((!not_valid).then(|| check.clone()));
+            draft.domain.checks.push(check);
+        }
+        DomainChange::ValidateConstraint(name) => {
+            let check = draft.check(name)?;
+            check.not_valid = false;
+            new.checks.push(check.clone());
+        }
+        DomainChange::RenameConstraint { old, new } => {
+            draft.check(old)?.name = draft.free_name(ident(new))?
+        }
+        DomainChange::DropConstraint { name, if_exists } => {
+            match draft.check(name).map(|check| check.oid) {
+                Ok(oid) => draft.domain.checks.retain(|check| check.oid != oid),
+                Err(missing) if *if_exists => d.notice(format!("{}, skipping", missing.message)),
+                Err(missing) => return Err(missing),
+            }
+        }
+    }
+    let columns = lock_columns_of(d, named.oid).await?;
+    let only_new = with_domain(d, &draft.named, new.clone());
+    draft.put(d)?;
+    if new != Domain::default() {
+        for (table, at) in columns {
+            let rules = d.analyser.domain_rules(&only_new, &table.columns[at])?;
+            check_rows(d, &table, at, rules)
+                .await
+                .map_err(|error| of_stored_value(error, &table, at))?;
+        }
+    }
+    Ok("ALTER DOMAIN")
+}
+
+pub(super) async fn drop(
+    d: &mut DdlContext<'_>,
+    if_exists: bool,
+    names: &[ObjectName],
+    cascade: bool,
+) -> Result<&'static str> {
+    for name in names {
+        if let Ok(named) = named_type::require(d, name) {
+            Draft::of(&named)?;
+        }
+    }
+    super::drop_type::drop_types(d, if_exists, names, cascade).await?;
+    Ok("DROP DOMAIN")
+}
+
+/// Checks the values of a locked table's column that has just got its type.
+pub(super) async fn check_column(d: &mut DdlContext<'_>, table: ObjectId, at: usize) -> Result<()> {
+    let Some(table) = d.catalog.table(table).cloned() else {
+        return Ok(());
+    };
+    let rules = d.analyser.domain_rules(d.catalog, &table.columns[at])?;
+    check_rows(d, &table, at, rules).await
+}
+
+async fn check_rows(
+    d: &mut DdlContext<'_>,
+    table: &Arc<Table>,
+    at: usize,
+    rules: Option<DomainRules>,
+) -> Result<()> {
+    let Some(rules) = rules else {
+        return Ok(());
+    };
+    let (mut rows, ctx) = (Rows::open(d, table).await?, d.row_context());
+    loop {
+        let page = rows.next(d.statement).await?;
+        if page.is_empty() {
+            return Ok(());
+        }
+        for (_, row) in &page {
+            d.statement.pace().await?;
+            settled(&ctx, |ctx| rules.check(&row[at], ctx)).await?;
+        }
+    }
+}
+
+fn of_stored_value(error: Error, table: &Table, at: usize) -> Error {
+    let what = match error.state {
+        SqlState::NOT_NULL_VIOLATION => "null values",
+        SqlState::CHECK_VIOLATION => "values that violate the new constraint",
+        _ => return error,
+    };
+    let (table, column) = (&table.name, &table.columns[at].name);
+    Error::new(
+        error.state,
+        format!("column \"{column}\" of table \"{table}\" contains {what}"),
+    )
+    .table(table)
+    .column(column)
+}
+
+/// Puts the new name of an enum's label into the defaults and checks of domains, before the enum itself changes.
+pub(super) async fn rename_label(
+    d: &mut DdlContext<'_>,
+    of: ObjectId,
+    old: &str,
+    new: &str,
+) -> Result<()> {
+    let (before, mut changed) = (Arc::clone(d.catalog), Vec::new());
+    for named in before.named_types(d.database) {
+        let uses = |domain: &Domain| {
+            named.sql_type.contains(of)
+                || domain
+                    .checks
+                    .iter()
+                    .any(|check| mentions(&check.expression, of))
+        };
+        if !named.domain.as_ref().is_some_and(uses) {
+            continue;
+        }
+        let Draft {
+            mut named,
+            mut domain,
+        } = Draft::of(&*d.lock_type(named.oid).await?)?;
+        if let Some(text) = &mut domain.default {
+            let analyse = |value: &Expr| default_text(d, &column_of(&named), value).map(|_| ());
+            if let Some(renamed) = with_label(&parse_expression(text)?, old, new, analyse) {
+                *text = renamed.to_string();
+            }
+        }
+        for check in &mut domain.checks {
+            let analyse = |condition: &Expr| {
+                let checks = vec![Check {
+                    expression: condition.to_string(),
+                    ..check.clone()
+                }];
+                let catalog = with_domain(
+                    d,
+                    &named,
+                    Domain {
+                        checks,
+                        ..Domain::default()
+                    },
+                );
+                d.analyser
+                    .domain_rules(&catalog, &column_of(&named))
+                    .map(|_| ())
+            };
+            if let Some(renamed) =
+                with_label(&parse_expression(&check.expression)?, old, new, analyse)
+            {
+                check.expression = renamed.to_string();
+            }
+        }
+        named.domain = Some(domain);
+        changed.push(named);
+    }
+    changed
+        .into_iter()
+        .try_for_each(|named| d.put(Descriptor::Type(named)))
+}
+
+/// The catalog as it would be if a domain had other constraints.
+fn with_domain(d: &DdlContext<'_>, named: &NamedType, domain: Domain) -> Arc<Catalog> {
+    let mut catalog = (**d.catalog).clone();
+    catalog.put(Descriptor::Type(NamedType {
+        domain: Some(domain),
+        ..named.clone()
+    }));
+    Arc::new(catalog)
+}
+
+fn column_of(named: &NamedType) -> Column {
+    Column {
+        domain: Some(DomainUse {
+            oid: named.oid,
+            array: false,
+        }),
+        ..Column::new(&named.name, named.sql_type.clone())
+    }
+}
+
+impl Draft {
+    fn of(named: &NamedType) -> Result<Draft> {
+        let domain = named
+            .domain
+            .clone()
+            .ok_or_else(|| super::context::wrong_kind(&named.name, "a domain"))?;
+        Ok(Draft {
+            named: named.clone(),
+            domain,
+        })
+    }
+
+    /// Writes the descriptor, and sees that its checks compile.
+    fn put(mut self, d: &mut DdlContext<'_>) -> Result<()> {
+        self.domain.checks.sort_by(|a, b| a.name.cmp(&b.name));
+        self.named.domain = Some(self.domain);
+        check_size(d.catalog, &self.named)?;
+        let column = column_of(&self.named);
+        d.put(Descriptor::Type(self.named))?;
+        d.analyser.domain_rules(d.catalog, &column).map(|_| ())
+    }
+
+    fn set_default(&mut self, d: &DdlContext<'_>, value: &Expr) -> Result<()> {
+        let column = Column::new(&self.named.name, self.named.sql_type.clone());
+        self.domain.default = default_text(d, &column, &bound_expression(d, value))?;
+        Ok(())
+    }
+
+    async fn new_check(
+        &self,
+        d: &DdlContext<'_>,
+        name: Option<&Ident>,
+        condition: &Expr,
+    ) -> Result<Check> {
+        let name = match name {
+            Some(name) => self.free_name(ident(name))?,
+            None => {
+                let mut labels =
+                    std::iter::once("check".to_string()).chain((1..).map(|n| format!("check{n}")));
+                labels
+                    .find_map(|label| {
+                        self.free_name(make_object_name(&self.named.name, None, &label))
+                            .ok()
+                    })
+                    .unwrap_or_default()
+            }
+        };
+        Ok(Check {
+            oid: d.ids.object_id().await?,
+            name,
+            expression: bound_expression(d, condition).to_string(),
+            not_valid: false,
+        })
+    }
+
+    fn free_name(&self, name: String) -> Result<String> {
+        if self.domain.checks.iter().all(|check| check.name != name) {
+            return Ok(name);
+        }
+        Err(Error::new(
+            SqlState::DUPLICATE_OBJECT,
+            format!(
+                "constraint \"{name}\" for domain \"{}\" already exists",
+                self.named.name
+            ),
+        ))
+    }
+
+    fn check(&mut self, name: &Ident) -> Result<&mut Check> {
+        let (name, domain) = (ident(name), &self.named.name);
+        let found = self
+            .domain
+            .checks
+            .iter_mut()
+            .find(|check| check.name == name);
+        found.ok_or_else(|| {
+            Error::new(
+                SqlState::UNDEFINED_OBJECT,
+                format!("constraint \"{name}\" of domain \"{domain}\" does not exist"),
+            )
+        })
+    }
+}

@@ -1,0 +1,222 @@
+//! The constraints of domains, compiled.
+//!
+//! They are checked where a value gets a declared type: by a cast, and when a row is written. A value may hold values of
+//! domains as elements and fields, so [`DomainRules`] have the shape of the type.
+
+use super::binder::{Binder, unnested};
+use super::casts::CastUdf;
+use super::errors::from_datafusion;
+use super::expressions::Site;
+use super::scope::{Scope, Typed};
+use super::{Planner, type_names};
+use crate::catalog::descriptor::NamedType;
+use crate::catalog::domains::DomainUse;
+use crate::context::StatementContext;
+use crate::direct::scalar::{Input, Scalar};
+use datafusion::arrow::datatypes::Schema;
+use datafusion::common::DFSchema;
+use sqlparser::ast;
+use std::sync::Arc;
+use types::{Datum, Error, Result, SqlState, SqlType};
+
+/// What the values of a declared type must meet.
+#[derive(Default)]
+pub struct DomainRules {
+    /// Of the declared type, for errors.
+    name: String,
+    not_null: bool,
+    /// By name, over a row that has the value alone.
+    checks: Vec<(String, Scalar)>,
+    elements: Option<Box<DomainRules>>,
+    /// By position.
+    fields: Vec<(usize, DomainRules)>,
+}
+
+impl DomainRules {
+    /// 23502 or 23514 if the value breaks a constraint.
+    pub fn check(&self, value: &Datum, ctx: &StatementContext) -> Result<()> {
+        let name = &self.name;
+        match (value, &self.elements) {
+            (Datum::Null, _) if self.not_null => {
+                return Err(self.error(
+                    SqlState::NOT_NULL_VIOLATION,
+                    format!("domain {name} does not allow null values"),
+                ));
+            }
+            (Datum::Array(array), Some(rules)) => {
+                for element in &array.elements {
+                    rules.check(element, ctx)?;
+                }
+            }
+            (Datum::Record(record), _) => {
+                for (at, rules) in &self.fields {
+                    rules.check(record.values.get(*at).unwrap_or(&Datum::Null), ctx)?;
+                }
+            }
+            _ => {}
+        }
+        for (check, condition) in &self.checks {
+            if condition.eval(std::slice::from_ref(value), &[], ctx)? == Datum::Bool(false) {
+                let message =
+                    format!("value for domain {name} violates check constraint \"{check}\"");
+                return Err(self
+                    .error(SqlState::CHECK_VIOLATION, message)
+                    .constraint(check));
+            }
+        }
+        Ok(())
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn error(&self, state: SqlState, message: String) -> Error {
+        let mut error = Error::new(state, message);
+        error.fields.data_type = Some(self.name.clone());
+        error
+    }
+
+    fn is_empty(&self) -> bool {
+        !self.not_null
+            && self.checks.is_empty()
+            && self.elements.is_none()
+            && self.fields.is_empty()
+    }
+}
+
+impl std::fmt::Debug for DomainRules {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.name)
+    }
+}
+
+impl Planner<'_> {
+    /// The rules of a declared type; `None` if it has none.
+    pub fn domain_rules(
+        &self,
+        sql_type: &SqlType,
+        domain: Option<DomainUse>,
+    ) -> Result<Option<DomainRules>> {
+        match self.catalog.declared_type(sql_type, domain) {
+            Some(_) => Binder::new(self, Vec::new()).rules(sql_type, domain),
+            None => Ok(None),
+        }
+    }
+
+    /// The domain that a statement names as a type.
+    pub fn domain(&self, data_type: &ast::DataType) -> Result<Option<DomainUse>> {
+        type_names::domain(
+            data_type,
+            self.catalog,
+            self.database,
+            &self.settings.search_path,
+        )
+    }
+}
+
+impl Binder<'_> {
+    /// A value that was cast to the type of this name, under the constraints that the name stands for.
+    pub(super) fn constrained(&mut self, value: Typed, data_type: &ast::DataType) -> Result<Typed> {
+        let Some(rules) = self.rules(&value.ty, self.planner.domain(data_type)?)? else {
+            return Ok(value);
+        };
+        let check = CastUdf::checking(value.ty.clone(), Arc::new(rules));
+        Ok(Typed::new(check.call(value.expr), value.ty))
+    }
+
+    /// The domain of a cast or of a table's column, for `pg_typeof`.
+    pub(super) fn domain_of(
+        &self,
+        written: &ast::Expr,
+        value: &Typed,
+        site: &Site<'_>,
+    ) -> Option<DomainUse> {
+        if let ast::Expr::Cast { data_type, .. } = unnested(written) {
+            return self.planner.domain(data_type).ok()?;
+        }
+        let column = site
+            .scope
+            .visible
+            .iter()
+            .find(|column| column.value.expr == value.expr)?;
+        let table = self.planner.catalog.table(column.table)?;
+        table
+            .columns
+            .get(usize::try_from(column.attribute - 1).ok()?)?
+            .domain
+    }
+
+    fn rules(
+        &mut self,
+        sql_type: &SqlType,
+        domain: Option<DomainUse>,
+    ) -> Result<Option<DomainRules>> {
+        let Some(named) = self.planner.catalog.declared_type(sql_type, domain) else {
+            return Ok(None);
+        };
+        let rules = self.deeper(|binder| binder.rules_of(named))?;
+        Ok(
+            match domain.map_or(sql_type.is_array(), |used| used.array) {
+                _ if rules.is_empty() => None,
+                true => Some(DomainRules {
+                    name: format!("{}[]", rules.name),
+                    elements: Some(Box::new(rules)),
+                    ..DomainRules::default()
+                }),
+                false => Some(rules),
+            },
+        )
+    }
+
+    fn rules_of(&mut self, named: &NamedType) -> Result<DomainRules> {
+        let mut rules = DomainRules::default();
+        if let Some(domain) = &named.domain {
+            rules = self
+                .rules(&named.sql_type, domain.over)?
+                .unwrap_or_default();
+            rules.not_null |= domain.not_null;
+            for check in &domain.checks {
+                rules.checks.push((
+                    check.name.clone(),
+                    self.value_condition(&check.expression, &named.sql_type)?,
+                ));
+            }
+        }
+        for (at, field) in named
+            .attributes
+            .iter()
+            .filter(|field| !field.dropped)
+            .enumerate()
+        {
+            let own = self.rules(&field.sql_type, field.domain)?;
+            rules.fields.extend(own.map(|own| (at, own)));
+        }
+        rules.name = self
+            .planner
+            .catalog
+            .type_name(&self.planner.settings.search_path, named);
+        Ok(rules)
+    }
+
+    fn value_condition(&mut self, text: &str, base: &SqlType) -> Result<Scalar> {
+        let schema = Schema::new(vec![crate::arrow_bridge::field("value", base, true)]);
+        let schema = DFSchema::try_from(schema).map_err(from_datafusion)?;
+        let scope = Scope::of_schema(&schema);
+        let site = Site::plain(&scope, "check constraints");
+        let condition = self.condition(&syntax::expression(text)?, &site, "CHECK")?;
+        Scalar::compile(
+            &condition,
+            &Input {
+                schema: &schema,
+                places: None,
+            },
+        )
+        .ok_or_else(|| {
+            Error::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cannot use subquery in check constraint",
+            )
+        })
+    }
+}
