@@ -14,7 +14,7 @@
 //! | an enum | Timestamp(µs, the type as text): the labels' positions |
 //! | json | LargeUtf8 |
 //! | jsonb | LargeBinary, the stored canonical form |
-//! | records | LargeBinary too, see [`types::described`] |
+//! | records, packed types | LargeBinary too, see [`types::described`] |
 //! | oid, reg* | UInt32 |
 //! | T[] | List(T); of an enum, see `query::enum_lists` |
 //! | unknown | Utf8; bare NULL is Null |
@@ -143,7 +143,9 @@ pub fn arrow_type(sql_type: &SqlType) -> DataType {
             DataType::Timestamp(TimeUnit::Microsecond, Some(Arc::clone(own.written())))
         }
         SqlType::Json => DataType::LargeUtf8,
-        SqlType::Jsonb | SqlType::Record | SqlType::Composite(_) => DataType::LargeBinary,
+        SqlType::Jsonb | SqlType::Record | SqlType::Composite(_) | SqlType::Packed(_) => {
+            DataType::LargeBinary
+        }
         SqlType::Oid
         | SqlType::Regclass
         | SqlType::Regtype
@@ -323,7 +325,7 @@ pub fn datum_at(array: &dyn Array, row: usize, sql_type: &SqlType) -> Result<Dat
             Datum::Enum(own.value_at(position)?)
         }
         SqlType::Json => Datum::Json(text_at(array, row, sql_type)?.into()),
-        SqlType::Jsonb | SqlType::Record | SqlType::Composite(_) => {
+        SqlType::Jsonb | SqlType::Record | SqlType::Composite(_) | SqlType::Packed(_) => {
             types::described::decode(bytes_at(array, row, sql_type)?)?
         }
         SqlType::Oid
@@ -617,7 +619,7 @@ pub fn array_from_datums<'a>(
             }
             Arc::new(builder.finish())
         }
-        SqlType::Jsonb | SqlType::Record | SqlType::Composite(_) => {
+        SqlType::Jsonb | SqlType::Record | SqlType::Composite(_) | SqlType::Packed(_) => {
             let mut builder = LargeBinaryBuilder::new();
             let mut bytes = Vec::new();
             for datum in data {

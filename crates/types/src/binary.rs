@@ -33,16 +33,17 @@ fn insufficient() -> Error {
     )
 }
 
-struct Reader<'a>(&'a [u8]);
+/// What is left of a value's binary form.
+pub struct Reader<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Reader<'a> {
-    fn fixed<const N: usize>(&mut self) -> Result<[u8; N]> {
+    pub(crate) fn fixed<const N: usize>(&mut self) -> Result<[u8; N]> {
         let (head, tail) = self.0.split_first_chunk::<N>().ok_or_else(insufficient)?;
         self.0 = tail;
         Ok(*head)
     }
 
-    fn take(&mut self, len: usize) -> Result<&'a [u8]> {
+    pub(crate) fn take(&mut self, len: usize) -> Result<&'a [u8]> {
         let (head, tail) = self.0.split_at_checked(len).ok_or_else(insufficient)?;
         self.0 = tail;
         Ok(head)
@@ -52,16 +53,30 @@ impl<'a> Reader<'a> {
         Ok(i16::from_be_bytes(self.fixed()?))
     }
 
-    fn u16(&mut self) -> Result<u16> {
+    pub(crate) fn u16(&mut self) -> Result<u16> {
         Ok(u16::from_be_bytes(self.fixed()?))
     }
 
-    fn i32(&mut self) -> Result<i32> {
+    pub(crate) fn i32(&mut self) -> Result<i32> {
         Ok(i32::from_be_bytes(self.fixed()?))
     }
 
-    fn i64(&mut self) -> Result<i64> {
+    pub(crate) fn i64(&mut self) -> Result<i64> {
         Ok(i64::from_be_bytes(self.fixed()?))
+    }
+
+    pub(crate) fn text(&mut self, len: usize) -> Result<&'a str> {
+        utf8(self.take(len)?)
+    }
+
+    /// Text before a NUL.
+    pub(crate) fn terminated_text(&mut self) -> Result<&'a str> {
+        let len = self
+            .0
+            .iter()
+            .position(|byte| *byte == 0)
+            .ok_or_else(insufficient)?;
+        utf8(&self.take(len + 1)?[..len])
     }
 
     fn finish(self, sql_type: &SqlType) -> Result<()> {
@@ -173,6 +188,7 @@ impl Datum {
                 }
                 return Ok(Datum::Jsonb(json::parse(utf8(r.0)?)?));
             }
+            SqlType::Packed(own) => own.receive(&mut r)?,
             SqlType::Composite(own) => read_record(&mut r, own)?,
             t if t.is_oid() => Datum::Oid(u32::from_be_bytes(r.fixed()?)),
             t if t.is_array() => {
@@ -243,6 +259,7 @@ impl Datum {
                 }
                 _ => write_array(v, &v.element_type, out),
             },
+            Datum::Packed(v) => out.extend_from_slice(&v.bytes),
             Datum::Record(v) => {
                 out.extend_from_slice(&(v.values.len() as i32).to_be_bytes());
                 for (_, sql_type, value) in v.fields() {
@@ -431,7 +448,7 @@ fn write_array(array: &Array, element_type: &SqlType, out: &mut Vec<u8>) {
 }
 
 /// An element or a field after its length, which is -1 for NULL.
-fn write_member(value: &Datum, sql_type: &SqlType, out: &mut Vec<u8>) {
+pub(crate) fn write_member(value: &Datum, sql_type: &SqlType, out: &mut Vec<u8>) {
     let place = out.len();
     out.extend_from_slice(&(-1i32).to_be_bytes());
     if !value.is_null() {
@@ -441,7 +458,7 @@ fn write_member(value: &Datum, sql_type: &SqlType, out: &mut Vec<u8>) {
     }
 }
 
-fn read_member(r: &mut Reader<'_>, sql_type: &SqlType) -> Result<Datum> {
+pub(crate) fn read_member(r: &mut Reader<'_>, sql_type: &SqlType) -> Result<Datum> {
     let len = r.i32()?;
     if len == -1 {
         return Ok(Datum::Null);

@@ -6,6 +6,7 @@
 
 use crate::datetime::*;
 use crate::interval::MICROS_PER_DAY;
+use crate::packed::{self, citext::CITEXT};
 use crate::text::{FormatContext, fit_char, fit_internal_char, fit_name, fit_varchar};
 use crate::{Array, Datum, Error, Jsonb, Numeric, Result, SqlState, SqlType, json};
 use std::sync::Arc;
@@ -39,6 +40,9 @@ pub fn can_cast(from: &SqlType, to: &SqlType) -> Option<CastContext> {
     if let Some(context) = number_cast(from, to) {
         return Some(context);
     }
+    if let Some((context, _)) = packed::cast_between(from, to) {
+        return Some(context);
+    }
     let text_like = |t: &T| matches!(t, T::Text | T::Varchar(_) | T::Char(_));
     let context = match (from, to) {
         (T::Bool, T::Int4) | (T::Int4, T::Bool) => Explicit,
@@ -61,8 +65,8 @@ pub fn can_cast(from: &SqlType, to: &SqlType) -> Option<CastContext> {
         (T::Int2Vector, T::Array(e)) if **e == T::Int2 => Implicit,
         (T::OidVector, T::Array(e)) if e.is_oid() => Implicit,
         (T::Array(a), T::Array(b)) => return can_cast(a, b),
-        (_, b) if b.is_string() => Assignment,
-        (a, _) if a.is_string() => Explicit,
+        (_, b) if b.is_string() || CITEXT.is(b) => Assignment,
+        (a, _) if a.is_string() || CITEXT.is(a) => Explicit,
         _ => return None,
     };
     Some(context)
@@ -140,6 +144,9 @@ fn cast_value(
     if from == to {
         return Ok(datum);
     }
+    if matches!(datum, Datum::Packed(_)) || matches!(to, SqlType::Packed(_)) {
+        return cast_packed(datum, from, to, context, ctx);
+    }
     if to.is_string() {
         return to_string_type(datum, from, to, context, ctx);
     }
@@ -187,6 +194,37 @@ fn cast_value(
             .map(|value| value.fit_time(to)),
         _ if from.same_base(to) => Ok(datum),
         _ => Err(cannot(from, to)),
+    }
+}
+
+/// To or from a packed type: by a cast of its own, or else through the text form.
+fn cast_packed(
+    datum: Datum,
+    from: &SqlType,
+    to: &SqlType,
+    context: CastContext,
+    ctx: &FormatContext,
+) -> Result<Datum> {
+    if let Some((_, convert)) = packed::cast_between(from, to) {
+        return cast_value(
+            convert(&datum, to, ctx)?,
+            &to.without_typmod(),
+            to,
+            context,
+            ctx,
+        );
+    }
+    let explicit = context == CastContext::Explicit;
+    match to {
+        SqlType::Packed(own) if from.same_base(to) => own.fit(datum, explicit),
+        SqlType::Packed(own) => own.parse(&datum.to_text(from, ctx), ctx, explicit),
+        _ => cast_value(
+            Datum::Text(datum.to_text(from, ctx).into()),
+            &SqlType::Text,
+            to,
+            context,
+            ctx,
+        ),
     }
 }
 

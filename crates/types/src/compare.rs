@@ -67,6 +67,7 @@ impl Datum {
             (Datum::Json(a), Datum::Json(b)) => a.cmp(b),
             (Datum::Jsonb(a), Datum::Jsonb(b)) => a.cmp(b),
             (Datum::Array(a), Datum::Array(b)) => a.compare(b),
+            (Datum::Packed(a), Datum::Packed(b)) => a.key().cmp(&b.key()),
             (Datum::Record(a), Datum::Record(b)) => a.compare(b),
             _ => match (self.as_number(), other.as_number()) {
                 (Some(a), Some(b)) => compare_numbers(a, b),
@@ -113,6 +114,7 @@ impl Datum {
             Datum::Uuid(v) => v.hash(state),
             Datum::Enum(v) => v.position().hash(state),
             Datum::Jsonb(v) => v.hash(state),
+            Datum::Packed(v) => v.key().hash(state),
             Datum::Record(v) => v.values.iter().for_each(|value| value.hash_into(state)),
             Datum::Array(v) => {
                 v.elements.len().hash(state);
@@ -145,6 +147,7 @@ impl Datum {
             Datum::Array(_) => 11,
             Datum::Enum(_) => 12,
             Datum::Record(_) => 13,
+            Datum::Packed(_) => 14,
             Datum::Null => u8::MAX,
         }
     }

@@ -92,6 +92,22 @@ pub fn parse_time(text: &str, ctx: ParseContext<'_>) -> Result<i64> {
     }
 }
 
+/// Reads a time of day, and the seconds east of UTC of the text's zone or else the context's.
+pub fn parse_timetz(text: &str, ctx: ParseContext<'_>) -> Result<(i64, i32)> {
+    let parsed = scan(text, ctx.order).map_err(|r| refuse(r, text, "time with time zone"))?;
+    let (time, zone) = (
+        parse_time(text, ctx)?,
+        parsed.zone.as_ref().unwrap_or(ctx.zone),
+    );
+    let local = parsed
+        .date
+        .and_then(|days| days.checked_mul(MICROS_PER_DAY)?.checked_add(time));
+    Ok((
+        time,
+        local.map_or(zone.offset_at(ctx.now), |local| zone.offset_of_local(local)),
+    ))
+}
+
 /// Reads a timestamp without a zone; a zone in the text is ignored, as in PostgreSQL.
 pub fn parse_timestamp(text: &str, ctx: ParseContext<'_>) -> Result<i64> {
     if let Some((micros, None)) = fast_timestamp(text.as_bytes()) {

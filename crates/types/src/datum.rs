@@ -41,6 +41,7 @@ pub enum Datum {
     Enum(EnumValue),
     Array(Arc<crate::Array>),
     Record(Arc<crate::Record>),
+    Packed(crate::packed::Packed),
 }
 
 impl Datum {
@@ -80,6 +81,7 @@ impl Datum {
                 HEAP_BYTES + v.elements.iter().map(Datum::memory_size).sum::<usize>()
             }
             Datum::Record(v) => HEAP_BYTES + v.values.iter().map(Datum::memory_size).sum::<usize>(),
+            Datum::Packed(v) => HEAP_BYTES + v.bytes.len(),
             _ => 0,
         };
         size_of::<Datum>() + heap

@@ -3,15 +3,22 @@
 //! Arrow has fewer types than SQL, and DataFusion keeps nothing of a column but its Arrow type. So `jsonb` shares its Arrow
 //! type with all types that have none of their own, and the first byte of a value tells them apart.
 
+use crate::packed::Kind;
 use crate::{Datum, Error, Jsonb, Result, record};
 
-/// No stored `jsonb` begins with this.
+/// No stored `jsonb` begins with these.
 const RECORD: u8 = 0xff;
+const PACKED: u8 = 0xfe;
 
 /// Appends a value that is not NULL.
 pub fn encode(datum: &Datum, out: &mut Vec<u8>) -> Result<()> {
     match datum {
         Datum::Jsonb(value) => value.encode(out),
+        Datum::Packed(value) => {
+            out.push(PACKED);
+            out.extend((value.kind.oid as u16).to_be_bytes());
+            out.extend_from_slice(&value.bytes);
+        }
         Datum::Record(value) => {
             out.push(RECORD);
             record::stored::encode_described(value, out)?;
@@ -24,6 +31,9 @@ pub fn encode(datum: &Datum, out: &mut Vec<u8>) -> Result<()> {
 /// Reads what [`encode`] wrote.
 pub fn decode(bytes: &[u8]) -> Result<Datum> {
     match bytes {
+        [PACKED, high, low, rest @ ..] => Kind::by_oid(u16::from_be_bytes([*high, *low]).into())
+            .map(|kind| kind.datum(rest))
+            .ok_or_else(|| Error::internal("a value of an unknown type")),
         [RECORD, rest @ ..] => record::stored::decode_described(rest),
         _ => Jsonb::decode(bytes).map(Datum::Jsonb),
     }

@@ -1,6 +1,7 @@
 //! The operators and functions of `jsonb`. Results are NULL where a function gives `None`.
 
 use crate::jsonb::compare_keys;
+use crate::packed::{Value, hstore};
 use crate::{Error, Jsonb, Result, SqlState};
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -282,6 +283,9 @@ impl Jsonb {
             | Datum::Numeric(_) => number(datum.to_text(sql_type, ctx)),
             Datum::Json(text) => crate::json::parse(text)?,
             Datum::Jsonb(value) => value.clone(),
+            Datum::Packed(own) if *own.kind == hstore::HSTORE => {
+                hstore::Hstore::unpack(datum)?.to_jsonb()
+            }
             Datum::Record(record) => {
                 let mut members = Vec::with_capacity(record.values.len());
                 for (name, sql_type, value) in record.fields() {

@@ -19,6 +19,7 @@
 //! | interval | its length by 30-day months |
 //! | arrays | marked elements, end mark, shape |
 //! | records | marked fields, end mark |
+//! | packed types | their own key, as bytes |
 //! | jsonb | PostgreSQL's order of kinds, counts before members |
 //!
 //! Values that are equal in SQL have one encoding (`1.0` and `1.00`, `1 mon` and `30 days`), so a key
@@ -236,6 +237,7 @@ fn encode_value(out: &mut Vec<u8>, datum: &Datum) {
         Datum::Uuid(v) => out.extend_from_slice(v),
         Datum::Jsonb(v) => encode_jsonb(out, v, true),
         Datum::Array(v) => encode_array(out, v),
+        Datum::Packed(v) => encode_bytes(out, &v.key()),
         Datum::Record(v) => encode_members(out, &v.values),
     }
 }
@@ -527,6 +529,7 @@ fn decode_value(reader: &mut Reader<'_, '_>, sql_type: &SqlType) -> Result<Datum
             }
             Datum::Array(Arc::new(decode_array(reader, element)?))
         }
+        SqlType::Packed(own) => own.value_of_key(&reader.escaped()?)?,
         SqlType::Composite(own) => {
             let mut values = Vec::with_capacity(own.fields().len());
             for field in own.field_types() {

@@ -36,6 +36,7 @@ pub mod numeric;
 pub mod numeric_arith;
 pub mod numeric_math;
 pub mod numeric_order;
+pub mod packed;
 #[cfg(test)]
 mod property_tests;
 pub mod record;

@@ -1,5 +1,6 @@
 //! SQL types and their PostgreSQL object ids.
 
+use crate::packed::{KINDS, PackedType};
 use crate::{CompositeType, EnumType};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -55,6 +56,8 @@ pub enum SqlType {
     Enum(EnumType),
     /// A record whose fields are known.
     Composite(CompositeType),
+    /// One of the types of [`crate::packed`].
+    Packed(PackedType),
 }
 
 /// What `pg_type` says about one base type.
@@ -90,7 +93,7 @@ const fn facts(
     }
 }
 
-/// All types that are not arrays, with no modifier.
+/// All built-in types that are neither arrays nor packed, with no modifier.
 pub const BASE_TYPES: [SqlType; 33] = [
     SqlType::Bool,
     SqlType::Int2,
@@ -197,6 +200,18 @@ impl SqlType {
             SqlType::Record => facts(2249, 2287, "record", "record", -1, 'P', false),
             // Its name is asked for where names are.
             SqlType::Enum(own) => facts(own.oid(), own.array_oid(), "", "", 4, 'E', false),
+            SqlType::Packed(own) => {
+                let k = own.kind();
+                facts(
+                    k.oid,
+                    k.array_oid,
+                    k.name,
+                    k.display,
+                    k.len,
+                    k.category,
+                    k.preferred,
+                )
+            }
             SqlType::Composite(own) if own.is_anonymous() => SqlType::Record.facts(),
             SqlType::Composite(own) => facts(own.oid(), own.array_oid(), "", "", -1, 'C', false),
             SqlType::Array(element) => {
@@ -246,7 +261,15 @@ impl SqlType {
                 return Some(SqlType::array_of(base.clone().with_typmod(typmod)));
             }
         }
-        None
+        let kind = KINDS
+            .iter()
+            .find(|kind| kind.oid == oid || kind.array_oid == oid)?;
+        let own = kind.sql_type().with_typmod(typmod);
+        Some(if kind.oid == oid {
+            own
+        } else {
+            SqlType::array_of(own)
+        })
     }
 
     /// The type with the modifier that PostgreSQL writes as `typmod`.
@@ -255,6 +278,7 @@ impl SqlType {
         match self {
             SqlType::Varchar(_) => SqlType::Varchar(u32::try_from(bare).ok()),
             SqlType::Char(_) => SqlType::Char(u32::try_from(bare).unwrap_or(0)),
+            SqlType::Packed(own) => SqlType::Packed(own.with_typmod(typmod)),
             SqlType::Numeric(_) if bare < 0 => SqlType::Numeric(None),
             SqlType::Numeric(_) => {
                 // The scale is an 11-bit two's complement number.
@@ -286,6 +310,7 @@ impl SqlType {
             | SqlType::TimestampTz(Some(digits)) => i32::from(*digits),
             SqlType::Interval(Some(digits)) => INTERVAL_FULL_RANGE | i32::from(*digits),
             SqlType::Array(element) => element.typmod(),
+            SqlType::Packed(own) => own.modifier.map_or(-1, |modifier| modifier as i32),
             _ => -1,
         }
     }
@@ -299,6 +324,7 @@ impl SqlType {
     pub fn name(&self) -> String {
         match self {
             SqlType::Varchar(Some(n)) => format!("character varying({n})"),
+            SqlType::Packed(own) => own.name(),
             SqlType::Char(0) => "bpchar".into(),
             SqlType::Char(n) => format!("character({n})"),
             SqlType::Numeric(Some((precision, scale))) => format!("numeric({precision},{scale})"),
@@ -453,6 +479,7 @@ impl SqlType {
     pub fn is_orderable(&self) -> bool {
         match self {
             SqlType::Json | SqlType::Void => false,
+            SqlType::Packed(own) => own.kind().ordered,
             SqlType::Composite(own) => own.field_types().all(SqlType::is_orderable),
             SqlType::Array(element) => element.is_orderable(),
             _ => true,

@@ -48,7 +48,7 @@ pub trait ObjectNames: std::fmt::Debug + Send + Sync {
 }
 
 impl FormatContext {
-    fn parsing(&self) -> ParseContext<'_> {
+    pub(crate) fn parsing(&self) -> ParseContext<'_> {
         ParseContext {
             zone: &self.time_zone,
             now: self.now,
@@ -107,6 +107,7 @@ impl Datum {
             }
             SqlType::Jsonb => Datum::Jsonb(json::parse(text)?),
             SqlType::Enum(own) => Datum::Enum(own.value(text)?),
+            SqlType::Packed(own) => own.parse(text, ctx, false)?,
             SqlType::Composite(own) => crate::record::text::parse(text, own, ctx)?,
             SqlType::Record => {
                 return Err(Error::new(
@@ -168,6 +169,7 @@ impl Datum {
             Datum::Uuid(v) => write_uuid(v, out),
             Datum::Enum(v) => out.extend_from_slice(v.label().as_bytes()),
             Datum::Jsonb(v) => v.write_to(out),
+            Datum::Packed(v) => out.extend_from_slice(v.show(ctx).as_bytes()),
             Datum::Record(v) => crate::record::text::write(v, ctx, out),
             Datum::Array(v) => match sql_type {
                 SqlType::Int2Vector | SqlType::OidVector => array_text::write_vector(v, ctx, out),

@@ -37,7 +37,7 @@ impl Datum {
     }
 }
 
-fn round(micros: i64, digits: u8) -> i64 {
+pub(crate) fn round(micros: i64, digits: u8) -> i64 {
     let unit = 10i64.pow(u32::from(MOST_DIGITS.saturating_sub(digits)));
     let half = unit / 2 * micros.signum();
     micros.saturating_add(half) / unit * unit

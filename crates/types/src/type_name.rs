@@ -1,6 +1,7 @@
 //! Reading type names as SQL spells them, with all of PostgreSQL's aliases.
 
 use crate::numeric::MAX_PRECISION;
+use crate::packed::{Kind, bits::BIT};
 use crate::sql_type::MAX_CHARACTER_LENGTH;
 use crate::time_precision::MOST_DIGITS;
 use crate::{Error, Result, SqlState, SqlType};
@@ -66,18 +67,19 @@ impl SqlType {
             "unknown" => SqlType::Unknown,
             "void" => SqlType::Void,
             "record" => SqlType::Record,
-            "timetz" | "time with time zone" => {
-                return Err(Error::unsupported("type time with time zone"));
-            }
-            "xml" | "money" | "bit" | "varbit" | "bit varying" | "inet" | "cidr" | "macaddr"
-            | "macaddr8" | "point" | "line" | "lseg" | "box" | "path" | "polygon" | "circle"
-            | "tsvector" | "tsquery" | "int4range" | "int8range" | "numrange" | "tsrange"
-            | "tstzrange" | "daterange" | "jsonpath" | "pg_lsn" | "xid" | "xid8" | "cid"
-            | "tid" => return Err(Error::unsupported(format!("type {name}"))),
+            "bit" if modifiers.is_empty() => return BIT.declared(&[1]),
+            "\"bit\"" => return BIT.declared(modifiers),
+            "xml" | "macaddr8" | "line" | "lseg" | "box" | "path" | "polygon" | "circle"
+            | "int4multirange" | "int8multirange" | "nummultirange" | "tsmultirange"
+            | "tstzmultirange" | "datemultirange" | "jsonpath" | "pg_lsn" | "xid" | "xid8"
+            | "cid" | "tid" => return Err(Error::unsupported(format!("type {name}"))),
             _ if name.starts_with("interval ") => {
                 return Err(Error::unsupported("type interval with fields"));
             }
             _ => {
+                if let Some(kind) = Kind::by_name(name).filter(|kind| !kind.of_extension) {
+                    return kind.declared(modifiers);
+                }
                 if let Some(element) = name.strip_prefix('_')
                     && let Ok(element) = SqlType::from_internal_name(element)
                 {

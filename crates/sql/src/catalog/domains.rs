@@ -80,7 +80,7 @@ impl Catalog {
     }
 
     /// The descriptor of a declared type, or of its elements, if a user made it.
-    pub fn declared_type(
+    pub fn type_descriptor(
         &self,
         sql_type: &SqlType,
         domain: Option<DomainUse>,
@@ -93,7 +93,7 @@ impl Catalog {
 
     /// Whether a column holds values of a type, also within arrays, records and domains.
     pub fn holds_type(&self, column: &Column, oid: ObjectId) -> bool {
-        let declared = self.declared_type(&column.sql_type, column.domain);
+        let declared = self.type_descriptor(&column.sql_type, column.domain);
         declared.is_some_and(|own| {
             own.oid == oid || own.parts().any(|part| self.holds_type(&part, oid))
         })

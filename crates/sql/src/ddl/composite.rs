@@ -97,7 +97,7 @@ pub(super) fn check_size(catalog: &Catalog, named: &NamedType) -> Result<()> {
             parts += 1;
             todo.extend(
                 catalog
-                    .declared_type(&part.sql_type, part.domain)
+                    .type_descriptor(&part.sql_type, part.domain)
                     .map(|inner| (inner, level + 1)),
             );
         }

@@ -83,9 +83,7 @@ fn clocks(registry: &mut Registry) {
         let local = to_precision(local_now(context), int4(args, 0)?)?;
         Ok(Datum::Time(local.rem_euclid(MICROS_PER_DAY)))
     });
-    d.strict("current_time() time", |_, _| {
-        Err(Error::unsupported("type time with time zone"))
-    });
+
     let mut d = Definitions::new(registry, Volatility::Volatile);
     d.strict("clock_timestamp() timestamptz", |context, _| {
         instant(context.env.clock.wall_micros())

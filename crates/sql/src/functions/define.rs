@@ -32,6 +32,31 @@ impl<'a> Definitions<'a> {
         self.add(signature, true, evaluate, None);
     }
 
+    /// A strict function for each built-in range type. The signature is that for `int4range`, with `int4` for its bounds.
+    pub fn of_ranges(&mut self, signature: &'static str, evaluate: Evaluate) {
+        use types::packed::{KINDS, range};
+        for kind in KINDS.iter().filter(|kind| kind.category == 'R') {
+            let mut function = ScalarFunction {
+                evaluate,
+                ..constant(signature)
+            };
+            let replace = |own: &mut SqlType| match own {
+                SqlType::Packed(_) => *own = kind.sql_type(),
+                SqlType::Int4 => *own = range::subtype(kind),
+                _ => {}
+            };
+            for argument in &mut function.arguments {
+                if let ArgType::Exact(own) = argument {
+                    replace(own);
+                }
+            }
+            if let ReturnType::Exact(own) = &mut function.returns {
+                replace(own);
+            }
+            self.registry.add(function);
+        }
+    }
+
     /// A function that is called with NULLs too.
     pub fn nullable(&mut self, signature: &'static str, evaluate: Evaluate) {
         self.add(signature, false, evaluate, None);
@@ -103,7 +128,9 @@ fn parse(signature: &'static str) -> Option<ScalarFunction> {
 fn sql_type(name: &str) -> Option<SqlType> {
     match name.strip_suffix("[]") {
         Some(element) => Some(SqlType::Array(Box::new(sql_type(element)?))),
-        None => SqlType::from_internal_name(name).ok(),
+        None => types::packed::Kind::by_name(name)
+            .map(|kind| kind.sql_type())
+            .or_else(|| SqlType::from_internal_name(name).ok()),
     }
 }
 

@@ -22,6 +22,7 @@ pub mod json_operators;
 mod kernels;
 mod math;
 pub mod operators;
+mod packed;
 pub mod pattern;
 mod records;
 mod regexp;
@@ -31,6 +32,7 @@ mod strings;
 mod text_format;
 #[cfg(test)]
 mod truth;
+mod typed;
 
 pub(crate) use enums::ENUM_RANGE;
 
@@ -104,6 +106,7 @@ impl ScalarFunction {
         let bytes = |value: &Datum| match value {
             Datum::Text(text) | Datum::Json(text) => text.len(),
             Datum::Bytea(bytes) => bytes.len(),
+            Datum::Packed(value) => value.bytes.len(),
             Datum::Array(array) => array.elements.len() * size_of::<Datum>(),
             _ => 0,
         };
@@ -178,6 +181,7 @@ impl Registry {
         session::register(&mut registry);
         sets::register(&mut registry);
         catalog_functions::register(&mut registry);
+        packed::register(&mut registry);
         registry
     }
 

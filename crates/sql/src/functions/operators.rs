@@ -299,6 +299,7 @@ pub fn type_of_datum(datum: &Datum) -> SqlType {
         Datum::Enum(value) => SqlType::Enum(value.enum_type().clone()),
         Datum::Json(_) => SqlType::Json,
         Datum::Jsonb(_) => SqlType::Jsonb,
+        Datum::Packed(value) => value.kind.sql_type(),
         Datum::Record(record) => SqlType::Composite(record.row_type.clone()),
         Datum::Array(array) => SqlType::array_of(array.element_type.clone()),
     }

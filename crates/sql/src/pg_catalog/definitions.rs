@@ -175,7 +175,7 @@ macro_rules! fixed_tables {
 pub type RowsFunction = fn(&StatementContext) -> Result<Vec<Row>>;
 
 fixed_tables! {
-    pg_am pg_cast pg_collation pg_language pg_opclass pg_operator pg_opfamily pg_proc pg_tablespace
+    pg_am pg_cast pg_collation pg_language pg_opclass pg_operator pg_opfamily pg_proc pg_range pg_tablespace
     pg_type
 }
 

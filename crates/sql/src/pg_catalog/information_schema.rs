@@ -92,7 +92,7 @@ pub(super) fn type_facts(ctx: &StatementContext, sql_type: &SqlType) -> Vec<(&'s
         _ if named.is_some() => "USER-DEFINED".to_string(),
         other => match other.without_typmod() {
             SqlType::Char(_) => "character".to_string(),
-            bare => bare.name(),
+            bare => bare.bare_name(),
         },
     };
     facts.push(("data_type", text(&shown)));
@@ -123,6 +123,10 @@ pub(super) fn type_facts(ctx: &StatementContext, sql_type: &SqlType) -> Vec<(&'s
                 facts.push(("numeric_scale", number(i32::from(*scale))));
             }
         }
+        SqlType::Packed(own) if own.kind().category == 'V' => facts.extend(
+            own.modifier
+                .map(|bits| ("character_maximum_length", number(bits as i32))),
+        ),
         SqlType::Date => facts.push(("datetime_precision", number(0))),
         SqlType::Time(digits)
         | SqlType::Timestamp(digits)

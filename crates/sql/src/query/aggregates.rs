@@ -18,6 +18,7 @@ use datafusion::logical_expr::{AggregateUDF, Expr, WindowFunctionDefinition};
 use datafusion::scalar::ScalarValue;
 use sqlparser::ast;
 use std::sync::Arc;
+use types::packed::{citext::CITEXT, money::MONEY};
 use types::{Error, Result, SqlState, SqlType};
 
 /// How the pieces of an aggregate call become an expression: plain, or over a window.
@@ -112,6 +113,11 @@ impl Binder<'_> {
         {
             *time = self.coerce(time.clone(), &SqlType::Interval(None), false)?;
         }
+        if let ("string_agg", [text, _]) = (call.name.as_str(), arguments.as_mut_slice())
+            && CITEXT.is(&text.ty)
+        {
+            *text = self.coerce(text.clone(), &SqlType::Text, false)?;
+        }
         for item in &function.within_group {
             arguments.push(self.expr(&item.expr, &inner)?);
         }
@@ -168,6 +174,15 @@ impl Binder<'_> {
             ] = types.as_slice()
         {
             return self.exact_average(arguments, call.distinct, filter, form);
+        }
+        if let ("sum", [money]) = (call.name.as_str(), &arguments[..])
+            && MONEY.is(&money.ty)
+        {
+            let amounts = self.coerce(money.clone(), &SqlType::Numeric(None), true)?;
+            let sum = resolve("sum", &[SqlType::Numeric(None)], call.distinct)?;
+            let sum =
+                self.aggregate_expr(sum, vec![amounts], call.distinct, filter, order_by, form)?;
+            return self.coerce(sum, &money.ty, true);
         }
         if let ("sum", false, [argument]) = (call.name.as_str(), call.distinct, &arguments[..])
             && let Some(sum) = self.case_sum(argument, filter.as_ref(), form)?

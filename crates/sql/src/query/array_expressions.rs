@@ -131,6 +131,11 @@ impl Binder<'_> {
     }
 
     fn subscript(&mut self, value: Typed, index: Typed) -> Result<Typed> {
+        if let SqlType::Packed(own) = &value.ty
+            && matches!(own.kind().name, "point" | "hstore")
+        {
+            return self.operator("[]", value, index);
+        }
         if value.ty == SqlType::Name {
             return self.character_of(value, index);
         }

@@ -423,7 +423,10 @@ pub(crate) fn constant(typed: &Typed) -> Option<Datum> {
 /// Whether the conversion depends on more than the value.
 fn reads_settings(from: &SqlType, to: &SqlType) -> bool {
     let stable = |t: &SqlType| {
-        matches!(t, SqlType::TimestampTz(_)) || t.is_oid() || t.is_array() || t.is_record()
+        matches!(t, SqlType::TimestampTz(_))
+            || t.is_oid()
+            || t.is_array()
+            || super::casts::holds_times(t)
     };
     let styled = to.is_string() && super::casts::is_styled(from);
     stable(from) || stable(to) || styled || (from.is_string() && to.is_datetime())

@@ -42,6 +42,14 @@ pub(super) fn is_styled(sql_type: &SqlType) -> bool {
     sql_type.is_datetime() || float || matches!(sql_type, SqlType::Interval(_) | SqlType::Bytea)
 }
 
+/// Whether a type's values may have times within, whose conversions depend on the session's settings.
+pub(super) fn holds_times(sql_type: &SqlType) -> bool {
+    match sql_type {
+        SqlType::Packed(own) => matches!(own.kind().category, 'D' | 'R'),
+        other => other.is_record(),
+    }
+}
+
 /// A conversion that is not Arrow's.
 #[derive(Clone, Debug)]
 pub struct CastUdf {
@@ -153,7 +161,7 @@ impl CastUdf {
     pub fn new(from: SqlType, to: SqlType, explicit: bool) -> Self {
         // The session's time zone and styles, the clock or the catalog take part in some conversions.
         let stable = |t: &SqlType| {
-            t.is_record() || matches!(t, SqlType::TimestampTz(_)) || t.is_oid() || {
+            holds_times(t) || matches!(t, SqlType::TimestampTz(_)) || t.is_oid() || {
                 matches!(t.element_type(), Some(SqlType::TimestampTz(_)))
             }
         };

@@ -98,7 +98,7 @@ impl Planner<'_> {
         sql_type: &SqlType,
         domain: Option<DomainUse>,
     ) -> Result<Option<DomainRules>> {
-        match self.catalog.declared_type(sql_type, domain) {
+        match self.catalog.type_descriptor(sql_type, domain) {
             Some(_) => Binder::new(self, Vec::new()).rules(sql_type, domain),
             None => Ok(None),
         }
@@ -152,7 +152,7 @@ impl Binder<'_> {
         sql_type: &SqlType,
         domain: Option<DomainUse>,
     ) -> Result<Option<DomainRules>> {
-        let Some(named) = self.planner.catalog.declared_type(sql_type, domain) else {
+        let Some(named) = self.planner.catalog.type_descriptor(sql_type, domain) else {
             return Ok(None);
         };
         let rules = self.deeper(|binder| binder.rules_of(named))?;

@@ -6,6 +6,7 @@ use super::scope::Typed;
 use datafusion::logical_expr::Expr;
 use datafusion::scalar::ScalarValue;
 use sqlparser::ast;
+use types::packed::bits::BIT;
 use types::{Datum, Error, Numeric, Result, SqlType};
 
 impl Binder<'_> {
@@ -16,8 +17,11 @@ impl Binder<'_> {
             V::Boolean(v) => Typed::new(literal(&Datum::Bool(*v), &SqlType::Bool)?, SqlType::Bool),
             V::Null => Typed::new(Expr::Literal(ScalarValue::Null, None), SqlType::Unknown),
             V::Placeholder(text) => return self.parameter(text),
-            V::HexStringLiteral(_) | V::SingleQuotedByteStringLiteral(_) => {
-                return Err(Error::unsupported("bit string literal"));
+            V::HexStringLiteral(digits) => {
+                self.coerce(unknown_text(&format!("x{digits}")), &BIT.sql_type(), false)?
+            }
+            V::SingleQuotedByteStringLiteral(digits) => {
+                self.coerce(unknown_text(&format!("b{digits}")), &BIT.sql_type(), false)?
             }
             other => match string_value(other) {
                 Some(text) => unknown_text(text),

@@ -6,13 +6,13 @@ use types::{Error, SqlType};
 const FUNCTIONS: [(&str, &str); 6] = [
     (
         "full-text search",
-        "to_tsvector to_tsquery plainto_tsquery phraseto_tsquery websearch_to_tsquery ts_headline ts_rank ts_rank_cd setweight",
+        "ts_headline ts_rank_cd ts_rewrite ts_stat ts_debug ts_lexize ts_parse json_to_tsvector jsonb_to_tsvector",
     ),
     (
-        "a range type",
-        "int4range int8range numrange daterange tsrange tstzrange",
+        "a multirange type",
+        "multirange range_agg int4multirange int8multirange nummultirange datemultirange tsmultirange tstzmultirange",
     ),
-    ("a geometric type", "point box circle line lseg polygon"),
+    ("a geometric type", "box circle line lseg polygon"),
     (
         "a large object",
         "lo_creat lo_create lo_from_bytea lo_get lo_open lo_unlink",
@@ -30,7 +30,6 @@ pub(super) fn function(name: &str) -> Option<Error> {
 pub(super) fn operator(symbol: &str, left: &SqlType) -> Option<Error> {
     let feature = match (symbol, left) {
         ("@?" | "@@", SqlType::Jsonb) => "SQL/JSON path",
-        ("@@", text) if text.is_string() => "full-text search",
         _ => return None,
     };
     Some(Error::unsupported(format!("{feature} ({symbol})")))

@@ -208,6 +208,7 @@ impl Binder<'_> {
             U::Plus => "+",
             U::BitwiseNot => "~",
             U::PGAbs => "@",
+            U::PGPrefixFactorial => "!!",
             U::PGSquareRoot => "|/",
             U::PGCubeRoot => "||/",
             other => return Err(Error::unsupported(format!("operator {other}"))),
@@ -262,7 +263,11 @@ impl Binder<'_> {
     /// `anynonarray || text` and the reverse: the other side is taken by its text form.
     fn texts_for_concatenation(&mut self, left: Typed, right: Typed) -> Result<(Typed, Typed)> {
         // Beside these a literal is one of them.
-        let own = |t: &SqlType| matches!(t, SqlType::Jsonb | SqlType::Bytea);
+        let overloads = self.planner.registry.overloads("op ||");
+        let own = |t: &SqlType| {
+            let first = crate::functions::ArgType::Exact(t.without_typmod());
+            t.category() == 'V' || overloads.iter().any(|own| own.arguments[0] == first)
+        };
         let text = |t: &SqlType| t.is_string();
         let unknown = left.is_unknown() || right.is_unknown();
         let other = |t: &SqlType| !(t.is_string() || t.is_array() || own(t) && unknown);

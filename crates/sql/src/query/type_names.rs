@@ -118,8 +118,8 @@ fn sql_type_with(data_type: &ast::DataType, find: Find<'_>) -> Result<SqlType> {
                 |p| matches!(p, ast::ObjectNamePart::Identifier(i) if i.quote_style.is_some()),
             );
             let mut text = parts.last().cloned().unwrap_or_default();
-            if quoted && text == "char" {
-                text = "\"char\"".into();
+            if quoted && matches!(text.as_str(), "char" | "bit") {
+                text = format!("\"{text}\"");
             }
             let modifiers = modifiers
                 .iter()

@@ -229,6 +229,9 @@ fn column_size(value: &Datum) -> usize {
         Datum::Interval(_) | Datum::Uuid(_) => 16,
         Datum::Text(text) | Datum::Json(text) => varying(text.len()),
         Datum::Bytea(bytes) => varying(bytes.len()),
+        Datum::Packed(value) => {
+            usize::try_from(value.kind.len).unwrap_or(varying(value.bytes.len()))
+        }
         Datum::Record(record) => varying(23 + record.values.iter().map(column_size).sum::<usize>()),
         Datum::Jsonb(value) => varying(value.to_string().len()),
         // Two bytes for each four digits, on either side of the point.

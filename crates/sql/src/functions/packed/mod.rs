@@ -1,0 +1,26 @@
+//! Functions and operators of the built-in types of [`types::packed`]. Comparisons need none.
+
+use super::define::Definitions;
+use super::{Registry, Volatility};
+
+mod bits;
+mod money;
+mod network;
+mod point;
+mod ranges;
+mod search;
+mod timetz;
+
+pub(super) fn register(registry: &mut Registry) {
+    let d = &mut Definitions::new(registry, Volatility::Immutable);
+    bits::register(d);
+    money::register(d);
+    network::register(d);
+    point::register(d);
+    ranges::register(d);
+    search::register(d);
+    timetz::register(d);
+    let d = &mut Definitions::new(registry, Volatility::Stable);
+    search::register_stable(d);
+    timetz::register_stable(d);
+}

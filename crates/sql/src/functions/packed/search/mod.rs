@@ -1,0 +1,222 @@
+//! Text search (PostgreSQL's manual, chapter 12), without an index: `@@` looks at each row.
+
+use crate::context::StatementContext;
+use crate::functions::define::*;
+use crate::functions::typed::typed;
+use crate::functions::typed::{Argument, Texts};
+use types::packed::regconfig::SearchConfig;
+use types::packed::tsquery::{Joint, TsQuery};
+use types::packed::tsvector::{self, TsVector};
+use types::{Datum, Result};
+
+mod matching;
+mod queries;
+mod rank;
+mod words;
+
+pub(super) fn register(d: &mut Definitions<'_>) {
+    vectors(d);
+    operators(d);
+    d.strict(
+        "to_tsvector(regconfig, text) tsvector",
+        typed!(|config: SearchConfig, text: &str| words::vector(config, text)?),
+    );
+    d.strict(
+        "to_tsquery(regconfig, text) tsquery",
+        typed!(|config: SearchConfig, text: &str| queries::written(config, text)?),
+    );
+    d.strict(
+        "plainto_tsquery(regconfig, text) tsquery",
+        typed!(|config: SearchConfig, text: &str| queries::plain(config, text)?),
+    );
+    d.strict(
+        "phraseto_tsquery(regconfig, text) tsquery",
+        typed!(|config: SearchConfig, text: &str| queries::phrase(config, text)?),
+    );
+    d.strict(
+        "websearch_to_tsquery(regconfig, text) tsquery",
+        typed!(|config: SearchConfig, text: &str| queries::web(config, text)?),
+    );
+    for signature in [
+        "ts_rank(tsvector, tsquery) float4",
+        "ts_rank(tsvector, tsquery, int4) float4",
+        "ts_rank(float4[], tsvector, tsquery) float4",
+        "ts_rank(float4[], tsvector, tsquery, int4) float4",
+    ] {
+        d.strict(signature, |_, args| {
+            let (weights, args) = rank::weights(args)?;
+            let method = Option::<i32>::read(args, 2)?.unwrap_or(0);
+            Ok(Datum::Float4(rank::rank(
+                weights,
+                &TsVector::read(args, 0)?,
+                &TsQuery::read(args, 1)?,
+                method,
+            )))
+        });
+    }
+}
+
+/// Those that use `default_text_search_config`.
+pub(super) fn register_stable(d: &mut Definitions<'_>) {
+    d.strict(
+        "to_tsvector(text) tsvector",
+        typed!(context, |text: &str| words::vector(config(context)?, text)?),
+    );
+    d.strict(
+        "to_tsquery(text) tsquery",
+        typed!(context, |text: &str| queries::written(
+            config(context)?,
+            text
+        )?),
+    );
+    d.strict(
+        "plainto_tsquery(text) tsquery",
+        typed!(context, |text: &str| queries::plain(
+            config(context)?,
+            text
+        )?),
+    );
+    d.strict(
+        "phraseto_tsquery(text) tsquery",
+        typed!(context, |text: &str| queries::phrase(
+            config(context)?,
+            text
+        )?),
+    );
+    d.strict(
+        "websearch_to_tsquery(text) tsquery",
+        typed!(context, |text: &str| queries::web(config(context)?, text)?),
+    );
+    d.strict(
+        "op @@(text, tsquery) bool",
+        typed!(context, |text: &str, query: TsQuery| matching::matches(
+            &words::vector(config(context)?, text)?,
+            &query
+        )),
+    );
+    d.strict(
+        "op @@(text, text) bool",
+        typed!(context, |text: &str, query: &str| {
+            let config = config(context)?;
+            matching::matches(
+                &words::vector(config, text)?,
+                &queries::plain(config, query)?,
+            )
+        }),
+    );
+    d.strict("get_current_ts_config() regconfig", |context, _| {
+        Ok(types::packed::Value::pack(&config(context)?))
+    });
+}
+
+fn vectors(d: &mut Definitions<'_>) {
+    d.strict(
+        "length(tsvector) int4",
+        typed!(|a: TsVector| a.0.len() as i32),
+    );
+    d.strict(
+        "strip(tsvector) tsvector",
+        typed!(|a: TsVector| bare(a.0.into_keys())),
+    );
+    d.strict(
+        "tsvector_to_array(tsvector) text[]",
+        typed!(|a: TsVector| text_array(a.0.keys().map(Some))),
+    );
+    d.strict(
+        "array_to_tsvector(text[]) tsvector",
+        typed!(|texts: Texts| bare(texts.into_iter().flatten())),
+    );
+    for signature in [
+        "setweight(tsvector, char) tsvector",
+        "setweight(tsvector, char, text[]) tsvector",
+    ] {
+        d.strict(
+            signature,
+            typed!(|a: TsVector, letter: &str, only: Option<Texts>| weighted(a, letter, only)?),
+        );
+    }
+    d.strict(
+        "ts_delete(tsvector, text) tsvector",
+        typed!(|a: TsVector, lexeme: &str| TsVector(
+            a.0.into_iter().filter(|(own, _)| own != lexeme).collect()
+        )),
+    );
+    for signature in [
+        "op ||(tsvector, tsvector) tsvector",
+        "tsvector_concat(tsvector, tsvector) tsvector",
+    ] {
+        d.strict(
+            signature,
+            typed!(|a: TsVector, b: TsVector| concatenated(a, b)),
+        );
+    }
+}
+
+fn operators(d: &mut Definitions<'_>) {
+    d.strict(
+        "op @@(tsvector, tsquery) bool",
+        typed!(|a: TsVector, query: TsQuery| matching::matches(&a, &query)),
+    );
+    d.strict(
+        "op @@(tsquery, tsvector) bool",
+        typed!(|query: TsQuery, a: TsVector| matching::matches(&a, &query)),
+    );
+    d.strict(
+        "op &&(tsquery, tsquery) tsquery",
+        typed!(|a: TsQuery, b: TsQuery| a.join(Joint::And, b)?),
+    );
+    d.strict(
+        "op ||(tsquery, tsquery) tsquery",
+        typed!(|a: TsQuery, b: TsQuery| a.join(Joint::Or, b)?),
+    );
+    d.strict(
+        "op <->(tsquery, tsquery) tsquery",
+        typed!(|a: TsQuery, b: TsQuery| a.join(Joint::Phrase(1), b)?),
+    );
+    d.strict("op !!u(tsquery) tsquery", typed!(|a: TsQuery| a.negated()?));
+    d.strict(
+        "numnode(tsquery) int4",
+        typed!(|a: TsQuery| a.nodes().len() as i32),
+    );
+}
+
+fn config(context: &StatementContext) -> Result<SearchConfig> {
+    let name = context.effects.setting("default_text_search_config");
+    name.map_or(Ok(SearchConfig::English), |name| SearchConfig::named(&name))
+}
+
+fn bare(lexemes: impl Iterator<Item = String>) -> TsVector {
+    TsVector(lexemes.map(|lexeme| (lexeme, Default::default())).collect())
+}
+
+fn weighted(mut a: TsVector, letter: &str, only: Option<Texts>) -> Result<TsVector> {
+    let weight = letter.chars().next().and_then(tsvector::weight);
+    let weight = weight.ok_or_else(|| invalid(format!("unrecognized weight: \"{letter}\"")))?;
+    for (lexeme, positions) in &mut a.0 {
+        if only
+            .as_ref()
+            .is_none_or(|only| only.iter().flatten().any(|own| own == lexeme))
+        {
+            positions.values_mut().for_each(|own| *own = weight);
+        }
+    }
+    Ok(a)
+}
+
+/// The positions of the second go on from the last of the first.
+fn concatenated(mut a: TsVector, b: TsVector) -> TsVector {
+    let last =
+        a.0.values()
+            .flat_map(|positions| positions.keys().copied())
+            .max()
+            .unwrap_or(0);
+    for (lexeme, positions) in b.0 {
+        a.add(
+            &lexeme,
+            positions
+                .into_iter()
+                .map(|(at, weight)| (usize::from(at + last), weight)),
+        );
+    }
+    a
+}

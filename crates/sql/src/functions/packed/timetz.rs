@@ -1,0 +1,47 @@
+//! `time with time zone`: CURRENT_TIME, AT TIME ZONE, and sums with intervals.
+
+use crate::functions::define::*;
+use crate::functions::typed::typed;
+use types::datetime::MICROS_PER_SECOND;
+use types::interval::MICROS_PER_DAY;
+use types::packed::{Value, timetz::TimeTz};
+use types::{Interval, TimeZone};
+
+pub(super) fn register(d: &mut Definitions<'_>) {
+    d.strict(
+        "op +(timetz, interval) timetz",
+        typed!(|a: TimeTz, by: Interval| later(a, by.micros % MICROS_PER_DAY)),
+    );
+    d.strict(
+        "op -(timetz, interval) timetz",
+        typed!(|a: TimeTz, by: Interval| later(a, -(by.micros % MICROS_PER_DAY))),
+    );
+}
+
+pub(super) fn register_stable(d: &mut Definitions<'_>) {
+    for signature in ["current_time() timetz", "current_time(int4) timetz"] {
+        d.strict(
+            signature,
+            typed!(context, |digits: Option<i32>| {
+                let now = TimeTz::at(context.settings.transaction_micros, &zone(context));
+                now.fit(digits.unwrap_or(6).clamp(0, 6) as u32, true)?
+            }),
+        );
+    }
+    d.strict(
+        "timezone(text, timetz) timetz",
+        typed!(context, |name: &str, a: TimeTz| {
+            let east_seconds =
+                TimeZone::parse(name)?.offset_at(context.settings.transaction_micros);
+            let by = i64::from(east_seconds - a.east_seconds) * MICROS_PER_SECOND;
+            later(TimeTz { east_seconds, ..a }, by)
+        }),
+    );
+}
+
+fn later(a: TimeTz, micros: i64) -> TimeTz {
+    TimeTz {
+        micros: (a.micros + micros).rem_euclid(MICROS_PER_DAY),
+        ..a
+    }
+}
