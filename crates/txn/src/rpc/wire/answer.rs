@@ -273,6 +273,7 @@ fn page(reader: &mut Reader) -> Option<ScanPage> {
         rows: list(reader, LEAST_ROW, |reader| {
             Some((reader.bytes()?, reader.bytes()?, timestamp(reader)?))
         })?,
-        resume: option(reader, Reader::bytes)?,
+        // A copy: the column cache keeps this key, and a slice would keep the whole page with it.
+        resume: option(reader, Reader::bytes)?.map(|key| Bytes::copy_from_slice(&key)),
     })
 }
