@@ -167,6 +167,8 @@ pub struct StatementContext {
     pub constraints: Option<Arc<ConstraintModes>>,
     /// Where functions leave what they wait for; `None`: none that waits may be called.
     pub calls: Option<Arc<Calls>>,
+    /// Where calls of routines go; `None`: the session answers none.
+    pub queue: Option<Arc<crate::routines::CallQueue>>,
 }
 
 impl std::ops::Deref for StatementContext {
@@ -338,6 +340,14 @@ pub trait SessionEffects: Send + Sync {
     /// Tells this transaction from the others of its gateway.
     fn transaction_number(&self) -> i64 {
         0
+    }
+    /// How many triggers are running within each other.
+    fn trigger_depth(&self) -> i32 {
+        0
+    }
+    /// `session_replication_role` is `replica`.
+    fn is_replica(&self) -> bool {
+        false
     }
     /// Tells the client something that is no error.
     fn warn(&self, _warning: Error) {}

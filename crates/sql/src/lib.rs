@@ -24,6 +24,7 @@ pub mod pg_catalog;
 pub mod plan_cache;
 pub mod query;
 pub mod response;
+pub mod routines;
 pub mod session;
 pub mod table_codec;
 pub mod waiting;

@@ -631,6 +631,7 @@ mod tests {
             materialized: None,
             clustered_on: None,
             triggers_disabled: false,
+            triggers: Vec::new(),
             successor: None,
             part_comments: Default::default(),
         }

@@ -161,6 +161,7 @@ impl World {
             materialized: None,
             clustered_on: None,
             triggers_disabled: false,
+            triggers: Vec::new(),
             successor: None,
             part_comments: Default::default(),
         };
@@ -218,6 +219,7 @@ impl World {
             parts: None,
             constraints: None,
             calls: None,
+            queue: None,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Calls inside of expressions whose answers may have to be waited for.
 //!
 //! Expressions are evaluated by plain functions, on threads that all sessions share: a function never
-//! waits. But `nextval` and `setval` may need a write that other nodes make durable. Such a call leaves
+//! waits. But `nextval` and `setval` may need a write that other nodes make durable, and a user's routine its session. Such a call leaves
 //! what it waits for in [`Calls`] and fails; [`settled`] awaits it and evaluates the row once more, in
 //! which the calls made before get the answers that they had. So all calls of a row happen once and in
 //! their order, and only those that the expression comes to.
@@ -12,10 +12,11 @@
 use crate::catalog::descriptor::ObjectId;
 use crate::context::StatementContext;
 use crate::functions::catalog_functions::sizes::Counted;
+use crate::routines::Callee;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use types::{Error, MaybeReady, Result};
+use types::{Datum, Error, MaybeReady, Result};
 
 /// What is asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +32,10 @@ pub enum Call {
         relation: ObjectId,
         counted: Counted,
     },
+    /// Of a routine, by the address of its [`Callee`]: each place in a statement has its own.
+    Routine(usize),
+    /// Of a volatile function beside one, which is not to be called twice.
+    Volatile(&'static str),
 }
 
 /// The calls of the row that is being evaluated; one row at a time.
@@ -42,10 +47,13 @@ pub struct Calls {
 
 #[derive(Default)]
 struct RowCalls {
-    made: Vec<(Call, i64)>,
+    /// Each with its answer and, of a routine, its arguments.
+    made: Vec<(Call, Vec<Datum>, Datum)>,
+    /// [`settled`] is evaluating.
+    is_settling: bool,
     /// How many of them this evaluation has come to.
     repeated: usize,
-    waiting: Option<(Call, MaybeReady<Result<i64>>)>,
+    waiting: Option<(Call, Vec<Datum>, MaybeReady<Result<Datum>>)>,
 }
 
 impl StatementContext {
@@ -81,25 +89,84 @@ impl StatementContext {
         let Some(calls) = &self.calls else {
             return Err(Error::unsupported(format!("{name}() in this place")));
         };
-        let mut row = calls.row.lock();
-        let place = row.repeated;
-        if let Some((made, answer)) = row.made.get(place).copied() {
-            if made == call {
-                row.repeated += 1;
-                return Ok(answer);
+        let answer = calls
+            .row
+            .lock()
+            .answer(call, &[], || start().map(|answer| answer.map(Datum::Int8)))?;
+        answer
+            .as_i64()
+            .ok_or_else(|| Error::internal("an answer that is no number"))
+    }
+
+    /// The same for a routine. Outside of [`settled`], it is what the same call was answered in the last one.
+    pub fn routine_answer(&self, callee: &Arc<Callee>, arguments: &[Datum]) -> Result<Datum> {
+        let call = Call::Routine(Arc::as_ptr(callee).addr());
+        let mut row = self
+            .calls
+            .as_ref()
+            .ok_or_else(|| callee.misplaced())?
+            .row
+            .lock();
+        if row.is_settling {
+            return row.answer(call, arguments, || {
+                MaybeReady::pending(self.call(callee, arguments.to_vec(), None))
+            });
+        }
+        // As printed, NaN is equal to itself, and 1.0 differs from 1.00.
+        let wanted = format!("{arguments:?}");
+        let known = row
+            .made
+            .iter()
+            .find(|(made, given, _)| *made == call && format!("{given:?}") == wanted);
+        known
+            .map(|(.., answer)| answer.clone())
+            .ok_or_else(|| callee.misplaced())
+    }
+
+    /// The value of a volatile function, which stays the same when the row is evaluated again.
+    pub fn once(
+        &self,
+        name: &'static str,
+        evaluate: impl FnOnce() -> Result<Datum>,
+    ) -> Result<Datum> {
+        match self
+            .calls
+            .as_ref()
+            .map(|calls| calls.row.lock())
+            .filter(|row| row.is_settling)
+        {
+            Some(mut row) => {
+                row.answer(Call::Volatile(name), &[], || MaybeReady::ready(evaluate()))
+            }
+            None => evaluate(),
+        }
+    }
+}
+
+impl RowCalls {
+    fn answer(
+        &mut self,
+        call: Call,
+        arguments: &[Datum],
+        start: impl FnOnce() -> MaybeReady<Result<Datum>>,
+    ) -> Result<Datum> {
+        if let Some((made, _, answer)) = self.made.get(self.repeated) {
+            if *made == call {
+                self.repeated += 1;
+                return Ok(answer.clone());
             }
             // A volatile condition leads elsewhere this time.
-            row.made.truncate(place);
+            self.made.truncate(self.repeated);
         }
         match start() {
             MaybeReady::Ready(Some(answer)) => {
                 let answer = answer?;
-                row.made.push((call, answer));
-                row.repeated += 1;
+                self.made.push((call, arguments.to_vec(), answer.clone()));
+                self.repeated += 1;
                 Ok(answer)
             }
             pending => {
-                row.waiting = Some((call, pending));
+                self.waiting = Some((call, arguments.to_vec(), pending));
                 Err(Error::internal("a call that waits was not waited for"))
             }
         }
@@ -123,11 +190,16 @@ pub async fn settled<T>(
             (&own, calls)
         }
     };
-    *calls.row.lock() = RowCalls::default();
+    *calls.row.lock() = RowCalls {
+        is_settling: true,
+        ..RowCalls::default()
+    };
     loop {
-        let (call, pending) = {
+        let (call, arguments, pending) = {
             let result = evaluate(ctx);
-            match calls.row.lock().waiting.take() {
+            let mut row = calls.row.lock();
+            row.is_settling = false;
+            match row.waiting.take() {
                 Some(waiting) => waiting,
                 None => return result,
             }
@@ -135,7 +207,7 @@ pub async fn settled<T>(
         let answer = pending.await?;
         ctx.cancel.check()?;
         let mut row = calls.row.lock();
-        row.made.push((call, answer));
-        row.repeated = 0;
+        row.made.push((call, arguments, answer));
+        (row.repeated, row.is_settling) = (0, true);
     }
 }

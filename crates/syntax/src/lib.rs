@@ -31,6 +31,7 @@ pub mod lexer;
 mod literals;
 mod names;
 mod parser;
+pub mod procedural;
 mod query;
 mod session;
 mod statement;
@@ -40,8 +41,13 @@ pub use change::{MARK, OVERRIDING_SYSTEM, OVERRIDING_USER, current_of};
 pub use copy::{CopyDirection, CopyKind, CopyOptions, CopySource, CopyStatement};
 pub use cursor::{FetchCount, FetchStatement};
 pub use definition::access;
+pub use definition::routine::{
+    CreateRoutine, Parameter, RoutineName, RoutineOption, RoutineStatement,
+};
+pub use definition::trigger::{CreateTrigger, TriggerChange, TriggerStatement};
 pub use definition::{AlterSequence, ExtraStatement, LikeClause, RoleChange, TypeChange};
 pub use definition::{AttributeChange, ColumnChange, DomainChange, TableChange};
+pub use expression::is_variadic;
 pub use expression::{SYMMETRIC, readable};
 pub use names::folded;
 pub use parser::MAX_DEPTH;
@@ -63,6 +69,14 @@ pub fn string_constant(text: String) -> sqlparser::ast::Value {
         true => Value::EscapedStringLiteral(text),
         false => Value::SingleQuotedString(text),
     }
+}
+
+/// `name` or `name(type, …)`.
+pub fn routine_name(text: &str) -> Result<RoutineName> {
+    let mut parser = Parser::new(text)?;
+    let name = parser.routine_name(None)?;
+    parser.expect_end()?;
+    Ok(name)
 }
 
 /// One expression.

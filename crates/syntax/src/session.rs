@@ -175,7 +175,7 @@ impl Parser<'_> {
         Ok(chain)
     }
 
-    fn setting_name(&mut self) -> Result<String> {
+    pub fn setting_name(&mut self) -> Result<String> {
         if self.eat_all(&[K::Time, K::Zone]) {
             return Ok("timezone".to_string());
         }
@@ -253,7 +253,7 @@ impl Parser<'_> {
         Ok(Statement::Set { name, value, local })
     }
 
-    fn set_value(&mut self, name: &str) -> Result<SetValue> {
+    pub fn set_value(&mut self, name: &str) -> Result<SetValue> {
         if self.eat(K::Default) || (name == "timezone" && self.eat(K::Local)) {
             return Ok(SetValue::Default);
         }
@@ -303,7 +303,7 @@ impl Parser<'_> {
     }
 
     /// A number as it is written, with its minus.
-    fn number_text(&mut self) -> Result<String> {
+    pub fn number_text(&mut self) -> Result<String> {
         let negative = self.eat(Symbol::Minus);
         if !negative {
             self.eat(Symbol::Plus);

@@ -42,6 +42,11 @@ pub enum Statement {
         with_data: bool,
     },
     Copy(Box<CopyStatement>),
+    Call(Box<ast::Function>),
+    /// With its body in PL/pgSQL.
+    Do(String),
+    /// Within the body of a routine: valid, and refused (0A000) only if it is run.
+    Refused(Error),
     Explain {
         analyze: bool,
         verbose: bool,
@@ -206,6 +211,39 @@ impl Statement {
         }
     }
 
+    /// Whether `$1`, or a variable of a routine, may stand in it.
+    pub fn takes_parameters(&self) -> bool {
+        self.inner_query().is_some()
+            || matches!(
+                self,
+                Statement::Query(_)
+                    | Statement::Change(_)
+                    | Statement::ChangeWith(_)
+                    | Statement::Call(_)
+                    | Statement::Explain { .. }
+            )
+    }
+
+    /// Of `SELECT expression`, with no other clause.
+    pub fn lone_expression(&self) -> Option<&ast::Expr> {
+        let Statement::Query(query) = self else {
+            return None;
+        };
+        let select = query.body.as_select()?;
+        let [
+            item @ (ast::SelectItem::UnnamedExpr(expr)
+            | ast::SelectItem::ExprWithAlias { expr, .. }),
+        ] = &select.projection[..]
+        else {
+            return None;
+        };
+        let mut bare = crate::query("SELECT 1").ok()?;
+        if let SetExpr::Select(select) = &mut *bare.body {
+            select.projection = vec![item.clone()];
+        }
+        (bare == *query).then_some(expr)
+    }
+
     /// May run in a failed transaction block.
     pub fn ends_transaction(&self) -> bool {
         matches!(
@@ -250,6 +288,9 @@ impl Parser<'_> {
         if let Some(change) = change {
             return Ok(Statement::Change(Box::new(change)));
         }
+        if let Some(statement) = self.routine_statement()? {
+            return Ok(statement);
+        }
         let define = match keyword {
             K::Create => Self::create,
             K::Alter => Self::alter,
@@ -269,8 +310,6 @@ impl Parser<'_> {
 
 /// Statements of PostgreSQL that are no part of this program, by their first words.
 const FOREIGN: &[&[K]] = &[
-    &[K::Call],
-    &[K::Do],
     &[K::Import, K::Foreign, K::Schema],
     &[K::Load],
     &[K::Merge],

@@ -47,7 +47,7 @@ pub use part::{Part, PartOptions, Unpacked};
 pub use savepoint::SavepointId;
 pub use sequencer::{Footprint, Sequencer};
 pub use snapshots::ActiveSnapshots;
-pub use transaction::{LockedRow, SnapshotGuard, Transaction};
+pub use transaction::{LockedRow, SnapshotGuard, Suspended, Transaction};
 
 #[cfg(test)]
 mod transaction_tests;

@@ -64,6 +64,13 @@ pub(crate) struct WriteBuffer {
 }
 
 impl WriteBuffer {
+    /// To read the writes of another buffer.
+    pub(crate) fn of(writes: Overlay) -> WriteBuffer {
+        let mut buffer = WriteBuffer::default();
+        buffer.now.writes = writes;
+        buffer
+    }
+
     pub(crate) fn writes(&self) -> &Overlay {
         &self.now.writes
     }

@@ -29,9 +29,11 @@
 
 mod ahead;
 mod large;
+mod nested;
 mod release;
 
 pub use ahead::LockedRow;
+pub use nested::Suspended;
 
 use crate::budget::Charge;
 use crate::coordinator::Shared;
@@ -59,6 +61,8 @@ const FRESH_REFUSALS: u32 = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Active,
+    /// See [`Transaction::view`].
+    View,
     /// Committed or rolled back, or its commit is in the hands of the shard.
     Ended,
 }
@@ -583,7 +587,7 @@ impl Transaction {
     /// Whether reads must be remembered. Not for a read-only transaction: it runs at the instant of
     /// its snapshot.
     fn validates(&self) -> bool {
-        self.isolation == Isolation::Serializable && !self.read_only
+        self.isolation == Isolation::Serializable && (!self.read_only || self.state == State::View)
     }
 
     fn note_key(&mut self, key: &[u8]) -> Result<()> {

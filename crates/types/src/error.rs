@@ -131,6 +131,19 @@ sqlstates! {
     CANNOT_CONNECT_NOW = b"57P03";
     IO_ERROR = b"58030";
     SEQUENCE_GENERATOR_LIMIT_EXCEEDED = b"2200H";
+    NO_ACTIVE_HANDLER = b"0Z002";
+    CASE_NOT_FOUND = b"20000";
+    ERROR_IN_ASSIGNMENT = b"22005";
+    TRIGGERED_DATA_CHANGE_VIOLATION = b"27000";
+    INVALID_TRANSACTION_TERMINATION = b"2D000";
+    FUNCTION_EXECUTED_NO_RETURN_STATEMENT = b"2F005";
+    DUPLICATE_FUNCTION = b"42723";
+    INVALID_FUNCTION_DEFINITION = b"42P13";
+    INVALID_OBJECT_DEFINITION = b"42P17";
+    RAISE_EXCEPTION = b"P0001";
+    NO_DATA_FOUND = b"P0002";
+    TOO_MANY_ROWS = b"P0003";
+    ASSERT_FAILURE = b"P0004";
     INTERNAL_ERROR = b"XX000";
     DATA_CORRUPTED = b"XX001";
 }
@@ -159,6 +172,8 @@ pub struct ErrorFields {
     pub column: Option<String>,
     pub data_type: Option<String>,
     pub constraint: Option<String>,
+    /// The calls of routines in which it arose, a line each, the innermost first.
+    pub context: Option<String>,
     /// PostgreSQL's function that reports the error. Only where clients go by it.
     pub routine: Option<&'static str>,
 }
@@ -208,6 +223,15 @@ impl Error {
 
     pub fn hint(mut self, text: impl Into<String>) -> Self {
         self.fields.hint = Some(text.into());
+        self
+    }
+
+    /// Adds a line to the context.
+    pub fn context(mut self, line: String) -> Self {
+        match &mut self.fields.context {
+            Some(inner) => inner.extend(["\n", &line]),
+            None => self.fields.context = Some(line),
+        }
         self
     }
 

@@ -40,6 +40,7 @@ pub mod packed;
 #[cfg(test)]
 mod property_tests;
 pub mod record;
+pub mod routine;
 pub mod row;
 pub mod service;
 pub mod sql_type;

@@ -337,6 +337,7 @@ impl Output {
         let fields = &error.fields;
         self.field(b'D', fields.detail.as_deref());
         self.field(b'H', fields.hint.as_deref());
+        self.field(b'W', fields.context.as_deref());
         if let Some(position) = fields.position {
             self.field(b'P', Some(&position.to_string()));
         }

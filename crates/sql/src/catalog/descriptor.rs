@@ -5,6 +5,7 @@
 //! disturb plans over another.
 
 use super::domains::{Domain, DomainUse};
+use super::routines::{Routine, Trigger};
 use super::sharding::Sharding;
 use crate::access::Grants;
 use crate::access::policy::RowSecurity;
@@ -38,6 +39,7 @@ pub enum Descriptor {
     View(View),
     Sequence(Sequence),
     Type(NamedType),
+    Routine(Routine),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -102,7 +104,7 @@ pub struct Schema {
     pub comment: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Table {
     pub oid: ObjectId,
     pub database: ObjectId,
@@ -152,6 +154,8 @@ pub struct Table {
     /// DISABLE TRIGGER ALL: changes of its rows look at no foreign key, neither its own nor those that refer to it.
     #[serde(default)]
     pub triggers_disabled: bool,
+    #[serde(default)]
+    pub triggers: Vec<Trigger>,
     /// What the table becomes once all of its rows are in another place, under another data id. Until then writers change
     /// them in both.
     #[serde(default)]
@@ -338,6 +342,8 @@ pub struct View {
     /// How many columns each of them had when the query was written, dropped ones included. It sees no later ones.
     #[serde(default)]
     pub known_columns: Vec<(ObjectId, usize)>,
+    #[serde(default)]
+    pub triggers: Vec<Trigger>,
     pub comment: Option<String>,
     /// By position.
     #[serde(default)]

@@ -9,6 +9,7 @@ pub mod domains;
 pub mod ids;
 pub(crate) mod named_types;
 mod relation_names;
+pub mod routines;
 pub mod row_types;
 pub mod sequences;
 pub mod sharding;
@@ -73,6 +74,7 @@ pub struct Catalog {
     materialized: BTreeMap<ObjectId, Arc<View>>,
     sequences: BTreeMap<ObjectId, Arc<Sequence>>,
     types: BTreeMap<ObjectId, Arc<NamedType>>,
+    routines: routines::Routines,
     /// Indexes have a name and an object id of their own.
     relation_names: RelationNames,
     /// Index object id → its table's.
@@ -110,6 +112,7 @@ impl Catalog {
             Descriptor::Schema(schema) => {
                 self.schemas.insert(schema.oid, Arc::new(schema));
             }
+            Descriptor::Routine(routine) => self.routines.put(routine),
             Descriptor::Type(named) => {
                 self.types.insert(named.oid, Arc::new(named));
             }
@@ -151,6 +154,7 @@ impl Catalog {
         self.databases.remove(&oid);
         self.schemas.remove(&oid);
         self.types.remove(&oid);
+        self.routines.remove(oid);
         if let Some(view) = self.views.remove(&oid) {
             self.relation_names.release(view.schema, &view.name, oid);
         }
@@ -193,6 +197,9 @@ impl Catalog {
         if let Some(named) = self.types.get(&oid) {
             return Some(Descriptor::Type((**named).clone()));
         }
+        if let Some(routine) = self.routine(oid) {
+            return Some(Descriptor::Routine((**routine).clone()));
+        }
         if let Some(schema) = self.schemas.get(&oid) {
             return Some(Descriptor::Schema((**schema).clone()));
         }
@@ -212,6 +219,7 @@ impl Catalog {
             .chain(relations)
             .chain(self.sequences.keys())
             .chain(self.types.keys())
+            .chain(self.routines.by_oid.keys())
             .copied()
     }
 
@@ -402,6 +410,7 @@ pub fn descriptor_oid(descriptor: &Descriptor) -> ObjectId {
         Descriptor::View(d) => d.oid,
         Descriptor::Sequence(d) => d.oid,
         Descriptor::Type(d) => d.oid,
+        Descriptor::Routine(d) => d.oid,
     }
 }
 
@@ -434,6 +443,10 @@ impl Table {
             .as_ref()
             .is_some_and(|key| key.name == name)
             || self.checks.iter().any(|check| check.name == name)
+            || self
+                .triggers
+                .iter()
+                .any(|it| it.is_constraint && it.name == name)
             || self.foreign_keys.iter().any(|key| key.name == name)
             || self
                 .indexes

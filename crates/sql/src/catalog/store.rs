@@ -138,6 +138,8 @@ pub enum NameKind {
     Relation = 4,
     /// Parent: the schema.
     Type = 5,
+    /// With the types of its inputs. Parent: the schema.
+    Routine = 7,
 }
 
 pub fn name_key(kind: NameKind, parent: ObjectId, name: &str) -> Vec<u8> {
@@ -345,6 +347,7 @@ pub fn names_of(descriptor: &Descriptor) -> Vec<Vec<u8>> {
             vec![name_key(NameKind::Schema, schema.database, &schema.name)]
         }
         Descriptor::View(view) => vec![name_key(NameKind::Relation, view.schema, &view.name)],
+        Descriptor::Routine(it) => vec![name_key(NameKind::Routine, it.schema, &it.identity())],
         Descriptor::Type(named) => vec![name_key(NameKind::Type, named.schema, &named.name)],
         Descriptor::Sequence(sequence) => {
             vec![name_key(
@@ -441,6 +444,13 @@ pub fn name_taken(kind: NameKind, name: &str) -> Error {
         NameKind::Schema => (SqlState::DUPLICATE_SCHEMA, "schema"),
         NameKind::Relation => (SqlState::DUPLICATE_TABLE, "relation"),
         NameKind::Type => (SqlState::DUPLICATE_OBJECT, "type"),
+        NameKind::Routine => {
+            let name = name.split('\0').next().unwrap_or(name);
+            return Error::new(
+                SqlState::DUPLICATE_FUNCTION,
+                format!("function \"{name}\" already exists with same argument types"),
+            );
+        }
     };
     Error::new(state, format!("{what} \"{name}\" already exists"))
 }

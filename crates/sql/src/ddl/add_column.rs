@@ -87,7 +87,9 @@ async fn fill_column(
             Some(&column.sql_type),
         )?;
         if found.volatility != Volatility::Volatile {
-            let value = found.expression.evaluate(&[], d.statement)?;
+            let value =
+                crate::waiting::settled(d.statement, |ctx| found.expression.evaluate(&[], ctx))
+                    .await?;
             if value.is_null() && column.not_null {
                 return Err(contains_nulls(&changed, &column.name));
             }

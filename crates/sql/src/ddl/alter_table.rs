@@ -18,6 +18,7 @@ use super::table_change;
 use super::{index, namespace, online, rewrite, rows, sharding};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
+use crate::catalog::routines::Enabled;
 use crate::catalog::sharding::Sharding;
 use sqlparser::ast::{
     self, AlterTableOperation, CreateTableOptions, DropBehavior, RenameTableNameKind,
@@ -25,7 +26,7 @@ use sqlparser::ast::{
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use syntax::TableChange;
-use types::{Error, Result, SqlState};
+use types::{Error, Result};
 
 pub(super) async fn alter_table(
     d: &mut DdlContext<'_>,
@@ -276,8 +277,18 @@ pub(super) async fn apply(
             }
         }
         AlterTableOperation::ReplicaIdentity { .. } => Ok(()),
-        AlterTableOperation::DisableTrigger { name } => switch_triggers(d, &table, name, true),
-        AlterTableOperation::EnableTrigger { name } => switch_triggers(d, &table, name, false),
+        AlterTableOperation::DisableTrigger { name } => {
+            super::trigger::switch(d, &table, name, Enabled::Never)
+        }
+        AlterTableOperation::EnableTrigger { name } => {
+            super::trigger::switch(d, &table, name, Enabled::Origin)
+        }
+        AlterTableOperation::EnableAlwaysTrigger { name } => {
+            super::trigger::switch(d, &table, name, Enabled::Always)
+        }
+        AlterTableOperation::EnableReplicaTrigger { name } => {
+            super::trigger::switch(d, &table, name, Enabled::Replica)
+        }
         other => {
             let text = other.to_string();
             let words: Vec<&str> = text.split_whitespace().take(3).collect();
@@ -303,33 +314,6 @@ async fn spread_rows(d: &mut DdlContext<'_>, table: &Arc<Table>, spread: Shardin
     }
     let changed = d.put_table(changed)?;
     rewrite::rewrite(d, table, &changed, &BTreeMap::new()).await
-}
-
-/// ALL is the triggers of foreign keys; nobody can make others, so USER is none.
-fn switch_triggers(
-    d: &mut DdlContext<'_>,
-    table: &Table,
-    name: &ast::Ident,
-    disabled: bool,
-) -> Result<()> {
-    let word = name.quote_style.is_none().then(|| ident(name));
-    match word.as_deref() {
-        Some("user") => Ok(()),
-        Some("all") => {
-            let mut changed = table.clone();
-            changed.triggers_disabled = disabled;
-            d.put_table(changed)?;
-            Ok(())
-        }
-        _ => Err(Error::new(
-            SqlState::UNDEFINED_OBJECT,
-            format!(
-                "trigger \"{}\" for table \"{}\" does not exist",
-                ident(name),
-                table.name
-            ),
-        )),
-    }
 }
 
 pub(super) fn current(d: &DdlContext<'_>, oid: ObjectId) -> Result<Arc<Table>> {

@@ -13,6 +13,11 @@ use types::{Datum, Result, SqlType};
 
 /// An expression over the columns of one table, ready to be evaluated on its rows.
 pub trait RowExpression: Send + Sync {
+    /// Whether it is to be evaluated within [`crate::waiting::settled`].
+    fn waits(&self) -> bool {
+        false
+    }
+
     /// `row` holds every column of the table by position, dropped ones as NULL.
     fn evaluate(&self, row: &[Datum], ctx: &StatementContext) -> Result<Datum>;
 }
@@ -25,6 +30,11 @@ pub struct Analysed {
 
 /// The analyser as DDL sees it.
 pub trait Analyser: Send + Sync {
+    /// For routines and triggers, whose statements have variables.
+    fn planner_for<'a>(&'a self, _catalog: &'a Arc<Catalog>) -> Result<crate::query::Planner<'a>> {
+        Err(types::Error::internal("this analyser has no planner"))
+    }
+
     /// Analyses `expr` over the columns of `table` (none: a constant expression), cast to `target`
     /// as an assignment would.
     fn expression(

@@ -108,7 +108,8 @@ impl DdlContext<'_> {
     // ---- writing ----------------------------------------------------------------------------
 
     /// Writes a descriptor and puts it into the working copy. The caller holds its lock or made it.
-    pub(super) fn put(&mut self, descriptor: Descriptor) -> Result<()> {
+    pub(super) fn put(&mut self, mut descriptor: Descriptor) -> Result<()> {
+        super::routine::kept_calls::bind(self, &mut descriptor)?;
         let descriptor = super::materialized::with_table(self.catalog, descriptor);
         if let Descriptor::Table(table) = &descriptor {
             super::sharding::check(table)?;

@@ -165,6 +165,7 @@ async fn begin(d: &mut DdlContext<'_>, create: &ast::CreateTable) -> Result<Opti
         materialized: None,
         clustered_on: None,
         triggers_disabled: false,
+        triggers: Vec::new(),
         successor: None,
         part_comments: Default::default(),
     }))

@@ -11,7 +11,8 @@ use crate::catalog::store::{self, NameKind};
 use crate::pg_catalog::deparse;
 use crate::query::select::parse_query;
 use crate::query::type_names::mentions;
-use sqlparser::ast::{self, ObjectName, ObjectType};
+use sqlparser::ast::{ObjectName, ObjectType};
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use types::{Error, Result, SqlState};
@@ -21,6 +22,7 @@ use types::{Error, Result, SqlState};
 pub(super) struct Plan {
     pub tables: BTreeSet<ObjectId>,
     pub views: BTreeSet<ObjectId>,
+    pub routines: BTreeSet<ObjectId>,
     sequences: BTreeSet<ObjectId>,
     /// (referencing table, constraint name).
     foreign_keys: BTreeSet<(ObjectId, String)>,
@@ -297,6 +299,7 @@ impl Plan {
         cascade: bool,
     ) -> Result<()> {
         d.cascades |= cascade;
+        let of_routines = super::routine::dependents::OfRoutines::find(d, &mut self)?;
         if !self.cascaded.is_empty() {
             if !cascade {
                 return Err(Error::new(
@@ -361,7 +364,7 @@ impl Plan {
             }
             remove_sequence(d, &sequence).await?;
         }
-        Ok(())
+        of_routines.drop(d).await
     }
 }
 
@@ -627,6 +630,7 @@ pub(super) async fn remove_schema(
         .filter(|named| named.schema == schema.oid)
         .cloned()
         .collect();
+    plan.add_routines(d, &format!("schema {name}"), |it| it.schema == schema.oid);
     let mut of_types = super::drop_type::OfTypes::default();
     for named in &types {
         let shown = d
@@ -642,39 +646,4 @@ pub(super) async fn remove_schema(
     d.free_name(NameKind::Schema, d.database, &schema.name)
         .await?;
     d.remove(schema.oid)
-}
-
-pub(super) fn drop_function(
-    d: &mut DdlContext<'_>,
-    drop: &ast::DropFunction,
-) -> Result<&'static str> {
-    for function in &drop.func_desc {
-        let text = function.to_string();
-        if !drop.if_exists {
-            return Err(Error::new(
-                SqlState::UNDEFINED_FUNCTION,
-                format!("function {text} does not exist"),
-            ));
-        }
-        d.notice(format!("function {text} does not exist, skipping"));
-    }
-    Ok("DROP FUNCTION")
-}
-
-pub(super) fn drop_trigger(
-    d: &mut DdlContext<'_>,
-    drop: &ast::DropTrigger,
-) -> Result<&'static str> {
-    let name = simple_name(&drop.trigger_name)?;
-    let table = drop
-        .table_name
-        .as_ref()
-        .map(ToString::to_string)
-        .unwrap_or_default();
-    let text = format!("trigger \"{name}\" for relation \"{table}\" does not exist");
-    if !drop.if_exists {
-        return Err(Error::new(SqlState::UNDEFINED_OBJECT, text));
-    }
-    d.notice(format!("{text}, skipping"));
-    Ok("DROP TRIGGER")
 }

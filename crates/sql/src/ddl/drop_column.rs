@@ -54,6 +54,17 @@ pub(super) async fn drop_column(
     }
     let table = current(d, oid)?;
     let mut changed = (*table).clone();
+    let mut of_triggers = super::drop::Plan::default();
+    for trigger in changed
+        .triggers
+        .extract_if(.., |it| it.uses_column(position, name))
+    {
+        of_triggers.add_dependent(
+            format!("trigger {} on table {}", trigger.name, table.name),
+            &what,
+        );
+    }
+    of_triggers.execute(d, &what, cascade).await?;
     let primary = changed
         .primary_key
         .as_ref()

@@ -85,22 +85,51 @@ impl OfTypes {
         named: &NamedType,
         plan: &mut Plan,
     ) -> Result<()> {
-        let depended = format!("type {}", shown(d, named));
-        let found = |plan: &mut Plan, what: String| {
-            plan.details.push(format!("{what} depends on {depended}"));
-            plan.cascaded.push(what);
-        };
         if self.types.contains(&named.oid) {
             return Ok(());
         }
         self.types.push(named.oid);
-        let is_own = |sql_type: &SqlType| sql_type.without_array().oid() == named.type_oids().0;
-        let uses = |text: &str| mentions(text, named.oid);
-        for other in d.catalog.named_types(named.database) {
+        self.add_users(
+            d,
+            named.oid,
+            Some(named),
+            &format!("type {}", shown(d, named)),
+            plan,
+        )
+    }
+
+    /// The same for a type or a routine, which the texts of definitions name alike.
+    pub(super) fn add_users(
+        &mut self,
+        d: &DdlContext<'_>,
+        oid: ObjectId,
+        named: Option<&NamedType>,
+        depended: &str,
+        plan: &mut Plan,
+    ) -> Result<()> {
+        let found = |plan: &mut Plan, what: String| {
+            plan.details.push(format!("{what} depends on {depended}"));
+            plan.cascaded.push(what);
+        };
+
+        let is_own = |sql_type: &SqlType| {
+            named.is_some_and(|it| sql_type.without_array().oid() == it.type_oids().0)
+        };
+        let uses = |text: &str| mentions(text, oid);
+        let array = named.map(|it| it.type_oids().1);
+        plan.add_routines(d, depended, |it| {
+            it.types().any(|own| own == oid || Some(own) == array)
+                || it.texts().any(|text| uses(text))
+        });
+        for other in d.catalog.named_types(d.database) {
             if self.named.contains(&other.oid) || self.types.contains(&other.oid) {
                 continue;
             }
-            for attribute in other.attributes.iter().filter(|own| own.is_of(named)) {
+            for attribute in other
+                .attributes
+                .iter()
+                .filter(|own| named.is_some_and(|named| own.is_of(named)))
+            {
                 found(
                     plan,
                     format!(
@@ -114,7 +143,9 @@ impl OfTypes {
             let Some(domain) = &other.domain else {
                 continue;
             };
-            if other.parts().any(|value| value.is_of(named))
+            if other
+                .parts()
+                .any(|value| named.is_some_and(|named| value.is_of(named)))
                 || domain.default.as_deref().is_some_and(uses)
             {
                 found(plan, format!("type {}", shown(d, other)));
@@ -125,7 +156,7 @@ impl OfTypes {
                 self.domain_checks.push((other.oid, check.oid));
             }
         }
-        let (tables, database) = (plan.tables.clone(), named.database);
+        let (tables, database) = (plan.tables.clone(), d.database);
         let mut views: BTreeSet<ObjectId> = BTreeSet::new();
         for table in d.catalog.tables(database) {
             if tables.contains(&table.oid) {
@@ -135,7 +166,7 @@ impl OfTypes {
             for (position, column) in table.live_columns() {
                 let name = &column.name;
                 let generated = column.generated.as_deref().is_some_and(uses);
-                if column.is_of(named) || generated {
+                if named.is_some_and(|named| column.is_of(named)) || generated {
                     found(plan, format!("column {name} {of_table}"));
                     self.columns.push((table.oid, name.clone()));
                     let over = d

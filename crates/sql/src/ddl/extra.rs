@@ -16,6 +16,8 @@ use types::{Error, Result, SqlState};
 /// Runs a statement and returns its command tag.
 pub async fn execute(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Result<String> {
     let tag = match statement {
+        ExtraStatement::Routine(statement) => return super::routine::execute(d, statement).await,
+        ExtraStatement::Trigger(statement) => super::trigger::execute(d, statement).await?,
         ExtraStatement::CreateSequence {
             name,
             if_not_exists,

@@ -54,6 +54,7 @@ pub(crate) mod online;
 mod rename;
 mod rewrite;
 mod role;
+mod routine;
 mod rows;
 pub mod scram;
 mod sequence;
@@ -63,6 +64,7 @@ mod table_change;
 pub(crate) mod temporary;
 #[cfg(test)]
 mod tests;
+mod trigger;
 mod truncate;
 mod view;
 mod view_text;
@@ -74,6 +76,7 @@ pub(crate) use index::columns_needed;
 pub use index::complete_indexes;
 pub use names::quote_ident;
 pub use namespace::BUILT_IN_EXTENSIONS;
+pub use truncate::truncated_tables;
 pub(crate) use view::qualified;
 
 use sqlparser::ast::{self, Statement};
@@ -93,9 +96,6 @@ pub fn is_ddl(statement: &Statement) -> bool {
             | Statement::CreateUser(_)
             | Statement::CreateExtension(_)
             | Statement::CreateType { .. }
-            | Statement::CreateFunction(_)
-            | Statement::CreateProcedure { .. }
-            | Statement::CreateTrigger(_)
             | Statement::CreatePolicy(_)
             | Statement::CreateServer(_)
             | Statement::CreateOperator(_)
@@ -108,8 +108,6 @@ pub fn is_ddl(statement: &Statement) -> bool {
             | Statement::AlterPolicy(_)
             | Statement::Drop { .. }
             | Statement::DropExtension(_)
-            | Statement::DropFunction(_)
-            | Statement::DropTrigger(_)
             | Statement::Truncate(_)
             | Statement::Comment { .. }
             | Statement::Grant(_)
@@ -184,13 +182,9 @@ pub async fn execute(statement: &Statement, d: &mut DdlContext<'_>) -> Result<St
         } => named_type::create_type(d, name, representation.as_ref()).await?,
         // Read by `extra`.
         Statement::AlterType(_) => return Err(Error::unsupported("this form of ALTER TYPE")),
-        Statement::CreateFunction(_) => return Err(Error::unsupported("CREATE FUNCTION")),
-        Statement::CreateProcedure { .. } => return Err(Error::unsupported("CREATE PROCEDURE")),
-        Statement::CreateTrigger(_) => return Err(Error::unsupported("CREATE TRIGGER")),
         Statement::CreateServer(_) => return Err(Error::unsupported("CREATE SERVER")),
         Statement::CreateOperator(_) => return Err(Error::unsupported("CREATE OPERATOR")),
-        Statement::DropFunction(drop) => drop::drop_function(d, drop)?,
-        Statement::DropTrigger(drop) => drop::drop_trigger(d, drop)?,
+
         other => {
             let text = other.to_string();
             let words: Vec<&str> = text.split_whitespace().take(2).collect();

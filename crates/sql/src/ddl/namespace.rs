@@ -231,6 +231,14 @@ pub(super) async fn drop_database(
             .await?;
         d.remove(named.oid)?;
     }
+    for routine in d
+        .catalog
+        .routines(database.oid)
+        .map(|it| it.oid)
+        .collect::<Vec<_>>()
+    {
+        super::routine::dependents::remove(d, routine).await?;
+    }
     let schemas: Vec<_> = d.catalog.schemas(database.oid).cloned().collect();
     for schema in schemas {
         d.free_name(NameKind::Schema, database.oid, &schema.name)

@@ -37,6 +37,9 @@ pub(super) async fn rename_column(
             *text = rename(text)?;
         }
     }
+    for text in changed.triggers.iter_mut().flat_map(|it| &mut it.when) {
+        *text = rename(text)?;
+    }
     for check in &mut changed.checks {
         check.expression = rename(&check.expression)?;
     }

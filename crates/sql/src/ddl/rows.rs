@@ -9,6 +9,7 @@ use crate::catalog::descriptor::*;
 use crate::catalog::store::span_of;
 use crate::context::{ReadView, StatementContext};
 use crate::table_codec::{Access, TableCodec};
+use crate::waiting::settled;
 use std::collections::VecDeque;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -122,6 +123,25 @@ impl IndexExpressions {
         Ok(IndexExpressions { keys, predicate })
     }
 
+    /// The same as [`IndexExpressions::values`], with the calls of routines that they need.
+    pub async fn settled_values(
+        &self,
+        index: &Index,
+        row: &[Datum],
+        ctx: &StatementContext,
+    ) -> Result<Option<Row>> {
+        match self
+            .keys
+            .iter()
+            .flatten()
+            .chain(&self.predicate)
+            .any(|it| it.waits())
+        {
+            true => settled(ctx, |ctx| self.values(index, row, ctx)).await,
+            false => self.values(index, row, ctx),
+        }
+    }
+
     /// The row's key values; `None` if the predicate leaves it out.
     pub fn values(
         &self,
@@ -165,7 +185,7 @@ pub(super) async fn build_index(
         let mut indexed = Vec::with_capacity(page.len());
         for (row_key, row) in &page {
             d.statement.pace().await?;
-            let Some(values) = expressions.values(index, row, d.statement)? else {
+            let Some(values) = expressions.settled_values(index, row, d.statement).await? else {
                 continue;
             };
             let entry = codec.index_key(at, &values, row_key);
@@ -212,7 +232,7 @@ pub(super) async fn refuse_same_keys(
                 let row = view.get(&codec.row_key_of_suffix(suffix)).await?;
                 let Some(row) = row else { continue };
                 let row = codec.decode_whole_row(&row)?;
-                let values = expressions.values(index, &row, d.statement)?;
+                let values = expressions.settled_values(index, &row, d.statement).await?;
                 let values = values.unwrap_or_default();
                 if index.nulls_not_distinct || !values.iter().any(Datum::is_null) {
                     return Err(duplicate(table, index, &values)?);
@@ -407,7 +427,9 @@ impl Rule {
             d.statement.pace().await?;
             match self {
                 Rule::Check(check, condition) => {
-                    if condition.evaluate(row, d.statement)? == Datum::Bool(false) {
+                    if settled(d.statement, |ctx| condition.evaluate(row, ctx)).await?
+                        == Datum::Bool(false)
+                    {
                         return Err(Error::new(
                             SqlState::CHECK_VIOLATION,
                             format!(

@@ -163,6 +163,7 @@ impl World {
             parts: None,
             constraints: None,
             calls: None,
+            queue: None,
         }
     }
 

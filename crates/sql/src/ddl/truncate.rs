@@ -14,22 +14,8 @@ pub(super) async fn truncate(
     d: &mut DdlContext<'_>,
     truncate: &ast::Truncate,
 ) -> Result<&'static str> {
-    let cascade = truncate.cascade == Some(CascadeOption::Cascade);
     let restart = truncate.identity == Some(TruncateIdentityOption::Restart);
-    let mut tables = Vec::new();
-    for target in &truncate.table_names {
-        let (schema, name) = object_name(d, &target.name)?;
-        match d.require(schema.as_deref(), &name)? {
-            Relation::Table(table) if table.materialized.is_none() => {
-                d.rights().require(table.object(), Privileges::TRUNCATE)?;
-                if !tables.contains(&table.oid) {
-                    tables.push(table.oid);
-                }
-            }
-            _ => return Err(wrong_kind(&name, "a table")),
-        }
-    }
-    include_referencing(d, &mut tables, cascade)?;
+    let tables = truncated_tables(d, truncate)?;
     // In one order, so that two truncations do not wait for each other.
     let order: BTreeSet<ObjectId> = tables.into_iter().collect();
     for oid in order {
@@ -57,6 +43,26 @@ pub(super) async fn truncate(
         }
     }
     Ok("TRUNCATE TABLE")
+}
+
+/// Those that the statement names, and those that it cascades to.
+pub fn truncated_tables(d: &mut DdlContext<'_>, truncate: &ast::Truncate) -> Result<Vec<ObjectId>> {
+    let cascade = truncate.cascade == Some(CascadeOption::Cascade);
+    let mut tables = Vec::new();
+    for target in &truncate.table_names {
+        let (schema, name) = object_name(d, &target.name)?;
+        match d.require(schema.as_deref(), &name)? {
+            Relation::Table(table) if table.materialized.is_none() => {
+                d.rights().require(table.object(), Privileges::TRUNCATE)?;
+                if !tables.contains(&table.oid) {
+                    tables.push(table.oid);
+                }
+            }
+            _ => return Err(wrong_kind(&name, "a table")),
+        }
+    }
+    include_referencing(d, &mut tables, cascade)?;
+    Ok(tables)
 }
 
 /// Tables that refer to a truncated one must be truncated too.

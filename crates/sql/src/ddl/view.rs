@@ -124,6 +124,7 @@ pub(super) async fn create_view(
                 grouped_by_keys,
                 comment: None,
                 column_comments: BTreeMap::new(),
+                triggers: Vec::new(),
             }
         }
     };

@@ -287,7 +287,13 @@ impl<'p> Builder<'p> {
                 lock: None,
             });
         };
-        if self.steps.iter().any(Step::waits) {
+        let waits = self.steps.iter().any(Step::waits);
+        if waits
+            && (lock.is_some()
+                || self.steps[streaming_count(&self.steps)..]
+                    .iter()
+                    .any(Step::waits))
+        {
             return None;
         }
         let blocks_lock = |step: &Step| matches!(step, Step::Aggregate(_) | Step::Distinct(_));
@@ -301,6 +307,12 @@ impl<'p> Builder<'p> {
                 conditions.extend_from_slice(super::access::conjuncts(&condition));
             }
         }
+        let waiting: Vec<Scalar> = conditions.extract_if(.., |it| it.waits()).collect();
+        if waiting.iter().any(Scalar::is_volatile) {
+            return None;
+        }
+        self.steps
+            .splice(0..0, waiting.into_iter().map(Step::Filter));
         let condition = match conditions.len() {
             0 => None,
             1 => conditions.pop(),
@@ -368,7 +380,7 @@ impl<'p> Builder<'p> {
                 || path.residual.iter().any(Scalar::may_take_long),
             source: Source::Table { path, wanted },
             steps: self.steps,
-            waits: false,
+            waits,
             streaming: streaming_now,
             plain,
             lock,

@@ -46,7 +46,7 @@ pub(super) enum Source {
 pub struct DirectQuery {
     pub(super) source: Source,
     pub(super) steps: Vec<Step>,
-    /// The steps have calls that are to be waited for; only without a table.
+    /// The steps have calls that are to be waited for; of a table, only those that work row by row.
     pub(super) waits: bool,
     /// How many of the steps work row by row.
     pub(super) streaming: usize,
@@ -163,6 +163,9 @@ impl DirectQuery {
                 None => None,
             };
             let rows = match found {
+                Some(value) if self.waits => Vec::from_iter(
+                    Box::pin(settled(ctx, |ctx| self.row(&value, path, ctx, params))).await?,
+                ),
                 Some(value) => self.row(&value, path, ctx, params)?.into_iter().collect(),
                 None => Vec::new(),
             };
@@ -183,7 +186,11 @@ impl DirectQuery {
             if takes_long || value.len() >= LARGE_VALUE_BYTES {
                 ctx.pause().await?;
             }
-            if let Some(row) = self.row(&value, path, ctx, params)? {
+            let row = match self.waits {
+                true => Box::pin(settled(ctx, |ctx| self.row(&value, path, ctx, params))).await?,
+                false => self.row(&value, path, ctx, params)?,
+            };
+            if let Some(row) = row {
                 memory.add(std::slice::from_ref(&row))?;
                 if self.repeatable && memory.bytes() > MAX_BYTES_KEPT && !rows.is_empty() {
                     return Ok(None);

@@ -29,6 +29,7 @@ use std::sync::Arc;
 use syntax::current_of;
 use txn::LockedRow;
 use txn::kv::{Isolation, Key, LockMode, WaitPolicy};
+use types::routine::Event;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
 /// Rows that are found before the first of them is changed.
@@ -58,6 +59,8 @@ pub(super) enum Find {
     },
     /// By a query, whose first columns tell the rows.
     Query(AnalyzedQuery, RowIdentity),
+    /// By a query over a view, whose first columns are its rows.
+    View(AnalyzedQuery),
     /// The row that a cursor stands on. Its key comes after the statement's parameters.
     Current(String),
 }
@@ -80,6 +83,16 @@ pub(super) struct Statement<'s> {
     pub selection: Option<&'s ast::Expr>,
     pub returning: Option<&'s Vec<ast::SelectItem>>,
     pub assignments: &'s [ast::Assignment],
+}
+
+impl Statement<'_> {
+    pub fn event(&self) -> Event {
+        if self.assignments.is_empty() {
+            Event::Delete
+        } else {
+            Event::Update
+        }
+    }
 }
 
 pub fn plan_update(
@@ -253,12 +266,7 @@ pub(super) fn plan_one(
     declared: &mut Vec<Option<SqlType>>,
     each: Option<EachRow>,
 ) -> Result<DmlPlan> {
-    let verb = if command == "UPDATE" {
-        "update"
-    } else {
-        "delete from"
-    };
-    let table = target_table(planner, statement.name, verb)?;
+    let table = target_table(planner, statement.name, statement.event())?;
     let set = PreparedSet::new(planner, &table)?;
     let target = set.get(table.oid)?.clone();
     let shown = statement
@@ -276,8 +284,15 @@ pub(super) fn plan_one(
     // First the expressions of the row alone; what is left goes through the query.
     let mut items = Vec::new();
     let mut found = relation.clone();
-    let identity = RowIdentity::show(&target.codec, &shown, &mut found, &mut items);
-    let first = identity.columns().end;
+    let identity =
+        (!target.is_view).then(|| RowIdentity::show(&target.codec, &shown, &mut found, &mut items));
+    for column in table.columns.iter().filter(|_| target.is_view) {
+        let path = [&shown, &column.name].map(|name| ast::Ident::with_quote('"', name));
+        items.push(ast::SelectItem::UnnamedExpr(ast::Expr::CompoundIdentifier(
+            path.into(),
+        )));
+    }
+    let first = items.len();
     let mut sets = Vec::new();
     let mut left: Vec<(usize, usize)> = Vec::new();
     let mut row_values: Vec<RowValues> = Vec::new();
@@ -320,7 +335,7 @@ pub(super) fn plan_one(
         Ok(())
     })?;
     let mut condition = None;
-    let mut needs_query = joined || !left.is_empty();
+    let mut needs_query = joined || target.is_view || !left.is_empty();
     if let Some(expr) = statement.selection
         && current_of(Some(expr)).is_none()
         && !needs_query
@@ -375,7 +390,10 @@ pub(super) fn plan_one(
                 *cast = assignment_cast(found, &table.columns[position])?;
             }
         }
-        (Find::Query(query, identity), returned)
+        match identity {
+            Some(identity) => (Find::Query(query, identity), returned),
+            None => (Find::View(query), returned),
+        }
     } else {
         let returned =
             Returning::over_target(planner, statement.returning, &target, &relation, declared)?;
@@ -450,6 +468,11 @@ impl Own<'_> {
 }
 
 impl Change {
+    /// The columns that it sets.
+    pub(super) fn updated(&self) -> Vec<usize> {
+        self.sets.iter().map(|(position, _)| *position).collect()
+    }
+
     pub(super) async fn run(
         &self,
         plan: &DmlPlan,
@@ -472,6 +495,24 @@ impl Change {
                     let params = each.parameters(params, row);
                     self.run_direct(plan, writer, runtime, path, wanted, &params, &mut result)
                         .await?;
+                }
+            }
+            Find::View(query) => {
+                let mut rows = Rows::of(query, params, writer.ctx, writer.txn, runtime).await?;
+                while let Some(row) = rows.next().await? {
+                    let old = row[..plan.target.live.len()].to_vec();
+                    self.apply(
+                        plan,
+                        writer,
+                        runtime,
+                        &Key::new(),
+                        old,
+                        None,
+                        &row,
+                        params,
+                        &mut result,
+                    )
+                    .await?;
                 }
             }
             Find::Current(_) => {
@@ -709,8 +750,7 @@ impl Change {
     ) -> Result<Vec<(Key, Row)>> {
         let mut ctx: StatementContext = writer.ctx.clone();
         for _ in 0..=MAX_RESTARTS {
-            let set = runtime.execute(query, params, ctx.clone()).await?;
-            let mut rows = Rows::new(set.rows, query);
+            let mut rows = Rows::of(query, params, &ctx, writer.txn, runtime).await?;
             let mut ordered = Vec::new();
             let mut known = BTreeSet::new();
             while let Some(row) = rows.next().await? {
@@ -763,11 +803,20 @@ impl Change {
     ) -> Result<bool> {
         let ctx = writer.ctx;
         if self.sets.is_empty() {
-            plan.give(result, &old, joined, params, ctx).await?;
-            writer.delete(&plan.target, key, old).await?;
+            if !writer
+                .before_row(&plan.target, Some((key, &old)), None)
+                .await?
+            {
+                return Ok(true);
+            }
+            plan.give(result, &old, joined, params, writer).await?;
+            if !plan.target.is_view {
+                writer.delete(&plan.target, key, old).await?;
+            }
             return Ok(true);
         }
         let mut new = old.clone();
+        let loan = ctx.lend(writer.txn);
         let mut computed = Vec::with_capacity(self.row_values.len());
         for (number, values) in self.row_values.iter().enumerate() {
             if let Some(Some(known)) = result.assigned.get(number) {
@@ -795,6 +844,7 @@ impl Change {
                 }
             };
         }
+        drop(loan);
         if held.is_some_and(|held| held < self.mode) && !plan.target.has_same_key(&old, &new) {
             let (txn, policy) = (&mut *writer.txn, WaitPolicy::SkipLocked);
             if !txn.lock(key, self.mode, policy).await? {
@@ -802,8 +852,17 @@ impl Change {
                 return Ok(false);
             }
         }
-        let (_, row) = writer.update(&plan.target, key, &old, new).await?;
-        plan.give(result, &row, joined, params, ctx).await?;
+        if !writer
+            .before_row(&plan.target, Some((key, &old)), Some(&mut new))
+            .await?
+        {
+            return Ok(true);
+        }
+        let row = match plan.target.is_view {
+            true => new,
+            false => writer.update(&plan.target, key, &old, new).await?.1,
+        };
+        plan.give(result, &row, joined, params, writer).await?;
         Ok(true)
     }
 }

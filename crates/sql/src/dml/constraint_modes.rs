@@ -32,7 +32,7 @@ impl ConstraintModes {
         constraint.is_some_and(|(oid, initially)| self.is_deferred(oid, initially))
     }
 
-    fn is_deferred(&self, constraint: ObjectId, initially: bool) -> bool {
+    pub(super) fn is_deferred(&self, constraint: ObjectId, initially: bool) -> bool {
         let set = self.named.get(&constraint).copied().or(self.all);
         set.unwrap_or(initially)
     }

@@ -8,6 +8,7 @@ use crate::catalog::descriptor::Table;
 use crate::context::StatementContext;
 use txn::kv::LockMode;
 use types::Datum;
+use types::routine::Event;
 
 impl DmlPlan {
     /// The keys that are locked in KeyShare while rows are written: those of the target and, if rows that
@@ -80,6 +81,20 @@ impl DmlPlan {
                 _ => None,
             },
             Work::Insert(_) => None,
+        }
+    }
+
+    /// What it does to its target, each with the columns that it sets.
+    pub(super) fn events(&self) -> Vec<(Event, Vec<usize>)> {
+        match &self.work {
+            Work::Insert(insert) => [(Event::Insert, Vec::new())]
+                .into_iter()
+                .chain(insert.updated().map(|it| (Event::Update, it)))
+                .collect(),
+            Work::Change(change) if self.command == "UPDATE" => {
+                vec![(Event::Update, change.updated())]
+            }
+            Work::Change(_) => vec![(Event::Delete, Vec::new())],
         }
     }
 

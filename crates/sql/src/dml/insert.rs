@@ -30,6 +30,7 @@ use std::sync::Arc;
 use syntax::{OVERRIDING_SYSTEM, OVERRIDING_USER};
 use txn::kv::{Key, LockMode};
 use types::key::table_prefix;
+use types::routine::Event;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
 /// A value of a VALUES list.
@@ -69,6 +70,11 @@ impl Insert {
         self.conflict.is_none() && !values.any(|value| matches!(value, Given::Query(_)))
     }
 
+    /// The columns that ON CONFLICT DO UPDATE sets.
+    pub(super) fn updated(&self) -> Option<Vec<usize>> {
+        self.conflict.as_ref()?.updated()
+    }
+
     /// Whether it may change rows that are there already.
     pub(super) fn updates(&self) -> bool {
         self.conflict.as_ref().is_some_and(Conflict::updates)
@@ -83,7 +89,7 @@ pub fn plan(
     let ast::TableObject::TableName(name) = &insert.table else {
         return Err(Error::unsupported("INSERT into a function or query"));
     };
-    let table = target_table(planner, name, "insert into")?;
+    let table = target_table(planner, name, Event::Insert)?;
     let set = PreparedSet::new(planner, &table)?;
     let target = set.get(table.oid)?.clone();
     let alias = insert.table_alias.as_ref().map(|alias| alias.alias.clone());
@@ -416,8 +422,9 @@ impl Insert {
         params: &[Datum],
     ) -> Result<DmlResult> {
         let first = table_prefix(plan.target.table.data_id);
-        // `RETURNING currval(…)` is about the row before it.
-        let alone = plan.returned.as_ref().is_some_and(Returning::is_volatile);
+        // `RETURNING currval(…)` is about the row before it, and routines see the rows before theirs.
+        let alone = writer.ctx.queue.is_some()
+            || plan.returned.as_ref().is_some_and(Returning::is_volatile);
         let mut written = Written {
             at_once: match !alone && writer.txn.is_far(&first, LockMode::Exclusive) {
                 true => ROWS_AT_ONCE,
@@ -445,14 +452,17 @@ impl Insert {
         let ctx = writer.ctx;
         match &self.source {
             Source::Values(rows) => {
+                let loan = ctx.lend(writer.txn);
                 let mut found = subquery_values(rows, runtime, params, ctx)
                     .await?
                     .into_iter();
+                drop(loan);
                 for (number, values) in rows.iter().enumerate() {
                     ctx.pace().await?;
                     ctx.expect_rows(rows.len() - number);
                     let mut row = vec![Datum::Null; plan.target.table.columns.len()];
                     for (position, value) in self.columns.iter().zip(values) {
+                        let _loan = ctx.lend(writer.txn);
                         row[*position] = match value {
                             Given::Value(value) => value.value(&[], params, ctx).await?,
                             Given::Query(_) => found.next().unwrap_or(Datum::Null),
@@ -464,8 +474,7 @@ impl Insert {
                 }
             }
             Source::Query { query, casts } => {
-                let set = runtime.execute(query, params, ctx.clone()).await?;
-                let mut rows = Rows::new(set.rows, query);
+                let mut rows = Rows::of(query, params, ctx, writer.txn, runtime).await?;
                 while let Some(values) = rows.next().await? {
                     ctx.pace().await?;
                     ctx.expect_rows(1 + rows.ready().len());
@@ -495,7 +504,19 @@ impl Insert {
     ) -> Result<()> {
         let ctx = writer.ctx;
         for position in &self.missing {
+            let _loan = ctx.lend(writer.txn);
             row[*position] = plan.target.default_value(*position, ctx).await?;
+        }
+        if !writer
+            .before_row(&plan.target, None, Some(&mut row))
+            .await?
+        {
+            return Ok(());
+        }
+        if plan.target.is_view {
+            return plan
+                .give(&mut written.result, &row, &[], params, writer)
+                .await;
         }
         if let Some(conflict) = &self.conflict {
             if let Some(guard) = &plan.guard {
@@ -508,6 +529,9 @@ impl Insert {
                 ))
                 .await?;
             }
+            if plan.target.waits {
+                Box::pin(writer.settle_calls(&plan.target, None, Some(&row))).await?;
+            }
             plan.target.complete(&mut row, ctx)?;
             let other = conflict::find(&plan.target, writer, conflict, &row).await?;
             if let Some(key) = other {
@@ -517,7 +541,7 @@ impl Insert {
                 if let Some((key, row)) = acted.await? {
                     writer.keep(&Row::new())?;
                     written.touched.insert(key);
-                    plan.give(&mut written.result, &row, &[], params, ctx)
+                    plan.give(&mut written.result, &row, &[], params, writer)
                         .await?;
                 }
                 return Ok(());
@@ -527,7 +551,9 @@ impl Insert {
                 writer.keep(&Row::new())?;
                 written.touched.insert(key);
             }
-            return plan.give(&mut written.result, &row, &[], params, ctx).await;
+            return plan
+                .give(&mut written.result, &row, &[], params, writer)
+                .await;
         }
         written.waiting.push(row);
         if written.waiting.len() >= written.at_once {
@@ -543,10 +569,9 @@ impl Insert {
         params: &[Datum],
         written: &mut Written,
     ) -> Result<()> {
-        let ctx = writer.ctx;
         let rows = std::mem::take(&mut written.waiting);
         for row in writer.insert_all(&plan.target, rows).await? {
-            plan.give(&mut written.result, &row, &[], params, ctx)
+            plan.give(&mut written.result, &row, &[], params, writer)
                 .await?;
         }
         Ok(())
@@ -589,6 +614,26 @@ pub struct Rows {
 }
 
 impl Rows {
+    /// Starts a query. One that calls routines runs to its end here, while they can have the transaction.
+    pub async fn of(
+        query: &AnalyzedQuery,
+        params: &[Datum],
+        ctx: &StatementContext,
+        txn: &mut txn::Transaction,
+        runtime: &Runtime,
+    ) -> Result<Rows> {
+        let loan = ctx.lend(txn);
+        let set = runtime.execute(query, params, ctx.clone()).await?;
+        if loan.is_none() || !query.has_effects {
+            return Ok(Rows::new(set.rows, query));
+        }
+        let mut memory = runtime.kept_rows();
+        Ok(Rows::new(
+            RowSource::counted(set.collect_in(&mut memory).await?, memory),
+            query,
+        ))
+    }
+
     pub fn new(source: RowSource, query: &AnalyzedQuery) -> Rows {
         let types = query.columns.iter().map(|c| c.sql_type.clone()).collect();
         match source {

@@ -29,6 +29,7 @@ mod row_locks;
 mod row_query;
 mod row_values;
 mod successor;
+pub mod triggers;
 mod violations;
 pub mod with;
 pub mod writer;
@@ -55,6 +56,7 @@ pub use successor::Successor;
 use txn::Transaction;
 use txn::kv::LockMode;
 use types::long_work::Many;
+use types::routine::Event;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 pub use writer::Pending;
 use writer::Writer;
@@ -228,6 +230,11 @@ impl DmlPlan {
             .await?;
         let mut writer = Writer::new(&self.set, txn, ctx);
         writer.guard = self.guard.as_ref().map(|guard| (guard, runtime));
+        if !self.target.triggers.is_empty() {
+            for (event, columns) in self.events() {
+                Box::pin(writer.begin_event(&self.target, event, &columns)).await?;
+            }
+        }
         let mut result = match &self.work {
             Work::Insert(insert) => insert.run(self, &mut writer, runtime, params).await?,
             Work::Change(change) => change.run(self, &mut writer, runtime, params).await?,
@@ -235,6 +242,9 @@ impl DmlPlan {
         // Actions of foreign keys are subject to no policies.
         writer.guard = None;
         writer.finish().await?;
+        if !writer.events.is_empty() {
+            Box::pin(writer.end_events()).await?;
+        }
         let deferred = std::mem::take(&mut writer.deferred);
         if !deferred.is_empty() {
             result.deferred.add(self.set.clone(), deferred);
@@ -242,6 +252,7 @@ impl DmlPlan {
         if let Some(returned) = &self.returned {
             for (row, joined) in std::mem::take(&mut result.unreturned).into_vec() {
                 ctx.pace().await?;
+                let _loan = ctx.lend(txn);
                 let row = returned.queried_row(&row, &joined, params, ctx, runtime);
                 result.rows.push(row.await?);
             }
@@ -256,8 +267,9 @@ impl DmlPlan {
         row: &[Datum],
         joined: &[Datum],
         params: &[Datum],
-        ctx: &StatementContext,
+        writer: &mut Writer<'_>,
     ) -> Result<()> {
+        let ctx = writer.ctx;
         result.affected += 1;
         if let Some(returned) = &self.returned {
             let memory = result
@@ -270,6 +282,7 @@ impl DmlPlan {
                 result.unreturned.push((row, joined));
                 return Ok(());
             }
+            let _loan = ctx.lend(writer.txn);
             let row = returned.row(row, joined, params, ctx).await?;
             memory.add(std::slice::from_ref(&row))?;
             result.rows.push(row);
@@ -316,6 +329,8 @@ impl DmlPlan {
 pub struct TableWriter {
     set: Arc<PreparedSet>,
     target: Arc<Prepared>,
+    /// All batches are one statement to triggers.
+    events: Vec<writer::Begun>,
 }
 
 impl TableWriter {
@@ -323,6 +338,7 @@ impl TableWriter {
         let set = PreparedSet::new(planner, table)?;
         let target = set.get(table.oid)?.clone();
         Ok(TableWriter {
+            events: Vec::new(),
             set: Arc::new(set),
             target,
         })
@@ -334,7 +350,7 @@ impl TableWriter {
 
     /// Inserts rows that have values for the columns at `columns`; the others take their defaults.
     pub async fn insert(
-        &self,
+        &mut self,
         txn: &mut Transaction,
         ctx: &StatementContext,
         columns: &[usize],
@@ -347,11 +363,13 @@ impl TableWriter {
         let missing: Vec<usize> = self.defaulted(columns);
         let mut result = DmlResult::default();
         let mut writer = Writer::new(&self.set, txn, ctx);
-        result.affected = rows.len() as u64;
+        writer.events = std::mem::take(&mut self.events);
+        writer.begin_event(&self.target, Event::Insert, &[]).await?;
         let width = self.target.table.columns.len();
         let rows = if columns.iter().copied().eq(0..width) {
             rows
         } else {
+            let _loan = ctx.lend(writer.txn);
             let count = rows.len();
             let mut whole = Vec::with_capacity(count);
             for given in rows {
@@ -367,13 +385,33 @@ impl TableWriter {
             }
             whole
         };
-        writer.insert_all(&self.target, rows).await?;
+        if writer.events.is_empty() {
+            result.affected = writer.insert_all(&self.target, rows).await?.len() as u64;
+        } else {
+            for mut row in rows {
+                if writer
+                    .before_row(&self.target, None, Some(&mut row))
+                    .await?
+                {
+                    writer.insert(&self.target, row).await?;
+                    result.affected += 1;
+                }
+            }
+        }
         writer.finish().await?;
+        self.events = std::mem::take(&mut writer.events);
         let deferred = std::mem::take(&mut writer.deferred);
         if !deferred.is_empty() {
             result.deferred.add(self.set.clone(), deferred);
         }
         Ok(result)
+    }
+
+    /// After the last rows.
+    pub async fn end(&mut self, txn: &mut Transaction, ctx: &StatementContext) -> Result<()> {
+        let mut writer = Writer::new(&self.set, txn, ctx);
+        writer.events = std::mem::take(&mut self.events);
+        writer.end_events().await
     }
 
     /// Inserts one whole row, by position, with all its defaults in place.
@@ -419,7 +457,12 @@ fn target_factor(
 }
 
 /// The table that a statement changes.
-fn target_table(planner: &Planner<'_>, name: &ast::ObjectName, verb: &str) -> Result<Arc<Table>> {
+fn target_table(planner: &Planner<'_>, name: &ast::ObjectName, event: Event) -> Result<Arc<Table>> {
+    let verb = match event {
+        Event::Insert => "insert into",
+        Event::Update => "update",
+        _ => "delete from",
+    };
     let parts = names::object_name(name);
     let (schema, relation) = match parts.as_slice() {
         [relation] => (None, relation.as_str()),
@@ -437,6 +480,7 @@ fn target_table(planner: &Planner<'_>, name: &ast::ObjectName, verb: &str) -> Re
             format!("cannot change materialized view \"{relation}\""),
         )),
         Relation::Table(table) => Ok(table),
+        Relation::View(view) if view.has_instead_of(event) => Ok(Arc::new(view.as_target())),
         Relation::View(_) => Err(Error::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             format!("cannot {verb} view \"{relation}\""),

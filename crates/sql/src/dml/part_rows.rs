@@ -68,7 +68,7 @@ pub fn plan(
     if !from.joins.is_empty() || renamed || shows_other_names(planner, &path[0]) {
         return Ok(None);
     }
-    let table = target_table(planner, statement.name, "change")?;
+    let table = target_table(planner, statement.name, statement.event())?;
     let mut assignments = statement.assignments.to_vec();
     let mut selection = statement.selection.cloned();
     let mut returning = statement.returning.cloned();

@@ -241,6 +241,7 @@ impl RowChecks {
         let planner = Planner {
             surrounding: Surrounding {
                 is_stored: true,
+                calls: planner.surrounding.calls,
                 ..Surrounding::default()
             },
             ..*planner

@@ -1,6 +1,7 @@
 //! A table made ready for writing: its expressions compiled, its keys laid out.
 
 use super::successor::Successor;
+use super::triggers::PreparedTrigger;
 use super::writer::same_values;
 use crate::catalog::descriptor::{ForeignKey, IndexKey, ObjectId, Table};
 use crate::context::StatementContext;
@@ -122,6 +123,11 @@ pub struct Prepared {
     pub incoming: Vec<Incoming>,
     /// The second place of its rows, if they are on their way there.
     pub successor: Option<Successor>,
+    pub triggers: Vec<PreparedTrigger>,
+    /// Its INSTEAD OF triggers do what is to be done.
+    pub is_view: bool,
+    /// Generated columns, checks or indexes call routines that need the session.
+    pub waits: bool,
 }
 
 /// The tables that one statement may write: its target and those its foreign keys' actions reach.
@@ -248,6 +254,7 @@ fn needs_no_query<T>(compiled: Option<T>, what: &str) -> Result<T> {
 
 impl Prepared {
     pub fn new(planner: &Planner<'_>, table: &Arc<Table>) -> Result<Prepared> {
+        let planner = &planner.for_definitions();
         let codec = Arc::new(TableCodec::new(table.clone())?);
         let schema = Planner::table_schema(table, &table.name)?;
         let live: Vec<usize> = table.live_columns().map(|(position, _)| position).collect();
@@ -351,7 +358,16 @@ impl Prepared {
                 }
             }
         }
+        let of_indexes = indexes
+            .iter()
+            .flat_map(|it| it.values.iter().chain(&it.predicate));
+        let mut own = of_indexes
+            .chain(checks.iter().map(|(_, it)| it))
+            .chain(generated.iter().map(|(_, it)| &it.scalar));
         Ok(Prepared {
+            waits: own.any(Scalar::waits),
+            triggers: PreparedTrigger::all(planner, table)?,
+            is_view: catalog.view(table.oid).is_some(),
             schema_name: catalog
                 .schema(table.schema)
                 .map_or_else(String::new, |schema| schema.name.clone()),

@@ -127,7 +127,7 @@ impl TracedQuery {
         if locks_inside(query) {
             return Ok(None);
         }
-        let mut declared = Vec::new();
+        let mut declared = analyzed.parameter_types.iter().cloned().map(Some).collect();
         if !analyzed.locking.is_empty() {
             return TracedQuery::plan(planner, query, analyzed, &mut declared).map(Some);
         }

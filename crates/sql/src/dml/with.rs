@@ -284,6 +284,7 @@ impl WithPlan {
         let mut result = match &self.main {
             Main::Change(change) => change.execute(txn, ctx, runtime, params).await?,
             Main::Query(query) => {
+                let _loan = ctx.lend(txn);
                 let set: RowSet = runtime.execute(query, params, ctx.clone()).await?;
                 let rows = set.collect_in(&mut runtime.kept_rows()).await?;
                 DmlResult {

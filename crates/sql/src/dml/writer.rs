@@ -11,6 +11,9 @@
 //! a row is changed only under its key's lock.
 
 mod early;
+mod firing;
+
+pub use firing::Begun;
 
 use super::permission::Guard;
 use super::prepared::{Incoming, Prepared, PreparedSet};
@@ -29,6 +32,7 @@ use std::sync::Arc;
 use txn::kv::{Isolation, Key, LockMode, ReadScope, Value, WaitPolicy};
 use txn::{FreshBuilder, FreshRows, LockedRow, Transaction};
 use types::key::table_prefix;
+use types::routine::Event;
 use types::{Datum, Error, Result, Row, SqlState, Timestamp};
 
 /// Bytes of a page that tells whether a key is there once.
@@ -43,9 +47,16 @@ const INSERTS_AHEAD: usize = 64;
 /// Checks that are looked at for rows to be locked ahead.
 const PARENTS_AHEAD: usize = 256;
 
-/// A foreign key check that is due.
+/// A check of a constraint, or a trigger, that is due.
 #[derive(Clone, Debug)]
 pub enum Pending {
+    /// The nth trigger of the table is to fire after a row, with NEW and OLD.
+    Trigger {
+        table: ObjectId,
+        trigger: usize,
+        event: Event,
+        rows: Row,
+    },
     /// The row that is stored under `at`, if there still is one, must have a parent by its nth foreign key.
     Child {
         table: ObjectId,
@@ -89,6 +100,10 @@ pub struct Writer<'a> {
     memory: Option<KeptRows>,
     /// Checks that wait for the end of the transaction.
     pub deferred: Vec<Pending>,
+    /// Those that concern triggers.
+    pub events: Vec<Begun>,
+    /// Tells whether routines have run statements of their own since it began.
+    statement: u32,
 }
 
 fn values_at(row: &[Datum], positions: &[usize]) -> Vec<Datum> {
@@ -111,6 +126,8 @@ impl<'a> Writer<'a> {
         ctx: &'a StatementContext,
     ) -> Writer<'a> {
         Writer {
+            events: Vec::new(),
+            statement: txn.statements(),
             set,
             txn,
             ctx,
@@ -204,6 +221,9 @@ impl<'a> Writer<'a> {
             )
             .await?;
         }
+        if self.ctx.queue.is_some() {
+            Box::pin(self.settle_calls(prepared, None, Some(&row))).await?;
+        }
         prepared.complete(&mut row, self.ctx)?;
         let key = if prepared.codec.has_primary_key() {
             let key = prepared.codec.row_key(&row);
@@ -222,6 +242,10 @@ impl<'a> Writer<'a> {
         }
         self.change_successor(prepared, None, Some(&row))?;
         self.queue_children(prepared, None, &row, &key);
+        if !self.events.is_empty() {
+            Box::pin(self.after_row(prepared, None, Some(&row))).await?;
+        }
+
         self.settle_early().await?;
         Ok((key, row))
     }
@@ -237,6 +261,8 @@ impl<'a> Writer<'a> {
         if rows.len() >= FRESH_ROWS_MIN
             && !deferrable
             && self.guard.is_none()
+            && !prepared.waits
+            && self.events.is_empty()
             && prepared.successor.is_none()
             && self.txn.takes_fresh()
             && self.insert_fresh(prepared, &mut rows).await?
@@ -380,6 +406,9 @@ impl<'a> Writer<'a> {
             )
             .await?;
         }
+        if self.ctx.queue.is_some() {
+            Box::pin(self.settle_calls(prepared, Some((key, old)), Some(&new))).await?;
+        }
         prepared.complete(&mut new, self.ctx)?;
         let mut new_key = key.clone();
         if let Some(primary) = &prepared.table.primary_key
@@ -421,12 +450,19 @@ impl<'a> Writer<'a> {
                 });
             }
         }
+        if !self.events.is_empty() {
+            Box::pin(self.after_row(prepared, Some(old), Some(&new))).await?;
+        }
         self.settle_early().await?;
         Ok((new_key, new))
     }
 
     /// Removes the row at `key`, which is locked.
     pub async fn delete(&mut self, prepared: &Prepared, key: &Key, old: Row) -> Result<()> {
+        if self.ctx.queue.is_some() {
+            Box::pin(self.settle_calls(prepared, Some((key, &old)), None)).await?;
+        }
+
         self.txn.delete(key.clone())?;
         for index in 0..prepared.indexes.len() {
             if let Some(entry) = prepared.index_entry(index, &old, key, self.ctx)? {
@@ -441,6 +477,9 @@ impl<'a> Writer<'a> {
                 old: old.clone(),
                 new: None,
             });
+        }
+        if !self.events.is_empty() {
+            Box::pin(self.after_row(prepared, Some(&old), None)).await?;
         }
         self.settle_early().await
     }
@@ -618,7 +657,17 @@ impl<'a> Writer<'a> {
         if self.pending.is_empty() {
             return Ok(());
         }
-        self.see_newest().await?;
+        if self.ctx.is_replica() {
+            self.pending
+                .retain(|it| matches!(it, Pending::Trigger { .. }));
+        }
+        if self
+            .pending
+            .iter()
+            .any(|it| !matches!(it, Pending::Trigger { .. }))
+        {
+            self.see_newest().await?;
+        }
         // What actions add from here on takes its turn.
         self.unsettled = usize::MAX;
         while let Some(pending) = self.pending.pop_front() {
@@ -652,6 +701,13 @@ impl<'a> Writer<'a> {
             None => key.initially_deferred,
         };
         Ok(match pending {
+            Pending::Trigger { table, trigger, .. } => {
+                let trigger = &self.set.get(*table)?.triggers[*trigger].trigger;
+                let modes = self.ctx.constraints.as_ref();
+                trigger.deferred.is_some_and(|initially| {
+                    modes.map_or(initially, |it| it.is_deferred(trigger.oid, initially))
+                })
+            }
             Pending::Child { table, key, .. } => defers(&self.set.get(*table)?.outgoing[*key].key),
             Pending::Unique { table, index, .. } => {
                 let index = &self.set.get(*table)?.table.indexes[*index];
@@ -676,6 +732,12 @@ impl<'a> Writer<'a> {
 
     async fn settle(&mut self, pending: Pending) -> Result<()> {
         match pending {
+            Pending::Trigger {
+                table,
+                trigger,
+                event,
+                rows,
+            } => Box::pin(self.fire_after(table, trigger, event, rows)).await,
             Pending::Child { table, key, at } => {
                 let prepared = self.set.get(table)?.clone();
                 let Some(value) = self.txn.get(&at).await? else {
@@ -906,6 +968,14 @@ impl<'a> Writer<'a> {
             true => LockMode::Exclusive,
             false => child.lock_mode(&incoming.key.columns),
         };
+        if !child.triggers.is_empty() {
+            let event = if deletes {
+                Event::Delete
+            } else {
+                Event::Update
+            };
+            Box::pin(self.begin_event(child, event, &incoming.key.columns)).await?;
+        }
         for key in keys {
             self.ctx.pace().await?;
             let policy = self.ctx.wait_policy();
@@ -918,7 +988,9 @@ impl<'a> Writer<'a> {
             }
             let old = child.codec.decode_whole_row(&value)?;
             if deletes {
-                self.delete(child, &key, old).await?;
+                if self.before_row(child, Some((&key, &old)), None).await? {
+                    self.delete(child, &key, old).await?;
+                }
                 continue;
             }
             let mut new = old.clone();
@@ -933,7 +1005,12 @@ impl<'a> Writer<'a> {
                     _ => Datum::Null,
                 };
             }
-            self.update(child, &key, &old, new).await?;
+            if self
+                .before_row(child, Some((&key, &old)), Some(&mut new))
+                .await?
+            {
+                self.update(child, &key, &old, new).await?;
+            }
         }
         Ok(())
     }

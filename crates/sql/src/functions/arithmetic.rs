@@ -59,6 +59,7 @@ pub(super) fn strict(
         strict: true,
         evaluate,
         kernel: None,
+        callee: None,
     }
 }
 

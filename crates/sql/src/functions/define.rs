@@ -122,6 +122,7 @@ fn parse(signature: &'static str) -> Option<ScalarFunction> {
         strict: true,
         evaluate: |_, _| Ok(Datum::Null),
         kernel: None,
+        callee: None,
     })
 }
 

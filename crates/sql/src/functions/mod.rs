@@ -41,16 +41,7 @@ use datafusion::arrow::array::ArrayRef;
 use std::collections::BTreeMap;
 use types::{Datum, Result, SqlType};
 
-/// How much a call's result can change (PostgreSQL's `provolatile`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Volatility {
-    /// Same arguments, same result, for ever: may be folded at planning.
-    Immutable,
-    /// Fixed within a statement (`now()`, anything that reads the time zone or the catalog).
-    Stable,
-    /// `random()`, `nextval()`.
-    Volatile,
-}
+pub use types::routine::Volatility;
 
 /// A parameter's type in a signature; PostgreSQL's polymorphic pseudo-types are the `Any*` ones.
 #[derive(Clone, Debug, PartialEq)]
@@ -92,13 +83,28 @@ pub struct ScalarFunction {
     pub strict: bool,
     pub evaluate: Evaluate,
     pub kernel: Option<Kernel>,
+    /// A user's routine, which takes the place of `evaluate`.
+    pub callee: Option<std::sync::Arc<crate::routines::Callee>>,
 }
 
 impl ScalarFunction {
     /// Its value for these arguments, none of which is NULL if it is strict.
     pub fn call(&self, ctx: &StatementContext, arguments: &[Datum]) -> Result<Datum> {
+        if let Some(callee) = &self.callee {
+            return callee.evaluate(ctx, arguments);
+        }
         let _held = ctx.large_values.hold(self.bytes_needed(arguments))?;
+        if self.volatility == Volatility::Volatile && ctx.queue.is_some() && !self.waits() {
+            return ctx.once(self.name, || (self.evaluate)(ctx, arguments));
+        }
         (self.evaluate)(ctx, arguments)
+    }
+
+    /// Tells it from other functions in a plan.
+    pub fn label(&self) -> &str {
+        self.callee
+            .as_ref()
+            .map_or(self.name, |callee| &callee.label)
     }
 
     /// About as many bytes as the arguments and the value take.

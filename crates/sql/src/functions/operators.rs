@@ -82,6 +82,7 @@ fn polymorphic(
         strict,
         evaluate,
         kernel: None,
+        callee: None,
     });
 }
 

@@ -65,7 +65,7 @@ const WAITING: [&str; 9] = [
 
 impl ScalarFunction {
     pub fn waits(&self) -> bool {
-        WAITING.contains(&self.name)
+        WAITING.contains(&self.name) || self.callee.as_ref().is_some_and(|callee| callee.waits())
     }
 }
 

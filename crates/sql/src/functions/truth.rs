@@ -79,6 +79,7 @@ pub(super) fn context() -> StatementContext {
         parts: None,
         constraints: None,
         calls: None,
+        queue: None,
     }
 }
 

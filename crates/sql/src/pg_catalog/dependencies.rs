@@ -74,6 +74,17 @@ pub fn pg_description(ctx: &StatementContext) -> Result<Vec<Row>> {
             }
         }
     }
+    for routine in ctx.catalog.routines(database) {
+        add(routine.oid, super::routines::PG_PROC, 0, &routine.comment)?;
+    }
+    for (.., trigger) in ctx.catalog.triggers(database) {
+        add(
+            trigger.oid,
+            super::routines::PG_TRIGGER,
+            0,
+            &trigger.comment,
+        )?;
+    }
     for schema in ctx.catalog.schemas(database) {
         add(schema.oid, PG_NAMESPACE, 0, &schema.comment)?;
     }
@@ -87,6 +98,7 @@ pub fn pg_description(ctx: &StatementContext) -> Result<Vec<Row>> {
 pub fn pg_depend(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_depend")?;
     super::user_types::dependencies(ctx, &mut out)?;
+    super::routines::add_dependencies(ctx, &mut out)?;
     let database = database(ctx);
     for view in ctx.catalog.views(database) {
         view_dependencies(ctx, view, &mut out)?;

@@ -244,6 +244,11 @@ impl Writer<'_> {
             Expr::Identifier(_) if self.value.is_some() => {
                 Part::new(Kind::Simple, "VALUE".into(), self.value.cloned())
             }
+            // OLD and NEW in the condition of a trigger.
+            Expr::CompoundIdentifier(parts) if self.table.is_none() => {
+                let parts: Vec<String> = parts.iter().map(|it| quote_ident(&fold(it))).collect();
+                Part::new(Kind::Simple, parts.join("."), None::<SqlType>)
+            }
             Expr::Identifier(name) => {
                 let name = fold(name);
                 let column = self.table.and_then(|table| {

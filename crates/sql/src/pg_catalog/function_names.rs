@@ -1,5 +1,7 @@
 //! Names of the functions that the catalogs refer to: `regproc` and `regprocedure`.
 
+use crate::catalog::Catalog;
+use crate::context::ExprSettings;
 use std::sync::LazyLock;
 use types::SqlType;
 
@@ -65,9 +67,41 @@ pub fn oid_of(text: &str) -> Option<u32> {
     found.next().is_none().then_some(first.oid)
 }
 
+/// The other built-in functions have no rows in pg_proc. They are numbered by name, from an id that PostgreSQL leaves free.
+static UNLISTED: LazyLock<Vec<(u32, &str)>> = LazyLock::new(|| {
+    (7000..)
+        .zip(crate::functions::Registry::with_all().names())
+        .collect()
+});
+
+/// A built-in function by its name alone.
+pub fn built_in(name: &str) -> Option<u32> {
+    oid_of(name).or_else(|| Some(UNLISTED.iter().find(|(_, known)| *known == name)?.0))
+}
+
+/// The same as [`oid_of`] for a user's routine.
+pub fn routine_of(text: &str, catalog: &Catalog, settings: &ExprSettings) -> Option<u32> {
+    let (wanted, path) = (syntax::routine_name(text).ok()?, &settings.search_path);
+    let database = catalog.database_by_name(&settings.database)?.oid;
+    let mut parts = crate::query::names::object_name(&wanted.name);
+    let name = parts.pop()?;
+    let mut found = catalog.resolve_routines(database, path, parts.pop().as_deref(), &name);
+    if let Some(parameters) = wanted.parameters {
+        let types: Vec<u32> = parameters
+            .iter()
+            .map(|it| catalog.declared_oid(database, path, &it.declared).ok())
+            .collect::<Option<_>>()?;
+        found.retain(|it| it.input_types() == types);
+    }
+    Some(found.pop().filter(|_| found.is_empty())?.oid)
+}
+
 pub fn name_of(oid: u32) -> Option<&'static str> {
-    let function = FUNCTIONS.iter().find(|function| function.oid == oid)?;
-    Some(function.name)
+    let listed = FUNCTIONS
+        .iter()
+        .find(|function| function.oid == oid)
+        .map(|function| function.name);
+    listed.or_else(|| Some(UNLISTED.iter().find(|(known, _)| *known == oid)?.1))
 }
 
 /// The name with the types of the arguments.

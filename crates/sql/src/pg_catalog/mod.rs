@@ -17,6 +17,8 @@ pub mod operator_classes;
 pub(crate) mod policies;
 pub mod relations;
 mod roles;
+pub mod routine_text;
+pub mod routines;
 mod server;
 mod session;
 mod shard_views;
@@ -90,6 +92,12 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ("pg_catalog", "pg_attribute", attributes::pg_attribute),
     ("pg_catalog", "pg_type", user_types::pg_type),
     ("pg_catalog", "pg_enum", user_types::pg_enum),
+    ("pg_catalog", "pg_proc", routines::pg_proc),
+    ("pg_catalog", "pg_aggregate", routines::pg_aggregate),
+    ("pg_catalog", "pg_trigger", routines::pg_trigger),
+    ("information_schema", "routines", routines::routines),
+    ("information_schema", "parameters", routines::parameters),
+    ("information_schema", "triggers", routines::triggers),
     ("pg_catalog", "pg_attrdef", attributes::pg_attrdef),
     ("pg_catalog", "pg_index", indexes::pg_index),
     ("pg_catalog", "pg_constraint", constraints::pg_constraint),

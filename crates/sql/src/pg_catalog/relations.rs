@@ -86,6 +86,7 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
                 "relhastriggers",
                 bool(
                     !table.foreign_keys.is_empty()
+                        || !table.triggers.is_empty()
                         || ctx.catalog.referencing_tables(table.oid).next().is_some(),
                 ),
             ),
@@ -128,6 +129,7 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("relpersistence", persistence(ctx, view.schema, false)),
             ("relnatts", int2(view.columns.len())),
             ("relhasrules", bool(true)),
+            ("relhastriggers", bool(!view.triggers.is_empty())),
         ])?;
     }
     for sequence in ctx.catalog.sequences(database) {

@@ -193,7 +193,10 @@ pub fn pg_tables(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("tableowner", role_name(&ctx.catalog, table.owner)),
             ("hasindexes", bool(!indexes(table).is_empty())),
             ("hasrules", bool(false)),
-            ("hastriggers", bool(!table.foreign_keys.is_empty())),
+            (
+                "hastriggers",
+                bool(!table.foreign_keys.is_empty() || !table.triggers.is_empty()),
+            ),
             ("rowsecurity", bool(table.row_security.enabled)),
         ])?;
     }

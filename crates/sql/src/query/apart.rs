@@ -47,15 +47,22 @@ impl Apart {
     /// Runs `query` apart. The context it is given is its own: canceled when the stream is dropped.
     pub fn start<F>(
         context: StatementContext,
+        has_effects: bool,
         query: impl FnOnce(StatementContext, Rows) -> F + Send + 'static,
     ) -> Apart
     where
         F: Future<Output = Result<()>> + Send + 'static,
     {
         let stop = CancelToken::default();
+        // One that calls routines takes turns with its session for each row: it stays in that task, which moves instead.
+        let stays = context.queue.is_some() && has_effects;
         let own = StatementContext {
             session: Arc::new(SessionContext {
-                cancel: stop.clone(),
+                cancel: if stays {
+                    context.cancel.clone()
+                } else {
+                    stop.clone()
+                },
                 ..SessionContext::clone(&context.session)
             }),
             ..context
@@ -64,7 +71,10 @@ impl Apart {
         let (sender, rows) = mpsc::channel(BATCHES_AHEAD);
         let ended = Arc::new(AtomicBool::new(false));
         let end = ended.clone();
-        let task = env.spawn.compute(Box::pin(async move {
+        let task: BoxFuture<()> = Box::pin(async move {
+            if stays {
+                own.env.spawn.make_way().await;
+            }
             let cancel = own.cancel.clone();
             let outcome = cancel.during(pin!(query(own, Rows(sender.clone())))).await;
             // All that the query held is gone before the session hears of its end: the next statement may write.
@@ -72,9 +82,9 @@ impl Apart {
                 let _ = sender.send(Err(error)).await;
             }
             end.store(true, Ordering::Release);
-        }));
+        });
         Apart {
-            task: Some(task),
+            task: Some(if stays { task } else { env.spawn.compute(task) }),
             rows,
             ended,
             stop,
@@ -87,7 +97,7 @@ pub(crate) async fn value_apart(
     context: &StatementContext,
     compute: impl FnOnce(&StatementContext) -> Result<Datum> + Send + 'static,
 ) -> Result<Datum> {
-    let mut rows = Apart::start(context.clone(), |context, rows| async move {
+    let mut rows = Apart::start(context.clone(), false, |context, rows| async move {
         let value = compute(&context)?;
         rows.give(RowChunk::Rows(vec![vec![value]])).await
     });

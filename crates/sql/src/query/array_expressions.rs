@@ -74,8 +74,8 @@ impl Binder<'_> {
         }
         let mut value = match names.as_slice() {
             [] => self.expr(root, site)?,
-            [one] => self.column(&fold(one), site)?,
-            many => self.compound(many, site)?,
+            [one] => self.expr(&ast::Expr::Identifier(one.clone()), site)?,
+            many => self.expr(&ast::Expr::CompoundIdentifier(many.to_vec()), site)?,
         };
         while let Some(step) = steps.next() {
             value = match step {

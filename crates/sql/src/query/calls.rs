@@ -105,6 +105,9 @@ impl Binder<'_> {
         {
             return self.array_subquery(query, site);
         }
+        if let Some(value) = self.routine_in_expression(function, site)? {
+            return Ok(value);
+        }
         if let Some(ordered) = super::named_arguments::in_order(function)? {
             return self.function(&ordered, site);
         }

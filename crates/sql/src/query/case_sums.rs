@@ -145,5 +145,6 @@ fn at_scale() -> ScalarFunction {
             _ => Err(Error::internal("at_scale of something else")),
         },
         kernel: None,
+        callee: None,
     }
 }

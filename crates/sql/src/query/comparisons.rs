@@ -78,6 +78,7 @@ fn function(
         strict,
         evaluate,
         kernel: None,
+        callee: None,
     }
 }
 

@@ -147,8 +147,14 @@ impl Binder<'_> {
         use ast::Expr as E;
         match expr {
             E::Nested(inner) => self.expr(inner, site),
-            E::Identifier(identifier) => self.column(&fold(identifier), site),
-            E::CompoundIdentifier(parts) => self.compound(parts, site),
+            E::Identifier(identifier) => {
+                let column = self.column(&fold(identifier), site);
+                self.or_variable(std::slice::from_ref(identifier), column)
+            }
+            E::CompoundIdentifier(parts) => {
+                let column = self.compound(parts, site);
+                self.or_variable(parts, column)
+            }
             E::Value(value) => self.value(&value.value),
             E::TypedString(typed) => {
                 let text = string_value(&typed.value.value)

@@ -3,7 +3,7 @@
 use super::binder::Binder;
 use super::errors::from_datafusion;
 use super::expressions::Site;
-use super::from_functions::plain_arguments;
+
 use super::names::{fold, object_name};
 use super::permission::Mark;
 use super::scope::{Scope, Typed, Visible};
@@ -335,38 +335,30 @@ impl Binder<'_> {
                 args: Some(args),
                 with_ordinality,
                 ..
-            } => {
-                let arguments = plain_arguments(&args.args)?;
-                let name = object_name(name).pop().unwrap_or_default();
-                self.function_factor(
-                    &name,
-                    &arguments,
-                    *with_ordinality,
-                    alias.as_ref(),
-                    parent,
-                    left,
-                    kind,
-                )
-            }
+            } => self.function_factor(
+                name,
+                &args.args,
+                *with_ordinality,
+                alias.as_ref(),
+                parent,
+                left,
+                kind,
+            ),
             ast::TableFactor::Function {
                 name,
                 args,
                 with_ordinality,
                 alias,
                 ..
-            } => {
-                let arguments = plain_arguments(args)?;
-                let name = object_name(name).pop().unwrap_or_default();
-                self.function_factor(
-                    &name,
-                    &arguments,
-                    *with_ordinality,
-                    alias.as_ref(),
-                    parent,
-                    left,
-                    kind,
-                )
-            }
+            } => self.function_factor(
+                name,
+                args,
+                *with_ordinality,
+                alias.as_ref(),
+                parent,
+                left,
+                kind,
+            ),
             ast::TableFactor::UNNEST {
                 alias,
                 array_exprs,
@@ -374,9 +366,14 @@ impl Binder<'_> {
                 with_ordinality,
                 ..
             } => {
-                let arrays: Vec<&ast::Expr> = array_exprs.iter().collect();
+                let arrays: Vec<_> = array_exprs
+                    .iter()
+                    .cloned()
+                    .map(ast::FunctionArgExpr::Expr)
+                    .map(ast::FunctionArg::Unnamed)
+                    .collect();
                 self.function_factor(
-                    "unnest",
+                    &vec![ast::Ident::new("unnest")].into(),
                     &arrays,
                     *with_ordinality,
                     alias.as_ref(),

@@ -19,8 +19,8 @@ impl Binder<'_> {
     #[expect(clippy::too_many_arguments, reason = "the parts of one FROM item")]
     pub(super) fn function_factor(
         &mut self,
-        name: &str,
-        arguments: &[&ast::Expr],
+        function: &ast::ObjectName,
+        arguments: &[ast::FunctionArg],
         ordinality: bool,
         alias: Option<&ast::TableAlias>,
         parent: Option<&Scope<'_>>,
@@ -30,17 +30,12 @@ impl Binder<'_> {
         let empty = Scope::nested_in(parent);
         let scope = left.as_ref().map_or(&empty, |l| l.scope);
         let site = Site::plain(scope, "functions in FROM");
-        let mut bound = Vec::new();
-        for argument in arguments {
-            bound.push(self.expr(argument, &site)?);
-        }
-        let returns_set = super::set_functions::is_set_returning(name)
-            || matches!(name, "json_to_recordset" | "jsonb_to_recordset");
-        let mut values = match self.record_columns(name, &mut bound, alias)? {
-            Some(values) => values,
-            None if returns_set => self.set_columns(name, bound)?,
-            None => vec![(None, self.special_or_call(name, bound)?)],
-        };
+        let name = &super::names::function_label(function);
+        let (mut values, returns_set) =
+            match self.routine_in_from(function, arguments, alias, &site)? {
+                Some(found) => found,
+                None => self.built_in_columns(name, arguments, alias, &site)?,
+            };
         let keep = returns_set && left.is_some() && kind == JoinType::Left;
         if keep {
             for (_, value) in &mut values {
@@ -161,6 +156,28 @@ impl Binder<'_> {
 }
 
 impl Binder<'_> {
+    /// The columns of a built-in function, and whether they are sets.
+    fn built_in_columns(
+        &mut self,
+        name: &str,
+        arguments: &[ast::FunctionArg],
+        alias: Option<&ast::TableAlias>,
+        site: &Site<'_>,
+    ) -> Result<(SetColumns, bool)> {
+        let mut bound = Vec::new();
+        for argument in plain_arguments(arguments)? {
+            bound.push(self.expr(argument, site)?);
+        }
+        let returns_set = super::set_functions::is_set_returning(name)
+            || matches!(name, "json_to_recordset" | "jsonb_to_recordset");
+        let values = match self.record_columns(name, &mut bound, alias)? {
+            Some(values) => values,
+            None if returns_set => self.set_columns(name, bound)?,
+            None => vec![(None, self.special_or_call(name, bound)?)],
+        };
+        Ok((values, returns_set))
+    }
+
     /// The columns of `json_to_recordset` and its kin, which the alias defines: `AS t (a int, b text)`.
     fn record_columns(
         &mut self,
@@ -236,6 +253,7 @@ fn unless_empty(array: Typed) -> Typed {
             _ => Ok(Datum::Null),
         },
         kernel: None,
+        callee: None,
     };
     let ty = array.ty;
     let call = FunctionUdf::new(Arc::new(function), vec![ty.clone()], ty.clone());
@@ -266,6 +284,7 @@ fn ordinals(arrays: &[Typed]) -> Expr {
             ))))
         },
         kernel: None,
+        callee: None,
     };
     let ty = SqlType::Array(Box::new(SqlType::Int8));
     let types = arrays.iter().map(|array| array.ty.clone()).collect();

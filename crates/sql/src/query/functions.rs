@@ -42,7 +42,7 @@ impl std::fmt::Debug for FunctionUdf {
 
 impl PartialEq for FunctionUdf {
     fn eq(&self, other: &Self) -> bool {
-        self.function.name == other.function.name
+        self.function.label() == other.function.label()
             && self.argument_types == other.argument_types
             && self.return_type == other.return_type
             && self.function.arguments == other.function.arguments
@@ -164,7 +164,7 @@ const CANCEL_CHECK_ROWS: usize = 256;
 
 impl ScalarUDFImpl for FunctionUdf {
     fn name(&self) -> &str {
-        self.function.name
+        self.function.label()
     }
 
     fn signature(&self) -> &Signature {

@@ -71,6 +71,7 @@ fn by_itself(value: Expr, ty: &SqlType) -> Expr {
         strict: true,
         evaluate: |_, arguments| Ok(arguments.first().cloned().unwrap_or(Datum::Null)),
         kernel: None,
+        callee: None,
     };
     let ty = match ty {
         SqlType::Unknown => SqlType::Text,

@@ -19,6 +19,7 @@ use super::nested_function::ListOf;
 use super::statement::Statement;
 use crate::arrow_bridge::{array_from_datums, datum_at, field, sql_type_of};
 use crate::direct::{Input, Scalar};
+use crate::functions::ScalarFunction;
 use crate::waiting::settled;
 use async_trait::async_trait;
 use datafusion::arrow::array::{ArrayRef, StructArray};
@@ -47,9 +48,13 @@ const CANCEL_CHECK_ROWS: usize = 256;
 
 /// Whether an expression has a call that is to be waited for, outside of its subqueries.
 pub(crate) fn has_waiting_call(expr: &Expr) -> bool {
+    has_call(expr, ScalarFunction::waits)
+}
+
+fn has_call(expr: &Expr, test: fn(&ScalarFunction) -> bool) -> bool {
     let waits = |expr: &Expr| match expr {
         Expr::ScalarFunction(call) => {
-            FunctionUdf::of(&call.func).is_some_and(|own| own.function.waits())
+            FunctionUdf::of(&call.func).is_some_and(|own| test(&own.function))
         }
         _ => false,
     };
@@ -74,11 +79,15 @@ pub(super) async fn physical_plan(
 }
 
 /// Whether [`place`] has something to do.
-fn is_needed(plan: &LogicalPlan) -> bool {
+pub(super) fn is_needed(plan: &LogicalPlan) -> bool {
+    plan_has_call(plan, ScalarFunction::waits)
+}
+
+fn plan_has_call(plan: &LogicalPlan, test: fn(&ScalarFunction) -> bool) -> bool {
     let mut found = false;
     let walked = plan.apply_with_subqueries(|node| {
         node.apply_expressions(|expr| {
-            found |= has_waiting_call(expr);
+            found |= has_call(expr, test);
             Ok(match found {
                 true => TreeNodeRecursion::Stop,
                 false => TreeNodeRecursion::Continue,
@@ -94,6 +103,14 @@ fn place(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let mut names = 0;
     let plan = plan.transform_down_with_subqueries(|node| match node {
         LogicalPlan::Sort(sort) => after_sort(sort, &mut names),
+        LogicalPlan::SubqueryAlias(mut alias)
+            if plan_has_call(&alias.input, |it| {
+                it.waits() && it.volatility == crate::functions::Volatility::Volatile
+            }) =>
+        {
+            alias.input = Arc::new(all_columns_needed(alias.input)?);
+            Ok(Transformed::yes(LogicalPlan::SubqueryAlias(alias)))
+        }
         other => Ok(Transformed::no(other)),
     });
     plan.data().and_then(|plan| {
@@ -105,6 +122,28 @@ fn place(plan: LogicalPlan) -> DfResult<LogicalPlan> {
         });
         placed.data()
     })
+}
+
+/// The same rows, under a condition that reads all columns. A volatile call is made even if its value is of no use.
+fn all_columns_needed(input: Arc<LogicalPlan>) -> DfResult<LogicalPlan> {
+    let function = ScalarFunction {
+        strict: false,
+        evaluate: |_, _| Ok(Datum::Bool(true)),
+        ..crate::functions::signature("needed() bool", crate::functions::Volatility::Volatile)
+    };
+    let columns = input
+        .schema()
+        .columns()
+        .into_iter()
+        .map(|it| Expr::Column(it).is_null())
+        .collect::<Vec<_>>();
+    let condition = FunctionUdf::new(
+        Arc::new(function),
+        vec![SqlType::Bool; columns.len()],
+        SqlType::Bool,
+    )
+    .call(columns);
+    Filter::try_new(condition, input).map(LogicalPlan::Filter)
 }
 
 fn place_node(node: LogicalPlan, names: &mut usize) -> DfResult<LogicalPlan> {
@@ -138,6 +177,7 @@ fn place_node(node: LogicalPlan, names: &mut usize) -> DfResult<LogicalPlan> {
                 None => Ok(LogicalPlan::Join(join)),
             }
         }
+        LogicalPlan::Join(join) => place_outer_join(join, names),
         LogicalPlan::Values(values) => place_values(values, names),
         LogicalPlan::Aggregate(_) | LogicalPlan::Window(_) | LogicalPlan::Sort(_) => {
             place_below(node, names)
@@ -147,11 +187,18 @@ fn place_node(node: LogicalPlan, names: &mut usize) -> DfResult<LogicalPlan> {
     }
 }
 
-/// Conditions are looked at in the order in which they are written, and only while they hold.
+/// Conditions are looked at in the order in which they are written, and only while they hold. Those with users' routines
+/// come after the others, as the most expensive.
 fn place_filter(filter: Filter, names: &mut usize) -> DfResult<LogicalPlan> {
-    let mut plain = split_conjunction_owned(filter.predicate);
-    let first = plain.iter().position(has_waiting_call);
-    let waiting = plain.split_off(first.unwrap_or(plain.len()));
+    let mut has_waited = false;
+    let (waiting, plain): (Vec<Expr>, Vec<Expr>) = split_conjunction_owned(filter.predicate)
+        .into_iter()
+        .partition(|condition| {
+            has_waited |= has_call(condition, |function| {
+                function.waits() && function.callee.is_none()
+            });
+            has_waited || has_waiting_call(condition)
+        });
     let mut plan = filter.input;
     if let Some(plain) = conjunction(plain) {
         plan = Arc::new(LogicalPlan::Filter(Filter::try_new(plain, plan)?));
@@ -164,6 +211,56 @@ fn place_filter(filter: Filter, names: &mut usize) -> DfResult<LogicalPlan> {
     let (input, values) = beside(plan, vec![waiting], None, names)?;
     LogicalPlanBuilder::from(input)
         .filter(conjunction(values).unwrap_or_else(|| datafusion::logical_expr::lit(true)))?
+        .project(shown)?
+        .build()
+}
+
+/// Routines in the condition of an outer join are called for each row of the side that they read. A call that reads both refuses.
+fn place_outer_join(
+    mut join: datafusion::logical_expr::Join,
+    names: &mut usize,
+) -> DfResult<LogicalPlan> {
+    let shown: Vec<Expr> = join
+        .schema
+        .columns()
+        .into_iter()
+        .map(Expr::Column)
+        .collect();
+    let Some(condition) = join.filter.take() else {
+        return Ok(LogicalPlan::Join(join));
+    };
+    let condition = condition.transform_down(|e| {
+        let is_within = |side: &&mut Arc<LogicalPlan>| {
+            e.column_refs()
+                .iter()
+                .all(|it| side.schema().has_column(it))
+        };
+        let side = [&mut join.left, &mut join.right]
+            .into_iter()
+            .find(is_within);
+        let Some(side) = side.filter(|_| has_call(&e, |it| it.waits() && it.callee.is_some()))
+        else {
+            return Ok(Transformed::no(e));
+        };
+        let mut all: Vec<Expr> = side
+            .schema()
+            .columns()
+            .into_iter()
+            .map(Expr::Column)
+            .collect();
+        let (input, mut values) = beside(Arc::clone(side), vec![e], None, names)?;
+        let name = format!("argument#{names}");
+        all.push(values.remove(0).alias(&name));
+        *side = Arc::new(LogicalPlan::Projection(Projection::try_new(
+            all,
+            Arc::new(input),
+        )?));
+        Ok(Transformed::yes(Expr::Column(Column::new_unqualified(
+            name,
+        ))))
+    });
+    join.filter = Some(condition.data()?);
+    LogicalPlanBuilder::from(LogicalPlan::Join(join).recompute_schema()?)
         .project(shown)?
         .build()
 }
@@ -391,7 +488,9 @@ impl InOrder {
         for (number, expr) in exprs.iter().enumerate() {
             let scalar = Scalar::compile(expr, &input);
             scalars.push(scalar.ok_or_else(|| {
-                external(Error::unsupported("a sequence function in this place"))
+                external(Error::unsupported(
+                    "a sequence function or a user's function in this place",
+                ))
             })?);
             let (_, own) = expr.to_field(&narrow)?;
             let sql_type = sql_type_of(&own);
@@ -458,7 +557,7 @@ impl ScalarUDFImpl for InOrder {
 
     fn invoke_with_args(&self, _args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
         Err(external(Error::unsupported(
-            "a sequence function in this place",
+            "a sequence function or a user's function in this place",
         )))
     }
 }

@@ -95,6 +95,8 @@ pub(crate) mod quantified;
 pub(crate) mod records;
 pub mod returned;
 mod returned_values;
+pub mod routine_calls;
+mod routine_overloads;
 mod row_order;
 pub mod runtime;
 pub(crate) mod scan;

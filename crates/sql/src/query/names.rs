@@ -21,6 +21,11 @@ pub fn object_name(name: &ast::ObjectName) -> Vec<String> {
         .collect()
 }
 
+/// A function's name without its schema, and without the object id that definitions add.
+pub fn function_label(name: &ast::ObjectName) -> String {
+    super::type_names::label(&ast::DataType::Custom(name.clone(), Vec::new())).unwrap_or_default()
+}
+
 const ANONYMOUS: &str = "?column?";
 
 /// The name of an unaliased select item.
@@ -50,7 +55,7 @@ fn figure(expr: &ast::Expr) -> (Option<String>, u8) {
             }
             figure(root)
         }
-        Expr::Function(function) => (object_name(&function.name).pop(), 2),
+        Expr::Function(function) => (Some(function_label(&function.name)), 2),
         Expr::Nested(inner) => figure(inner),
         Expr::Collate { expr, .. } => figure(expr),
         Expr::Cast {

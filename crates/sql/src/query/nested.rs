@@ -522,6 +522,10 @@ fn scalar_runs(expr: &Expr, node: &LogicalPlan) -> bool {
 
 /// Whether the conditions on outer columns can be pulled up into a join.
 fn pulls_up(plan: &LogicalPlan, predicate: Option<Expr>, scalar: bool) -> bool {
+    if super::in_order::is_needed(plan) && !free_references(plan).is_empty() {
+        return false;
+    }
+
     // A subquery further in that reaches out beyond this one stays where it is.
     let mut reaches_out = false;
     let walked = plan.apply(|node| {

@@ -59,10 +59,13 @@ pub fn parse(
         return Ok(Datum::Oid(oid));
     }
     if matches!(to, SqlType::Regproc | SqlType::Regprocedure) {
-        return function_names::oid_of(text).map(Datum::Oid).ok_or_else(|| {
-            let message = format!("function \"{text}\" does not exist");
-            Error::new(SqlState::UNDEFINED_FUNCTION, message)
-        });
+        return function_names::built_in(text)
+            .or_else(|| function_names::routine_of(text, catalog, settings))
+            .map(Datum::Oid)
+            .ok_or_else(|| {
+                let message = format!("function \"{text}\" does not exist");
+                Error::new(SqlState::UNDEFINED_FUNCTION, message)
+            });
     }
     let parts = split_name(text)?;
     let (schema, name) = match parts.as_slice() {
@@ -138,8 +141,12 @@ pub fn show(oid: u32, from: &SqlType, catalog: &Catalog, settings: &ExprSettings
             _ => catalog.schema(oid).map(|s| quote(&s.name)),
         },
         SqlType::Regrole => catalog.role(oid).map(|r| quote(&r.name)),
-        SqlType::Regproc => function_names::name_of(oid).map(str::to_string),
-        SqlType::Regprocedure => function_names::signature_of(oid),
+        SqlType::Regproc => function_names::name_of(oid)
+            .map(str::to_string)
+            .or_else(|| Some(catalog.routine_name(&settings.search_path, catalog.routine(oid)?))),
+        SqlType::Regprocedure => function_names::signature_of(oid).or_else(|| {
+            Some(catalog.routine_signature(&settings.search_path, catalog.routine(oid)?))
+        }),
         _ => None,
     };
     name.unwrap_or_else(|| oid.to_string())

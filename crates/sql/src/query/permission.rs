@@ -169,11 +169,14 @@ impl<'a> Planner<'a> {
 }
 
 impl<'p> Binder<'p> {
+    /// What is being bound is the text of a view or a policy.
+    pub(super) fn is_in_view_or_policy(&self) -> bool {
+        self.in_view.is_some() || !self.permission.in_policies.is_empty()
+    }
+
     /// The rights with which names are looked up. Those in views and policies were when these were defined.
     pub(super) fn naming_rights(&self) -> Rights<'p> {
-        let is_stored = self.in_view.is_some()
-            || !self.permission.in_policies.is_empty()
-            || self.planner.surrounding.is_stored;
+        let is_stored = self.is_in_view_or_policy() || self.planner.surrounding.is_stored;
         match is_stored {
             true => crate::access::Authority::SYSTEM.rights(self.planner.catalog),
             false => self.permission.rights.clone(),

@@ -24,10 +24,10 @@ use std::sync::Arc;
 use syntax::changes_rows;
 use types::{Error, Result, SqlState, SqlType};
 
-/// The WITH queries around a statement that is a part of another one.
+/// What stands around a statement that is a part of another one, or of a routine.
 #[derive(Clone, Copy, Default)]
 pub struct Surrounding<'a> {
-    /// Those that the part may name.
+    /// The WITH queries that it may name.
     pub with: Option<&'a ast::With>,
     /// Those among them that change or lock rows, in the order in which they run.
     pub returned: &'a [ReturnedRows],
@@ -35,6 +35,12 @@ pub struct Surrounding<'a> {
     pub is_stored: bool,
     /// The plan is made for a definition and never runs: privileges on relations and policies do not count.
     pub is_unchecked: bool,
+    /// Of the routine that it is a statement of.
+    pub variables: Option<&'a crate::routines::Variables>,
+    /// Where calls of routines are noted.
+    pub calls: Option<&'a parking_lot::Mutex<crate::routines::PlannedCalls>>,
+    /// See [`super::Planner::for_definitions`].
+    pub is_definition: bool,
 }
 
 /// A WITH query that changes or locks rows, and was planned.

@@ -75,6 +75,7 @@ impl Binder<'_> {
             strict: false,
             evaluate,
             kernel: None,
+            callee: None,
         };
         self.saw_volatility(Volatility::Stable);
         let types = vec![SqlType::Int4, SqlType::Int4];

@@ -179,7 +179,7 @@ impl Runtime {
         let cancel = context.cancel.clone();
         cancel.check()?;
         let (runtime, started, params) = (self.clone(), query.clone(), params.to_vec());
-        let mut rows = Apart::start(context, |context, rows| async move {
+        let mut rows = Apart::start(context, query.has_effects, |context, rows| async move {
             let run = runtime.run(&started, &params, context, common_rows, &rows);
             run.await
         });

@@ -301,6 +301,7 @@ fn function(name: &'static str, count: usize, evaluate: Evaluate) -> ScalarFunct
         strict: true,
         evaluate,
         kernel: None,
+        callee: None,
     }
 }
 

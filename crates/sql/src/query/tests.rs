@@ -200,6 +200,7 @@ impl World {
             parts: None,
             constraints: None,
             calls: None,
+            queue: None,
         }
     }
 
@@ -256,6 +257,7 @@ fn stand_ins(registry: &mut Registry) {
         strict: true,
         evaluate,
         kernel: None,
+        callee: None,
     };
     if registry.overloads("extract").is_empty() {
         registry.add(function(

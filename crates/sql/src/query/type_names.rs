@@ -221,7 +221,7 @@ pub fn kept_name(name: &str, oid: ObjectId) -> String {
     format!("\"{}{KEPT}{oid}\"", name.replace('"', "_"))
 }
 
-fn kept_id(name: &str) -> Option<ObjectId> {
+pub fn kept_id(name: &str) -> Option<ObjectId> {
     name.rsplit_once(KEPT)?.1.parse().ok()
 }
 
@@ -238,11 +238,14 @@ pub fn shown(text: &str, catalog: &Catalog, search_path: &[String]) -> String {
         let after = &rest[at + KEPT.len()..];
         let digits = after.bytes().take_while(u8::is_ascii_digit).count();
         let oid = after[..digits].parse().ok();
-        let named = oid.and_then(|oid| catalog.any_type(oid));
+        let named = oid.and_then(|oid| match catalog.routine(oid) {
+            Some(routine) => Some(catalog.routine_name(search_path, routine)),
+            None => Some(catalog.type_name(search_path, &*catalog.any_type(oid)?)),
+        });
         match (named, rest[..at].rfind('"')) {
             (Some(named), Some(open)) if after[digits..].starts_with('"') => {
                 out.push_str(&rest[..open]);
-                out.push_str(&catalog.type_name(search_path, &named));
+                out.push_str(&named);
                 rest = &after[digits + 1..];
             }
             _ => {

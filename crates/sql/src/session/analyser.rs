@@ -38,6 +38,10 @@ impl Session {
 struct Compiled(Scalar);
 
 impl RowExpression for Compiled {
+    fn waits(&self) -> bool {
+        self.0.waits()
+    }
+
     fn evaluate(&self, row: &[Datum], ctx: &StatementContext) -> Result<Datum> {
         self.0.eval(row, &[], ctx)
     }
@@ -63,7 +67,7 @@ fn volatility(expr: &Expr) -> Volatility {
 }
 
 impl SessionAnalyser {
-    fn planner<'a>(&'a self, catalog: &'a Arc<Catalog>) -> Planner<'a> {
+    pub(super) fn planner<'a>(&'a self, catalog: &'a Arc<Catalog>) -> Planner<'a> {
         Planner {
             catalog,
             database: self.database,
@@ -79,6 +83,10 @@ impl SessionAnalyser {
 }
 
 impl Analyser for SessionAnalyser {
+    fn planner_for<'a>(&'a self, catalog: &'a Arc<Catalog>) -> Result<Planner<'a>> {
+        Ok(self.planner(catalog))
+    }
+
     fn expression(
         &self,
         catalog: &Arc<Catalog>,

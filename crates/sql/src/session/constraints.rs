@@ -3,7 +3,7 @@
 use super::Session;
 use super::transaction::BlockState;
 use crate::catalog::descriptor::ObjectId;
-use crate::dml;
+
 use std::sync::Arc;
 use types::{Error, Result, SqlState};
 
@@ -16,7 +16,7 @@ impl Session {
         deferred: bool,
     ) -> Result<&'static str> {
         let active = self.active.as_ref();
-        if active.is_none_or(|active| active.state == BlockState::Implicit) {
+        if !self.in_routine() && active.is_none_or(|active| active.state == BlockState::Implicit) {
             self.warn(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "SET CONSTRAINTS can only be used in transaction blocks",
@@ -36,16 +36,11 @@ impl Session {
             true => modes.set_all(deferred),
             false => named.iter().for_each(|oid| modes.set(*oid, deferred)),
         }
-        active.constraints = Some(Arc::new(modes));
-        let checks = std::mem::take(&mut active.deferred);
-        if deferred || checks.is_empty() {
-            self.active_mut()?.deferred = checks;
-            return Ok("SET CONSTRAINTS");
+        let modes = Some(Arc::new(modes));
+        active.constraints.clone_from(&modes);
+        if !deferred && !active.deferred.is_empty() {
+            Box::pin(self.run_deferred(modes)).await?;
         }
-        self.begin_statement().await?;
-        let ctx = self.statement_context(false)?;
-        let active = self.active_mut()?;
-        active.deferred = dml::run_deferred_checks(checks, &mut active.txn, &ctx).await?;
         Ok("SET CONSTRAINTS")
     }
 
@@ -81,7 +76,14 @@ impl Session {
                 let key = key.filter(|key| key.deferrable).map(|key| key.oid);
                 let unique = table.indexes.iter().find(|index| index.name == name);
                 let unique = unique.filter(|index| index.deferred_unique.is_some());
-                match key.or(unique.and_then(|index| index.constraint_oid)) {
+                let trigger = table
+                    .triggers
+                    .iter()
+                    .find(|it| it.name == name && it.deferred.is_some());
+                match key
+                    .or(trigger.map(|it| it.oid))
+                    .or(unique.and_then(|index| index.constraint_oid))
+                {
                     Some(oid) => found.push(oid),
                     None if deferred => {
                         return Err(Error::new(

@@ -201,7 +201,12 @@ impl Session {
         copy.decoder.feed(&rest.unwrap_or_default());
         copy.decoder.end();
         self.write_records(copy).await?;
-        self.write_pending(copy).await
+        self.write_pending(copy).await?;
+        let mut serving = self.serving(&mut copy.ctx)?;
+        serving
+            .server
+            .run(copy.writer.end(&mut serving.txn, &copy.ctx))
+            .await
     }
 
     /// CopyFail.
@@ -231,27 +236,28 @@ impl Session {
 
     async fn write_pending(&mut self, copy: &mut CopyIn) -> Result<()> {
         let rows = std::mem::take(&mut copy.pending);
-        copy.rows += rows.len() as u64;
-        let active = self.active_mut()?;
-        let txn = &mut active.txn;
-        let result = copy
+        let mut limit = self.time_limit();
+        let mut serving = self.serving(&mut copy.ctx)?;
+        let insert = copy
             .writer
-            .insert(txn, &copy.ctx, &copy.columns, rows)
-            .await;
+            .insert(&mut serving.txn, &copy.ctx, &copy.columns, rows);
+        let result = limit.run(serving.server.run(insert)).await;
+        drop(serving);
         let result =
             result.map_err(|error| at_line(error, &copy.table.name, copy.decoder.line()))?;
-        active.deferred.append(result.deferred);
-        Ok(())
+        copy.rows += result.affected;
+        self.active_mut()?.deferred.append(result.deferred);
+        self.require_same_layout(vec![copy.table.oid], &copy.ctx)
     }
 
     /// Inserts all rows of a set, whose columns are the table's.
     pub(super) async fn insert_rows(&mut self, table: ObjectId, set: RowSet) -> Result<u64> {
         let catalog = self.catalog();
         let table = catalog.table(table).cloned().ok_or_else(|| vanished("?"))?;
-        let writer = self.table_writer(&table)?;
+        let mut writer = self.table_writer(&table)?;
         let places: Vec<usize> = table.live_columns().map(|(place, _)| place).collect();
         self.begin_statement().await?;
-        let ctx = self.statement_context(false)?;
+        let mut ctx = self.statement_context(false)?;
         let mut rows = crate::response::RowCursor::new(set);
         let (mut count, mut few) = (0, KeptRows::default());
         loop {
@@ -259,9 +265,10 @@ impl Session {
             if some.is_empty() {
                 return Ok(count);
             }
-            let active = self.active_mut()?;
-            count += writer
-                .insert(&mut active.txn, &ctx, &places, some)
+            let mut serving = self.serving(&mut ctx)?;
+            count += serving
+                .server
+                .run(writer.insert(&mut serving.txn, &ctx, &places, some))
                 .await?
                 .affected;
         }

@@ -27,7 +27,7 @@ impl Session {
             .active
             .as_ref()
             .is_some_and(|a| a.state != BlockState::Implicit);
-        if !hold && !in_block {
+        if !hold && !in_block && !self.in_routine() {
             return Err(Error::new(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "DECLARE CURSOR can only be used in transaction blocks",

@@ -68,7 +68,9 @@ impl Session {
         let response = match &prepared.plan {
             Plan::Query { .. } => self.run_query(prepared, params).await?,
             Plan::Change(_) | Plan::With(_) => self.run_change(prepared, params).await?,
-            Plan::Other => return Err(Error::unsupported("EXPLAIN ANALYZE of this statement")),
+            Plan::Call(_) | Plan::Other => {
+                return Err(Error::unsupported("EXPLAIN ANALYZE of this statement"));
+            }
         };
         Ok(match response {
             Response::Rows { set, .. } => format!("Rows: {}", set.count().await?),
@@ -104,7 +106,7 @@ impl Session {
             }
             Plan::Change(plan) => Ok(plan.explain()),
             Plan::With(plan) => Ok(plan.explain()),
-            Plan::Other => Err(Error::unsupported("EXPLAIN of this statement")),
+            Plan::Call(_) | Plan::Other => Err(Error::unsupported("EXPLAIN of this statement")),
         }
     }
 }

@@ -174,6 +174,7 @@ impl Session {
             parts: None,
             constraints,
             calls: None,
+            queue: None,
         }
     }
 

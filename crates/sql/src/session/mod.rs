@@ -29,6 +29,7 @@ mod modes;
 mod portals;
 pub mod prepared;
 mod retry;
+mod routines;
 mod run;
 mod scroll;
 pub mod settings;
@@ -90,6 +91,7 @@ pub struct Session {
     /// What it has left to jobs, and waits for.
     jobs: Vec<Job>,
     kept: Kept,
+    routines: routines::Routines,
 }
 
 impl Session {
@@ -147,6 +149,7 @@ impl Session {
             is_alone: false,
             jobs: Vec::new(),
             kept: Kept::new(context),
+            routines: Default::default(),
         };
         session.refresh_settings();
         session
@@ -186,6 +189,10 @@ impl Session {
                 body,
             }));
         }
+        // Those of RAISE were judged when they were raised.
+        self.notices.retain(|it| {
+            it.body.fields.context.is_some() || self.shared.settings.lock().sends(it.severity)
+        });
         std::mem::take(&mut self.notices)
     }
 

@@ -8,8 +8,11 @@ use crate::dml::with::WithPlan;
 use crate::dml::{self, DmlPlan};
 use crate::plan_cache::MAX_TEXT_BYTES;
 use crate::query::KeptRows;
+use crate::query::returned::Surrounding;
+use crate::query::routine_calls::ProcedureCall;
 use crate::query::{AnalyzedQuery, Planner};
 use crate::response::ResultColumn;
+use crate::routines::PlannedCalls;
 use crate::table_codec::{prefix_span, table_lock_key};
 use sqlparser::ast;
 use std::borrow::Cow;
@@ -22,6 +25,7 @@ pub struct Prepared {
     pub text: Arc<str>,
     pub statement: Statement,
     pub plan: Plan,
+    pub calls: PlannedCalls,
     pub parameter_types: Vec<SqlType>,
     /// `None`: the statement returns no rows.
     pub columns: Option<Arc<[ResultColumn]>>,
@@ -47,6 +51,7 @@ pub enum Plan {
     },
     Change(DmlPlan),
     With(WithPlan),
+    Call(ProcedureCall),
     /// Session and definition statements are carried out from their syntax.
     Other,
 }
@@ -68,8 +73,22 @@ impl Prepared {
             Plan::Query { analyzed, .. } => analyzed.tables.clone(),
             Plan::Change(plan) => plan.tables.clone(),
             Plan::With(plan) => plan.tables().collect(),
-            Plan::Other => Vec::new(),
+            Plan::Call(_) | Plan::Other => Vec::new(),
         }
+    }
+
+    /// Those whose rows it may write.
+    pub fn written_tables(&self) -> Vec<ObjectId> {
+        let keys: Vec<&[u8]> = match &self.plan {
+            Plan::Change(plan) => plan.lock_keys().collect(),
+            Plan::With(plan) => plan.lock_keys().collect(),
+            _ => Vec::new(),
+        };
+        self.tables()
+            .into_iter()
+            .map(|(oid, _)| oid)
+            .filter(|oid| keys.contains(&&table_lock_key(*oid)[..]))
+            .collect()
     }
 
     /// The lock keys of the tables of a query that locks rows.
@@ -104,7 +123,7 @@ impl Prepared {
         match &self.plan {
             Plan::Query { direct, .. } => direct.is_some(),
             Plan::Change(plan) => plan.is_direct(),
-            Plan::With(_) | Plan::Other => false,
+            Plan::With(_) | Plan::Call(_) | Plan::Other => false,
         }
     }
 }
@@ -151,13 +170,18 @@ impl Session {
         self.refresh_settings();
         let catalog = self.catalog();
         self.check_temporary()?;
+        let (variables, calls) = (self.routines.variables.clone(), Default::default());
         let planner = Planner {
             catalog: &catalog,
             database: self.database_oid,
             settings: &self.expr_settings,
             registry: &self.instance.registry,
             virtual_tables: &self.instance.virtual_tables,
-            surrounding: Default::default(),
+            surrounding: Surrounding {
+                variables: variables.as_deref(),
+                calls: Some(&calls),
+                ..Surrounding::default()
+            },
         };
         let parts = dml::with::plan_locking(&planner, &statement, &declared)?;
         let with_parts = |plan: WithPlan| {
@@ -187,6 +211,20 @@ impl Session {
             (None, Statement::ChangeWith(query)) => {
                 with_parts(dml::with::plan(&planner, query, &declared)?)
             }
+            (None, Statement::Call(call)) => {
+                let call = planner.procedure_call(call, &declared)?;
+                let column = |(name, sql_type): &(String, SqlType)| ResultColumn {
+                    sql_type: sql_type.clone(),
+                    ..super::utility::text_column(name)
+                };
+                let columns = match &call.callee.returns {
+                    SqlType::Composite(row) => Some(row.fields().iter().map(column).collect()),
+                    _ => None,
+                };
+                let types = call.parameter_types.clone();
+                (Plan::Call(call), types, columns)
+            }
+            (None, Statement::Refused(refusal)) => return Err(refusal.clone()),
             (None, other) => {
                 let types = self.types_of_inner(other, &text, &declared)?;
                 (Plan::Other, types, self.columns_of(other)?)
@@ -197,6 +235,7 @@ impl Session {
             statement,
             plan,
             parameter_types,
+            calls: calls.into_inner(),
             columns,
             declared,
             catalog,
@@ -211,7 +250,14 @@ impl Session {
         let unpopulated = tables.clone().find(|table| !table.is_populated());
         prepared.unpopulated = unpopulated.map(|table| table.name.as_str().into());
         let spans = tables.map(|table| prefix_span(&key::table_prefix(table.data_id)));
-        prepared.spans = spans.collect();
+        prepared.spans = match prepared.calls.shares_snapshot {
+            true => [Span {
+                start: key::table_prefix(0).to_vec().into(),
+                end: key::table_prefix(u32::MAX).to_vec().into(),
+            }]
+            .into(),
+            false => spans.collect(),
+        };
         Ok(prepared)
     }
 
@@ -268,15 +314,23 @@ impl Session {
             return Ok(None);
         }
         let catalog = self.catalog();
+        let (variables, calls) = (self.routines.variables.clone(), Default::default());
         let planner = Planner {
             catalog: &catalog,
             database: self.database_oid,
             settings: &self.expr_settings,
             registry: &self.instance.registry,
             virtual_tables: &self.instance.virtual_tables,
-            surrounding: Default::default(),
+            surrounding: Surrounding {
+                variables: variables.as_deref(),
+                calls: Some(&calls),
+                ..Surrounding::default()
+            },
         };
         let analyzed = planner.query(query, declared)?;
+        if calls.lock().needs_session {
+            return Ok(None);
+        }
         dml::TracedQuery::for_cursor(&planner, query, &analyzed)
     }
 

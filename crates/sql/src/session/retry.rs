@@ -13,6 +13,7 @@
 //!   answers that hold for the old snapshot only.
 //! - A commit at Sync. The session commits with Execute if the wire layer has seen that Sync is the next message,
 //!   as it is from nearly all drivers; else Execute has answered when the transaction ends.
+//! - CALL and DO once they have committed.
 //! - COPY FROM once its data has begun to come.
 
 use super::Session;
@@ -50,6 +51,7 @@ impl Session {
         self.end_limits();
         self.begin_statement_clock();
         let alone = self.active.is_none();
+        self.routines.has_committed = false;
         let notices = self.notices.len();
         let mut retries = 0;
         loop {
@@ -71,7 +73,9 @@ impl Session {
 
     /// Whether the failed transaction had no effect, and another one may stand in for it.
     fn may_start_over(&self, error: &Error) -> bool {
-        error.state == SqlState::SERIALIZATION_FAILURE && self.status() == TransactionStatus::Idle
+        error.state == SqlState::SERIALIZATION_FAILURE
+            && self.status() == TransactionStatus::Idle
+            && !self.routines.has_committed
     }
 
     /// Ends the attempt's transaction. Other portals of a pipeline stay: it is as if nothing had run yet.

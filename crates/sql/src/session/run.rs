@@ -115,10 +115,15 @@ impl Session {
         Ok(())
     }
 
-    async fn dispatch(&mut self, prepared: Arc<Prepared>, params: &[Datum]) -> Result<Response> {
+    pub(super) async fn dispatch(
+        &mut self,
+        prepared: Arc<Prepared>,
+        params: &[Datum],
+    ) -> Result<Response> {
         match &prepared.plan {
             Plan::Query { .. } => self.run_query(prepared, params).await,
             Plan::Change(_) | Plan::With(_) => self.run_change(prepared, params).await,
+            Plan::Call(_) => Box::pin(self.run_call(prepared, params)).await,
             Plan::Other => self.run_other(&prepared, params).await,
         }
     }
@@ -140,6 +145,13 @@ impl Session {
         };
         if !analyzed.locking.is_empty() {
             self.refuse_if_read_only("SELECT FOR UPDATE")?;
+        }
+        if prepared.calls.needs_session {
+            let set = Box::pin(self.query_with_calls(&prepared, params)).await?;
+            return Ok(Response::Rows {
+                set,
+                tag: RowsTag::Counted("SELECT"),
+            });
         }
         if let Some(direct) = direct {
             let ctx = self.statement_context(false)?;
@@ -232,6 +244,9 @@ impl Session {
             let active = self.active_mut()?;
             let (txn, runtime) = (&mut active.txn, &instance.runtime);
             let mut result = match &prepared.plan {
+                _ if prepared.calls.needs_session => {
+                    Box::pin(self.change_with_calls(&prepared, &params, ctx.clone())).await?
+                }
                 Plan::With(plan) => {
                     Box::pin(plan.execute(txn, ctx.clone(), runtime, &params)).await?
                 }
@@ -241,7 +256,9 @@ impl Session {
                 }
                 _ => return Err(Error::internal("a change was planned as something else")),
             };
-            active.deferred.append(std::mem::take(&mut result.deferred));
+            self.active_mut()?
+                .deferred
+                .append(std::mem::take(&mut result.deferred));
             self.note_reads(&ctx)?;
             return Ok(change_response(&prepared, result));
         }
@@ -249,7 +266,7 @@ impl Session {
     }
 
     /// Takes the snapshot of a query, and gives its plan for that.
-    async fn begin_planned<'p>(
+    pub(super) async fn begin_planned<'p>(
         &mut self,
         mut prepared: Arc<Prepared>,
         params: &'p [Datum],
@@ -419,14 +436,33 @@ impl Session {
         result
     }
 
+    /// Deferred triggers may defer more.
     async fn deferred_checks(&mut self) -> Result<()> {
+        let mut limit = self.time_limit();
+        while !self.active_mut()?.deferred.is_empty() {
+            limit
+                .run(self.run_deferred(Some(Arc::new(dml::ConstraintModes::immediate()))))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Runs the checks and triggers that these modes do not defer.
+    pub(super) async fn run_deferred(
+        &mut self,
+        modes: Option<Arc<dml::ConstraintModes>>,
+    ) -> Result<()> {
         let checks = std::mem::take(&mut self.active_mut()?.deferred);
         self.begin_statement().await?;
         let mut ctx = self.statement_context(false)?;
-        ctx.constraints = Some(Arc::new(dml::ConstraintModes::immediate()));
-        let txn = &mut self.active_mut()?.txn;
-        let left = dml::run_deferred_checks(checks, txn, &ctx).await?;
-        debug_assert!(left.is_empty(), "a check is put off beyond the end");
+        ctx.constraints = modes;
+        let mut serving = self.serving(&mut ctx)?;
+        let left = serving
+            .server
+            .run(dml::run_deferred_checks(checks, &mut serving.txn, &ctx))
+            .await?;
+        drop(serving);
+        self.active_mut()?.deferred.append(left);
         Ok(())
     }
 
@@ -454,12 +490,13 @@ impl Session {
         };
         let shards = self.instance.coordinator.shards();
         let helps = row.is_some() || plan.is_insert() && shards.asks_for_points(table);
-        (helps && plan.reads_no_other_rows()).then(|| row.map(PointKey::span).into_iter().collect())
+        (helps && !prepared.calls.shares_snapshot && plan.reads_no_other_rows())
+            .then(|| row.map(PointKey::span).into_iter().collect())
     }
 
     /// The one row that a statement is about, where it helps to know.
     fn point_of(&mut self, prepared: &Prepared, params: &[Datum]) -> Option<PointKey> {
-        if !prepared.is_direct() {
+        if !prepared.is_direct() || prepared.calls.shares_snapshot {
             return None;
         }
         let shards = self.instance.coordinator.shards();
@@ -467,19 +504,11 @@ impl Session {
         if !prepared.spans().iter().any(asks) {
             return None;
         }
-        // Nothing is read, so it does not matter when.
-        let view = ReadView {
-            shards: Arc::clone(shards),
-            at: Timestamp::ZERO,
-            overlay: None,
-            reads: None,
-            guard: None,
-        };
-        let ctx = self.context(view);
+        let ctx = self.context_without_rows();
         let (key, lock) = match &prepared.plan {
             Plan::Query { direct, .. } => direct.as_ref()?.point(params, &ctx)?,
             Plan::Change(plan) => plan.point(params, &ctx)?,
-            Plan::With(_) | Plan::Other => return None,
+            Plan::With(_) | Plan::Call(_) | Plan::Other => return None,
         };
         let key = key.into();
         Some(PointKey { key, lock })
@@ -534,6 +563,17 @@ impl Session {
         Ok(self.context(view))
     }
 
+    /// For expressions that read no rows, so that no snapshot is needed.
+    pub(super) fn context_without_rows(&mut self) -> StatementContext {
+        self.context(ReadView {
+            shards: Arc::clone(self.instance.coordinator.shards()),
+            at: Timestamp::ZERO,
+            overlay: None,
+            reads: None,
+            guard: None,
+        })
+    }
+
     pub(super) fn needs_reads_noted(&self) -> bool {
         self.active
             .as_ref()
@@ -541,7 +581,7 @@ impl Session {
     }
 
     /// Tells the transaction what was read through the view.
-    fn note_reads(&mut self, ctx: &StatementContext) -> Result<()> {
+    pub(super) fn note_reads(&mut self, ctx: &StatementContext) -> Result<()> {
         let Some(reads) = &ctx.view.reads else {
             return Ok(());
         };
@@ -609,7 +649,7 @@ fn change_response(prepared: &Prepared, result: dml::DmlResult) -> Response {
 pub(super) fn is_planned(statement: &Statement) -> bool {
     matches!(
         statement,
-        Statement::Query(_) | Statement::Change(_) | Statement::ChangeWith(_)
+        Statement::Query(_) | Statement::Change(_) | Statement::ChangeWith(_) | Statement::Call(_)
     )
 }
 

@@ -39,6 +39,13 @@ pub struct Settings {
     told: BTreeMap<&'static str, String>,
 }
 
+/// See [`Settings::override_with`].
+pub struct Overridden {
+    before: Vec<(String, Option<String>)>,
+    undo: usize,
+    lasting: usize,
+}
+
 /// See [`Settings::mark`].
 #[derive(Clone, Debug)]
 pub struct SettingsMark {
@@ -201,6 +208,60 @@ impl Settings {
     pub fn timeout(&self, name: &str) -> Option<Duration> {
         let millis: u64 = self.values.get(name)?.parse().ok()?;
         (millis > 0).then(|| Duration::from_millis(millis))
+    }
+
+    /// The SET clauses of a routine, until [`Settings::restore`].
+    pub fn override_with(&mut self, values: &[(String, String)]) -> Result<Overridden> {
+        let (undo, lasting) = (self.undo.len(), self.lasting.len());
+        values
+            .iter()
+            .try_for_each(|(name, value)| self.assign(name, value, true))?;
+        Ok(Overridden {
+            before: self.undo.split_off(undo),
+            undo,
+            lasting,
+        })
+    }
+
+    /// SET LOCAL of those settings ends here, too. A plain SET goes on.
+    pub fn restore(&mut self, overridden: Overridden) {
+        for (name, before) in overridden.before.into_iter().rev() {
+            if let Some((_, undone)) = self
+                .undo
+                .iter_mut()
+                .skip(overridden.undo)
+                .find(|(set, _)| *set == name)
+            {
+                undone.clone_from(&before);
+            }
+            let lasting = self
+                .lasting
+                .iter()
+                .skip(overridden.lasting)
+                .rfind(|(set, _)| *set == name);
+            let value = lasting.map_or(before, |(_, value)| value.clone());
+            self.put(name, value);
+        }
+    }
+
+    /// Whether `client_min_messages` lets a notice pass.
+    pub fn sends(&self, severity: &str) -> bool {
+        let rank = |level: &str| {
+            ["log", "notice", "warning", "error", "info"]
+                .iter()
+                .position(|it| it.eq_ignore_ascii_case(level))
+        };
+        let least = self
+            .values
+            .get("client_min_messages")
+            .filter(|it| *it != "info");
+        rank(severity) >= rank(least.map_or("notice", String::as_str))
+    }
+
+    pub fn is_replica(&self) -> bool {
+        self.values
+            .get("session_replication_role")
+            .is_some_and(|role| role == "replica")
     }
 
     pub fn flag(&self, name: &str) -> bool {
@@ -389,7 +450,7 @@ fn one_of(definition: &Definition, words: &[&str], value: &str) -> Result<String
 }
 
 /// `a, "B c", $user` as names: unquoted ones folded to lower case.
-fn split_identifiers(list: &str) -> Vec<String> {
+pub(crate) fn split_identifiers(list: &str) -> Vec<String> {
     let mut names = Vec::new();
     let mut rest = list.trim();
     while !rest.is_empty() {

@@ -173,7 +173,7 @@ const ACCEPTED: &[Definition] = &[
     silent("random_page_cost", Kind::Real, "4"),
     silent(
         "session_replication_role",
-        Kind::Stays(&["origin", "replica", "local"]),
+        Kind::Enum(&["origin", "replica", "local"]),
         "origin",
     ),
     reported(

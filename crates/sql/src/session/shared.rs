@@ -36,6 +36,7 @@ pub struct SessionShared {
     /// Warnings of functions, until the session takes them.
     warnings: Mutex<Vec<Error>>,
     has_warnings: AtomicBool,
+    pub(super) trigger_depth: std::sync::atomic::AtomicI32,
 }
 
 /// What `currval` and `lastval` answer.
@@ -63,6 +64,7 @@ impl SessionShared {
                 instance.coordinator.shards(),
             ))),
             warnings: Mutex::default(),
+            trigger_depth: Default::default(),
             has_warnings: AtomicBool::new(false),
         }
     }
@@ -231,6 +233,14 @@ impl SessionEffects for Effects {
 
     fn transaction_number(&self) -> i64 {
         self.shared.advisory.transaction_number()
+    }
+
+    fn trigger_depth(&self) -> i32 {
+        self.shared.trigger_depth.load(Ordering::Relaxed)
+    }
+
+    fn is_replica(&self) -> bool {
+        self.shared.settings.lock().is_replica()
     }
 
     fn warn(&self, warning: Error) {

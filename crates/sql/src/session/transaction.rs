@@ -155,6 +155,15 @@ impl Active {
         last.map_or(0, |savepoint| savepoint.session.locks)
     }
 
+    pub fn savepoint_count(&self) -> usize {
+        self.savepoints.len()
+    }
+
+    /// Those of a routine that was canceled. The transaction forgets them when it is rolled back.
+    pub fn forget_savepoints_from(&mut self, count: usize) {
+        self.savepoints.truncate(count);
+    }
+
     pub fn has_savepoints(&self) -> bool {
         !self.savepoints.is_empty()
     }

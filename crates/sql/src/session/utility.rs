@@ -86,13 +86,7 @@ impl Session {
             Statement::Commit { chain } => self.run_commit(*chain).await?,
             Statement::Rollback { chain } => self.run_rollback(*chain)?,
             Statement::Savepoint(name) => {
-                let mark = SessionMark {
-                    settings: self.shared.settings.lock().mark(),
-                    locks: self.shared.advisory.mark(),
-                    cursors: self.cursors_declared,
-                    channel_requests: self.shared.channel_requests.mark(),
-                };
-                self.block("SAVEPOINT")?.set_savepoint(name.clone(), mark);
+                self.set_savepoint(name)?;
                 "SAVEPOINT"
             }
             Statement::Release(name) => {
@@ -100,15 +94,7 @@ impl Session {
                 "RELEASE"
             }
             Statement::RollbackTo(name) => {
-                let mark = self
-                    .block("ROLLBACK TO SAVEPOINT")?
-                    .rollback_to_savepoint(name)?;
-                self.shared
-                    .with_settings(|current| current.undo_to(&mark.settings));
-                self.shared.advisory.undo_to(mark.locks);
-                self.shared.channel_requests.undo_to(mark.channel_requests);
-                self.cursors
-                    .retain(|_, cursor| cursor.is_older_than(mark.cursors));
+                self.rollback_to_savepoint(name)?;
                 "ROLLBACK"
             }
             Statement::Set { name, value, local } => self.run_set(name, value, *local)?,
@@ -221,13 +207,43 @@ impl Session {
                 let create = self.run_create_table_as(table, query, *with_data, prepared, params);
                 return Box::pin(create).await.map(Response::Complete);
             }
-            Statement::Query(_) | Statement::Change(_) | Statement::ChangeWith(_) => {
+            Statement::Do(body) => Box::pin(self.run_do(body)).await?,
+            Statement::Call(_)
+            | Statement::Refused(_)
+            | Statement::Query(_)
+            | Statement::Change(_)
+            | Statement::ChangeWith(_) => {
                 return Err(Error::internal(
                     "a planned statement was run from its syntax",
                 ));
             }
         };
         Ok(Response::Complete(tag.to_string()))
+    }
+
+    pub(super) fn set_savepoint(&mut self, name: &str) -> Result<()> {
+        let mark = SessionMark {
+            settings: self.shared.settings.lock().mark(),
+            locks: self.shared.advisory.mark(),
+            cursors: self.cursors_declared,
+            channel_requests: self.shared.channel_requests.mark(),
+        };
+        self.block("SAVEPOINT")?
+            .set_savepoint(name.to_string(), mark);
+        Ok(())
+    }
+
+    pub(super) fn rollback_to_savepoint(&mut self, name: &str) -> Result<()> {
+        let mark = self
+            .block("ROLLBACK TO SAVEPOINT")?
+            .rollback_to_savepoint(name)?;
+        self.shared
+            .with_settings(|current| current.undo_to(&mark.settings));
+        self.shared.advisory.undo_to(mark.locks);
+        self.shared.channel_requests.undo_to(mark.channel_requests);
+        self.cursors
+            .retain(|_, cursor| cursor.is_older_than(mark.cursors));
+        Ok(())
     }
 
     fn run_begin(&mut self, modes: TransactionModes) -> Result<&'static str> {
@@ -289,7 +305,7 @@ impl Session {
         Ok("ROLLBACK")
     }
 
-    fn modes_to_chain(&self, chain: bool) -> Option<TransactionModes> {
+    pub(super) fn modes_to_chain(&self, chain: bool) -> Option<TransactionModes> {
         let active = self.active.as_ref().filter(|_| chain)?;
         Some(TransactionModes {
             isolation: Some(modes::said(active.txn.isolation())),
@@ -306,8 +322,9 @@ impl Session {
 
     /// The open block, for a statement that makes no sense without one.
     fn block(&mut self, what: &str) -> Result<&mut super::transaction::Active> {
+        let in_routine = self.in_routine();
         match &mut self.active {
-            Some(active) if active.state != BlockState::Implicit => Ok(active),
+            Some(active) if active.state != BlockState::Implicit || in_routine => Ok(active),
             _ => Err(Error::new(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 format!("{what} can only be used in transaction blocks"),
@@ -332,6 +349,7 @@ impl Session {
             SetValue::Text(text) => settings.set(&catalog, name, Some(text), local),
         })?;
         if local
+            && !self.in_routine()
             && self
                 .active
                 .as_ref()
@@ -482,17 +500,10 @@ impl Session {
             params.push(self.evaluate(argument, sql_type).await?);
         }
         let columns = prepared.columns.clone();
-        let response = match &prepared.plan {
-            super::prepared::Plan::Other => {
-                return Box::pin(self.run_other(&prepared, &params)).await;
-            }
-            super::prepared::Plan::Query { .. } => {
-                Box::pin(self.run_query(prepared, &params)).await?
-            }
-            super::prepared::Plan::Change(_) | super::prepared::Plan::With(_) => {
-                Box::pin(self.run_change(prepared, &params)).await?
-            }
-        };
+        if let super::prepared::Plan::Other = prepared.plan {
+            return Box::pin(self.run_other(&prepared, &params)).await;
+        }
+        let response = Box::pin(self.dispatch(prepared, &params)).await?;
         // The catalog may have changed while the statement waited for a lock.
         if let Response::Rows { set, .. } = &response
             && !same_columns(Some(&set.columns), columns.as_deref())
@@ -507,11 +518,18 @@ impl Session {
         use crate::ddl::analysis::Analyser as _;
         let catalog = self.catalog();
         self.begin_statement().await?;
-        let ctx = self.statement_context(false)?;
+        let mut ctx = self.statement_context(false)?;
         let analysed = self
             .analyser()
             .expression(&catalog, None, expr, Some(sql_type))?;
-        analysed.expression.evaluate(&[], &ctx)
+        let mut serving = self.serving(&mut ctx)?;
+        let _loan = ctx.lend(&mut serving.txn);
+        serving
+            .server
+            .run(crate::waiting::settled(&ctx, |ctx| {
+                analysed.expression.evaluate(&[], ctx)
+            }))
+            .await
     }
 
     pub(super) fn relation(&self, schema: Option<&str>, name: &str) -> Result<Relation> {
@@ -564,6 +582,16 @@ impl Session {
     async fn run_definition(&mut self, definition: &ast::Statement) -> Result<String> {
         self.ensure_active();
         self.refuse_if_read_only("a definition")?;
+        if let ast::Statement::Truncate(truncate) = definition {
+            self.see_definitions().await?;
+            if self
+                .catalog()
+                .triggers(self.database_oid)
+                .any(|(.., it)| it.events.contains(&types::routine::Event::Truncate))
+            {
+                return Box::pin(self.truncate_with_triggers(definition, truncate)).await;
+            }
+        }
         if !is_concurrent(definition) {
             return self
                 .with_ddl(async |d: &mut DdlContext<'_>| ddl::execute(definition, d).await)
@@ -647,17 +675,19 @@ impl Session {
     ) -> Result<T> {
         self.begin_statement().await?;
         self.check_temporary()?;
-        let statement = self.statement_context(false)?;
+        let mut statement = self.statement_context(false)?.with_calls();
         let analyser = self.analyser();
         let instance = Arc::clone(&self.instance);
         let (database, is_alone) = (self.database_oid, self.is_alone);
-        let mut notices = std::mem::take(&mut self.notices);
+        let mut notices = Vec::new();
         let active = self.active_mut()?;
         let mark = active.mark();
-        let working = active.working.take();
+        // Routines that the definition calls see the catalog from before it.
+        let working = active.working.clone();
         let mut working = working.unwrap_or_else(|| Working::new(&instance.catalog));
+        let mut serving = self.serving(&mut statement)?;
         let mut d = DdlContext {
-            txn: &mut active.txn,
+            txn: &mut serving.txn,
             catalog: &mut working.catalog,
             changes: &mut working.changes,
             database,
@@ -669,13 +699,15 @@ impl Session {
             jobs: is_alone.then(Vec::new),
             cascades: false,
         };
-        let mut result = run(&mut d).await;
+        let mut result = serving.server.run(run(&mut d)).await;
         if result.is_ok()
             && let Err(error) = ddl::access::follow_changes(&mut d).await
         {
             result = Err(error);
         }
         let jobs = d.jobs.take();
+        drop(serving);
+        let active = self.active_mut()?;
         match &result {
             Ok(_) => {
                 active.working = (!working.changes.is_empty()).then_some(working);
@@ -683,7 +715,7 @@ impl Session {
             }
             Err(_) => active.undo_to(mark)?,
         }
-        self.notices = notices;
+        self.notices.append(&mut notices);
         self.jobs = jobs.filter(|_| result.is_ok()).unwrap_or_default();
         result
     }

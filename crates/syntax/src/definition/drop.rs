@@ -5,9 +5,7 @@ use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, TokenKind};
 use crate::parser::Parser;
 use crate::statement::Statement;
-use sqlparser::ast::{
-    self, DropExtension, DropFunction, DropTrigger, FunctionDesc, ObjectType, ReferentialAction,
-};
+use sqlparser::ast::{self, DropExtension, ObjectType, ReferentialAction};
 use types::Result;
 
 impl Parser<'_> {
@@ -33,8 +31,6 @@ impl Parser<'_> {
             K::Owned => return self.drop_owned(),
             K::Policy => return self.drop_policy(),
             K::User if !self.is(1, K::Mapping) => ObjectType::User,
-            K::Function => return self.drop_function(),
-            K::Trigger => return self.drop_trigger(),
             K::Extension => return self.drop_extension(),
             _ => return Err(foreign::refuse(self, foreign::DROP)),
         };
@@ -75,39 +71,6 @@ impl Parser<'_> {
             temporary: false,
             table: None,
         }))
-    }
-
-    fn drop_function(&mut self) -> Result<Statement> {
-        self.next();
-        let if_exists = self.if_exists();
-        let func_desc = self.list(|p| {
-            Ok(FunctionDesc {
-                name: p.function_name_to_find()?,
-                args: match p.at(Symbol::LeftParen) {
-                    true => Some(p.parameters()?),
-                    false => None,
-                },
-            })
-        })?;
-        Ok(define(ast::Statement::DropFunction(DropFunction {
-            if_exists,
-            func_desc,
-            drop_behavior: self.drop_behavior(),
-        })))
-    }
-
-    fn drop_trigger(&mut self) -> Result<Statement> {
-        self.next();
-        let if_exists = self.if_exists();
-        let trigger_name = vec![self.column_id()?].into();
-        self.expect(K::On)?;
-        let table_name = Some(self.any_name()?);
-        Ok(define(ast::Statement::DropTrigger(DropTrigger {
-            if_exists,
-            trigger_name,
-            table_name,
-            option: self.cascade_or_restrict(),
-        })))
     }
 
     fn drop_extension(&mut self) -> Result<Statement> {

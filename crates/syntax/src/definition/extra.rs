@@ -7,6 +7,8 @@ use types::enumeration::LabelPlace;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum ExtraStatement {
+    Routine(Box<crate::RoutineStatement>),
+    Trigger(Box<crate::TriggerStatement>),
     CreateSequence {
         name: ObjectName,
         if_not_exists: bool,

@@ -17,10 +17,11 @@ mod index;
 mod options;
 mod policy;
 mod role;
-mod routine;
+pub(crate) mod routine;
 mod sequence;
 mod table;
 mod table_change;
+pub(crate) mod trigger;
 mod user_type;
 mod view;
 

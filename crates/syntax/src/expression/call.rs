@@ -8,7 +8,7 @@ use sqlparser::ast::{
     Array, DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgOperator,
     FunctionArgumentClause, FunctionArgumentList, FunctionArguments, Ident, ObjectName, Query,
 };
-use types::{Error, Result};
+use types::Result;
 
 impl Parser<'_> {
     /// From the parenthesis after a function's name.
@@ -103,17 +103,28 @@ impl Parser<'_> {
 
     /// `VARIADIC ARRAY[b, c]` is `b, c`.
     fn variadic(&mut self) -> Result<Vec<FunctionArg>> {
+        // As the tree is printed.
+        self.eat(Symbol::Arrow);
         match self.expression()? {
             Expr::Array(Array { elem, named: true }) if !elem.is_empty() => Ok(elem
                 .into_iter()
                 .map(|item| FunctionArg::Unnamed(item.into()))
                 .collect()),
-            _ => Err(Error::unsupported("VARIADIC with anything but ARRAY[…]")),
+            array => Ok(vec![FunctionArg::Named {
+                name: Ident::new("VARIADIC"),
+                arg: FunctionArgExpr::Expr(array),
+                operator: FunctionArgOperator::RightArrow,
+            }]),
         }
     }
 }
 
-pub(super) fn call_of(name: ObjectName, args: FunctionArguments) -> Function {
+/// Whether an argument with this name is `VARIADIC array`. No parameter has a reserved word without quotes for its name.
+pub fn is_variadic(name: &Ident) -> bool {
+    name.quote_style.is_none() && name.value == "VARIADIC"
+}
+
+pub(crate) fn call_of(name: ObjectName, args: FunctionArguments) -> Function {
     Function {
         name,
         uses_odbc_syntax: false,

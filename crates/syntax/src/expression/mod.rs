@@ -9,6 +9,9 @@ mod primary;
 mod special;
 mod window;
 
+pub(crate) use call::call_of;
+pub use call::is_variadic;
+
 pub(crate) use special::refuse_foreign;
 
 use crate::keywords::Keyword as K;

@@ -6,6 +6,7 @@ mod place;
 pub use normalise::{Literal, Normalised, normalise};
 pub use place::located;
 
+use crate::keywords::Keyword;
 use crate::lexer::{Symbol, TokenKind, tokenize};
 use std::ops::Range;
 use types::Result;
@@ -14,11 +15,18 @@ use types::Result;
 pub fn split_statements(sql: &str) -> Result<Vec<Range<usize>>> {
     let mut statements = Vec::new();
     let mut current: Option<Range<usize>> = None;
+    // BEGIN ATOMIC, and CASE within it, that have not had their END.
+    let (mut open, mut before) = (0, TokenKind::End);
     for token in tokenize(sql)? {
-        if matches!(
-            token.kind,
-            TokenKind::Symbol(Symbol::Semicolon) | TokenKind::End
-        ) {
+        match (std::mem::replace(&mut before, token.kind), token.kind) {
+            (TokenKind::Keyword(Keyword::Begin), TokenKind::Keyword(Keyword::Atomic)) => open += 1,
+            (_, TokenKind::Keyword(Keyword::Case)) if open > 0 => open += 1,
+            (_, TokenKind::Keyword(Keyword::End)) if open > 0 => open -= 1,
+            _ => {}
+        }
+        if token.kind == TokenKind::End
+            || open == 0 && token.kind == TokenKind::Symbol(Symbol::Semicolon)
+        {
             statements.extend(current.take());
         } else {
             let start = current.as_ref().map_or(token.start(), |range| range.start);

@@ -52,7 +52,7 @@ pub(super) async fn add_entries(
             for (key, stored) in read.page(d, codec, &view, PAGE_ROWS).await? {
                 d.statement.pace().await?;
                 let row = codec.decode_whole_row(&stored)?;
-                if let Some(values) = expressions.values(index, &row, d.statement)? {
+                if let Some(values) = expressions.settled_values(index, &row, d.statement).await? {
                     entries
                         .bytes()
                         .extend_from_slice(&codec.index_key(at, &values, &key).key);
@@ -147,10 +147,13 @@ async fn copy_batch(
             }
             d.statement.pace().await?;
             let row = codec.decode_whole_row(&stored)?;
-            let values = |at: usize| expressions[at].values(&table.indexes[at], &row, d.statement);
+            let made = crate::waiting::settled(d.statement, |ctx| {
+                successor.entries(&row, |at| {
+                    expressions[at].values(&table.indexes[at], &row, ctx)
+                })
+            });
             // The row comes last.
-            for (number, (key, value)) in successor.entries(&row, values)?.iter().rev().enumerate()
-            {
+            for (number, (key, value)) in made.await?.iter().rev().enumerate() {
                 let batch = if number == 0 { &mut rows } else { &mut entries };
                 batch.bytes().extend_from_slice(key);
                 batch.end_with(value);

@@ -110,8 +110,12 @@ pub(super) async fn step(d: &mut DdlContext<'_>, mut copy: TableCopy) -> Result<
     }
     for (_, row) in &copy.rows.rows(d, &codec).await?.unwrap_or_default() {
         d.statement.pace().await?;
-        let values = |at: usize| expressions[at].values(&table.indexes[at], row, d.statement);
-        for (key, value) in successor.entries(row, values)? {
+        let entries = crate::waiting::settled(d.statement, |ctx| {
+            successor.entries(row, |at| {
+                expressions[at].values(&table.indexes[at], row, ctx)
+            })
+        });
+        for (key, value) in entries.await? {
             d.txn.put(key, value)?;
         }
     }

@@ -96,7 +96,7 @@ async fn add_entries(
     let mut entries = Vec::with_capacity(rows.len());
     for (key, row) in &rows {
         d.statement.pace().await?;
-        if let Some(values) = expressions.values(index, row, d.statement)? {
+        if let Some(values) = expressions.settled_values(index, row, d.statement).await? {
             if build.primary_key.is_some() {
                 refuse_nulls(table, at, &values)?;
             }

@@ -69,6 +69,15 @@ impl Conflict {
         Ok(columns)
     }
 
+    pub(super) fn updated(&self) -> Option<Vec<usize>> {
+        match &self.action {
+            Action::Update { sets, .. } => {
+                Some(sets.iter().map(|(position, _)| *position).collect())
+            }
+            Action::Nothing => None,
+        }
+    }
+
     /// Whether it may change the row in the way.
     pub(super) fn updates(&self) -> bool {
         matches!(self.action, Action::Update { .. })
@@ -102,7 +111,11 @@ pub(super) fn plan(
                 .collect()
         }
         Some(ast::ConflictTarget::Columns(names)) if matches!(names.as_slice(), [name] if name.value.starts_with(MARK)) => {
-            infer_clause(planner, target, &names[0].value[MARK.len_utf8()..])?
+            infer_clause(
+                &planner.for_definitions(),
+                target,
+                &names[0].value[MARK.len_utf8()..],
+            )?
         }
         Some(ast::ConflictTarget::Columns(names)) => {
             let mut positions = BTreeSet::new();
@@ -403,6 +416,7 @@ pub(super) async fn act(
     }
     let mut both = old.clone();
     both.extend(proposed);
+    let loan = ctx.lend(writer.txn);
     let holds = match condition {
         None => true,
         Some(Condition::Scalar(scalar)) => scalar.holds(&both, params, ctx)?,
@@ -427,6 +441,13 @@ pub(super) async fn act(
                 }
             }
         };
+    }
+    drop(loan);
+    if !writer
+        .before_row(&plan.target, Some((key, &old)), Some(&mut new))
+        .await?
+    {
+        return Ok(None);
     }
     writer.update(&plan.target, key, &old, new).await.map(Some)
 }

@@ -63,6 +63,7 @@ impl Writer<'_> {
                     Pending::Parent { old, new, .. } => {
                         new.iter().chain([old]).try_for_each(|row| self.keep(row))?;
                     }
+                    Pending::Trigger { rows, .. } => self.keep(rows)?,
                     _ => self.keep(&Row::new())?,
                 }
                 self.pending.push_back(check);

@@ -9,19 +9,13 @@ pub(super) fn absent(to: &mut Register<'_>) {
         "pg_get_partkeydef",
         "pg_get_statisticsobjdef",
         "pg_get_statisticsobjdef_columns",
-        "pg_get_functiondef",
-        "pg_get_function_arguments",
-        "pg_get_function_identity_arguments",
-        "pg_get_function_result",
-        "pg_get_function_sqlbody",
-        "pg_get_triggerdef",
         "pg_get_ruledef",
         "pg_tablespace_location",
         "pg_relation_filepath",
     ] {
         to.add(name, &[Oid], Text, null);
     }
-    to.add("pg_get_triggerdef", &[Oid, Bool], Text, null);
+
     to.add("pg_get_ruledef", &[Oid, Bool], Text, null);
     to.add("pg_partition_root", &[Regclass], Regclass, null);
     to.add("pg_get_replica_identity_index", &[Regclass], Regclass, null);

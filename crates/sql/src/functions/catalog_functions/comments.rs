@@ -18,6 +18,8 @@ pub(super) fn comments(to: &mut Register<'_>) {
             "pg_namespace" => PG_NAMESPACE,
             "pg_constraint" => PG_CONSTRAINT,
             "pg_type" => PG_TYPE,
+            "pg_proc" => crate::pg_catalog::routines::PG_PROC,
+            "pg_trigger" => crate::pg_catalog::routines::PG_TRIGGER,
             _ => return Ok(Datum::Null),
         };
         Ok(comment_of(ctx, oid_at(args, 0)?, class))
@@ -116,6 +118,13 @@ fn comment_of(ctx: &StatementContext, oid: u32, class: u32) -> Datum {
             comments.and_then(|comments| comments.get(&oid).map(String::as_str))
         }
         PG_TYPE => catalog.named_type(oid).and_then(|t| t.comment.as_deref()),
+        _ if catalog.routine(oid).is_some() => {
+            catalog.routine(oid).and_then(|it| it.comment.as_deref())
+        }
+        crate::pg_catalog::routines::PG_TRIGGER => catalog
+            .triggers(database(ctx))
+            .find(|(.., it)| it.oid == oid)
+            .and_then(|(.., it)| it.comment.as_deref()),
         PG_DATABASE => catalog.database(oid).and_then(|d| d.comment.as_deref()),
         PG_AUTHID => catalog.role(oid).and_then(|r| r.comment.as_deref()),
         _ => {

@@ -8,6 +8,7 @@ mod listed;
 mod lookups;
 mod privileges;
 mod properties;
+mod routines;
 mod session;
 pub mod sizes;
 mod visibility;
@@ -53,6 +54,7 @@ pub fn register(registry: &mut Registry) {
     lookups::lookups(&mut to);
     listed::listed(&mut to);
     properties::properties(&mut to);
+    routines::routines(&mut to);
     absent::absent(&mut to);
 }
 
@@ -107,6 +109,7 @@ impl Register<'_> {
             strict: name != "format_type",
             evaluate,
             kernel: None,
+            callee: None,
         });
     }
 }

@@ -24,7 +24,6 @@ pub(super) fn visibility(to: &mut Register<'_>) {
     });
     // What these are about is all in pg_catalog.
     for name in [
-        "pg_function_is_visible",
         "pg_operator_is_visible",
         "pg_opclass_is_visible",
         "pg_opfamily_is_visible",

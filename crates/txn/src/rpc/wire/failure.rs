@@ -71,6 +71,7 @@ fn put_error(out: &mut Vec<u8>, error: &Error) {
         constraint,
         // Of errors that gateways find themselves.
         routine: _,
+        context: _,
     } = &*error.fields;
     for text in [detail, hint, schema, table, column, data_type, constraint] {
         put_option(out, text.as_deref(), put_text);
@@ -103,6 +104,7 @@ fn error(reader: &mut Reader) -> Option<Error> {
                 None => None,
             },
             routine: None,
+            context: None,
         }),
     })
 }

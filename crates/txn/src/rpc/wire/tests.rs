@@ -273,7 +273,7 @@ prop_compose! {
             state: SqlState(state.map(|digit| digit as u8)),
             message,
             fields: Box::new(ErrorFields {
-                detail, hint, position, schema, table, column, data_type, constraint, routine: None,
+                detail, hint, position, schema, table, column, data_type, constraint, routine: None, context: None,
             }),
         }
     }
@@ -443,4 +443,19 @@ fn a_deadline_is_sent_as_the_time_that_is_left() {
             left_nanos: Some(0)
         }
     );
+}
+
+#[test]
+fn the_key_at_which_a_scan_resumes_does_not_keep_its_page() {
+    let page = ScanPage {
+        rows: Vec::new(),
+        resume: Some(Bytes::from_static(b"next")),
+    };
+    let stamp = Stamp {
+        now: Timestamp::ZERO,
+        catalog: Timestamp::ZERO,
+    };
+    let frame = encode_answer(stamp, &Ok(Response::Page(page)));
+    let decoded = decode_answer(frame.clone());
+    assert!(decoded.is_some() && frame.is_unique());
 }

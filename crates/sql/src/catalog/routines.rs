@@ -1,0 +1,306 @@
+//! Descriptors of routines and triggers, and how names find routines.
+
+use super::Catalog;
+use super::descriptor::ObjectId;
+use crate::ddl::quote_ident;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use types::routine::{Event, Mode, RoutineKind, Timing, Volatility};
+use types::{Error, Result, SqlState, SqlType};
+
+/// Types that routines may declare and columns may not, by PostgreSQL's object ids.
+pub mod pseudo {
+    pub const REFCURSOR: u32 = 1790;
+    pub const TRIGGER: u32 = 2279;
+    /// `anyelement`, `anynonarray`, `anyenum`, `anycompatible`, `anycompatiblenonarray`.
+    pub const ANY_ELEMENT: [u32; 5] = [2283, 2776, 3500, 5077, 5079];
+    /// `anyarray`, `anycompatiblearray`.
+    pub const ANY_ARRAY: [u32; 2] = [2277, 5078];
+
+    pub fn is_polymorphic(oid: u32) -> bool {
+        ANY_ELEMENT.contains(&oid) || ANY_ARRAY.contains(&oid)
+    }
+}
+
+/// A function, procedure or aggregate. Types are object ids: their modifiers mean nothing here, as in PostgreSQL.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Routine {
+    pub oid: ObjectId,
+    pub database: ObjectId,
+    pub schema: ObjectId,
+    pub name: String,
+    pub owner: ObjectId,
+    pub kind: RoutineKind,
+    pub parameters: Vec<Parameter>,
+    pub returns: u32,
+    pub returns_set: bool,
+    pub language: Language,
+    pub body: String,
+    pub aggregate: Option<Aggregate>,
+    pub volatility: Volatility,
+    pub strict: bool,
+    pub security_definer: bool,
+    /// In force while it runs.
+    pub settings: Vec<(String, String)>,
+    /// These four are shown, and change no plan.
+    pub leakproof: bool,
+    pub parallel: Option<char>,
+    pub cost: Option<f32>,
+    pub rows: Option<f32>,
+    pub comment: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Language {
+    #[default]
+    Plpgsql,
+    Sql,
+    /// With RETURN or BEGIN ATOMIC in the place of a string.
+    StandardSql,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Parameter {
+    /// May be empty.
+    pub name: String,
+    pub mode: Mode,
+    pub type_oid: u32,
+    /// SQL text.
+    pub default: Option<String>,
+}
+
+/// What CREATE AGGREGATE has said. Functions are named as in the text of a definition.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Aggregate {
+    pub transition: String,
+    pub finish: Option<String>,
+    pub state: u32,
+    pub initial: Option<String>,
+}
+
+/// Part of the descriptor of its table or view, which has them in the order of their names.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Trigger {
+    pub oid: ObjectId,
+    pub name: String,
+    pub function: ObjectId,
+    pub arguments: Vec<String>,
+    pub timing: Timing,
+    pub events: Vec<Event>,
+    /// UPDATE OF, as positions.
+    pub columns: Vec<usize>,
+    pub for_each_row: bool,
+    /// SQL text, over the records `old` and `new`.
+    pub when: Option<String>,
+    pub old_table: Option<String>,
+    pub new_table: Option<String>,
+    pub is_constraint: bool,
+    /// Of one that is DEFERRABLE: whether it is INITIALLY DEFERRED.
+    pub deferred: Option<bool>,
+    pub enabled: Enabled,
+    pub comment: Option<String>,
+}
+
+/// Under which `session_replication_role` a trigger fires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Enabled {
+    Origin,
+    Replica,
+    Always,
+    Never,
+}
+
+impl Routine {
+    pub fn inputs(&self) -> impl Iterator<Item = &Parameter> {
+        self.parameters.iter().filter(|it| it.mode.is_input())
+    }
+
+    pub fn input_types(&self) -> Vec<u32> {
+        self.inputs().map(|it| it.type_oid).collect()
+    }
+
+    /// With their places among all parameters.
+    pub fn outputs(&self) -> impl Iterator<Item = (usize, &Parameter)> {
+        self.parameters
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| it.mode.is_output())
+    }
+
+    /// Whether its output parameters are the fields of its value. A function's only one is the value itself.
+    pub fn returns_outputs(&self) -> bool {
+        self.outputs().count() > usize::from(self.kind != RoutineKind::Procedure)
+    }
+
+    /// All that its signature names.
+    pub fn types(&self) -> impl Iterator<Item = u32> {
+        let state = self.aggregate.iter().map(|it| it.state);
+        self.parameters
+            .iter()
+            .map(|it| it.type_oid)
+            .chain([self.returns])
+            .chain(state)
+    }
+
+    /// Those that name types and routines by their object ids.
+    pub fn texts(&self) -> impl Iterator<Item = &String> {
+        let body = Some(&self.body).filter(|_| self.aggregate.is_some());
+        self.parameters
+            .iter()
+            .flat_map(|it| &it.default)
+            .chain(body)
+    }
+
+    /// What is unique within its schema.
+    pub fn identity(&self) -> String {
+        format!("{}\0{:?}", self.name, self.input_types())
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Routines {
+    pub by_oid: BTreeMap<ObjectId, Arc<Routine>>,
+    by_name: BTreeSet<(Arc<str>, ObjectId)>,
+}
+
+impl Routines {
+    pub fn put(&mut self, routine: Routine) {
+        self.by_name
+            .insert((routine.name.as_str().into(), routine.oid));
+        self.by_oid.insert(routine.oid, Arc::new(routine));
+    }
+
+    pub fn remove(&mut self, oid: ObjectId) {
+        if let Some(routine) = self.by_oid.remove(&oid) {
+            self.by_name.remove(&(routine.name.as_str().into(), oid));
+        }
+    }
+}
+
+impl Catalog {
+    /// In any database.
+    pub fn has_routines(&self) -> bool {
+        !self.routines.by_oid.is_empty()
+    }
+
+    pub fn routine(&self, oid: ObjectId) -> Option<&Arc<Routine>> {
+        self.routines.by_oid.get(&oid)
+    }
+
+    pub fn routines(&self, database: ObjectId) -> impl Iterator<Item = &Arc<Routine>> {
+        self.routines
+            .by_oid
+            .values()
+            .filter(move |it| it.database == database)
+    }
+
+    /// The overloads of a name along the search path, without those that earlier ones hide.
+    pub fn resolve_routines(
+        &self,
+        database: ObjectId,
+        search_path: &[String],
+        schema: Option<&str>,
+        name: &str,
+    ) -> Vec<Arc<Routine>> {
+        let name: Arc<str> = name.into();
+        let named = self
+            .routines
+            .by_name
+            .range((Arc::clone(&name), 0)..=(name, ObjectId::MAX));
+        let named = named.filter_map(|(_, oid)| self.routine(*oid));
+        // Temporary routines are found only by their full names.
+        let path = search_path
+            .iter()
+            .map(String::as_str)
+            .filter(|it| schema.is_none() && !it.starts_with("pg_temp"));
+        let mut found: Vec<Arc<Routine>> = Vec::new();
+        for schema in path
+            .chain(schema)
+            .filter_map(|it| self.schema_by_name(database, it))
+        {
+            for routine in named.clone().filter(|it| it.schema == schema.oid) {
+                if found
+                    .iter()
+                    .all(|it| it.input_types() != routine.input_types())
+                {
+                    found.push(Arc::clone(routine));
+                }
+            }
+        }
+        found
+    }
+
+    pub fn is_routine_visible(&self, search_path: &[String], routine: &Routine) -> bool {
+        self.resolve_routines(routine.database, search_path, None, &routine.name)
+            .iter()
+            .any(|it| it.oid == routine.oid)
+    }
+
+    /// With its schema if the search path does not find it, and quoted where SQL needs it.
+    pub fn routine_name(&self, search_path: &[String], routine: &Routine) -> String {
+        let name = quote_ident(&routine.name);
+        match self
+            .schema(routine.schema)
+            .filter(|_| !self.is_routine_visible(search_path, routine))
+        {
+            Some(schema) => format!("{}.{name}", quote_ident(&schema.name)),
+            None => name,
+        }
+    }
+
+    /// `name(integer,text)`, as `regprocedure` shows it.
+    pub fn routine_signature(&self, search_path: &[String], routine: &Routine) -> String {
+        let types: Vec<String> = routine
+            .inputs()
+            .map(|it| self.declared_name(search_path, it.type_oid))
+            .collect();
+        format!(
+            "{}({})",
+            self.routine_name(search_path, routine),
+            types.join(",")
+        )
+    }
+
+    /// The name of a type in a signature.
+    pub fn declared_name(&self, search_path: &[String], oid: u32) -> String {
+        match self.sql_type(oid, -1) {
+            Some(found) if found.user_type().is_some() => self.shown_type(search_path, &found),
+            Some(found) => found.bare_name(),
+            None => crate::pg_catalog::type_names::shown(oid).unwrap_or_else(|| oid.to_string()),
+        }
+    }
+
+    /// The type of values for a type in a signature. `element`: what a call has made of the polymorphic ones.
+    pub fn declared_type(&self, oid: u32, element: Option<&SqlType>) -> Result<SqlType> {
+        let found = match oid {
+            pseudo::REFCURSOR => Some(SqlType::Text),
+            pseudo::TRIGGER => Some(SqlType::Record),
+            _ if pseudo::ANY_ELEMENT.contains(&oid) => element.cloned(),
+            _ if pseudo::ANY_ARRAY.contains(&oid) => element.cloned().map(SqlType::array_of),
+            _ => self.sql_type(oid, -1),
+        };
+        found.ok_or_else(|| {
+            Error::new(
+                SqlState::DATATYPE_MISMATCH,
+                format!(
+                    "could not determine the type for {}",
+                    self.declared_name(&[], oid)
+                ),
+            )
+        })
+    }
+
+    /// Each with the object id and the name of its table or view.
+    pub fn triggers(&self, database: ObjectId) -> impl Iterator<Item = (ObjectId, &str, &Trigger)> {
+        let tables = self
+            .tables(database)
+            .map(|it| (it.oid, &it.name, &it.triggers));
+        let views = self
+            .views(database)
+            .map(|it| (it.oid, &it.name, &it.triggers));
+        tables
+            .chain(views)
+            .flat_map(|(oid, name, all)| all.iter().map(move |it| (oid, name.as_str(), it)))
+    }
+}

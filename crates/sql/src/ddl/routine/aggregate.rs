@@ -1,0 +1,132 @@
+//! CREATE AGGREGATE. An aggregate is kept as a function in PL/pgSQL that is given all rows of a group, and folds them.
+
+use super::invalid;
+use crate::catalog::routines::{Aggregate, Routine, pseudo};
+use crate::ddl::{DdlContext, quote_ident};
+use crate::query::FunctionUdf;
+use crate::query::type_names::kept_name;
+use datafusion::common::DFSchema;
+use datafusion::logical_expr::Expr;
+use sqlparser::ast::ObjectName;
+use syntax::RoutineOption;
+use types::routine::Volatility;
+use types::{Error, Result, SqlState, SqlType};
+
+/// A transition or final function.
+struct Part {
+    /// As a definition's text has it.
+    name: String,
+    strict: bool,
+    returns: u32,
+}
+
+/// Gives a routine that has its parameters the rest.
+pub(super) fn complete(
+    d: &DdlContext<'_>,
+    routine: &mut Routine,
+    options: &[RoutineOption],
+) -> Result<()> {
+    let (mut transition, mut finish, mut state, mut initial) = (None, None, None, None);
+    for option in options {
+        match option {
+            RoutineOption::Transition(name) => transition = Some(name),
+            RoutineOption::Final(name) => finish = Some(name),
+            RoutineOption::State(declared) => state = Some(d.declared_oid(declared)?),
+            RoutineOption::Initial(text) => initial = Some(text.clone()),
+            _ => {}
+        }
+    }
+    let state = state.ok_or_else(|| invalid("aggregate stype must be specified"))?;
+    let transition = transition.ok_or_else(|| invalid("aggregate sfunc must be specified"))?;
+    if routine.parameters.is_empty()
+        || routine
+            .parameters
+            .iter()
+            .any(|it| it.mode != types::routine::Mode::In)
+    {
+        return Err(Error::unsupported(
+            "an aggregate without plain input parameters",
+        ));
+    }
+    let transition = part(
+        d,
+        transition,
+        &[vec![state], routine.input_types()].concat(),
+    )?;
+    if transition.returns != state && !pseudo::is_polymorphic(state) {
+        return Err(Error::new(
+            SqlState::DATATYPE_MISMATCH,
+            format!(
+                "return type of transition function is not {}",
+                d.catalog.declared_name(&[], state)
+            ),
+        ));
+    }
+    let finish = finish.map(|name| part(d, name, &[state])).transpose()?;
+    let fields: String = (1..=routine.parameters.len())
+        .map(|number| format!(", input.f{number}"))
+        .collect();
+    let start = initial.clone().map_or("NULL".into(), |text| {
+        syntax::string_constant(text).to_string()
+    });
+    let result = finish
+        .as_ref()
+        .map_or("state".into(), |it| format!("{}(state)", it.name));
+    let Part { name, strict, .. } = transition;
+    // A strict function passes over NULLs, and without an initial value begins with the first other one.
+    routine.body = format!(
+        "DECLARE is_first bool := {}; BEGIN state := {start}; IF inputs IS NOT NULL THEN FOREACH input IN ARRAY inputs LOOP \
+         CONTINUE WHEN {strict} AND NOT input IS NOT NULL; \
+         IF is_first THEN state := input.f1; is_first := false; ELSE state := {name}(state{fields}); END IF; \
+         END LOOP; END IF; RETURN {result}; END",
+        strict && initial.is_none()
+    );
+    routine.volatility = Volatility::Immutable;
+    routine.returns = finish.as_ref().map_or(state, |it| it.returns);
+    routine.aggregate = Some(Aggregate {
+        transition: name,
+        finish: finish.map(|it| it.name),
+        state,
+        initial,
+    });
+    Ok(())
+}
+
+/// The function that a call with these types means. Polymorphic ones are tried with text.
+fn part(d: &DdlContext<'_>, name: &ObjectName, types: &[u32]) -> Result<Part> {
+    let mut declared = types
+        .iter()
+        .map(|oid| {
+            d.catalog
+                .declared_type(*oid, Some(&SqlType::Text))
+                .map(Some)
+        })
+        .collect::<Result<_>>()?;
+    let parameters: Vec<String> = (1..=types.len())
+        .map(|number| format!("${number}"))
+        .collect();
+    let call = syntax::expression(&format!("{name}({})", parameters.join(", ")))?;
+    let (call, returns) = d.analyser.planner_for(d.catalog)?.typed_scalar(
+        &call,
+        &DFSchema::empty(),
+        None,
+        &mut declared,
+    )?;
+    let function = match &call {
+        Expr::ScalarFunction(call) => FunctionUdf::of(&call.func).map(|it| &it.function),
+        _ => None,
+    };
+    let function = function
+        .ok_or_else(|| Error::unsupported(format!("{name} as a function of an aggregate")))?;
+    let routine = function.callee.as_ref().map(|it| &it.routine);
+    Ok(Part {
+        name: routine.map_or_else(
+            || quote_ident(function.name),
+            |it| kept_name(&it.name, it.oid),
+        ),
+        strict: function.strict,
+        returns: routine
+            .filter(|_| pseudo::is_polymorphic(types[0]))
+            .map_or(returns.oid(), |it| it.returns),
+    })
+}

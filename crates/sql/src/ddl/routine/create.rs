@@ -1,0 +1,311 @@
+//! CREATE [OR REPLACE] FUNCTION and PROCEDURE.
+
+use super::{invalid, set_attribute};
+use crate::catalog::descriptor::Descriptor;
+use crate::catalog::routines::{Language, Parameter, Routine, pseudo};
+use crate::catalog::store::{self, NameKind};
+use crate::ddl::DdlContext;
+use crate::ddl::names::{ident, object_name};
+use crate::dml;
+use crate::routines::{Callee, Variables, program};
+use std::sync::Arc;
+use syntax::{CreateRoutine, RoutineOption, Statement};
+use types::routine::{Mode, RoutineKind};
+use types::{Error, Result, SqlState, SqlType};
+
+/// As in PostgreSQL.
+const MAX_INPUTS: usize = 100;
+
+pub(super) async fn create(d: &mut DdlContext<'_>, create: &CreateRoutine) -> Result<()> {
+    let (schema, name) = object_name(d, &create.name)?;
+    let mut routine = Routine {
+        database: d.database,
+        schema: d.creation_schema(schema.as_deref()).await?.oid,
+        name,
+        owner: d.owner(),
+        kind: create.kind,
+        returns_set: create.returns_set,
+        ..Routine::default()
+    };
+    create
+        .options
+        .iter()
+        .try_for_each(|option| set_attribute(d, &mut routine, option))?;
+    if create.kind != RoutineKind::Aggregate {
+        (routine.language, routine.body) = body(&create.options)?;
+    }
+    create
+        .parameters
+        .iter()
+        .try_for_each(|parameter| add_parameter(d, &mut routine, parameter))?;
+    match create.kind {
+        RoutineKind::Aggregate => super::aggregate::complete(d, &mut routine, &create.options)?,
+        _ => routine.returns = result_type(d, &routine, create)?,
+    }
+    let key = store::name_key(NameKind::Routine, routine.schema, &routine.identity());
+    match store::lock_name(d.txn, &key, d.wait)
+        .await?
+        .filter(|_| create.or_replace)
+    {
+        Some(oid) => {
+            let old = d.lock_own_routine(oid).await?;
+            check_replacement(&old, &routine).map_err(|error| {
+                let signature = d
+                    .catalog
+                    .routine_signature(&d.statement.settings.search_path, &old);
+                error.hint(format!(
+                    "Use DROP {} {signature} first.",
+                    old.kind.name().to_uppercase()
+                ))
+            })?;
+            (routine.oid, routine.owner, routine.comment) = (oid, old.owner, old.comment);
+        }
+        None => {
+            routine.oid = d.ids.object_id().await?;
+            d.claim_name(
+                NameKind::Routine,
+                routine.schema,
+                &routine.identity(),
+                routine.oid,
+            )
+            .await?;
+        }
+    }
+    d.put(Descriptor::Routine(routine.clone()))?;
+    let is_checked = routine.language == Language::StandardSql
+        || d.statement
+            .effects
+            .setting("check_function_bodies")
+            .as_deref()
+            != Some("off");
+    match is_checked && routine.aggregate.is_none() {
+        true => check_body(d, &Arc::new(routine)),
+        false => Ok(()),
+    }
+}
+
+fn body(options: &[RoutineOption]) -> Result<(Language, String)> {
+    let (mut language, mut bodies) = (None, Vec::new());
+    for option in options {
+        match option {
+            RoutineOption::Language(name) => language = Some(name.to_lowercase()),
+            RoutineOption::Body(body) => bodies.push((false, body.clone())),
+            RoutineOption::StandardBody(body) => bodies.push((true, body.clone())),
+            _ => {}
+        }
+    }
+    let (is_standard, body) = bodies
+        .pop()
+        .ok_or_else(|| invalid("no function body specified"))?;
+    match (language.as_deref(), is_standard) {
+        _ if !bodies.is_empty() => Err(invalid("duplicate function body specified")),
+        (None | Some("sql"), true) => Ok((Language::StandardSql, body)),
+        (_, true) => Err(invalid(
+            "inline SQL function body only valid for language SQL",
+        )),
+        (None, _) => Err(invalid("no language specified")),
+        (Some("sql"), _) => Ok((Language::Sql, body)),
+        (Some("plpgsql"), _) => Ok((Language::Plpgsql, body)),
+        (Some(other @ ("c" | "internal")), _) => {
+            Err(Error::unsupported(format!("language \"{other}\"")))
+        }
+        (Some(other), _) => Err(Error::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("language \"{other}\" does not exist"),
+        )
+        .hint("Functions can be written in sql and plpgsql.")),
+    }
+}
+
+fn add_parameter(
+    d: &DdlContext<'_>,
+    routine: &mut Routine,
+    given: &syntax::Parameter,
+) -> Result<()> {
+    let (mode, type_oid) = (given.mode, d.declared_oid(&given.declared)?);
+    let name = given.name.as_ref().map(ident).unwrap_or_default();
+    let sql_type = d.catalog.declared_type(type_oid, Some(&SqlType::Text))?;
+    let collides = |it: &Parameter| {
+        it.name == name
+            && (routine.language == Language::Plpgsql
+                || it.mode.is_input() && mode.is_input()
+                || it.mode.is_output() && mode.is_output())
+    };
+    if !name.is_empty() && routine.parameters.iter().any(collides) {
+        return Err(invalid(format!(
+            "parameter name \"{name}\" used more than once"
+        )));
+    }
+    if mode.is_input() && routine.inputs().count() == MAX_INPUTS {
+        return Err(Error::new(
+            SqlState::TOO_MANY_ARGUMENTS,
+            format!("functions cannot have more than {MAX_INPUTS} arguments"),
+        ));
+    }
+    let last = routine.inputs().last().filter(|_| mode.is_input());
+    for (is_wrong, message) in [
+        (
+            mode == Mode::Variadic && !sql_type.is_array(),
+            "VARIADIC parameter must be an array",
+        ),
+        (
+            last.is_some_and(|it| it.mode == Mode::Variadic),
+            "VARIADIC parameter must be the last input parameter",
+        ),
+        (
+            given.default.is_some() && !mode.is_input(),
+            "only input parameters can have default values",
+        ),
+        (
+            given.default.is_none() && last.is_some_and(|it| it.default.is_some()),
+            "input parameters after one with a default value must also have defaults",
+        ),
+    ] {
+        if is_wrong {
+            return Err(invalid(message));
+        }
+    }
+    let mut default = given.default.clone();
+    if let Some(default) = &mut default {
+        d.analyser.expression(
+            d.catalog,
+            None,
+            default,
+            Some(&sql_type).filter(|_| !pseudo::is_polymorphic(type_oid)),
+        )?;
+        crate::ddl::definition_types::bind_expression(d, default);
+    }
+    routine.parameters.push(Parameter {
+        name,
+        mode,
+        type_oid,
+        default: default.map(|it| it.to_string()),
+    });
+    Ok(())
+}
+
+fn result_type(d: &DdlContext<'_>, routine: &Routine, create: &CreateRoutine) -> Result<u32> {
+    let of_outputs = match routine.returns_outputs() {
+        true => Some(SqlType::Record.oid()),
+        false => routine.outputs().next().map(|(_, it)| it.type_oid),
+    };
+    let returns = match (
+        create
+            .returns
+            .as_ref()
+            .map(|it| d.declared_oid(it))
+            .transpose()?,
+        of_outputs,
+    ) {
+        (Some(said), Some(needed)) if said != needed => {
+            return Err(invalid(format!(
+                "function result type must be {} because of OUT parameters",
+                d.catalog.declared_name(&[], needed)
+            )));
+        }
+        (Some(returns), _) | (_, Some(returns)) => returns,
+        _ if routine.kind == RoutineKind::Procedure => SqlType::Void.oid(),
+        _ => return Err(invalid("function result type must be specified")),
+    };
+    match returns {
+        pseudo::TRIGGER if routine.language != Language::Plpgsql => {
+            Err(invalid("SQL functions cannot return type trigger"))
+        }
+        pseudo::TRIGGER if !routine.parameters.is_empty() || routine.returns_set => Err(invalid(
+            "trigger functions cannot have declared arguments or return a set",
+        )),
+        _ if routine.types().chain([returns]).any(pseudo::is_polymorphic)
+            && !routine
+                .input_types()
+                .into_iter()
+                .any(pseudo::is_polymorphic) =>
+        {
+            Err(invalid("cannot determine result data type"))
+        }
+        _ => Ok(returns),
+    }
+}
+
+/// What views and other definitions rely on has to stay.
+fn check_replacement(old: &Routine, new: &Routine) -> Result<()> {
+    let columns = |it: &Routine| -> Vec<_> {
+        it.outputs()
+            .filter(|_| it.returns_outputs())
+            .map(|(_, it)| (it.name.clone(), it.type_oid))
+            .collect()
+    };
+    if old.kind != new.kind {
+        return Err(Error::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            "cannot change routine kind",
+        ));
+    }
+    if (old.returns, old.returns_set, columns(old)) != (new.returns, new.returns_set, columns(new))
+    {
+        return Err(invalid("cannot change return type of existing function"));
+    }
+    for (old, new) in old.inputs().zip(new.inputs()) {
+        if !old.name.is_empty() && old.name != new.name {
+            return Err(invalid(format!(
+                "cannot change name of input parameter \"{}\"",
+                old.name
+            )));
+        }
+        if old.default.is_some() && new.default.is_none() {
+            return Err(invalid(
+                "cannot remove parameter defaults from existing function",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Reads the body. Statements of a function in SQL are planned, too, where their types and names are known by now.
+fn check_body(d: &DdlContext<'_>, routine: &Arc<Routine>) -> Result<()> {
+    let program = program(routine)?;
+    if routine.types().any(pseudo::is_polymorphic)
+        || routine
+            .settings
+            .iter()
+            .any(|(name, _)| name == "search_path")
+    {
+        return Ok(());
+    }
+    let callee = Callee::new(d.catalog, routine, None)?;
+    let types = callee.variable_types(
+        &program,
+        d.catalog,
+        d.database,
+        &d.statement.settings.search_path,
+    )?;
+    if routine.language == Language::Plpgsql {
+        return Ok(());
+    }
+    let mut columns = None;
+    for fragment in &program.fragments {
+        let variables = Variables::new(&program, &fragment.references, |at| types[at].clone());
+        let mut planner = d.analyser.planner_for(d.catalog)?;
+        planner.surrounding.variables = Some(&variables);
+        let planned = match &variables.expand(&fragment.statement) {
+            Statement::Query(query) => planner
+                .query(query, &variables.declared())
+                .map(|it| Some(it.columns)),
+            Statement::Change(change) => {
+                dml::plan(&planner, change, &variables.declared()).map(|it| it.returning)
+            }
+            Statement::ChangeWith(query) => {
+                dml::with::plan(&planner, query, &variables.declared()).map(|it| it.columns)
+            }
+            _ => Ok(None),
+        };
+        columns = match planned {
+            // It is refused when it runs, as in PL/pgSQL.
+            Err(refusal) if refusal.state == SqlState::FEATURE_NOT_SUPPORTED => return Ok(()),
+            _ if fragment.is_expression || matches!(fragment.statement, Statement::Refused(_)) => {
+                return planned.map(drop);
+            }
+            planned => planned?,
+        };
+    }
+    callee.check_result(columns.as_deref())
+}

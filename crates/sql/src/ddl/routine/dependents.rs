@@ -1,0 +1,143 @@
+//! DROP of routines, with what calls them; and the routines that go with a type or a table.
+
+use crate::catalog::descriptor::ObjectId;
+use crate::catalog::routines::Routine;
+use crate::catalog::row_types::{DERIVED_ID_STEP, row_type_oid};
+use crate::catalog::store::NameKind;
+use crate::ddl::DdlContext;
+use crate::ddl::drop::Plan;
+use crate::ddl::drop_type::OfTypes;
+use crate::query::type_names::mentions;
+use std::collections::BTreeSet;
+use syntax::RoutineName;
+use txn::kv::LockMode;
+use types::{Result, SqlState};
+
+/// What goes with routines, beside what [`Plan`] has a place for.
+#[derive(Default)]
+pub(in crate::ddl) struct OfRoutines {
+    routines: BTreeSet<ObjectId>,
+    /// Relation and trigger.
+    triggers: BTreeSet<(ObjectId, ObjectId)>,
+    callers: OfTypes,
+}
+
+pub(super) async fn drop_routines(
+    d: &mut DdlContext<'_>,
+    names: &[RoutineName],
+    if_exists: bool,
+    cascade: bool,
+) -> Result<()> {
+    const MISSING: [SqlState; 3] = [
+        SqlState::UNDEFINED_FUNCTION,
+        SqlState::UNDEFINED_OBJECT,
+        SqlState::INVALID_SCHEMA_NAME,
+    ];
+    let (mut plan, mut what) = (Plan::default(), String::new());
+    for name in names {
+        match d.require_routine(name) {
+            Err(error) if if_exists && MISSING.contains(&error.state) => {
+                d.notice(format!("{}, skipping", error.message))
+            }
+            found => {
+                let routine = d.lock_own_routine(found?.oid).await?;
+                what = shown(d, &routine);
+                plan.routines.insert(routine.oid);
+            }
+        }
+    }
+    plan.execute(d, &what, cascade).await
+}
+
+pub(in crate::ddl) async fn remove(d: &mut DdlContext<'_>, oid: ObjectId) -> Result<()> {
+    let routine = d.lock_routine(oid, LockMode::Update).await?;
+    d.free_name(NameKind::Routine, routine.schema, &routine.identity())
+        .await?;
+    d.remove(oid)
+}
+
+fn shown(d: &DdlContext<'_>, routine: &Routine) -> String {
+    format!(
+        "function {}",
+        d.catalog
+            .routine_signature(&d.statement.settings.search_path, routine)
+    )
+}
+
+impl Plan {
+    /// Adds the routines that `needs` picks, as dependent on `what`.
+    pub fn add_routines(
+        &mut self,
+        d: &DdlContext<'_>,
+        what: &str,
+        needs: impl Fn(&Routine) -> bool,
+    ) {
+        for routine in d.catalog.routines(d.database) {
+            if needs(routine) && self.routines.insert(routine.oid) {
+                self.add_dependent(shown(d, routine), what);
+            }
+        }
+    }
+
+    pub fn add_dependent(&mut self, dependent: String, what: &str) {
+        self.details.push(format!("{dependent} depends on {what}"));
+        self.cascaded.push(dependent);
+    }
+}
+
+impl OfRoutines {
+    /// Completes a plan: routines may need its relations' row types, and views may call those routines.
+    pub fn find(d: &DdlContext<'_>, plan: &mut Plan) -> Result<OfRoutines> {
+        let (mut found, mut seen) = (OfRoutines::default(), BTreeSet::new());
+        loop {
+            let relations: Vec<ObjectId> = plan
+                .tables
+                .union(&plan.views)
+                .copied()
+                .filter(|it| seen.insert(*it))
+                .collect();
+            for row in relations.into_iter().map(row_type_oid) {
+                let what = format!(
+                    "type {}",
+                    d.catalog
+                        .declared_name(&d.statement.settings.search_path, row)
+                );
+                plan.add_routines(d, &what, |it| {
+                    it.types()
+                        .any(|own| own == row || own == row + DERIVED_ID_STEP)
+                });
+            }
+            let Some(routine) = plan
+                .routines
+                .difference(&found.routines)
+                .find_map(|oid| d.catalog.routine(*oid))
+            else {
+                return Ok(found);
+            };
+            let (oid, what) = (routine.oid, shown(d, routine));
+            found.routines.insert(oid);
+            found.callers.add_users(d, oid, None, &what, plan)?;
+            for (relation, name, it) in d.catalog.triggers(d.database) {
+                let calls =
+                    it.function == oid || it.when.as_ref().is_some_and(|text| mentions(text, oid));
+                if calls && !seen.contains(&relation) && found.triggers.insert((relation, it.oid)) {
+                    plan.add_dependent(format!("trigger {} on table {name}", it.name), &what);
+                }
+            }
+        }
+    }
+
+    /// After the plan has dropped its relations.
+    pub async fn drop(self, d: &mut DdlContext<'_>) -> Result<()> {
+        for (relation, trigger) in self.triggers {
+            if d.catalog.relation(relation).is_some() {
+                crate::ddl::trigger::remove(d, relation, trigger).await?;
+            }
+        }
+        Box::pin(self.callers.drop(d)).await?;
+        for routine in self.routines {
+            remove(d, routine).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,316 @@
+//! CREATE, ALTER, COMMENT ON and DROP TRIGGER; ENABLE and DISABLE TRIGGER.
+
+use super::DdlContext;
+use super::context::wrong_kind;
+use super::names::{ident, no_column, object_name};
+use crate::catalog::Relation;
+use crate::catalog::descriptor::{Descriptor, ObjectId, Table, View};
+use crate::catalog::routines::{Enabled, Trigger, pseudo};
+use crate::dml::triggers::PreparedTrigger;
+use sqlparser::ast;
+use syntax::{CreateTrigger, RoutineName, TriggerChange, TriggerStatement};
+use txn::kv::LockMode;
+use types::routine::{Event, RoutineKind, Timing};
+use types::{Error, Result, SqlState};
+
+pub(super) async fn execute(
+    d: &mut DdlContext<'_>,
+    statement: &TriggerStatement,
+) -> Result<&'static str> {
+    match change(d, statement).await {
+        Err(missing)
+            if statement.change == (TriggerChange::Drop { if_exists: true })
+                && [
+                    SqlState::UNDEFINED_OBJECT,
+                    SqlState::UNDEFINED_TABLE,
+                    SqlState::INVALID_SCHEMA_NAME,
+                ]
+                .contains(&missing.state) =>
+        {
+            d.notice(format!("{}, skipping", missing.message));
+            Ok("DROP TRIGGER")
+        }
+        done => done,
+    }
+}
+
+async fn change(d: &mut DdlContext<'_>, statement: &TriggerStatement) -> Result<&'static str> {
+    let ((schema, relation), name) = (object_name(d, &statement.relation)?, ident(&statement.name));
+    let mut table = match d.require(schema.as_deref(), &relation)? {
+        found @ (Relation::Table(_) | Relation::View(_)) => lock(d, found.oid()).await?,
+        _ => return Err(wrong_kind(&relation, "a table or view")),
+    };
+    d.must_own(table.owner, "relation", &relation)?;
+    let place = position(&table, &name);
+    let tag = match &statement.change {
+        TriggerChange::Create(create) => {
+            let mut trigger = define(d, &table, name, create).await?;
+            if let Some(place) = place.ok().filter(|_| create.or_replace) {
+                let old = table.triggers.remove(place);
+                (trigger.oid, trigger.comment) = (old.oid, old.comment);
+            }
+            table.triggers.push(trigger);
+            "CREATE TRIGGER"
+        }
+        TriggerChange::Rename(name) => {
+            table.triggers[place?].name = ident(name);
+            "ALTER TRIGGER"
+        }
+        TriggerChange::Comment(comment) => {
+            table.triggers[place?].comment.clone_from(comment);
+            "COMMENT"
+        }
+        TriggerChange::Drop { .. } => {
+            table.triggers.remove(place?);
+            "DROP TRIGGER"
+        }
+    };
+    table.triggers.sort_by(|a, b| a.name.cmp(&b.name));
+    if let Some(pair) = table
+        .triggers
+        .windows(2)
+        .find(|pair| pair[0].name == pair[1].name)
+    {
+        return Err(Error::new(
+            SqlState::DUPLICATE_OBJECT,
+            format!(
+                "trigger \"{}\" for relation \"{relation}\" already exists",
+                pair[0].name
+            ),
+        ));
+    }
+    put(d, table).map(|()| tag)
+}
+
+/// Locks a table, or a view and gives it as one.
+async fn lock(d: &mut DdlContext<'_>, oid: ObjectId) -> Result<Table> {
+    match d.catalog.view(oid) {
+        Some(_) => Ok(d.lock_view(oid).await?.as_target()),
+        None => Ok(Table::clone(&*d.lock_table(oid).await?)),
+    }
+}
+
+fn put(d: &mut DdlContext<'_>, table: Table) -> Result<()> {
+    match d.catalog.view(table.oid) {
+        Some(view) => d.put(Descriptor::View(View {
+            triggers: table.triggers,
+            version: view.version + 1,
+            ..View::clone(view)
+        })),
+        None => d.put_table(table).map(drop),
+    }
+}
+
+pub(super) async fn remove(
+    d: &mut DdlContext<'_>,
+    relation: ObjectId,
+    trigger: ObjectId,
+) -> Result<()> {
+    let mut table = lock(d, relation).await?;
+    table.triggers.retain(|it| it.oid != trigger);
+    put(d, table)
+}
+
+fn position(table: &Table, name: &str) -> Result<usize> {
+    let found = table.triggers.iter().position(|it| it.name == name);
+    found.ok_or_else(|| {
+        Error::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!(
+                "trigger \"{name}\" for table \"{}\" does not exist",
+                table.name
+            ),
+        )
+    })
+}
+
+async fn define(
+    d: &mut DdlContext<'_>,
+    table: &Table,
+    name: String,
+    create: &CreateTrigger,
+) -> Result<Trigger> {
+    let function = RoutineName {
+        kind: Some(RoutineKind::Function),
+        name: create.function.clone(),
+        parameters: Some(Vec::new()),
+    };
+    let function =
+        d.require_routine(&function).map_err(
+            |missing| match crate::query::names::function_label(&function.name).as_str() {
+                name @ ("tsvector_update_trigger"
+                | "tsvector_update_trigger_column"
+                | "suppress_redundant_updates_trigger") => Error::unsupported(name),
+                _ => missing,
+            },
+        )?;
+    if d.lock_routine(function.oid, LockMode::KeyShare)
+        .await?
+        .returns
+        != pseudo::TRIGGER
+    {
+        return Err(Error::new(
+            SqlState::INVALID_OBJECT_DEFINITION,
+            format!("function {} must return type trigger", function.name),
+        ));
+    }
+    let columns = create.columns.iter().map(ident).map(|it| {
+        table
+            .column_position(&it)
+            .ok_or_else(|| no_column(&table.name, &it))
+    });
+    let columns = columns.collect::<Result<_>>()?;
+    let mut when = create.when.clone();
+    when.iter_mut()
+        .for_each(|when| super::definition_types::bind_expression(d, when));
+    let trigger = Trigger {
+        oid: d.ids.object_id().await?,
+        name,
+        function: function.oid,
+        arguments: create.arguments.clone(),
+        timing: create.timing,
+        events: create.events.clone(),
+        columns,
+        for_each_row: create.for_each_row,
+        when: when.map(|it| it.to_string()),
+        old_table: create.old_table.as_ref().map(ident),
+        new_table: create.new_table.as_ref().map(ident),
+        is_constraint: create.is_constraint,
+        deferred: create.deferred,
+        enabled: Enabled::Origin,
+        comment: None,
+    };
+    check(&trigger, d.catalog.view(table.oid).is_some())?;
+    PreparedTrigger::new(
+        &d.analyser.planner_for(d.catalog)?,
+        table.oid,
+        &table.row_type(),
+        &trigger,
+    )?;
+    Ok(trigger)
+}
+
+fn check(trigger: &Trigger, is_view: bool) -> Result<()> {
+    let (wrong, refused, invalid) = (
+        SqlState::WRONG_OBJECT_TYPE,
+        SqlState::FEATURE_NOT_SUPPORTED,
+        SqlState::INVALID_OBJECT_DEFINITION,
+    );
+    let has = |event| trigger.events.contains(&event);
+    let (row, instead) = (trigger.for_each_row, trigger.timing == Timing::InsteadOf);
+    let tables = trigger.new_table.is_some() || trigger.old_table.is_some();
+    let condition = trigger.condition()?;
+    let [reads_new, reads_old] = [0, 1].map(|at| {
+        condition
+            .as_ref()
+            .is_some_and(|it| it.variables[at].is_read)
+    });
+    let rules = [
+        (
+            instead && !is_view,
+            wrong,
+            "tables cannot have INSTEAD OF triggers",
+        ),
+        (
+            is_view && (row && !instead || has(Event::Truncate) || tables),
+            wrong,
+            "views can only have INSTEAD OF triggers and plain statement triggers",
+        ),
+        (
+            row && has(Event::Truncate),
+            refused,
+            "TRUNCATE FOR EACH ROW triggers are not supported",
+        ),
+        (
+            instead && !row,
+            refused,
+            "INSTEAD OF triggers must be FOR EACH ROW",
+        ),
+        (
+            instead && (condition.is_some() || !trigger.columns.is_empty()),
+            refused,
+            "INSTEAD OF triggers cannot have WHEN conditions or column lists",
+        ),
+        (
+            tables && trigger.timing != Timing::After,
+            invalid,
+            "transition table name can only be specified for an AFTER trigger",
+        ),
+        (
+            tables
+                && (trigger.events.len() > 1
+                    || has(Event::Truncate)
+                    || !trigger.columns.is_empty()),
+            refused,
+            "transition tables need one event, without a column list",
+        ),
+        (
+            trigger.new_table.is_some() && has(Event::Delete),
+            invalid,
+            "NEW TABLE can only be specified for an INSERT or UPDATE trigger",
+        ),
+        (
+            trigger.old_table.is_some() && has(Event::Insert),
+            invalid,
+            "OLD TABLE can only be specified for a DELETE or UPDATE trigger",
+        ),
+        (
+            !row && (reads_new || reads_old),
+            invalid,
+            "statement trigger's WHEN condition cannot reference column values",
+        ),
+        (
+            reads_old && has(Event::Insert),
+            invalid,
+            "INSERT trigger's WHEN condition cannot reference OLD values",
+        ),
+        (
+            reads_new && has(Event::Delete),
+            invalid,
+            "DELETE trigger's WHEN condition cannot reference NEW values",
+        ),
+    ];
+    rules
+        .into_iter()
+        .find(|(is_broken, ..)| *is_broken)
+        .map_or(Ok(()), |(_, state, message)| {
+            Err(Error::new(state, message))
+        })
+}
+
+/// Of one trigger, of USER, or of ALL, which are also those of foreign keys.
+pub(super) fn switch(
+    d: &mut DdlContext<'_>,
+    table: &Table,
+    name: &ast::Ident,
+    enabled: Enabled,
+) -> Result<()> {
+    let mut changed = table.clone();
+    match (name.quote_style, ident(name).as_str()) {
+        (None, word @ ("all" | "user")) => {
+            changed
+                .triggers
+                .iter_mut()
+                .for_each(|it| it.enabled = enabled);
+            if word == "all" {
+                changed.triggers_disabled = enabled == Enabled::Never;
+            }
+        }
+        (_, name) => changed.triggers[position(table, name)?].enabled = enabled,
+    }
+    d.put_table(changed).map(drop)
+}
+
+impl Trigger {
+    /// In UPDATE OF or in WHEN.
+    pub(super) fn uses_column(&self, position: usize, name: &str) -> bool {
+        let condition = self.condition().ok().flatten();
+        self.columns.contains(&position)
+            || condition.is_some_and(|it| {
+                it.fragments[0]
+                    .references
+                    .iter()
+                    .any(|it| it.field.as_deref() == Some(name))
+            })
+    }
+}

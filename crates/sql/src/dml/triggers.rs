@@ -1,0 +1,233 @@
+//! The triggers of a table or view, made ready for a statement.
+
+use crate::catalog::descriptor::{Column, Table, View};
+use crate::catalog::routines::{Enabled, Trigger};
+use crate::context::StatementContext;
+use crate::direct::Scalar;
+use crate::query::routine_calls::without_rows;
+use crate::query::{CastContext, Planner};
+use crate::routines::{Callee, Firing, Variables};
+use crate::waiting::settled;
+use datafusion::common::DFSchema;
+use std::sync::Arc;
+use syntax::procedural::{Header, Program};
+use types::routine::{Event, Timing, Volatility};
+use types::{CompositeType, Datum, Error, Result, SqlState, SqlType};
+
+pub struct PreparedTrigger {
+    pub trigger: Arc<Trigger>,
+    pub row_type: CompositeType,
+    relation: u32,
+    callee: Arc<Callee>,
+    when: Option<(Variables, Scalar)>,
+}
+
+/// NEW and OLD, as records or NULL.
+pub type TriggerRows = [Datum; 2];
+
+impl PreparedTrigger {
+    /// Those that are not disabled, in the order in which they fire.
+    pub fn all(planner: &Planner<'_>, table: &Table) -> Result<Vec<PreparedTrigger>> {
+        let enabled = table
+            .triggers
+            .iter()
+            .filter(|it| it.enabled != Enabled::Never);
+        let mut row_type = None;
+        enabled
+            .map(|it| {
+                PreparedTrigger::new(
+                    planner,
+                    table.oid,
+                    row_type.get_or_insert_with(|| table.row_type()),
+                    it,
+                )
+            })
+            .collect()
+    }
+
+    pub fn new(
+        planner: &Planner<'_>,
+        relation: u32,
+        row_type: &CompositeType,
+        trigger: &Trigger,
+    ) -> Result<PreparedTrigger> {
+        let routine = planner.catalog.routine(trigger.function);
+        let routine = routine.ok_or_else(|| {
+            Error::new(
+                SqlState::UNDEFINED_FUNCTION,
+                format!(
+                    "the function of trigger \"{}\" does not exist",
+                    trigger.name
+                ),
+            )
+        })?;
+        let callee = Callee {
+            returns: SqlType::Composite(row_type.clone()),
+            ..Callee::new(planner.catalog, routine, None)?
+        };
+        if let Some(calls) = planner.surrounding.calls {
+            calls.lock().add(Volatility::Volatile);
+        }
+        let when = trigger
+            .condition()?
+            .map(|program| condition(planner, &program, &callee.returns))
+            .transpose()?;
+        Ok(PreparedTrigger {
+            trigger: Arc::new(trigger.clone()),
+            row_type: row_type.clone(),
+            relation,
+            callee: Arc::new(callee),
+            when,
+        })
+    }
+
+    /// Whether it is for a statement that sets these columns.
+    pub fn concerns(&self, event: Event, columns: &[usize], is_replica: bool) -> bool {
+        let Trigger {
+            events,
+            columns: wanted,
+            enabled,
+            ..
+        } = &*self.trigger;
+        events.contains(&event)
+            && (event != Event::Update
+                || wanted.is_empty()
+                || wanted.iter().any(|it| columns.contains(it)))
+            && (*enabled == Enabled::Always || is_replica == (*enabled == Enabled::Replica))
+    }
+
+    /// Its WHEN.
+    pub async fn holds(&self, rows: &TriggerRows, ctx: &StatementContext) -> Result<bool> {
+        let Some((variables, condition)) = &self.when else {
+            return Ok(true);
+        };
+        let params: Vec<Datum> = variables.values(rows).collect();
+        settled(ctx, |ctx| condition.holds(&[], &params, ctx)).await
+    }
+
+    /// Calls its function. `tables`: all new and all old rows of the statement, as arrays.
+    pub async fn fire(
+        &self,
+        event: Event,
+        rows: TriggerRows,
+        tables: &[Datum],
+        ctx: &StatementContext,
+    ) -> Result<Datum> {
+        let names = [&self.trigger.new_table, &self.trigger.old_table];
+        let tables = names
+            .into_iter()
+            .zip(tables)
+            .filter_map(|(name, rows)| Some((name.clone()?, rows.clone())))
+            .collect();
+        let firing = Firing {
+            trigger: Arc::clone(&self.trigger),
+            event,
+            relation: self.relation,
+            tables,
+        };
+        ctx.call(&self.callee, rows.into(), Some(firing)).await
+    }
+
+    /// Fires a trigger FOR EACH STATEMENT if it has this timing and its WHEN holds.
+    pub async fn fire_for_statement(
+        &self,
+        timing: Timing,
+        event: Event,
+        tables: &[Datum],
+        ctx: &StatementContext,
+    ) -> Result<()> {
+        let rows = [Datum::Null, Datum::Null];
+        if !self.trigger.for_each_row
+            && self.trigger.timing == timing
+            && self.holds(&rows, ctx).await?
+        {
+            self.fire(event, rows, tables, ctx).await?;
+        }
+        Ok(())
+    }
+}
+
+fn condition(
+    planner: &Planner<'_>,
+    program: &Program,
+    row: &SqlType,
+) -> Result<(Variables, Scalar)> {
+    let fragment = &program.fragments[0];
+    let variables = Variables::new(program, &fragment.references, |_| row.clone());
+    let mut planner = planner.for_definitions();
+    planner.surrounding.variables = Some(&variables);
+    let statement = variables.expand(&fragment.statement);
+    let expr = statement
+        .lone_expression()
+        .ok_or_else(|| Error::internal("WHEN is no expression"))?;
+    let target = Some((&SqlType::Bool, CastContext::Implicit));
+    let (expr, found) =
+        planner.typed_scalar(expr, &DFSchema::empty(), target, &mut variables.declared())?;
+    if found != SqlType::Bool {
+        return Err(Error::new(
+            SqlState::DATATYPE_MISMATCH,
+            format!(
+                "argument of WHEN must be type boolean, not type {}",
+                found.bare_name()
+            ),
+        ));
+    }
+    let scalar = without_rows(&expr).ok_or_else(|| {
+        Error::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "cannot use subquery in trigger WHEN condition",
+        )
+    })?;
+    Ok((variables, scalar))
+}
+
+impl Trigger {
+    /// Its WHEN as a function of NEW and OLD.
+    pub fn condition(&self) -> Result<Option<Program>> {
+        let read = |text| {
+            Program::sql(
+                &format!("RETURN {text}"),
+                &Header {
+                    name: "",
+                    variables: &["new".into(), "old".into()],
+                    parameters: 0,
+                },
+            )
+        };
+        self.when.as_ref().map(read).transpose()
+    }
+}
+
+impl View {
+    pub fn has_instead_of(&self, event: Event) -> bool {
+        self.triggers
+            .iter()
+            .any(|it| it.timing == Timing::InsteadOf && it.events.contains(&event))
+    }
+
+    /// The view as the target of a change that its triggers carry out. Nothing is stored in it.
+    pub fn as_target(&self) -> Table {
+        Table {
+            oid: self.oid,
+            database: self.database,
+            schema: self.schema,
+            name: self.name.clone(),
+            owner: self.owner,
+            version: self.version,
+            columns: self
+                .columns
+                .iter()
+                .map(|(name, sql_type)| Column::new(name, sql_type.clone()))
+                .collect(),
+            triggers: self.triggers.clone(),
+            ..Table::default()
+        }
+    }
+}
+
+impl StatementContext {
+    /// `session_replication_role = replica`: ordinary triggers do not fire, and foreign keys are not looked at.
+    pub fn is_replica(&self) -> bool {
+        self.effects.is_replica()
+    }
+}

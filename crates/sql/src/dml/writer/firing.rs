@@ -1,0 +1,304 @@
+//! When triggers fire, and routines in a table's own expressions.
+//!
+//! ```text
+//!   BEFORE STATEMENT ─► for each row: BEFORE ROW or INSTEAD OF, the write ─► foreign keys and AFTER ROW ─► AFTER STATEMENT
+//! ```
+
+use super::{Pending, Writer};
+use crate::catalog::descriptor::ObjectId;
+use crate::dml::prepared::Prepared;
+use crate::dml::triggers::{PreparedTrigger, TriggerRows};
+use crate::query::KeptRows;
+use crate::waiting::settled;
+use smallvec::SmallVec;
+use std::sync::Arc;
+use txn::kv::{Key, LockMode};
+use types::routine::{Event, Timing};
+use types::{Array, Datum, Error, Result, Row, SqlState, SqlType};
+
+/// One kind of change of one table within a statement.
+pub struct Begun {
+    table: ObjectId,
+    event: Event,
+    /// The triggers that it concerns, as places among the table's.
+    triggers: SmallVec<[usize; 4]>,
+    /// New and old rows so far, as arrays. Empty: no trigger has a transition table.
+    tables: Vec<Datum>,
+    memory: KeptRows,
+}
+
+impl Writer<'_> {
+    /// To be called before rows are changed so. `columns`: those that an UPDATE sets.
+    pub async fn begin_event(
+        &mut self,
+        prepared: &Prepared,
+        event: Event,
+        columns: &[usize],
+    ) -> Result<()> {
+        let is_replica = self.ctx.is_replica();
+        let concerned = prepared
+            .triggers
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| it.concerns(event, columns, is_replica));
+        for (number, trigger) in concerned.collect::<SmallVec<[_; 4]>>() {
+            let table = prepared.table.oid;
+            if self.begun(table, event).is_none() {
+                self.events.push(Begun {
+                    table,
+                    event,
+                    triggers: SmallVec::new(),
+                    tables: Vec::new(),
+                    memory: self.ctx.large_values.kept_rows(),
+                });
+            }
+            let begun = self.begun(table, event).expect("it was just added");
+            let Err(place) = begun.triggers.binary_search(&number) else {
+                continue;
+            };
+            begun.triggers.insert(place, number);
+            if trigger.trigger.new_table.is_some() || trigger.trigger.old_table.is_some() {
+                let empty =
+                    Array::from_elements(SqlType::Composite(trigger.row_type.clone()), Vec::new());
+                begun.tables.resize(2, Datum::Array(Arc::new(empty)));
+            }
+            if !trigger.trigger.for_each_row {
+                let _loan = self.ctx.lend(self.txn);
+                trigger
+                    .fire_for_statement(Timing::Before, event, &[], self.ctx)
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn begun(&mut self, table: ObjectId, event: Event) -> Option<&mut Begun> {
+        self.events
+            .iter_mut()
+            .find(|it| it.table == table && it.event == event)
+    }
+
+    /// The row triggers that fire after a write, or those that fire before or instead of it.
+    fn row_triggers<'p>(
+        &mut self,
+        prepared: &'p Prepared,
+        event: Event,
+        after: bool,
+    ) -> SmallVec<[(usize, &'p PreparedTrigger); 4]> {
+        let numbers = self
+            .begun(prepared.table.oid, event)
+            .into_iter()
+            .flat_map(|it| &it.triggers);
+        let all = numbers.map(|number| (*number, &prepared.triggers[*number]));
+        all.filter(|(_, it)| {
+            it.trigger.for_each_row && after == (it.trigger.timing == Timing::After)
+        })
+        .collect()
+    }
+
+    /// Fires BEFORE ROW and INSTEAD OF triggers, which may change `new`. `false`: the row is to be passed over.
+    pub async fn before_row(
+        &mut self,
+        prepared: &Prepared,
+        old: Option<(&Key, &Row)>,
+        new: Option<&mut Row>,
+    ) -> Result<bool> {
+        match self.events.is_empty() {
+            true => Ok(true),
+            false => Box::pin(self.fire_before(prepared, old, new)).await,
+        }
+    }
+
+    async fn fire_before(
+        &mut self,
+        prepared: &Prepared,
+        old: Option<(&Key, &Row)>,
+        new: Option<&mut Row>,
+    ) -> Result<bool> {
+        let event = event_of(old.is_some(), new.is_some());
+        let triggers = self.row_triggers(prepared, event, false);
+        if triggers.is_empty() {
+            return Ok(true);
+        }
+        let mut rows = records(prepared, old.map(|(_, row)| row), new.as_deref());
+        for (_, trigger) in triggers {
+            let _loan = self.ctx.lend(self.txn);
+            if trigger.holds(&rows, self.ctx).await? {
+                let given = [
+                    std::mem::replace(&mut rows[0], Datum::Null),
+                    rows[1].clone(),
+                ];
+                match trigger.fire(event, given, &[], self.ctx).await? {
+                    Datum::Null => return Ok(false),
+                    returned if new.is_some() => rows[0] = returned,
+                    _ => {}
+                }
+            }
+        }
+        if let (Some(new), [Datum::Record(record), _]) = (new, rows) {
+            let before = old.is_some().then(|| new.clone());
+            for (position, value) in prepared
+                .live
+                .iter()
+                .zip(Arc::unwrap_or_clone(record).values)
+            {
+                new[*position] = value;
+            }
+            // The row was locked for what the statement itself sets.
+            if let (Some((key, _)), Some(before)) = (old, before)
+                && !prepared.has_same_key(&before, new)
+            {
+                self.txn
+                    .lock(key, LockMode::Exclusive, self.ctx.wait_policy())
+                    .await?;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Queues the AFTER ROW triggers of a row that was written.
+    pub(super) async fn after_row(
+        &mut self,
+        prepared: &Prepared,
+        old: Option<&Row>,
+        new: Option<&Row>,
+    ) -> Result<()> {
+        let (table, event) = (prepared.table.oid, event_of(old.is_some(), new.is_some()));
+        let triggers = self.row_triggers(prepared, event, true);
+        let Some(begun) = self
+            .begun(table, event)
+            .filter(|it| !it.tables.is_empty() || !triggers.is_empty())
+        else {
+            return Ok(());
+        };
+        let rows = records(prepared, old, new);
+        for (table, row) in begun.tables.iter_mut().zip(&rows) {
+            if let (Datum::Array(table), Datum::Record(_)) = (table, row) {
+                begun.memory.add_bytes(row.memory_size())?;
+                let table = Arc::make_mut(table);
+                table.elements.push(row.clone());
+                *table = Array::from_elements(
+                    table.element_type.clone(),
+                    std::mem::take(&mut table.elements),
+                );
+            }
+        }
+        for (number, trigger) in triggers {
+            if trigger.holds(&rows, self.ctx).await? {
+                self.pending.push_back(Pending::Trigger {
+                    table,
+                    trigger: number,
+                    event,
+                    rows: rows.to_vec(),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn fire_after(
+        &mut self,
+        table: ObjectId,
+        trigger: usize,
+        event: Event,
+        rows: Row,
+    ) -> Result<()> {
+        let tables = self
+            .begun(table, event)
+            .map_or_else(Vec::new, |it| it.tables.clone());
+        let rows = rows
+            .try_into()
+            .map_err(|_| Error::internal("a trigger without NEW and OLD"))?;
+        let _loan = self.ctx.lend(self.txn);
+        self.set.get(table)?.triggers[trigger]
+            .fire(event, rows, &tables, self.ctx)
+            .await
+            .map(drop)
+    }
+
+    /// Fires the AFTER STATEMENT triggers.
+    pub async fn end_events(&mut self) -> Result<()> {
+        let _loan = self.ctx.lend(self.txn);
+        // ON CONFLICT ends its UPDATE before its INSERT.
+        self.events.sort_by_key(|it| it.event == Event::Insert);
+        for begun in self.events.drain(..) {
+            for number in &begun.triggers {
+                let trigger = &self.set.get(begun.table)?.triggers[*number];
+                trigger
+                    .fire_for_statement(Timing::After, begun.event, &begun.tables, self.ctx)
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the calls that generated columns, checks and indexes need for these rows, so that they can be evaluated without
+    /// waiting. 27000 if a routine has meanwhile changed the row that is about to be written.
+    pub async fn settle_calls(
+        &mut self,
+        prepared: &Prepared,
+        old: Option<(&Key, &Row)>,
+        new: Option<&Row>,
+    ) -> Result<()> {
+        if prepared.waits {
+            let _loan = self.ctx.lend(self.txn);
+            let evaluate = settled(self.ctx, |ctx| {
+                let mut new = new.cloned();
+                new.iter_mut()
+                    .try_for_each(|row| prepared.complete(row, ctx))?;
+                for row in old.map(|(_, row)| row).into_iter().chain(&new) {
+                    (0..prepared.indexes.len())
+                        .try_for_each(|index| prepared.index_values(index, row, ctx).map(drop))?;
+                }
+                Ok(())
+            });
+            evaluate.await?;
+        }
+        if let Some((key, old)) = old.filter(|_| self.txn.statements() != self.statement)
+            && let Some(now) = self
+                .txn
+                .overlay()
+                .map(|writes| writes.get(key))
+                .transpose()?
+                .flatten()
+        {
+            let now = now
+                .map(|value| {
+                    prepared
+                        .codec
+                        .encode_row(&prepared.codec.decode_whole_row(&value)?)
+                })
+                .transpose()?;
+            if now != Some(prepared.codec.encode_row(old)?) {
+                let verb = if new.is_some() { "updated" } else { "deleted" };
+                let message = format!(
+                    "tuple to be {verb} was already modified by an operation triggered by the current command"
+                );
+                return Err(Error::new(SqlState::TRIGGERED_DATA_CHANGE_VIOLATION, message).hint("Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows."));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn event_of(has_old: bool, has_new: bool) -> Event {
+    match (has_old, has_new) {
+        (false, _) => Event::Insert,
+        (true, true) => Event::Update,
+        (true, false) => Event::Delete,
+    }
+}
+
+/// Only for a table that has triggers.
+fn records(prepared: &Prepared, old: Option<&Row>, new: Option<&Row>) -> TriggerRows {
+    let record = |row: &Row| {
+        prepared.triggers[0].row_type.record(
+            prepared
+                .live
+                .iter()
+                .map(|position| row[*position].clone())
+                .collect(),
+        )
+    };
+    [new, old].map(|row| row.map_or(Datum::Null, record))
+}

@@ -1,0 +1,97 @@
+//! Functions about routines and triggers.
+
+use super::{Register, oid_at};
+use crate::catalog::routines::Routine;
+use crate::context::StatementContext;
+use crate::pg_catalog::relations::database;
+use crate::pg_catalog::routine_text as text;
+use crate::pg_catalog::value::optional_text;
+use types::{Datum, Result, SqlType};
+
+pub(super) fn routines(to: &mut Register<'_>) {
+    use SqlType::{Bool, Int4, Oid, Text};
+    to.add("pg_get_functiondef", &[Oid], Text, |ctx, args| {
+        about(ctx, args, |it| text::definition(ctx, it))
+    });
+    to.add("pg_get_function_arguments", &[Oid], Text, |ctx, args| {
+        about(ctx, args, |it| Some(text::arguments(ctx, it, true)))
+    });
+    to.add(
+        "pg_get_function_identity_arguments",
+        &[Oid],
+        Text,
+        |ctx, args| about(ctx, args, |it| Some(text::arguments(ctx, it, false))),
+    );
+    to.add("pg_get_function_result", &[Oid], Text, |ctx, args| {
+        about(ctx, args, |it| text::result(ctx, it))
+    });
+    to.add("pg_get_function_sqlbody", &[Oid], Text, |ctx, args| {
+        about(ctx, args, |it| text::standard_body(ctx, it))
+    });
+    to.add(
+        "pg_get_function_arg_default",
+        &[Oid, Int4],
+        Text,
+        |ctx, args| {
+            about(ctx, args, |it| {
+                text::default_of(
+                    ctx,
+                    it.parameters
+                        .get(usize::try_from(args[1].as_i64()? - 1).ok()?)?,
+                )
+            })
+        },
+    );
+    to.add("pg_function_is_visible", &[Oid], Bool, |ctx, args| {
+        let routine = ctx.catalog.routine(oid_at(args, 0)?);
+        Ok(Datum::Bool(routine.is_none_or(|it| {
+            ctx.catalog
+                .is_routine_visible(&ctx.settings.search_path, it)
+        })))
+    });
+    to.add("pg_get_triggerdef", &[Oid], Text, trigger_definition);
+    to.add("pg_get_triggerdef", &[Oid, Bool], Text, trigger_definition);
+    for (name, returns) in [
+        ("to_regproc", SqlType::Regproc),
+        ("to_regprocedure", SqlType::Regprocedure),
+    ] {
+        to.add(name, &[Text], returns, |ctx, args| {
+            Ok(crate::query::object_names::parse(
+                super::text_at(args, 0)?,
+                &SqlType::Regproc,
+                &ctx.catalog,
+                &ctx.settings,
+            )
+            .unwrap_or(Datum::Null))
+        });
+    }
+    to.add("pg_trigger_depth", &[], Int4, |ctx, _| {
+        Ok(Datum::Int4(ctx.effects.trigger_depth()))
+    });
+}
+
+fn about(
+    ctx: &StatementContext,
+    args: &[Datum],
+    say: impl FnOnce(&Routine) -> Option<String>,
+) -> Result<Datum> {
+    Ok(optional_text(
+        ctx.catalog
+            .routine(oid_at(args, 0)?)
+            .and_then(|it| say(it))
+            .as_deref(),
+    ))
+}
+
+fn trigger_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
+    let (oid, pretty) = (oid_at(args, 0)?, args.get(1) == Some(&Datum::Bool(true)));
+    let found = ctx
+        .catalog
+        .triggers(database(ctx))
+        .find(|(.., it)| it.oid == oid);
+    Ok(optional_text(
+        found
+            .and_then(|(relation, _, it)| text::trigger_definition(ctx, relation, it, pretty))
+            .as_deref(),
+    ))
+}

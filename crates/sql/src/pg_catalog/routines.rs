@@ -1,0 +1,439 @@
+//! Routines and triggers: pg_proc, pg_aggregate, pg_trigger, and their views in `information_schema`.
+
+use super::definitions::{self, RowBuilder};
+use super::relations::database;
+use super::value::*;
+use super::{function_names, routine_text};
+use crate::catalog::routines::{Enabled, Routine, pseudo};
+use crate::context::StatementContext;
+use crate::query::type_names::kept_id;
+use types::routine::{Event, Mode, RoutineKind, Timing, Volatility};
+use types::{Datum, Result, Row, SqlType};
+
+pub const PG_PROC: u32 = 1255;
+pub const PG_TRIGGER: u32 = 2620;
+const PG_TYPE: u32 = 1247;
+
+fn list(is_shown: bool, element: SqlType, values: impl Iterator<Item = Datum>) -> Datum {
+    if is_shown {
+        array(element, values.collect())
+    } else {
+        Datum::Null
+    }
+}
+
+pub fn pg_proc(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_proc")?;
+    out.rows = definitions::pg_proc(ctx)?;
+    for it in ctx.catalog.routines(database(ctx)) {
+        let all = || it.parameters.iter();
+        let has_modes = all().any(|it| it.mode != Mode::In);
+        let variadic = all().find(|it| it.mode == Mode::Variadic).map(|it| {
+            let element = ctx
+                .catalog
+                .sql_type(it.type_oid, -1)
+                .and_then(|it| it.element_type());
+            element.map_or(pseudo::ANY_ELEMENT[0], |it| it.oid())
+        });
+        let defaults: Vec<String> = all()
+            .filter_map(|it| routine_text::default_of(ctx, it))
+            .collect();
+        let standard_body = routine_text::standard_body(ctx, it);
+        let (language, source) = match routine_text::language(it) {
+            "internal" => (12, "aggregate_dummy"),
+            "sql" => (
+                14,
+                if standard_body.is_some() {
+                    ""
+                } else {
+                    &it.body
+                },
+            ),
+            _ => (13563, &*it.body),
+        };
+        let volatility = match it.volatility {
+            Volatility::Immutable => 'i',
+            Volatility::Stable => 's',
+            Volatility::Volatile => 'v',
+        };
+        out.push(&[
+            ("oid", oid(it.oid)),
+            ("proname", text(&it.name)),
+            ("pronamespace", oid(it.schema)),
+            ("proowner", oid(it.owner)),
+            ("prolang", oid(language)),
+            (
+                "procost",
+                Datum::Float4(it.cost.unwrap_or(routine_text::DEFAULT_COST)),
+            ),
+            (
+                "prorows",
+                Datum::Float4(it.rows.unwrap_or(if it.returns_set {
+                    routine_text::DEFAULT_ROWS
+                } else {
+                    0.0
+                })),
+            ),
+            ("provariadic", oid(variadic.unwrap_or(0))),
+            ("prokind", text(&it.kind.name()[..1])),
+            ("prosecdef", bool(it.security_definer)),
+            ("proleakproof", bool(it.leakproof)),
+            ("proisstrict", bool(it.strict)),
+            ("proretset", bool(it.returns_set)),
+            ("provolatile", character(volatility)),
+            ("proparallel", character(it.parallel.unwrap_or('u'))),
+            ("pronargs", int2(it.inputs().count())),
+            ("pronargdefaults", int2(defaults.len())),
+            ("prorettype", oid(it.returns)),
+            ("proargtypes", oid_vector(it.input_types())),
+            (
+                "proallargtypes",
+                list(has_modes, SqlType::Oid, all().map(|it| oid(it.type_oid))),
+            ),
+            (
+                "proargmodes",
+                list(
+                    has_modes,
+                    SqlType::InternalChar,
+                    all().map(|it| character(mode_names(it.mode).0)),
+                ),
+            ),
+            (
+                "proargnames",
+                list(
+                    all().any(|it| !it.name.is_empty()),
+                    SqlType::Text,
+                    all().map(|it| text(&it.name)),
+                ),
+            ),
+            (
+                "proargdefaults",
+                optional_text(Some(&*defaults.join(", ")).filter(|it| !it.is_empty())),
+            ),
+            ("prosrc", text(source)),
+            ("prosqlbody", optional_text(standard_body.as_deref())),
+            (
+                "proconfig",
+                list(
+                    !it.settings.is_empty(),
+                    SqlType::Text,
+                    it.settings
+                        .iter()
+                        .map(|(name, value)| text(&format!("{name}={value}"))),
+                ),
+            ),
+        ])?;
+    }
+    Ok(out.rows)
+}
+
+/// In pg_proc, and in the standard.
+fn mode_names(mode: Mode) -> (char, &'static str) {
+    match mode {
+        Mode::In => ('i', "IN"),
+        Mode::Out => ('o', "OUT"),
+        Mode::InOut => ('b', "INOUT"),
+        Mode::Variadic => ('v', "IN"),
+        Mode::Table => ('t', "OUT"),
+    }
+}
+
+pub fn pg_aggregate(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_aggregate")?;
+    let function = |name: &str| {
+        kept_id(name.trim_matches('"')).or_else(|| function_names::built_in(name.trim_matches('"')))
+    };
+    for routine in ctx.catalog.routines(database(ctx)) {
+        if let Some(it) = &routine.aggregate {
+            out.push(&[
+                ("aggfnoid", oid(routine.oid)),
+                ("aggkind", character('n')),
+                ("aggtransfn", oid(function(&it.transition).unwrap_or(0))),
+                (
+                    "aggfinalfn",
+                    oid(it.finish.as_deref().and_then(function).unwrap_or(0)),
+                ),
+                ("aggfinalmodify", character('r')),
+                ("aggmfinalmodify", character('r')),
+                ("aggtranstype", oid(it.state)),
+                ("agginitval", optional_text(it.initial.as_deref())),
+            ])?;
+        }
+    }
+    Ok(out.rows)
+}
+
+pub fn pg_trigger(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_trigger")?;
+    for (relation, _, it) in ctx.catalog.triggers(database(ctx)) {
+        let timing = match it.timing {
+            Timing::After => 0,
+            Timing::Before => 2,
+            Timing::InsteadOf => 64,
+        };
+        let events: usize = it.events.iter().map(|event| 4 << *event as usize).sum();
+        let enabled = match it.enabled {
+            Enabled::Origin => 'O',
+            Enabled::Replica => 'R',
+            Enabled::Always => 'A',
+            Enabled::Never => 'D',
+        };
+        out.push(&[
+            ("oid", oid(it.oid)),
+            ("tgrelid", oid(relation)),
+            ("tgname", text(&it.name)),
+            ("tgfoid", oid(it.function)),
+            (
+                "tgtype",
+                int2(usize::from(it.for_each_row) + timing + events),
+            ),
+            ("tgenabled", character(enabled)),
+            ("tgdeferrable", bool(it.deferred.is_some())),
+            ("tginitdeferred", bool(it.deferred == Some(true))),
+            ("tgnargs", int2(it.arguments.len())),
+            (
+                "tgattr",
+                int2_vector(it.columns.iter().map(|at| *at as i16 + 1).collect()),
+            ),
+            (
+                "tgargs",
+                Datum::Bytea(
+                    it.arguments
+                        .iter()
+                        .flat_map(|it| it.bytes().chain([0]))
+                        .collect(),
+                ),
+            ),
+            ("tgqual", optional_text(it.when.as_deref())),
+            ("tgoldtable", optional_text(it.old_table.as_deref())),
+            ("tgnewtable", optional_text(it.new_table.as_deref())),
+        ])?;
+    }
+    Ok(out.rows)
+}
+
+/// Rows of pg_depend, by which pg_dump puts a routine after the types and routines that it needs, and before what calls it.
+pub(super) fn add_dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Result<()> {
+    use super::relations::PG_CLASS;
+    let catalog = &ctx.catalog;
+    let mut add = |class, object, needed_class, needed| {
+        out.push(&[
+            ("classid", oid(class)),
+            ("objid", oid(object)),
+            ("refclassid", oid(needed_class)),
+            ("refobjid", oid(needed)),
+            ("deptype", character('n')),
+        ])
+    };
+    let mut callers: Vec<(u32, u32, &String)> = Vec::new();
+    for routine in catalog.routines(database(ctx)) {
+        for needed in routine
+            .types()
+            .filter_map(|it| catalog.sql_type(it, -1)?.user_type())
+        {
+            match needed.checked_sub(crate::catalog::row_types::DERIVED_ID_STEP) {
+                Some(relation) => add(PG_PROC, routine.oid, PG_CLASS, relation)?,
+                None => add(PG_PROC, routine.oid, PG_TYPE, needed)?,
+            }
+        }
+        callers.extend(routine.texts().map(|text| (PG_PROC, routine.oid, text)));
+    }
+    for table in catalog.tables(database(ctx)) {
+        for (position, column) in table.live_columns() {
+            let own = super::attributes::default_oid(table.oid, position);
+            callers.extend(
+                column
+                    .default
+                    .iter()
+                    .chain(&column.generated)
+                    .map(|text| (super::relations::PG_ATTRDEF, own, text)),
+            );
+        }
+        callers.extend(
+            table
+                .checks
+                .iter()
+                .map(|it| (super::relations::PG_CONSTRAINT, it.oid, &it.expression)),
+        );
+    }
+    callers.extend(
+        catalog
+            .views(database(ctx))
+            .map(|it| (PG_CLASS, it.oid, &it.query)),
+    );
+    for (class, caller, text) in callers {
+        for needed in text
+            .split('"')
+            .filter_map(kept_id)
+            .filter(|it| catalog.routine(*it).is_some())
+        {
+            add(class, caller, PG_PROC, needed)?;
+        }
+    }
+    catalog
+        .triggers(database(ctx))
+        .try_for_each(|(.., it)| add(PG_TRIGGER, it.oid, PG_PROC, it.function))
+}
+
+fn schema_name(ctx: &StatementContext, schema: u32) -> Datum {
+    optional_text(ctx.catalog.schema(schema).map(|it| it.name.as_str()))
+}
+
+/// How the standard's views name a routine, and describe a type.
+fn specific(
+    ctx: &StatementContext,
+    routine: &Routine,
+    type_oid: u32,
+) -> (Vec<(&'static str, Datum)>, [Datum; 3]) {
+    let name = ctx.catalog.declared_name(&[], type_oid);
+    let found = ctx.catalog.sql_type(type_oid, -1);
+    let named = found
+        .as_ref()
+        .and_then(|it| ctx.catalog.any_type(it.user_type()?));
+    let kind = match &found {
+        Some(it) if it.is_array() => "ARRAY",
+        _ if named.is_some() => "USER-DEFINED",
+        _ => &name,
+    };
+    let row = vec![
+        ("specific_catalog", text(&ctx.settings.database)),
+        ("specific_schema", schema_name(ctx, routine.schema)),
+        (
+            "specific_name",
+            text(&format!("{}_{}", routine.name, routine.oid)),
+        ),
+    ];
+    let schema = named.map_or(text("pg_catalog"), |it| schema_name(ctx, it.schema));
+    (
+        row,
+        [
+            text(kind),
+            schema,
+            found.map_or(text(&name), |it| text(&it.internal_name())),
+        ],
+    )
+}
+
+pub fn routines(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("information_schema", "routines")?;
+    let yes = |is: bool| text(if is { "YES" } else { "NO" });
+    for it in ctx.catalog.routines(database(ctx)) {
+        let (mut row, returns) = specific(ctx, it, it.returns);
+        if it.kind != RoutineKind::Procedure {
+            row.extend(
+                ["data_type", "type_udt_schema", "type_udt_name"]
+                    .into_iter()
+                    .zip(returns),
+            );
+            row.push(("is_null_call", yes(it.strict)));
+        }
+        if it.kind != RoutineKind::Aggregate {
+            row.extend([
+                ("routine_type", text(&it.kind.name().to_uppercase())),
+                ("routine_definition", text(&it.body)),
+            ]);
+        }
+        let language = routine_text::language(it);
+        row.extend([
+            ("routine_catalog", text(&ctx.settings.database)),
+            ("routine_schema", schema_name(ctx, it.schema)),
+            ("routine_name", text(&it.name)),
+            (
+                "routine_body",
+                text(if language == "sql" { "SQL" } else { "EXTERNAL" }),
+            ),
+            ("external_language", text(&language.to_uppercase())),
+            ("parameter_style", text("GENERAL")),
+            ("sql_data_access", text("MODIFIES")),
+            (
+                "is_deterministic",
+                yes(it.volatility == Volatility::Immutable),
+            ),
+            (
+                "security_type",
+                text(if it.security_definer {
+                    "DEFINER"
+                } else {
+                    "INVOKER"
+                }),
+            ),
+        ]);
+        out.push(&row)?;
+    }
+    Ok(out.rows)
+}
+
+pub fn parameters(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("information_schema", "parameters")?;
+    for routine in ctx.catalog.routines(database(ctx)) {
+        for (number, it) in (1..).zip(&routine.parameters) {
+            let (mut row, own) = specific(ctx, routine, it.type_oid);
+            row.extend(["data_type", "udt_schema", "udt_name"].into_iter().zip(own));
+            row.extend([
+                ("ordinal_position", int4(number)),
+                ("parameter_mode", text(mode_names(it.mode).1)),
+                (
+                    "parameter_name",
+                    optional_text(Some(&*it.name).filter(|it| !it.is_empty())),
+                ),
+                (
+                    "parameter_default",
+                    optional_text(routine_text::default_of(ctx, it).as_deref()),
+                ),
+            ]);
+            out.push(&row)?;
+        }
+    }
+    Ok(out.rows)
+}
+
+pub fn triggers(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("information_schema", "triggers")?;
+    let mut counts = std::collections::BTreeMap::new();
+    for (relation, name, it) in ctx.catalog.triggers(database(ctx)) {
+        let schema = ctx
+            .catalog
+            .table(relation)
+            .map(|it| it.schema)
+            .or(ctx.catalog.view(relation).map(|it| it.schema));
+        let schema = schema_name(ctx, schema.unwrap_or(0));
+        for event in it.events.iter().filter(|it| **it != Event::Truncate) {
+            let order = counts
+                .entry((relation, event, it.timing.name(), it.for_each_row))
+                .or_insert(0);
+            *order += 1;
+            out.push(&[
+                ("trigger_catalog", text(&ctx.settings.database)),
+                ("trigger_schema", schema.clone()),
+                ("trigger_name", text(&it.name)),
+                ("event_manipulation", text(event.name())),
+                ("event_object_catalog", text(&ctx.settings.database)),
+                ("event_object_schema", schema.clone()),
+                ("event_object_table", text(name)),
+                ("action_order", int4(*order)),
+                (
+                    "action_condition",
+                    optional_text(routine_text::trigger_condition(ctx, it).as_deref()),
+                ),
+                (
+                    "action_statement",
+                    optional_text(routine_text::trigger_action(ctx, it).as_deref()),
+                ),
+                (
+                    "action_orientation",
+                    text(if it.for_each_row { "ROW" } else { "STATEMENT" }),
+                ),
+                ("action_timing", text(it.timing.name())),
+                (
+                    "action_reference_old_table",
+                    optional_text(it.old_table.as_deref()),
+                ),
+                (
+                    "action_reference_new_table",
+                    optional_text(it.new_table.as_deref()),
+                ),
+            ])?;
+        }
+    }
+    Ok(out.rows)
+}

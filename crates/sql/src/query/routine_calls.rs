@@ -1,0 +1,413 @@
+//! Binding of calls of users' routines, and of the variables in their bodies.
+
+use super::binder::{Binder, placeholder};
+use super::expressions::Site;
+use super::names::{fold, object_name};
+use super::returned::Surrounding;
+use super::routine_overloads::Resolved;
+use super::scope::{Scope, Typed};
+use super::set_functions::SetColumns;
+use super::{CastContext, FunctionUdf, Planner};
+use crate::catalog::routines::{Language, pseudo};
+use crate::direct::{Input, Scalar};
+use crate::functions::{ScalarFunction, Volatility, signature};
+use crate::routines::{Callee, Evaluation, Variables, program};
+use datafusion::common::DFSchema;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::logical_expr::Expr;
+use sqlparser::ast;
+use std::sync::Arc;
+use syntax::procedural::Conflict;
+use types::routine::RoutineKind;
+use types::{CompositeType, Error, Result, SqlState, SqlType};
+
+/// Levels of functions that are inlined into each other.
+const MAX_INLINED: usize = 6;
+
+/// The plan of CALL.
+pub struct ProcedureCall {
+    pub callee: Arc<Callee>,
+    /// One for each input parameter.
+    pub arguments: Vec<Scalar>,
+    /// For each argument as written, its parameter's place.
+    pub places: Vec<usize>,
+    pub parameter_types: Vec<SqlType>,
+}
+
+impl<'a> Planner<'a> {
+    pub fn procedure_call(
+        &self,
+        call: &ast::Function,
+        declared: &[Option<SqlType>],
+    ) -> Result<ProcedureCall> {
+        let mut binder = Binder::new(self, declared.to_vec());
+        let name = object_name(&call.name).join(".");
+        let resolved = binder.resolve_routine(
+            &call.name,
+            arguments_of(call),
+            &Site::plain(&Scope::default(), "CALL arguments"),
+        )?;
+        let Resolved {
+            callee,
+            arguments,
+            places,
+            ..
+        } = resolved.ok_or_else(|| {
+            Error::new(
+                SqlState::UNDEFINED_FUNCTION,
+                format!("procedure {name} does not exist"),
+            )
+            .hint("No procedure matches the given name and argument types.")
+        })?;
+        if callee.routine.kind != RoutineKind::Procedure {
+            return Err(Error::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("{name} is not a procedure"),
+            )
+            .hint("To call a function, use SELECT."));
+        }
+        let arguments: Option<_> = arguments.iter().map(|it| without_rows(&it.expr)).collect();
+        let arguments = arguments.ok_or_else(|| {
+            Error::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cannot use subquery in CALL argument",
+            )
+        })?;
+        Ok(ProcedureCall {
+            callee: Arc::new(callee),
+            arguments,
+            places,
+            parameter_types: binder.finish().parameter_types,
+        })
+    }
+
+    /// For the expressions that a table's definition keeps. They know no variables, and may outlive the statement.
+    pub fn for_definitions(&self) -> Planner<'a> {
+        Planner {
+            surrounding: Surrounding {
+                calls: self.surrounding.calls,
+                is_definition: true,
+                is_stored: true,
+                is_unchecked: self.surrounding.is_unchecked,
+                ..Surrounding::default()
+            },
+            ..*self
+        }
+    }
+}
+
+impl Binder<'_> {
+    /// What a name means within a routine, given what it means as a column.
+    pub(super) fn or_variable(&self, parts: &[ast::Ident], column: Result<Typed>) -> Result<Typed> {
+        let Some(variables) = self
+            .planner
+            .surrounding
+            .variables
+            .filter(|_| !self.is_in_view_or_policy())
+        else {
+            return column;
+        };
+        let path: Vec<String> = parts.iter().map(fold).collect();
+        let is_column = column
+            .as_ref()
+            .err()
+            .is_none_or(|error| error.state == SqlState::AMBIGUOUS_COLUMN);
+        match (variables.find(&path), is_column, variables.conflict) {
+            (None, ..) | (Some(Err(_)), true, _) | (_, true, Conflict::UseColumn) => column,
+            (_, true, Conflict::Error) => Err(Error::new(
+                SqlState::AMBIGUOUS_COLUMN,
+                format!("column reference \"{}\" is ambiguous", path.join(".")),
+            )
+            .detail("It could refer to either a PL/pgSQL variable or a table column.")),
+            (Some(variable), ..) => {
+                variable.map(|(number, sql_type)| placeholder(number, sql_type))
+            }
+        }
+    }
+
+    /// `None`: the function is none of a user's.
+    pub(super) fn routine_in_expression(
+        &mut self,
+        call: &ast::Function,
+        site: &Site<'_>,
+    ) -> Result<Option<Typed>> {
+        let Some(mut resolved) = self.resolve_routine(&call.name, arguments_of(call), site)? else {
+            return Ok(None);
+        };
+        let (routine, element) = (
+            Arc::clone(&resolved.callee.routine),
+            resolved.callee.returns.clone(),
+        );
+        let has_clauses = matches!(&call.args, ast::FunctionArguments::List(list) if !list.clauses.is_empty() || list.duplicate_treatment.is_some());
+        if let Some(aggregate) = &routine.aggregate {
+            let state = self
+                .planner
+                .catalog
+                .declared_type(aggregate.state, resolved.element.as_ref())?;
+            self.collect_inputs(call, state, &mut resolved, site)?;
+        } else if has_clauses || call.over.is_some() || call.filter.is_some() {
+            return Err(Error::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!(
+                    "{} is not a window function nor an aggregate function",
+                    routine.name
+                ),
+            ));
+        }
+        let value = self.routine_call(resolved, site)?;
+        match routine.returns_set {
+            false => Ok(Some(value)),
+            true if site.sets => {
+                let set = datafusion::logical_expr::expr::Unnest::new(
+                    super::enum_lists::to_unnest(value.expr, &value.ty),
+                );
+                Ok(Some(Typed::new(Expr::Unnest(set), element)))
+            }
+            true => Err(Error::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("set-returning functions are not allowed in {}", site.clause),
+            )),
+        }
+    }
+
+    /// An aggregate is a function of all rows of its group: `array_agg(ROW(arguments))`.
+    fn collect_inputs(
+        &mut self,
+        call: &ast::Function,
+        state: SqlType,
+        resolved: &mut Resolved,
+        site: &Site<'_>,
+    ) -> Result<()> {
+        let arguments: Vec<String> = arguments_of(call).iter().map(ToString::to_string).collect();
+        let mut collecting = call.clone();
+        collecting.name = vec![ast::Ident::new("pg_catalog"), ast::Ident::new("array_agg")].into();
+        if let ast::FunctionArguments::List(list) = &mut collecting.args {
+            let row = syntax::expression(&format!("ROW({})", arguments.join(", ")))?;
+            list.args = vec![ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(row))];
+        }
+        let inputs = self.function(&collecting, site)?;
+        let fields = (1..)
+            .map(|number| format!("f{number}"))
+            .zip(resolved.callee.types.drain(..));
+        let input = SqlType::Composite(CompositeType::anonymous(fields.collect()));
+        resolved.callee.types = vec![inputs.ty.clone(), input, state];
+        resolved.arguments = vec![inputs];
+        Ok(())
+    }
+
+    /// The value of a function in FROM, and whether that is a set. `None`: the function is none of a user's.
+    pub(super) fn routine_in_from(
+        &mut self,
+        name: &ast::ObjectName,
+        arguments: &[ast::FunctionArg],
+        alias: Option<&ast::TableAlias>,
+        site: &Site<'_>,
+    ) -> Result<Option<(SetColumns, bool)>> {
+        let Some(mut resolved) = self.resolve_routine(name, arguments, site)? else {
+            return Ok(None);
+        };
+        let routine = Arc::clone(&resolved.callee.routine);
+        if routine.kind == RoutineKind::Aggregate {
+            return Err(Error::new(
+                SqlState::GROUPING_ERROR,
+                "aggregate functions are not allowed in functions in FROM",
+            ));
+        }
+        let mut fields = Vec::new();
+        for column in alias.iter().flat_map(|alias| &alias.columns) {
+            if let Some(data_type) = &column.data_type {
+                fields.push((fold(&column.name), self.planner.sql_type(data_type)?));
+            }
+        }
+        match (
+            resolved.callee.returns == SqlType::Record && routine.returns != pseudo::TRIGGER,
+            fields.is_empty(),
+        ) {
+            (true, true) => {
+                return Err(Error::syntax(
+                    "a column definition list is required for functions returning \"record\"",
+                ));
+            }
+            (false, false) => {
+                return Err(Error::syntax(
+                    "a column definition list is only allowed for functions returning \"record\"",
+                ));
+            }
+            (true, false) => {
+                resolved.callee.returns = SqlType::Composite(CompositeType::anonymous(fields))
+            }
+            (false, true) => {}
+        }
+        let mut value = self.routine_call(resolved, site)?;
+        if routine.returns_set {
+            value.expr = super::enum_lists::to_unnest(value.expr, &value.ty);
+        }
+        let column = routine
+            .outputs()
+            .map(|(_, it)| it.name.clone())
+            .find(|name| !name.is_empty());
+        Ok(Some((vec![(column, value)], routine.returns_set)))
+    }
+
+    fn routine_call(&mut self, resolved: Resolved, site: &Site<'_>) -> Result<Typed> {
+        let Resolved {
+            mut callee,
+            arguments,
+            ..
+        } = resolved;
+        let routine = Arc::clone(&callee.routine);
+        if routine.kind == RoutineKind::Procedure {
+            return Err(Error::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("{} is a procedure", routine.name),
+            )
+            .hint("To call a procedure, use CALL."));
+        }
+        if routine.returns == pseudo::TRIGGER {
+            return Err(Error::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "trigger functions can only be called as triggers",
+            ));
+        }
+        self.saw_volatility(routine.volatility);
+        if let Some(body) = self.inlined(&callee) {
+            callee.evaluation = Evaluation::Inline(body);
+            return Ok(call_of(callee, arguments));
+        }
+        let is_constant = routine.volatility != Volatility::Volatile
+            && arguments
+                .iter()
+                .all(|it| without_rows(&it.expr).is_some_and(|it| !it.is_volatile()));
+        let call = call_of(callee.clone(), arguments);
+        let around = &self.planner.surrounding;
+        let mut calls = around.calls.map(|calls| calls.lock());
+        calls
+            .iter_mut()
+            .for_each(|calls| calls.add(routine.volatility));
+        // A routine that calls itself relies on its conditions being evaluated first.
+        let is_recursive = around
+            .variables
+            .is_some_and(|it| it.within.contains(&routine.oid));
+        let has_rows = std::iter::successors(Some(site.scope), |it| it.parent)
+            .any(|it| !it.relations.is_empty());
+        if is_constant
+            && (has_rows || site.clause == "LIMIT")
+            && !is_recursive
+            && !around.is_definition
+            && around.returned.is_empty()
+            && let (Some(calls), Some(scalar)) = (&mut calls, without_rows(&call.expr))
+        {
+            let known = calls
+                .constants
+                .iter()
+                .position(|(known, _)| *known == call.expr);
+            let place = known.unwrap_or(calls.constants.len());
+            calls
+                .constants
+                .extend(known.is_none().then_some((call.expr, scalar)));
+            callee.label = format!("{}.{place}", callee.label);
+            callee.evaluation = Evaluation::Constant(place);
+            return Ok(call_of(callee, Vec::new()));
+        }
+        self.has_effects = true;
+        Ok(call)
+    }
+
+    /// The body of a function that is one expression of SQL and needs no session. What is wrong with a body is said when it runs.
+    fn inlined(&mut self, callee: &Callee) -> Option<Scalar> {
+        let routine = &callee.routine;
+        let mut within = self
+            .planner
+            .surrounding
+            .variables
+            .map_or_else(Vec::new, |it| it.within.clone());
+        let is_plain = !routine.returns_set
+            && !routine.security_definer
+            && routine.settings.is_empty()
+            && !callee.returns.is_record();
+        if routine.language == Language::Plpgsql
+            || !is_plain
+            || within.len() > MAX_INLINED
+            || within.contains(&routine.oid)
+        {
+            return None;
+        }
+        within.push(routine.oid);
+        let program = program(routine).ok()?;
+        let [fragment] = program.fragments.as_slice() else {
+            return None;
+        };
+        if fragment.references.iter().any(|it| it.field.is_some()) {
+            return None;
+        }
+        let mut variables = Variables::new(&program, &fragment.references, |at| {
+            callee.types[at].clone()
+        });
+        variables.within = within;
+        let planner = Planner {
+            surrounding: Surrounding {
+                variables: Some(&variables),
+                ..Surrounding::default()
+            },
+            ..*self.planner
+        };
+        let mut binder = Binder::new(&planner, variables.declared());
+        let target = Some((&callee.returns, CastContext::Assignment));
+        let body = binder
+            .scalar(
+                fragment.statement.lone_expression()?,
+                &Scope::default(),
+                target,
+            )
+            .ok()?;
+        if binder.has_effects || binder.acts.is_some() || !body.ty.same_base(&callee.returns) {
+            return None;
+        }
+        // From the statement's parameters to the function's.
+        let body = body.expr.transform_up(|mut part| {
+            if let Expr::Placeholder(parameter) = &mut part
+                && let Ok(number) = parameter.id[1..].parse::<usize>()
+            {
+                parameter.id = format!("${}", fragment.references[number - 1].variable + 1);
+            }
+            Ok(Transformed::yes(part))
+        });
+        without_rows(&body.ok()?.data).filter(|body| !body.waits())
+    }
+}
+
+fn arguments_of(call: &ast::Function) -> &[ast::FunctionArg] {
+    match &call.args {
+        ast::FunctionArguments::List(list) => &list.args,
+        _ => &[],
+    }
+}
+
+/// `None` if the expression needs a row or a query.
+pub fn without_rows(expr: &Expr) -> Option<Scalar> {
+    Scalar::compile(
+        expr,
+        &Input {
+            schema: &DFSchema::empty(),
+            places: None,
+        },
+    )
+}
+
+fn call_of(callee: Callee, arguments: Vec<Typed>) -> Typed {
+    let returns = match callee.routine.returns_set {
+        true => SqlType::Array(Box::new(callee.returns.clone())),
+        false => callee.returns.clone(),
+    };
+    let plain = signature("routine() text", callee.routine.volatility);
+    let function = ScalarFunction {
+        strict: callee.routine.strict,
+        callee: Some(Arc::new(callee)),
+        ..plain
+    };
+    let (arguments, types) = arguments.into_iter().map(|it| (it.expr, it.ty)).unzip();
+    Typed::new(
+        FunctionUdf::new(Arc::new(function), types, returns.clone()).call(arguments),
+        returns,
+    )
+}

@@ -1,0 +1,255 @@
+//! Which routine a call means, with arguments by position, by name, by default and in a variadic list (manual, section 10.3).
+
+use super::binder::Binder;
+use super::expressions::Site;
+use super::names::{fold, object_name};
+use super::overload::{choose, undefined_function};
+use super::scope::{Scope, Typed};
+use crate::catalog::routines::{Parameter, Routine, pseudo};
+use crate::functions::{ArgType, ScalarFunction, Volatility, signature};
+use crate::routines::Callee;
+use sqlparser::ast;
+use std::sync::Arc;
+use types::routine::{Mode, RoutineKind};
+use types::{Error, Result, SqlState, SqlType};
+
+/// A call whose routine is chosen.
+pub(super) struct Resolved {
+    pub callee: Callee,
+    pub element: Option<SqlType>,
+    /// One for each input parameter.
+    pub arguments: Vec<Typed>,
+    /// For each argument as written, its parameter's place.
+    pub places: Vec<usize>,
+}
+
+enum Passed {
+    ByPosition,
+    ByName(String),
+    /// `VARIADIC array`
+    AsArray,
+}
+
+impl Binder<'_> {
+    /// `None`: it is no call of a user's routine.
+    pub(super) fn resolve_routine(
+        &mut self,
+        written: &ast::ObjectName,
+        list: &[ast::FunctionArg],
+        site: &Site<'_>,
+    ) -> Result<Option<Resolved>> {
+        let (planner, catalog) = (self.planner, self.planner.catalog);
+        let full = object_name(written);
+        let ([schema @ .., name], true) = (full.as_slice(), catalog.has_routines()) else {
+            return Ok(None);
+        };
+        let routines = match super::type_names::kept_id(name) {
+            Some(oid) => Vec::from_iter(catalog.routine(oid).cloned()),
+            None => catalog.resolve_routines(
+                planner.database,
+                &planner.settings.search_path,
+                schema.last().map(String::as_str),
+                name,
+            ),
+        };
+        if routines.is_empty() {
+            return Ok(None);
+        }
+        let Some((passed, values)) = self.passed_arguments(list, site)? else {
+            return Ok(None);
+        };
+        let types: Vec<SqlType> = values.iter().map(|it| it.ty.clone()).collect();
+        let is_plain = passed.iter().all(|it| matches!(it, Passed::ByPosition));
+        let mut overloads = match is_plain && schema.is_empty() {
+            true => planner.registry.overloads(name).to_vec(),
+            false => Vec::new(),
+        };
+        let built_in = overloads.len();
+        let mut fitting: Vec<_> = routines
+            .iter()
+            .filter_map(|it| Some((it, places(it, &passed)?)))
+            .collect();
+        fitting.sort_by_key(|(routine, _)| is_variadic(routine));
+        let mut candidates: Vec<(&Arc<Routine>, Vec<usize>, bool)> = Vec::new();
+        for (routine, places) in fitting {
+            let wanted = places
+                .iter()
+                .zip(&passed)
+                .map(|(at, how)| self.wanted(&routine.parameters[*at], how));
+            let arguments = wanted.collect::<Result<Vec<_>>>()?;
+            match overloads
+                .iter()
+                .position(|it| it.arguments == arguments)
+                .map(|at| at.checked_sub(built_in))
+            {
+                Some(None) => {}
+                Some(Some(earlier)) => {
+                    let (other, _, is_ambiguous) = &mut candidates[earlier];
+                    *is_ambiguous |= other.schema == routine.schema
+                        && is_variadic(other) == is_variadic(routine);
+                }
+                None => {
+                    overloads.push(ScalarFunction {
+                        arguments,
+                        ..signature("routine() text", Volatility::Volatile)
+                    });
+                    candidates.push((routine, places, false));
+                }
+            }
+        }
+        let ambiguous = || {
+            let call = super::overload::call_text(name, &types);
+            Error::new(
+                SqlState::AMBIGUOUS_FUNCTION,
+                format!("function {call} is not unique"),
+            )
+            .hint("You might need to add explicit type casts.")
+        };
+        let chosen = match choose(&overloads, &types, false).map_err(|_| ambiguous())? {
+            Some(chosen) => chosen,
+            None if is_plain => return Ok(None),
+            None => return Err(undefined_function(&full.join("."), &types)),
+        };
+        let own = overloads[built_in..]
+            .iter()
+            .position(|it| std::ptr::eq(it, chosen.function));
+        let (routine, places) = match own.map(|at| candidates.swap_remove(at)) {
+            None => return Ok(None),
+            Some((.., true)) => return Err(ambiguous()),
+            Some((routine, places, _)) => (routine, places),
+        };
+        let element = chosen
+            .function
+            .arguments
+            .iter()
+            .zip(&chosen.arguments)
+            .find_map(|(wanted, found)| match wanted {
+                ArgType::AnyElement => Some(found.without_typmod()),
+                ArgType::AnyArray => found.without_typmod().element_type(),
+                _ => None,
+            });
+        let mut arguments = Vec::new();
+        for (at, parameter) in routine.parameters.iter().enumerate() {
+            let given = (0..places.len()).filter(|number| places[*number] == at);
+            let given: Vec<_> = given
+                .map(|number| (&passed[number], &values[number]))
+                .collect();
+            let value = self.argument_for(parameter, &given, element.as_ref())?;
+            arguments.extend(value.filter(|_| parameter.mode.is_input()));
+        }
+        if let Some(calls) = planner.surrounding.calls {
+            calls
+                .lock()
+                .resolved
+                .push((written.clone(), list.to_vec(), routine.oid));
+        }
+        Ok(Some(Resolved {
+            callee: Callee::new(catalog, routine, element.as_ref())?,
+            element,
+            arguments,
+            places,
+        }))
+    }
+
+    /// `None`: the argument is `*`.
+    fn passed_arguments(
+        &mut self,
+        list: &[ast::FunctionArg],
+        site: &Site<'_>,
+    ) -> Result<Option<(Vec<Passed>, Vec<Typed>)>> {
+        let (mut passed, mut values) = (Vec::new(), Vec::new());
+        for argument in list {
+            let (how, value) = match argument {
+                ast::FunctionArg::Named { name, arg, .. } if syntax::is_variadic(name) => {
+                    (Passed::AsArray, arg)
+                }
+                ast::FunctionArg::Named { name, arg, .. } => (Passed::ByName(fold(name)), arg),
+                _ if matches!(passed.last(), Some(Passed::ByName(_))) => {
+                    return Err(Error::syntax(
+                        "positional argument cannot follow named argument",
+                    ));
+                }
+                ast::FunctionArg::Unnamed(arg) | ast::FunctionArg::ExprNamed { arg, .. } => {
+                    (Passed::ByPosition, arg)
+                }
+            };
+            let ast::FunctionArgExpr::Expr(value) = value else {
+                return Ok(None);
+            };
+            passed.push(how);
+            values.push(self.expr(value, site)?);
+        }
+        Ok(Some((passed, values)))
+    }
+
+    fn wanted(&self, parameter: &Parameter, how: &Passed) -> Result<ArgType> {
+        let is_element = parameter.mode == Mode::Variadic && matches!(how, Passed::ByPosition);
+        Ok(match parameter.type_oid {
+            oid if pseudo::ANY_ARRAY.contains(&oid) && !is_element => ArgType::AnyArray,
+            oid if pseudo::is_polymorphic(oid) => ArgType::AnyElement,
+            oid => {
+                let whole = self.planner.catalog.declared_type(oid, None)?;
+                ArgType::Exact(whole.element_type().filter(|_| is_element).unwrap_or(whole))
+            }
+        })
+    }
+
+    /// `None`: an output parameter of a function.
+    fn argument_for(
+        &mut self,
+        parameter: &Parameter,
+        given: &[(&Passed, &Typed)],
+        element: Option<&SqlType>,
+    ) -> Result<Option<Typed>> {
+        let wanted = self
+            .planner
+            .catalog
+            .declared_type(parameter.type_oid, element)?;
+        let value = match (given, &parameter.default, wanted.element_type()) {
+            ([], None, _) => return Ok(None),
+            ([], Some(default), _) => self.expr(
+                &syntax::expression(default)?,
+                &Site::plain(&Scope::default(), "DEFAULT expressions"),
+            )?,
+            ([(Passed::ByPosition, _), ..], _, Some(element))
+                if parameter.mode == Mode::Variadic =>
+            {
+                let items = given
+                    .iter()
+                    .map(|(_, value)| self.coerce((*value).clone(), &element, false));
+                let items = items.collect::<Result<_>>()?;
+                self.make_array(items, element)?
+            }
+            ([(_, value), ..], ..) => (*value).clone(),
+        };
+        self.coerce(value, &wanted, false).map(Some)
+    }
+}
+
+fn is_variadic(routine: &Routine) -> bool {
+    routine.inputs().any(|it| it.mode == Mode::Variadic)
+}
+
+/// The parameter of each argument; `None` if the routine cannot be called so. A call of a procedure has its outputs, too.
+fn places(routine: &Routine, passed: &[Passed]) -> Option<Vec<usize>> {
+    let all = &routine.parameters;
+    let taken: Vec<usize> = (0..all.len())
+        .filter(|at| all[*at].mode.is_input() || routine.kind == RoutineKind::Procedure)
+        .collect();
+    let variadic = taken.last().filter(|at| all[**at].mode == Mode::Variadic);
+    let mut places = Vec::with_capacity(passed.len());
+    for (number, how) in passed.iter().enumerate() {
+        let place = match how {
+            Passed::ByPosition => taken.get(number).or(variadic),
+            Passed::AsArray => taken.get(number),
+            Passed::ByName(name) => taken
+                .iter()
+                .find(|at| all[**at].name == *name && !places.contains(*at)),
+        };
+        places.push(*place?);
+    }
+    taken
+        .iter()
+        .all(|at| places.contains(at) || all[*at].default.is_some())
+        .then_some(places)
+}

@@ -1,0 +1,128 @@
+//! From what a routine declares to its program and the types of its variables.
+
+use crate::catalog::descriptor::ObjectId;
+use crate::catalog::routines::{Language, Parameter, Routine, pseudo};
+use crate::catalog::{Catalog, Relation};
+use crate::query::type_names::in_catalog;
+use syntax::procedural::{Declared, Header, Program};
+use types::{Error, Result, SqlState, SqlType};
+
+/// What the function of a trigger has after FOUND.
+const TRIGGER_VARIABLES: [&str; 12] = [
+    "new",
+    "old",
+    "tg_name",
+    "tg_when",
+    "tg_level",
+    "tg_op",
+    "tg_relid",
+    "tg_relname",
+    "tg_table_name",
+    "tg_table_schema",
+    "tg_nargs",
+    "tg_argv",
+];
+
+/// The parameters that are variables: in SQL, output parameters are only names of columns.
+pub(super) fn variables(routine: &Routine) -> impl Iterator<Item = &Parameter> {
+    routine
+        .parameters
+        .iter()
+        .filter(|it| it.mode.is_input() || routine.language == Language::Plpgsql)
+}
+
+/// Reads a routine's body. Its first variables are the parameters, FOUND, and those of a trigger.
+pub fn program(routine: &Routine) -> Result<Program> {
+    let is_sql = routine.language != Language::Plpgsql;
+    let mut names: Vec<String> = match routine.aggregate {
+        Some(_) => ["inputs", "input", "state"].map(String::from).into(),
+        None => variables(routine).map(|it| it.name.clone()).collect(),
+    };
+    let parameters = names.len();
+    names.push(if is_sql {
+        String::new()
+    } else {
+        "found".into()
+    });
+    if routine.returns == pseudo::TRIGGER {
+        names.extend(TRIGGER_VARIABLES.map(String::from));
+    }
+    let header = Header {
+        name: &routine.name,
+        variables: &names,
+        parameters,
+    };
+    match is_sql {
+        true => Program::sql(&routine.body, &header),
+        false => Program::plpgsql(&routine.body, &header),
+    }
+}
+
+impl Catalog {
+    /// The object id of a type in a signature.
+    pub fn declared_oid(
+        &self,
+        database: ObjectId,
+        path: &[String],
+        declared: &Declared,
+    ) -> Result<u32> {
+        match pseudo_type(declared) {
+            Some(oid) => Ok(oid),
+            None => Ok(self.variable_type(database, path, declared, &[])?.oid()),
+        }
+    }
+
+    /// `earlier`: the types of the variables before this one.
+    pub fn variable_type(
+        &self,
+        database: ObjectId,
+        path: &[String],
+        declared: &Declared,
+        earlier: &[SqlType],
+    ) -> Result<SqlType> {
+        Ok(match declared {
+            _ if pseudo_type(declared) == Some(pseudo::REFCURSOR) => SqlType::Text,
+            Declared::Given | Declared::Record => SqlType::Record,
+            Declared::Named(name) => in_catalog(name, self, database, path)?,
+            Declared::SameAs(variable) => earlier[*variable].clone(),
+            Declared::ArrayOf(element) => {
+                SqlType::array_of(self.variable_type(database, path, element, earlier)?)
+            }
+            Declared::Column(name) => {
+                let [schema @ .., relation, column] = name.as_slice() else {
+                    return Err(Error::new(
+                        SqlState::UNDEFINED_OBJECT,
+                        format!("variable \"{}\" does not exist", name.join(".")),
+                    ));
+                };
+                let row = match self.require(
+                    database,
+                    path,
+                    schema.last().map(String::as_str),
+                    relation,
+                )? {
+                    Relation::Table(table) => Some(table.row_type()),
+                    Relation::View(view) => Some(view.row_type()),
+                    _ => None,
+                };
+                let found = row.and_then(|row| Some(row.fields()[row.position(column)?].1.clone()));
+                found.ok_or_else(|| {
+                    Error::new(
+                        SqlState::UNDEFINED_COLUMN,
+                        format!("column \"{column}\" of relation \"{relation}\" does not exist"),
+                    )
+                })?
+            }
+        })
+    }
+}
+
+fn pseudo_type(declared: &Declared) -> Option<u32> {
+    let Declared::Named(name) = declared else {
+        return None;
+    };
+    let oid =
+        crate::pg_catalog::type_names::type_oid(&name.to_string().to_lowercase().replace('"', ""))?;
+    (pseudo::is_polymorphic(oid) || [pseudo::TRIGGER, pseudo::REFCURSOR].contains(&oid))
+        .then_some(oid)
+}

@@ -1,0 +1,135 @@
+//! Calls of routines that users have defined, as plans see them.
+//!
+//! A routine may run any statement, so only its session can run it (`session::routines`). But the session is busy with the
+//! statement that calls it. So the statement puts the call into its [`CallQueue`] and waits ([`crate::waiting`]); the session
+//! stops polling the statement, runs the routine, and goes on.
+//!
+//! ```text
+//!   session ── polls ──► statement ── call ──► queue ──► session ── runs ──► routine ──► its statements …
+//! ```
+//!
+//! - A VOLATILE routine runs in the transaction, which the statement lends for that time ([`StatementContext::lend`]). Each of its
+//!   statements takes a snapshot of its own.
+//! - Other routines get a read-only view of the calling statement's snapshot. So does a volatile one in a place where nothing is
+//!   lent, such as the check of a new constraint: no call ever waits for the transaction.
+//!
+//! Two kinds of calls need no queue while rows are read, and so can choose an index or stand in any condition ([`Evaluation`]).
+
+mod checks;
+mod declared;
+mod queue;
+mod variables;
+
+pub use declared::program;
+pub use queue::{CallQueue, Firing, Request};
+pub use variables::Variables;
+
+use crate::catalog::Catalog;
+use crate::catalog::descriptor::ObjectId;
+use crate::catalog::routines::Routine;
+use crate::context::StatementContext;
+use crate::direct::Scalar;
+use datafusion::logical_expr::Expr;
+use sqlparser::ast;
+use std::sync::Arc;
+use types::routine::Volatility;
+use types::{CompositeType, Datum, Error, Result, SqlType};
+
+/// A routine with the types that one call gives it.
+#[derive(Clone)]
+pub struct Callee {
+    pub routine: Arc<Routine>,
+    /// Tells it from other routines in the names of a plan's columns.
+    pub label: String,
+    /// Of the variables that its body begins with ([`program`]).
+    pub types: Vec<SqlType>,
+    /// Of its value, or of each row of its set. A set is passed as an array.
+    pub returns: SqlType,
+    pub evaluation: Evaluation,
+}
+
+#[derive(Clone)]
+pub enum Evaluation {
+    Session,
+    /// The body is one expression of SQL over its parameters.
+    Inline(Scalar),
+    /// The value is the same for all rows, and computed before the first: a place in [`PlannedCalls::constants`].
+    Constant(usize),
+}
+
+/// What planning has found of routines and triggers in one statement.
+#[derive(Default)]
+pub struct PlannedCalls {
+    /// The session has to answer calls while the statement runs.
+    pub needs_session: bool,
+    /// Routines read at the statement's snapshot, which therefore has to be one of all tables.
+    pub shares_snapshot: bool,
+    pub constants: Vec<(Expr, Scalar)>,
+    /// Which routine each name and list of arguments means.
+    pub resolved: Vec<(ast::ObjectName, Vec<ast::FunctionArg>, ObjectId)>,
+}
+
+impl PlannedCalls {
+    pub fn add(&mut self, volatility: Volatility) {
+        self.needs_session = true;
+        self.shares_snapshot |= volatility != Volatility::Volatile;
+    }
+}
+
+impl Callee {
+    /// `element`: what the call makes of polymorphic types.
+    pub fn new(
+        catalog: &Catalog,
+        routine: &Arc<Routine>,
+        element: Option<&SqlType>,
+    ) -> Result<Callee> {
+        let type_of = |oid| catalog.declared_type(oid, element);
+        let types = declared::variables(routine)
+            .map(|it| type_of(it.type_oid))
+            .collect::<Result<_>>()?;
+        let mut fields = Vec::new();
+        for (number, (_, output)) in (1..).zip(routine.outputs()) {
+            let name = if output.name.is_empty() {
+                format!("column{number}")
+            } else {
+                output.name.clone()
+            };
+            fields.push((name, type_of(output.type_oid)?));
+        }
+        Ok(Callee {
+            routine: Arc::clone(routine),
+            label: format!("{} #{}", routine.name, routine.oid),
+            types,
+            returns: match routine.returns_outputs() {
+                true => SqlType::Composite(CompositeType::anonymous(fields)),
+                false => type_of(routine.returns)?,
+            },
+            evaluation: Evaluation::Session,
+        })
+    }
+
+    pub fn waits(&self) -> bool {
+        matches!(self.evaluation, Evaluation::Session)
+    }
+
+    /// Its value within an expression.
+    pub fn evaluate(
+        self: &Arc<Self>,
+        ctx: &StatementContext,
+        arguments: &[Datum],
+    ) -> Result<Datum> {
+        match &self.evaluation {
+            Evaluation::Inline(body) => body.eval(&[], arguments, ctx),
+            Evaluation::Constant(place) => {
+                let known = ctx.queue.as_ref().and_then(|queue| queue.constant(*place));
+                known.unwrap_or_else(|| Err(self.misplaced()))
+            }
+            Evaluation::Session => ctx.routine_answer(self, arguments),
+        }
+    }
+
+    pub fn misplaced(&self) -> Error {
+        Error::unsupported(format!("calling function {} in this place", self.routine.name))
+            .hint("A function in SQL whose body is one expression, without a subquery, can be called anywhere.")
+    }
+}

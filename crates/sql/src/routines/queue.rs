@@ -1,0 +1,101 @@
+//! The way from a running statement to its session.
+
+use super::Callee;
+use crate::catalog::descriptor::ObjectId;
+use crate::catalog::routines::Trigger;
+use crate::context::{ReadView, StatementContext};
+use futures::channel::{mpsc, oneshot};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use txn::Transaction;
+use types::routine::Event;
+use types::{Datum, Result};
+
+/// One for each execution of a statement that calls routines.
+pub struct CallQueue {
+    /// Each partition of a plan has one call in here at most.
+    requests: mpsc::UnboundedSender<Request>,
+    /// The statement's transaction while it is lent, else a stand-in.
+    pub lent: Mutex<Transaction>,
+    /// An error counts only if a row comes to the call.
+    pub constants: Mutex<Vec<Result<Datum>>>,
+}
+
+pub struct Request {
+    pub callee: Arc<Callee>,
+    pub arguments: Vec<Datum>,
+    pub firing: Option<Firing>,
+    pub view: ReadView,
+    pub answer: oneshot::Sender<Result<Datum>>,
+}
+
+/// Why a trigger's function is called. Its arguments are NEW and OLD.
+pub struct Firing {
+    pub trigger: Arc<Trigger>,
+    pub event: Event,
+    pub relation: ObjectId,
+    /// Transition tables, as arrays of records.
+    pub tables: Vec<(String, Datum)>,
+}
+
+/// See [`StatementContext::lend`].
+pub struct Loan<'a>(&'a CallQueue, &'a mut Transaction);
+
+impl CallQueue {
+    pub fn new(txn: &Transaction) -> (Arc<CallQueue>, mpsc::UnboundedReceiver<Request>) {
+        let (requests, receiver) = mpsc::unbounded();
+        let queue = CallQueue {
+            requests,
+            lent: Mutex::new(txn.stand_in()),
+            constants: Mutex::default(),
+        };
+        (Arc::new(queue), receiver)
+    }
+
+    pub(super) fn constant(&self, place: usize) -> Option<Result<Datum>> {
+        self.constants.lock().get(place).cloned()
+    }
+
+    /// Puts the transaction in, or takes it out.
+    pub fn exchange(&self, txn: &mut Transaction) {
+        std::mem::swap(&mut *self.lent.lock(), txn);
+    }
+}
+
+impl StatementContext {
+    /// Lets routines use the transaction until the result is dropped. To be held while expressions are evaluated.
+    #[inline]
+    pub fn lend<'a>(&'a self, txn: &'a mut Transaction) -> Option<Loan<'a>> {
+        let queue = self.queue.as_ref()?;
+        queue.exchange(txn);
+        Some(Loan(queue, txn))
+    }
+
+    /// Has the session run a routine; 0A000 if it does not answer this statement's calls.
+    pub fn call(
+        &self,
+        callee: &Arc<Callee>,
+        arguments: Vec<Datum>,
+        firing: Option<Firing>,
+    ) -> impl Future<Output = Result<Datum>> + use<> {
+        let (answer, answered) = oneshot::channel();
+        if let Some(queue) = &self.queue {
+            let request = Request {
+                callee: Arc::clone(callee),
+                arguments,
+                firing,
+                view: self.view.clone(),
+                answer,
+            };
+            let _ = queue.requests.unbounded_send(request);
+        }
+        let callee = Arc::clone(callee);
+        async move { answered.await.unwrap_or_else(|_| Err(callee.misplaced())) }
+    }
+}
+
+impl Drop for Loan<'_> {
+    fn drop(&mut self) {
+        self.0.exchange(self.1);
+    }
+}

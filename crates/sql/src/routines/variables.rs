@@ -1,0 +1,234 @@
+//! Variables of a routine as parameters of one of its statements.
+
+use crate::catalog::descriptor::ObjectId;
+use crate::ddl::quote_ident;
+use crate::query::names::{fold, object_name};
+use sqlparser::ast::{self, VisitMut, VisitorMut};
+use std::ops::ControlFlow;
+use syntax::Statement;
+use syntax::procedural::{Conflict, Program, Reference, VariableId};
+use types::{Datum, Error, Result, SqlState, SqlType};
+
+/// The names that a statement may use beside columns.
+#[derive(Default)]
+pub struct Variables {
+    /// The statement's first parameters.
+    parameters: Vec<Parameter>,
+    /// Transition tables. Each is an array of records, in a parameter after those.
+    pub tables: Vec<(String, SqlType)>,
+    pub conflict: Conflict,
+    /// The routine that the statement is part of, after those that it is inlined into.
+    pub within: Vec<ObjectId>,
+}
+
+struct Parameter {
+    path: Vec<String>,
+    variable: VariableId,
+    field: Option<usize>,
+    /// An error: the name is no variable's field. It may still be a column.
+    sql_type: Result<SqlType>,
+}
+
+impl Variables {
+    /// `type_of` gives a variable's type, for a record that of its present row.
+    pub fn new(
+        program: &Program,
+        references: &[Reference],
+        type_of: impl Fn(VariableId) -> SqlType,
+    ) -> Variables {
+        let parameter = |reference: &Reference| {
+            let name = &program.variables[reference.variable].name;
+            let mut field = None;
+            let sql_type = match (&reference.field, type_of(reference.variable)) {
+                (None, whole) => Ok(whole),
+                (Some(wanted), SqlType::Composite(row)) => {
+                    field = row.position(wanted);
+                    field
+                        .map(|at| row.fields()[at].1.clone())
+                        .ok_or_else(|| Variables::no_field(name, wanted))
+                }
+                (_, SqlType::Record) => Err(Variables::not_assigned(name)),
+                _ => Err(Error::new(
+                    SqlState::UNDEFINED_TABLE,
+                    format!("missing FROM-clause entry for table \"{name}\""),
+                )),
+            };
+            Parameter {
+                path: reference.path.clone(),
+                variable: reference.variable,
+                field,
+                sql_type,
+            }
+        };
+        Variables {
+            parameters: references.iter().map(parameter).collect(),
+            conflict: program.conflict,
+            ..Variables::default()
+        }
+    }
+
+    /// The values of USING, which have no names.
+    pub fn numbered(types: Vec<SqlType>) -> Variables {
+        let parameter = |(variable, sql_type)| Parameter {
+            path: Vec::new(),
+            variable,
+            field: None,
+            sql_type: Ok(sql_type),
+        };
+        Variables {
+            parameters: types.into_iter().enumerate().map(parameter).collect(),
+            ..Variables::default()
+        }
+    }
+
+    pub fn no_field(record: &str, field: &str) -> Error {
+        Error::new(
+            SqlState::UNDEFINED_COLUMN,
+            format!("record \"{record}\" has no field \"{field}\""),
+        )
+    }
+
+    pub fn not_assigned(record: &str) -> Error {
+        Error::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            format!("record \"{record}\" is not assigned yet"),
+        )
+    }
+
+    /// The types of the statement's parameters.
+    pub fn declared(&self) -> Vec<Option<SqlType>> {
+        let own = self.parameters.iter().map(|it| it.sql_type.clone().ok());
+        own.chain(self.tables.iter().map(|(_, rows)| Some(rows.clone())))
+            .collect()
+    }
+
+    /// Their values, without the transition tables.
+    pub fn values<'a>(&'a self, variables: &'a [Datum]) -> impl Iterator<Item = Datum> + 'a {
+        self.parameters
+            .iter()
+            .map(|it| match (&variables[it.variable], it.field) {
+                (Datum::Record(record), Some(field)) => record.values[field].clone(),
+                (whole, None) if it.sql_type.is_ok() => whole.clone(),
+                _ => Datum::Null,
+            })
+    }
+
+    /// The number and type of the parameter that a name means.
+    pub fn find(&self, path: &[String]) -> Option<Result<(usize, SqlType)>> {
+        let place = self.parameters.iter().position(|it| it.path == path)?;
+        Some(
+            self.parameters[place]
+                .sql_type
+                .clone()
+                .map(|it| (place + 1, it)),
+        )
+    }
+
+    /// The statement with `record.*` and transition tables in forms that any query may have.
+    pub fn expand(mut self: &Self, statement: &Statement) -> Statement {
+        let mut statement = statement.clone();
+        let _ = match &mut statement {
+            Statement::Query(query)
+            | Statement::ChangeWith(query)
+            | Statement::CreateTableAs { query, .. } => query.visit(&mut self),
+            Statement::Change(change) => change.visit(&mut self),
+            _ => ControlFlow::Continue(()),
+        };
+        statement
+    }
+
+    /// `($n).field` for each field of a record.
+    fn fields(&self, name: &ast::ObjectName) -> Option<Vec<ast::Expr>> {
+        let (number, SqlType::Composite(row)) = self.find(&object_name(name))?.ok()? else {
+            return None;
+        };
+        row.fields()
+            .iter()
+            .map(|(field, _)| {
+                syntax::expression(&format!("(${number}).{}", quote_ident(field))).ok()
+            })
+            .collect()
+    }
+
+    /// `($n).*`
+    fn all_fields(&self, name: &ast::ObjectName) -> Option<ast::Expr> {
+        let (number, _) = self
+            .find(&object_name(name))?
+            .ok()
+            .filter(|(_, it)| matches!(it, SqlType::Composite(_)))?;
+        syntax::expression(&format!("(${number}).*")).ok()
+    }
+}
+
+impl VisitorMut for &Variables {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<()> {
+        if let ast::SetExpr::Values(values) = &mut *query.body {
+            for row in &mut values.rows {
+                let spread = |value: ast::Expr| match &value {
+                    ast::Expr::QualifiedWildcard(name, _) => {
+                        self.fields(name).unwrap_or_else(|| vec![value])
+                    }
+                    _ => vec![value],
+                };
+                row.content = row.content.drain(..).flat_map(spread).collect();
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<()> {
+        for item in &mut select.projection {
+            if let ast::SelectItem::QualifiedWildcard(
+                ast::SelectItemQualifiedWildcardKind::ObjectName(name),
+                _,
+            ) = item
+                && let Some(fields) = self.all_fields(name)
+            {
+                *item = ast::SelectItem::UnnamedExpr(fields);
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
+        if let ast::Expr::QualifiedWildcard(name, _) = expr
+            && let Some(fields) = self.all_fields(name)
+        {
+            *expr = fields;
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<()> {
+        if let ast::TableFactor::Table {
+            name,
+            alias,
+            args: None,
+            ..
+        } = factor
+            && let [ast::ObjectNamePart::Identifier(name)] = name.0.as_slice()
+            && let Some(place) = self
+                .tables
+                .iter()
+                .position(|(known, _)| *known == fold(name))
+        {
+            let own = ast::TableAlias {
+                explicit: true,
+                name: name.clone(),
+                columns: Vec::new(),
+                at: None,
+            };
+            let rows = ast::Value::Placeholder(format!("${}", self.parameters.len() + place + 1));
+            *factor = ast::TableFactor::UNNEST {
+                alias: alias.take().or(Some(own)),
+                array_exprs: vec![ast::Expr::value(rows)],
+                with_offset: false,
+                with_offset_alias: None,
+                with_ordinality: false,
+            };
+        }
+        ControlFlow::Continue(())
+    }
+}

@@ -1,0 +1,122 @@
+//! Running routines: the session's side of [`crate::routines`].
+//!
+//! `serving` answers the calls of a statement. Each call gets a `frame` with its variables, which goes through the `steps` of the
+//! body. The `statements` in it are planned when they first run, kept for the session, and then run like a client's.
+//!
+//! **Guarantee:** a statement can be dropped at any await, as a cancel request does. Whatever a call has moved or changed in the
+//! session (the transaction, settings, savepoints) is put back by the `Drop` of the value that moved it.
+
+mod assign;
+mod errors;
+mod frame;
+mod loops;
+mod results;
+mod serving;
+mod statements;
+mod steps;
+mod truncate;
+
+use super::Session;
+use super::prepared::{Plan, Prepared};
+use super::transaction::BlockState;
+use crate::catalog::Catalog;
+use crate::catalog::descriptor::ObjectId;
+use crate::catalog::routines::Routine;
+use crate::response::{Response, RowsTag};
+use crate::routines::{Callee, Variables};
+use crate::waiting::settled;
+use frame::{Compiled, Frame, Place};
+use rustc_hash::FxHashMap;
+use std::sync::Arc;
+use types::routine::RoutineKind;
+use types::{Datum, Error, Result, SqlType};
+
+/// What a session keeps of its routines.
+#[derive(Default)]
+pub(super) struct Routines {
+    /// The calls that are running, each with the last step at which it ran a statement.
+    stack: Vec<(Arc<Compiled>, Place)>,
+    /// Of the statement that the innermost one runs.
+    pub variables: Option<Arc<Variables>>,
+    /// That statement may end the transaction, if it is CALL or DO.
+    may_commit: bool,
+    /// A procedure has committed since the client's statement began, which therefore is never tried again.
+    pub has_committed: bool,
+    /// By routine and trigger. All are dropped when the catalog changes.
+    compiled: FxHashMap<(ObjectId, ObjectId), Vec<Arc<Compiled>>>,
+    catalog: Option<Arc<Catalog>>,
+}
+
+impl Session {
+    pub(super) fn in_routine(&self) -> bool {
+        !self.routines.stack.is_empty()
+    }
+
+    /// Whether CALL or DO may end the transaction: it is all that the client has put into it.
+    fn may_commit(&self) -> bool {
+        match self.in_routine() {
+            true => self.routines.may_commit,
+            false => self
+                .active
+                .as_ref()
+                .is_some_and(|it| it.state == BlockState::Implicit && !it.txn.has_writes()),
+        }
+    }
+
+    pub(super) async fn run_do(&mut self, body: &str) -> Result<&'static str> {
+        self.ensure_active();
+        self.begin_statement().await?;
+        let routine = Routine {
+            name: "inline_code_block".into(),
+            kind: RoutineKind::Procedure,
+            returns: SqlType::Void.oid(),
+            body: body.into(),
+            ..Routine::default()
+        };
+        let callee = Arc::new(Callee::new(&self.catalog(), &Arc::new(routine), None)?);
+        let may_commit = self.may_commit();
+        Frame::call(self, callee, Vec::new(), None, may_commit).await?;
+        Ok("DO")
+    }
+
+    pub(super) async fn run_call(
+        &mut self,
+        prepared: Arc<Prepared>,
+        params: &[Datum],
+    ) -> Result<Response> {
+        self.ensure_active();
+        let (prepared, params) = self.begin_planned(prepared, params).await?;
+        let Plan::Call(call) = &prepared.plan else {
+            return Err(Error::internal("CALL was planned as something else"));
+        };
+        let may_commit = self.may_commit();
+        let mut ctx = self.statement_context(false)?;
+        let arguments = {
+            let mut serving = self.serving(&mut ctx)?;
+            let _loan = ctx.lend(&mut serving.txn);
+            let values = settled(&ctx, |ctx| {
+                call.arguments
+                    .iter()
+                    .map(|it| it.eval(&[], &params, ctx))
+                    .collect()
+            });
+            serving.server.run(values).await?
+        };
+        self.note_reads(&ctx)?;
+        drop(ctx);
+        let value =
+            Frame::call(self, Arc::clone(&call.callee), arguments, None, may_commit).await?;
+        let Some(columns) = prepared.columns.clone() else {
+            return Ok(Response::Complete("CALL".into()));
+        };
+        let row = match value {
+            Datum::Record(record) => record.values.clone(),
+            _ => vec![Datum::Null; columns.len()],
+        };
+        Ok(super::utility::rows(
+            columns,
+            vec![row],
+            RowsTag::Fixed("CALL"),
+        ))
+    }
+}

@@ -1,0 +1,180 @@
+//! What a routine returns.
+
+use super::frame::Frame;
+use super::statements::{Outcome, ROWS_AT_ONCE};
+use super::steps::Flow;
+use crate::catalog::routines::pseudo;
+use std::sync::Arc;
+use syntax::procedural::{FragmentId, Sql};
+use types::{Array, CompositeType, Datum, Error, Result, Row, SqlState, SqlType};
+
+impl Frame<'_> {
+    /// The routine's value once its steps have ended so.
+    pub fn result(&mut self, flow: Flow) -> Result<Datum> {
+        let (routine, returns) = (&self.code.callee.routine, &self.code.callee.returns);
+        Ok(match flow {
+            _ if routine.returns_set => Datum::Array(Arc::new(Array::from_elements(
+                returns.clone(),
+                std::mem::take(&mut self.set),
+            ))),
+            Flow::Return(Some(value)) => value,
+            _ if *returns == SqlType::Void => Datum::Text("".into()),
+            _ if routine.outputs().next().is_some() => self.outputs(),
+            _ => {
+                self.place = (0, "");
+                let what = if routine.returns == pseudo::TRIGGER {
+                    "trigger procedure"
+                } else {
+                    "function"
+                };
+                return Err(Error::new(
+                    SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT,
+                    format!("control reached end of {what} without RETURN"),
+                ));
+            }
+        })
+    }
+
+    fn outputs(&self) -> Datum {
+        let callee = &self.code.callee;
+        let mut values = callee
+            .routine
+            .outputs()
+            .map(|(at, _)| self.values[at].clone());
+        match &callee.returns {
+            SqlType::Composite(row) if callee.routine.returns_outputs() => {
+                row.record(values.collect())
+            }
+            _ => values.next().unwrap_or(Datum::Null),
+        }
+    }
+
+    /// The expression of RETURN or RETURN NEXT.
+    pub async fn returned(&mut self, id: FragmentId) -> Result<Datum> {
+        let (value, planned) = self.evaluate(id).await?;
+        let returns = &self.code.callee.returns;
+        match (&value, returns) {
+            (Datum::Record(record), SqlType::Composite(to)) => require_alike(
+                &record.row_type,
+                to,
+                "returned record type does not match expected record type",
+            )?,
+            (Datum::Null | Datum::Record(_), _) => {}
+            _ if returns.is_record() => {
+                return Err(Error::new(
+                    SqlState::DATATYPE_MISMATCH,
+                    "cannot return non-composite value from function returning composite type",
+                ));
+            }
+            _ => {}
+        }
+        self.convert(value, planned.value_type(), returns)
+    }
+
+    pub async fn return_next(&mut self, value: Option<FragmentId>) -> Result<()> {
+        let value = match value {
+            Some(value) => self.returned(value).await?,
+            None => self.outputs(),
+        };
+        self.add_to_set(value)
+    }
+
+    fn add_to_set(&mut self, value: Datum) -> Result<()> {
+        // Twice: the caller's plan makes a column of it.
+        self.memory.add_bytes(2 * value.memory_size())?;
+        self.set.push(value);
+        Ok(())
+    }
+
+    pub async fn return_query(&mut self, sql: &Sql) -> Result<()> {
+        let outcome = self.run_sql(sql).await?;
+        let wanted = match &self.code.callee.returns {
+            SqlType::Composite(row) => row.clone(),
+            SqlType::Record => outcome.planned.row_type.clone(),
+            other => CompositeType::anonymous(vec![(String::new(), other.clone())]),
+        };
+        require_alike(
+            &outcome.planned.row_type,
+            &wanted,
+            "structure of query does not match function result type",
+        )?;
+        self.return_rows(outcome).await
+    }
+
+    async fn return_rows(&mut self, mut outcome: Outcome) -> Result<()> {
+        loop {
+            let rows = outcome.take(ROWS_AT_ONCE).await?;
+            if rows.is_empty() {
+                self.set_count(outcome.count);
+                return Ok(());
+            }
+            for row in rows {
+                self.ctx.pace().await?;
+                self.add_to_set(self.value_of(row, &outcome.planned.row_type)?)?;
+            }
+        }
+    }
+
+    /// The last statement of a function in SQL.
+    pub async fn return_result(&mut self, query: FragmentId) -> Result<Flow> {
+        let callee = &self.code.callee;
+        if self.code.program.fragments[query].is_expression && !callee.routine.returns_set {
+            return Ok(Flow::Return(Some(
+                self.evaluate_as(query, &callee.returns).await?,
+            )));
+        }
+        let mut outcome = self.run_sql(&Sql::Static(query)).await?;
+        if callee.returns == SqlType::Void {
+            return outcome.finish().await.map(|_| Flow::Next);
+        }
+        callee.check_result(outcome.planned.prepared.columns.as_deref())?;
+        if callee.routine.returns_set {
+            return self.return_rows(outcome).await.map(|()| Flow::Next);
+        }
+        let first = outcome.take(1).await?.pop();
+        Ok(Flow::Return(Some(
+            first.map_or(Ok(Datum::Null), |row| {
+                self.value_of(row, &outcome.planned.row_type)
+            })?,
+        )))
+    }
+
+    fn value_of(&self, mut row: Row, row_type: &CompositeType) -> Result<Datum> {
+        let callee = &self.code.callee;
+        match (&callee.returns, row_type.fields()) {
+            (to, [(_, from)]) if callee.is_whole_result(from) => {
+                self.convert(row.swap_remove(0), from, to)
+            }
+            (SqlType::Composite(to), _) => self.record_of(row, row_type, to),
+            _ => Ok(row_type.record(row)),
+        }
+    }
+}
+
+/// 42804 unless two rows have the same types. All strings count as one.
+fn require_alike(found: &CompositeType, wanted: &CompositeType, message: &str) -> Result<()> {
+    let mismatch =
+        |detail: String| Err(Error::new(SqlState::DATATYPE_MISMATCH, message).detail(detail));
+    if found == wanted {
+        return Ok(());
+    }
+    let (count, expected) = (found.fields().len(), wanted.fields().len());
+    if count != expected {
+        return mismatch(format!(
+            "Number of returned columns ({count}) does not match expected column count ({expected})."
+        ));
+    }
+    for ((found, wanted), column) in found.field_types().zip(wanted.field_types()).zip(1..) {
+        if !(found.same_base(wanted)
+            || found.is_string() && wanted.is_string()
+            || *found == SqlType::Unknown)
+        {
+            return mismatch(format!(
+                "Returned type {} does not match expected type {} in column {column}.",
+                found.name(),
+                wanted.name()
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,246 @@
+//! Answering the calls of a statement while it runs.
+
+use super::frame::Frame;
+use crate::context::StatementContext;
+use crate::dml::DmlResult;
+use crate::response::{RowSet, RowSource};
+use crate::routines::{CallQueue, Request};
+use crate::session::Session;
+use crate::session::prepared::{Plan, Prepared};
+use crate::waiting::settled;
+use futures::StreamExt;
+use futures::channel::mpsc;
+use futures::future::{Either, select};
+use std::pin::pin;
+use std::sync::Arc;
+use txn::kv::ReadScope;
+use txn::{Suspended, Transaction};
+use types::routine::Volatility;
+use types::{Datum, Error, Result, SqlState};
+
+/// A session whose transaction a statement has taken.
+pub(in crate::session) struct Serving<'s> {
+    pub server: Server<'s>,
+    pub txn: Transaction,
+}
+
+pub(in crate::session) struct Server<'s> {
+    session: &'s mut Session,
+    queue: Arc<CallQueue>,
+    requests: mpsc::UnboundedReceiver<Request>,
+    /// The statement's snapshot is for its own tables only.
+    is_scoped: bool,
+}
+
+/// The session with the transaction that its statement has lent.
+struct Borrowed<'s> {
+    session: &'s mut Session,
+    queue: &'s CallQueue,
+    statement: Option<Suspended>,
+}
+
+impl Session {
+    /// Gives the context a queue, whose calls [`Server::run`] answers.
+    pub(in crate::session) fn serving(
+        &mut self,
+        ctx: &mut StatementContext,
+    ) -> Result<Serving<'_>> {
+        let own = &mut self.active_mut()?.txn;
+        let txn = std::mem::replace(own, own.stand_in());
+        let (queue, requests) = CallQueue::new(&txn);
+        ctx.queue = Some(Arc::clone(&queue));
+        Ok(Serving {
+            server: Server {
+                session: self,
+                queue,
+                requests,
+                is_scoped: txn.is_scoped(),
+            },
+            txn,
+        })
+    }
+
+    /// Runs a query that calls routines. The caller collects its rows while the session answers.
+    pub(in crate::session) async fn query_with_calls(
+        &mut self,
+        prepared: &Prepared,
+        params: &[Datum],
+    ) -> Result<RowSet> {
+        let Plan::Query { analyzed, direct } = &prepared.plan else {
+            return Err(Error::internal("a query was planned as something else"));
+        };
+        let streams = !analyzed.has_effects && !self.needs_reads_noted();
+        let mut ctx = self.statement_context(streams)?;
+        let instance = Arc::clone(&self.instance);
+        let mut serving = self.serving(&mut ctx)?;
+        let txn = &mut serving.txn;
+        let rows = serving.server.run(async {
+            compute_constants(prepared, params, &ctx).await;
+            if let Some(direct) = direct.as_ref().filter(|direct| direct.locks_rows()) {
+                return Ok(RowSource::Ready(
+                    direct
+                        .execute_in(txn, &ctx, params)
+                        .await?
+                        .unwrap_or_default(),
+                ));
+            }
+            let _loan = ctx.lend(txn);
+            if let Some(direct) = direct
+                && let Some(rows) = direct.execute(&ctx.view, &ctx, params).await?
+            {
+                return Ok(RowSource::Ready(rows));
+            }
+            let set = instance
+                .runtime
+                .execute(analyzed, params, ctx.clone())
+                .await?;
+            if streams {
+                return Ok(set.rows);
+            }
+            let mut memory = instance.runtime.kept_rows();
+            Ok(RowSource::counted(
+                set.collect_in(&mut memory).await?,
+                memory,
+            ))
+        });
+        let rows = rows.await;
+        drop(serving);
+        self.note_reads(&ctx)?;
+        Ok(RowSet {
+            columns: Arc::clone(&analyzed.columns),
+            rows: rows?,
+        })
+    }
+
+    /// Runs a change of rows that calls routines or fires triggers.
+    pub(in crate::session) async fn change_with_calls(
+        &mut self,
+        prepared: &Prepared,
+        params: &[Datum],
+        mut ctx: StatementContext,
+    ) -> Result<DmlResult> {
+        let instance = Arc::clone(&self.instance);
+        let mut serving = self.serving(&mut ctx)?;
+        let txn = &mut serving.txn;
+        let result = serving.server.run(async {
+            compute_constants(prepared, params, &ctx).await;
+            match &prepared.plan {
+                Plan::Change(plan) => plan.execute(txn, &ctx, &instance.runtime, params).await,
+                Plan::With(plan) => {
+                    Box::pin(plan.execute(txn, ctx.clone(), &instance.runtime, params)).await
+                }
+                _ => Err(Error::internal("a change was planned as something else")),
+            }
+        });
+        let result = result.await?;
+        drop(serving);
+        if self.sees_own_catalog() {
+            self.require_same_layout(prepared.written_tables(), &ctx)?;
+        }
+        Ok(result)
+    }
+
+    /// 55006 if a routine has changed a table so that the rest of its statement has written wrong rows.
+    pub(in crate::session) fn require_same_layout(
+        &self,
+        tables: Vec<u32>,
+        ctx: &StatementContext,
+    ) -> Result<()> {
+        let catalog = self.catalog();
+        for before in tables.into_iter().filter_map(|oid| ctx.catalog.table(oid)) {
+            if catalog
+                .table(before.oid)
+                .is_none_or(|now| now.version != before.version)
+            {
+                let message = format!(
+                    "cannot alter \"{}\" because it is being used by active queries in this session",
+                    before.name
+                );
+                return Err(Error::new(SqlState::OBJECT_IN_USE, message));
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn compute_constants(prepared: &Prepared, params: &[Datum], ctx: &StatementContext) {
+    for (_, call) in &prepared.calls.constants {
+        let value = settled(ctx, |ctx| call.eval(&[], params, ctx)).await;
+        if let Some(queue) = &ctx.queue {
+            queue.constants.lock().push(value);
+        }
+    }
+}
+
+impl Server<'_> {
+    /// Does the statement's work. That is not polled while a routine runs, so a loan never ends under one.
+    pub fn run<T>(
+        &mut self,
+        work: impl Future<Output = Result<T>>,
+    ) -> impl Future<Output = Result<T>> {
+        let mut work = Box::pin(work);
+        async move {
+            loop {
+                let mut request = match select(work.as_mut(), self.requests.next()).await {
+                    Either::Left((done, _)) => return done,
+                    Either::Right((request, _)) => request.expect("the queue has the sender"),
+                };
+                let answer = pin!(self.answer(&mut request)).await;
+                let _ = request.answer.send(answer);
+            }
+        }
+    }
+
+    async fn answer(&mut self, request: &mut Request) -> Result<Datum> {
+        let (callee, arguments, firing) = (
+            Arc::clone(&request.callee),
+            std::mem::take(&mut request.arguments),
+            request.firing.take(),
+        );
+        let is_volatile = callee.routine.volatility == Volatility::Volatile || firing.is_some();
+        let txn = &mut self.session.active_mut()?.txn;
+        if is_volatile && !self.queue.lent.lock().has_ended() {
+            self.queue.exchange(txn);
+            let statement = Some(txn.suspend_statement());
+            let borrowed = Borrowed {
+                session: self.session,
+                queue: &self.queue,
+                statement,
+            };
+            return Frame::call(&mut *borrowed.session, callee, arguments, firing, false).await;
+        }
+        let view = &request.view;
+        let at = match is_volatile && self.is_scoped {
+            true => view.shards.read_timestamp(ReadScope::All).await?,
+            false => view.at,
+        };
+        // If this is dropped, the view goes the way of the stand-in.
+        let stand_in = std::mem::replace(
+            txn,
+            txn.view(at, view.overlay.clone(), view.reads.is_some()),
+        );
+        let answer = Frame::call(self.session, callee, arguments, firing, false).await;
+        let mut used = std::mem::replace(&mut self.session.active_mut()?.txn, stand_in);
+        if let Some(reads) = &view.reads {
+            reads.lock().extend(used.take_reads());
+        }
+        answer
+    }
+}
+
+impl Drop for Serving<'_> {
+    fn drop(&mut self) {
+        if let Some(active) = &mut self.server.session.active {
+            std::mem::swap(&mut active.txn, &mut self.txn);
+        }
+    }
+}
+
+impl Drop for Borrowed<'_> {
+    fn drop(&mut self) {
+        if let (Some(active), Some(statement)) = (&mut self.session.active, self.statement.take()) {
+            active.txn.resume_statement(statement);
+            self.queue.exchange(&mut active.txn);
+        }
+    }
+}

@@ -1,0 +1,455 @@
+//! The SQL in a routine's body: planning, and running it.
+
+use super::frame::Frame;
+use crate::catalog::routines::Language;
+use crate::direct::Scalar;
+use crate::query::routine_calls::without_rows;
+use crate::response::{Response, ResultColumn, RowCursor};
+use crate::routines::Variables;
+use crate::session::prepared::{Plan, Prepared};
+use crate::session::run::prevents_block;
+use datafusion::logical_expr::LogicalPlan;
+use smallvec::SmallVec;
+use sqlparser::ast;
+use std::sync::Arc;
+use syntax::Statement;
+use syntax::procedural::{FragmentId, Sql, VariableId};
+use types::routine::Volatility;
+use types::{CompositeType, Datum, Error, Result, Row, SqlState, SqlType};
+
+/// A statement of a body, planned for the present types of its variables.
+pub(super) struct Planned {
+    pub prepared: Arc<Prepared>,
+    pub variables: Arc<Variables>,
+    /// The records that it reads, with the type of the row that each had.
+    records: Vec<(VariableId, SqlType)>,
+    pub row_type: CompositeType,
+    /// Of a query of one value that reads no rows and waits for nothing. It needs no snapshot.
+    scalar: Option<Scalar>,
+    may_take_long: bool,
+    /// The fragment is `[NOT] EXISTS (query)`, and this is its value if there is a row.
+    exists: Option<bool>,
+}
+
+/// What a statement gave.
+pub(super) struct Outcome {
+    pub planned: Arc<Planned>,
+    pub rows: Option<RowCursor>,
+    /// Rows that it has changed, or that were taken so far.
+    pub count: u64,
+}
+
+/// Rows that are taken from a query at a time.
+pub(super) const ROWS_AT_ONCE: usize = 64;
+
+impl Outcome {
+    /// Up to `limit` rows; none at the end.
+    pub async fn take(&mut self, limit: usize) -> Result<Vec<Row>> {
+        let Some(rows) = &mut self.rows else {
+            return Err(Error::syntax("the command cannot return data"));
+        };
+        let taken = rows.take(limit, &mut Default::default()).await?;
+        self.count += taken.len() as u64;
+        Ok(taken)
+    }
+
+    /// Runs it to its end.
+    pub async fn finish(mut self) -> Result<u64> {
+        match self.rows.take() {
+            Some(rows) => Ok(self.count + rows.into_rest().count().await? as u64),
+            None => Ok(self.count),
+        }
+    }
+}
+
+impl Planned {
+    /// Of an expression.
+    pub fn value_type(&self) -> &SqlType {
+        match self.exists {
+            Some(_) => &SqlType::Bool,
+            None => &self.row_type.fields()[0].1,
+        }
+    }
+}
+
+impl Frame<'_> {
+    /// The value of an expression.
+    pub async fn evaluate(&mut self, id: FragmentId) -> Result<(Datum, Arc<Planned>)> {
+        let planned = match self.known(id) {
+            Some(planned) => planned,
+            None => Box::pin(self.plan_fragment(id)).await?,
+        };
+        let value = match self.evaluate_at_once(&planned) {
+            Some(value) => value?,
+            None => Box::pin(self.evaluate_query(&planned)).await?,
+        };
+        Ok((value, planned))
+    }
+
+    /// The same, converted as by an assignment.
+    pub async fn evaluate_as(&mut self, id: FragmentId, to: &SqlType) -> Result<Datum> {
+        let (value, planned) = self.evaluate(id).await?;
+        self.convert(value, planned.value_type(), to)
+    }
+
+    pub async fn holds(&mut self, id: FragmentId) -> Result<bool> {
+        Ok(matches!(
+            self.evaluate_as(id, &SqlType::Bool).await?,
+            Datum::Bool(true)
+        ))
+    }
+
+    /// As a client would see the value; `None` for NULL.
+    pub async fn evaluate_text(&mut self, id: FragmentId) -> Result<Option<String>> {
+        let (value, planned) = self.evaluate(id).await?;
+        Ok((!value.is_null())
+            .then(|| value.to_text(planned.value_type(), self.session.format_context())))
+    }
+
+    /// `what` names it in the error if it is NULL.
+    pub async fn evaluate_integer(&mut self, id: FragmentId, what: &str) -> Result<i32> {
+        match self.evaluate_as(id, &SqlType::Int4).await? {
+            Datum::Int4(value) => Ok(value),
+            _ => Err(Error::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                format!("{what} cannot be null"),
+            )),
+        }
+    }
+
+    fn evaluate_at_once(&self, planned: &Planned) -> Option<Result<Datum>> {
+        let scalar = planned.scalar.as_ref()?;
+        let params: SmallVec<[Datum; 4]> = planned.variables.values(&self.values).collect();
+        (!planned.may_take_long || !scalar.makes_large_value(&params))
+            .then(|| scalar.eval(&[], &params, &self.ctx))
+    }
+
+    async fn evaluate_query(&mut self, planned: &Arc<Planned>) -> Result<Datum> {
+        let params = planned.variables.values(&self.values).collect();
+        let mut rows = self.execute(planned, params).await?.take(2).await?;
+        if let Some(exists) = planned.exists {
+            return Ok(Datum::Bool(exists != rows.is_empty()));
+        }
+        if rows.len() > 1 {
+            return Err(Error::new(
+                SqlState::CARDINALITY_VIOLATION,
+                "query returned more than one row",
+            ));
+        }
+        Ok(rows
+            .pop()
+            .and_then(|mut row| row.pop())
+            .unwrap_or(Datum::Null))
+    }
+
+    /// Runs a statement, or those of a computed text, and gives the last one's rows.
+    pub async fn run_sql(&mut self, sql: &Sql) -> Result<Outcome> {
+        let (planned, params) = self.prepare(sql).await?;
+        if let (Sql::Static(_), Some(columns)) = (sql, &planned.prepared.columns)
+            && let Some(value) = self.evaluate_at_once(&planned)
+        {
+            let rows = crate::response::RowSource::Ready(vec![vec![value?]]);
+            let rows = Some(RowCursor::new(crate::response::RowSet {
+                columns: Arc::clone(columns),
+                rows,
+            }));
+            return Ok(Outcome {
+                planned,
+                rows,
+                count: 0,
+            });
+        }
+        self.execute(&planned, params).await
+    }
+
+    /// A plan and its parameters. Of several statements in a text, all but the last are run.
+    pub async fn prepare(&mut self, sql: &Sql) -> Result<(Arc<Planned>, Vec<Datum>)> {
+        let planned = match sql {
+            Sql::Dynamic { text, using } => return Box::pin(self.prepare_text(*text, using)).await,
+            Sql::Static(id) => match self.known(*id) {
+                Some(planned) => planned,
+                None => Box::pin(self.plan_fragment(*id)).await?,
+            },
+        };
+        let params = planned.variables.values(&self.values).collect();
+        Ok((planned, params))
+    }
+
+    async fn prepare_text(
+        &mut self,
+        text: FragmentId,
+        using: &[FragmentId],
+    ) -> Result<(Arc<Planned>, Vec<Datum>)> {
+        let text = self.evaluate_text(text).await?;
+        let text = text.ok_or_else(|| {
+            Error::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                "query string argument of EXECUTE is null",
+            )
+        })?;
+        let (mut params, mut types) = (Vec::new(), Vec::new());
+        for id in using {
+            let (value, planned) = self.evaluate(*id).await?;
+            types.push(present_type(planned.value_type(), &value));
+            params.push(value);
+        }
+        let mut ranges = syntax::text::split_statements(&text)?
+            .into_iter()
+            .peekable();
+        loop {
+            let text = &text[ranges.next().unwrap_or_default()];
+            let (statement, _memory) = self
+                .session
+                .parse_counted(text)
+                .map_err(|error| self.within(error, text))?;
+            let planned = Arc::new(
+                self.plan(text, &statement, Variables::numbered(types.clone()))
+                    .await?,
+            );
+            if ranges.peek().is_none() {
+                return Ok((planned, params));
+            }
+            self.execute(&planned, params.clone())
+                .await?
+                .finish()
+                .await?;
+        }
+    }
+
+    pub async fn execute(&mut self, planned: &Arc<Planned>, params: Vec<Datum>) -> Result<Outcome> {
+        let prepared = &planned.prepared;
+        self.admit(prepared)?;
+        let params = self.enter_statement(planned, params);
+        let response = Box::pin(self.session.dispatch(Arc::clone(prepared), &params)).await;
+        self.leave_statement();
+        let (rows, count) = match response.map_err(|error| self.within(error, &prepared.text))? {
+            Response::Rows { set, .. } => {
+                if !crate::session::prepared::same_columns(
+                    Some(&set.columns),
+                    prepared.columns.as_deref(),
+                ) {
+                    return Err(crate::session::prepared::columns_changed());
+                }
+                (Some(RowCursor::new(set)), 0)
+            }
+            Response::Complete(tag) => (None, count_in(&tag)),
+            _ => (None, 0),
+        };
+        Ok(Outcome {
+            planned: Arc::clone(planned),
+            rows,
+            count,
+        })
+    }
+
+    /// Tells the session whose statement it is about to run. Returns all parameters.
+    pub fn enter_statement(&mut self, planned: &Planned, mut params: Vec<Datum>) -> Vec<Datum> {
+        let routines = &mut self.session.routines;
+        routines.variables = Some(Arc::clone(&planned.variables));
+        routines.may_commit = self.may_commit;
+        if let Some((_, place)) = routines.stack.last_mut() {
+            *place = self.place;
+        }
+        params.extend(self.tables.iter().map(|(_, rows)| rows.clone()));
+        params
+    }
+
+    /// Settings, the catalog or the transaction may be others now.
+    pub fn leave_statement(&mut self) {
+        self.session.refresh_settings();
+        self.ctx = self.session.context_without_rows();
+    }
+
+    fn admit(&self, prepared: &Prepared) -> Result<()> {
+        use Statement as S;
+        let statement = &prepared.statement;
+        if let Some(what) = prevents_block(statement) {
+            return Err(Error::new(
+                SqlState::ACTIVE_SQL_TRANSACTION,
+                format!("{what} cannot be executed from a function"),
+            ));
+        }
+        let refusal = match statement {
+            S::Begin(_)
+            | S::Commit { .. }
+            | S::Rollback { .. }
+            | S::Savepoint(_)
+            | S::Release(_)
+            | S::RollbackTo(_) => "unsupported transaction command in a function".into(),
+            S::Copy(_) => "cannot COPY to/from client in a function".into(),
+            S::Query(query) if query.locks.is_empty() => return Ok(()),
+            _ if self.code.callee.routine.volatility == Volatility::Volatile => return Ok(()),
+            S::Query(_) => "SELECT FOR UPDATE is not allowed in a non-volatile function".into(),
+            _ => format!(
+                "{} is not allowed in a non-volatile function",
+                statement.command()
+            ),
+        };
+        Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, refusal))
+    }
+
+    /// The error of a statement, as one of this routine.
+    fn within(&self, mut error: Error, text: &str) -> Error {
+        error.fields.position = None;
+        match self.code.callee.routine.language {
+            Language::Plpgsql => error.context(format!("SQL statement \"{text}\"")),
+            _ => error,
+        }
+    }
+
+    fn variable_type(&self, variable: VariableId) -> SqlType {
+        present_type(&self.code.types[variable], &self.values[variable])
+    }
+
+    /// The plan that a fragment had last, if it still fits.
+    fn known(&self, id: FragmentId) -> Option<Arc<Planned>> {
+        let planned = self.code.plans[id].lock().clone()?;
+        let same_records = planned
+            .records
+            .iter()
+            .all(|(variable, before)| self.variable_type(*variable) == *before);
+        (same_records && self.session.is_current(&planned.prepared)).then_some(planned)
+    }
+
+    async fn plan_fragment(&mut self, id: FragmentId) -> Result<Arc<Planned>> {
+        let code = self.code;
+        let fragment = &code.program.fragments[id];
+        let variables = Variables::new(&code.program, &fragment.references, |it| {
+            self.variable_type(it)
+        });
+        let subquery = fragment
+            .statement
+            .lone_expression()
+            .filter(|_| fragment.is_expression)
+            .and_then(lone_subquery);
+        let statement = subquery
+            .as_ref()
+            .map_or(&fragment.statement, |(query, _)| query);
+        let mut planned = self.plan(&fragment.text, statement, variables).await?;
+        planned.exists = subquery.and_then(|(_, exists)| exists);
+        planned.scalar = planned.scalar.filter(|_| planned.exists.is_none());
+        let columns = planned.row_type.fields().len();
+        if fragment.is_expression && planned.exists.is_none() && columns != 1 {
+            return Err(Error::syntax(format!("query returned {columns} columns")));
+        }
+        let records = fragment
+            .references
+            .iter()
+            .map(|it| it.variable)
+            .filter(|it| code.types[*it] == SqlType::Record);
+        planned.records = records.map(|it| (it, self.variable_type(it))).collect();
+        let planned = Arc::new(planned);
+        *code.plans[id].lock() = Some(Arc::clone(&planned));
+        Ok(planned)
+    }
+
+    async fn plan(
+        &mut self,
+        text: &str,
+        statement: &Statement,
+        mut variables: Variables,
+    ) -> Result<Planned> {
+        let rows = SqlType::array_of(self.code.callee.returns.clone());
+        variables.tables = self
+            .tables
+            .iter()
+            .map(|(name, _)| (name.clone(), rows.clone()))
+            .collect();
+        variables.within = vec![self.code.callee.routine.oid];
+        let variables = Arc::new(variables);
+        self.session.routines.variables = Some(Arc::clone(&variables));
+        let declared = variables.declared();
+        let prepared =
+            match self
+                .session
+                .plan(text.into(), variables.expand(statement), declared.clone())
+            {
+                // It may name what another gateway has just defined.
+                Err(_) => {
+                    self.session
+                        .plan_newest(text.into(), variables.expand(statement), declared.clone())
+                        .await
+                }
+                planned => planned,
+            };
+        self.leave_statement();
+        let mut prepared = prepared.map_err(|error| self.within(error, text))?;
+        if prepared.parameter_types.len() > declared.len() {
+            return Err(Error::new(
+                SqlState::UNDEFINED_PARAMETER,
+                format!("there is no parameter ${}", prepared.parameter_types.len()),
+            ));
+        }
+        prepared.parameter_types = declared
+            .into_iter()
+            .map(crate::dml::known_or_text)
+            .collect();
+        let scalar = lone_scalar(&prepared);
+        Ok(Planned {
+            row_type: row_type(prepared.columns.as_deref().unwrap_or_default()),
+            may_take_long: scalar.as_ref().is_some_and(Scalar::may_take_long),
+            scalar,
+            prepared: Arc::new(prepared),
+            variables,
+            records: Vec::new(),
+            exists: None,
+        })
+    }
+}
+
+pub(super) fn row_type(columns: &[ResultColumn]) -> CompositeType {
+    CompositeType::anonymous(
+        columns
+            .iter()
+            .map(|it| (it.name.clone(), it.sql_type.clone()))
+            .collect(),
+    )
+}
+
+/// The number of rows that ends a command tag.
+pub(super) fn count_in(tag: &str) -> u64 {
+    tag.rsplit(' ')
+        .next()
+        .and_then(|count| count.parse().ok())
+        .unwrap_or(0)
+}
+
+/// A record has the type of its row.
+fn present_type(declared: &SqlType, value: &Datum) -> SqlType {
+    match (declared, value) {
+        (SqlType::Record, Datum::Record(record)) => SqlType::Composite(record.row_type.clone()),
+        _ => declared.clone(),
+    }
+}
+
+fn lone_scalar(prepared: &Prepared) -> Option<Scalar> {
+    if let Plan::Query { analyzed, .. } = &prepared.plan
+        && let LogicalPlan::Projection(projection) = &analyzed.plan
+        && let (LogicalPlan::EmptyRelation(source), [value]) =
+            (&*projection.input, &projection.expr[..])
+        && source.produce_one_row
+        && !analyzed.has_effects
+    {
+        return without_rows(value).filter(|it| !it.waits());
+    }
+    None
+}
+
+/// The query of `(query)` or `[NOT] EXISTS (query)`. By itself it may run on the direct executor.
+fn lone_subquery(expr: &ast::Expr) -> Option<(Statement, Option<bool>)> {
+    match crate::query::binder::unnested(expr) {
+        ast::Expr::Subquery(query) => Some((Statement::Query(query.clone()), None)),
+        ast::Expr::UnaryOp {
+            op: ast::UnaryOperator::Not,
+            expr,
+        } => lone_subquery(expr).and_then(|(query, exists)| Some((query, Some(!exists?)))),
+        ast::Expr::Exists { subquery, negated } => {
+            let mut query = subquery.clone();
+            if query.limit_clause.is_none() && query.fetch.is_none() {
+                query.limit_clause = syntax::query("SELECT 1 LIMIT 1").ok()?.limit_clause;
+            }
+            Some((Statement::Query(query), Some(!negated)))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,202 @@
+//! CREATE, ALTER, DROP and COMMENT ON TRIGGER.
+
+use crate::keywords::Keyword as K;
+use crate::lexer::Symbol;
+use crate::parser::Parser;
+use sqlparser::ast::{Expr, Ident, ObjectName};
+use types::Result;
+use types::routine::{Event, Timing};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct TriggerStatement {
+    pub name: Ident,
+    pub relation: ObjectName,
+    pub change: TriggerChange,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum TriggerChange {
+    Create(Box<CreateTrigger>),
+    Rename(Ident),
+    Comment(Option<String>),
+    Drop { if_exists: bool },
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreateTrigger {
+    pub or_replace: bool,
+    pub is_constraint: bool,
+    /// Of one that is DEFERRABLE: whether it is INITIALLY DEFERRED.
+    pub deferred: Option<bool>,
+    pub timing: Timing,
+    pub events: Vec<Event>,
+    /// UPDATE OF.
+    pub columns: Vec<Ident>,
+    pub old_table: Option<Ident>,
+    pub new_table: Option<Ident>,
+    pub for_each_row: bool,
+    pub when: Option<Expr>,
+    pub function: ObjectName,
+    pub arguments: Vec<String>,
+}
+
+impl Parser<'_> {
+    /// From `[CONSTRAINT] TRIGGER` on.
+    pub(super) fn trigger_statement(
+        &mut self,
+        verb: K,
+        or_replace: bool,
+    ) -> Result<TriggerStatement> {
+        let is_constraint = self.eat(K::Constraint);
+        self.expect(K::Trigger)?;
+        let if_exists = verb == K::Drop && self.if_exists();
+        let name = self.column_id()?;
+        if verb == K::Create {
+            return self.create_trigger(name, or_replace, is_constraint);
+        }
+        self.expect(K::On)?;
+        let relation = self.qualified_name()?;
+        let change = match verb {
+            K::Comment => TriggerChange::Comment(self.comment_text()?),
+            K::Alter if self.eat_all(&[K::Rename, K::To]) => {
+                TriggerChange::Rename(self.column_id()?)
+            }
+            K::Alter => return Err(self.unsupported_action("ALTER TRIGGER")),
+            _ => {
+                self.drop_behavior();
+                TriggerChange::Drop { if_exists }
+            }
+        };
+        Ok(TriggerStatement {
+            name,
+            relation,
+            change,
+        })
+    }
+
+    fn create_trigger(
+        &mut self,
+        name: Ident,
+        or_replace: bool,
+        is_constraint: bool,
+    ) -> Result<TriggerStatement> {
+        let timing = if !is_constraint && self.eat(K::Before) {
+            Timing::Before
+        } else if !is_constraint && self.eat_all(&[K::Instead, K::Of]) {
+            Timing::InsteadOf
+        } else {
+            self.expect(K::After)?;
+            Timing::After
+        };
+        let (events, columns) = self.trigger_events()?;
+        self.expect(K::On)?;
+        let relation = self.qualified_name()?;
+        let deferred = if is_constraint {
+            self.trigger_deferral()?
+        } else {
+            None
+        };
+        let (mut old_table, mut new_table) = (None, None);
+        if !is_constraint && self.eat(K::Referencing) {
+            while let Some(which) = self.eat_any(&[K::Old, K::New]) {
+                self.expect(K::Table)?;
+                self.eat(K::As);
+                let table = if which == K::Old {
+                    &mut old_table
+                } else {
+                    &mut new_table
+                };
+                *table = Some(self.column_id()?);
+            }
+        }
+        let mut for_each_row = is_constraint;
+        if is_constraint {
+            self.expect_all(&[K::For, K::Each, K::Row])?;
+        } else if self.eat(K::For) {
+            self.eat(K::Each);
+            for_each_row = self.eat(K::Row);
+            if !for_each_row {
+                self.expect(K::Statement)?;
+            }
+        }
+        let mut when = None;
+        if self.eat(K::When) {
+            self.expect(Symbol::LeftParen)?;
+            when = Some(self.expression()?);
+            self.expect(Symbol::RightParen)?;
+        }
+        self.expect(K::Execute)?;
+        if !self.eat(K::Procedure) {
+            self.expect(K::Function)?;
+        }
+        let function = self.function_name_to_find()?;
+        self.expect(Symbol::LeftParen)?;
+        let arguments = match self.at(Symbol::RightParen) {
+            true => Vec::new(),
+            false => self.list(Self::any_constant)?,
+        };
+        self.expect(Symbol::RightParen)?;
+        let create = CreateTrigger {
+            or_replace,
+            is_constraint,
+            deferred,
+            timing,
+            events,
+            columns,
+            old_table,
+            new_table,
+            for_each_row,
+            when,
+            function,
+            arguments,
+        };
+        Ok(TriggerStatement {
+            name,
+            relation,
+            change: TriggerChange::Create(Box::new(create)),
+        })
+    }
+
+    /// `INSERT OR UPDATE OF a, b`
+    fn trigger_events(&mut self) -> Result<(Vec<Event>, Vec<Ident>)> {
+        let (mut events, mut columns) = (Vec::new(), Vec::new());
+        while events.is_empty() || self.eat(K::Or) {
+            let first = self.peek();
+            let Some(event) = Event::ALL
+                .into_iter()
+                .find(|event| self.eat_word(event.name()))
+            else {
+                return Err(self.unexpected());
+            };
+            if events.contains(&event) {
+                return Err(self.error_at(first, "duplicate trigger events specified"));
+            }
+            if event == Event::Update && self.eat(K::Of) {
+                columns = self.list(Self::column_id)?;
+            }
+            events.push(event);
+        }
+        events.sort();
+        Ok((events, columns))
+    }
+
+    fn trigger_deferral(&mut self) -> Result<Option<bool>> {
+        if self.at(K::From) {
+            return Err(types::Error::unsupported(
+                "CREATE CONSTRAINT TRIGGER … FROM",
+            ));
+        }
+        let mut deferred = None;
+        loop {
+            if self.eat(K::Deferrable) {
+                deferred.get_or_insert(false);
+            } else if self.eat_all(&[K::Initially, K::Deferred]) {
+                deferred = Some(true);
+            } else if !self.eat_all(&[K::Initially, K::Immediate])
+                && !self.eat_all(&[K::Not, K::Deferrable])
+            {
+                return Ok(deferred);
+            }
+        }
+    }
+}
