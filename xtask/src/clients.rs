@@ -1,4 +1,5 @@
-//! Tours of the drivers people use (psycopg 3, asyncpg, ActiveRecord, node-postgres, tokio-postgres), of programs
+//! Tours of the drivers people use (psycopg 3, asyncpg, ActiveRecord, node-postgres, tokio-postgres), of mappers with
+//! their migrations (SQLAlchemy with Alembic, Django, Drizzle), of programs
 //! (psql, pgbench and sysbench), and of tools that read definitions (pg_dump, pgcli, drizzle-kit, JDBC).
 //!
 //! Each driver has a script of steps (`xtask/clients/*`, and `tokio_tour` for Rust) that prints one line per
@@ -46,6 +47,9 @@ enum Driver {
     Activerecord,
     NodePostgres,
     TokioPostgres,
+    Sqlalchemy,
+    Django,
+    Drizzle,
     Programs,
     Tools,
 }
@@ -58,6 +62,9 @@ impl Driver {
             Driver::Activerecord => "ActiveRecord",
             Driver::NodePostgres => "node-postgres",
             Driver::TokioPostgres => "tokio-postgres",
+            Driver::Sqlalchemy => "SQLAlchemy with Alembic",
+            Driver::Django => "Django",
+            Driver::Drizzle => "Drizzle",
             Driver::Programs => "programs",
             Driver::Tools => "tools",
         }
@@ -66,7 +73,7 @@ impl Driver {
     /// The package that the tour needs and that is not installed.
     fn missing(self) -> Option<&'static str> {
         let (program, arguments, package): (_, &[&str], _) = match self {
-            Driver::Psycopg | Driver::Asyncpg => {
+            Driver::Psycopg | Driver::Asyncpg | Driver::Sqlalchemy | Driver::Django => {
                 ("python3", &["-m", "venv", "--help"], "python3-venv")
             }
             Driver::Activerecord => (
@@ -74,7 +81,7 @@ impl Driver {
                 &["-W0", "-ractive_record", "-rpg", "-e0"],
                 "ruby-activerecord",
             ),
-            Driver::NodePostgres => ("npm", &["--version"], "npm"),
+            Driver::Drizzle | Driver::NodePostgres => ("npm", &["--version"], "npm"),
             Driver::TokioPostgres | Driver::Programs | Driver::Tools => return None,
         };
         (!is_there(program, arguments)).then_some(package)
@@ -177,6 +184,21 @@ async fn tour(driver: Driver, scratch: &Scratch, dsn: &str) -> Result<Vec<Step>>
             let mut command = within(SCRIPT_LIMIT, "node");
             command.current_dir(scratch.folder_with_node_postgres()?);
             command.arg(scripts.join("node_tour.js")).arg(dsn);
+            script_steps(command)
+        }
+        Driver::Sqlalchemy | Driver::Django => {
+            let script = match driver {
+                Driver::Django => "django_tour.py",
+                _ => "sqlalchemy_tour.py",
+            };
+            let mut command = within(SCRIPT_LIMIT, scratch.python_with_mappers()?);
+            command.arg("-B").arg(scripts.join(script)).arg(dsn);
+            script_steps(command)
+        }
+        Driver::Drizzle => {
+            let mut command = within(SCRIPT_LIMIT, "node");
+            command.current_dir(scratch.folder_with_drizzle()?);
+            command.arg(scripts.join("drizzle_tour.js")).arg(dsn);
             script_steps(command)
         }
         Driver::TokioPostgres => tokio_tour::run(dsn).await,

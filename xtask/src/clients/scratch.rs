@@ -11,6 +11,12 @@ use crate::peer::{cache_folder, quietly};
 
 /// What is installed, with the versions that the tours were written against.
 const PYTHON_PACKAGES: [&str; 2] = ["psycopg[binary]>=3.2,<4", "asyncpg>=0.30,<1"];
+const MAPPER_PACKAGES: [&str; 4] = [
+    "sqlalchemy>=2,<3",
+    "alembic>=1.13,<2",
+    "django>=5.2,<6",
+    "psycopg[binary]>=3.2,<4",
+];
 const PGCLI_PACKAGES: [&str; 2] = ["pgcli>=4,<5", "psycopg[binary]>=3.2,<4"];
 const NODE_PACKAGES: [&str; 3] = ["pg@8", "pg-cursor@2", "pg-copy-streams@7"];
 const DRIZZLE_PACKAGES: [&str; 3] = ["drizzle-kit@0.31", "drizzle-orm@0.45", "pg@8"];
@@ -41,6 +47,11 @@ impl Scratch {
     /// The interpreter of a virtual environment that has psycopg and asyncpg.
     pub fn python_with_drivers(&self) -> Result<PathBuf> {
         self.python("python-2", &PYTHON_PACKAGES)
+    }
+
+    /// The same with SQLAlchemy, Alembic and Django.
+    pub fn python_with_mappers(&self) -> Result<PathBuf> {
+        self.python("mappers", &MAPPER_PACKAGES)
     }
 
     /// The same with pgcli.
