@@ -9,8 +9,8 @@ use crate::parser::Parser;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
     Assignment, AssignmentTarget, ConflictTarget, Delete, DoUpdate, Expr, FromTable, Ident, Insert,
-    ObjectName, OnConflict, OnConflictAction, OnInsert, SelectItem, Statement,
-    TableAliasWithoutColumns, TableObject, Update, UpdateTableFromKind,
+    ObjectName, OnConflict, OnConflictAction, OnInsert, SelectItem, Statement, Subscript,
+    TableAliasWithoutColumns, TableFactor, TableObject, Update, UpdateTableFromKind,
 };
 use types::{Error, Result};
 
@@ -20,6 +20,8 @@ pub const MARK: char = '\u{1}';
 pub const OVERRIDING_SYSTEM: &str = "\u{1}overriding system value";
 /// The column of an INSERT that stands for OVERRIDING USER VALUE.
 pub const OVERRIDING_USER: &str = "\u{1}overriding user value";
+/// The function that stands for an assignment to an element: of the whole, the new value, and the subscripts.
+pub const WITH_ELEMENT: &str = "\u{1}with element";
 /// What the cursor's name of WHERE CURRENT OF is qualified with.
 const CURRENT_OF: &str = "\u{1}current of";
 
@@ -77,7 +79,13 @@ impl Parser<'_> {
             source = Some(self.query()?);
         }
         let on = match self.at_all(&[K::On, K::Conflict]) {
-            true => Some(OnInsert::OnConflict(self.on_conflict()?)),
+            true => Some(OnInsert::OnConflict(
+                self.on_conflict(
+                    &table_alias
+                        .as_ref()
+                        .map_or(table.clone(), |given| vec![given.alias.clone()].into()),
+                )?,
+            )),
             false => None,
         };
         Ok(Statement::Insert(Insert {
@@ -124,12 +132,14 @@ impl Parser<'_> {
     fn changed_column(&mut self) -> Result<ObjectName> {
         let name = self.qualified_name()?;
         match self.at(Symbol::LeftBracket) {
-            true => Err(Error::unsupported("assignment to an element of an array")),
+            true => Err(Error::unsupported(
+                "an element of an array in a list of columns",
+            )),
             false => Ok(name),
         }
     }
 
-    fn on_conflict(&mut self) -> Result<OnConflict> {
+    fn on_conflict(&mut self, table: &ObjectName) -> Result<OnConflict> {
         self.next();
         self.next();
         let conflict_target = if self.eat_all(&[K::On, K::Constraint]) {
@@ -145,7 +155,7 @@ impl Parser<'_> {
         } else {
             self.expect_all(&[K::Update, K::Set])?;
             OnConflictAction::DoUpdate(DoUpdate {
-                assignments: self.assignments(true)?,
+                assignments: self.assignments(table, true)?,
                 selection: match self.eat(K::Where) {
                     true => Some(self.expression()?),
                     false => None,
@@ -193,7 +203,14 @@ impl Parser<'_> {
         self.expect(K::Update)?;
         let table = self.changed_table()?;
         self.expect(K::Set)?;
-        let assignments = self.assignments(false)?;
+        let own = match &table.relation {
+            TableFactor::Table {
+                alias: Some(alias), ..
+            } => vec![alias.name.clone()].into(),
+            TableFactor::Table { name, .. } => name.clone(),
+            _ => return Err(Error::internal("a target that is no table")),
+        };
+        let assignments = self.assignments(&own, false)?;
         let from = match self.eat(K::From) {
             true => Some(UpdateTableFromKind::AfterSet(self.tables()?)),
             false => None,
@@ -249,8 +266,18 @@ impl Parser<'_> {
     }
 
     /// `a = 1, (b, c) = (2, 3)`. `after_insert` says that a row stands without its word.
-    fn assignments(&mut self, after_insert: bool) -> Result<Vec<Assignment>> {
-        self.list(|p| {
+    fn assignments(&mut self, table: &ObjectName, after_insert: bool) -> Result<Vec<Assignment>> {
+        let mut of_elements = Vec::new();
+        let mut depth = 0;
+        let whole = self.list(|p| {
+            if p.is(1, Symbol::LeftBracket) {
+                // Each may nest the earlier ones.
+                depth += 1;
+                if depth > crate::MAX_DEPTH {
+                    return Err(Error::unsupported("this many assignments to elements"));
+                }
+                return p.element_assignment(table, &mut of_elements).map(|()| None);
+            }
             let target = match p.at(Symbol::LeftParen) {
                 true => AssignmentTarget::Tuple(p.in_parens(Self::changed_column)?),
                 false => AssignmentTarget::ColumnName(p.changed_column()?),
@@ -260,7 +287,51 @@ impl Parser<'_> {
                 true => p.row_call()?,
                 false => p.expression()?,
             };
-            Ok(Assignment { target, value })
-        })
+            Ok(Some(Assignment { target, value }))
+        })?;
+        let of_elements = of_elements.into_iter().map(|(column, value)| Assignment {
+            target: AssignmentTarget::ColumnName(vec![column].into()),
+            value,
+        });
+        Ok(whole.into_iter().flatten().chain(of_elements).collect())
+    }
+
+    /// `a[1] = 2`, on top of the earlier ones for its column: see [`WITH_ELEMENT`].
+    fn element_assignment(
+        &mut self,
+        table: &ObjectName,
+        earlier: &mut Vec<(Ident, Expr)>,
+    ) -> Result<()> {
+        let column = self.column_id()?;
+        let mut subscripts = Vec::new();
+        while self.eat(Symbol::LeftBracket) {
+            let Subscript::Index { index } = self.subscript()? else {
+                return Err(Error::unsupported("assignment to a slice of an array"));
+            };
+            subscripts.push(index);
+        }
+        if self.at(Symbol::Dot) {
+            return Err(Error::unsupported(
+                "assignment to a field of an array's element",
+            ));
+        }
+        self.expect(Symbol::Equal)?;
+        let whole = match earlier
+            .iter()
+            .position(|(name, _)| folded(name) == folded(&column))
+        {
+            Some(at) => earlier.remove(at).1,
+            None => {
+                let table = table.0.last().and_then(|part| part.as_ident());
+                Expr::CompoundIdentifier(table.into_iter().chain([&column]).cloned().collect())
+            }
+        };
+        let arguments = [whole, self.expression()?].into_iter().chain(subscripts);
+        let mut call = crate::expression::function_of(WITH_ELEMENT, arguments.collect());
+        if let Expr::Function(call) = &mut call {
+            call.name = vec![Ident::with_quote('"', WITH_ELEMENT)].into();
+        }
+        earlier.push((column, call));
+        Ok(())
     }
 }

@@ -37,7 +37,7 @@ mod session;
 mod statement;
 pub mod text;
 
-pub use change::{MARK, OVERRIDING_SYSTEM, OVERRIDING_USER, current_of};
+pub use change::{MARK, OVERRIDING_SYSTEM, OVERRIDING_USER, WITH_ELEMENT, current_of};
 pub use copy::{CopyDirection, CopyKind, CopyOptions, CopySource, CopyStatement};
 pub use cursor::{FetchCount, FetchStatement};
 pub use definition::access;

@@ -168,7 +168,10 @@ impl<'p> Builder<'p> {
 
     fn scan(&mut self, scan: &TableScan) -> Option<()> {
         let table = table_of(&scan.source)?;
-        if !scan.filters.is_empty() || scan.fetch.is_some() {
+        if !scan.filters.is_empty()
+            || scan.fetch.is_some()
+            || crate::query::provider::has_keys(&scan.source)
+        {
             return None;
         }
         self.table = Some(table.clone());

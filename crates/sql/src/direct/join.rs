@@ -99,7 +99,10 @@ impl<'p> Parts<'p> {
             LogicalPlan::TableScan(scan) => scan,
             _ => return None,
         };
-        let is_whole = scan.filters.is_empty() && scan.fetch.is_none() && scan.projection.is_none();
+        let is_whole = !crate::query::provider::has_keys(&scan.source)
+            && scan.filters.is_empty()
+            && scan.fetch.is_none()
+            && scan.projection.is_none();
         let table =
             table_of(&scan.source).filter(|_| is_whole && self.tables.len() < MAX_TABLES)?;
         let first = self.width();

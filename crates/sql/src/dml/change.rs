@@ -335,7 +335,11 @@ pub(super) fn plan_one(
         Ok(())
     })?;
     let mut condition = None;
-    let mut needs_query = joined || target.is_view || !left.is_empty();
+    let mut needs_query = joined || target.is_view
+        || !left.is_empty()
+        || statement
+            .selection
+            .is_some_and(crate::query::system_columns::names_ctid);
     if let Some(expr) = statement.selection
         && current_of(Some(expr)).is_none()
         && !needs_query

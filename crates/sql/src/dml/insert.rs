@@ -1,6 +1,7 @@
 //! INSERT.
 
 mod conflict;
+mod xmax;
 
 use super::prepared::{Assigned, PreparedSet, assigned, remaining_cast, type_mismatch};
 use super::returning::Returning;
@@ -148,6 +149,7 @@ pub fn plan(
                 Source::Values(plan_values(planner, rows, to, declared, &mut tables)?)
             }
             None => {
+                declare_selected(query, &table, &columns, declared);
                 let analyzed = planner.query(query, declared)?;
                 check_width(&mut columns, analyzed.columns.len(), explicit)?;
                 let to = Destination {
@@ -160,18 +162,13 @@ pub fn plan(
         },
     };
     let relation = target_factor(planner, &table, name, alias.as_ref());
-    let returned = Returning::over_target(
-        planner,
-        insert.returning.as_ref(),
-        &target,
-        &relation,
-        declared,
-    )?;
+    let returned = xmax::returning(planner, insert, &target, &relation, declared)?;
     let arbiters = conflict
         .as_ref()
         .map_or(Ok(Vec::new()), |conflict| conflict.columns(&table))?;
     let guard =
         super::permission::of_insert(planner, &table, insert, &columns, &arbiters, declared)?;
+
     let mut missing = defaulted(&target, &columns);
     if overriding == Overriding::User {
         let given = columns.iter().copied();
@@ -233,6 +230,33 @@ fn values_of(query: &ast::Query) -> Option<Vec<&[ast::Expr]>> {
                 .collect(),
         ),
         _ => None,
+    }
+}
+
+/// A parameter that is a whole item of the select list takes the type of the column that it goes to.
+fn declare_selected(
+    query: &ast::Query,
+    table: &Table,
+    columns: &[usize],
+    declared: &mut Vec<Option<SqlType>>,
+) {
+    let select = match query.body.as_ref() {
+        ast::SetExpr::Select(select) => select,
+        ast::SetExpr::Query(inner) => return declare_selected(inner, table, columns, declared),
+        _ => return,
+    };
+    for (item, position) in select.projection.iter().zip(columns) {
+        let (ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. }) =
+            item
+        else {
+            return;
+        };
+        let number = super::row_query::highest_parameter(expr);
+        if matches!(expr, ast::Expr::Value(_)) && (1..=usize::from(u16::MAX)).contains(&number) {
+            declared.resize(declared.len().max(number), None);
+            declared[number - 1]
+                .get_or_insert_with(|| table.columns[*position].sql_type.without_typmod());
+        }
     }
 }
 
@@ -515,7 +539,7 @@ impl Insert {
         }
         if plan.target.is_view {
             return plan
-                .give(&mut written.result, &row, &[], params, writer)
+                .give(&mut written.result, &row, &xmax::INSERTED, params, writer)
                 .await;
         }
         if let Some(conflict) = &self.conflict {
@@ -541,7 +565,7 @@ impl Insert {
                 if let Some((key, row)) = acted.await? {
                     writer.keep(&Row::new())?;
                     written.touched.insert(key);
-                    plan.give(&mut written.result, &row, &[], params, writer)
+                    plan.give(&mut written.result, &row, &xmax::UPDATED, params, writer)
                         .await?;
                 }
                 return Ok(());
@@ -552,7 +576,7 @@ impl Insert {
                 written.touched.insert(key);
             }
             return plan
-                .give(&mut written.result, &row, &[], params, writer)
+                .give(&mut written.result, &row, &xmax::INSERTED, params, writer)
                 .await;
         }
         written.waiting.push(row);
@@ -571,7 +595,7 @@ impl Insert {
     ) -> Result<()> {
         let rows = std::mem::take(&mut written.waiting);
         for row in writer.insert_all(&plan.target, rows).await? {
-            plan.give(&mut written.result, &row, &[], params, writer)
+            plan.give(&mut written.result, &row, &xmax::INSERTED, params, writer)
                 .await?;
         }
         Ok(())

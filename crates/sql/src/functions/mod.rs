@@ -16,6 +16,7 @@ mod define;
 mod enums;
 mod float_math;
 mod formatting;
+pub(crate) mod forms;
 mod hashes;
 mod json;
 pub mod json_operators;
@@ -179,6 +180,7 @@ impl Registry {
         datetime::register(&mut registry);
         formatting::register(&mut registry);
         hashes::register(&mut registry);
+        forms::register(&mut registry);
         json::register(&mut registry);
         arrays::register(&mut registry);
         enums::register(&mut registry);

@@ -238,7 +238,7 @@ impl Binder<'_> {
     }
 }
 
-fn not_subscripted(sql_type: &SqlType) -> Error {
+pub(super) fn not_subscripted(sql_type: &SqlType) -> Error {
     Error::new(
         SqlState::DATATYPE_MISMATCH,
         format!(

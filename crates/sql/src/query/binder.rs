@@ -84,6 +84,8 @@ pub(crate) struct Binder<'p> {
     /// The query being bound is a subquery of an expression: its outputs get names that no column
     /// has, because DataFusion mixes them with columns when it turns the subquery into a join.
     pub unique_outputs: bool,
+    /// The statement names `ctid`, so all scans have the keys of their rows.
+    pub shows_row_keys: bool,
     /// A function that acts on the cluster is called.
     pub acts: Option<&'static Action>,
     /// Aggregates in subqueries that are over the rows of a query around.
@@ -116,6 +118,7 @@ impl<'p> Binder<'p> {
             in_view: None,
             windows: Vec::new(),
             unique_outputs: false,
+            shows_row_keys: false,
             acts: None,
             moved_out: Vec::new(),
             depth: 0,

@@ -180,6 +180,20 @@ impl Binder<'_> {
                 let call = super::sleep::sleep(seconds.expr);
                 Ok(Typed::new(call, SqlType::Void))
             }
+            syntax::WITH_ELEMENT => self.with_element(arguments),
+            "pg_sleep_for" | "pg_sleep_until" if arguments.len() == 1 => {
+                let mut time = arguments[0].clone();
+                if name == "pg_sleep_until" {
+                    let now = self.call("clock_timestamp", Vec::new())?;
+                    time = self.operator("-", time, now)?;
+                }
+                let time = self.explicit(time, &SqlType::Interval(None))?;
+                let seconds = self.call(
+                    "date_part",
+                    vec![super::literals::text_literal("epoch"), time],
+                )?;
+                self.special_or_call("pg_sleep", vec![seconds])
+            }
             "coalesce" if !arguments.is_empty() => {
                 let bound = self.coalesce(arguments, "COALESCE")?;
                 let ty = bound[0].ty.clone();

@@ -46,6 +46,17 @@ pub(crate) fn is_comparison(op: &ast::BinaryOperator) -> Option<Operator> {
         B::LtEq => Operator::LtEq,
         B::Gt => Operator::Gt,
         B::GtEq => Operator::GtEq,
+        B::Custom(_) | B::PGCustomBinaryOperator(_) => {
+            match super::operators::operator_symbol(op).ok()?.as_str() {
+                "=" => Operator::Eq,
+                "<>" | "!=" => Operator::NotEq,
+                "<" | "~<~" => Operator::Lt,
+                "<=" | "~<=~" => Operator::LtEq,
+                ">" | "~>~" => Operator::Gt,
+                ">=" | "~>=~" => Operator::GtEq,
+                _ => return None,
+            }
+        }
         _ => return None,
     })
 }
@@ -145,6 +156,9 @@ impl Binder<'_> {
 
     fn expr_at_level(&mut self, expr: &ast::Expr, site: &Site<'_>) -> Result<Typed> {
         use ast::Expr as E;
+        if let Some(key) = self.ctid(expr, site.scope)? {
+            return Ok(key);
+        }
         match expr {
             E::Nested(inner) => self.expr(inner, site),
             E::Identifier(identifier) => {

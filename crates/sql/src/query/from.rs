@@ -413,6 +413,20 @@ impl Binder<'_> {
                     absorbed_left: false,
                 })
             }
+            ast::TableFactor::NestedJoin {
+                table_with_joins,
+                alias: Some(alias),
+            } => {
+                let query = syntax::query(&format!("SELECT * FROM {table_with_joins}"))?;
+                let bound = self.deeper(|binder| binder.query(&query, parent))?;
+                self.derived(bound, &fold(&alias.name), Some(alias), false)
+            }
+            ast::TableFactor::Table {
+                name,
+                alias,
+                sample: Some(ast::TableSampleKind::AfterTableAlias(sample)),
+                ..
+            } => self.sampled(name, alias.as_ref(), sample),
             other => Err(Error::unsupported(format!("the FROM item {other}"))),
         }
     }

@@ -113,7 +113,7 @@ impl Binder<'_> {
         keyed: bool,
     ) -> Result<Factor> {
         self.depends_on(table.oid, table.version);
-        let data = match keyed {
+        let data = match keyed || self.shows_row_keys {
             true => TableData::with_keys(table.clone()),
             false => TableData::new(table.clone()),
         };
@@ -267,8 +267,11 @@ impl Binder<'_> {
         let qualifier = self.qualifier(shown);
         let reference = TableReference::bare(qualifier.clone());
         let plan = unqualified(bound.plan, &bound.columns)?;
+
         let plan = with_effects_kept(plan, &bound.columns)?;
-        let outer_ref_columns = plan.all_out_ref_exprs();
+
+        let outer_ref_columns = super::nested::free_references(&plan);
+
         let plan = if lateral && !outer_ref_columns.is_empty() {
             LogicalPlan::Subquery(Subquery {
                 subquery: Arc::new(plan),

@@ -21,6 +21,11 @@ impl Binder<'_> {
         if let Some(operator) = is_comparison(op) {
             return self.row_or_scalar_comparison(left, operator, right, site);
         }
+        if let (ast::Expr::Tuple(left), ast::BinaryOperator::Overlaps, ast::Expr::Tuple(right)) =
+            (left, op, right)
+        {
+            return self.overlaps(left, right, site);
+        }
         let symbol = operator_symbol(op)?;
         let left = self.expr(left, site)?;
         let right = self.expr(right, site)?;
@@ -31,6 +36,29 @@ impl Binder<'_> {
             "!~~*" => self.like_typed(left, right, None, true, true),
             _ => self.operator(&symbol, left, right),
         }
+    }
+
+    /// `(start, end) OVERLAPS (start, length)`.
+    fn overlaps(
+        &mut self,
+        left: &[ast::Expr],
+        right: &[ast::Expr],
+        site: &Site<'_>,
+    ) -> Result<Typed> {
+        let mut ends = Vec::with_capacity(4);
+        for (period, side) in [(left, "left"), (right, "right")] {
+            let [start, end] = period else {
+                return Err(Error::syntax(format!(
+                    "wrong number of parameters on {side} side of OVERLAPS expression"
+                )));
+            };
+            let (start, mut end) = (self.expr(start, site)?, self.expr(end, site)?);
+            if matches!(end.ty, SqlType::Interval(_)) {
+                end = self.operator("+", start.clone(), end)?;
+            }
+            ends.extend([start, end]);
+        }
+        self.call("overlaps", ends)
     }
 
     /// `left op right`, where both sides may be row values.

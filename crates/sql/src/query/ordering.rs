@@ -99,10 +99,7 @@ impl Binder<'_> {
                 attribute: item.attribute,
             });
         }
-        if exprs.is_empty() {
-            // PostgreSQL allows an empty select list; the plan needs something to count.
-            return Err(Error::unsupported("a select list without columns"));
-        }
+
         let mut extra = Vec::new();
         let mut sorts: Vec<Sort> = Vec::new();
         // What ORDER BY and DISTINCT ON both name is one column.

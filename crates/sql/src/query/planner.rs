@@ -72,6 +72,11 @@ impl<'a> Planner<'a> {
     /// Analyses a query. `declared` are the parameter types the client gave; `None` is to be inferred.
     pub fn query(&self, query: &ast::Query, declared: &[Option<SqlType>]) -> Result<AnalyzedQuery> {
         let mut binder = Binder::new(self, declared.to_vec());
+        binder.shows_row_keys = super::system_columns::names_ctid(query)
+            || self
+                .surrounding
+                .with
+                .is_some_and(super::system_columns::names_ctid);
         let bound = binder.surrounded(|binder| binder.query(query, None))?;
         let bound = binder.settle_unknowns(bound)?;
         let columns = bound

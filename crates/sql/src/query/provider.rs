@@ -65,6 +65,15 @@ pub fn table_of(source: &Arc<dyn TableSource>) -> Option<&Arc<Table>> {
     provider.downcast_ref::<TableData>().map(|data| &data.table)
 }
 
+/// Whether a scan shows the keys of its rows.
+pub fn has_keys(source: &Arc<dyn TableSource>) -> bool {
+    source
+        .schema()
+        .fields()
+        .last()
+        .is_some_and(|field| field.name() == ROW_KEY)
+}
+
 impl TableData {
     pub fn new(table: Arc<Table>) -> Self {
         TableData {

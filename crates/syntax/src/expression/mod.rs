@@ -11,6 +11,7 @@ mod window;
 
 pub(crate) use call::call_of;
 pub use call::is_variadic;
+pub(crate) use call::function_of;
 
 pub(crate) use special::refuse_foreign;
 

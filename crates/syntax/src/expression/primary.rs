@@ -179,7 +179,7 @@ impl Parser<'_> {
     }
 
     /// After `[`.
-    fn subscript(&mut self) -> Result<Subscript> {
+    pub fn subscript(&mut self) -> Result<Subscript> {
         let bound = |p: &mut Self| match p.at(Symbol::Colon) || p.at(Symbol::RightBracket) {
             true => Ok(None),
             false => p.expression().map(Some),

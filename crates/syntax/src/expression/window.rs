@@ -128,8 +128,9 @@ impl Parser<'_> {
             Some(K::Asc) => Some(true),
             Some(K::Desc) => Some(false),
             Some(_) => Some(match self.operator()?.as_str() {
-                "<" => true,
-                ">" => false,
+                // Text is ordered by its bytes anyway.
+                "<" | "~<~" => true,
+                ">" | "~>~" => false,
                 other => {
                     return Err(Error::unsupported(format!("ORDER BY … USING {other}")));
                 }

@@ -7,6 +7,7 @@ pub(super) fn absent(to: &mut Register<'_>) {
     let null: Evaluate = |_, _| Ok(Datum::Null);
     for name in [
         "pg_get_partkeydef",
+        "pg_get_partition_constraintdef",
         "pg_get_statisticsobjdef",
         "pg_get_statisticsobjdef_columns",
         "pg_get_ruledef",
@@ -17,6 +18,12 @@ pub(super) fn absent(to: &mut Register<'_>) {
     }
 
     to.add("pg_get_ruledef", &[Oid, Bool], Text, null);
+    to.add(
+        "pg_last_xact_replay_timestamp",
+        &[],
+        types::SqlType::TimestampTz(None),
+        null,
+    );
     to.add("pg_partition_root", &[Regclass], Regclass, null);
     to.add("pg_get_replica_identity_index", &[Regclass], Regclass, null);
     for name in ["inet_server_addr", "inet_client_addr"] {

@@ -47,6 +47,15 @@ pub(super) fn definitions(to: &mut Register<'_>) {
         index_definition,
     );
     to.add("pg_get_viewdef", &[Oid], Text, view_definition);
+    for arguments in [&[Text][..], &[Text, Bool]] {
+        to.add("pg_get_viewdef", arguments, Text, |ctx, args| {
+            let (schema, name) = names::split_qualified(text_at(args, 0)?)?;
+            let view =
+                ctx.catalog
+                    .require(database(ctx), &search_path(ctx), schema.as_deref(), &name)?;
+            view_definition(ctx, &[Datum::Oid(view.oid())])
+        });
+    }
     to.add("pg_get_viewdef", &[Oid, Bool], Text, view_definition);
     to.add("pg_get_viewdef", &[Oid, Int4], Text, view_definition);
     to.add("pg_get_userbyid", &[Oid], Name, |ctx, args| {

@@ -1,0 +1,76 @@
+//! The system columns of PostgreSQL's heap that applications use.
+//!
+//! `ctid` tells rows apart that are otherwise equal, as when a migration deletes duplicates. Here it is the row's key, as a
+//! `bytea`. `xmax` is asked for in the RETURNING of an upsert, where it is zero for an inserted row (`dml/insert/xmax.rs`).
+
+use super::binder::Binder;
+use super::names::fold;
+use super::scope::{Relation, Scope, Typed};
+use sqlparser::ast;
+use std::ops::ControlFlow;
+use types::{Error, Result, SqlState};
+
+const CTID: &str = "ctid";
+
+/// Whether an expression is a column of this name, qualified or not.
+pub(crate) fn is_column(expr: &ast::Expr, wanted: &str) -> bool {
+    let name = match expr {
+        ast::Expr::Identifier(name) => Some(name),
+        ast::Expr::CompoundIdentifier(path) => path.last(),
+        _ => None,
+    };
+    name.is_some_and(|name| name.value.len() == wanted.len() && fold(name) == wanted)
+}
+
+pub(crate) fn names_ctid(syntax: &impl ast::Visit) -> bool {
+    ast::visit_expressions(syntax, |expr| match is_column(expr, CTID) {
+        true => ControlFlow::Break(()),
+        false => ControlFlow::Continue(()),
+    })
+    .is_break()
+}
+
+impl Binder<'_> {
+    /// The value of an expression that is the `ctid` of a stored table.
+    pub(super) fn ctid(&mut self, expr: &ast::Expr, scope: &Scope<'_>) -> Result<Option<Typed>> {
+        if !self.shows_row_keys || !is_column(expr, CTID) {
+            return Ok(None);
+        }
+        let qualifier = match expr {
+            ast::Expr::CompoundIdentifier(path) => path.iter().nth_back(1).map(fold),
+            _ => None,
+        };
+        let has_own =
+            |relation: &Relation| relation.columns.iter().any(|column| column.name == CTID);
+        for level in std::iter::successors(Some(scope), |level| level.parent) {
+            let named = level.relations.iter().filter(|relation| {
+                qualifier
+                    .as_ref()
+                    .is_none_or(|name| *name == relation.alias)
+            });
+            let mut found = named.filter(|relation| relation.source.is_some() || has_own(relation));
+            match (found.next(), found.next()) {
+                (None, _) => {}
+                (Some(one), None) if has_own(one) => break,
+                (Some(one), None) => {
+                    // A key tells the values of its columns.
+                    for column in &one.columns {
+                        self.permission.uses(&column.value.expr)?;
+                    }
+                    return Ok(Some(
+                        scope
+                            .qualified_column(None, &one.alias, super::ROW_KEY)?
+                            .value,
+                    ));
+                }
+                _ => {
+                    return Err(Error::new(
+                        SqlState::AMBIGUOUS_COLUMN,
+                        "column reference \"ctid\" is ambiguous",
+                    ));
+                }
+            }
+        }
+        Ok(None)
+    }
+}
