@@ -6,21 +6,22 @@
 //! own claim. Once all descriptors of a commit are in, each name has one claim left.
 
 use super::descriptor::ObjectId;
-use smallvec::{SmallVec, smallvec};
-use std::collections::BTreeMap;
+use rpds::RedBlackTreeMapSync;
+use smallvec::SmallVec;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct RelationNames {
-    /// (schema, name) → the relations that say so, the latest to do so last. Never empty.
-    claims: BTreeMap<(ObjectId, String), SmallVec<[ObjectId; 2]>>,
+    /// (schema, name) → the relations that say so, the latest to do so last. Never empty. Copies of the catalog share it.
+    claims: RedBlackTreeMapSync<(ObjectId, String), SmallVec<[ObjectId; 2]>>,
 }
 
 impl RelationNames {
     pub fn claim(&mut self, schema: ObjectId, name: &str, oid: ObjectId) {
-        let claims = self.claims.entry((schema, name.to_string()));
-        let claims = claims.or_insert_with(|| smallvec![]);
+        let key = (schema, name.to_string());
+        let mut claims = self.claims.get(&key).cloned().unwrap_or_default();
         claims.retain(|claimant| *claimant != oid);
         claims.push(oid);
+        self.claims.insert_mut(key, claims);
     }
 
     /// Takes back the claim of this object, and of no other.
@@ -29,7 +30,7 @@ impl RelationNames {
         if let Some(claims) = self.claims.get_mut(&key) {
             claims.retain(|claimant| *claimant != oid);
             if claims.is_empty() {
-                self.claims.remove(&key);
+                self.claims.remove_mut(&key);
             }
         }
     }

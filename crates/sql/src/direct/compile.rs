@@ -7,6 +7,7 @@ use super::scalar::{Input, Scalar, Truth};
 use super::steps::{Aggregate, AggregateKind, SortKey, Step, can_sum};
 use crate::arrow_bridge::sql_type_of;
 use crate::catalog::descriptor::Table;
+use crate::context::StatementContext;
 use crate::query::planner::{AnalyzedQuery, LockStrength};
 use crate::query::series::NAME as SERIES;
 use crate::query::table_of;
@@ -15,6 +16,7 @@ use datafusion::logical_expr::{Distinct, Expr, ExprSchemable, LogicalPlan, Table
 use std::sync::Arc;
 use txn::kv::LockMode;
 use types::Datum;
+use types::{Result, Row};
 
 /// The largest constant LIMIT for which a table is read in key order.
 const MAX_LIMIT: i64 = 1000;
@@ -53,8 +55,37 @@ pub fn compile_repeated(plan: &LogicalPlan) -> Option<DirectQuery> {
     builder.finish(None)
 }
 
+/// What a plan does to the rows of one of its inputs, which the caller has.
+pub struct StepsOver(Vec<Step>);
+
+impl StepsOver {
+    pub fn new(plan: &LogicalPlan, input: &LogicalPlan) -> Option<StepsOver> {
+        let mut builder = Builder {
+            given: Some(input),
+            repeated: true,
+            ..Builder::default()
+        };
+        builder.plan(plan)?;
+        (!builder.steps.iter().any(Step::waits)).then_some(StepsOver(builder.steps))
+    }
+
+    pub fn run(
+        &self,
+        mut rows: Vec<Row>,
+        params: &[Datum],
+        ctx: &StatementContext,
+    ) -> Result<Vec<Row>> {
+        for step in &self.0 {
+            step.apply(&mut rows, params, ctx)?;
+        }
+        Ok(rows)
+    }
+}
+
 #[derive(Default)]
 struct Builder<'p> {
+    /// See [`StepsOver`].
+    given: Option<&'p LogicalPlan>,
     /// How many the statement has, where that is known.
     parameters: Option<usize>,
     join: Option<Parts<'p>>,
@@ -69,7 +100,10 @@ impl<'p> Builder<'p> {
         if let Some(hidden) = crate::query::barrier::behind(plan) {
             return self.plan(hidden);
         }
-        if is_join(plan) {
+        if self.given.is_some_and(|given| std::ptr::eq(given, plan)) {
+            return Some(());
+        }
+        if self.given.is_none() && is_join(plan) {
             self.join = Some(Parts::of(plan, self.parameters?)?);
             return Some(());
         }

@@ -32,7 +32,7 @@ mod steps;
 mod property_tests;
 
 pub use access::{AccessPath, Locator};
-pub use compile::{compile_query, compile_repeated};
+pub use compile::{StepsOver, compile_query, compile_repeated};
 pub use query::{DirectQuery, RowLock};
 pub use scalar::{Input, Scalar};
 pub use scalar_eval::convert;

@@ -186,6 +186,12 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ("pg_catalog", "pg_tables", server::pg_tables),
     ("pg_catalog", "pg_indexes", server::pg_indexes),
     ("pg_catalog", "pg_views", server::pg_views),
+    (
+        "pg_catalog",
+        "pg_stat_user_indexes",
+        server::pg_stat_indexes,
+    ),
+    ("pg_catalog", "pg_stat_all_indexes", server::pg_stat_indexes),
     ("pg_catalog", "pg_matviews", relations::pg_matviews),
     ("pg_catalog", "pg_sequences", server::pg_sequences),
     (

@@ -307,6 +307,23 @@ pub fn pg_stat_all_tables(ctx: &StatementContext) -> Result<Vec<Row>> {
     table_statistics(ctx, "pg_stat_all_tables")
 }
 
+/// Indexes by name, for `pg_stat_user_indexes` and `pg_stat_all_indexes`; their use is not counted.
+pub fn pg_stat_indexes(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_stat_all_indexes")?;
+    for table in ctx.catalog.tables(database(ctx)) {
+        for index in indexes(table) {
+            out.push(&[
+                ("relid", oid(table.oid)),
+                ("indexrelid", oid(index.oid)),
+                ("schemaname", text(&schema_name(&ctx.catalog, table.schema))),
+                ("relname", text(&table.name)),
+                ("indexrelname", text(index.name)),
+            ])?;
+        }
+    }
+    Ok(out.rows)
+}
+
 pub fn pg_timezone_names(_: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_timezone_names")?;
     for zone in chrono_tz::TZ_VARIANTS {

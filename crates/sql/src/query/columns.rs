@@ -53,6 +53,8 @@ pub struct ColumnCache {
     /// The same as in the state, readable without the lock.
     bytes: AtomicUsize,
     state: Mutex<State>,
+    /// System catalogs have a small place of their own.
+    pub(super) catalogs: super::catalog_cache::CatalogCache,
 }
 
 #[derive(Debug, Default)]
@@ -160,6 +162,7 @@ impl ColumnCache {
             limit_bytes,
             shared_bytes,
             lent_bytes: AtomicUsize::new(0),
+            catalogs: Default::default(),
             bytes: AtomicUsize::new(0),
             state: Mutex::default(),
         }

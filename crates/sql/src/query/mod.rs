@@ -45,6 +45,8 @@ pub(crate) mod calls;
 pub(crate) mod case_branches;
 mod case_sums;
 pub mod casts;
+mod catalog_cache;
+mod catalog_lookup;
 pub mod coerce;
 pub mod columns;
 pub mod common_rows;

@@ -6,6 +6,7 @@
 //! milliseconds. Slow next to a join, so [`super::nested`] makes one only where DataFusion knows no join.
 
 use super::binder::placeholder;
+use super::catalog_lookup::CatalogLookup;
 use super::errors::external;
 use super::functions::broken;
 use super::in_order;
@@ -21,6 +22,7 @@ use datafusion::arrow::array::{
 use datafusion::arrow::buffer::OffsetBuffer;
 use datafusion::arrow::compute::{concat, take};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
+use datafusion::arrow::record_batch::RecordBatchOptions;
 use datafusion::common::config::{ConfigEntry, ConfigExtension, ConfigOptions, ExtensionOptions};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column, DataFusionError, Result as DfResult};
@@ -309,7 +311,7 @@ impl AsyncScalarUDFImpl for NestedQuery {
             .into_iter()
             .map(|value| value.into_array(rows))
             .collect::<DfResult<Vec<_>>>()?;
-        let mut directly = Directly::new(self, &args.arg_fields);
+        let mut directly = Directly::new(self, &args.arg_fields, &state, context).await?;
         let mut known: FxHashMap<Vec<ScalarValue>, u64> = FxHashMap::default();
         let mut results: Vec<ArrayRef> = Vec::new();
         let mut indices = Vec::with_capacity(rows);
@@ -356,33 +358,51 @@ impl AsyncScalarUDFImpl for NestedQuery {
 
 /// A nested query that the direct executor runs, with the values of its slots as parameters.
 struct Directly {
-    query: DirectQuery,
+    query: Repeated,
     parameters: Vec<SqlType>,
     columns: Vec<SqlType>,
     schema: SchemaRef,
 }
 
+enum Repeated {
+    Table(Box<DirectQuery>),
+    Catalog(CatalogLookup),
+}
+
 impl Directly {
-    fn new(nested: &NestedQuery, arguments: &[FieldRef]) -> Option<Directly> {
+    async fn new(
+        nested: &NestedQuery,
+        arguments: &[FieldRef],
+        state: &SessionState,
+        context: &StatementContext,
+    ) -> DfResult<Option<Directly>> {
         let parameters: Vec<SqlType> = arguments.iter().map(|field| sql_type_of(field)).collect();
         let places = parameters.iter().enumerate();
         let places: Vec<Expr> = places
             .map(|(index, ty)| placeholder(index + 1, ty.clone()).expr)
             .collect();
-        let plan = fill(nested.plan.as_ref().clone(), &nested.slots, &places).ok()?;
-        let query = compile_repeated(&plan)?;
+        let Ok(plan) = fill(nested.plan.as_ref().clone(), &nested.slots, &places) else {
+            return Ok(None);
+        };
+        let query = match compile_repeated(&plan) {
+            Some(query) => Repeated::Table(Box::new(query)),
+            None => match CatalogLookup::new(&plan, state, context).await? {
+                Some(lookup) => Repeated::Catalog(lookup),
+                None => return Ok(None),
+            },
+        };
         let fields = plan.schema().fields();
         let columns: Vec<SqlType> = fields.iter().map(|field| sql_type_of(field)).collect();
         let fields = fields.iter().zip(&columns);
         let fields: Vec<Field> = fields
             .map(|(own, ty)| field(own.name(), ty, true))
             .collect();
-        (!fields.is_empty()).then(|| Directly {
+        Ok(Some(Directly {
             query,
             parameters,
             columns,
             schema: Arc::new(Schema::new(fields)),
-        })
+        }))
     }
 
     /// The rows for one combination of arguments; `None` if they are too many for this road.
@@ -396,8 +416,11 @@ impl Directly {
         let parameters = parameters
             .collect::<Result<Vec<_>, _>>()
             .map_err(external)?;
-        let rows = self.query.execute(&context.view, context, &parameters);
-        let Some(rows) = rows.await.map_err(external)? else {
+        let rows = match &self.query {
+            Repeated::Table(query) => query.execute(&context.view, context, &parameters).await,
+            Repeated::Catalog(lookup) => lookup.rows(&parameters, context),
+        };
+        let Some(rows) = rows.map_err(external)? else {
             return Ok(None);
         };
         let mut arrays = Vec::with_capacity(self.columns.len());
@@ -405,7 +428,8 @@ impl Directly {
             let column = rows.iter().map(|row| &row[place]);
             arrays.push(array_from_datums(column, ty).map_err(external)?);
         }
-        let batch = RecordBatch::try_new(self.schema.clone(), arrays)?;
+        let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
+        let batch = RecordBatch::try_new_with_options(self.schema.clone(), arrays, &options)?;
         let rows = MemoryStream::try_new(vec![batch], self.schema.clone(), None)?;
         Ok(Some(Box::pin(rows)))
     }
