@@ -10,7 +10,8 @@ use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
     Assignment, AssignmentTarget, ConflictTarget, Delete, DoUpdate, Expr, FromTable, Ident, Insert,
     ObjectName, OnConflict, OnConflictAction, OnInsert, SelectItem, Statement, Subscript,
-    TableAliasWithoutColumns, TableFactor, TableObject, Update, UpdateTableFromKind,
+    TableAliasWithoutColumns, TableFactor, TableObject, TableWithJoins, Update,
+    UpdateTableFromKind,
 };
 use types::{Error, Result};
 
@@ -62,17 +63,7 @@ impl Parser<'_> {
             values = false;
         }
         if values {
-            if self.eat(K::Overriding) {
-                let mark = match self.eat(K::User) {
-                    true => OVERRIDING_USER,
-                    false => {
-                        self.expect(K::System)?;
-                        OVERRIDING_SYSTEM
-                    }
-                };
-                self.expect(K::Value)?;
-                columns.push(vec![Ident::with_quote('"', mark)].into());
-            }
+            columns.extend(self.overriding()?);
             if !self.at_query_or_paren() {
                 return Err(self.unexpected());
             }
@@ -118,6 +109,30 @@ impl Parser<'_> {
         }))
     }
 
+    /// The column that stands for OVERRIDING … VALUE, if that comes next.
+    pub fn overriding(&mut self) -> Result<Option<ObjectName>> {
+        if !self.eat(K::Overriding) {
+            return Ok(None);
+        }
+        let mark = match self.eat(K::User) {
+            true => OVERRIDING_USER,
+            false => self.expect(K::System).map(|_| OVERRIDING_SYSTEM)?,
+        };
+        self.expect(K::Value)?;
+        Ok(Some(vec![Ident::with_quote('"', mark)].into()))
+    }
+
+    /// After the SET of an UPDATE.
+    pub fn assignments_of(&mut self, table: &TableWithJoins) -> Result<Vec<Assignment>> {
+        match &table.relation {
+            TableFactor::Table {
+                alias: Some(alias), ..
+            } => self.assignments(&vec![alias.name.clone()].into(), false),
+            TableFactor::Table { name, .. } => self.assignments(name, false),
+            _ => Err(Error::internal("a target that is no table")),
+        }
+    }
+
     /// Whether the parentheses after a table's name hold a query and not its columns.
     fn begins_query_in_parens(&self) -> bool {
         match self.peek_at(1).kind {
@@ -129,7 +144,7 @@ impl Parser<'_> {
     }
 
     /// A column, or a field of one.
-    fn changed_column(&mut self) -> Result<ObjectName> {
+    pub fn changed_column(&mut self) -> Result<ObjectName> {
         let name = self.qualified_name()?;
         match self.at(Symbol::LeftBracket) {
             true => Err(Error::unsupported(
@@ -203,14 +218,7 @@ impl Parser<'_> {
         self.expect(K::Update)?;
         let table = self.changed_table()?;
         self.expect(K::Set)?;
-        let own = match &table.relation {
-            TableFactor::Table {
-                alias: Some(alias), ..
-            } => vec![alias.name.clone()].into(),
-            TableFactor::Table { name, .. } => name.clone(),
-            _ => return Err(Error::internal("a target that is no table")),
-        };
-        let assignments = self.assignments(&own, false)?;
+        let assignments = self.assignments_of(&table)?;
         let from = match self.eat(K::From) {
             true => Some(UpdateTableFromKind::AfterSet(self.tables()?)),
             false => None,

@@ -136,6 +136,31 @@ pub(crate) fn tokens(text: &str) -> Result<(Vec<Token>, Option<Error>)> {
     }
 }
 
+/// A text that was written for `standard_conforming_strings = off`, as it is written otherwise: its plain strings with
+/// backslashes become `E'…'`.
+pub fn with_escape_strings(text: &str) -> Result<String> {
+    let mut lexer = Lexer {
+        text,
+        bytes: text.as_bytes(),
+        at: 0,
+    };
+    let (mut out, mut copied) = (String::with_capacity(text.len()), 0);
+    loop {
+        lexer.skip_blank()?;
+        let start = lexer.at;
+        let prefix = usize::from(lexer.peek(0).eq_ignore_ascii_case(&b'n'));
+        if lexer.peek(prefix) == b'\'' {
+            lexer.string(prefix, TokenKind::EscapeString)?;
+            if text[start..lexer.at].contains('\\') {
+                out.extend([&text[copied..start], " E"]);
+                copied = start + prefix;
+            }
+        } else if lexer.next_token()?.kind == TokenKind::End {
+            return Ok(out + &text[copied..]);
+        }
+    }
+}
+
 /// Where in a text a byte stands: in characters, from 1.
 pub fn position(text: &str, byte: usize) -> u32 {
     text[..byte].chars().count() as u32 + 1

@@ -29,6 +29,7 @@ mod expression;
 mod keywords;
 pub mod lexer;
 mod literals;
+mod merge;
 mod names;
 mod parser;
 pub mod procedural;

@@ -177,12 +177,14 @@ impl Statement {
             Statement::Change(change) => match change.as_ref() {
                 ast::Statement::Insert(_) => "INSERT",
                 ast::Statement::Update(_) => "UPDATE",
+                ast::Statement::Merge(_) => "MERGE",
                 _ => "DELETE",
             },
             Statement::ChangeWith(query) => match query.body.as_ref() {
                 SetExpr::Insert(_) => "INSERT",
                 SetExpr::Update(_) => "UPDATE",
                 SetExpr::Delete(_) => "DELETE",
+                SetExpr::Merge(_) => "MERGE",
                 _ => "SELECT",
             },
             Statement::Define(_) | Statement::DefineExtra(_) | Statement::CreateTableAs { .. } => {
@@ -283,6 +285,7 @@ impl Parser<'_> {
             K::Insert => Some(self.insert()?),
             K::Update => Some(self.update()?),
             K::Delete => Some(self.delete()?),
+            K::Merge => Some(self.merge()?),
             _ => None,
         };
         if let Some(change) = change {
@@ -312,7 +315,6 @@ impl Parser<'_> {
 const FOREIGN: &[&[K]] = &[
     &[K::Import, K::Foreign, K::Schema],
     &[K::Load],
-    &[K::Merge],
     &[K::Security, K::Label],
 ];
 

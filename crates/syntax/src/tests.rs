@@ -115,7 +115,6 @@ fn what_is_not_here_yet_is_no_syntax_error() {
             "ALTER TABLE … ATTACH PARTITION",
         ),
         ("select xmlelement(name a)", "XMLELEMENT"),
-        ("merge into t using u on a = b", "MERGE"),
     ] {
         let error = Statement::parse(sql).unwrap_err();
         assert_eq!(error.state, SqlState::FEATURE_NOT_SUPPORTED, "{sql}");

@@ -7,6 +7,7 @@ mod numbers;
 mod prepared;
 pub mod random;
 mod stories;
+mod temporary;
 
 use sql::instance::{Instance, InstanceOptions, StartupParams};
 use sql::response::Response;

@@ -398,6 +398,15 @@ impl View {
         })
     }
 
+    /// `LOCAL` or `CASCADED`.
+    pub fn check_option(&self) -> Option<String> {
+        let (_, value) = self
+            .options
+            .iter()
+            .find(|(name, _)| name == "check_option")?;
+        Some(value.to_uppercase())
+    }
+
     /// The query sees a relation's columns below this position.
     pub fn known_columns_of(&self, relation: ObjectId) -> usize {
         let known = self.known_columns.iter().find(|(oid, _)| *oid == relation);

@@ -217,7 +217,7 @@ impl Catalog {
         let mut found: Vec<Arc<Routine>> = Vec::new();
         for schema in path
             .chain(schema)
-            .filter_map(|it| self.schema_by_name(database, it))
+            .filter_map(|it| self.qualifying_schema(database, search_path, it))
         {
             for routine in named.clone().filter(|it| it.schema == schema.oid) {
                 if found

@@ -61,6 +61,7 @@ impl Catalog {
     pub fn is_empty_schema(&self, database: ObjectId, oid: ObjectId) -> bool {
         self.relation_names(oid).next().is_none()
             && self.named_types(database).all(|named| named.schema != oid)
+            && self.routines(database).all(|routine| routine.schema != oid)
     }
 
     pub fn is_temporary_schema(&self, oid: ObjectId) -> bool {

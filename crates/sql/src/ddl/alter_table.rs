@@ -160,6 +160,15 @@ async fn alter_other(
                 let new = new_name(table_name)?;
                 index::rename_index(d, table.oid, *oid, &new).await?;
             }
+            (
+                Relation::View(_),
+                AlterTableOperation::AlterColumn {
+                    op:
+                        ast::AlterColumnOperation::SetDefault { .. }
+                        | ast::AlterColumnOperation::DropDefault,
+                    ..
+                },
+            ) => return Err(Error::unsupported("a default for a column of a view")),
             // An index goes with its table.
             (Relation::Index(..), AlterTableOperation::OwnerTo { .. }) => {}
             _ => return Err(wrong_kind(name, "a table")),

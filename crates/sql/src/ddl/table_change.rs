@@ -103,7 +103,7 @@ pub(super) async fn set_options(
         Relation::View(view) => {
             let mut changed = (*d.lock_view(view.oid).await?).clone();
             merge(&mut changed.options);
-            super::view::check_options(&changed)?;
+            super::view::check_options(d, &changed)?;
             d.put(Descriptor::View(changed))?;
         }
         _ => return Ok(false),

@@ -11,7 +11,7 @@ use crate::catalog::descriptor::*;
 use crate::catalog::store::{self, NameKind};
 use sqlparser::ast::{
     self, Ident, ObjectName, ObjectNamePart, Query, SelectItem, SelectItemQualifiedWildcardKind,
-    SetExpr, TableAlias, VisitMut, VisitorMut,
+    TableAlias, VisitMut, VisitorMut,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -132,17 +132,32 @@ pub(super) async fn create_view(
         true => super::materialized::create(d, create, view).await?,
         false => {
             view.options = super::create_table::table_options(&create.options)?;
-            check_options(&view)?;
+            check_options(d, &view)?;
             d.put(Descriptor::View(view))?;
         }
     }
     Ok("CREATE VIEW")
 }
 
-pub(super) fn check_options(view: &View) -> Result<()> {
+pub(super) fn check_options(d: &DdlContext<'_>, view: &View) -> Result<()> {
     for (name, value) in &view.options {
         let message = match name.as_str() {
-            "check_option" => return Err(Error::unsupported("WITH CHECK OPTION")),
+            "check_option"
+                if !matches!(view.check_option().as_deref(), Some("LOCAL" | "CASCADED")) =>
+            {
+                format!("invalid value for enum option \"{name}\": {value}")
+            }
+            "check_option"
+                if crate::dml::updatable::updatable_columns(d.catalog, view).contains(&true) =>
+            {
+                continue;
+            }
+            "check_option" => {
+                return Err(Error::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "WITH CHECK OPTION is supported only on automatically updatable views",
+                ));
+            }
             "security_invoker" | "security_barrier" => {
                 match crate::session::settings_units::boolean(&value.to_lowercase()) {
                     Some(_) => continue,
@@ -196,7 +211,7 @@ impl VisitorMut for Binder<'_, '_> {
                 self.hidden.insert(ident(&table.alias.name));
             }
         }
-        if let SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) = &*query.body {
+        if syntax::changes_rows(query) {
             return ControlFlow::Break(Error::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
                 "views must not contain data-modifying statements in WITH",

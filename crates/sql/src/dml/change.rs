@@ -147,7 +147,9 @@ pub fn plan_delete(
     plan(planner, statement, "DELETE", declared)
 }
 
-fn target_relation(table: &ast::TableWithJoins) -> Result<(&ast::ObjectName, Option<&ast::Ident>)> {
+pub(super) fn target_relation(
+    table: &ast::TableWithJoins,
+) -> Result<(&ast::ObjectName, Option<&ast::Ident>)> {
     match &table.relation {
         ast::TableFactor::Table { name, alias, .. } if table.joins.is_empty() => {
             Ok((name, alias.as_ref().map(|alias| &alias.name)))
@@ -191,6 +193,24 @@ pub fn each_assignment(
         }
     }
     Ok(())
+}
+
+/// Has each value of an assignment but DEFAULT rewritten.
+pub(super) fn each_value(
+    assignment: &mut ast::Assignment,
+    rewrite: impl FnMut(&mut ast::Expr) -> Result<()>,
+) -> Result<()> {
+    if let ast::AssignmentTarget::Tuple(names) = &assignment.target {
+        assignment.value = ast::Expr::Tuple(sources(&assignment.value, names.len())?);
+    }
+    let values = match (&assignment.target, &mut assignment.value) {
+        (ast::AssignmentTarget::Tuple(_), ast::Expr::Tuple(values)) => &mut values[..],
+        (_, one) => std::slice::from_mut(one),
+    };
+    values
+        .iter_mut()
+        .filter(|value| !is_default(value))
+        .try_for_each(rewrite)
 }
 
 /// The expressions behind `(a, b) = …`: of a row, or one for each column of a subquery.
@@ -335,7 +355,8 @@ pub(super) fn plan_one(
         Ok(())
     })?;
     let mut condition = None;
-    let mut needs_query = joined || target.is_view
+    let mut needs_query = joined
+        || target.is_view
         || !left.is_empty()
         || statement
             .selection

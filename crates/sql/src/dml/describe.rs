@@ -43,11 +43,13 @@ impl DmlPlan {
         let is_plain = match &self.work {
             Work::Insert(insert) => insert.is_plain(),
             Work::Change(change) => matches!(change.find, Find::Direct { .. }),
+            Work::Merge(_) => false,
         };
         is_plain
             && self.tables.iter().all(|(oid, _)| *oid == table.oid)
             && self.set.tables().count() == 1
             && table.foreign_keys.is_empty()
+            && self.view_checks.is_none()
             && self
                 .guard
                 .as_ref()
@@ -80,7 +82,7 @@ impl DmlPlan {
                 Find::Current(cursor) => Some((cursor, &self.target.table)),
                 _ => None,
             },
-            Work::Insert(_) => None,
+            Work::Merge(_) | Work::Insert(_) => None,
         }
     }
 
@@ -94,6 +96,12 @@ impl DmlPlan {
             Work::Change(change) if self.command == "UPDATE" => {
                 vec![(Event::Update, change.updated())]
             }
+            Work::Merge(merge) => merge
+                .actions
+                .iter()
+                .flatten()
+                .flat_map(DmlPlan::events)
+                .collect(),
             Work::Change(_) => vec![(Event::Delete, Vec::new())],
         }
     }
@@ -103,6 +111,7 @@ impl DmlPlan {
         match &self.work {
             Work::Insert(insert) => matches!(insert.source, Source::Values(_)),
             Work::Change(change) => matches!(change.find, Find::Direct { .. }),
+            Work::Merge(_) => false,
         }
     }
 
@@ -111,9 +120,11 @@ impl DmlPlan {
         let verb = match self.command {
             "INSERT" => "Insert",
             "UPDATE" => "Update",
+            "MERGE" => "Merge",
             _ => "Delete",
         };
         let source = match &self.work {
+            Work::Merge(_) => "Query".to_string(),
             Work::Insert(insert) => match &insert.source {
                 Source::Values(rows) if rows.len() == 1 => "Result".to_string(),
                 Source::Values(_) => "Values Scan".to_string(),

@@ -21,6 +21,7 @@ mod fields;
 mod identity;
 mod insert;
 mod locked_parts;
+mod merge;
 mod part_rows;
 pub(crate) mod permission;
 pub mod prepared;
@@ -30,6 +31,7 @@ mod row_query;
 mod row_values;
 mod successor;
 pub mod triggers;
+pub(crate) mod updatable;
 mod violations;
 pub mod with;
 pub mod writer;
@@ -73,6 +75,8 @@ pub struct DmlResult {
     pub rows: Many<Row>,
     /// Written rows, and what they were joined to, whose RETURNING takes queries: it is made last.
     unreturned: Many<(Row, Row)>,
+    /// Written rows that WITH CHECK OPTION has yet to see.
+    unchecked: Vec<Row>,
     /// Of all these rows.
     pub memory: Option<KeptRows>,
     /// Of assignments whose query runs once for all rows.
@@ -145,6 +149,7 @@ pub async fn run_deferred_checks(
 enum Work {
     Insert(insert::Insert),
     Change(change::Change),
+    Merge(Box<merge::Merge>),
 }
 
 /// An analysed INSERT, UPDATE or DELETE.
@@ -161,6 +166,8 @@ pub struct DmlPlan {
     work: Work,
     returned: Option<Returning>,
     guard: Option<permission::Guard>,
+    /// WITH CHECK OPTION of the views that it goes through.
+    view_checks: Option<permission::RowChecks>,
 }
 
 /// Analyses an INSERT, UPDATE or DELETE. `declared` are the parameter types that the client gave.
@@ -178,9 +185,13 @@ fn plan_part(
     statement: &ast::Statement,
     declared: &mut Vec<Option<SqlType>>,
 ) -> Result<DmlPlan> {
+    if let Some(plan) = updatable::plan(planner, statement, declared)? {
+        return Ok(plan);
+    }
     match statement {
         ast::Statement::Insert(insert) => insert::plan(planner, insert, declared),
         ast::Statement::Update(update) => change::plan_update(planner, update, declared),
+        ast::Statement::Merge(merge) => merge::plan(planner, merge, declared),
         ast::Statement::Delete(delete) => change::plan_delete(planner, delete, declared),
         other => Err(Error::internal(format!("not a change of rows: {other}"))),
     }
@@ -237,8 +248,18 @@ impl DmlPlan {
         }
         let mut result = match &self.work {
             Work::Insert(insert) => insert.run(self, &mut writer, runtime, params).await?,
+            Work::Merge(merge) => Box::pin(merge.run(&mut writer, runtime, params)).await?,
             Work::Change(change) => change.run(self, &mut writer, runtime, params).await?,
         };
+        if let Some(checks) = &self.view_checks {
+            for row in std::mem::take(&mut result.unchecked) {
+                ctx.pace().await?;
+                let _loan = ctx.lend(writer.txn);
+                if let Some(Some(view)) = Box::pin(checks.unmet(&row, ctx, runtime)).await? {
+                    return Err(violations::check_option(&self.target, view, &row, ctx));
+                }
+            }
+        }
         // Actions of foreign keys are subject to no policies.
         writer.guard = None;
         writer.finish().await?;
@@ -271,6 +292,14 @@ impl DmlPlan {
     ) -> Result<()> {
         let ctx = writer.ctx;
         result.affected += 1;
+        if self.view_checks.is_some() {
+            let row = row.to_vec();
+            result
+                .memory
+                .get_or_insert_with(|| ctx.large_values.kept_rows())
+                .add(std::slice::from_ref(&row))?;
+            result.unchecked.push(row);
+        }
         if let Some(returned) = &self.returned {
             let memory = result
                 .memory
@@ -314,6 +343,7 @@ impl DmlPlan {
             work,
             returned,
             guard: None,
+            view_checks: None,
         }
     }
 
@@ -471,10 +501,12 @@ fn target_table(planner: &Planner<'_>, name: &ast::ObjectName, event: Event) -> 
         _ => return Err(Error::syntax(format!("improper relation name: {name}"))),
     };
     let path = &planner.settings.search_path;
-    match planner
-        .rights()
-        .relation(planner.database, path, schema, relation)?
-    {
+    let rights = match planner.surrounding.through_view {
+        // Its name was looked up when the view was defined.
+        Some(_) => crate::access::Authority::SYSTEM.rights(planner.catalog),
+        None => planner.rights(),
+    };
+    match rights.relation(planner.database, path, schema, relation)? {
         Relation::Table(table) if table.materialized.is_some() => Err(Error::new(
             SqlState::WRONG_OBJECT_TYPE,
             format!("cannot change materialized view \"{relation}\""),

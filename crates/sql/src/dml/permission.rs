@@ -63,7 +63,7 @@ pub(super) fn of_change(
     statement: &Statement<'_>,
     declared: &[Option<SqlType>],
 ) -> Result<Option<Guard>> {
-    let rights = planner.rights();
+    let rights = planner.target_rights();
     if rights.is_superuser {
         return Ok(None);
     }
@@ -107,7 +107,7 @@ pub(super) fn of_insert(
     arbiters: &[usize],
     declared: &[Option<SqlType>],
 ) -> Result<Option<Guard>> {
-    let rights = planner.rights();
+    let rights = planner.target_rights();
     if rights.is_superuser {
         return Ok(None);
     }
@@ -154,7 +154,7 @@ fn assigned_values(
     table: &Table,
     assignments: &[ast::Assignment],
 ) -> Result<Vec<ast::SelectItem>> {
-    let (rights, mut values) = (planner.rights(), Vec::new());
+    let (rights, mut values) = (planner.target_rights(), Vec::new());
     each_assignment(assignments, table, |position, value| {
         values.extend(value.cloned().map(ast::SelectItem::UnnamedExpr));
         rights.require_columns(table.object(), Privileges::UPDATE, &[position])
@@ -171,7 +171,7 @@ fn reads_target(
     items: &[ast::SelectItem],
     declared: &[Option<SqlType>],
 ) -> Result<bool> {
-    let rights = planner.rights();
+    let rights = planner.target_rights();
     if rights.on(table.object()).has_any(Privileges::SELECT) && !rights.is_restricted(table) {
         return Ok(false);
     }
@@ -219,24 +219,47 @@ impl Guard {
 
     /// What the policies' subqueries read.
     pub(super) fn tables(&self) -> impl Iterator<Item = (ObjectId, u64)> {
-        let checks = [&self.stored, &self.inserted, &self.updated]
+        [&self.stored, &self.inserted, &self.updated]
             .into_iter()
-            .flat_map(|checks| &checks.0);
-        checks
+            .flat_map(RowChecks::tables)
+    }
+}
+
+impl RowChecks {
+    pub(super) fn tables(&self) -> impl Iterator<Item = (ObjectId, u64)> {
+        self.0
+            .iter()
             .flat_map(|(_, check)| match check {
                 RowCheck::Scalar(_) => &[][..],
                 RowCheck::Query(row) => &row.query.tables[..],
             })
             .copied()
     }
-}
 
-impl RowChecks {
     fn plan(
         planner: &Planner<'_>,
         table: &Table,
         commands: &[Command],
         rows: Rows,
+    ) -> Result<RowChecks> {
+        let conditions = planner.target_rights().conditions(table, commands, rows)?;
+        RowChecks::of(
+            planner,
+            table,
+            &table.name,
+            conditions
+                .into_iter()
+                .map(|it| (it.policy, it.expr))
+                .collect(),
+        )
+    }
+
+    /// Named conditions from the catalog, which call the table `alias`.
+    pub(super) fn of(
+        planner: &Planner<'_>,
+        table: &Table,
+        alias: &str,
+        conditions: Vec<(Option<String>, ast::Expr)>,
     ) -> Result<RowChecks> {
         let planner = Planner {
             surrounding: Surrounding {
@@ -246,29 +269,29 @@ impl RowChecks {
             },
             ..*planner
         };
-        let schema = Planner::table_schema(table, &table.name)?;
+        let schema = Planner::table_schema(table, alias)?;
         let places: Vec<usize> = table.live_columns().map(|(position, _)| position).collect();
         let input = Input {
             schema: &schema,
             places: Some(&places),
         };
         let mut checks = Vec::new();
-        for condition in planner.rights().conditions(table, commands, rows)? {
+        for (name, condition) in conditions {
             let boolean = Some((&SqlType::Bool, CastContext::Implicit));
-            let bound = planner.scalar(&condition.expr, &schema, boolean, &mut Vec::new())?;
+            let bound = planner.scalar(&condition, &schema, boolean, &mut Vec::new())?;
             let check = match Scalar::compile(&bound, &input) {
                 Some(scalar) => RowCheck::Scalar(scalar),
                 None => {
-                    let items = vec![ast::SelectItem::UnnamedExpr(condition.expr)];
+                    let items = vec![ast::SelectItem::UnnamedExpr(condition)];
                     RowCheck::Query(Box::new(RowQuery::plan(
                         &planner,
                         items,
-                        &[(&table.name, table)],
+                        &[(alias, table)],
                         &mut Vec::new(),
                     )?))
                 }
             };
-            checks.push((condition.policy, check));
+            checks.push((name, check));
         }
         Ok(RowChecks(checks))
     }

@@ -223,3 +223,22 @@ pub fn still_referenced(
         .table(child.name.clone())
         .constraint(key.name.clone())
 }
+
+/// 44000 for a row that a view would not show.
+pub fn check_option(
+    prepared: &Prepared,
+    view: &str,
+    row: &[Datum],
+    ctx: &StatementContext,
+) -> Error {
+    let error = Error::new(
+        SqlState(*b"44000"),
+        format!("new row violates check option for view \"{view}\""),
+    );
+    discreet(
+        error.detail(failing_row(prepared, row, ctx)),
+        prepared,
+        &prepared.live,
+        ctx,
+    )
+}

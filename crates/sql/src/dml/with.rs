@@ -54,6 +54,7 @@ pub fn plan_locking(
             query.body = Box::new(match change {
                 ast::Statement::Insert(_) => ast::SetExpr::Insert(change),
                 ast::Statement::Update(_) => ast::SetExpr::Update(change),
+                ast::Statement::Merge(_) => ast::SetExpr::Merge(change),
                 _ => ast::SetExpr::Delete(change),
             });
             Cow::Owned(query)
@@ -193,8 +194,9 @@ fn plan_body(
     match query.body.as_ref() {
         ast::SetExpr::Insert(change)
         | ast::SetExpr::Update(change)
+        | ast::SetExpr::Merge(change)
         | ast::SetExpr::Delete(change) => plan_part(planner, change, declared),
-        _ => Err(Error::unsupported("MERGE")),
+        _ => Err(Error::internal("a query was taken for a change")),
     }
 }
 

@@ -11,6 +11,7 @@ use super::value::{int4, optional_text, text};
 use super::with_types;
 use crate::catalog::descriptor::*;
 use crate::context::StatementContext;
+use crate::dml::updatable::updatable_columns;
 use std::sync::Arc;
 use types::{Datum, Result, Row, SqlType};
 
@@ -50,7 +51,7 @@ pub fn schemata(ctx: &StatementContext) -> Result<Vec<Row>> {
 
 pub fn tables(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "tables")?;
-    let mut add = |schema: &str, name: &str, view: bool| {
+    let mut add = |schema: &str, name: &str, view: bool, insertable: bool| {
         out.push(&[
             ("table_catalog", catalog_name(ctx)),
             ("table_schema", text(schema)),
@@ -65,19 +66,34 @@ pub fn tables(ctx: &StatementContext) -> Result<Vec<Row>> {
                     "BASE TABLE"
                 }),
             ),
-            ("is_insertable_into", yes_no(!view)),
+            ("is_insertable_into", yes_no(insertable)),
             ("is_typed", yes_no(false)),
         ])
     };
 
     for table in shown_tables(ctx) {
-        add(&schema_name(&ctx.catalog, table.schema), &table.name, false)?;
+        add(
+            &schema_name(&ctx.catalog, table.schema),
+            &table.name,
+            false,
+            true,
+        )?;
     }
     for view in shown_views(ctx) {
-        add(&schema_name(&ctx.catalog, view.schema), &view.name, true)?;
+        add(
+            &schema_name(&ctx.catalog, view.schema),
+            &view.name,
+            true,
+            updatable_columns(&ctx.catalog, view).contains(&true),
+        )?;
     }
     for definition in definitions() {
-        add(definition.schema, definition.name, definition.kind == 'v')?;
+        add(
+            definition.schema,
+            definition.name,
+            definition.kind == 'v',
+            false,
+        )?;
     }
     Ok(out.rows)
 }
@@ -495,6 +511,7 @@ pub fn check_constraints(ctx: &StatementContext) -> Result<Vec<Row>> {
 pub fn views(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "views")?;
     for view in shown_views(ctx) {
+        let is_updatable = updatable_columns(&ctx.catalog, view).contains(&true);
         out.push(&[
             ("table_catalog", catalog_name(ctx)),
             (
@@ -509,9 +526,12 @@ pub fn views(ctx: &StatementContext) -> Result<Vec<Row>> {
                     &format!(" {};", syntax::readable(&view.query)),
                 )),
             ),
-            ("check_option", text("NONE")),
-            ("is_updatable", yes_no(false)),
-            ("is_insertable_into", yes_no(false)),
+            (
+                "check_option",
+                text(view.check_option().as_deref().unwrap_or("NONE")),
+            ),
+            ("is_updatable", yes_no(is_updatable)),
+            ("is_insertable_into", yes_no(is_updatable)),
             ("is_trigger_updatable", yes_no(false)),
             ("is_trigger_deletable", yes_no(false)),
             ("is_trigger_insertable_into", yes_no(false)),

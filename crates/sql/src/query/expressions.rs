@@ -70,7 +70,7 @@ impl Binder<'_> {
             return self.logical_chain(expr, op, site);
         }
         let typed = self.deeper(|binder| binder.expr_at_level(expr, site))?;
-        self.permission.uses(&typed.expr)?;
+        self.permission.uses_as(expr, &typed.expr)?;
         Ok(typed)
     }
 

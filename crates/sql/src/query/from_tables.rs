@@ -29,6 +29,36 @@ impl Binder<'_> {
         alias: Option<&ast::TableAlias>,
         marks: &[Mark],
     ) -> Result<Factor> {
+        let view = marks.iter().find_map(|mark| match mark {
+            Mark::OfView(oid) => self.planner.catalog.view(*oid).cloned(),
+            // Rows may be found by a key that is newer than the view.
+            Mark::Target => {
+                let view = self
+                    .planner
+                    .catalog
+                    .view(self.planner.surrounding.through_view?)?;
+                Some(Arc::new(View {
+                    known_columns: Vec::new(),
+                    ..(**view).clone()
+                }))
+            }
+            _ => None,
+        });
+        let Some(view) = view else {
+            return self.named_relation(name, alias, marks);
+        };
+        let outer = self.in_view.replace(Arc::clone(&view));
+        let found = self.as_view(&view, |binder| binder.named_relation(name, alias, marks));
+        self.in_view = outer;
+        found
+    }
+
+    fn named_relation(
+        &mut self,
+        name: &ast::ObjectName,
+        alias: Option<&ast::TableAlias>,
+        marks: &[Mark],
+    ) -> Result<Factor> {
         let keyed = marks.contains(&Mark::Keys);
         let names = object_name(name);
         let (schema, relation) = match names.as_slice() {

@@ -22,6 +22,7 @@ use crate::pg_catalog::VirtualTable;
 use datafusion::common::Column;
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan};
 use sqlparser::ast;
+use sqlparser::tokenizer::Span;
 use std::sync::Arc;
 use types::{Error, Result, SqlState, SqlType};
 
@@ -33,6 +34,8 @@ pub(crate) enum Mark {
     /// The table that is changed. Its privileges are checked by `dml::permission`, and only marked policies apply.
     Target,
     Policies(Command),
+    /// It is from the text of this view.
+    OfView(ObjectId),
 }
 
 const MARKS: [(Mark, &str); 5] = [
@@ -46,6 +49,9 @@ const MARKS: [(Mark, &str); 5] = [
 impl Mark {
     pub fn put_on(self, factor: &mut ast::TableFactor) {
         if let ast::TableFactor::Table { with_hints, .. } = factor {
+            if let Mark::OfView(oid) = self {
+                with_hints.push(ast::Expr::value(ast::Value::Number(oid.to_string(), false)));
+            }
             let names = MARKS.iter().filter(|(mark, _)| *mark == self);
             with_hints.extend(names.map(|(_, name)| ast::Expr::Identifier(ast::Ident::new(*name))));
         }
@@ -61,6 +67,11 @@ impl Mark {
             .iter()
             .filter(|(_, name)| has(name))
             .map(|(mark, _)| *mark)
+            .chain(
+                hints
+                    .iter()
+                    .filter_map(|hint| hint.to_string().parse().ok().map(Mark::OfView)),
+            )
             .collect()
     }
 }
@@ -84,6 +95,8 @@ pub(crate) struct Permission<'p> {
     watched: Vec<(Column, ColumnId, Option<Error>)>,
     noting: Noting,
     noted: Vec<ColumnId>,
+    /// The places of the names by which they were used.
+    places: Vec<Span>,
     /// The FROM items that are being bound are locked: these, or all if there are none.
     pub locked: Option<Vec<String>>,
     /// Tables whose policies are being bound.
@@ -97,6 +110,7 @@ impl<'p> Permission<'p> {
             watched: Vec::new(),
             noting: Noting::Nothing,
             noted: Vec::new(),
+            places: Vec::new(),
             locked: None,
             in_policies: Vec::new(),
         }
@@ -114,6 +128,16 @@ impl<'p> Permission<'p> {
         };
         let names: Option<Vec<_>> = locks.iter().map(names).collect();
         self.locked.replace(names.unwrap_or_default().concat())
+    }
+
+    /// [`Permission::uses`] of a value that is written so.
+    pub fn uses_as(&mut self, written: &ast::Expr, value: &Expr) -> Result<()> {
+        let before = self.noted.len();
+        self.uses(value)?;
+        if self.noted.len() > before {
+            self.places.extend(last_name(written).map(|name| name.span));
+        }
+        Ok(())
     }
 
     /// To be told of every value that is made of columns by their names.
@@ -140,6 +164,39 @@ impl<'p> Permission<'p> {
 impl<'a> Planner<'a> {
     pub fn rights(&self) -> Rights<'a> {
         self.settings.authority.rights(self.catalog)
+    }
+
+    /// Those with which a view uses its relations.
+    pub(crate) fn rights_within(&self, view: &View) -> Rights<'a> {
+        match view.has_option("security_invoker") {
+            true => self.rights(),
+            false => self.rights().of(view.owner),
+        }
+    }
+
+    /// Those with which the statement's target is changed.
+    pub(crate) fn target_rights(&self) -> Rights<'a> {
+        let view = self
+            .surrounding
+            .through_view
+            .and_then(|oid| self.catalog.view(oid));
+        view.map_or_else(|| self.rights(), |view| self.rights_within(view))
+    }
+
+    /// The places of the names in an expression that mean columns of a target, and those columns.
+    pub(crate) fn target_references(
+        &self,
+        from: &[ast::TableWithJoins],
+        expr: &ast::Expr,
+        declared: &[Option<SqlType>],
+    ) -> Result<(Vec<Span>, Vec<ColumnId>)> {
+        let mut binder = Binder::new(self, declared.to_vec());
+        binder.permission.noting = Noting::Targets;
+        binder.surrounded(|binder| {
+            let (_, scope) = binder.from(from, None)?;
+            binder.expr(expr, &Site::plain(&scope, "this expression"))
+        })?;
+        Ok((binder.permission.places, binder.permission.noted))
     }
 
     /// The columns that a condition and a select list use, each as often as the binder comes by it.
@@ -206,10 +263,7 @@ impl<'p> Binder<'p> {
 
     /// Binds the query of a view with the rights that it has.
     pub(super) fn as_view<T>(&mut self, view: &View, bind: impl FnOnce(&mut Self) -> T) -> T {
-        let rights = match view.has_option("security_invoker") {
-            true => self.planner.rights(),
-            false => self.permission.rights.of(view.owner),
-        };
+        let rights = self.planner.rights_within(view);
         let outer = std::mem::replace(&mut self.permission.rights, rights);
         let bound = bind(self);
         self.permission.rights = outer;
@@ -334,5 +388,14 @@ impl<'p> Binder<'p> {
             .expect("there are conditions");
         let filter = Filter::try_new(all, Arc::new(scan)).map_err(from_datafusion)?;
         Ok(barrier(LogicalPlan::Filter(filter)))
+    }
+}
+
+/// The name of a column, if the expression is one.
+pub(crate) fn last_name(expr: &ast::Expr) -> Option<&ast::Ident> {
+    match expr {
+        ast::Expr::Identifier(name) => Some(name),
+        ast::Expr::CompoundIdentifier(path) => path.last(),
+        _ => None,
     }
 }

@@ -35,6 +35,8 @@ pub struct Surrounding<'a> {
     pub is_stored: bool,
     /// The plan is made for a definition and never runs: privileges on relations and policies do not count.
     pub is_unchecked: bool,
+    /// The statement's target is changed with the rights of this view.
+    pub through_view: Option<u32>,
     /// Of the routine that it is a statement of.
     pub variables: Option<&'a crate::routines::Variables>,
     /// Where calls of routines are noted.

@@ -14,12 +14,8 @@ const CTID: &str = "ctid";
 
 /// Whether an expression is a column of this name, qualified or not.
 pub(crate) fn is_column(expr: &ast::Expr, wanted: &str) -> bool {
-    let name = match expr {
-        ast::Expr::Identifier(name) => Some(name),
-        ast::Expr::CompoundIdentifier(path) => path.last(),
-        _ => None,
-    };
-    name.is_some_and(|name| name.value.len() == wanted.len() && fold(name) == wanted)
+    super::permission::last_name(expr)
+        .is_some_and(|name| name.value.len() == wanted.len() && fold(name) == wanted)
 }
 
 pub(crate) fn names_ctid(syntax: &impl ast::Visit) -> bool {

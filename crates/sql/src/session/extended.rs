@@ -76,6 +76,12 @@ impl Session {
 
     async fn prepare_text(&mut self, sql: &str, types: &[u32]) -> Result<Arc<Prepared>> {
         self.refresh_settings();
+        let escaped = self
+            .kept
+            .backslash_escapes
+            .then(|| syntax::lexer::with_escape_strings(sql))
+            .transpose()?;
+        let sql = escaped.as_deref().unwrap_or(sql);
         let shared = types.is_empty() && !self.sees_own_catalog();
         let key = PlanKey {
             space: self.plan_space,

@@ -34,6 +34,8 @@ pub(super) struct Kept {
     idle_in_transaction_timeout: Option<Duration>,
     pub default_isolation: Isolation,
     pub default_read_only: bool,
+    /// `standard_conforming_strings` is off, as in old dumps.
+    pub backslash_escapes: bool,
 }
 
 impl Kept {
@@ -56,6 +58,7 @@ impl Kept {
             idle_in_transaction_timeout: None,
             default_isolation: Isolation::default(),
             default_read_only: false,
+            backslash_escapes: false,
         }
     }
 }
@@ -152,6 +155,7 @@ impl Session {
         kept.idle_session_timeout = settings.timeout("idle_session_timeout");
         kept.idle_in_transaction_timeout = settings.timeout("idle_in_transaction_session_timeout");
         kept.default_isolation = settings.default_isolation();
+        kept.backslash_escapes = !settings.flag("standard_conforming_strings");
         kept.default_read_only = settings.flag("default_transaction_read_only");
         drop(settings);
         self.plan_space = self.instance.plans.space(&self.expr_settings);

@@ -543,11 +543,6 @@ mod tests {
             ("datestyle", "iso, sql", SqlState::INVALID_PARAMETER_VALUE),
             ("client_encoding", "x", SqlState::INVALID_PARAMETER_VALUE),
             ("client_encoding", "johab", SqlState::FEATURE_NOT_SUPPORTED),
-            (
-                "standard_conforming_strings",
-                "off",
-                SqlState::FEATURE_NOT_SUPPORTED,
-            ),
         ];
         for (name, value, state) in cases {
             assert_eq!(

@@ -176,11 +176,7 @@ const ACCEPTED: &[Definition] = &[
         Kind::Enum(&["origin", "replica", "local"]),
         "origin",
     ),
-    reported(
-        "standard_conforming_strings",
-        Kind::Stays(&["on", "off"]),
-        "on",
-    ),
+    reported("standard_conforming_strings", Kind::Bool, "on"),
     silent("synchronize_seqscans", Kind::Bool, "on"),
     silent("synchronous_commit", Kind::Text, "on"),
     silent("temp_buffers", Kind::Memory(8), "8192"),

@@ -96,6 +96,12 @@ impl Session {
 
     async fn simple_steps(&mut self, sql: &str) -> Result<VecDeque<Step>> {
         self.refresh_settings();
+        let escaped = self
+            .kept
+            .backslash_escapes
+            .then(|| syntax::lexer::with_escape_strings(sql))
+            .transpose()?;
+        let sql = escaped.as_deref().unwrap_or(sql);
         if let Some(step) = self.cached_step(sql).await? {
             return Ok(VecDeque::from([step]));
         }

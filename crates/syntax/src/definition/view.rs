@@ -18,8 +18,20 @@ impl Parser<'_> {
         if recursive {
             view.query = recursive_query(&view)?;
         }
-        if self.at(K::With) {
-            return Err(Error::unsupported("WITH CHECK OPTION"));
+        if self.eat(K::With) {
+            let reach = match self.eat_any(&[K::Local, K::Cascaded]) {
+                Some(K::Local) => "local",
+                _ => "cascaded",
+            };
+            self.expect_all(&[K::Check, K::Option])?;
+            let option = ast::SqlOption::KeyValue {
+                key: "check_option".into(),
+                value: ast::Expr::Identifier(reach.into()),
+            };
+            match &mut view.options {
+                ast::CreateTableOptions::With(options) => options.push(option),
+                none => *none = ast::CreateTableOptions::With(vec![option]),
+            }
         }
         Ok(define(ast::Statement::CreateView(view)))
     }

@@ -10,8 +10,8 @@ mod special;
 mod window;
 
 pub(crate) use call::call_of;
-pub use call::is_variadic;
 pub(crate) use call::function_of;
+pub use call::is_variadic;
 
 pub(crate) use special::refuse_foreign;
 

@@ -32,7 +32,7 @@ impl Parser<'_> {
         self.list(Self::joined_tables)
     }
 
-    fn joined_tables(&mut self) -> Result<TableWithJoins> {
+    pub fn joined_tables(&mut self) -> Result<TableWithJoins> {
         let relation = self.table_factor()?;
         let joins = self.joins()?;
         Ok(TableWithJoins { relation, joins })

@@ -77,7 +77,7 @@ impl Parser<'_> {
                     TokenKind::Keyword(K::Insert) => SetExpr::Insert(p.insert()?),
                     TokenKind::Keyword(K::Update) => SetExpr::Update(p.update()?),
                     TokenKind::Keyword(K::Delete) => SetExpr::Delete(p.delete()?),
-                    _ => return Err(Error::unsupported("MERGE")),
+                    _ => SetExpr::Merge(p.merge()?),
                 };
                 let mut query = query_of(body);
                 query.with = with;
@@ -151,7 +151,7 @@ impl Parser<'_> {
         }
     }
 
-    fn values(&mut self) -> Result<Values> {
+    pub fn values(&mut self) -> Result<Values> {
         self.expect(K::Values)?;
         let rows = self.list(|p| {
             Ok(Parens {

@@ -85,8 +85,8 @@ pub(super) fn definitions(to: &mut Register<'_>) {
         &[Regclass, Bool],
         Int4,
         |ctx, args| {
-            let table = ctx.catalog.table(oid_at(args, 0)?);
-            Ok(Datum::Int4(table.map_or(0, |_| UPDATABLE_EVENTS)))
+            let any = writable_columns(ctx, oid_at(args, 0)?).contains(&true);
+            Ok(Datum::Int4(if any { UPDATABLE_EVENTS } else { 0 }))
         },
     );
     to.add(
@@ -94,8 +94,10 @@ pub(super) fn definitions(to: &mut Register<'_>) {
         &[Regclass, Int2, Bool],
         Bool,
         |ctx, args| {
-            let table = ctx.catalog.table(oid_at(args, 0)?);
-            Ok(Datum::Bool(table.is_some()))
+            let (columns, number) = (writable_columns(ctx, oid_at(args, 0)?), int4_at(args, 1)?);
+            Ok(Datum::Bool(
+                (1..).zip(columns).any(|column| column == (number, true)),
+            ))
         },
     );
     to.immutable("quote_ident", &[Text], Text, |_, args| {
@@ -202,4 +204,12 @@ fn serial_sequence(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
         quote_ident(&schema),
         quote_ident(&sequence.name)
     )))
+}
+
+fn writable_columns(ctx: &StatementContext, relation: u32) -> Vec<bool> {
+    match ctx.catalog.relation(relation) {
+        Some(Relation::Table(table)) => vec![table.materialized.is_none(); table.columns.len()],
+        Some(Relation::View(view)) => crate::dml::updatable::updatable_columns(&ctx.catalog, &view),
+        _ => Vec::new(),
+    }
 }

@@ -1,0 +1,456 @@
+//! MERGE.
+//!
+//! One query joins the source with the target, and gives for each row the target's identity, the number of the WHEN clause that
+//! applies, and the values that the clauses need. Each clause is an INSERT, UPDATE or DELETE of one row, with those values as
+//! parameters. All share one writer, so that constraints and triggers see one statement.
+//!
+//! In the join the target's columns have names that no statement writes, since WHEN NOT MATCHED sees only the source. Rows
+//! that change before they are locked make the query run again, as for any change by a join.
+
+use super::identity::RowIdentity;
+use super::insert::Rows;
+use super::permission::target_item;
+use super::prepared::PreparedSet;
+use super::returning::select;
+use super::updatable::{BASE, columns, quoted};
+use super::writer::Writer;
+use super::{DmlPlan, DmlResult, MAX_RESTARTS, Work, adopt, change, highest_parameter, is_default};
+use crate::access::{Privileges, policy};
+use crate::catalog::descriptor::Table;
+use crate::query::Runtime;
+use crate::query::names::fold;
+use crate::query::permission::Mark;
+use crate::query::planner::{AnalyzedQuery, Planner};
+use sqlparser::ast::helpers::attached_token::AttachedToken;
+use sqlparser::ast::{self, Expr, MergeAction, SelectItem};
+use std::collections::BTreeSet;
+use txn::LockedRow;
+use txn::kv::LockMode;
+use types::routine::Event;
+use types::{Datum, Error, Result, Row, SqlState, SqlType};
+
+pub(super) struct Merge {
+    query: AnalyzedQuery,
+    /// The clause's number follows it.
+    identity: RowIdentity,
+    /// By clause; `None`: DO NOTHING.
+    pub actions: Vec<Option<DmlPlan>>,
+    /// How many parameters of the statement's own come before the query's columns.
+    own: usize,
+}
+
+/// The query on its way.
+struct Join<'a> {
+    planner: &'a Planner<'a>,
+    table: &'a Table,
+    /// Target and source as the statement names them.
+    from: [ast::TableWithJoins; 2],
+    /// The target's columns as the join has them.
+    columns: Vec<(String, Expr)>,
+    items: Vec<SelectItem>,
+    declared: Vec<Option<SqlType>>,
+}
+
+fn hidden(at: usize) -> ast::Ident {
+    quoted(&format!("{BASE} {at}"))
+}
+
+fn number(at: usize) -> Expr {
+    Expr::value(ast::Value::Number(at.to_string(), false))
+}
+
+fn case(operand: Option<&Expr>, conditions: Vec<ast::CaseWhen>) -> Expr {
+    Expr::Case {
+        case_token: AttachedToken::empty(),
+        end_token: AttachedToken::empty(),
+        operand: operand.cloned().map(Box::new),
+        conditions,
+        else_result: None,
+    }
+}
+
+fn alone(relation: &ast::TableFactor) -> ast::TableWithJoins {
+    ast::TableWithJoins {
+        relation: relation.clone(),
+        joins: Vec::new(),
+    }
+}
+
+pub(super) fn plan(
+    planner: &Planner<'_>,
+    merge: &ast::Merge,
+    declared: &mut Vec<Option<SqlType>>,
+) -> Result<DmlPlan> {
+    let named = alone(&merge.table);
+    let (name, alias) = change::target_relation(&named)?;
+    let table = match super::target_table(planner, name, Event::Update) {
+        Ok(table) if planner.catalog.view(table.oid).is_none() => table,
+        Err(error) if error.state != SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE => {
+            return Err(error);
+        }
+        _ => return Err(Error::unsupported("MERGE into a view")),
+    };
+    let set = PreparedSet::new(planner, &table)?;
+    let target = set.get(table.oid)?.clone();
+    let own = highest_parameter(merge)
+        .min(usize::from(u16::MAX))
+        .max(declared.len());
+    declared.resize(own, None);
+    let shown = target_item(
+        planner.catalog,
+        &table,
+        &alias.map_or_else(|| table.name.clone(), fold),
+    );
+    let mut join = Join {
+        planner,
+        table: &table,
+        from: [shown, alone(&merge.source)],
+        columns: Vec::new(),
+        items: Vec::new(),
+        declared: declared.clone(),
+    };
+    let (from, identity) = join.relations(&target, &merge.on)?;
+    let choice = join.choice(&merge.clauses)?;
+    let changes = merge
+        .clauses
+        .iter()
+        .enumerate()
+        .map(|(at, clause)| join.change(name, &clause.action, &choice, at));
+    let changes = changes.collect::<Result<Vec<_>>>()?;
+    let query = select(join.items, vec![from], None)?;
+    // A parameter that is a whole value of a clause gets its type there.
+    let mut used = BTreeSet::new();
+    let _ = ast::visit_expressions(&query, |part| {
+        if let Expr::Value(_) = part {
+            used.insert(highest_parameter(part));
+        }
+        std::ops::ControlFlow::<()>::Continue(())
+    });
+    let query = planner.query(&query, declared)?;
+    if query
+        .plan
+        .expressions()
+        .get(identity.columns().end)
+        .is_some_and(|choice| choice.is_volatile())
+    {
+        return Err(Error::unsupported(
+            "a volatile condition in a WHEN clause of MERGE",
+        ));
+    }
+    let known = (0..own).map(|at| {
+        declared[at].clone().or_else(|| {
+            used.contains(&(at + 1))
+                .then(|| query.parameter_types[at].clone())
+        })
+    });
+    let mut types: Vec<_> = known
+        .chain(
+            query
+                .columns
+                .iter()
+                .map(|column| Some(column.sql_type.clone())),
+        )
+        .collect();
+    let actions = changes.iter().map(|change| {
+        change
+            .as_ref()
+            .map(|change| super::plan_part(planner, change, &mut types))
+            .transpose()
+    });
+    let actions = actions.collect::<Result<Vec<_>>>()?;
+    *declared = types[..own].to_vec();
+    adopt(declared, &query.parameter_types);
+    let tables = actions
+        .iter()
+        .flatten()
+        .flat_map(|action| &action.tables)
+        .chain(&query.tables)
+        .copied()
+        .collect();
+    let work = Work::Merge(Box::new(Merge {
+        query,
+        identity,
+        actions,
+        own,
+    }));
+    Ok(DmlPlan::new(
+        "MERGE",
+        declared.clone(),
+        set,
+        target,
+        work,
+        None,
+        tables,
+    ))
+}
+
+impl Join<'_> {
+    /// An expression that may name the target, as the join has it.
+    fn over_both(&self, expr: &Expr) -> Result<Expr> {
+        let mut expr = expr.clone();
+        for position in columns::replace(
+            self.planner,
+            &mut expr,
+            &self.from,
+            &self.columns,
+            &self.declared,
+        )? {
+            self.planner.rights().require_columns(
+                self.table.object(),
+                Privileges::SELECT,
+                &[position],
+            )?;
+        }
+        Ok(expr)
+    }
+
+    /// `source LEFT JOIN (SELECT identity, columns FROM target)`.
+    fn relations(
+        &mut self,
+        target: &super::Prepared,
+        on: &Expr,
+    ) -> Result<(ast::TableWithJoins, RowIdentity)> {
+        let mut stored = target_item(self.planner.catalog, self.table, BASE);
+        Mark::Policies(policy::Command::Select).put_on(&mut stored.relation);
+        let mut items = Vec::new();
+        let identity = RowIdentity::show(&target.codec, BASE, &mut stored.relation, &mut items);
+        self.items.extend(
+            identity
+                .columns()
+                .map(|at| SelectItem::UnnamedExpr(Expr::Identifier(hidden(at)))),
+        );
+        for (_, column) in self.table.live_columns() {
+            self.columns
+                .push((column.name.clone(), Expr::Identifier(hidden(items.len()))));
+            items.push(SelectItem::UnnamedExpr(Expr::CompoundIdentifier(vec![
+                quoted(BASE),
+                quoted(&column.name),
+            ])));
+        }
+        let columns = (0..items.len())
+            .map(|at| ast::TableAliasColumnDef {
+                name: hidden(at),
+                data_type: None,
+            })
+            .collect();
+        let alias = Some(ast::TableAlias {
+            explicit: true,
+            name: quoted(BASE),
+            columns,
+            at: None,
+        });
+        let relation = ast::TableFactor::Derived {
+            lateral: false,
+            subquery: Box::new(select(items, vec![stored], None)?),
+            alias,
+            sample: None,
+        };
+        let mut from = self.from[1].clone();
+        from.joins.push(ast::Join {
+            relation,
+            global: false,
+            join_operator: ast::JoinOperator::Left(ast::JoinConstraint::On(self.over_both(on)?)),
+        });
+        Ok((from, identity))
+    }
+
+    /// The number of the first clause that applies to a row.
+    fn choice(&mut self, clauses: &[ast::MergeClause]) -> Result<Expr> {
+        let mut branches = Vec::new();
+        for (at, clause) in clauses.iter().enumerate() {
+            let key = Box::new(Expr::Identifier(hidden(0)));
+            let (mut condition, own) = match clause.clause_kind {
+                ast::MergeClauseKind::Matched => (
+                    Expr::IsNotNull(key),
+                    clause
+                        .predicate
+                        .as_ref()
+                        .map(|own| self.over_both(own))
+                        .transpose()?,
+                ),
+                _ => (Expr::IsNull(key), clause.predicate.clone()),
+            };
+            if let Some(result) = own {
+                condition = case(None, vec![ast::CaseWhen { condition, result }]);
+            }
+            branches.push(ast::CaseWhen {
+                condition,
+                result: number(at),
+            });
+        }
+        let choice = case(None, branches);
+        self.items.push(SelectItem::UnnamedExpr(choice.clone()));
+        Ok(choice)
+    }
+
+    /// The change of one row that the clause with the number `at` asks for.
+    fn change(
+        &mut self,
+        name: &ast::ObjectName,
+        action: &MergeAction,
+        choice: &Expr,
+        at: usize,
+    ) -> Result<Option<ast::Statement>> {
+        let text = match action {
+            MergeAction::Update(update) if update.assignments.is_empty() => return Ok(None),
+            MergeAction::Update(_) => format!("UPDATE {name} SET a = 1 WHERE CURRENT OF merged"),
+            MergeAction::Delete { .. } => format!("DELETE FROM {name} WHERE CURRENT OF merged"),
+            MergeAction::Insert(_) => format!("INSERT INTO {name} DEFAULT VALUES"),
+        };
+        let syntax::Statement::Change(mut change) = syntax::Statement::parse(&text)? else {
+            return Err(Error::internal("a change that is none"));
+        };
+        let mut pass = |value: &mut Expr| -> Result<()> {
+            if !is_default(value) && !matches!(value, Expr::Value(_)) {
+                let result = match action {
+                    MergeAction::Insert(_) => value.clone(),
+                    _ => self.over_both(value)?,
+                };
+                self.items.push(SelectItem::UnnamedExpr(case(
+                    Some(choice),
+                    vec![ast::CaseWhen {
+                        condition: number(at),
+                        result,
+                    }],
+                )));
+                *value = Expr::value(ast::Value::Placeholder(format!(
+                    "${}",
+                    self.declared.len() + self.items.len()
+                )));
+            }
+            Ok(())
+        };
+        match (&mut *change, action.clone()) {
+            (ast::Statement::Update(update), MergeAction::Update(given)) => {
+                update.assignments = given.assignments;
+                for assignment in &mut update.assignments {
+                    change::each_value(assignment, &mut pass)?;
+                }
+            }
+            (
+                ast::Statement::Insert(insert),
+                MergeAction::Insert(ast::MergeInsertExpr {
+                    columns,
+                    kind: ast::MergeInsertKind::Values(mut values),
+                    ..
+                }),
+            ) => {
+                values
+                    .rows
+                    .iter_mut()
+                    .flat_map(|row| &mut row.content)
+                    .try_for_each(pass)?;
+                insert.columns = columns;
+                *insert.source.insert(syntax::query("SELECT")?).body = ast::SetExpr::Values(values);
+            }
+            _ => {}
+        }
+        Ok(Some(*change))
+    }
+}
+
+impl Merge {
+    fn action(&self, row: &Row) -> Option<&DmlPlan> {
+        match row[self.identity.columns().end] {
+            Datum::Int4(at) => self.actions[at as usize].as_ref(),
+            _ => None,
+        }
+    }
+
+    pub async fn run<'a>(
+        &'a self,
+        writer: &mut Writer<'a>,
+        runtime: &'a Runtime,
+        params: &[Datum],
+    ) -> Result<DmlResult> {
+        let mut result = DmlResult::default();
+        for (action, row) in self.lock_found(writer, runtime, params).await? {
+            writer.ctx.pace().await?;
+            let key = self.identity.key(&row);
+            if let (Some(guard), Some(key)) = (&action.guard, &key)
+                && let Some(stored) = writer.txn.get(key).await?
+            {
+                let stored = action.target.codec.decode_whole_row(&stored)?;
+                let _loan = writer.ctx.lend(writer.txn);
+                guard
+                    .stored
+                    .require(
+                        &action.target,
+                        &stored,
+                        policy::Rows::Stored,
+                        writer.ctx,
+                        runtime,
+                    )
+                    .await?;
+            }
+            let params: Vec<Datum> = params
+                .iter()
+                .take(self.own)
+                .cloned()
+                .chain(row)
+                .chain(key.map(Datum::Bytea))
+                .collect();
+            writer.guard = action.guard.as_ref().map(|guard| (guard, runtime));
+            result.affected += match &action.work {
+                Work::Insert(insert) => {
+                    insert.run(action, writer, runtime, &params).await?.affected
+                }
+                Work::Change(change) => {
+                    change.run(action, writer, runtime, &params).await?.affected
+                }
+                Work::Merge(_) => return Err(Error::internal("a MERGE as the action of another")),
+            };
+        }
+        Ok(result)
+    }
+
+    /// The rows for which there is something to do, with those of the target locked.
+    async fn lock_found(
+        &self,
+        writer: &mut Writer<'_>,
+        runtime: &Runtime,
+        params: &[Datum],
+    ) -> Result<Vec<(&DmlPlan, Row)>> {
+        let (mut ctx, mode) = (writer.ctx.clone(), LockMode::NoKeyUpdate);
+        for _ in 0..=MAX_RESTARTS {
+            let mut rows = Rows::of(&self.query, params, &ctx, writer.txn, runtime).await?;
+            let (mut found, mut keys) = (Vec::new(), BTreeSet::new());
+            while let Some(row) = rows.next().await? {
+                ctx.pace().await?;
+                let Some(action) = self.action(&row) else {
+                    continue;
+                };
+                if self.identity.key(&row).is_some_and(|key| !keys.insert(key)) {
+                    return Err(Error::new(
+                        SqlState::CARDINALITY_VIOLATION,
+                        "MERGE command cannot affect row a second time",
+                    )
+                    .hint("Ensure that not more than one source row matches any one target row."));
+                }
+                writer.keep(&row)?;
+                found.push((action, row));
+            }
+            let (keys, mut changed) = (Vec::from_iter(keys), false);
+            for (at, key) in keys.iter().enumerate() {
+                ctx.pace().await?;
+                let next = writer.txn.far_rows(keys[at..].iter().cloned(), mode);
+                writer.txn.lock_ahead(next, mode).await?;
+                changed |= matches!(
+                    writer.txn.lock_row(key, mode, ctx.wait_policy()).await?,
+                    LockedRow::Changed(_)
+                );
+            }
+            if !changed {
+                return Ok(found);
+            }
+            if !writer.txn.restart_statement().await? {
+                break;
+            }
+            ctx.view.at = writer.txn.read_timestamp()?;
+        }
+        Err(Error::new(
+            SqlState::SERIALIZATION_FAILURE,
+            "could not serialize access due to concurrent update",
+        ))
+    }
+}

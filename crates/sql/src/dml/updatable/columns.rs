@@ -1,0 +1,97 @@
+//! Puts expressions in the place of a relation's columns.
+//!
+//! Which names mean those columns, also within subqueries, is for the binder to say. Each name is given a number as its place
+//! in the text, which our parser leaves empty, and the binder tells the numbers of those that it found in the relation.
+
+use super::{BASE, quoted};
+use crate::query::names::fold;
+use crate::query::permission::last_name;
+use crate::query::planner::Planner;
+use sqlparser::ast::{self, AccessExpr, Expr};
+use sqlparser::tokenizer::Span;
+use std::ops::ControlFlow;
+use types::{Error, Result, SqlType};
+
+/// The row that ON CONFLICT did not insert.
+pub(super) const EXCLUDED: &str = "excluded";
+
+fn each_part(expr: &mut Expr, mut visit: impl FnMut(&mut Expr)) {
+    let _ = ast::visit_expressions_mut(expr, |part| {
+        visit(part);
+        ControlFlow::<()>::Continue(())
+    });
+}
+
+/// Replaces the columns of the targets among `from` by `values`, and returns their positions.
+pub(in crate::dml) fn replace(
+    planner: &Planner<'_>,
+    expr: &mut Expr,
+    from: &[ast::TableWithJoins],
+    values: &[(String, Expr)],
+    declared: &[Option<SqlType>],
+) -> Result<Vec<usize>> {
+    each_part(expr, set_column_apart);
+    let mut place = Span::empty();
+    each_part(expr, |part| {
+        place.start.line += 1;
+        match part {
+            Expr::Identifier(name) => name.span = place,
+            Expr::CompoundIdentifier(path) => path.iter_mut().for_each(|name| name.span = place),
+            _ => {}
+        }
+    });
+    let (found, columns) = planner.target_references(from, expr, declared)?;
+    let mut replaced = Vec::new();
+    let mut is_whole = false;
+    each_part(expr, |part| {
+        let Some(name) = last_name(part)
+            .filter(|name| found.contains(&name.span))
+            .map(fold)
+        else {
+            return;
+        };
+        let Some((_, value)) = values.iter().find(|(own, _)| *own == name) else {
+            is_whole = true;
+            return;
+        };
+        let is_proposed =
+            matches!(part, Expr::CompoundIdentifier(path) if fold(&path[0]) == EXCLUDED);
+        *part = value.clone();
+        if is_proposed {
+            each_part(part, |inner| {
+                if let Expr::CompoundIdentifier(path) = inner
+                    && path[0].value == BASE
+                {
+                    path[0] = quoted(EXCLUDED);
+                }
+            });
+        }
+        replaced.push(name);
+    });
+    let positions: std::collections::BTreeSet<usize> =
+        columns.into_iter().map(|(_, position)| position).collect();
+    if is_whole || positions.len() > replaced.len() {
+        return Err(Error::unsupported(
+            "the whole row of the target in MERGE or in a change through a view",
+        ));
+    }
+    Ok(positions.into_iter().collect())
+}
+
+/// `t.a[1]` as `(t.a)[1]`, so that the column is an expression of its own.
+fn set_column_apart(expr: &mut Expr) {
+    if let Expr::CompoundFieldAccess { root, access_chain } = expr
+        && let Expr::Identifier(first) = &**root
+    {
+        let more = access_chain.iter().map_while(|step| match step {
+            AccessExpr::Dot(Expr::Identifier(name)) => Some(name),
+            _ => None,
+        });
+        let path: Vec<_> = [first].into_iter().chain(more).cloned().collect();
+        access_chain.drain(..path.len() - 1);
+        **root = Expr::Nested(Box::new(match path.len() {
+            1 => Expr::Identifier(first.clone()),
+            _ => Expr::CompoundIdentifier(path),
+        }));
+    }
+}

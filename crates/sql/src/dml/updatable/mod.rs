@@ -1,0 +1,351 @@
+//! Changes through automatically updatable views (manual, "CREATE VIEW").
+//!
+//! A statement on a view of one relation becomes a statement on the table below it: the view's columns are replaced by what
+//! they stand for (`columns`), and the conditions of all views on the way (`flat`) join the statement's own. So it finds and
+//! locks rows as any other, also by key.
+//!
+//! The statement is checked against the view with the session's rights first. The table is then changed with the rights of
+//! the view, and goes by a name that the statement cannot have used, so that nothing which the view hides comes into reach.
+
+pub(super) mod columns;
+mod flat;
+
+use super::DmlPlan;
+use super::permission::{RowChecks, target_item};
+use crate::access::Privileges;
+use crate::catalog::Relation;
+use crate::catalog::descriptor::View;
+use crate::query::names::{fold, object_name, output_name};
+use crate::query::planner::Planner;
+use flat::Flat;
+pub(crate) use flat::updatable_columns;
+use sqlparser::ast::{self, Expr, Ident, SelectItem};
+use std::sync::Arc;
+use types::routine::Event;
+use types::{Error, Result, SqlState, SqlType};
+
+/// What the table is called in the rewritten statement.
+pub(super) const BASE: &str = "\u{1}base";
+
+pub(super) fn quoted(name: &str) -> Ident {
+    Ident::with_quote('"', name)
+}
+
+/// `None`: the statement's target is no view, or one whose triggers carry the change out.
+pub(super) fn plan(
+    planner: &Planner<'_>,
+    statement: &ast::Statement,
+    declared: &mut Vec<Option<SqlType>>,
+) -> Result<Option<DmlPlan>> {
+    let Some((view, alias, event)) = target_view(planner, statement) else {
+        return Ok(None);
+    };
+    let flat = Flat::of(planner, &view, event)?;
+    let through = Through {
+        planner,
+        view: &view,
+        alias,
+        flat: &flat,
+        declared,
+    };
+    let mut statement = statement.clone();
+    match &mut statement {
+        ast::Statement::Insert(insert) => through.insert(insert)?,
+        ast::Statement::Update(update) => {
+            let from = match &update.from {
+                Some(
+                    ast::UpdateTableFromKind::BeforeSet(from)
+                    | ast::UpdateTableFromKind::AfterSet(from),
+                ) => &from[..],
+                None => &[],
+            };
+            through.assignments(&mut update.assignments, from)?;
+            through.search(&mut update.selection, from)?;
+            through.returning(&mut update.returning, from)?;
+            update.table = target_item(planner.catalog, &flat.table, BASE);
+        }
+        ast::Statement::Delete(delete) => {
+            flat.require_delete(planner)?;
+            let from = delete.using.as_deref().unwrap_or_default();
+            through.search(&mut delete.selection, from)?;
+            through.returning(&mut delete.returning, from)?;
+            delete.from = ast::FromTable::WithFromKeyword(vec![target_item(
+                planner.catalog,
+                &flat.table,
+                BASE,
+            )]);
+        }
+        _ => return Ok(None),
+    }
+    let mut planner = Planner { ..*planner };
+    planner.surrounding.through_view = flat.levels.first().map(|level| level.view.oid);
+    let mut plan = super::plan_part(&planner, &statement, declared)?;
+    let checks = flat.checks();
+    if event != Event::Delete && !checks.is_empty() {
+        let checks = RowChecks::of(&planner, &flat.table, BASE, checks)?;
+        plan.tables.extend(checks.tables());
+        plan.view_checks = Some(checks);
+    }
+    Ok(Some(plan))
+}
+
+fn target_view(
+    planner: &Planner<'_>,
+    statement: &ast::Statement,
+) -> Option<(Arc<View>, String, Event)> {
+    let ((name, alias), event) = match statement {
+        ast::Statement::Insert(ast::Insert {
+            table: ast::TableObject::TableName(name),
+            table_alias,
+            ..
+        }) => (
+            (name, table_alias.as_ref().map(|given| &given.alias)),
+            Event::Insert,
+        ),
+        ast::Statement::Update(update) => (
+            super::change::target_relation(&update.table).ok()?,
+            Event::Update,
+        ),
+        ast::Statement::Delete(ast::Delete {
+            from: ast::FromTable::WithFromKeyword(from),
+            ..
+        }) => (
+            super::change::target_relation(from.first()?).ok()?,
+            Event::Delete,
+        ),
+        _ => return None,
+    };
+    let mut path = object_name(name);
+    let (name, schema) = (path.pop()?, path.pop());
+    match planner.rights().relation(
+        planner.database,
+        &planner.settings.search_path,
+        schema.as_deref(),
+        &name,
+    ) {
+        Ok(Relation::View(view)) if !view.has_instead_of(event) => {
+            Some((view, alias.map_or(name, fold), event))
+        }
+        _ => None,
+    }
+}
+
+/// Rewrites the clauses of a statement on a view.
+struct Through<'a> {
+    planner: &'a Planner<'a>,
+    view: &'a View,
+    alias: String,
+    flat: &'a Flat,
+    declared: &'a [Option<SqlType>],
+}
+
+impl Through<'_> {
+    fn item(&self, alias: &str) -> ast::TableWithJoins {
+        target_item(self.planner.catalog, &self.view.as_target(), alias)
+    }
+
+    fn expression(&self, expr: &mut Expr, beside: &[ast::TableWithJoins]) -> Result<()> {
+        let from: Vec<_> = [self.item(&self.alias)]
+            .into_iter()
+            .chain(beside.iter().cloned())
+            .collect();
+        for position in
+            columns::replace(self.planner, expr, &from, &self.flat.columns, self.declared)?
+        {
+            self.flat
+                .require(self.planner, Privileges::SELECT, position)?;
+        }
+        Ok(())
+    }
+
+    /// Makes the name of one of the view's columns that of the table's.
+    fn column(&self, name: &mut Ident, privilege: Privileges) -> Result<()> {
+        let (own, view) = (fold(name), &self.view.name);
+        let position = self.view.columns.iter().position(|(name, _)| *name == own);
+        let position = position.ok_or_else(|| {
+            Error::new(
+                SqlState::UNDEFINED_COLUMN,
+                format!("column \"{own}\" of relation \"{view}\" does not exist"),
+            )
+        })?;
+        *name = flat::plain_column(&self.flat.columns[position].1)
+            .cloned()
+            .ok_or_else(|| {
+                let verb = if privilege == Privileges::UPDATE {
+                    "update"
+                } else {
+                    "insert into"
+                };
+                Error::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    format!("cannot {verb} column \"{own}\" of view \"{view}\""),
+                )
+                .detail(
+                    "View columns that are not columns of their base relation are not updatable.",
+                )
+            })?;
+        self.flat.require(self.planner, privilege, position)
+    }
+
+    fn columns(&self, names: &mut [ast::ObjectName], privilege: Privileges) -> Result<()> {
+        for name in names {
+            if let Some(ast::ObjectNamePart::Identifier(name)) = name.0.first_mut()
+                && !is_overriding(name)
+            {
+                self.column(name, privilege)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn assignments(
+        &self,
+        assignments: &mut [ast::Assignment],
+        from: &[ast::TableWithJoins],
+    ) -> Result<()> {
+        for assignment in assignments {
+            let names = match &mut assignment.target {
+                ast::AssignmentTarget::ColumnName(name) => std::slice::from_mut(name),
+                ast::AssignmentTarget::Tuple(names) => names,
+            };
+            self.columns(names, Privileges::UPDATE)?;
+            super::change::each_value(assignment, |value| self.expression(value, from))?;
+        }
+        Ok(())
+    }
+
+    fn search(&self, condition: &mut Option<Expr>, from: &[ast::TableWithJoins]) -> Result<()> {
+        if syntax::current_of(condition.as_ref()).is_some() {
+            return Err(Error::unsupported("WHERE CURRENT OF on a view"));
+        }
+        if let Some(own) = condition {
+            self.expression(own, from)?;
+        }
+        *condition = self.flat.restrict(condition.take());
+        Ok(())
+    }
+
+    fn returning(
+        &self,
+        items: &mut Option<Vec<SelectItem>>,
+        from: &[ast::TableWithJoins],
+    ) -> Result<()> {
+        let Some(items) = items else {
+            return Ok(());
+        };
+        let own = self
+            .view
+            .columns
+            .iter()
+            .map(|(name, _)| (self.alias.clone(), name.clone()));
+        let named = |(relation, name): (String, String)| {
+            (
+                Expr::CompoundIdentifier(vec![quoted(&relation), quoted(&name)]),
+                quoted(&name),
+            )
+        };
+        for item in std::mem::take(items) {
+            let values: Vec<(Expr, Ident)> = match item {
+                SelectItem::UnnamedExpr(expr) => vec![(expr.clone(), quoted(&output_name(&expr)))],
+                SelectItem::ExprWithAlias { expr, alias } => vec![(expr, alias)],
+                SelectItem::Wildcard(_) => own
+                    .clone()
+                    .chain(self.planner.columns_of(from, self.declared)?)
+                    .map(named)
+                    .collect(),
+                SelectItem::QualifiedWildcard(
+                    ast::SelectItemQualifiedWildcardKind::ObjectName(name),
+                    _,
+                ) => {
+                    let wanted = object_name(&name).pop().unwrap_or_default();
+                    let all = own
+                        .clone()
+                        .chain(self.planner.columns_of(from, self.declared)?);
+                    let found: Vec<_> = all
+                        .filter(|(relation, _)| *relation == wanted)
+                        .map(named)
+                        .collect();
+                    if found.is_empty() {
+                        return Err(Error::new(
+                            SqlState::UNDEFINED_TABLE,
+                            format!("missing FROM-clause entry for table \"{wanted}\""),
+                        ));
+                    }
+                    found
+                }
+                other => return Err(Error::unsupported(format!("RETURNING {other}"))),
+            };
+            for (mut expr, alias) in values {
+                self.expression(&mut expr, from)?;
+                items.push(SelectItem::ExprWithAlias { expr, alias });
+            }
+        }
+        Ok(())
+    }
+
+    fn insert(&self, insert: &mut ast::Insert) -> Result<()> {
+        self.flat.require_any(self.planner, Privileges::INSERT)?;
+        let first = insert
+            .columns
+            .first()
+            .and_then(|name| name.0.first()?.as_ident());
+        if let Some(source) = insert
+            .source
+            .as_ref()
+            .filter(|_| first.is_none_or(is_overriding))
+        {
+            let width = match &*source.body {
+                ast::SetExpr::Values(values) => {
+                    values.rows.first().map_or(0, |row| row.content.len())
+                }
+                _ => self.planner.query(source, self.declared)?.columns.len(),
+            };
+            let names = self
+                .view
+                .columns
+                .iter()
+                .take(width)
+                .map(|(name, _)| vec![quoted(name)].into());
+            insert.columns.splice(0..0, names);
+        }
+        self.columns(&mut insert.columns, Privileges::INSERT)?;
+        if let Some(ast::OnInsert::OnConflict(on)) = &mut insert.on {
+            self.on_conflict(on)?;
+        }
+        self.returning(&mut insert.returning, &[])?;
+        let table = &self.flat.table;
+        let schema = crate::pg_catalog::relations::schema_name(self.planner.catalog, table.schema);
+        insert.table =
+            ast::TableObject::TableName(vec![quoted(&schema), quoted(&table.name)].into());
+        insert.table_alias = Some(ast::TableAliasWithoutColumns {
+            explicit: true,
+            alias: quoted(BASE),
+        });
+        Ok(())
+    }
+
+    fn on_conflict(&self, on: &mut ast::OnConflict) -> Result<()> {
+        if let Some(ast::ConflictTarget::Columns(names)) = &mut on.conflict_target {
+            for name in names {
+                if name.value.starts_with(syntax::MARK) {
+                    return Err(Error::unsupported(
+                        "ON CONFLICT with an expression or a condition on a view",
+                    ));
+                }
+                self.column(name, Privileges::SELECT)?;
+            }
+        }
+        if let ast::OnConflictAction::DoUpdate(update) = &mut on.action {
+            let proposed = [self.item(columns::EXCLUDED)];
+            self.assignments(&mut update.assignments, &proposed)?;
+            if let Some(condition) = &mut update.selection {
+                self.expression(condition, &proposed)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_overriding(column: &Ident) -> bool {
+    [syntax::OVERRIDING_SYSTEM, syntax::OVERRIDING_USER].contains(&column.value.as_str())
+}
