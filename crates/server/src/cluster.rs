@@ -72,7 +72,7 @@ pub struct ClusterNode {
 impl ClusterNode {
     /// Lets the node's one instance talk to those of the others.
     pub fn attach(&self, instance: &Arc<Instance>) {
-        instance.peers.get_or_init(|| self.peers.clone());
+        instance.join_peers(self.peers.clone());
         self.instance.get_or_init(|| Arc::downgrade(instance));
     }
 
@@ -551,6 +551,12 @@ impl Peer for Taking {
     }
 
     fn call(&self, from: Option<StoreId>, request: Bytes) -> BoxFuture<Bytes> {
+        if Part::of(&request) == Some(Part::Sessions) {
+            return match from.and(self.instance.get()).and_then(Weak::upgrade) {
+                Some(instance) => Box::pin(instance.answer_peer(request)),
+                None => nothing(),
+            };
+        }
         if Part::of(&request) != Some(Part::Discovery) {
             return self.store.call(from, request);
         }

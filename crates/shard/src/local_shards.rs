@@ -565,6 +565,10 @@ impl ShardServer for LocalShards {
         MaybeReady::ready(Ok(self.locks.waits(of)))
     }
 
+    fn listed_locks(&self, with_held: bool) -> Vec<txn::ListedLock> {
+        self.locks.listed(with_held)
+    }
+
     fn long_waits(&self) -> Vec<Queue> {
         self.locks.long_waits()
     }

@@ -149,6 +149,11 @@ impl LockManager {
         state.table.queues(is_asked)
     }
 
+    /// See [`LockTable::listed`].
+    pub fn listed(&self, with_held: bool) -> Vec<txn::ListedLock> {
+        self.state.lock().table.listed(with_held)
+    }
+
     /// All waits that were there at the last call already.
     pub fn long_waits(&self) -> Vec<Queue> {
         let mut state = self.state.lock();

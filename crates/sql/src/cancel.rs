@@ -56,6 +56,8 @@ pub enum CancelReason {
     TransactionTimeout,
     /// The client has closed the connection.
     Gone,
+    /// Of a session's end: its advisory locks cannot be confirmed.
+    LocksLost,
 }
 
 impl CancelToken {
@@ -152,6 +154,18 @@ impl CancelToken {
             false => "canceling statement due to user request",
         };
         Error::new(SqlState::QUERY_CANCELED, why)
+    }
+
+    /// What the client of a session is told that ends with this token, or with its node.
+    pub fn last_words(&self) -> Error {
+        let why = match self.0.reason.load(Ordering::Relaxed) == CancelReason::LocksLost as u8 {
+            true => "because its advisory locks are lost",
+            false => "due to administrator command",
+        };
+        Error::new(
+            SqlState::ADMIN_SHUTDOWN,
+            format!("terminating connection {why}"),
+        )
     }
 
     /// Whether the client is gone: nobody has said that the work is not wanted.

@@ -333,9 +333,14 @@ pub trait SessionEffects: Send + Sync {
     fn channels(&self) -> Vec<Arc<str>> {
         Vec::new()
     }
-    /// Cancels what another session of this node runs, or ends that session. `false`: there is none.
-    fn signal(&self, _pid: i32, _ends: bool) -> bool {
-        false
+    /// The session and its instance, for what looks at other sessions.
+    fn session(
+        &self,
+    ) -> Result<(
+        Arc<crate::instance::Instance>,
+        Arc<crate::session::shared::SessionShared>,
+    )> {
+        Err(Error::unsupported("looking at sessions in this place"))
     }
     /// Tells this transaction from the others of its gateway.
     fn transaction_number(&self) -> i64 {

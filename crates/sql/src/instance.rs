@@ -13,9 +13,11 @@ use crate::functions::Registry;
 use crate::jobs::Jobs;
 use crate::notify::Hub;
 use crate::peers::Peers;
+use crate::peers::handover::Settled;
 use crate::pg_catalog::{VirtualTables, virtual_tables};
 use crate::plan_cache::PlanCache;
 use crate::query::Runtime;
+use crate::session::activity::Activity;
 use crate::session::settings::Settings;
 use crate::session::shared::SessionShared;
 use crate::session::{Identity, Session};
@@ -99,7 +101,8 @@ pub struct Instance {
     /// The same.
     pub cluster_actions: Arc<OnceLock<Arc<dyn ClusterActions>>>,
     /// The same.
-    pub peers: OnceLock<Arc<dyn Peers>>,
+    pub(crate) peers: OnceLock<Arc<dyn Peers>>,
+    pub(crate) settled: Settled,
     pub(crate) hub: Arc<Hub>,
     max_connections: usize,
     sessions: Mutex<BTreeMap<i32, SessionEntry>>,
@@ -163,6 +166,7 @@ impl Instance {
             cluster: OnceLock::new(),
             cluster_actions: Arc::default(),
             peers: OnceLock::new(),
+            settled: Settled::default(),
             hub: Hub::new(coordinator.clone(), env.clone()),
             max_connections: options.max_connections,
             sessions: Mutex::default(),
@@ -247,6 +251,7 @@ impl Instance {
             database_oid: database.oid,
         };
         let shared = Arc::new(SessionShared::new(self, settings));
+        *shared.activity.lock() = Activity::new(params.client_addr, self.env.clock.wall_micros());
         let entry = SessionEntry {
             secret: identity.secret,
             role: role.oid,
@@ -315,6 +320,15 @@ impl Instance {
         if let Some(entry) = sessions.get(&pid).filter(|entry| entry.secret == secret) {
             entry.shared.cancel.cancel();
         }
+    }
+
+    /// Those of this node's clients, with their process ids.
+    pub(crate) fn sessions(&self) -> Vec<(i32, Arc<SessionShared>)> {
+        self.sessions
+            .lock()
+            .iter()
+            .map(|(pid, entry)| (*pid, Arc::clone(&entry.shared)))
+            .collect()
     }
 
     pub fn session_count(&self) -> usize {

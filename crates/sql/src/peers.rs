@@ -1,13 +1,42 @@
 //! What the instances of a cluster's nodes say to each other beside transactions.
 
+pub(crate) mod handover;
+pub mod survey;
+
 use crate::instance::Instance;
 use bytes::Bytes;
+use futures::future::{Either, join, join_all, select};
+use handover::NodeHandover;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+use survey::Survey;
+use txn::Handover;
 use types::StoreId;
 use types::env::Transport;
 use types::service::Part;
 
 /// A message: notifications were committed.
 const NOTIFIED: u8 = Part::Sessions as u8;
+
+/// A call: a [`Question`] as JSON, answered by a [`Survey`].
+const ASKED: u8 = NOTIFIED + 1;
+
+/// A node that takes longer is left out of views.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+enum Question {
+    Survey {
+        with_held: bool,
+    },
+    Signal {
+        pid: i32,
+        ends: bool,
+    },
+    /// Advisory locks have a new lease.
+    Reclaim,
+}
 
 /// The other nodes.
 pub trait Peers: Transport {
@@ -18,6 +47,79 @@ pub trait Peers: Transport {
 }
 
 impl Instance {
+    /// Makes it one of a cluster's instances; only the first call counts.
+    pub fn join_peers(self: &Arc<Self>, peers: Arc<dyn Peers>) {
+        if self.peers.set(peers).is_ok() {
+            self.watch_advisory_locks();
+        }
+    }
+
+    /// Answers a call of [`Part::Sessions`]; what is not understood, by nothing.
+    pub async fn answer_peer(self: Arc<Self>, request: Bytes) -> Bytes {
+        let question = request
+            .strip_prefix(&[ASKED])
+            .and_then(|json| serde_json::from_slice(json).ok());
+        match question {
+            Some(question) => serde_json::to_vec(&self.answer(question).await)
+                .unwrap_or_default()
+                .into(),
+            None => Bytes::new(),
+        }
+    }
+
+    /// The sessions of all nodes, and who waits for whom. `with_held`: and all locks on tables and advisory locks.
+    pub(crate) async fn survey(self: &Arc<Self>, with_held: bool) -> Survey {
+        self.ask_all(Question::Survey { with_held }, PATIENCE).await
+    }
+
+    /// [`Instance::signal`] at the node that has the session.
+    pub(crate) async fn signal_anywhere(self: &Arc<Self>, pid: i32, ends: bool) {
+        if !self.signal(pid, ends) {
+            self.ask_all(Question::Signal { pid, ends }, PATIENCE).await;
+        }
+    }
+
+    async fn answer(self: &Arc<Self>, question: Question) -> Survey {
+        match question {
+            Question::Survey { with_held } => return Survey::of_node(self, with_held),
+            Question::Signal { pid, ends } => {
+                self.signal(pid, ends);
+            }
+            Question::Reclaim => {
+                for (_, session) in self.sessions() {
+                    session.advisory.distrust();
+                }
+                NodeHandover(Arc::downgrade(self)).reclaim().await;
+            }
+        }
+        Survey::default()
+    }
+
+    /// This node, and the others that answer in time.
+    async fn ask_all(self: &Arc<Self>, question: Question, patience: Duration) -> Survey {
+        let json = serde_json::to_vec(&question).expect("a question is plain data");
+        let request = Bytes::from([&[ASKED], &json[..]].concat());
+        let mut calls = Vec::new();
+        if let Some(peers) = self.peers.get() {
+            for node in peers.other_nodes() {
+                calls.push(select(
+                    peers.call(node, request.clone()),
+                    self.env.clock.sleep(patience),
+                ));
+            }
+        }
+        let (own, others) = join(self.answer(question), join_all(calls)).await;
+        let others = others.into_iter().filter_map(|ended| match ended {
+            Either::Left((Ok(answer), _)) => serde_json::from_slice(&answer).ok(),
+            _ => None,
+        });
+        Survey::merged(others.chain([own]))
+    }
+
+    fn has_peers(&self) -> bool {
+        self.peers.get().is_some() && !self.is_only_node()
+    }
+
     /// Takes a message of [`Part::Sessions`].
     pub fn hear(&self, message: &[u8]) {
         if message.first() == Some(&NOTIFIED) {

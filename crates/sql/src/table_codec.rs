@@ -23,7 +23,7 @@ mod lock_names;
 use crate::catalog::descriptor::{Index, IndexColumn, IndexKey, ObjectId, PRIMARY_INDEX_ID, Table};
 use buckets::{Buckets, Prefix};
 use bytes::Bytes;
-pub use lock_names::lock_name;
+pub use lock_names::{Locked, lock_name};
 use smallvec::{SmallVec, smallvec};
 use std::ops::Bound;
 use std::sync::Arc;

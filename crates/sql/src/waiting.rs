@@ -21,6 +21,12 @@ use types::{Datum, Error, MaybeReady, Result};
 /// What is asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Call {
+    /// The sessions of all nodes.
+    Survey,
+    Signal {
+        pid: i32,
+        ends: bool,
+    },
     NextValue(ObjectId),
     SetValue {
         sequence: ObjectId,

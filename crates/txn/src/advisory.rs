@@ -9,15 +9,17 @@
 //! kinds, its transactions are named after them, too. So the table knows who is who: a session never waits
 //! for itself, and a deadlock between its rows and its advisory locks is found.
 //!
-//! # What it does not do
-//! The locks live in the memory of a lease holder. When that lease moves they are gone, which the session
-//! learns with its next one (40001).
+//! The locks live in the memory of a lease holder. How they get to the next one is in `advisory/handover.rs`.
+
+mod handover;
+
+pub use handover::Handover;
 
 use crate::kv::{Key, LockMode, Shards, TxnId, WaitPolicy};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use types::{Error, MaybeReady, Result, SqlState};
+use types::{Result, SqlState};
 
 /// Numbers of the names under which a session has its locks.
 const SHARED: u32 = 1;
@@ -38,7 +40,10 @@ pub enum Holder {
 /// The advisory locks of one session.
 pub struct AdvisoryLocks {
     shards: Arc<dyn Shards>,
+    handover: Arc<dyn Handover>,
     state: Mutex<State>,
+    /// Held while the locks are taken again: no new one is asked for then.
+    reclaiming: futures::lock::Mutex<()>,
 }
 
 struct State {
@@ -49,12 +54,65 @@ struct State {
     /// How often each lock of the session is held, shared and exclusive.
     session: [BTreeMap<Key, u32>; 2],
     /// Those of the transaction, in their order.
-    of_transaction: Vec<Key>,
+    of_transaction: Vec<(Key, LockMode)>,
+    /// The same, to look them up.
+    transaction_modes: BTreeSet<(Key, LockMode)>,
+    /// Counts up when answers that are on their way may not be true any more.
+    epoch: u64,
 }
 
 impl State {
+    /// The locks that count as held under a name.
+    fn held(&self, id: TxnId) -> impl Iterator<Item = (&Key, LockMode)> {
+        let has = move |number| self.transaction.relative(number) == id;
+        let places = [false, true]
+            .into_iter()
+            .filter(move |exclusive| has(place(*exclusive).1));
+        let own = places.flat_map(|exclusive| {
+            self.session[place(exclusive).0]
+                .keys()
+                .map(move |key| (key, mode_of(exclusive)))
+        });
+        let of_transaction = has(OF_TRANSACTION)
+            .then_some(&self.of_transaction)
+            .into_iter()
+            .flatten();
+        own.chain(of_transaction.map(|(key, mode)| (key, *mode)))
+    }
+
+    /// Takes once more what it has. `false`: it does not have that.
+    fn repeat(&mut self, key: &Key, exclusive: bool, holder: Holder) -> bool {
+        match holder {
+            Holder::Session => self.session[place(exclusive).0]
+                .get_mut(key)
+                .map(|count| *count += 1)
+                .is_some(),
+            Holder::Transaction => self
+                .transaction_modes
+                .contains(&(key.clone(), mode_of(exclusive))),
+        }
+    }
+
+    fn add(&mut self, key: Key, exclusive: bool, holder: Holder) {
+        match holder {
+            Holder::Session => *self.session[place(exclusive).0].entry(key).or_default() += 1,
+            Holder::Transaction => {
+                self.transaction_modes
+                    .insert((key.clone(), mode_of(exclusive)));
+                self.of_transaction.push((key, mode_of(exclusive)));
+            }
+        }
+    }
+
     fn holds_for_session(&self) -> bool {
         self.session.iter().any(|locks| !locks.is_empty())
+    }
+}
+
+fn mode_of(exclusive: bool) -> LockMode {
+    match exclusive {
+        false => LockMode::Share,
+        true => LockMode::Update,
     }
 }
 
@@ -66,14 +124,18 @@ fn place(exclusive: bool) -> (usize, u32) {
 }
 
 impl AdvisoryLocks {
-    pub fn new(shards: Arc<dyn Shards>) -> Self {
+    pub fn new(shards: Arc<dyn Shards>, handover: Arc<dyn Handover>) -> Self {
         AdvisoryLocks {
             shards,
+            handover,
+            reclaiming: Default::default(),
             state: Mutex::new(State {
                 transaction: TxnId(0),
                 next: FIRST_TRANSACTION,
                 session: Default::default(),
                 of_transaction: Vec::new(),
+                transaction_modes: BTreeSet::new(),
+                epoch: 0,
             }),
         }
     }
@@ -101,48 +163,84 @@ impl AdvisoryLocks {
         (self.state.lock().transaction.0 as u64 & i64::MAX as u64) as i64
     }
 
+    /// What the names of all of the session's present locks have in common, those of rows too.
+    pub fn session(&self) -> TxnId {
+        self.state.lock().transaction.session()
+    }
+
     /// Takes a lock. `Ok(false)` only under [`WaitPolicy::SkipLocked`].
-    pub fn lock(
-        self: &Arc<Self>,
+    pub async fn lock(
+        &self,
         key: Key,
         exclusive: bool,
         holder: Holder,
         policy: WaitPolicy,
-    ) -> MaybeReady<Result<bool>> {
-        let (at, number) = place(exclusive);
-        let mut state = self.state.lock();
-        let id = match holder {
-            Holder::Session => {
-                if let Some(count) = state.session[at].get_mut(&key) {
-                    *count += 1;
-                    return MaybeReady::ready(Ok(true));
+    ) -> Result<bool> {
+        let number = match holder {
+            Holder::Session => place(exclusive).1,
+            Holder::Transaction => OF_TRANSACTION,
+        };
+        loop {
+            let (id, epoch) = {
+                let _reclaimed = self.reclaiming.lock().await;
+                let mut state = self.state.lock();
+                if state.repeat(&key, exclusive, holder) {
+                    return Ok(true);
                 }
-                state.transaction.relative(number)
+                (state.transaction.relative(number), state.epoch)
+            };
+            let mut asked = Asked {
+                locks: self,
+                id,
+                key: Some(&key),
+            };
+            let answer = self.ask(id, &key, mode_of(exclusive), policy).await;
+            let unsettled = self
+                .shards
+                .lock_lease(id)
+                .filter(|lease| !self.handover.is_settled(*lease));
+            let granted = {
+                let mut state = self.state.lock();
+                match answer {
+                    _ if state.epoch != epoch => continue,
+                    Ok(true) if unsettled.is_none() => {
+                        state.add(key.clone(), exclusive, holder);
+                        asked.key = None;
+                        return Ok(true);
+                    }
+                    Ok(true) => true,
+                    Err(error) if error.state == SqlState::SERIALIZATION_FAILURE => false,
+                    refused => return refused,
+                }
+            };
+            drop(asked);
+            match unsettled.filter(|_| granted) {
+                Some(lease) => self.handover.settle(lease).await,
+                None => self.handover.reclaim().await,
             }
-            Holder::Transaction => {
-                // Even if it is not granted: the end of the transaction leaves the queue.
-                state.of_transaction.push(key.clone());
-                state.transaction.relative(OF_TRANSACTION)
-            }
-        };
-        drop(state);
-        let mode = match exclusive {
-            false => LockMode::Share,
-            true => LockMode::Update,
-        };
-        let answer = self.shards.lock(id, &key, mode, policy);
-        let asked = Asked {
-            locks: Arc::clone(self),
-            id,
-            key,
-            place: (holder == Holder::Session).then_some(at),
-            granted: false,
-        };
-        match answer {
-            MaybeReady::Ready(answer) => MaybeReady::Ready(answer.map(|a| asked.settle(a))),
-            MaybeReady::Pending(answer) => {
-                MaybeReady::pending(async move { asked.settle(answer.await) })
-            }
+        }
+    }
+
+    async fn ask(&self, id: TxnId, key: &Key, mode: LockMode, policy: WaitPolicy) -> Result<bool> {
+        let at_once = WaitPolicy::SkipLocked;
+        let granted = self.shards.lock(id, key, mode, at_once).await?;
+        if granted || policy == at_once {
+            return Ok(granted);
+        }
+        self.shards.lock(id, key, mode, policy).await?;
+        // A store grants what was waited for even if it has lost the lease meanwhile. Asking again finds that out.
+        match self.shards.lock(id, key, mode, at_once).await? {
+            true => Ok(true),
+            false => Err(handover::lost()),
+        }
+    }
+
+    /// Releases a lock that was asked for, unless it counts as held.
+    fn give_back(&self, state: &State, id: TxnId, key: &Key) {
+        if state.held(id).next().is_none() {
+            self.shards.unlock_all(id);
+        } else if state.held(id).all(|(held, _)| held != key) {
+            self.shards.unlock(id, std::slice::from_ref(key));
         }
     }
 
@@ -176,7 +274,7 @@ impl AdvisoryLocks {
         }
     }
 
-    /// How many locks the transaction has asked for, to return to.
+    /// How many locks the transaction has, to return to.
     pub fn mark(&self) -> usize {
         self.state.lock().of_transaction.len()
     }
@@ -187,16 +285,18 @@ impl AdvisoryLocks {
         if mark >= state.of_transaction.len() {
             return;
         }
-        let mut undone = state.of_transaction.split_off(mark);
-        undone.retain(|key| !state.of_transaction.contains(key));
         let id = state.transaction.relative(OF_TRANSACTION);
-        self.shards.unlock(id, &undone);
+        for undone in state.of_transaction.split_off(mark) {
+            state.transaction_modes.remove(&undone);
+            self.give_back(&state, id, &undone.0);
+        }
     }
 
     /// Releases all locks of the transaction.
     pub fn end_transaction(&self) {
         let mut state = self.state.lock();
         if !std::mem::take(&mut state.of_transaction).is_empty() {
+            state.transaction_modes.clear();
             let id = state.transaction.relative(OF_TRANSACTION);
             self.shards.unlock_all(id);
         }
@@ -211,49 +311,17 @@ impl Drop for AdvisoryLocks {
 }
 
 /// A lock that was asked for. If nobody waits for the answer any more, the lock is given back.
-struct Asked {
-    locks: Arc<AdvisoryLocks>,
+struct Asked<'a> {
+    locks: &'a AdvisoryLocks,
     id: TxnId,
-    key: Key,
-    /// Where it is counted if the session holds it.
-    place: Option<usize>,
-    granted: bool,
+    /// `None` once it counts as held.
+    key: Option<&'a Key>,
 }
 
-impl Asked {
-    fn settle(mut self, answer: Result<bool>) -> Result<bool> {
-        match answer {
-            Ok(true) => {
-                self.granted = true;
-                if let Some(at) = self.place {
-                    let mut state = self.locks.state.lock();
-                    *state.session[at].entry(self.key.clone()).or_default() += 1;
-                }
-                Ok(true)
-            }
-            Err(error)
-                if error.state == SqlState::SERIALIZATION_FAILURE && self.place.is_some() =>
-            {
-                // What it held there is lost; the next attempt begins anew.
-                self.locks.unlock_all();
-                Err(Error::new(
-                    SqlState::SERIALIZATION_FAILURE,
-                    "the advisory locks of this session are lost",
-                )
-                .detail(error.message)
-                .hint("Take them again."))
-            }
-            other => other,
-        }
-    }
-}
-
-impl Drop for Asked {
+impl Drop for Asked<'_> {
     fn drop(&mut self) {
-        if !self.granted && self.place.is_some() {
-            self.locks
-                .shards
-                .unlock(self.id, std::slice::from_ref(&self.key));
+        if let Some(key) = self.key {
+            self.locks.give_back(&self.locks.state.lock(), self.id, key);
         }
     }
 }

@@ -215,6 +215,18 @@ impl Shards for Gateway {
         self.shared.lock_rows(txn, keys, mode)
     }
 
+    fn lock_lease(&self, txn: TxnId) -> Option<crate::shard_server::LeaseId> {
+        self.shared
+            .touched
+            .of(txn)
+            .iter()
+            .find_map(|touch| touch.lease)
+    }
+
+    fn listed_locks(&self, with_held: bool) -> Vec<crate::ListedLock> {
+        self.shared.local.listed_locks(with_held)
+    }
+
     fn unlock(&self, txn: TxnId, keys: &[Key]) {
         self.shared.unlock(txn, keys);
     }

@@ -350,6 +350,16 @@ pub trait Shards: Send + Sync + 'static {
         None
     }
 
+    /// The lease under which the locks of `txn`, all in one shard, were granted. Asks no other node.
+    fn lock_lease(&self, _txn: TxnId) -> Option<crate::shard_server::LeaseId> {
+        None
+    }
+
+    /// [`crate::LockTable::listed`] of this node's store.
+    fn listed_locks(&self, _with_held: bool) -> Vec<crate::ListedLock> {
+        Vec::new()
+    }
+
     /// Releases these locks (rollback to savepoint).
     fn unlock(&self, txn: TxnId, keys: &[Key]);
 

@@ -36,11 +36,11 @@ pub mod testing;
 mod transaction;
 mod writes;
 
-pub use advisory::{AdvisoryLocks, Holder};
+pub use advisory::{AdvisoryLocks, Handover, Holder};
 pub use coordinator::{Coordinator, Limits};
 pub use fresh::{FreshBuilder, FreshRows};
 pub use kv::{Committed, Isolation, LockMode, ReadScope, Shards, Span, TxnId, WaitPolicy};
-pub use lock_table::{Acquire, LockLimits, LockTable, Queue, Ticket, Waiting};
+pub use lock_table::{Acquire, ListedLock, LockLimits, LockTable, Queue, Ticket, Waiting};
 pub use merge::OWN_WRITE;
 pub use overlay::Overlay;
 pub use part::{Part, PartOptions, Unpacked};

@@ -59,7 +59,7 @@ mod spans;
 use crate::deadlock;
 use crate::kv::{self, LockMode, TxnId};
 use crate::runs::Runs;
-pub use queues::{Queue, Waiting};
+pub use queues::{ListedLock, Queue, Waiting};
 use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
 use spans::LockedSpans;

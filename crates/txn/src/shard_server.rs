@@ -227,6 +227,11 @@ pub trait ShardServer: Send + Sync {
     /// Whom the sessions of these transactions wait for at this store.
     fn waits(&self, of: &[TxnId]) -> Answer<Vec<Queue>>;
 
+    /// [`crate::LockTable::listed`], if the store is this node's.
+    fn listed_locks(&self, _with_held: bool) -> Vec<crate::ListedLock> {
+        Vec::new()
+    }
+
     /// All waits at this store that were there at the last call already. Others know by [`ShardServer::waits`] only.
     fn long_waits(&self) -> Vec<Queue> {
         Vec::new()

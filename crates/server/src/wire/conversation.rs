@@ -132,8 +132,10 @@ impl<'a, S: Transport> Conversation<'a, S> {
 
     /// The next message, waited for if need be.
     async fn next_frame(&mut self) -> Result<Frame, End> {
-        if self.at_rest && self.phase.has_changed().unwrap_or(true) && self.must_end() {
-            return Err(End::Fatal(shutting_down()));
+        if self.end.is_canceled()
+            || self.at_rest && self.phase.has_changed().unwrap_or(true) && self.must_end()
+        {
+            return Err(End::Fatal(self.end.last_words()));
         }
         loop {
             // A frame that can't be told from the next one leaves nothing to go on with.
@@ -188,7 +190,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
                 },
                 () = poll_fn(|cx| self.interruption.poll(cx)) => {
                     if self.end.is_canceled() || self.must_end() {
-                        return Err(End::Fatal(shutting_down()));
+                        return Err(End::Fatal(self.end.last_words()));
                     }
                 }
                 error = &mut idle => return Err(End::Fatal(error)),
@@ -250,7 +252,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
         }
         self.session.fail();
         if self.end.is_canceled() {
-            return Err(End::Fatal(shutting_down()));
+            return Err(End::Fatal(self.end.last_words()));
         }
         self.report(&error);
         if frontend::is_extended(frame.tag) {
@@ -364,6 +366,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
 
     /// Tells that the next query may come.
     fn ready(&mut self) {
+        self.session.note_idle();
         self.say_notices();
         self.say_notifications();
         for (name, value) in self.session.take_parameter_changes() {
@@ -560,13 +563,6 @@ impl<'a, S: Transport> Conversation<'a, S> {
         }
         Ok(())
     }
-}
-
-fn shutting_down() -> Error {
-    Error::new(
-        SqlState::ADMIN_SHUTDOWN,
-        "terminating connection due to administrator command",
-    )
 }
 
 async fn idle_too_long(limit: Option<(Duration, Error)>) -> Error {

@@ -24,3 +24,4 @@ mod operate;
 mod proxy;
 mod refusals;
 mod repair;
+mod sessions;

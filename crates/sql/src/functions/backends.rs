@@ -1,20 +1,46 @@
-//! Other sessions of this node, and the present transaction's number.
+//! Functions that reach other sessions, at any node; and the present transaction's number.
 
-use super::define::*;
+use super::define::{Definitions, int4, int8, out_of_range, text_array};
 use super::{Registry, Volatility};
-use types::{Array, Datum, Error, SqlState, SqlType};
+use crate::access::{denied, roles};
+use crate::context::StatementContext;
+use crate::peers::survey::Survey;
+use crate::waiting::Call;
+use std::sync::Arc;
+use std::time::Duration;
+use types::{Array, Datum, Error, MaybeReady, Result, SqlState, SqlType};
+
+/// How long one survey answers the calls of a statement, which come for row after row. Also the pause between two looks at a
+/// session that is to end.
+const SURVEY_AGE: Duration = Duration::from_millis(50);
+
+pub(crate) struct Seen {
+    survey: Arc<Survey>,
+    statement_micros: i64,
+    until_nanos: u64,
+}
 
 pub(super) fn register(registry: &mut Registry) {
     let mut d = Definitions::new(registry, Volatility::Volatile);
     d.strict("pg_cancel_backend(int4) bool", |context, args| {
-        signal(context, int4(args, 0)?, false)
+        signal(context, int4(args, 0)?, false, 0)
     });
     d.strict("pg_terminate_backend(int4) bool", |context, args| {
-        signal(context, int4(args, 0)?, true)
+        signal(context, int4(args, 0)?, true, 0)
     });
     d.strict("pg_terminate_backend(int4, int8) bool", |context, args| {
-        signal(context, int4(args, 0)?, true)
+        let millis = u64::try_from(int8(args, 1)?)
+            .map_err(|_| out_of_range("\"timeout\" must not be negative"))?;
+        signal(context, int4(args, 0)?, true, millis)
     });
+    d.strict("pg_blocking_pids(int4) int4[]", |context, args| {
+        let pids = survey(context, "pg_blocking_pids")?.blocking_pids(int4(args, 0)?);
+        Ok(Datum::Array(
+            Array::from_elements(SqlType::Int4, pids.into_iter().map(Datum::Int4).collect()).into(),
+        ))
+    });
+    // Each look at the sessions is a new one.
+    d.strict("pg_stat_clear_snapshot() void", |_, _| Ok(Datum::Null));
     d.nullable("pg_notify(text, text) void", |context, args| {
         let [channel, payload] = [0, 1].map(|at| args[at].as_str().unwrap_or_default());
         context
@@ -28,32 +54,86 @@ pub(super) fn register(registry: &mut Registry) {
     });
     let mut d = Definitions::new(registry, Volatility::Stable);
     d.strict("set pg_listening_channels() text[]", |context, _| {
-        Ok(super::define::text_array(
-            context.effects.channels().into_iter().map(Some),
-        ))
+        Ok(text_array(context.effects.channels().into_iter().map(Some)))
     });
     d.strict("txid_current() int8", |context, _| {
         Ok(Datum::Int8(context.effects.transaction_number()))
     });
-    d.strict("pg_blocking_pids(int4) int4[]", |context, args| {
-        // A session that runs this waits for nobody.
-        if int4(args, 0)? == context.settings.backend_pid {
-            let none = Array::from_elements(SqlType::Int4, Vec::new());
-            return Ok(Datum::Array(none.into()));
-        }
-        Err(Error::unsupported("pg_blocking_pids of another session"))
-    });
 }
 
-fn signal(
-    context: &crate::context::StatementContext,
-    pid: i32,
-    ends: bool,
-) -> types::Result<Datum> {
-    let found = context.effects.signal(pid, ends);
-    if !found {
-        let message = format!("PID {pid} is not a PostgreSQL backend process");
+fn survey(context: &StatementContext, function: &str) -> Result<Arc<Survey>> {
+    let (instance, session) = context.effects.session()?;
+    let statement_micros = context.settings.statement_micros;
+    let is_fresh = |seen: &Seen| {
+        seen.statement_micros == statement_micros
+            && context.env.clock.monotonic_nanos() < seen.until_nanos
+    };
+    context.answer(function, Call::Survey, || {
+        if session.survey.lock().as_ref().is_some_and(is_fresh) {
+            return MaybeReady::ready(Ok(0));
+        }
+        let session = Arc::clone(&session);
+        MaybeReady::pending(async move {
+            let survey = Arc::new(instance.survey(false).await);
+            let until_nanos = instance.env.clock.monotonic_nanos() + SURVEY_AGE.as_nanos() as u64;
+            *session.survey.lock() = Some(Seen {
+                survey,
+                statement_micros,
+                until_nanos,
+            });
+            Ok(0)
+        })
+    })?;
+    Ok(session
+        .survey
+        .lock()
+        .as_ref()
+        .map(|seen| Arc::clone(&seen.survey))
+        .unwrap_or_default())
+}
+
+/// `wait_millis`: for the session to be gone, unless it is 0.
+fn signal(context: &StatementContext, pid: i32, ends: bool, wait_millis: u64) -> Result<Datum> {
+    let (function, act) = match ends {
+        true => ("pg_terminate_backend", "terminate process"),
+        false => ("pg_cancel_backend", "cancel query"),
+    };
+    let failed = |message: String| {
         context.effects.warn(Error::new(SqlState::WARNING, message));
+        Ok(Datum::Bool(false))
+    };
+    let Some(role) = survey(context, function)?
+        .session(pid)
+        .map(|session| session.role)
+    else {
+        return failed(format!("PID {pid} is not a PostgreSQL backend process"));
+    };
+    let rights = context.rights();
+    let may = rights.inherits(role) || rights.inherits(roles::SIGNAL_BACKEND);
+    if !may || rights.of(role).is_superuser && !rights.is_superuser {
+        return Err(denied(format!("permission denied to {act}")));
     }
-    Ok(Datum::Bool(found))
+    let (instance, _) = context.effects.session()?;
+    let signalled = async move {
+        instance.signal_anywhere(pid, ends).await;
+        let clock = &instance.env.clock;
+        let began = clock.monotonic_nanos();
+        while wait_millis > 0 && instance.survey(false).await.session(pid).is_some() {
+            if Duration::from_nanos(clock.monotonic_nanos() - began)
+                >= Duration::from_millis(wait_millis)
+            {
+                return Ok(0);
+            }
+            clock.sleep(SURVEY_AGE).await;
+        }
+        Ok(1)
+    };
+    match context.answer(function, Call::Signal { pid, ends }, || {
+        MaybeReady::pending(signalled)
+    })? {
+        0 => failed(format!(
+            "backend with PID {pid} did not terminate within {wait_millis} milliseconds"
+        )),
+        _ => Ok(Datum::Bool(true)),
+    }
 }

@@ -7,7 +7,7 @@
 pub mod aggregates;
 pub mod arithmetic;
 mod arrays;
-mod backends;
+pub(crate) mod backends;
 mod bytes;
 pub mod catalog_functions;
 pub mod comparison;

@@ -51,7 +51,10 @@ fn relation_name(relation: &Relation) -> &str {
 
 /// Functions whose answers may have to be waited for, and those whose answers follow from them: an
 /// expression with one is evaluated by [`crate::waiting::settled`], row after row.
-const WAITING: [&str; 9] = [
+const WAITING: &[&str] = &[
+    "pg_blocking_pids",
+    "pg_cancel_backend",
+    "pg_terminate_backend",
     "nextval",
     "setval",
     "currval",

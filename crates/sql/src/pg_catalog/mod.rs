@@ -1,5 +1,6 @@
 //! `pg_catalog` and `information_schema` as virtual tables: rows made from the catalog on demand.
 
+pub(crate) mod activity;
 mod attributes;
 mod constraints;
 pub mod definitions;
@@ -175,8 +176,6 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ("pg_catalog", "pg_shdescription", server::pg_shdescription),
     ("pg_catalog", "pg_extension", server::pg_extension),
     ("pg_catalog", "pg_settings", server::pg_settings),
-    ("pg_catalog", "pg_stat_activity", server::pg_stat_activity),
-    ("pg_catalog", "pg_stat_database", server::pg_stat_database),
     (
         "pg_catalog",
         "pg_prepared_statements",

@@ -143,47 +143,6 @@ pub fn pg_settings(ctx: &StatementContext) -> Result<Vec<Row>> {
     Ok(out.rows)
 }
 
-/// The sessions of this node.
-pub fn pg_stat_activity(ctx: &StatementContext) -> Result<Vec<Row>> {
-    let mut out = RowBuilder::new("pg_catalog", "pg_stat_activity")?;
-    let database = database(ctx);
-    let user = ctx
-        .catalog
-        .role_by_name(&ctx.settings.user)
-        .map_or(Datum::Null, |role| oid(role.oid));
-    out.push(&[
-        ("datid", oid(database)),
-        ("datname", text(&ctx.settings.database)),
-        ("pid", Datum::Int4(ctx.settings.backend_pid)),
-        ("usesysid", user),
-        ("usename", text(&ctx.settings.user)),
-        ("application_name", text(&ctx.settings.application_name)),
-        (
-            "xact_start",
-            Datum::TimestampTz(ctx.settings.transaction_micros),
-        ),
-        (
-            "query_start",
-            Datum::TimestampTz(ctx.settings.statement_micros),
-        ),
-        ("state", text("active")),
-        ("backend_type", text("client backend")),
-    ])?;
-    Ok(out.rows)
-}
-
-/// The databases; what happens in them is not counted.
-pub fn pg_stat_database(ctx: &StatementContext) -> Result<Vec<Row>> {
-    let mut out = RowBuilder::new("pg_catalog", "pg_stat_database")?;
-    for database in ctx.catalog.databases() {
-        out.push(&[
-            ("datid", oid(database.oid)),
-            ("datname", text(&database.name)),
-        ])?;
-    }
-    Ok(out.rows)
-}
-
 pub fn pg_tables(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_tables")?;
     for table in ctx.catalog.plain_tables(database(ctx)) {

@@ -99,7 +99,7 @@ impl Call {
             true => WaitPolicy::SkipLocked,
             false => context.session.wait_policy(),
         };
-        let waiting = locks.lock(key, self.exclusive, holder, policy);
+        let waiting = Box::pin(locks.lock(key, self.exclusive, holder, policy));
         let canceled = Box::pin(context.cancel.canceled());
         let granted = match futures::future::select(waiting, canceled).await {
             futures::future::Either::Left((granted, _)) => granted?,

@@ -95,7 +95,9 @@ impl VirtualData {
             (Some(view), Some(cluster)) => cluster.rows(view).await,
             _ => match jobs::rows_of(&self.table, context).await {
                 Some(rows) => rows,
-                None => (self.table.rows)(context),
+                None => crate::pg_catalog::activity::rows_of(&self.table, context)
+                    .await
+                    .unwrap_or_else(|| (self.table.rows)(context)),
             },
         };
         let rows =

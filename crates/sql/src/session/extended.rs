@@ -333,6 +333,7 @@ impl Session {
         }
         let prepared = Arc::clone(&portal.prepared);
         let params = std::mem::take(&mut portal.params);
+        self.note_query(&prepared.text);
         let place = Place {
             last,
             described: true,

@@ -13,6 +13,7 @@
 //!    snapshot.
 //! 4. Without a block the transaction commits before the response is given out.
 
+pub mod activity;
 mod analyser;
 mod channels;
 mod constraints;
@@ -209,7 +210,13 @@ impl Session {
     /// Names the rows and tables in the error of a deadlock or a conflict, which knows keys only.
     pub fn with_names(&self, error: Error) -> Error {
         txn::key_names::with_names(error, |key| {
-            lock_name(&self.instance.catalog.current(), key)
+            lock_name(
+                &self
+                    .expr_settings
+                    .authority
+                    .rights(&self.instance.catalog.current()),
+                key,
+            )
         })
     }
 

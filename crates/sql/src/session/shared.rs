@@ -1,5 +1,6 @@
 //! The part of a session that functions may touch while a statement runs, from whatever thread.
 
+use super::activity::Activity;
 use super::listed::{Listed, ListedCursor, ListedStatement};
 use super::modes::ShownModes;
 use super::settings::Settings;
@@ -9,6 +10,7 @@ use crate::cluster::{ClusterActions, ClusterStatus};
 use crate::context::{CancelToken, SessionEffects};
 use crate::instance::Instance;
 use crate::notify::pending::Pending;
+use crate::peers::handover::NodeHandover;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -29,7 +31,10 @@ pub struct SessionShared {
     sequences: Mutex<SequenceValues>,
     pub(super) statements: Listed<ListedStatement>,
     pub(super) cursors: Listed<ListedCursor>,
-    pub(super) advisory: Arc<AdvisoryLocks>,
+    pub(crate) advisory: Arc<AdvisoryLocks>,
+    pub(crate) activity: Mutex<Activity>,
+    /// What functions of other sessions saw last.
+    pub(crate) survey: Mutex<Option<crate::functions::backends::Seen>>,
     /// Those that it listens to.
     pub(super) channels: Mutex<Vec<Arc<str>>>,
     pub(super) channel_requests: Pending,
@@ -60,9 +65,12 @@ impl SessionShared {
             cursors: Listed::default(),
             channels: Mutex::default(),
             channel_requests: Pending::default(),
-            advisory: Arc::new(AdvisoryLocks::new(Arc::clone(
-                instance.coordinator.shards(),
-            ))),
+            advisory: Arc::new(AdvisoryLocks::new(
+                Arc::clone(instance.coordinator.shards()),
+                Arc::new(NodeHandover(Arc::downgrade(instance))),
+            )),
+            activity: Mutex::default(),
+            survey: Mutex::default(),
             warnings: Mutex::default(),
             trigger_depth: Default::default(),
             has_warnings: AtomicBool::new(false),
@@ -226,9 +234,8 @@ impl SessionEffects for Effects {
         self.shared.channels.lock().clone()
     }
 
-    fn signal(&self, pid: i32, ends: bool) -> bool {
-        let instance = self.shared.instance();
-        instance.is_ok_and(|instance| instance.signal(pid, ends))
+    fn session(&self) -> Result<(Arc<Instance>, Arc<SessionShared>)> {
+        Ok((self.shared.instance()?, Arc::clone(&self.shared)))
     }
 
     fn transaction_number(&self) -> i64 {

@@ -39,6 +39,7 @@ impl Session {
     /// The next response, or `None` at the end. An error is the last.
     pub async fn next_simple(&mut self, query: &mut SimpleQuery<'_>) -> Option<Result<Response>> {
         if let Some(sql) = query.text.take() {
+            self.note_query(sql);
             self.end_limits();
             self.begin_limits();
             let mut limit = self.time_limit();

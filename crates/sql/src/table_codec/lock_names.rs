@@ -1,22 +1,54 @@
 //! What a key that is locked stands for, in words.
 
 use super::{ADVISORY_LOCK_INDEX_ID, TABLE_LOCK_DATA_ID};
-use crate::catalog::Catalog;
+use crate::access::{Privileges, Rights};
 use crate::catalog::descriptor::{PRIMARY_INDEX_ID, Table};
 use types::{FormatContext, Result, key};
 
-/// `None`: it is not known here, or one of the system's rows.
-pub fn lock_name(catalog: &Catalog, key: &[u8]) -> Option<String> {
-    let (data_id, index, rest) = key::split_index_prefix(key)?;
-    if data_id == TABLE_LOCK_DATA_ID {
-        return match index {
-            ADVISORY_LOCK_INDEX_ID => advisory(rest),
-            _ => {
-                let table = catalog.table(u32::from_be_bytes(rest.try_into().ok()?))?;
-                Some(format!("table \"{}\"", table.name))
+/// What a key stands for that is only there to be locked.
+pub enum Locked {
+    Table(u32),
+    Advisory {
+        database: u32,
+        /// Of its numbers, which have 64 bits together.
+        count: u8,
+        bits: u64,
+    },
+}
+
+impl Locked {
+    pub fn of(key: &[u8]) -> Option<Locked> {
+        match key::split_index_prefix(key)? {
+            (TABLE_LOCK_DATA_ID, ADVISORY_LOCK_INDEX_ID, rest) => {
+                let (database, rest) = rest.split_first_chunk()?;
+                let (count, bits) = rest.split_first()?;
+                Some(Locked::Advisory {
+                    database: u32::from_be_bytes(*database),
+                    count: *count,
+                    bits: u64::from_be_bytes(bits.try_into().ok()?),
+                })
             }
-        };
+            (TABLE_LOCK_DATA_ID, _, table) => {
+                Some(Locked::Table(u32::from_be_bytes(table.try_into().ok()?)))
+            }
+            _ => None,
+        }
     }
+}
+
+/// `None`: it is not known here, or one of the system's rows. Keys of rows are shown only if the role may read all of them.
+pub fn lock_name(rights: &Rights<'_>, key: &[u8]) -> Option<String> {
+    let catalog = rights.catalog;
+    if let Some(locked) = Locked::of(key) {
+        return Some(match locked {
+            Locked::Table(oid) => format!("table \"{}\"", catalog.table(oid)?.name),
+            Locked::Advisory { count: 1, bits, .. } => format!("advisory lock {}", bits as i64),
+            Locked::Advisory { bits, .. } => {
+                format!("advisory lock ({}, {})", (bits >> 32) as i32, bits as i32)
+            }
+        });
+    }
+    let (data_id, index, rest) = key::split_index_prefix(key)?;
     let mut databases = catalog.databases();
     let table = databases.find_map(|database| {
         let mut tables = catalog.tables(database.oid);
@@ -32,8 +64,10 @@ pub fn lock_name(catalog: &Catalog, key: &[u8]) -> Option<String> {
         index => (index, rest),
     };
     if index == PRIMARY_INDEX_ID {
+        let may_read =
+            !rights.is_restricted(table) && rights.on(table.object()).has_any(Privileges::SELECT);
         return Some(match row(table, rest) {
-            Ok(Some(row)) => format!("row {row}of table \"{}\"", table.name),
+            Ok(Some(row)) if may_read => format!("row {row}of table \"{}\"", table.name),
             _ => format!("a row of table \"{}\"", table.name),
         });
     }
@@ -62,26 +96,6 @@ fn row(table: &Table, mut rest: &[u8]) -> Result<Option<String>> {
         names.join(", "),
         values.join(", ")
     )))
-}
-
-/// How many numbers, and these.
-fn advisory(rest: &[u8]) -> Option<String> {
-    let (_database, rest) = rest.split_first_chunk::<4>()?;
-    match rest.split_first()? {
-        (1, number) => {
-            let number = i64::from_be_bytes(number.try_into().ok()?);
-            Some(format!("advisory lock {number}"))
-        }
-        (2, numbers) => {
-            let (first, second) = numbers.split_first_chunk::<4>()?;
-            let (first, second) = (
-                i32::from_be_bytes(*first),
-                i32::from_be_bytes(second.try_into().ok()?),
-            );
-            Some(format!("advisory lock ({first}, {second})"))
-        }
-        _ => None,
-    }
 }
 
 #[cfg(test)]

@@ -32,7 +32,44 @@ pub struct Waiting {
     pub ticket: Ticket,
 }
 
+/// A lock as views show it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListedLock {
+    pub key: kv::Key,
+    pub txn: TxnId,
+    pub mode: LockMode,
+    /// `None`: it is granted.
+    pub blockers: Option<Vec<TxnId>>,
+}
+
 impl LockTable {
+    /// All waits; `with_held`: and the locks on the system's keys, for which all keys are looked at.
+    pub fn listed(&self, with_held: bool) -> Vec<ListedLock> {
+        let mut keys: BTreeSet<&Key> = self.waits.values().map(|(_, key)| key).collect();
+        if with_held {
+            keys.extend(self.keys.keys().filter(|key| !types::key::is_user_key(key)));
+        }
+        let mut listed = Vec::new();
+        for (key, entry) in keys
+            .into_iter()
+            .filter_map(|key| self.keys.get_key_value(key))
+        {
+            let lock = |(txn, mode), blockers| ListedLock {
+                key: kv::Key::copy_from_slice(key),
+                txn,
+                mode,
+                blockers,
+            };
+            listed.extend(entry.holders.iter().map(|held| lock(*held, None)));
+            for (place, waiter) in entry.queue.iter().enumerate() {
+                let wanted = (waiter.txn, waiter.mode);
+                let blockers = entry.blockers(wanted, Entry::ahead(key, place, waiter.upgrade));
+                listed.push(lock(wanted, Some(blockers.collect())));
+            }
+        }
+        listed
+    }
+
     /// Those of the waiters who are asked for, with whom they wait for.
     pub fn queues(&self, is_asked: impl Fn(Ticket, TxnId) -> bool) -> Vec<Queue> {
         let waits = self.waits.iter();

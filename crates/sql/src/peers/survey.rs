@@ -1,0 +1,121 @@
+//! The sessions and locks of all nodes at about one moment. A lock is known to its lease holder, by the name of its transaction,
+//! and that name to the session's node.
+
+use crate::catalog::descriptor::ObjectId;
+use crate::instance::Instance;
+use crate::session::activity::Activity;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use txn::kv::{LockMode, TxnId};
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct Survey {
+    pub sessions: Vec<SessionLine>,
+    pub locks: Vec<LockLine>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct SessionLine {
+    pub pid: i32,
+    /// That has logged in.
+    pub role: ObjectId,
+    pub database: ObjectId,
+    pub application_name: String,
+    pub activity: Activity,
+    /// See [`TxnId::session`].
+    pub holder: u128,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LockLine {
+    pub key: Vec<u8>,
+    pub holder: u128,
+    pub exclusive: bool,
+    /// `None`: it is granted.
+    pub blockers: Option<Vec<u128>>,
+}
+
+impl Survey {
+    pub(super) fn of_node(instance: &Instance, with_held: bool) -> Survey {
+        let holder = |txn: TxnId| txn.session().0;
+        let locks = instance
+            .coordinator
+            .shards()
+            .listed_locks(with_held)
+            .into_iter();
+        let locks = locks.map(|lock| LockLine {
+            key: lock.key.to_vec(),
+            holder: holder(lock.txn),
+            exclusive: lock.mode > LockMode::Share,
+            blockers: lock
+                .blockers
+                .map(|all| all.into_iter().map(holder).collect()),
+        });
+        let sessions = instance.sessions().into_iter().map(|(pid, session)| {
+            let (holder, activity) = (
+                session.advisory.session().0,
+                session.activity.lock().clone(),
+            );
+            let settings = session.settings.lock();
+            let (role, database) = settings.login();
+            SessionLine {
+                pid,
+                role,
+                database,
+                application_name: settings.get("application_name").unwrap_or_default(),
+                activity,
+                holder,
+            }
+        });
+        Survey {
+            sessions: sessions.collect(),
+            locks: locks.collect(),
+        }
+    }
+
+    pub(super) fn merged(parts: impl Iterator<Item = Survey>) -> Survey {
+        let mut all = Survey::default();
+        for part in parts {
+            all.sessions.extend(part.sessions);
+            all.locks.extend(part.locks);
+        }
+        all.sessions.sort_by_key(|session| session.pid);
+        all.locks.sort();
+        all.locks.dedup();
+        all
+    }
+
+    pub fn session(&self, pid: i32) -> Option<&SessionLine> {
+        let place = self
+            .sessions
+            .binary_search_by_key(&pid, |session| session.pid);
+        place.ok().map(|place| &self.sessions[place])
+    }
+
+    pub fn by_holder(&self) -> BTreeMap<u128, &SessionLine> {
+        self.sessions
+            .iter()
+            .map(|session| (session.holder, session))
+            .collect()
+    }
+
+    /// The lock that a session waits for.
+    pub fn wait(&self, session: &SessionLine) -> Option<&LockLine> {
+        self.locks
+            .iter()
+            .find(|lock| lock.holder == session.holder && lock.blockers.is_some())
+    }
+
+    /// The sessions that hold it or wait before. 0 stands for the server's own transactions.
+    pub fn blocking_pids(&self, pid: i32) -> BTreeSet<i32> {
+        let Some(wait) = self.session(pid).and_then(|session| self.wait(session)) else {
+            return BTreeSet::new();
+        };
+        let sessions = self.by_holder();
+        wait.blockers
+            .iter()
+            .flatten()
+            .map(|holder| sessions.get(holder).map_or(0, |session| session.pid))
+            .collect()
+    }
+}

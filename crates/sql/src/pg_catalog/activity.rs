@@ -1,0 +1,206 @@
+//! `pg_stat_activity` and `pg_locks`: the sessions of all nodes.
+//!
+//! As in PostgreSQL, locks of rows are not listed. A session that waits for one is shown as waiting for the transaction that has
+//! it, which is what the usual queries for blocked sessions join on.
+
+use super::VirtualTable;
+use super::definitions::{RowBuilder, definition};
+use super::relations::role_name;
+use super::value::*;
+use crate::access::roles::READ_ALL_STATS;
+use crate::context::StatementContext;
+use crate::peers::survey::{SessionLine, Survey};
+use crate::session::activity::State;
+use crate::table_codec::Locked;
+use std::collections::BTreeSet;
+use types::{Datum, Result, Row};
+
+type Values = Vec<(&'static str, Datum)>;
+
+/// The rows of a virtual table that shows sessions; `None`: it shows something else.
+pub async fn rows_of(table: &VirtualTable, ctx: &StatementContext) -> Option<Result<Vec<Row>>> {
+    let rows = match table.name {
+        "pg_stat_activity" => pg_stat_activity,
+        "pg_locks" => pg_locks,
+        "pg_stat_database" => pg_stat_database,
+        _ => return None,
+    };
+    let (instance, _) = ctx.effects.session().ok()?;
+    Some(rows(ctx, &instance.survey(table.name == "pg_locks").await))
+}
+
+fn lock_type(key: &[u8]) -> &'static str {
+    match Locked::of(key) {
+        Some(Locked::Table(_)) => "relation",
+        Some(Locked::Advisory { .. }) => "advisory",
+        None => "transactionid",
+    }
+}
+
+fn pg_stat_activity(ctx: &StatementContext, survey: &Survey) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_stat_activity")?;
+    let rights = ctx.rights();
+    for session in &survey.sessions {
+        let database = ctx
+            .catalog
+            .database(session.database)
+            .map(|it| it.name.as_str());
+        let mut values = vec![
+            ("datid", oid(session.database)),
+            ("datname", optional_text(database)),
+            ("pid", Datum::Int4(session.pid)),
+            ("usesysid", oid(session.role)),
+            ("usename", role_name(&ctx.catalog, session.role)),
+            ("application_name", text(&session.application_name)),
+        ];
+        match rights.inherits(session.role) || rights.inherits(READ_ALL_STATS) {
+            true => values.extend(details(survey, session)?),
+            false => values.push(("query", text("<insufficient privilege>"))),
+        }
+        out.push(&values)?;
+    }
+    Ok(out.rows)
+}
+
+fn details(survey: &Survey, session: &SessionLine) -> Result<Values> {
+    let activity = &session.activity;
+    let state = match activity.state {
+        State::Idle => "idle",
+        State::Active => "active",
+        State::InTransaction => "idle in transaction",
+        State::Aborted => "idle in transaction (aborted)",
+    };
+    let (wait_type, wait) = match activity.state {
+        State::Active => survey
+            .wait(session)
+            .map(|lock| ("Lock", lock_type(&lock.key)))
+            .unzip(),
+        _ => (Some("Client"), Some("ClientRead")),
+    };
+    let time = |micros: Option<i64>| micros.map_or(Datum::Null, Datum::TimestampTz);
+    let mut values = vec![
+        ("backend_start", Datum::TimestampTz(activity.session_start)),
+        ("xact_start", time(activity.transaction_start)),
+        ("query_start", time(activity.query_start)),
+        ("state_change", Datum::TimestampTz(activity.state_change)),
+        ("wait_event_type", optional_text(wait_type)),
+        ("wait_event", optional_text(wait)),
+        ("state", text(state)),
+        ("query", text(&activity.query)),
+        ("backend_type", text("client backend")),
+    ];
+    let mut columns = definition("pg_catalog", "pg_stat_activity")
+        .into_iter()
+        .flat_map(|it| &it.columns);
+    if let Some((client, column)) = activity
+        .client
+        .zip(columns.find(|it| it.name == "client_addr"))
+    {
+        values.push((
+            column.name,
+            Datum::parse_text(
+                &client.ip().to_string(),
+                &column.sql_type,
+                &Default::default(),
+            )?,
+        ));
+        values.push(("client_port", Datum::Int4(client.port().into())));
+    }
+    Ok(values)
+}
+
+fn pg_locks(ctx: &StatementContext, survey: &Survey) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_locks")?;
+    let sessions = survey.by_holder();
+    let mut add = |kind: &str, holder: u128, mode: &str, granted: bool, mut values: Values| {
+        let pid = sessions.get(&holder).map(|session| session.pid);
+        values.extend([
+            ("locktype", text(kind)),
+            ("pid", pid.map_or(Datum::Null, Datum::Int4)),
+            (
+                "virtualtransaction",
+                text(&format!("{}/{}", pid.unwrap_or(-1), holder as u32)),
+            ),
+            ("mode", text(mode)),
+            ("granted", bool(granted)),
+            ("fastpath", bool(false)),
+        ]);
+        out.push(&values)
+    };
+    let transaction =
+        |holder: u128| vec![("transactionid", oid((holder >> 64) as u32 ^ holder as u32))];
+    let mut waited_for = BTreeSet::new();
+    for lock in &survey.locks {
+        let (modes, values) = match (Locked::of(&lock.key), lock.blockers.as_deref()) {
+            (Some(Locked::Table(table)), _) => {
+                let database = ctx
+                    .catalog
+                    .table(table)
+                    .map(|it| it.database)
+                    .or(sessions.get(&lock.holder).map(|it| it.database));
+                (
+                    ["RowExclusiveLock", "AccessExclusiveLock"],
+                    vec![
+                        ("database", database.map_or(Datum::Null, oid)),
+                        ("relation", oid(table)),
+                    ],
+                )
+            }
+            (
+                Some(Locked::Advisory {
+                    database,
+                    count,
+                    bits,
+                }),
+                _,
+            ) => (
+                ["ShareLock", "ExclusiveLock"],
+                vec![
+                    ("database", oid(database)),
+                    ("classid", oid((bits >> 32) as u32)),
+                    ("objid", oid(bits as u32)),
+                    ("objsubid", Datum::Int2(count.into())),
+                ],
+            ),
+            (None, Some([blocker, ..])) => {
+                waited_for.insert(*blocker);
+                (["ShareLock"; 2], transaction(*blocker))
+            }
+            (None, _) => continue,
+        };
+        add(
+            lock_type(&lock.key),
+            lock.holder,
+            modes[usize::from(lock.exclusive)],
+            lock.blockers.is_none(),
+            values,
+        )?;
+    }
+    for holder in waited_for {
+        add(
+            "transactionid",
+            holder,
+            "ExclusiveLock",
+            true,
+            transaction(holder),
+        )?;
+    }
+    Ok(out.rows)
+}
+
+/// The databases and their sessions; what happens in them is not counted.
+fn pg_stat_database(ctx: &StatementContext, survey: &Survey) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_stat_database")?;
+    for database in ctx.catalog.databases() {
+        let sessions = survey
+            .sessions
+            .iter()
+            .filter(|session| session.database == database.oid);
+        out.push(&[
+            ("datid", oid(database.oid)),
+            ("datname", text(&database.name)),
+            ("numbackends", int4(sessions.count())),
+        ])?;
+    }
+    Ok(out.rows)
+}

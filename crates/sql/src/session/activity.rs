@@ -1,0 +1,74 @@
+//! What a session is doing, for `pg_stat_activity`. A statement pays a copy of its text's beginning for it.
+
+use super::Session;
+use crate::response::TransactionStatus;
+use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
+
+/// As PostgreSQL's `track_activity_query_size`.
+const MAX_QUERY_BYTES: usize = 1023;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum State {
+    #[default]
+    Idle,
+    Active,
+    InTransaction,
+    Aborted,
+}
+
+/// Times are Unix microseconds.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Activity {
+    pub client: Option<SocketAddr>,
+    pub state: State,
+    /// The present or the last one.
+    pub query: String,
+    pub session_start: i64,
+    pub transaction_start: Option<i64>,
+    pub query_start: Option<i64>,
+    pub state_change: i64,
+}
+
+impl Activity {
+    pub(crate) fn new(client: Option<SocketAddr>, now: i64) -> Activity {
+        Activity {
+            client,
+            session_start: now,
+            state_change: now,
+            ..Activity::default()
+        }
+    }
+}
+
+impl Session {
+    /// A statement of the client begins.
+    pub(super) fn note_query(&self, text: &str) {
+        let mut end = text.len().min(MAX_QUERY_BYTES);
+        while !text.is_char_boundary(end) {
+            end -= 1;
+        }
+        let now = self.instance.env.clock.wall_micros();
+        let mut activity = self.shared.activity.lock();
+        text[..end].clone_into(&mut activity.query);
+        activity.transaction_start = Some(
+            self.active
+                .as_ref()
+                .map_or(now, |active| active.started_micros),
+        );
+        (activity.state, activity.query_start, activity.state_change) =
+            (State::Active, Some(now), now);
+    }
+
+    /// The client has all answers.
+    pub fn note_idle(&self) {
+        let mut activity = self.shared.activity.lock();
+        activity.state = match self.status() {
+            TransactionStatus::Idle => State::Idle,
+            TransactionStatus::InBlock => State::InTransaction,
+            TransactionStatus::Failed => State::Aborted,
+        };
+        activity.transaction_start = self.active.as_ref().map(|active| active.started_micros);
+        activity.state_change = self.instance.env.clock.wall_micros();
+    }
+}
