@@ -73,6 +73,15 @@ impl<'p> Parts<'p> {
     }
 
     fn add(&mut self, plan: &'p LogicalPlan) -> Option<()> {
+        // A table's policies come before all other conditions on it, and stay there.
+        let plan = match crate::query::barrier::behind(plan).map(AsRef::as_ref) {
+            Some(policies @ LogicalPlan::Filter(filter))
+                if matches!(*filter.input, LogicalPlan::TableScan(_)) =>
+            {
+                policies
+            }
+            _ => plan,
+        };
         let condition = match plan {
             LogicalPlan::Filter(filter) => {
                 self.add(&filter.input)?;

@@ -97,6 +97,7 @@ pub fn pg_description(ctx: &StatementContext) -> Result<Vec<Row>> {
 /// constraints on other tables. pg_dump orders what it writes by them.
 pub fn pg_depend(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_depend")?;
+    super::policies::dependencies(ctx, &mut out)?;
     super::user_types::dependencies(ctx, &mut out)?;
     super::routines::add_dependencies(ctx, &mut out)?;
     let database = database(ctx);

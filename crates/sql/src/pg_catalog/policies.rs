@@ -1,7 +1,7 @@
 //! Catalogs of row-level security.
 
 use super::definitions::RowBuilder;
-use super::relations::{database, schema_name};
+use super::relations::{PG_CLASS, database, schema_name};
 use super::value::*;
 use super::{expression_text, with_types};
 use crate::access::PUBLIC;
@@ -13,7 +13,7 @@ use types::{Datum, Result, Row, SqlType};
 /// Its object id, for `classid` columns.
 pub const PG_POLICY: u32 = 3256;
 
-pub fn all(ctx: &StatementContext) -> impl Iterator<Item = (&Table, &Policy)> {
+fn all(ctx: &StatementContext) -> impl Iterator<Item = (&Table, &Policy)> {
     let tables = ctx.catalog.tables(database(ctx));
     tables.flat_map(|table| {
         table
@@ -84,4 +84,25 @@ pub fn pg_policies(ctx: &StatementContext) -> Result<Vec<Row>> {
         ])?;
     }
     Ok(out.rows)
+}
+
+/// Their rows of `pg_depend`.
+pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Result<()> {
+    for (table, policy) in all(ctx) {
+        let named: std::collections::BTreeSet<_> = policy
+            .depends_on
+            .iter()
+            .map(|relation| (*relation, 'n'))
+            .collect();
+        for (relation, kind) in named.into_iter().chain([(table.oid, 'a')]) {
+            out.push(&[
+                ("classid", oid(PG_POLICY)),
+                ("objid", oid(policy.oid)),
+                ("refclassid", oid(PG_CLASS)),
+                ("refobjid", oid(relation)),
+                ("deptype", character(kind)),
+            ])?;
+        }
+    }
+    Ok(())
 }

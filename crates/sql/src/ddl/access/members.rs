@@ -52,6 +52,7 @@ fn grantor(d: &DdlContext<'_>, change: &MemberChange, role: ObjectId) -> Result<
     let grantor = rights
         .of(named)
         .administrator_of(role)
+        .or(change.revokes.then_some(named))
         .filter(|_| rights.inherits(named));
     grantor.ok_or_else(|| {
         denied(format!(
