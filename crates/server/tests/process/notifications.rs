@@ -122,3 +122,28 @@ async fn all_nodes_hear_every_commit_in_order_though_the_sender_dies() {
         assert_eq!(listener.hear().await, all);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn triggers_and_procedures_notify() {
+    let nodes = Nodes::start(1);
+    let sender = nodes.nodes[0].connect().await;
+    let mut listener = Listener::at(&nodes.nodes[0]).await;
+    for sql in [
+        "CREATE FUNCTION tell() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            PERFORM pg_notify('news', TG_NAME || NEW.id);
+            BEGIN NOTIFY news, 'undone'; RAISE 'no'; EXCEPTION WHEN others THEN END;
+            RETURN NEW;
+        END $$",
+        "CREATE TABLE t (id int4)",
+        "CREATE CONSTRAINT TRIGGER late AFTER INSERT ON t INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION tell()",
+        "CREATE TRIGGER soon AFTER INSERT ON t FOR EACH ROW EXECUTE FUNCTION tell()",
+        "INSERT INTO t VALUES (1), (2)",
+        "DO $$ BEGIN NOTIFY news, 'kept'; COMMIT; NOTIFY news, 'undone'; ROLLBACK; NOTIFY news, 'end'; END $$",
+    ] {
+        run(&sender, sql).await;
+    }
+    assert_eq!(
+        listener.hear().await,
+        ["soon1", "soon2", "late1", "late2", "kept"]
+    );
+}

@@ -16,7 +16,7 @@ pub mod roles;
 
 pub use acl::{Acl, Grants, PUBLIC, Privileges};
 pub use object::{Object, ObjectKind};
-pub use rights::{Authority, Rights};
+pub use rights::{Actor, Authority, Rights};
 
 use types::{Error, SqlState};
 

@@ -3,6 +3,7 @@
 use super::{Acl, Grants, PUBLIC, Privileges};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::*;
+use crate::catalog::routines::Routine;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
@@ -151,6 +152,7 @@ objects! {
     View(View), view, Relation, |it| ("view", it.database, Some(it.schema));
     Sequence(Sequence), sequence, Sequence, |it| ("sequence", it.database, Some(it.schema));
     Type(NamedType), named_type, Type, |it| ("type", it.database, Some(it.schema));
+    Routine(Routine), routine, Routine, |it| (it.kind.name(), it.database, Some(it.schema));
     Schema(Schema), schema, Schema, |it| ("schema", it.database, None);
     Database(Database), database, Database, |it| ("database", it.oid, None);
 }

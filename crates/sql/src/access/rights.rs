@@ -30,6 +30,15 @@ pub struct Authority {
     pub row_security: bool,
 }
 
+/// A role in whose name a session works for a while, whatever it has set. SET ROLE is refused meanwhile.
+#[derive(Clone, Copy, Debug)]
+pub enum Actor {
+    /// The owner of a routine with SECURITY DEFINER, or the role of a trigger.
+    Role(ObjectId),
+    /// The owner of an index or a materialized view that is built. Its code is not trusted: what it sets is undone.
+    Owner(ObjectId),
+}
+
 impl Authority {
     /// For what the server does by itself.
     pub const SYSTEM: Authority = Authority {

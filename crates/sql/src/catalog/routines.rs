@@ -2,6 +2,7 @@
 
 use super::Catalog;
 use super::descriptor::ObjectId;
+use crate::access::Grants;
 use crate::ddl::quote_ident;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +32,8 @@ pub struct Routine {
     pub schema: ObjectId,
     pub name: String,
     pub owner: ObjectId,
+    #[serde(default)]
+    pub grants: Grants,
     pub kind: RoutineKind,
     pub parameters: Vec<Parameter>,
     pub returns: u32,

@@ -5,6 +5,7 @@ use super::DdlContext;
 use super::analysis::{Analysed, RowExpression};
 use super::constraints::parse_expression;
 use super::new_rows::NewRows;
+use crate::access::Actor;
 use crate::catalog::descriptor::*;
 use crate::catalog::store::span_of;
 use crate::context::{ReadView, StatementContext};
@@ -185,6 +186,7 @@ pub(super) async fn build_index(
         let mut indexed = Vec::with_capacity(page.len());
         for (row_key, row) in &page {
             d.statement.pace().await?;
+            let _actor = d.statement.call_as(Actor::Owner(table.owner));
             let Some(values) = expressions.settled_values(index, row, d.statement).await? else {
                 continue;
             };
@@ -232,6 +234,7 @@ pub(super) async fn refuse_same_keys(
                 let row = view.get(&codec.row_key_of_suffix(suffix)).await?;
                 let Some(row) = row else { continue };
                 let row = codec.decode_whole_row(&row)?;
+                let _actor = d.statement.call_as(Actor::Owner(table.owner));
                 let values = expressions.settled_values(index, &row, d.statement).await?;
                 let values = values.unwrap_or_default();
                 if index.nulls_not_distinct || !values.iter().any(Datum::is_null) {

@@ -3,6 +3,7 @@
 use super::DdlContext;
 use super::context::wrong_kind;
 use super::names::{ident, no_column, object_name};
+use crate::access::{Privileges, denied};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::{Descriptor, ObjectId, Table, View};
 use crate::catalog::routines::{Enabled, Trigger, pseudo};
@@ -37,10 +38,17 @@ pub(super) async fn execute(
 async fn change(d: &mut DdlContext<'_>, statement: &TriggerStatement) -> Result<&'static str> {
     let ((schema, relation), name) = (object_name(d, &statement.relation)?, ident(&statement.name));
     let mut table = match d.require(schema.as_deref(), &relation)? {
-        found @ (Relation::Table(_) | Relation::View(_)) => lock(d, found.oid()).await?,
+        found @ (Relation::Table(_) | Relation::View(_)) => {
+            match &statement.change {
+                TriggerChange::Create(_) => d
+                    .rights()
+                    .require_on(found.oid(), const { Privileges::of("t") })?,
+                _ => d.owned(found.oid()).map(drop)?,
+            }
+            lock(d, found.oid()).await?
+        }
         _ => return Err(wrong_kind(&relation, "a table or view")),
     };
-    d.must_own(table.owner, "relation", &relation)?;
     let place = position(&table, &name);
     let tag = match &statement.change {
         TriggerChange::Create(create) => {
@@ -144,6 +152,7 @@ async fn define(
                 _ => missing,
             },
         )?;
+    d.rights().require(function.object(), Privileges::EXECUTE)?;
     if d.lock_routine(function.oid, LockMode::KeyShare)
         .await?
         .returns
@@ -293,6 +302,15 @@ pub(super) fn switch(
                 .iter_mut()
                 .for_each(|it| it.enabled = enabled);
             if word == "all" {
+                let mut keys = d.catalog.tables(d.database).flat_map(|it| &it.foreign_keys);
+                if !d.is_superuser()
+                    && (!table.foreign_keys.is_empty()
+                        || keys.any(|key| key.referenced_table == table.oid))
+                {
+                    return Err(denied(
+                        "permission denied: a foreign key has system triggers",
+                    ));
+                }
                 changed.triggers_disabled = enabled == Enabled::Never;
             }
         }

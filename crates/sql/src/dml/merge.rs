@@ -117,6 +117,12 @@ pub(super) fn plan(
         .enumerate()
         .map(|(at, clause)| join.change(name, &clause.action, &choice, at));
     let changes = changes.collect::<Result<Vec<_>>>()?;
+    if changes.iter().any(Option::is_none) {
+        // DO NOTHING, too, tells whether there are rows.
+        planner
+            .rights()
+            .require_columns(table.object(), Privileges::SELECT, &[])?;
+    }
     let query = select(join.items, vec![from], None)?;
     // A parameter that is a whole value of a clause gets its type there.
     let mut used = BTreeSet::new();

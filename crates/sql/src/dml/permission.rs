@@ -327,7 +327,7 @@ impl RowChecks {
         runtime: &Runtime,
     ) -> Result<()> {
         let mut row = row.to_vec();
-        target.generate(&mut row, ctx)?;
+        settled(ctx, |ctx| target.generate(&mut row, ctx)).await?;
         let Some(policy) = self.unmet(&row, ctx, runtime).await? else {
             return Ok(());
         };

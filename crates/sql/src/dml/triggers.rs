@@ -213,6 +213,7 @@ impl View {
             schema: self.schema,
             name: self.name.clone(),
             owner: self.owner,
+            grants: self.grants.clone(),
             version: self.version,
             columns: self
                 .columns

@@ -18,6 +18,7 @@ pub use firing::Begun;
 use super::permission::Guard;
 use super::prepared::{Incoming, Prepared, PreparedSet};
 use super::{MAX_RESTARTS, violations};
+use crate::access::Actor;
 use crate::access::policy::Rows;
 use crate::catalog::descriptor::{ForeignKey, ObjectId, ReferentialAction, Table};
 use crate::catalog::store::span_of;
@@ -56,6 +57,8 @@ pub enum Pending {
         trigger: usize,
         event: Event,
         rows: Row,
+        /// In whose name the row was written.
+        role: ObjectId,
     },
     /// The row that is stored under `at`, if there still is one, must have a parent by its nth foreign key.
     Child {
@@ -214,6 +217,7 @@ impl<'a> Writer<'a> {
     /// A new row, complete but for its generated columns. Returns its key and itself.
     pub async fn insert(&mut self, prepared: &Prepared, mut row: Row) -> Result<(Key, Row)> {
         if let Some((guard, runtime)) = self.guard {
+            let _loan = self.ctx.lend(self.txn);
             Box::pin(
                 guard
                     .inserted
@@ -399,6 +403,7 @@ impl<'a> Writer<'a> {
         mut new: Row,
     ) -> Result<(Key, Row)> {
         if let Some((guard, runtime)) = self.guard {
+            let _loan = self.ctx.lend(self.txn);
             Box::pin(
                 guard
                     .updated
@@ -737,7 +742,11 @@ impl<'a> Writer<'a> {
                 trigger,
                 event,
                 rows,
-            } => Box::pin(self.fire_after(table, trigger, event, rows)).await,
+                role,
+            } => {
+                let _actor = self.ctx.call_as(Actor::Role(role));
+                Box::pin(self.fire_after(table, trigger, event, rows)).await
+            }
             Pending::Child { table, key, at } => {
                 let prepared = self.set.get(table)?.clone();
                 let Some(value) = self.txn.get(&at).await? else {
@@ -963,6 +972,7 @@ impl<'a> Writer<'a> {
         new_parent: Option<&Row>,
         keys: Vec<Key>,
     ) -> Result<()> {
+        let _actor = self.ctx.call_as(Actor::Role(child.table.owner));
         let deletes = action == ReferentialAction::Cascade && new_parent.is_none();
         let mode = match deletes {
             true => LockMode::Exclusive,

@@ -100,6 +100,7 @@ pub mod returned;
 mod returned_values;
 pub mod routine_calls;
 mod routine_overloads;
+pub(crate) mod routine_permission;
 mod row_order;
 pub mod runtime;
 mod sample;

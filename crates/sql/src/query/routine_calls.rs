@@ -112,7 +112,14 @@ impl Binder<'_> {
             .as_ref()
             .err()
             .is_none_or(|error| error.state == SqlState::AMBIGUOUS_COLUMN);
-        match (variables.find(&path), is_column, variables.conflict) {
+        let conflict = match variables.conflict {
+            // The name may be from the view's condition, which a variable must not change.
+            Conflict::UseVariable if self.planner.surrounding.through_view.is_some() => {
+                Conflict::Error
+            }
+            chosen => chosen,
+        };
+        match (variables.find(&path), is_column, conflict) {
             (None, ..) | (Some(Err(_)), true, _) | (_, true, Conflict::UseColumn) => column,
             (_, true, Conflict::Error) => Err(Error::new(
                 SqlState::AMBIGUOUS_COLUMN,
@@ -323,6 +330,7 @@ impl Binder<'_> {
             .map_or_else(Vec::new, |it| it.within.clone());
         let is_plain = !routine.returns_set
             && !routine.security_definer
+            && !callee.may_be_denied
             && routine.settings.is_empty()
             && !callee.returns.is_record();
         if routine.language == Language::Plpgsql

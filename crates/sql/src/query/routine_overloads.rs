@@ -43,15 +43,7 @@ impl Binder<'_> {
         let ([schema @ .., name], true) = (full.as_slice(), catalog.has_routines()) else {
             return Ok(None);
         };
-        let routines = match super::type_names::kept_id(name) {
-            Some(oid) => Vec::from_iter(catalog.routine(oid).cloned()),
-            None => catalog.resolve_routines(
-                planner.database,
-                &planner.settings.search_path,
-                schema.last().map(String::as_str),
-                name,
-            ),
-        };
+        let routines = self.visible_routines(written, schema.last().map(String::as_str), name)?;
         if routines.is_empty() {
             return Ok(None);
         }
@@ -144,7 +136,10 @@ impl Binder<'_> {
                 .push((written.clone(), list.to_vec(), routine.oid));
         }
         Ok(Some(Resolved {
-            callee: Callee::new(catalog, routine, element.as_ref())?,
+            callee: Callee {
+                may_be_denied: !self.may_call(routine)?,
+                ..Callee::new(catalog, routine, element.as_ref())?
+            },
             element,
             arguments,
             places,

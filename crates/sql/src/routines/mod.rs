@@ -46,6 +46,8 @@ pub struct Callee {
     /// Of its value, or of each row of its set. A set is passed as an array.
     pub returns: SqlType,
     pub evaluation: Evaluation,
+    /// The role of the plan may not call it, which is an error only if it comes to that.
+    pub may_be_denied: bool,
 }
 
 #[derive(Clone)]
@@ -105,6 +107,7 @@ impl Callee {
                 false => type_of(routine.returns)?,
             },
             evaluation: Evaluation::Session,
+            may_be_denied: false,
         })
     }
 

@@ -1,6 +1,7 @@
 //! The way from a running statement to its session.
 
 use super::Callee;
+use crate::access::Actor;
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::routines::Trigger;
 use crate::context::{ReadView, StatementContext};
@@ -19,6 +20,8 @@ pub struct CallQueue {
     pub lent: Mutex<Transaction>,
     /// An error counts only if a row comes to the call.
     pub constants: Mutex<Vec<Result<Datum>>>,
+    /// See [`StatementContext::call_as`].
+    pub actor: Mutex<Option<Actor>>,
 }
 
 pub struct Request {
@@ -41,6 +44,9 @@ pub struct Firing {
 /// See [`StatementContext::lend`].
 pub struct Loan<'a>(&'a CallQueue, &'a mut Transaction);
 
+/// See [`StatementContext::call_as`]. It has the actor from before.
+pub struct CallsAs<'a>(&'a CallQueue, Option<Actor>);
+
 impl CallQueue {
     pub fn new(txn: &Transaction) -> (Arc<CallQueue>, mpsc::UnboundedReceiver<Request>) {
         let (requests, receiver) = mpsc::unbounded();
@@ -48,6 +54,7 @@ impl CallQueue {
             requests,
             lent: Mutex::new(txn.stand_in()),
             constants: Mutex::default(),
+            actor: Mutex::default(),
         };
         (Arc::new(queue), receiver)
     }
@@ -71,6 +78,21 @@ impl StatementContext {
         Some(Loan(queue, txn))
     }
 
+    /// Routines run in another role's name until the result is dropped.
+    pub fn call_as(&self, actor: Actor) -> Option<CallsAs<'_>> {
+        let queue = self.queue.as_ref()?;
+        let is_same = matches!(actor, Actor::Role(role) if role == self.calling_role());
+        (!is_same).then(|| CallsAs(queue, queue.actor.lock().replace(actor)))
+    }
+
+    /// In whose name a routine would run now.
+    pub fn calling_role(&self) -> ObjectId {
+        match self.queue.as_ref().and_then(|queue| *queue.actor.lock()) {
+            Some(Actor::Role(role) | Actor::Owner(role)) => role,
+            None => self.settings.authority.role,
+        }
+    }
+
     /// Has the session run a routine; 0A000 if it does not answer this statement's calls.
     pub fn call(
         &self,
@@ -91,6 +113,12 @@ impl StatementContext {
         }
         let callee = Arc::clone(callee);
         async move { answered.await.unwrap_or_else(|_| Err(callee.misplaced())) }
+    }
+}
+
+impl Drop for CallsAs<'_> {
+    fn drop(&mut self) {
+        *self.0.actor.lock() = self.1;
     }
 }
 

@@ -1,6 +1,7 @@
 //! CREATE and REFRESH MATERIALIZED VIEW: the session runs the query, `ddl::materialized` does the rest.
 
 use super::Session;
+use crate::access::Actor;
 use crate::catalog::descriptor::{ObjectId, Table};
 use crate::ddl::{DdlContext, materialized, quote_ident};
 use crate::pg_catalog::relations::schema_name;
@@ -56,6 +57,7 @@ impl Session {
         let table = self
             .with_ddl(async |d: &mut DdlContext<'_>| materialized::begin_refresh(d, oid))
             .await?;
+        let _acting = self.act_as(Actor::Owner(table.owner));
         let rows = match with_data {
             true => Some(self.rows_of_view(&table).await?),
             false => None,

@@ -13,6 +13,7 @@
 //!    snapshot.
 //! 4. Without a block the transaction commits before the response is given out.
 
+mod acting;
 pub mod activity;
 mod analyser;
 mod channels;

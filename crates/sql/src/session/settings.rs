@@ -33,6 +33,8 @@ pub struct Settings {
     lasting: Vec<(String, Option<String>)>,
     /// See [`Settings::login`].
     login: (ObjectId, ObjectId),
+    /// See [`crate::access::Actor`].
+    pub actor: Option<ObjectId>,
     /// Names to tell the client of.
     changed: Vec<&'static str>,
     /// What the client was told last.

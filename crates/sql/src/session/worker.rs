@@ -4,6 +4,7 @@ use super::settings::Settings;
 use super::shared::SessionShared;
 use super::transaction::BlockState;
 use super::{Identity, Session};
+use crate::access::{Actor, PUBLIC};
 use crate::cancel::CancelToken;
 use crate::catalog::descriptor::{ObjectId, SUPERUSER};
 use crate::ddl::{DdlContext, online};
@@ -122,6 +123,15 @@ impl Session {
         Session::new(Arc::clone(instance), shared, identity)
     }
 
+    /// No role, if the table is gone.
+    async fn owner_of(&mut self, table: ObjectId) -> Result<ObjectId> {
+        self.begin_statement().await?;
+        Ok(self
+            .catalog()
+            .table(table)
+            .map_or(PUBLIC, |table| table.owner))
+    }
+
     /// Does the next step of a job, or, after a failure, undoes what is left of it and ends it. `false`: the job has
     /// another owner.
     async fn step(&mut self, job: &mut Job, failure: Option<&Error>) -> Result<bool> {
@@ -135,6 +145,14 @@ impl Session {
             None => online::step(d, work).await,
             Some(_) => online::abandon(d, work).await.map(|()| true),
         };
+        // The expressions that a step evaluates are those of the table's owner.
+        let owner = match &job.work {
+            Work::Index(build) => Some(self.owner_of(build.table).await?),
+            Work::Constraint(check) => Some(self.owner_of(check.table).await?),
+            Work::Copy(copy) => Some(self.owner_of(copy.table).await?),
+            Work::Deletion(_) | Work::Nothing => None,
+        };
+        let _acting = owner.map(|owner| self.act_as(Actor::Role(owner)));
         if self.with_ddl_waiting(self.short_wait(), step).await? {
             next.finish(clock.wall_micros(), failure);
         }

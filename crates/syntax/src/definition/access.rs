@@ -70,6 +70,7 @@ pub enum GrantedKind {
 #[derive(Clone, Debug, PartialEq)]
 pub enum GrantedObjects {
     Named(Vec<ObjectName>),
+    Routines(Vec<crate::RoutineName>),
     AllInSchemas(Vec<Ident>),
 }
 

@@ -6,6 +6,7 @@ use crate::lexer::Symbol;
 use crate::parser::Parser;
 use crate::{Statement, folded};
 use sqlparser::ast::{DropBehavior, Ident};
+use types::routine::RoutineKind;
 use types::{Error, Result, SqlState};
 
 /// Kinds of objects: the word for one, and for all.
@@ -238,12 +239,15 @@ impl Parser<'_> {
         }
         let found = KINDS.iter().find(|(word, ..)| !is_name && self.eat(*word));
         let kind = found.map_or(GrantedKind::Table, |(_, _, kind)| *kind);
-        if matches!(
+        let routine = match kind {
+            GrantedKind::Function => Some(RoutineKind::Function),
+            GrantedKind::Procedure => Some(RoutineKind::Procedure),
+            GrantedKind::Routine => None,
+            _ => return Ok((kind, GrantedObjects::Named(self.qualified_names()?))),
+        };
+        Ok((
             kind,
-            GrantedKind::Function | GrantedKind::Procedure | GrantedKind::Routine
-        ) {
-            return Err(Error::unsupported("GRANT on a function"));
-        }
-        Ok((kind, GrantedObjects::Named(self.qualified_names()?)))
+            GrantedObjects::Routines(self.list(|p| p.routine_name(routine))?),
+        ))
     }
 }

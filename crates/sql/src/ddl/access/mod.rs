@@ -141,6 +141,7 @@ impl DdlContext<'_> {
         let Some(new) = descriptor.object() else {
             return Ok(descriptor);
         };
+        self.may_use_types(new.oid, &descriptor)?;
         let old = self.catalog.object(new.oid);
         let mut grants = new.grants.clone();
         if grants.acl.is_none() {
@@ -166,6 +167,38 @@ impl DdlContext<'_> {
             *own = grants;
         }
         Ok(descriptor)
+    }
+
+    /// USAGE is needed on the domains, and the types of a signature, that an object did not have before.
+    fn may_use_types(&self, oid: ObjectId, new: &Descriptor) -> Result<()> {
+        let types = |descriptor: &Descriptor| -> Vec<ObjectId> {
+            match descriptor {
+                Descriptor::Table(table) => table
+                    .live_columns()
+                    .filter_map(|(_, it)| Some(it.domain?.oid))
+                    .collect(),
+                Descriptor::Type(named) => named
+                    .parts()
+                    .filter_map(|it| Some(it.domain?.oid))
+                    .collect(),
+                Descriptor::Routine(routine) => routine.types().collect(),
+                _ => Vec::new(),
+            }
+        };
+        let had = |used| {
+            self.catalog
+                .descriptor(oid)
+                .is_some_and(|old| types(&old).contains(&used))
+        };
+        for used in types(new) {
+            if let Some(named) = self.catalog.named_type(used)
+                && let Err(error) = self.rights().require(named.object(), Privileges::USAGE)
+                && !had(used)
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     /// It must be what the role could achieve by dropping the object and making it again.

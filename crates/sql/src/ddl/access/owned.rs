@@ -14,11 +14,12 @@ use syntax::Statement;
 use types::{Error, Result, SqlState};
 
 /// Nouns of objects; those first that may depend on the later ones.
-const DROP_ORDER: [&str; 8] = [
+const DROP_ORDER: [&str; 9] = [
     "materialized view",
     "view",
     "table",
     "sequence",
+    "aggregate",
     "procedure",
     "function",
     "type",
@@ -173,6 +174,9 @@ pub(super) async fn drop_owned(
 }
 
 fn full_name(catalog: &Catalog, oid: ObjectId) -> Option<String> {
+    if let Some(routine) = catalog.routine(oid) {
+        return Some(catalog.routine_signature(&[], routine));
+    }
     let object = catalog.object(oid)?;
     let name = quote_ident(object.name);
     Some(match object.schema {

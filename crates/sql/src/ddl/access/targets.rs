@@ -7,7 +7,9 @@ use crate::ddl::context::{DdlContext, is_built_in_schema, wrong_kind};
 use crate::ddl::names::{ident, object_name, simple_name};
 use crate::ddl::{named_type, namespace};
 use sqlparser::ast::ObjectName;
+use syntax::RoutineName;
 use syntax::access::{GrantedKind, GrantedObjects};
+use types::routine::RoutineKind;
 use types::{Error, Result, SqlState};
 
 pub(super) enum Target {
@@ -38,6 +40,9 @@ pub(super) fn find(
         GrantedObjects::Named(names) => {
             return names.iter().map(|name| named(d, kind, name)).collect();
         }
+        GrantedObjects::Routines(names) => {
+            return names.iter().map(|name| routine(d, name)).collect();
+        }
         GrantedObjects::AllInSchemas(schemas) => schemas,
     };
     let mut found = Vec::new();
@@ -56,7 +61,14 @@ pub(super) fn find(
         let within = d
             .catalog
             .objects()
-            .filter(|it| it.schema == Some(schema) && it.kind == object_kind(kind));
+            .filter(|it| it.schema == Some(schema) && it.kind == object_kind(kind))
+            .filter(|it| {
+                let is_procedure = d
+                    .catalog
+                    .routine(it.oid)
+                    .is_some_and(|it| it.kind == RoutineKind::Procedure);
+                kind == GrantedKind::Routine || is_procedure == (kind == GrantedKind::Procedure)
+            });
         found.extend(within.map(|object| Target::Stored(object.oid)));
     }
     Ok(found)
@@ -85,6 +97,22 @@ fn named(d: &DdlContext<'_>, kind: GrantedKind, name: &ObjectName) -> Result<Tar
         },
         _ => return relation(d, kind, name),
     }))
+}
+
+fn routine(d: &DdlContext<'_>, wanted: &RoutineName) -> Result<Target> {
+    let (_, name) = object_name(d, &wanted.name)?;
+    let is_built_in = !d
+        .analyser
+        .planner_for(d.catalog)?
+        .registry
+        .overloads(&name)
+        .is_empty();
+    match d.require_routine(wanted) {
+        Err(error) if is_built_in && error.state == SqlState::UNDEFINED_FUNCTION => {
+            Ok(Target::BuiltIn(name, Privileges::EXECUTE))
+        }
+        found => Ok(Target::Stored(found?.oid)),
+    }
 }
 
 fn relation(d: &DdlContext<'_>, kind: GrantedKind, name: &ObjectName) -> Result<Target> {

@@ -23,10 +23,13 @@ pub(in crate::ddl) fn bind(d: &DdlContext<'_>, descriptor: &mut Descriptor) -> R
     let before = d
         .catalog
         .descriptor(crate::catalog::descriptor_oid(descriptor));
+    // Bound once more, a call of a built-in function could come to mean a newer routine.
     let known: Vec<String> = before.map_or_else(Vec::new, |mut it| {
+        let query = query_of(&mut it).map(std::mem::take);
         expressions(&mut it)
             .into_iter()
             .map(std::mem::take)
+            .chain(query)
             .collect()
     });
     let table = match &*descriptor {
@@ -65,17 +68,20 @@ pub(in crate::ddl) fn bind(d: &DdlContext<'_>, descriptor: &mut Descriptor) -> R
             },
         )?;
     }
-    let query = match descriptor {
-        Descriptor::View(view) => &mut view.query,
-        Descriptor::Table(Table {
-            materialized: Some(it),
-            ..
-        }) => &mut it.view.query,
-        _ => return Ok(()),
+    let Some(query) = query_of(descriptor).filter(|query| !known.contains(query)) else {
+        return Ok(());
     };
     bind_text(d, syntax::query(query)?, query, |planner, query| {
         drop(planner.query(query, &[]))
     })
+}
+
+fn query_of(descriptor: &mut Descriptor) -> Option<&mut String> {
+    match descriptor {
+        Descriptor::View(view) => Some(&mut view.query),
+        Descriptor::Table(table) => table.materialized.as_mut().map(|it| &mut it.view.query),
+        _ => None,
+    }
 }
 
 fn expressions(descriptor: &mut Descriptor) -> Vec<&mut String> {
@@ -85,6 +91,7 @@ fn expressions(descriptor: &mut Descriptor) -> Vec<&mut String> {
             checks,
             indexes,
             triggers,
+            row_security,
             ..
         }) => {
             let mut texts: Vec<_> = columns
@@ -93,6 +100,9 @@ fn expressions(descriptor: &mut Descriptor) -> Vec<&mut String> {
                 .collect();
             texts.extend(checks.iter_mut().map(|it| &mut it.expression));
             texts.extend(triggers.iter_mut().flat_map(|it| &mut it.when));
+            for policy in &mut row_security.policies {
+                texts.extend(policy.using.iter_mut().chain(&mut policy.check));
+            }
             for index in indexes {
                 texts.extend(&mut index.predicate);
                 texts.extend(index.columns.iter_mut().filter_map(|it| match &mut it.key {

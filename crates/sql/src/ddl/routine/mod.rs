@@ -122,6 +122,7 @@ fn set_attribute(d: &DdlContext<'_>, routine: &mut Routine, option: &RoutineOpti
             .settings
             .retain(|(known, _)| name.as_ref().is_some_and(|name| name != known)),
         O::Set(name, value) => {
+            crate::session::settings::may_set(d.catalog, d.statement.settings.authority, name)?;
             let value = value
                 .clone()
                 .or_else(|| d.statement.effects.shown_setting(name))
@@ -148,9 +149,16 @@ impl DdlContext<'_> {
         );
         let (schema, name) = object_name(self, &wanted.name)?;
         self.missing_schema(schema.as_deref()).map_or(Ok(()), Err)?;
-        let mut found =
-            self.catalog
-                .resolve_routines(self.database, path, schema.as_deref(), &name);
+        let rights = self.rights();
+        schema
+            .iter()
+            .try_for_each(|schema| rights.use_schema(schema))?;
+        let mut found = self.catalog.resolve_routines(
+            self.database,
+            &rights.usable(path),
+            schema.as_deref(),
+            &name,
+        );
         let mut shown = crate::query::names::object_name(&wanted.name).join(".");
         if let Some(parameters) = &wanted.parameters {
             let inputs = parameters.iter().filter(|it| it.mode.is_input());

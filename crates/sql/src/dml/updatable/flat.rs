@@ -7,6 +7,7 @@ use crate::catalog::{Catalog, Relation};
 use crate::query::names::{fold, object_name};
 use crate::query::permission::{Mark, last_name};
 use crate::query::planner::Planner;
+use crate::query::routine_permission::mark_bound;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{self, Expr, Ident, SelectItem, VisitMut, VisitorMut};
 use std::ops::ControlFlow;
@@ -44,7 +45,7 @@ struct Simple {
 /// The error says which views are not.
 fn simple(catalog: &Catalog, view: &View) -> Result<Simple, &'static str> {
     let mut query = syntax::query(&view.query).map_err(|_| NOT_SINGLE)?;
-    let _ = query.visit(&mut OfView(view));
+    let _ = query.visit(&mut OfView(view, catalog));
     let select = loop {
         if query.with.is_some() {
             return Err("containing WITH");
@@ -110,15 +111,26 @@ fn simple(catalog: &Catalog, view: &View) -> Result<Simple, &'static str> {
     })
 }
 
-/// Marks the relations of a view's text, so that they are read with its rights wherever the text is put.
-struct OfView<'a>(&'a View);
+/// Marks the relations and calls of a view's text, so that they keep their rights and meanings wherever the text is put.
+struct OfView<'a>(&'a View, &'a Catalog);
 
 impl VisitorMut for OfView<'_> {
     type Break = ();
 
     fn pre_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<()> {
-        if let ast::TableFactor::Table { args: None, .. } = factor {
-            Mark::OfView(self.0.oid).put_on(factor);
+        match factor {
+            ast::TableFactor::Table { args: None, .. } => Mark::OfView(self.0.oid).put_on(factor),
+            ast::TableFactor::Table { name, .. } | ast::TableFactor::Function { name, .. } => {
+                mark_bound(self.1, self.0.database, name)
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        if let Expr::Function(call) = expr {
+            mark_bound(self.1, self.0.database, &mut call.name);
         }
         ControlFlow::Continue(())
     }

@@ -5,6 +5,7 @@
 //! ```
 
 use super::{Pending, Writer};
+use crate::access::Actor;
 use crate::catalog::descriptor::ObjectId;
 use crate::dml::prepared::Prepared;
 use crate::dml::triggers::{PreparedTrigger, TriggerRows};
@@ -25,6 +26,8 @@ pub struct Begun {
     /// New and old rows so far, as arrays. Empty: no trigger has a transition table.
     tables: Vec<Datum>,
     memory: KeptRows,
+    /// In whose name it began.
+    role: ObjectId,
 }
 
 impl Writer<'_> {
@@ -50,6 +53,7 @@ impl Writer<'_> {
                     triggers: SmallVec::new(),
                     tables: Vec::new(),
                     memory: self.ctx.large_values.kept_rows(),
+                    role: self.ctx.calling_role(),
                 });
             }
             let begun = self.begun(table, event).expect("it was just added");
@@ -190,6 +194,7 @@ impl Writer<'_> {
                     trigger: number,
                     event,
                     rows: rows.to_vec(),
+                    role: self.ctx.calling_role(),
                 });
             }
         }
@@ -222,6 +227,7 @@ impl Writer<'_> {
         // ON CONFLICT ends its UPDATE before its INSERT.
         self.events.sort_by_key(|it| it.event == Event::Insert);
         for begun in self.events.drain(..) {
+            let _actor = self.ctx.call_as(Actor::Role(begun.role));
             for number in &begun.triggers {
                 let trigger = &self.set.get(begun.table)?.triggers[*number];
                 trigger

@@ -1,12 +1,14 @@
 //! One call of a routine: its variables, and what it has changed in its session.
 
 use super::statements::Planned;
+use crate::access::{Actor, Privileges};
 use crate::catalog::Relation;
 use crate::catalog::routines::Language;
 use crate::context::StatementContext;
 use crate::query::KeptRows;
 use crate::routines::{Callee, Firing, Variables, program};
 use crate::session::Session;
+use crate::session::acting::Acting;
 use crate::session::settings::Overridden;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -64,6 +66,7 @@ struct Entered<'s> {
     variables: Option<Arc<Variables>>,
     savepoints: usize,
     settings: Option<Overridden>,
+    definer: Option<Acting>,
     is_trigger: bool,
 }
 
@@ -95,6 +98,7 @@ impl Frame<'_> {
                 caught: None,
                 may_commit: may_commit
                     && entered.settings.is_none()
+                    && entered.definer.is_none()
                     && callee.routine.language == Language::Plpgsql,
             };
             frame.set_found(false);
@@ -246,10 +250,22 @@ impl<'s> Entered<'s> {
             )));
         }
         let savepoints = session.active_mut()?.savepoint_count();
-        let own = &callee.routine.settings;
+        let routine = &callee.routine;
+        if callee.may_be_denied {
+            let catalog = session.catalog();
+            session
+                .expr_settings
+                .authority
+                .rights(&catalog)
+                .require(routine.object(), Privileges::EXECUTE)?;
+        }
+        let own = &routine.settings;
         let settings = (!own.is_empty())
             .then(|| session.shared.with_settings(|it| it.override_with(own)))
             .transpose()?;
+        let definer = routine
+            .security_definer
+            .then(|| session.act_as(Actor::Role(routine.owner)));
         session.refresh_settings();
         session.is_alone = false;
         session
@@ -263,6 +279,7 @@ impl<'s> Entered<'s> {
             variables,
             savepoints,
             settings,
+            definer,
             is_trigger,
         })
     }
@@ -282,8 +299,9 @@ impl Drop for Entered<'_> {
         }
         if let Some(before) = self.settings.take() {
             session.shared.with_settings(|it| it.restore(before));
-            session.refresh_settings();
         }
+        self.definer = None;
+        session.refresh_settings();
     }
 }
 

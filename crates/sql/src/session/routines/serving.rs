@@ -185,7 +185,11 @@ impl Server<'_> {
                     Either::Left((done, _)) => return done,
                     Either::Right((request, _)) => request.expect("the queue has the sender"),
                 };
+                let actor = *self.queue.actor.lock();
+                let acting = actor.map(|actor| self.session.act_as(actor));
                 let answer = pin!(self.answer(&mut request)).await;
+                drop(acting);
+                self.session.refresh_settings();
                 let _ = request.answer.send(answer);
             }
         }

@@ -70,12 +70,24 @@ impl Settings {
         local: bool,
     ) -> Result<()> {
         may_set(catalog, self.authority(), name)?;
+        if self.actor.is_some()
+            && [ROLE, SESSION]
+                .iter()
+                .any(|it| it.eq_ignore_ascii_case(name))
+        {
+            return Err(denied(format!(
+                "cannot set parameter \"{name}\" within security-definer function"
+            )));
+        }
         self.change(catalog, name, value, local)
     }
 
     pub fn authority(&self) -> Authority {
         Authority {
-            role: self.role_at(ROLE_ID).unwrap_or_else(|| self.session_role()),
+            role: self
+                .actor
+                .or_else(|| self.role_at(ROLE_ID))
+                .unwrap_or_else(|| self.session_role()),
             database: self.login.1,
             row_security: self
                 .values
