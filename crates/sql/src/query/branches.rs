@@ -44,7 +44,17 @@ impl Binder<'_> {
             Some(otherwise) => Some(Box::new(self.coerce_exactly(otherwise, &common)?)),
             None => None,
         };
-        let expr = Expr::Case(Case::new(None, branches, otherwise));
+        // DataFusion makes ANDs and ORs of a boolean CASE, and these evaluate its branches for all rows. It leaves
+        // `CASE true WHEN …` alone, which means the same.
+        let guarded = branches
+            .iter()
+            .flat_map(|(test, result)| [test, result])
+            .skip(1)
+            .chain(&otherwise);
+        let may_fail = guarded.filter(|part| !super::barrier::is_harmless(part));
+        let guards = may_fail.count() > 0 && common == types::SqlType::Bool;
+        let operand = guards.then(|| Box::new(datafusion::logical_expr::lit(true)));
+        let expr = Expr::Case(Case::new(operand, branches, otherwise));
         Ok(Typed::new(
             super::casts::one_of_several(expr, &common),
             common,

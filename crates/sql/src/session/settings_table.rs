@@ -130,7 +130,7 @@ const ACCEPTED: &[Definition] = &[
     silent(
         "default_text_search_config",
         Kind::Text,
-        "pg_catalog.simple",
+        "pg_catalog.english",
     ),
     silent("default_with_oids", Kind::Stays(&["on", "off"]), "off"),
     silent("default_toast_compression", Kind::Text, "pglz"),

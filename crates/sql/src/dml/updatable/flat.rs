@@ -193,6 +193,18 @@ fn not_updatable(view: &View, event: Event, which: &str) -> Error {
     ))
 }
 
+fn has_query(expr: &Expr) -> bool {
+    struct Finder;
+    impl ast::Visitor for Finder {
+        type Break = ();
+
+        fn pre_visit_query(&mut self, _: &ast::Query) -> ControlFlow<()> {
+            ControlFlow::Break(())
+        }
+    }
+    ast::Visit::visit(expr, &mut Finder).is_break()
+}
+
 fn nested(expr: Expr) -> Expr {
     Expr::Nested(Box::new(expr))
 }
@@ -296,10 +308,18 @@ impl Flat {
     }
 
     /// A statement's condition, for the rows that the views show. Behind a barrier it is not evaluated on others.
-    pub fn restrict(&self, mut outer: Option<Expr>) -> Option<Expr> {
+    pub fn restrict(&self, mut outer: Option<Expr>) -> Result<Option<Expr>> {
         let mut is_barred = false;
         for level in self.levels.iter().rev() {
-            is_barred |= level.view.has_option("security_barrier");
+            if level.view.has_option("security_barrier") {
+                // Subqueries may be computed for all rows before any condition.
+                if !is_barred && outer.as_ref().is_some_and(has_query) {
+                    return Err(Error::unsupported(
+                        "a subquery in the condition of a change through a security_barrier view",
+                    ));
+                }
+                is_barred = true;
+            }
             let Some(own) = level.condition.clone() else {
                 continue;
             };
@@ -322,7 +342,7 @@ impl Flat {
                 },
             });
         }
-        outer
+        Ok(outer)
     }
 
     /// What WITH CHECK OPTION asks of written rows, with the names of the views, from the innermost on.

@@ -210,6 +210,15 @@ impl Through<'_> {
             };
             self.columns(names, Privileges::UPDATE)?;
             super::change::each_value(assignment, |value| self.expression(value, from))?;
+            // The default is the view's, which has none.
+            let values = match &mut assignment.value {
+                Expr::Tuple(values) => &mut values[..],
+                one => std::slice::from_mut(one),
+            };
+            values
+                .iter_mut()
+                .filter(|value| super::is_default(value))
+                .for_each(|value| *value = Expr::value(ast::Value::Null));
         }
         Ok(())
     }
@@ -221,7 +230,7 @@ impl Through<'_> {
         if let Some(own) = condition {
             self.expression(own, from)?;
         }
-        *condition = self.flat.restrict(condition.take());
+        *condition = self.flat.restrict(condition.take())?;
         Ok(())
     }
 
