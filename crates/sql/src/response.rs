@@ -135,6 +135,9 @@ pub struct Notice {
     pub body: Error,
 }
 
+/// Notices of routines, which the wire layer may take while their statement still runs.
+pub type RaisedNotices = Arc<parking_lot::Mutex<Vec<Notice>>>;
+
 /// Rows taken from a [`RowSource`] a few at a time: a portal's or a cursor's state.
 pub struct RowCursor {
     pub columns: Arc<[ResultColumn]>,

@@ -44,6 +44,7 @@ pub async fn serve<S: Transport>(
         Err(Refusal::Told(stream, error)) => {
             let mut io = Io {
                 stream,
+                notices: Default::default(),
                 input,
                 output,
             };
@@ -52,6 +53,7 @@ pub async fn serve<S: Transport>(
     };
     let mut io = Io {
         stream,
+        notices: Default::default(),
         input,
         output,
     };
@@ -87,6 +89,7 @@ pub async fn turn_away<S: Transport>(stream: S, server: &WireServer, phase: Phas
         Ok(Ok((stream, Opening::Session(_)))) => {
             let mut io = Io {
                 stream,
+                notices: Default::default(),
                 input,
                 output,
             };

@@ -101,6 +101,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
         if *phase.borrow_and_update() != Phase::Serving {
             phase.mark_changed();
         }
+        io.notices = session.raised_notices();
         let end = session.end_token();
         Conversation {
             io,

@@ -17,6 +17,8 @@ pub struct Io<S> {
     pub stream: Stream<S>,
     pub input: Input,
     pub output: Output,
+    /// Of the session, once there is one.
+    pub notices: sql::response::RaisedNotices,
 }
 
 impl<S: Transport> Io<S> {
@@ -69,12 +71,29 @@ impl<S: Transport> Io<S> {
                 return Poll::Ready(done);
             }
             self.poll_awaited(cx);
+            self.poll_notices(cx);
             if self.poll_read_ahead(cx) {
                 on_gone();
             }
             Poll::Pending
         })
         .await
+    }
+
+    /// A long procedure tells of its progress, as fast as the client reads.
+    fn poll_notices(&mut self, cx: &mut Context<'_>) {
+        if !self.output.awaited().is_empty() {
+            return;
+        }
+        let notices = std::mem::take(&mut *self.notices.lock());
+        if !notices.is_empty() {
+            notices.iter().for_each(|notice| self.output.notice(notice));
+            self.output.mark_awaited();
+            self.poll_awaited(cx);
+            if self.output.is_empty() {
+                self.output.clear();
+            }
+        }
     }
 
     fn poll_awaited(&mut self, cx: &mut Context<'_>) {

@@ -40,6 +40,8 @@ pub struct Routine {
     pub returns_set: bool,
     pub language: Language,
     pub body: String,
+    /// The tables and views that a standard body names.
+    pub depends_on: Vec<ObjectId>,
     pub aggregate: Option<Aggregate>,
     pub volatility: Volatility,
     pub strict: bool,
@@ -148,7 +150,8 @@ impl Routine {
 
     /// Those that name types and routines by their object ids.
     pub fn texts(&self) -> impl Iterator<Item = &String> {
-        let body = Some(&self.body).filter(|_| self.aggregate.is_some());
+        let body = Some(&self.body)
+            .filter(|_| self.aggregate.is_some() || self.language == Language::StandardSql);
         self.parameters
             .iter()
             .flat_map(|it| &it.default)

@@ -60,6 +60,7 @@ impl Catalog {
 
     pub fn is_empty_schema(&self, database: ObjectId, oid: ObjectId) -> bool {
         self.relation_names(oid).next().is_none()
+            && self.routines(database).all(|it| it.schema != oid)
             && self.named_types(database).all(|named| named.schema != oid)
             && self.routines(database).all(|routine| routine.schema != oid)
     }

@@ -47,8 +47,8 @@ pub(super) fn bound_changes(d: &DdlContext<'_>, changes: &[TableChange]) -> Vec<
     bound
 }
 
-/// The same for the condition of a policy.
-pub(super) fn bind_expression(d: &DdlContext<'_>, expr: &mut Expr) {
+/// The same for a condition, a default or a body.
+pub(super) fn bind_expression(d: &DdlContext<'_>, expr: &mut impl VisitMut) {
     let _ = VisitMut::visit(expr, &mut Binder { d });
 }
 

@@ -175,8 +175,15 @@ impl<'p> Builder<'p> {
                 Some(())
             }
             // One row's arrays are short; the only ones of a query may be longer than memory.
-            LogicalPlan::Unnest(unnest) if self.repeated => {
+            LogicalPlan::Unnest(unnest) => {
                 self.plan(&unnest.input)?;
+                // The set of a routine is in memory already.
+                let is_routine = self.table.is_none()
+                    && self.join.is_none()
+                    && self.steps.iter().any(Step::waits);
+                if !self.repeated && !is_routine {
+                    return None;
+                }
                 let flat = unnest.list_type_columns.iter().all(|(_, to)| to.depth == 1);
                 if !flat
                     || !unnest.struct_type_columns.is_empty()
@@ -307,6 +314,14 @@ impl<'p> Builder<'p> {
         }
         let Some(table) = self.table.take() else {
             if lock.is_some() {
+                return None;
+            }
+            // Calls are waited for within one row.
+            let mut many = self
+                .steps
+                .iter()
+                .skip_while(|step| !matches!(step, Step::Unnest { .. }));
+            if many.any(Step::waits) {
                 return None;
             }
             let streaming = streaming_count(&self.steps);

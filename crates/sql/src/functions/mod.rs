@@ -94,7 +94,16 @@ impl ScalarFunction {
         if let Some(callee) = &self.callee {
             return callee.evaluate(ctx, arguments);
         }
-        let _held = ctx.large_values.hold(self.bytes_needed(arguments))?;
+        let may_be_large = arguments.iter().any(|it| {
+            matches!(
+                it,
+                Datum::Text(_) | Datum::Json(_) | Datum::Bytea(_) | Datum::Array(_)
+            )
+        });
+        let _held = match may_be_large {
+            true => ctx.large_values.hold(self.bytes_needed(arguments))?,
+            false => None,
+        };
         if self.volatility == Volatility::Volatile && ctx.queue.is_some() && !self.waits() {
             return ctx.once(self.name, || (self.evaluate)(ctx, arguments));
         }

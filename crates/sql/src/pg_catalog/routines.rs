@@ -236,6 +236,9 @@ pub(super) fn add_dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> 
                 None => add(PG_PROC, routine.oid, PG_TYPE, needed)?,
             }
         }
+        for relation in &routine.depends_on {
+            add(PG_PROC, routine.oid, PG_CLASS, *relation)?;
+        }
         callers.extend(routine.texts().map(|text| (PG_PROC, routine.oid, text)));
     }
     for table in catalog.tables(database(ctx)) {

@@ -118,6 +118,7 @@ mod subexpressions;
 pub(crate) mod system_columns;
 pub mod type_names;
 mod union_order;
+mod variadic;
 pub mod virtual_table;
 pub(crate) mod windows;
 mod with;

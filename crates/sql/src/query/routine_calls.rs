@@ -13,7 +13,7 @@ use crate::direct::{Input, Scalar};
 use crate::functions::{ScalarFunction, Volatility, signature};
 use crate::routines::{Callee, Evaluation, Variables, program};
 use datafusion::common::DFSchema;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+
 use datafusion::logical_expr::Expr;
 use sqlparser::ast;
 use std::sync::Arc;
@@ -345,9 +345,7 @@ impl Binder<'_> {
         let [fragment] = program.fragments.as_slice() else {
             return None;
         };
-        if fragment.references.iter().any(|it| it.field.is_some()) {
-            return None;
-        }
+
         let mut variables = Variables::new(&program, &fragment.references, |at| {
             callee.types[at].clone()
         });
@@ -371,16 +369,7 @@ impl Binder<'_> {
         if binder.has_effects || binder.acts.is_some() || !body.ty.same_base(&callee.returns) {
             return None;
         }
-        // From the statement's parameters to the function's.
-        let body = body.expr.transform_up(|mut part| {
-            if let Expr::Placeholder(parameter) = &mut part
-                && let Ok(number) = parameter.id[1..].parse::<usize>()
-            {
-                parameter.id = format!("${}", fragment.references[number - 1].variable + 1);
-            }
-            Ok(Transformed::yes(part))
-        });
-        without_rows(&body.ok()?.data).filter(|body| !body.waits())
+        without_rows(&variables.in_place(body.expr)?).filter(|body| !body.waits())
     }
 }
 

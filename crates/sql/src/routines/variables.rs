@@ -3,6 +3,8 @@
 use crate::catalog::descriptor::ObjectId;
 use crate::ddl::quote_ident;
 use crate::query::names::{fold, object_name};
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::logical_expr::Expr;
 use sqlparser::ast::{self, VisitMut, VisitorMut};
 use std::ops::ControlFlow;
 use syntax::Statement;
@@ -111,6 +113,25 @@ impl Variables {
                 (whole, None) if it.sql_type.is_ok() => whole.clone(),
                 _ => Datum::Null,
             })
+    }
+
+    /// The expression with all variables of the routine as its parameters; `None` if it reads fields.
+    pub fn in_place(&self, expr: Expr) -> Option<Expr> {
+        let renumbered = expr.transform_up(|mut part| {
+            if let Expr::Placeholder(own) = &mut part
+                && let Some(known) = own.id[1..]
+                    .parse()
+                    .ok()
+                    .and_then(|number: usize| self.parameters.get(number - 1))
+            {
+                own.id = format!("${}", known.variable + 1);
+            }
+            Ok(Transformed::yes(part))
+        });
+        self.parameters
+            .iter()
+            .all(|it| it.field.is_none())
+            .then_some(renumbered.ok()?.data)
     }
 
     /// The number and type of the parameter that a name means.

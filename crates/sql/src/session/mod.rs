@@ -79,6 +79,8 @@ pub struct Session {
     copy: Option<copy::CopyIn>,
     temporary: Option<temporary::TemporarySchema>,
     notices: Vec<Notice>,
+    /// They come before those.
+    raised: crate::response::RaisedNotices,
     /// From its first LISTEN on.
     inbox: Option<Arc<crate::notify::Inbox>>,
     expr_settings: Arc<ExprSettings>,
@@ -143,6 +145,7 @@ impl Session {
             copy: None,
             temporary: None,
             notices: Vec::new(),
+            raised: Default::default(),
             inbox: None,
             expr_settings: Arc::new(expr_settings),
             plan_space: 0,
@@ -191,11 +194,17 @@ impl Session {
                 body,
             }));
         }
-        // Those of RAISE were judged when they were raised.
-        self.notices.retain(|it| {
-            it.body.fields.context.is_some() || self.shared.settings.lock().sends(it.severity)
-        });
-        std::mem::take(&mut self.notices)
+        let mut all = std::mem::take(&mut *self.raised.lock());
+        all.extend(
+            self.notices
+                .drain(..)
+                .filter(|it| self.shared.settings.lock().sends(it.severity)),
+        );
+        all
+    }
+
+    pub fn raised_notices(&self) -> crate::response::RaisedNotices {
+        Arc::clone(&self.raised)
     }
 
     /// Cancels what runs, from another task.

@@ -66,6 +66,7 @@ impl Session {
             }
             self.start_over();
             self.notices.truncate(notices);
+            self.raised.lock().clear();
             Box::pin(self.rest_before(retries)).await?;
             retries += 1;
         }

@@ -28,6 +28,7 @@ pub const SYMMETRIC: &str = "\u{1}symmetric";
 /// The text of a definition's query for people and dumps.
 pub fn readable(text: &str) -> String {
     text.replace(&format!("\"{SYMMETRIC}\"("), "SYMMETRIC (")
+        .replace("VARIADIC => ", "VARIADIC ")
 }
 
 /// Which expressions are read.

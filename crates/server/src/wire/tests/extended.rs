@@ -368,3 +368,18 @@ async fn answers_wait_for_a_sync_and_errors_do_not() {
     client.send(&run("SELEKT")).await;
     assert!(client.answer().await.contains("42601"));
 }
+
+#[tokio::test]
+async fn a_notice_comes_while_its_statement_still_runs() {
+    let node = Node::new().await;
+    let (mut holder, mut client) = (node.session().await, node.session().await);
+    holder.ask(&[query("SELECT pg_advisory_lock(1)")]).await;
+    client
+        .send(&[query(
+            "DO 'BEGIN RAISE NOTICE ''half''; PERFORM pg_advisory_lock(1); END'",
+        )])
+        .await;
+    assert!(client.answer().await.starts_with("N "));
+    holder.ask(&[query("SELECT pg_advisory_unlock(1)")]).await;
+    assert_eq!(client.until_ready().await, ["C DO", "Z I"]);
+}

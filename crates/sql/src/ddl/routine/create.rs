@@ -7,7 +7,10 @@ use crate::catalog::store::{self, NameKind};
 use crate::ddl::DdlContext;
 use crate::ddl::names::{ident, object_name};
 use crate::dml;
+use crate::routines::PlannedCalls;
 use crate::routines::{Callee, Variables, program};
+use parking_lot::Mutex;
+use sqlparser::ast::VisitMut;
 use std::sync::Arc;
 use syntax::{CreateRoutine, RoutineOption, Statement};
 use types::routine::{Mode, RoutineKind};
@@ -78,10 +81,60 @@ pub(super) async fn create(d: &mut DdlContext<'_>, create: &CreateRoutine) -> Re
             .setting("check_function_bodies")
             .as_deref()
             != Some("off");
-    match is_checked && routine.aggregate.is_none() {
-        true => check_body(d, &Arc::new(routine)),
-        false => Ok(()),
+    let calls = Mutex::default();
+    if is_checked && routine.aggregate.is_none() {
+        check_body(d, &Arc::new(routine.clone()), &calls)?;
     }
+    if routine.language == Language::StandardSql {
+        bind_body(d, &mut routine, calls.into_inner())?;
+        d.put(Descriptor::Routine(routine))?;
+    }
+    Ok(())
+}
+
+/// The names in a standard body mean what they mean now, as in a view.
+fn bind_body(d: &DdlContext<'_>, routine: &mut Routine, mut calls: PlannedCalls) -> Result<()> {
+    fn bound<T: VisitMut + Clone + ToString>(
+        d: &DdlContext<'_>,
+        tree: &T,
+        calls: &mut PlannedCalls,
+    ) -> Result<(String, Vec<u32>)> {
+        let mut tree = tree.clone();
+        let _ = tree.visit(calls);
+        crate::ddl::definition_types::bind_expression(d, &mut tree);
+        crate::ddl::view::bind_relations(d, &tree)
+            .map(|(tree, relations)| (tree.to_string(), relations))
+    }
+    let mut texts = Vec::new();
+    for fragment in program(routine)?.fragments {
+        let (text, relations) = match (
+            &fragment.statement,
+            fragment
+                .statement
+                .lone_expression()
+                .filter(|_| fragment.is_expression),
+        ) {
+            (_, Some(value)) => bound(d, value, &mut calls)
+                .map(|(text, relations)| (format!("RETURN {text}"), relations))?,
+            (Statement::ChangeWith(_), _) => (fragment.text.clone(), Vec::new()),
+            (Statement::Query(query), _) => bound(d, query, &mut calls)?,
+            (Statement::Change(change), _) => bound(d, change, &mut calls)?,
+            _ => {
+                return Err(Error::unsupported(
+                    "a utility statement in an unquoted SQL function body",
+                ));
+            }
+        };
+        // Some clauses of changes are not printed as SQL.
+        texts.push(if text.contains(syntax::MARK) && !fragment.is_expression {
+            fragment.text
+        } else {
+            text
+        });
+        routine.depends_on.extend(relations);
+    }
+    routine.body = texts.join(";\n ") + if routine.body.ends_with(';') { ";" } else { "" };
+    Ok(())
 }
 
 fn body(options: &[RoutineOption]) -> Result<(Language, String)> {
@@ -261,7 +314,11 @@ fn check_replacement(old: &Routine, new: &Routine) -> Result<()> {
 }
 
 /// Reads the body. Statements of a function in SQL are planned, too, where their types and names are known by now.
-fn check_body(d: &DdlContext<'_>, routine: &Arc<Routine>) -> Result<()> {
+fn check_body(
+    d: &DdlContext<'_>,
+    routine: &Arc<Routine>,
+    calls: &Mutex<PlannedCalls>,
+) -> Result<()> {
     let program = program(routine)?;
     if routine.types().any(pseudo::is_polymorphic)
         || routine
@@ -286,6 +343,7 @@ fn check_body(d: &DdlContext<'_>, routine: &Arc<Routine>) -> Result<()> {
         let variables = Variables::new(&program, &fragment.references, |at| types[at].clone());
         let mut planner = d.analyser.planner_for(d.catalog)?;
         planner.surrounding.variables = Some(&variables);
+        planner.surrounding.calls = Some(calls);
         let planned = match &variables.expand(&fragment.statement) {
             Statement::Query(query) => planner
                 .query(query, &variables.declared())

@@ -105,6 +105,7 @@ impl OfRoutines {
                 plan.add_routines(d, &what, |it| {
                     it.types()
                         .any(|own| own == row || own == row + DERIVED_ID_STEP)
+                        || it.depends_on.contains(&(row - DERIVED_ID_STEP))
                 });
             }
             let Some(routine) = plan

@@ -8,7 +8,7 @@ use types::{Datum, Error, Result, SqlState, SqlType};
 
 /// Of a block with handlers. No client can write this name.
 const SAVEPOINT: &str = "";
-/// Notices that wait for the end of the client's statement. Further ones are dropped.
+/// Notices that wait for a client that does not read them. Further ones are dropped.
 const MAX_NOTICES: usize = 100_000;
 
 impl Frame<'_> {
@@ -87,20 +87,14 @@ impl Frame<'_> {
     }
 
     fn notify(&mut self, severity: &'static str, body: Error) {
-        let session = &mut *self.session;
-        if session.notices.len() >= MAX_NOTICES || !session.shared.settings.lock().sends(severity) {
-            return;
+        let mut waiting = self.session.take_notices();
+        if waiting.len() < MAX_NOTICES && self.session.shared.settings.lock().sends(severity) {
+            waiting.push(Notice {
+                severity,
+                body: body.context(self.code.describe(self.place)),
+            });
         }
-        session.notices.push(Notice {
-            severity,
-            body: body.context(self.code.describe(self.place)),
-        });
-        if session.notices.len() == MAX_NOTICES {
-            session.warn(
-                SqlState::WARNING,
-                "too many notices: those of the rest of this statement are dropped",
-            );
-        }
+        *self.session.raised.lock() = waiting;
     }
 
     pub fn raise_again(&mut self) -> Error {

@@ -1,6 +1,6 @@
 //! One call of a routine: its variables, and what it has changed in its session.
 
-use super::statements::Planned;
+use super::statements::Plans;
 use crate::access::{Actor, Privileges};
 use crate::catalog::Relation;
 use crate::catalog::routines::Language;
@@ -11,7 +11,7 @@ use crate::session::Session;
 use crate::session::acting::Acting;
 use crate::session::settings::Overridden;
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
+
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,8 +33,8 @@ pub(super) struct Compiled {
     pub program: Program,
     /// Of all variables.
     pub types: Vec<SqlType>,
-    /// For each fragment, the plan with which it ran last.
-    pub plans: Vec<Mutex<Option<Arc<Planned>>>>,
+    /// For each fragment, its plans.
+    pub plans: Vec<Plans>,
     signature: String,
 }
 
@@ -220,7 +220,7 @@ impl Session {
         let compiled = Arc::new(Compiled {
             callee: Arc::clone(callee),
             types: callee.variable_types(&program, &catalog, self.database_oid, path)?,
-            plans: program.fragments.iter().map(|_| Mutex::default()).collect(),
+            plans: program.fragments.iter().map(|_| Plans::default()).collect(),
             program,
             signature: if is_anonymous {
                 routine.name.clone()

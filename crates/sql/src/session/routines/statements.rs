@@ -8,10 +8,13 @@ use crate::response::{Response, ResultColumn, RowCursor};
 use crate::routines::Variables;
 use crate::session::prepared::{Plan, Prepared};
 use crate::session::run::prevents_block;
-use datafusion::logical_expr::LogicalPlan;
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use parking_lot::Mutex;
 use smallvec::SmallVec;
 use sqlparser::ast;
+use std::borrow::Cow;
 use std::sync::Arc;
+use std::sync::OnceLock;
 use syntax::Statement;
 use syntax::procedural::{FragmentId, Sql, VariableId};
 use types::routine::Volatility;
@@ -26,9 +29,18 @@ pub(super) struct Planned {
     pub row_type: CompositeType,
     /// Of a query of one value that reads no rows and waits for nothing. It needs no snapshot.
     scalar: Option<Scalar>,
+    /// Its parameters are the variables themselves.
+    is_in_place: bool,
     may_take_long: bool,
     /// The fragment is `[NOT] EXISTS (query)`, and this is its value if there is a row.
     exists: Option<bool>,
+}
+
+/// Most fragments only ever have one plan, which loops find without a lock.
+#[derive(Default)]
+pub(super) struct Plans {
+    first: OnceLock<Arc<Planned>>,
+    last: Mutex<Option<Arc<Planned>>>,
 }
 
 /// What a statement gave.
@@ -72,12 +84,12 @@ impl Planned {
     }
 }
 
-impl Frame<'_> {
+impl<'s> Frame<'s> {
     /// The value of an expression.
-    pub async fn evaluate(&mut self, id: FragmentId) -> Result<(Datum, Arc<Planned>)> {
+    pub async fn evaluate(&mut self, id: FragmentId) -> Result<(Datum, Cow<'s, Arc<Planned>>)> {
         let planned = match self.known(id) {
             Some(planned) => planned,
-            None => Box::pin(self.plan_fragment(id)).await?,
+            None => Cow::Owned(Box::pin(self.plan_fragment(id)).await?),
         };
         let value = match self.evaluate_at_once(&planned) {
             Some(value) => value?,
@@ -119,6 +131,9 @@ impl Frame<'_> {
 
     fn evaluate_at_once(&self, planned: &Planned) -> Option<Result<Datum>> {
         let scalar = planned.scalar.as_ref()?;
+        if planned.is_in_place {
+            return Some(scalar.eval(&[], &self.values, &self.ctx));
+        }
         let params: SmallVec<[Datum; 4]> = planned.variables.values(&self.values).collect();
         (!planned.may_take_long || !scalar.makes_large_value(&params))
             .then(|| scalar.eval(&[], &params, &self.ctx))
@@ -167,7 +182,7 @@ impl Frame<'_> {
         let planned = match sql {
             Sql::Dynamic { text, using } => return Box::pin(self.prepare_text(*text, using)).await,
             Sql::Static(id) => match self.known(*id) {
-                Some(planned) => planned,
+                Some(planned) => planned.into_owned(),
                 None => Box::pin(self.plan_fragment(*id)).await?,
             },
         };
@@ -301,14 +316,27 @@ impl Frame<'_> {
         present_type(&self.code.types[variable], &self.values[variable])
     }
 
-    /// The plan that a fragment had last, if it still fits.
-    fn known(&self, id: FragmentId) -> Option<Arc<Planned>> {
-        let planned = self.code.plans[id].lock().clone()?;
-        let same_records = planned
-            .records
-            .iter()
-            .all(|(variable, before)| self.variable_type(*variable) == *before);
-        (same_records && self.session.is_current(&planned.prepared)).then_some(planned)
+    /// A plan of the fragment that still fits.
+    #[inline]
+    fn known(&self, id: FragmentId) -> Option<Cow<'s, Arc<Planned>>> {
+        let plans = &self.code.plans[id];
+        match plans.first.get()? {
+            first if self.fits(first) => Some(Cow::Borrowed(first)),
+            _ => plans
+                .last
+                .lock()
+                .clone()
+                .filter(|last| self.fits(last))
+                .map(Cow::Owned),
+        }
+    }
+
+    fn fits(&self, planned: &Planned) -> bool {
+        self.session.is_current(&planned.prepared)
+            && planned
+                .records
+                .iter()
+                .all(|(variable, before)| self.variable_type(*variable) == *before)
     }
 
     async fn plan_fragment(&mut self, id: FragmentId) -> Result<Arc<Planned>> {
@@ -339,7 +367,7 @@ impl Frame<'_> {
             .filter(|it| code.types[*it] == SqlType::Record);
         planned.records = records.map(|it| (it, self.variable_type(it))).collect();
         let planned = Arc::new(planned);
-        *code.plans[id].lock() = Some(Arc::clone(&planned));
+        *code.plans[id].last.lock() = code.plans[id].first.set(Arc::clone(&planned)).err();
         Ok(planned)
     }
 
@@ -384,11 +412,17 @@ impl Frame<'_> {
             .into_iter()
             .map(crate::dml::known_or_text)
             .collect();
-        let scalar = lone_scalar(&prepared);
+        let value = lone_value(&prepared);
+        let scalar = value.and_then(without_rows).filter(|it| !it.waits());
+        let may_take_long = scalar.as_ref().is_some_and(Scalar::may_take_long);
+        let in_place = value
+            .filter(|_| scalar.is_some() && !may_take_long)
+            .and_then(|it| without_rows(&variables.in_place(it.clone())?));
         Ok(Planned {
             row_type: row_type(prepared.columns.as_deref().unwrap_or_default()),
-            may_take_long: scalar.as_ref().is_some_and(Scalar::may_take_long),
-            scalar,
+            may_take_long,
+            is_in_place: in_place.is_some(),
+            scalar: in_place.or(scalar),
             prepared: Arc::new(prepared),
             variables,
             records: Vec::new(),
@@ -422,7 +456,7 @@ fn present_type(declared: &SqlType, value: &Datum) -> SqlType {
     }
 }
 
-fn lone_scalar(prepared: &Prepared) -> Option<Scalar> {
+fn lone_value(prepared: &Prepared) -> Option<&Expr> {
     if let Plan::Query { analyzed, .. } = &prepared.plan
         && let LogicalPlan::Projection(projection) = &analyzed.plan
         && let (LogicalPlan::EmptyRelation(source), [value]) =
@@ -430,7 +464,7 @@ fn lone_scalar(prepared: &Prepared) -> Option<Scalar> {
         && source.produce_one_row
         && !analyzed.has_effects
     {
-        return without_rows(value).filter(|it| !it.waits());
+        return Some(value);
     }
     None
 }
