@@ -6,6 +6,9 @@
 //! which the calls made before get the answers that they had. So all calls of a row happen once and in
 //! their order, and only those that the expression comes to.
 //!
+//! A call is known by its *site*, the address of its function, which each call that is written has for itself. The binder
+//! copies operands (`coalesce(a, b)` has `a` twice); the copies have one site, and so are one call.
+//!
 //! An expression that is evaluated without [`settled`] cannot have such calls (0A000), whether or not an
 //! answer is at hand.
 
@@ -38,10 +41,8 @@ pub enum Call {
         relation: ObjectId,
         counted: Counted,
     },
-    /// Of a routine, by the address of its [`Callee`]: each place in a statement has its own.
-    Routine(usize),
-    /// Of a volatile function beside one, which is not to be called twice.
-    Volatile(&'static str),
+    /// Of a routine or a volatile function: its whole value.
+    Value,
 }
 
 /// The calls of the row that is being evaluated; one row at a time.
@@ -53,14 +54,18 @@ pub struct Calls {
 
 #[derive(Default)]
 struct RowCalls {
-    /// Each with its answer and, of a routine, its arguments.
-    made: Vec<(Call, Vec<Datum>, Datum)>,
+    made: Vec<(Asked, Datum)>,
     /// [`settled`] is evaluating.
     is_settling: bool,
-    /// How many of them this evaluation has come to.
-    repeated: usize,
-    waiting: Option<(Call, Vec<Datum>, MaybeReady<Result<Datum>>)>,
+    /// Of the function that is being evaluated.
+    site: usize,
+    /// See [`StatementContext::remember_calls`].
+    by_arguments: bool,
+    waiting: Option<(Asked, MaybeReady<Result<Datum>>)>,
 }
+
+/// The site, the call, and if need be its arguments as printed: so NaN is equal to itself, and 1.0 differs from 1.00.
+type Asked = (usize, Call, String);
 
 impl StatementContext {
     /// A context whose rows may make calls that wait. Not for several evaluations at the same time.
@@ -95,84 +100,91 @@ impl StatementContext {
         let Some(calls) = &self.calls else {
             return Err(Error::unsupported(format!("{name}() in this place")));
         };
-        let answer = calls
-            .row
-            .lock()
-            .answer(call, &[], || start().map(|answer| answer.map(Datum::Int8)))?;
+        let mut row = calls.row.lock(); // A size is the same wherever it is asked for.
+        let site = if matches!(call, Call::Size { .. }) {
+            0
+        } else {
+            row.site
+        };
+        let asked = (site, call, String::new());
+        let answer = row.answer(asked, || start().map(|answer| answer.map(Datum::Int8)))?;
         answer
             .as_i64()
             .ok_or_else(|| Error::internal("an answer that is no number"))
     }
 
-    /// The same for a routine. Outside of [`settled`], it is what the same call was answered in the last one.
+    /// Within [`settled`]: several rows are evaluated, and will be again afterwards, when routines get the same answers.
+    pub fn remember_calls(&self) {
+        if let Some(calls) = &self.calls {
+            calls.row.lock().by_arguments = true;
+        }
+    }
+
+    /// The same as [`StatementContext::answer`] for a routine.
     pub fn routine_answer(&self, callee: &Arc<Callee>, arguments: &[Datum]) -> Result<Datum> {
-        let call = Call::Routine(Arc::as_ptr(callee).addr());
         let mut row = self
             .calls
             .as_ref()
             .ok_or_else(|| callee.misplaced())?
             .row
             .lock();
-        if row.is_settling {
-            return row.answer(call, arguments, || {
+        let printed = if row.by_arguments {
+            format!("{arguments:?}")
+        } else {
+            String::new()
+        };
+        let asked = (Arc::as_ptr(callee).addr(), Call::Value, printed);
+        match row.is_settling {
+            true => row.answer(asked, || {
                 MaybeReady::pending(self.call(callee, arguments.to_vec(), None))
-            });
+            }),
+            false => row
+                .known(&asked)
+                .filter(|_| row.by_arguments)
+                .ok_or_else(|| callee.misplaced()),
         }
-        // As printed, NaN is equal to itself, and 1.0 differs from 1.00.
-        let wanted = format!("{arguments:?}");
-        let known = row
-            .made
-            .iter()
-            .find(|(made, given, _)| *made == call && format!("{given:?}") == wanted);
-        known
-            .map(|(.., answer)| answer.clone())
-            .ok_or_else(|| callee.misplaced())
     }
 
-    /// The value of a volatile function, which stays the same when the row is evaluated again.
-    pub fn once(
-        &self,
-        name: &'static str,
-        evaluate: impl FnOnce() -> Result<Datum>,
-    ) -> Result<Datum> {
-        match self
-            .calls
-            .as_ref()
-            .map(|calls| calls.row.lock())
-            .filter(|row| row.is_settling)
-        {
-            Some(mut row) => {
-                row.answer(Call::Volatile(name), &[], || MaybeReady::ready(evaluate()))
-            }
-            None => evaluate(),
+    /// The value of a volatile function, which stays the same for the row.
+    pub fn once(&self, site: usize, evaluate: impl FnOnce() -> Result<Datum>) -> Result<Datum> {
+        let Some(calls) = &self.calls else {
+            return evaluate();
+        };
+        let asked = (site, Call::Value, String::new());
+        let mut row = calls.row.lock();
+        if !row.is_settling {
+            drop(row);
+            return evaluate();
         }
+        if let Some(known) = row.known(&asked) {
+            return Ok(known);
+        }
+        row.site = site;
+        drop(row);
+        evaluate().inspect(|value| calls.row.lock().made.push((asked, value.clone())))
     }
 }
 
 impl RowCalls {
+    fn known(&self, asked: &Asked) -> Option<Datum> {
+        self.made
+            .iter()
+            .find(|(made, _)| made == asked)
+            .map(|(_, answer)| answer.clone())
+    }
+
     fn answer(
         &mut self,
-        call: Call,
-        arguments: &[Datum],
+        asked: Asked,
         start: impl FnOnce() -> MaybeReady<Result<Datum>>,
     ) -> Result<Datum> {
-        if let Some((made, _, answer)) = self.made.get(self.repeated) {
-            if *made == call {
-                self.repeated += 1;
-                return Ok(answer.clone());
-            }
-            // A volatile condition leads elsewhere this time.
-            self.made.truncate(self.repeated);
+        if let Some(known) = self.known(&asked).filter(|_| self.is_settling) {
+            return Ok(known);
         }
         match start() {
-            MaybeReady::Ready(Some(answer)) => {
-                let answer = answer?;
-                self.made.push((call, arguments.to_vec(), answer.clone()));
-                self.repeated += 1;
-                Ok(answer)
-            }
+            MaybeReady::Ready(Some(answer)) => answer,
             pending => {
-                self.waiting = Some((call, arguments.to_vec(), pending));
+                self.waiting = Some((asked, pending));
                 Err(Error::internal("a call that waits was not waited for"))
             }
         }
@@ -201,10 +213,10 @@ pub async fn settled<T>(
         ..RowCalls::default()
     };
     loop {
-        let (call, arguments, pending) = {
+        let (asked, pending) = {
             let result = evaluate(ctx);
             let mut row = calls.row.lock();
-            row.is_settling = false;
+            (row.is_settling, row.site) = (false, 0);
             match row.waiting.take() {
                 Some(waiting) => waiting,
                 None => return result,
@@ -213,7 +225,7 @@ pub async fn settled<T>(
         let answer = pending.await?;
         ctx.cancel.check()?;
         let mut row = calls.row.lock();
-        row.made.push((call, arguments, answer));
-        (row.repeated, row.is_settling) = (0, true);
+        row.made.push((asked, answer));
+        row.is_settling = true;
     }
 }

@@ -226,6 +226,25 @@ impl Statement {
             )
     }
 
+    /// Gives a query without LIMIT one: rows beyond these are not to be computed or locked.
+    pub fn limit_to(&mut self, rows: u8) {
+        if self.lone_expression().is_none()
+            && let Statement::Query(query) = self
+            && query.limit_clause.is_none()
+            && query.fetch.is_none()
+        {
+            let limit = Some(ast::Expr::value(ast::Value::Number(
+                rows.to_string(),
+                false,
+            )));
+            query.limit_clause = Some(ast::LimitClause::LimitOffset {
+                limit,
+                offset: None,
+                limit_by: Vec::new(),
+            });
+        }
+    }
+
     /// Of `SELECT expression`, with no other clause.
     pub fn lone_expression(&self) -> Option<&ast::Expr> {
         let Statement::Query(query) = self else {

@@ -62,7 +62,9 @@ const FRESH_REFUSALS: u32 = 3;
 enum State {
     Active,
     /// See [`Transaction::view`].
-    View,
+    View {
+        of_read_only: bool,
+    },
     /// Committed or rolled back, or its commit is in the hands of the shard.
     Ended,
 }
@@ -587,7 +589,8 @@ impl Transaction {
     /// Whether reads must be remembered. Not for a read-only transaction: it runs at the instant of
     /// its snapshot.
     fn validates(&self) -> bool {
-        self.isolation == Isolation::Serializable && (!self.read_only || self.state == State::View)
+        self.isolation == Isolation::Serializable
+            && (!self.read_only || matches!(self.state, State::View { .. }))
     }
 
     fn note_key(&mut self, key: &[u8]) -> Result<()> {

@@ -341,7 +341,7 @@ impl<'p> Builder<'p> {
         };
         let waits = self.steps.iter().any(Step::waits);
         if waits
-            && (lock.is_some()
+            && (lock.is_some() && !self.calls_last()
                 || self.steps[streaming_count(&self.steps)..]
                     .iter()
                     .any(Step::waits))
@@ -396,7 +396,7 @@ impl<'p> Builder<'p> {
         }
         let volatile = self.steps.iter().any(Step::is_volatile)
             || path.condition.as_ref().is_some_and(Scalar::is_volatile);
-        if volatile && !path.is_point() && !short {
+        if volatile && !path.is_point() && !short && !(waits && lock.is_some()) {
             return None;
         }
         let mut wanted = Vec::new();
@@ -437,6 +437,20 @@ impl<'p> Builder<'p> {
             plain,
             lock,
         })
+    }
+
+    /// Whether all calls that wait are in the select list and not sorted by, so that they can be made once a row is locked.
+    fn calls_last(&self) -> bool {
+        let (streaming, rest) = self.steps.split_at(streaming_count(&self.steps));
+        let [before @ .., Step::Project(columns)] = streaming else {
+            return false;
+        };
+        let mut sorted = Vec::new();
+        if let Some(Step::Sort(keys)) = rest.first() {
+            keys.iter()
+                .for_each(|key| key.value.collect_columns(&mut sorted));
+        }
+        !before.iter().any(Step::waits) && !sorted.iter().any(|at| columns[*at].waits())
     }
 
     fn finish_join(self, parts: Parts<'_>) -> Option<DirectQuery> {

@@ -109,7 +109,7 @@ impl DirectQuery {
                 let rows = self.run_locking(transaction, ctx, params, lock, &mut is_gone);
                 let rows = rows.await?;
                 // A row that has gone may only have got another primary key: the newest snapshot tells.
-                let again = is_gone && restarts.next().is_some();
+                let again = is_gone && !self.waits && restarts.next().is_some();
                 if !again || !transaction.restart_statement().await? {
                     return Ok(Some(rows));
                 }
@@ -138,6 +138,9 @@ impl DirectQuery {
             }
             let one_row = |ctx: &StatementContext| self.finish(vec![Vec::new()], 0, ctx, params);
             return match self.waits {
+                true if matches!(self.rows_needed(0, ctx, params), Ok(Some(0))) => {
+                    self.finish(Vec::new(), 0, ctx, params).map(Some)
+                }
                 true => settled(ctx, one_row).await.map(Some),
                 false => one_row(ctx).map(Some),
             };
@@ -254,7 +257,10 @@ impl DirectQuery {
                         params,
                     )?;
                 }
-                if self.row(&value, path, ctx, params)?.is_some() {
+                if self
+                    .stream(&value, path, ctx, params, self.waits)?
+                    .is_some()
+                {
                     let locked = self.lock_row(transaction, path, &key, ctx, params, lock, is_gone);
                     let locked = locked.await?;
                     memory.add(locked.as_slice())?;
@@ -266,7 +272,7 @@ impl DirectQuery {
         let mut found = Vec::new();
         let mut cursor = path.open(params, ctx, None)?;
         while let Some((key, value)) = cursor.next(&mut Reader::Transaction(transaction)).await? {
-            if let Some(row) = self.row(&value, path, ctx, params)? {
+            if let Some(row) = self.stream(&value, path, ctx, params, self.waits)? {
                 // Only their order is of use: the row is read again under its lock.
                 let row = order.map_or_else(Row::new, |_| row);
                 memory.add(std::slice::from_ref(&row))?;
@@ -325,6 +331,10 @@ impl DirectQuery {
             }
         };
         match newest {
+            Some(value) if self.waits => {
+                let _loan = ctx.lend(transaction);
+                Box::pin(settled(ctx, |ctx| self.row(&value, path, ctx, params))).await
+            }
             Some(value) => self.row(&value, path, ctx, params),
             None => Ok(None),
         }
@@ -363,6 +373,18 @@ impl DirectQuery {
         ctx: &StatementContext,
         params: &[Datum],
     ) -> Result<Option<Row>> {
+        self.stream(value, path, ctx, params, false)
+    }
+
+    /// `without_calls`: columns whose calls wait are NULL.
+    fn stream(
+        &self,
+        value: &Value,
+        path: &AccessPath,
+        ctx: &StatementContext,
+        params: &[Datum],
+        without_calls: bool,
+    ) -> Result<Option<Row>> {
         if let Some(columns) = &self.plain {
             return path.codec.decode_row(value, columns).map(Some);
         }
@@ -379,6 +401,18 @@ impl DirectQuery {
             match step {
                 Step::Filter(condition) if !condition.holds(&row, params, ctx)? => {
                     return Ok(None);
+                }
+                Step::Project(columns) if without_calls => {
+                    row = columns
+                        .iter()
+                        .map(|it| {
+                            if it.waits() {
+                                Ok(Datum::Null)
+                            } else {
+                                it.eval(&row, params, ctx)
+                            }
+                        })
+                        .collect::<Result<_>>()?;
                 }
                 Step::Project(columns) => row = project(columns, &row, params, ctx)?,
                 _ => {}

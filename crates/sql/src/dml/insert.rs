@@ -150,7 +150,8 @@ pub fn plan(
             }
             None => {
                 declare_selected(query, &table, &columns, declared);
-                let analyzed = planner.query(query, declared)?;
+                let mut analyzed = planner.query(query, declared)?;
+                analyzed.takes_turns = crate::query::in_order::can_take_turns(&analyzed.plan);
                 check_width(&mut columns, analyzed.columns.len(), explicit)?;
                 let to = Destination {
                     table: &table,
@@ -498,8 +499,22 @@ impl Insert {
                 }
             }
             Source::Query { query, casts } => {
-                let mut rows = Rows::of(query, params, ctx, writer.txn, runtime).await?;
-                while let Some(values) = rows.next().await? {
+                let mut rows = match query.takes_turns {
+                    true => {
+                        let _loan = ctx.lend(writer.txn);
+                        Rows::new(
+                            runtime.execute(query, params, ctx.clone()).await?.rows,
+                            query,
+                        )
+                    }
+                    false => Rows::of(query, params, ctx, writer.txn, runtime).await?,
+                };
+                loop {
+                    let loan = ctx.lend(writer.txn);
+                    let Some(values) = rows.next().await? else {
+                        break;
+                    };
+                    drop(loan);
                     ctx.pace().await?;
                     ctx.expect_rows(1 + rows.ready().len());
                     let mut row = vec![Datum::Null; plan.target.table.columns.len()];

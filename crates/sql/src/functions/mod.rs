@@ -104,8 +104,10 @@ impl ScalarFunction {
             true => ctx.large_values.hold(self.bytes_needed(arguments))?,
             false => None,
         };
-        if self.volatility == Volatility::Volatile && ctx.queue.is_some() && !self.waits() {
-            return ctx.once(self.name, || (self.evaluate)(ctx, arguments));
+        if self.volatility == Volatility::Volatile {
+            return ctx.once(std::ptr::from_ref(self).addr(), || {
+                (self.evaluate)(ctx, arguments)
+            });
         }
         (self.evaluate)(ctx, arguments)
     }

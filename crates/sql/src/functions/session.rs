@@ -68,7 +68,9 @@ const WAITING: &[&str] = &[
 
 impl ScalarFunction {
     pub fn waits(&self) -> bool {
-        WAITING.contains(&self.name) || self.callee.as_ref().is_some_and(|callee| callee.waits())
+        WAITING.contains(&self.name)
+            || self.name == crate::query::in_order::ONCE
+            || self.callee.as_ref().is_some_and(|callee| callee.waits())
     }
 }
 

@@ -27,6 +27,11 @@ const BATCHES_AHEAD: usize = 1;
 pub(super) struct Rows(mpsc::Sender<Result<RowChunk>>);
 
 impl Rows {
+    /// Waits until the session has taken all that was given.
+    pub async fn taken(&self) {
+        let _ = self.0.reserve().await;
+    }
+
     pub async fn give(&self, chunk: RowChunk) -> Result<()> {
         let gone = || Error::internal("the session wants no more rows");
         self.0.send(Ok(chunk)).await.map_err(|_| gone())

@@ -17,7 +17,10 @@ impl Binder<'_> {
         otherwise: Option<&ast::Expr>,
         site: &Site<'_>,
     ) -> Result<Typed> {
-        let operand = operand.map(|o| self.expr(o, site)).transpose()?;
+        let operand = operand
+            .map(|o| self.expr(o, site))
+            .transpose()?
+            .map(super::in_order::for_copies);
         let mut tests = Vec::new();
         let mut results = Vec::new();
         for when in conditions {

@@ -200,8 +200,10 @@ impl Binder<'_> {
             "coalesce" if !arguments.is_empty() => {
                 let bound = self.coalesce(arguments, "COALESCE")?;
                 let ty = bound[0].ty.clone();
-                let mut branches: Vec<Expr> = bound.into_iter().map(|b| b.expr).collect();
-                let last = branches.pop();
+                let mut bound = bound.into_iter();
+                let last = bound.next_back().map(|b| b.expr);
+                let branches: Vec<Expr> =
+                    bound.map(|b| super::in_order::for_copies(b).expr).collect();
                 if branches.is_empty() {
                     return match last {
                         Some(only) => Ok(Typed::new(only, ty)),
@@ -223,7 +225,7 @@ impl Binder<'_> {
                 let [left, right]: [Typed; 2] = arguments
                     .try_into()
                     .map_err(|_| Error::internal("NULLIF without two arguments"))?;
-                let left = self.settle(left)?;
+                let left = super::in_order::for_copies(self.settle(left)?);
                 let ty = nullif_type(&left.ty, &right.ty);
                 let left = self.coerce(left, &ty, false)?;
                 let equal = self.compare(left.clone(), Operator::Eq, right)?;

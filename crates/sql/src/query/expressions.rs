@@ -159,6 +159,9 @@ impl Binder<'_> {
         if let Some(key) = self.ctid(expr, site.scope)? {
             return Ok(key);
         }
+        if let Some(over_array) = self.with_subquery_as_array(expr, site)? {
+            return Ok(over_array);
+        }
         match expr {
             E::Nested(inner) => self.expr(inner, site),
             E::Identifier(identifier) => {

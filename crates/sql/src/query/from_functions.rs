@@ -95,6 +95,11 @@ impl Binder<'_> {
             _ => LogicalPlanBuilder::empty(true),
         };
         let mut builder = base.project(exprs).map_err(from_datafusion)?;
+        if uses_left && super::in_order::has_effects(builder.plan()) {
+            builder = super::in_order::all_columns_needed(Arc::new(builder.plan().clone()))
+                .map_err(from_datafusion)?
+                .into();
+        }
         if returns_set {
             let sets = (0..columns.len())
                 .map(|n| Column::new_unqualified(internal(n)))
@@ -166,7 +171,7 @@ impl Binder<'_> {
     ) -> Result<(SetColumns, bool)> {
         let mut bound = Vec::new();
         for argument in plain_arguments(arguments)? {
-            bound.push(self.expr(argument, site)?);
+            bound.extend(Some(self.expr(argument, site)?).filter(|it| !it.stands_for_output()));
         }
         let returns_set = super::set_functions::is_set_returning(name)
             || matches!(name, "json_to_recordset" | "jsonb_to_recordset");

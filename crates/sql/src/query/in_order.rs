@@ -16,6 +16,7 @@
 use super::errors::external;
 use super::functions::FunctionUdf;
 use super::nested_function::ListOf;
+use super::scope::Typed;
 use super::statement::Statement;
 use crate::arrow_bridge::{array_from_datums, datum_at, field, sql_type_of};
 use crate::direct::{Input, Scalar};
@@ -61,6 +62,62 @@ fn has_call(expr: &Expr, test: fn(&ScalarFunction) -> bool) -> bool {
     expr.exists(|expr| Ok(waits(expr))).unwrap_or(false)
 }
 
+/// See [`for_copies`].
+pub(crate) const ONCE: &str = "once";
+
+/// An operand that the binder is about to copy. A volatile one is evaluated row by row, where its copies are one call.
+pub(super) fn for_copies(value: Typed) -> Typed {
+    if !has_call(&value.expr, |it| {
+        it.volatility == crate::functions::Volatility::Volatile
+            && it.name != super::series::NAME
+            && it.callee.is_none()
+    }) {
+        return value;
+    }
+    let function = ScalarFunction {
+        evaluate: |_, arguments| Ok(arguments[0].clone()),
+        ..crate::functions::signature(
+            "once(anyelement) anyelement",
+            crate::functions::Volatility::Volatile,
+        )
+    };
+    Typed::new(
+        FunctionUdf::new(Arc::new(function), vec![value.ty.clone()], value.ty.clone())
+            .call(vec![value.expr]),
+        value.ty,
+    )
+}
+
+/// Whether a plan has calls that do more than give a value, so that it matters how often they are made.
+pub(crate) fn has_effects(plan: &LogicalPlan) -> bool {
+    plan_has_call(plan, |it| {
+        it.waits() && it.volatility == crate::functions::Volatility::Volatile
+    })
+}
+
+fn is_volatile_routine(function: &ScalarFunction) -> bool {
+    function.callee.is_some()
+        && function.waits()
+        && function.volatility == crate::functions::Volatility::Volatile
+}
+
+/// Whether a query calls volatile routines, and can do so for one row at a time. The parts of a union run by themselves.
+pub(crate) fn can_take_turns(plan: &LogicalPlan) -> bool {
+    plan_has_call(plan, is_volatile_routine)
+        && !plan
+            .exists(|node| Ok(matches!(node, LogicalPlan::Union(_))))
+            .unwrap_or(true)
+}
+
+/// Whether LIMIT may end a query before a condition with a volatile routine has seen all rows.
+pub(super) fn may_end_early(plan: &LogicalPlan) -> bool {
+    let is_filter = |node: &LogicalPlan| {
+        Ok(matches!(node, LogicalPlan::Filter(it) if has_call(&it.predicate, is_volatile_routine)))
+    };
+    plan.exists(|node| Ok(matches!(node, LogicalPlan::Limit(_)) && node.exists(is_filter)?))
+        .unwrap_or(false)
+}
+
 /// The physical plan, with such calls where they are waited for.
 pub(super) async fn physical_plan(
     plan: LogicalPlan,
@@ -103,11 +160,7 @@ fn place(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let mut names = 0;
     let plan = plan.transform_down_with_subqueries(|node| match node {
         LogicalPlan::Sort(sort) => after_sort(sort, &mut names),
-        LogicalPlan::SubqueryAlias(mut alias)
-            if plan_has_call(&alias.input, |it| {
-                it.waits() && it.volatility == crate::functions::Volatility::Volatile
-            }) =>
-        {
+        LogicalPlan::SubqueryAlias(mut alias) if has_effects(&alias.input) => {
             alias.input = Arc::new(all_columns_needed(alias.input)?);
             Ok(Transformed::yes(LogicalPlan::SubqueryAlias(alias)))
         }
@@ -125,7 +178,7 @@ fn place(plan: LogicalPlan) -> DfResult<LogicalPlan> {
 }
 
 /// The same rows, under a condition that reads all columns. A volatile call is made even if its value is of no use.
-fn all_columns_needed(input: Arc<LogicalPlan>) -> DfResult<LogicalPlan> {
+pub(super) fn all_columns_needed(input: Arc<LogicalPlan>) -> DfResult<LogicalPlan> {
     let function = ScalarFunction {
         strict: false,
         evaluate: |_, _| Ok(Datum::Bool(true)),
@@ -279,6 +332,24 @@ fn place_below(node: LogicalPlan, names: &mut usize) -> DfResult<LogicalPlan> {
     for expr in node.expressions() {
         let name = preserver.save(&expr);
         let expr = expr.transform_down(|e| match e {
+            // Not for the rows that FILTER leaves out.
+            Expr::AggregateFunction(mut call) if call.params.filter.is_some() => {
+                for argument in call
+                    .params
+                    .args
+                    .iter_mut()
+                    .filter(|it| has_waiting_call(it))
+                {
+                    let branch = call
+                        .params
+                        .filter
+                        .clone()
+                        .zip(Some(Box::new(argument.clone())));
+                    *argument = Expr::Case(Case::new(None, Vec::from_iter(branch), None));
+                }
+                Ok(Transformed::yes(Expr::AggregateFunction(call)))
+            }
+            Expr::GroupingSet(_) => Ok(Transformed::new(e, false, TreeNodeRecursion::Jump)),
             Expr::AggregateFunction(_) | Expr::WindowFunction(_) | Expr::Alias(_) => {
                 Ok(Transformed::no(e))
             }

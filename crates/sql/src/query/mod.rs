@@ -112,6 +112,7 @@ mod sequence_table;
 pub(crate) mod series;
 pub(crate) mod set_functions;
 mod set_operations;
+mod single_rows;
 pub(crate) mod sleep;
 pub mod statement;
 mod subexpressions;

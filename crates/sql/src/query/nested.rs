@@ -247,6 +247,7 @@ fn settle_filter(mut filter: Filter, names: &mut usize) -> DfResult<LogicalPlan>
         .into_iter()
         .partition(|e| {
             is_told_by_marks(e)
+                && !(contains_subquery(e) && super::in_order::has_waiting_call(e))
                 && !e
                     .exists(|e| Ok(subquery_in(e).is_some() && !native(e)))
                     .unwrap_or(false)

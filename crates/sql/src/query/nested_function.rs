@@ -314,6 +314,8 @@ impl AsyncScalarUDFImpl for NestedQuery {
         let mut directly = Directly::new(self, &args.arg_fields, &state, context).await?;
         let mut known: FxHashMap<Vec<ScalarValue>, u64> = FxHashMap::default();
         let mut results: Vec<ArrayRef> = Vec::new();
+        let has_effects = self.slots.iter().any(|it| matches!(it, Slot::Outer(_)))
+            && in_order::has_effects(&self.plan);
         let mut indices = Vec::with_capacity(rows);
         for row in 0..rows {
             let values = arguments
@@ -341,7 +343,9 @@ impl AsyncScalarUDFImpl for NestedQuery {
                 super::kernels::as_type(result, self.returns.data_type()).map_err(external)?;
             let index = results.len() as u64;
             results.push(result);
-            known.insert(values, index);
+            if !has_effects {
+                known.insert(values, index);
+            }
             indices.push(index);
         }
         if results.is_empty() {

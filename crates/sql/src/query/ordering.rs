@@ -52,10 +52,7 @@ impl Binder<'_> {
         }
         let typed = self.expr(expr, &Site { clause, ..*site })?;
         let typed = self.settle(typed)?;
-        if let Some(index) = items
-            .iter()
-            .position(|i| i.value.expr == typed.expr && !typed.expr.is_volatile())
-        {
+        if let Some(index) = items.iter().position(|i| i.value.expr == typed.expr) {
             return Ok(SortKey::Output(index));
         }
         Ok(SortKey::Extra(typed))

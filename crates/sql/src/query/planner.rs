@@ -40,6 +40,8 @@ pub struct AnalyzedQuery {
     pub volatility: Volatility,
     /// It takes advisory locks or changes settings, so it must have run before its transaction ends.
     pub has_effects: bool,
+    /// A row is computed only when the one before has been taken, so that routines see what was done with that.
+    pub takes_turns: bool,
     /// FOR UPDATE and its kin, in the order written.
     pub locking: Vec<Locking>,
 }
@@ -95,6 +97,7 @@ impl<'a> Planner<'a> {
             super::actions::check_places(&plan, acts)?;
         }
         Ok(AnalyzedQuery {
+            takes_turns: parts.has_effects && super::in_order::may_end_early(&plan),
             plan,
             columns,
             parameter_types: parts.parameter_types,

@@ -177,6 +177,56 @@ impl Binder<'_> {
         }
     }
 
+    /// `f(x) IN (query)` as `f(x) = ANY (ARRAY(query))`, and the same with ANY and ALL: a join cannot wait for its key.
+    pub(super) fn with_subquery_as_array(
+        &mut self,
+        expr: &ast::Expr,
+        site: &Site<'_>,
+    ) -> Result<Option<Typed>> {
+        use ast::{BinaryOperator as B, Expr as E};
+        let (left, operator, query, all) = match expr {
+            _ if !self.planner.catalog.has_routines() => return Ok(None),
+            E::InSubquery {
+                expr,
+                subquery,
+                negated,
+            } => (
+                expr,
+                if *negated { &B::NotEq } else { &B::Eq },
+                subquery,
+                *negated,
+            ),
+            E::AnyOp {
+                left,
+                compare_op,
+                right,
+                ..
+            }
+            | E::AllOp {
+                left,
+                compare_op,
+                right,
+            } => match super::binder::unnested(right) {
+                E::Subquery(query) => (left, compare_op, query, matches!(expr, E::AllOp { .. })),
+                _ => return Ok(None),
+            },
+            _ => return Ok(None),
+        };
+        if matches!(**left, E::Tuple(_))
+            || !super::in_order::has_waiting_call(&self.expr(left, site)?.expr)
+        {
+            return Ok(None);
+        }
+        self.quantified(
+            left,
+            operator,
+            &syntax::expression(&format!("ARRAY({query})"))?,
+            all,
+            site,
+        )
+        .map(Some)
+    }
+
     /// An aggregate is a function of all rows of its group: `array_agg(ROW(arguments))`.
     fn collect_inputs(
         &mut self,

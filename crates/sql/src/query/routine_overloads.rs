@@ -171,8 +171,15 @@ impl Binder<'_> {
             let ast::FunctionArgExpr::Expr(value) = value else {
                 return Ok(None);
             };
+            let mut value = self.expr(value, site)?;
+            if value.stands_for_output() {
+                if site.clause != "CALL arguments" {
+                    continue;
+                }
+                value = self.expr(&ast::Expr::value(ast::Value::Null), site)?;
+            }
             passed.push(how);
-            values.push(self.expr(value, site)?);
+            values.push(value);
         }
         Ok(Some((passed, values)))
     }

@@ -217,13 +217,22 @@ impl Runtime {
         rows: &Rows,
     ) -> Result<()> {
         let context = Arc::new(context);
-        let state = self.query_state(&context, query, params, &common_rows);
-        let plan = self.physical_plan(query, params, &state).await?;
+        let mut state = self.query_state(&context, query, params, &common_rows);
+        if query.takes_turns {
+            *state.config_mut() = state.config().clone().with_batch_size(1);
+        }
+        let mut plan = self.physical_plan(query, params, &state).await?;
+        if query.takes_turns {
+            plan = super::single_rows::before_calls(plan).map_err(from_datafusion)?;
+        }
         let mut batches = execute_stream(plan, state.task_ctx()).map_err(from_datafusion)?;
         rows.give(RowChunk::Rows(Vec::new())).await?;
         while let Some(batch) = batches.next().await {
             let batch = batch.map_err(from_datafusion)?;
             rows.give(RowChunk::Batch(batch)).await?;
+            if query.takes_turns {
+                rows.taken().await;
+            }
         }
         Ok(())
     }

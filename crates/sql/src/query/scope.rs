@@ -24,6 +24,11 @@ impl Typed {
         Typed { expr, ty }
     }
 
+    /// A parameter of type `void`, which JDBC passes in the place of each output of a function.
+    pub fn stands_for_output(&self) -> bool {
+        self.ty == SqlType::Void && matches!(self.expr, Expr::Placeholder(_))
+    }
+
     pub fn is_unknown(&self) -> bool {
         matches!(self.ty, SqlType::Unknown)
     }

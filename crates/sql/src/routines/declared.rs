@@ -52,10 +52,18 @@ pub fn program(routine: &Routine) -> Result<Program> {
         variables: &names,
         parameters,
     };
-    match is_sql {
-        true => Program::sql(&routine.body, &header),
-        false => Program::plpgsql(&routine.body, &header),
+    if !is_sql {
+        return Program::plpgsql(&routine.body, &header);
     }
+    let mut program = Program::sql(&routine.body, &header)?;
+    if let Some(last) = program
+        .fragments
+        .last_mut()
+        .filter(|_| !routine.returns_set && routine.returns != SqlType::Void.oid())
+    {
+        last.statement.limit_to(1);
+    }
+    Ok(program)
 }
 
 impl Catalog {

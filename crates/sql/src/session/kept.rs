@@ -174,7 +174,7 @@ impl Session {
             view,
             settings: Arc::clone(&self.expr_settings),
             session: Arc::clone(&self.kept.context),
-            read_only: self.is_read_only(),
+            read_only: active.is_some_and(|active| active.txn.was_begun_read_only()),
             parts: None,
             constraints,
             calls: None,

@@ -384,10 +384,11 @@ impl Session {
             })?;
             return Ok("SET");
         }
-        if self
-            .active
-            .as_ref()
-            .is_none_or(|active| active.state == BlockState::Implicit)
+        if !self.in_routine()
+            && self
+                .active
+                .as_ref()
+                .is_none_or(|active| active.state == BlockState::Implicit)
         {
             self.warn(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,

@@ -138,6 +138,11 @@ impl Reader<'_> {
         let into = self.destination()?;
         let text = format!("{before} {}", self.text_until(&[])?);
         let id = self.fragment(text.trim_end(), false)?;
+        if let Some(into) = &into {
+            self.program.fragments[id]
+                .statement
+                .limit_to(1 + u8::from(into.strict));
+        }
         if let Statement::Call(call) = &self.program.fragments[id].statement
             && let FunctionArguments::List(list) = &call.args
         {

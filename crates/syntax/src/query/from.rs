@@ -316,15 +316,15 @@ impl Parser<'_> {
     /// `[AS] t (a, b)`. The columns of functions may have types.
     fn table_alias(&mut self, typed: bool) -> Result<Option<TableAlias>> {
         let explicit = self.eat(K::As);
-        if typed && explicit && self.at(Symbol::LeftParen) {
-            return Err(Error::unsupported(
-                "a column definition list without a name",
-            ));
-        }
+        let is_unnamed = typed && explicit && self.at(Symbol::LeftParen);
         if !explicit && !self.at_column_id() {
             return Ok(None);
         }
-        let name = self.column_id()?;
+        let name = if is_unnamed {
+            sqlparser::ast::Ident::new("record")
+        } else {
+            self.column_id()?
+        };
         let mut columns = Vec::new();
         if self.at(Symbol::LeftParen) {
             columns = self.in_parens(|p| {

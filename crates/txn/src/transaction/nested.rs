@@ -21,9 +21,23 @@ pub struct Suspended {
 impl Transaction {
     /// Takes the transaction's place while it is elsewhere. It counts as ended, and holds nothing.
     pub fn stand_in(&self) -> Transaction {
-        let mut other = Transaction::new(Arc::clone(&self.shared), self.id, self.isolation, true);
+        let mut other = Transaction::new(
+            Arc::clone(&self.shared),
+            self.id,
+            self.isolation,
+            self.was_begun_read_only(),
+        );
         other.state = State::Ended;
         other
+    }
+
+    /// Of a view: whether the transaction behind it is read-only.
+    pub fn was_begun_read_only(&self) -> bool {
+        self.read_only
+            && self.state
+                != State::View {
+                    of_read_only: false,
+                }
     }
 
     pub fn has_ended(&self) -> bool {
@@ -39,7 +53,13 @@ impl Transaction {
             Isolation::RepeatableRead
         };
         let mut view = Transaction::new(Arc::clone(&self.shared), self.id, isolation, true);
-        (view.state, view.snapshot, view.statements) = (State::View, Some(at), 1);
+        (view.state, view.snapshot, view.statements) = (
+            State::View {
+                of_read_only: self.was_begun_read_only(),
+            },
+            Some(at),
+            1,
+        );
         if let Some(writes) = writes {
             view.buffer = WriteBuffer::of(writes);
         }

@@ -106,7 +106,13 @@ fn bind_body(d: &DdlContext<'_>, routine: &mut Routine, mut calls: PlannedCalls)
             .map(|(tree, relations)| (tree.to_string(), relations))
     }
     let mut texts = Vec::new();
-    for fragment in program(routine)?.fragments {
+    // As one that returns a set, its last query gets no LIMIT.
+    for fragment in program(&Routine {
+        returns_set: true,
+        ..routine.clone()
+    })?
+    .fragments
+    {
         let (text, relations) = match (
             &fragment.statement,
             fragment

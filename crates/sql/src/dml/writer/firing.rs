@@ -249,6 +249,7 @@ impl Writer<'_> {
         if prepared.waits {
             let _loan = self.ctx.lend(self.txn);
             let evaluate = settled(self.ctx, |ctx| {
+                ctx.remember_calls();
                 let mut new = new.cloned();
                 new.iter_mut()
                     .try_for_each(|row| prepared.complete(row, ctx))?;

@@ -113,7 +113,9 @@ fn replacement(node: Plan, batch_rows: usize) -> Result<Plan> {
     if let Some(filter) = node.downcast_ref::<FilterExec>()
         && batch_rows < BATCH_ROWS
     {
-        return Ok(Arc::new(filter.with_batch_size(batch_rows)?));
+        return Ok(Arc::new(
+            filter.with_batch_size(batch_rows.min(filter.batch_size()))?,
+        ));
     }
     if node.is::<WindowAggExec>() || node.is::<BoundedWindowAggExec>() {
         return held::counted(node);
@@ -159,7 +161,10 @@ impl Passing for Batched {
         let context = TaskContext::new(
             context.task_id(),
             context.session_id(),
-            context.session_config().clone().with_batch_size(self.rows),
+            context
+                .session_config()
+                .clone()
+                .with_batch_size(self.rows.min(context.session_config().batch_size())),
             context.scalar_functions().clone(),
             context.higher_order_functions().clone(),
             context.aggregate_functions().clone(),

@@ -478,11 +478,9 @@ fn lone_subquery(expr: &ast::Expr) -> Option<(Statement, Option<bool>)> {
             expr,
         } => lone_subquery(expr).and_then(|(query, exists)| Some((query, Some(!exists?)))),
         ast::Expr::Exists { subquery, negated } => {
-            let mut query = subquery.clone();
-            if query.limit_clause.is_none() && query.fetch.is_none() {
-                query.limit_clause = syntax::query("SELECT 1 LIMIT 1").ok()?.limit_clause;
-            }
-            Some((Statement::Query(query), Some(!negated)))
+            let mut query = Statement::Query(subquery.clone());
+            query.limit_to(1);
+            Some((query, Some(!negated)))
         }
         _ => None,
     }

@@ -1,0 +1,52 @@
+//! Calls of routines for one row at a time ([`super::AnalyzedQuery::takes_turns`]).
+//!
+//! A batch size of one keeps DataFusion from collecting rows, but its steps pass larger batches on as they come. So they are cut
+//! below each step that makes calls.
+
+use super::one_input::{OneInput, Passing};
+use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_plan::async_func::AsyncFuncExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{ExecutionPlan, PlanProperties, replace_children_if_necessary};
+use futures::TryStreamExt;
+use std::sync::Arc;
+
+pub(super) fn before_calls(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+    plan.transform_up(|node| match node.children()[..] {
+        [input] if node.is::<AsyncFuncExec>() => {
+            let cut = Arc::new(OneInput::new(SingleRows, Arc::clone(input)));
+            replace_children_if_necessary(Arc::clone(&node), vec![cut]).map(Transformed::yes)
+        }
+        _ => Ok(Transformed::no(Arc::clone(&node))),
+    })
+    .data()
+}
+
+#[derive(Clone, Debug)]
+struct SingleRows;
+
+impl Passing for SingleRows {
+    const NAME: &'static str = "SingleRowsExec";
+    const KEEPS_ORDER: bool = true;
+
+    fn properties(&self, input: &Arc<dyn ExecutionPlan>) -> Arc<PlanProperties> {
+        Arc::clone(input.properties())
+    }
+
+    fn execute(
+        &self,
+        input: &Arc<dyn ExecutionPlan>,
+        partition: usize,
+        context: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
+        let rows = input.execute(partition, context)?.map_ok(|batch| {
+            futures::stream::iter((0..batch.num_rows()).map(move |row| Ok(batch.slice(row, 1))))
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(
+            input.schema(),
+            rows.try_flatten(),
+        )))
+    }
+}
