@@ -346,6 +346,10 @@ pub trait SessionEffects: Send + Sync {
     fn transaction_number(&self) -> i64 {
         0
     }
+    /// The client's statement, as `pg_stat_activity` shows it.
+    fn current_query(&self) -> Option<String> {
+        None
+    }
     /// How many triggers are running within each other.
     fn trigger_depth(&self) -> i32 {
         0

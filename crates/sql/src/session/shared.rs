@@ -246,6 +246,10 @@ impl SessionEffects for Effects {
         self.shared.trigger_depth.load(Ordering::Relaxed)
     }
 
+    fn current_query(&self) -> Option<String> {
+        Some(self.shared.activity.lock().query.clone())
+    }
+
     fn is_replica(&self) -> bool {
         self.shared.settings.lock().is_replica()
     }

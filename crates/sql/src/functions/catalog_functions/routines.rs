@@ -65,6 +65,9 @@ pub(super) fn routines(to: &mut Register<'_>) {
             .unwrap_or(Datum::Null))
         });
     }
+    to.add("current_query", &[], Text, |ctx, _| {
+        Ok(optional_text(ctx.effects.current_query().as_deref()))
+    });
     to.add("pg_trigger_depth", &[], Int4, |ctx, _| {
         Ok(Datum::Int4(ctx.effects.trigger_depth()))
     });
