@@ -51,6 +51,7 @@ impl Drop for World {
 
 fn column(name: &str, ty: SqlType) -> Column {
     Column {
+        domain: None,
         name: name.into(),
         sql_type: ty,
         not_null: false,

@@ -102,6 +102,7 @@ fn row(table: &Table, mut rest: &[u8]) -> Result<Option<String>> {
 mod tests {
     use super::super::{advisory_lock_key, table_lock_key};
     use super::*;
+    use crate::catalog::Catalog;
     use types::Datum;
 
     #[test]

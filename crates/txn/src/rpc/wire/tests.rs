@@ -453,7 +453,7 @@ fn the_key_at_which_a_scan_resumes_does_not_keep_its_page() {
     };
     let stamp = Stamp {
         now: Timestamp::ZERO,
-        catalog: Timestamp::ZERO,
+        catalog_changed: Timestamp::ZERO,
     };
     let frame = encode_answer(stamp, &Ok(Response::Page(page)));
     let decoded = decode_answer(frame.clone());
