@@ -108,9 +108,10 @@ mod tests {
     #[test]
     fn keys_that_no_row_has_are_named() {
         let catalog = Catalog::default();
+        let rights = crate::access::Authority::SYSTEM.rights(&catalog);
         let name = |numbers: &[Datum]| {
             let key = advisory_lock_key(5, numbers)?;
-            lock_name(&catalog, &key)
+            lock_name(&rights, &key)
         };
         assert_eq!(
             name(&[Datum::Int8(-7)]).as_deref(),
@@ -119,10 +120,10 @@ mod tests {
         let two = [Datum::Int4(1), Datum::Int4(-2)];
         assert_eq!(name(&two).as_deref(), Some("advisory lock (1, -2)"));
         // A table that is not known here, and keys that are none.
-        assert_eq!(lock_name(&catalog, &table_lock_key(300)), None);
+        assert_eq!(lock_name(&rights, &table_lock_key(300)), None);
         for end in 0..12 {
             let key = advisory_lock_key(5, &two).expect("numbers");
-            assert_eq!(lock_name(&catalog, &key[..end]), None);
+            assert_eq!(lock_name(&rights, &key[..end]), None);
         }
     }
 }
