@@ -2,7 +2,7 @@
 
 use crate::compute::{self, Compute};
 use parking_lot::Mutex;
-use rand::rngs::SmallRng;
+use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -50,12 +50,12 @@ impl Clock for RealClock {
     }
 }
 
-/// A fast generator seeded by the operating system. Not for secrets that outlive a session.
-struct RealRng(Mutex<SmallRng>);
+/// A cryptographic generator seeded by the operating system: clients make keys and salts of what it gives.
+struct RealRng(Mutex<StdRng>);
 
 impl Default for RealRng {
     fn default() -> Self {
-        RealRng(Mutex::new(SmallRng::from_os_rng()))
+        RealRng(Mutex::new(StdRng::from_os_rng()))
     }
 }
 

@@ -88,6 +88,8 @@ pub struct Database {
     /// Templates are shown but not connected to.
     #[serde(default)]
     pub template: bool,
+    #[serde(default)]
+    pub extensions: Vec<super::extensions::Extension>,
     /// Copies of the shards of its tables; `None`: as the cluster says.
     #[serde(default)]
     pub replication_factor: Option<u8>,

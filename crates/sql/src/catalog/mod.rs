@@ -6,6 +6,7 @@
 
 pub mod descriptor;
 pub mod domains;
+pub mod extensions;
 pub mod ids;
 pub(crate) mod named_types;
 mod relation_names;

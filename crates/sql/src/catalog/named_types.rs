@@ -32,6 +32,12 @@ impl Catalog {
         schema: Option<&str>,
         name: &str,
     ) -> Option<Arc<NamedType>> {
+        if let Some(extension) = self.extension_by_name(database, name)
+            && self.reaches(extension, search_path, schema)
+            && let Some(found) = extension.named_type()
+        {
+            return Some(found);
+        }
         let within = |schema: &str| {
             let schema = self.qualifying_schema(database, search_path, schema)?.oid;
             let own = self.type_in(schema, name).cloned();
@@ -95,8 +101,12 @@ impl Catalog {
 
     /// What a row of `pg_type` outside of `pg_catalog` stands for, and whether it is the array of that.
     pub fn listed_type(&self, settings: &ExprSettings, oid: u32) -> Option<(Arc<NamedType>, bool)> {
-        let _ = settings;
-        self.user_type(oid)
+        self.user_type(oid).or_else(|| {
+            let database = self.database_by_name(&settings.database)?.oid;
+            let named = self.extension_of_type(database, oid)?.named_type()?;
+            let is_array = named.sql_type.oid() != oid;
+            Some((named, is_array))
+        })
     }
 
     /// What `format_type` shows for such a row.

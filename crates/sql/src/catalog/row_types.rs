@@ -72,11 +72,14 @@ impl Catalog {
         self.named_type(oid.checked_sub(DERIVED_ID_STEP)?)
     }
 
-    /// A type that a user made, or the row type of a table or view.
+    /// A type that a user made, that of an extension, or the row type of a table or view.
     pub fn any_type(&self, oid: ObjectId) -> Option<Arc<NamedType>> {
         match oid.checked_sub(DERIVED_ID_STEP) {
             Some(relation) => self.relation(relation)?.named_type(),
-            None => self.named_type(oid).cloned(),
+            None => self
+                .named_type(oid)
+                .cloned()
+                .or_else(|| self.extension(oid)?.named_type()),
         }
     }
 }

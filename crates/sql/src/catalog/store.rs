@@ -389,6 +389,7 @@ fn built_in() -> Vec<Descriptor> {
             grants: Default::default(),
             comment: Some(comment.into()),
             template,
+            extensions: Vec::new(),
             replication_factor: None,
         })
     };

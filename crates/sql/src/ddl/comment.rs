@@ -88,8 +88,9 @@ pub(super) async fn comment_on(
             changed.comment = comment;
             d.put(Descriptor::Type(changed))?;
         }
-        // pg_dump comments on the extension that every database has.
-        CommentObject::Extension => {}
+        CommentObject::Extension => {
+            super::extension::comment(d, &simple_name(name)?, comment).await?
+        }
         other => return Err(Error::unsupported(format!("COMMENT ON {other}"))),
     }
     Ok("COMMENT")

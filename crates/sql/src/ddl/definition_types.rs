@@ -7,8 +7,8 @@ use super::DdlContext;
 use crate::query::names::object_name;
 use crate::query::type_names::{kept_name, sql_type};
 use sqlparser::ast::{
-    ArrayElemTypeDef, DataType, Expr, Ident, ObjectName, ObjectNamePart, Statement, VisitMut,
-    VisitorMut, visit_expressions_mut,
+    ArrayElemTypeDef, DataType, Expr, Ident, ObjectName, ObjectNamePart, Statement, TableFactor,
+    VisitMut, VisitorMut, visit_expressions_mut,
 };
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -66,9 +66,23 @@ struct Binder<'a, 'b> {
 impl VisitorMut for Binder<'_, '_> {
     type Break = Infallible;
 
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Infallible> {
+        if let TableFactor::Table {
+            name,
+            args: Some(_),
+            ..
+        }
+        | TableFactor::Function { name, .. } = factor
+        {
+            self.bind_function(name);
+        }
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
         match expr {
             Expr::Cast { data_type, .. } => self.bind(data_type),
+            Expr::Function(call) => self.bind_function(&mut call.name),
             Expr::TypedString(typed) => self.bind(&mut typed.data_type),
             _ => {}
         }
@@ -77,6 +91,17 @@ impl VisitorMut for Binder<'_, '_> {
 }
 
 impl Binder<'_, '_> {
+    /// A function of an extension gets the extension's object id.
+    fn bind_function(&self, name: &mut ObjectName) {
+        let (d, path) = (self.d, &self.d.statement.settings.search_path);
+        if let Some(found) = crate::query::extension_calls::find(d.catalog, d.database, path, name)
+            && (name.0.len() > 1 || !found.is_overload())
+        {
+            let kept = kept_name(&found.name, found.extension);
+            *name = vec![Ident::with_quote('"', kept.trim_matches('"'))].into();
+        }
+    }
+
     fn bind(&self, data_type: &mut DataType) {
         use ArrayElemTypeDef as E;
         if sql_type(data_type).is_ok() {

@@ -632,6 +632,19 @@ pub(super) async fn remove_schema(
         .collect();
     plan.add_routines(d, &format!("schema {name}"), |it| it.schema == schema.oid);
     let mut of_types = super::drop_type::OfTypes::default();
+    for extension in d
+        .catalog
+        .extensions(d.database)
+        .iter()
+        .filter(|own| own.schema == schema.oid)
+    {
+        plan.cascaded.push(format!("extension {}", extension.name));
+        plan.details.push(format!(
+            "extension {} depends on schema {name}",
+            extension.name
+        ));
+        of_types.add_extension(d, extension, &mut plan)?;
+    }
     for named in &types {
         let shown = d
             .catalog

@@ -6,6 +6,7 @@ use super::drop_column::drop_column;
 use super::named_type::require;
 use super::rename;
 use crate::catalog::descriptor::*;
+use crate::catalog::extensions::Extension;
 use crate::catalog::store::NameKind;
 use crate::query::type_names::mentions;
 use sqlparser::ast::ObjectName;
@@ -209,6 +210,19 @@ impl OfTypes {
         Ok(())
     }
 
+    /// The same for an extension, on which definitions depend as on a type.
+    pub(super) fn add_extension(
+        &mut self,
+        d: &DdlContext<'_>,
+        extension: &Extension,
+        plan: &mut Plan,
+    ) -> Result<()> {
+        let own = extension
+            .named_type()
+            .unwrap_or_else(|| extension.as_type(SqlType::Unknown).into());
+        self.add(d, &own, plan)
+    }
+
     /// After the plan has dropped the views.
     pub(super) async fn drop(self, d: &mut DdlContext<'_>) -> Result<()> {
         for (table, oid) in self.checks {
@@ -242,6 +256,9 @@ impl OfTypes {
             d.put(crate::catalog::descriptor::Descriptor::Type(named))?;
         }
         for oid in self.types {
+            if d.catalog.extension(oid).is_some() {
+                super::extension::change(d, |all| all.retain(|own| own.oid != oid)).await?;
+            }
             let Some(named) = d.catalog.named_type(oid).cloned() else {
                 continue;
             };

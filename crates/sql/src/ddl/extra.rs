@@ -69,6 +69,9 @@ pub async fn execute(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Resu
         ExtraStatement::AlterDomain { name, change } => {
             super::domain::alter(d, name, change).await?
         }
+        ExtraStatement::AlterExtension { name, schema } => {
+            super::extension::alter(d, name, schema.as_ref()).await?
+        }
         ExtraStatement::DropDomain {
             names,
             if_exists,

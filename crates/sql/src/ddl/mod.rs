@@ -41,6 +41,7 @@ mod domain;
 mod drop;
 mod drop_column;
 mod drop_type;
+mod extension;
 pub mod extra;
 mod index;
 mod index_method;
@@ -75,7 +76,6 @@ pub use context::DdlContext;
 pub(crate) use index::columns_needed;
 pub use index::complete_indexes;
 pub use names::quote_ident;
-pub use namespace::BUILT_IN_EXTENSIONS;
 pub use truncate::truncated_tables;
 pub(crate) use view::qualified;
 
@@ -174,8 +174,8 @@ pub async fn execute(statement: &Statement, d: &mut DdlContext<'_>) -> Result<St
             comment,
             if_exists: _,
         } => comment::comment_on(d, object_type, object_name, comment.as_deref()).await?,
-        Statement::CreateExtension(create) => namespace::create_extension(d, create)?,
-        Statement::DropExtension(drop) => namespace::drop_extension(d, drop)?,
+        Statement::CreateExtension(create) => extension::create(d, create).await?,
+        Statement::DropExtension(drop) => extension::drop(d, drop).await?,
         Statement::CreateType {
             name,
             representation,

@@ -63,6 +63,13 @@ async fn claim(d: &mut DdlContext<'_>, schema: ObjectId, name: &str, oid: Object
     if let Some(Relation::Table(_) | Relation::View(_)) = d.catalog.relation_in(schema, name) {
         return Err(store::name_taken(NameKind::Type, name));
     }
+    let of_extension = d
+        .catalog
+        .extension_by_name(d.database, name)
+        .and_then(|own| own.named_type());
+    if of_extension.is_some_and(|own| own.schema == schema) {
+        return Err(store::name_taken(NameKind::Type, name));
+    }
     d.claim_name(NameKind::Type, schema, name, oid).await
 }
 
@@ -77,6 +84,12 @@ pub(super) fn require(d: &DdlContext<'_>, name: &ObjectName) -> Result<Arc<Named
         .catalog
         .resolve_type(d.database, path, schema.as_deref(), &own);
     if let Some(found) = found {
+        if d.catalog.extension(found.oid).is_some() {
+            return Err(Error::new(
+                SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+                format!("cannot change type {own} because extension {own} requires it"),
+            ));
+        }
         if d.catalog.named_type(found.oid).is_none() {
             return Err(Error::new(
                 SqlState::WRONG_OBJECT_TYPE,

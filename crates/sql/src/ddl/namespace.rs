@@ -1,4 +1,4 @@
-//! Schemas, databases and extensions.
+//! Schemas and databases.
 
 use super::context::{DdlContext, is_built_in_schema, schema_missing};
 use super::names::{ident, simple_name};
@@ -8,11 +8,6 @@ use crate::catalog::descriptor::*;
 use crate::catalog::store::{self, NameKind};
 use sqlparser::ast::{self, AlterSchemaOperation, Owner, SchemaName};
 use types::{Error, Result, SqlState};
-
-/// Extensions whose functions are built in, with the version shown.
-pub const BUILT_IN_EXTENSIONS: [(&str, &str); 1] = [("plpgsql", "1.0")];
-/// Extensions of which the commonly used functions are built in: creating one is a no-op.
-const ACCEPTED_EXTENSIONS: [&str; 2] = ["pgcrypto", "uuid-ossp"];
 
 pub(super) async fn create_schema(
     d: &mut DdlContext<'_>,
@@ -164,6 +159,7 @@ pub(super) async fn make_database(
         grants: Default::default(),
         comment: None,
         template: false,
+        extensions: Vec::new(),
         replication_factor: None,
     }))?;
     let schema = d.ids.object_id().await?;
@@ -254,52 +250,4 @@ pub(super) fn database_missing(name: &str) -> Error {
         SqlState::INVALID_CATALOG_NAME,
         format!("database \"{name}\" does not exist"),
     )
-}
-
-pub(super) fn create_extension(
-    d: &mut DdlContext<'_>,
-    create: &ast::CreateExtension,
-) -> Result<&'static str> {
-    let name = ident(&create.name);
-    if BUILT_IN_EXTENSIONS.iter().any(|(known, _)| *known == name) {
-        let text = format!("extension \"{name}\" already exists");
-        if !create.if_not_exists {
-            return Err(Error::new(SqlState::DUPLICATE_OBJECT, text));
-        }
-        d.notice_of(SqlState::DUPLICATE_OBJECT, format!("{text}, skipping"));
-        return Ok("CREATE EXTENSION");
-    }
-    if ACCEPTED_EXTENSIONS.contains(&name.as_str()) {
-        return Ok("CREATE EXTENSION");
-    }
-    Err(Error::new(
-        SqlState::FEATURE_NOT_SUPPORTED,
-        format!("extension \"{name}\" is not available"),
-    ))
-}
-
-pub(super) fn drop_extension(
-    d: &mut DdlContext<'_>,
-    drop: &ast::DropExtension,
-) -> Result<&'static str> {
-    for name in &drop.names {
-        let name = ident(name);
-        if ACCEPTED_EXTENSIONS.contains(&name.as_str()) {
-            continue;
-        }
-        if BUILT_IN_EXTENSIONS.iter().any(|(known, _)| *known == name) {
-            return Err(Error::new(
-                SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
-                format!(
-                    "cannot drop extension {name} because it is required by the database system"
-                ),
-            ));
-        }
-        let text = format!("extension \"{name}\" does not exist");
-        if !drop.if_exists {
-            return Err(Error::new(SqlState::UNDEFINED_OBJECT, text));
-        }
-        d.notice(format!("{text}, skipping"));
-    }
-    Ok("DROP EXTENSION")
 }

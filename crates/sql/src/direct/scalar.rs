@@ -127,6 +127,9 @@ const SMALL_ARGUMENT: i64 = 1000;
 /// Bytes of a value from which on a function of it may take more than some milliseconds.
 pub(super) const LARGE_VALUE_BYTES: usize = 64 << 10;
 
+/// A function that takes long whatever it is given.
+const SLOW_BY_DESIGN: &str = "crypt";
+
 fn size_argument(function: &str) -> Option<usize> {
     let named = |(name, size): &(&str, usize)| (*name == function).then_some(*size);
     MAKE_LARGE_VALUES.iter().find_map(named)
@@ -137,6 +140,7 @@ pub fn is_large(value: &Datum) -> bool {
     let bytes = match value {
         Datum::Text(text) | Datum::Json(text) => text.len(),
         Datum::Bytea(bytes) => bytes.len(),
+        Datum::Packed(value) => value.bytes.len(),
         _ => 0,
     };
     bytes >= LARGE_VALUE_BYTES
@@ -162,7 +166,9 @@ impl Scalar {
     /// Whether one value may take long to compute: a large one is given, or may come of small ones.
     pub fn may_take_long(&self) -> bool {
         self.any(&mut |node| match node {
-            Scalar::Call { function, .. } => size_argument(function.name).is_some(),
+            Scalar::Call { function, .. } => {
+                function.name == SLOW_BY_DESIGN || size_argument(function.name).is_some()
+            }
             Scalar::Constant(value) => is_large(value),
             _ => false,
         })
@@ -171,6 +177,7 @@ impl Scalar {
     /// The same once the parameters are known.
     pub fn makes_large_value(&self, params: &[Datum]) -> bool {
         self.any(&mut |node| match node {
+            Scalar::Call { function, .. } if function.name == SLOW_BY_DESIGN => true,
             Scalar::Call {
                 function,
                 arguments,

@@ -57,6 +57,20 @@ impl<'a> Definitions<'a> {
         }
     }
 
+    /// A strict function whose result has a type that no name says.
+    pub fn returning(&mut self, signature: &'static str, returns: SqlType, evaluate: Evaluate) {
+        self.registry.add(ScalarFunction {
+            returns: ReturnType::Exact(returns),
+            evaluate,
+            ..constant(signature)
+        });
+    }
+
+    /// For adding functions of another volatility.
+    pub fn with(&mut self, volatility: Volatility) -> Definitions<'_> {
+        Definitions::new(self.registry, volatility)
+    }
+
     /// A function that is called with NULLs too.
     pub fn nullable(&mut self, signature: &'static str, evaluate: Evaluate) {
         self.add(signature, false, evaluate, None);

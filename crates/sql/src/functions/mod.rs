@@ -14,6 +14,7 @@ pub mod comparison;
 mod datetime;
 mod define;
 mod enums;
+pub mod extensions;
 mod float_math;
 mod formatting;
 pub(crate) mod forms;

@@ -218,7 +218,7 @@ fn settings(registry: &mut Registry) {
 // ---- identities -------------------------------------------------------------------------------
 
 /// Sixteen random bytes with a version and RFC 9562's variant.
-fn random_uuid(context: &StatementContext) -> [u8; 16] {
+pub(super) fn random_uuid(context: &StatementContext) -> [u8; 16] {
     let mut bytes = [0; 16];
     bytes[..8].copy_from_slice(&context.env.rng.next_u64().to_be_bytes());
     bytes[8..].copy_from_slice(&context.env.rng.next_u64().to_be_bytes());

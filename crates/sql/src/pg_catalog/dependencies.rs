@@ -88,6 +88,14 @@ pub fn pg_description(ctx: &StatementContext) -> Result<Vec<Row>> {
     for schema in ctx.catalog.schemas(database) {
         add(schema.oid, PG_NAMESPACE, 0, &schema.comment)?;
     }
+    for extension in super::extensions::installed(ctx) {
+        add(
+            extension.oid,
+            super::extensions::PG_EXTENSION,
+            0,
+            &extension.comment,
+        )?;
+    }
     let built_in = Some("system catalog schema".to_string());
     add(PG_CATALOG_OID, PG_NAMESPACE, 0, &built_in)?;
     Ok(out.rows)
@@ -100,6 +108,7 @@ pub fn pg_depend(ctx: &StatementContext) -> Result<Vec<Row>> {
     super::policies::dependencies(ctx, &mut out)?;
     super::user_types::dependencies(ctx, &mut out)?;
     super::routines::add_dependencies(ctx, &mut out)?;
+    super::extensions::dependencies(ctx, &mut out)?;
     let database = database(ctx);
     for view in ctx.catalog.views(database) {
         view_dependencies(ctx, view, &mut out)?;

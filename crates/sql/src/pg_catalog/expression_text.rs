@@ -161,6 +161,9 @@ pub(super) fn type_name(sql_type: &SqlType) -> String {
         SqlType::Array(element) => format!("{}[]", type_name(element)),
         SqlType::Enum(own) => type_names::kept_name(own.name(), own.oid()),
         SqlType::Composite(own) => type_names::kept_name(own.name(), own.oid()),
+        SqlType::Packed(own) if own.kind().of_extension => {
+            type_names::kept_name(own.kind().name, own.kind().oid)
+        }
         SqlType::Char(0) => "bpchar".to_string(),
         other => other.name(),
     }
@@ -533,6 +536,19 @@ impl Writer<'_> {
         let (left, right) = match &common {
             Some(common) => (self.converted(left, common), self.converted(right, common)),
             None => (left.settled(), right.settled()),
+        };
+        // That of an extension has its schema put in later.
+        let operator = match &left.sql_type {
+            Some(SqlType::Packed(own))
+                if own.kind().of_extension
+                    && !operator.contains('(')
+                    && (own.kind().category != 'S'
+                        || matches
+                        || (compares && left.sql_type == right.sql_type)) =>
+            {
+                type_names::kept_name(operator, own.kind().oid)
+            }
+            _ => operator.to_string(),
         };
         let place = |first| match calculates {
             true => Place::Calculation {

@@ -8,6 +8,7 @@ pub mod deparse;
 mod dependencies;
 pub mod domains;
 pub mod expression_text;
+pub mod extensions;
 pub(crate) mod function_names;
 pub(crate) mod grants;
 pub mod indexes;
@@ -34,7 +35,12 @@ use types::{Result, Row, SqlType};
 
 /// The text of a definition with the names of types that users made, as this session has to write them.
 pub fn with_types(ctx: &StatementContext, text: &str) -> String {
-    crate::query::type_names::shown(text, &ctx.catalog, &ctx.settings.search_path)
+    crate::query::type_names::shown(
+        text,
+        &ctx.catalog,
+        relations::database(ctx),
+        &ctx.settings.search_path,
+    )
 }
 
 /// A relation whose rows are computed, not stored.
@@ -174,7 +180,17 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
         grants::routines::<false>,
     ),
     ("pg_catalog", "pg_shdescription", server::pg_shdescription),
-    ("pg_catalog", "pg_extension", server::pg_extension),
+    ("pg_catalog", "pg_extension", extensions::pg_extension),
+    (
+        "pg_catalog",
+        "pg_available_extensions",
+        extensions::available,
+    ),
+    (
+        "pg_catalog",
+        "pg_available_extension_versions",
+        extensions::versions,
+    ),
     ("pg_catalog", "pg_settings", server::pg_settings),
     (
         "pg_catalog",

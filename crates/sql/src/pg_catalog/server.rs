@@ -17,7 +17,6 @@ use types::{Datum, Result, Row, SqlType};
 /// UTF8 in PostgreSQL's list of encodings.
 pub const UTF8: i32 = 6;
 const DEFAULT_TABLESPACE: u32 = 1663;
-const PLPGSQL_EXTENSION: u32 = 13562;
 
 pub fn pg_namespace(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_namespace")?;
@@ -80,20 +79,6 @@ pub fn pg_shdescription(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ("description", text(comment)),
             ])?;
         }
-    }
-    Ok(out.rows)
-}
-
-pub fn pg_extension(_: &StatementContext) -> Result<Vec<Row>> {
-    let mut out = RowBuilder::new("pg_catalog", "pg_extension")?;
-    for (name, version) in crate::ddl::BUILT_IN_EXTENSIONS {
-        out.push(&[
-            ("oid", oid(PLPGSQL_EXTENSION)),
-            ("extname", text(name)),
-            ("extowner", oid(BOOTSTRAP_ROLE_OID)),
-            ("extnamespace", oid(PG_CATALOG_OID)),
-            ("extversion", text(version)),
-        ])?;
     }
     Ok(out.rows)
 }

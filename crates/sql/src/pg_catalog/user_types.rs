@@ -25,7 +25,16 @@ pub fn pg_type(ctx: &StatementContext) -> Result<Vec<Row>> {
         .map(|table| table.oid)
         .chain(catalog.views(database).map(|view| view.oid));
     let row_types = relations.filter_map(|oid| catalog.relation(oid)?.named_type());
-    for named in catalog.named_types(database).cloned().chain(row_types) {
+    let of_extensions = catalog
+        .extensions(database)
+        .iter()
+        .filter_map(|own| own.named_type());
+    for named in catalog
+        .named_types(database)
+        .cloned()
+        .chain(row_types)
+        .chain(of_extensions)
+    {
         let (own, array) = named.type_oids();
         let (kind, functions) = match &named.sql_type {
             _ if named.domain.is_some() => ('d', DOMAIN_FUNCTIONS),

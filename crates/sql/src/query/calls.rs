@@ -111,6 +111,9 @@ impl Binder<'_> {
         if let Some(value) = self.variadic_call(function, site)? {
             return Ok(value);
         }
+        if let Some(value) = self.extension_in_expression(function, site)? {
+            return Ok(value);
+        }
         if let Some(ordered) = super::named_arguments::in_order(function)? {
             return self.function(&ordered, site);
         }

@@ -180,7 +180,11 @@ impl Binder<'_> {
                     let value = ast::Expr::Value(typed.value.clone());
                     return self.cut_cast(&value, &cut, site);
                 }
-                let ty = self.planner.sql_type(&typed.data_type)?;
+                let ty = match typed.data_type {
+                    // Before a literal it does not mean bit(1).
+                    ast::DataType::Bit(None) => types::packed::bits::BIT.sql_type(),
+                    _ => self.planner.sql_type(&typed.data_type)?,
+                };
                 let value = self.coerce(unknown_text(text), &ty, true)?;
                 self.constrained(value, &typed.data_type)
             }

@@ -96,6 +96,14 @@ impl Binder<'_> {
             return self.virtual_table(table, alias);
         }
         let planner = self.planner;
+        if relation == "pg_stat_statements"
+            && planner
+                .catalog
+                .extension_by_name(planner.database, relation)
+                .is_some()
+        {
+            return Err(Error::unsupported("the view pg_stat_statements"));
+        }
         let search_path = self.search_path();
         let found =
             self.naming_rights()

@@ -58,6 +58,7 @@ mod enum_lists;
 pub(crate) mod equality;
 pub mod errors;
 pub(crate) mod expressions;
+pub(crate) mod extension_calls;
 pub(crate) mod facts;
 pub(crate) mod from;
 mod from_functions;

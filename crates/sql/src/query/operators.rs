@@ -291,10 +291,12 @@ impl Binder<'_> {
     /// `anynonarray || text` and the reverse: the other side is taken by its text form.
     fn texts_for_concatenation(&mut self, left: Typed, right: Typed) -> Result<(Typed, Typed)> {
         // Beside these a literal is one of them.
-        let overloads = self.planner.registry.overloads("op ||");
-        let own = |t: &SqlType| {
-            let first = crate::functions::ArgType::Exact(t.without_typmod());
-            t.category() == 'V' || overloads.iter().any(|own| own.arguments[0] == first)
+        let own = |t: &SqlType| match t {
+            SqlType::Packed(own) => matches!(
+                own.kind().name,
+                "bit" | "varbit" | "hstore" | "tsvector" | "tsquery"
+            ),
+            other => matches!(other, SqlType::Jsonb | SqlType::Bytea),
         };
         let text = |t: &SqlType| t.is_string();
         let unknown = left.is_unknown() || right.is_unknown();
@@ -318,7 +320,17 @@ impl Binder<'_> {
         let name = operator_function(symbol);
         let registry = self.planner.registry.clone();
         let types = [left.ty.clone(), right.ty.clone()];
-        let chosen = choose(registry.overloads(&name), &types, true)?
+        let installed = self
+            .planner
+            .catalog
+            .extensions(self.planner.database)
+            .iter()
+            .flat_map(|own| crate::functions::extensions::Available::named(&own.name));
+        let mut overloads = std::borrow::Cow::Borrowed(registry.overloads(&name));
+        for more in installed.flat_map(|own| own.functions().overloads(&name)) {
+            overloads.to_mut().push(more.clone());
+        }
+        let chosen = choose(&overloads, &types, true)?
             .ok_or_else(|| undefined_operator(symbol, Some(&left.ty), &right.ty))?;
         let returns = match (&chosen.returns, chosen.arguments.as_slice()) {
             (SqlType::Numeric(None), [l, r]) => numeric_result(symbol, l, r),
@@ -372,7 +384,8 @@ pub(super) fn operator_symbol(op: &ast::BinaryOperator) -> Result<String> {
         B::PGBitwiseXor => "#".into(),
         B::StringConcat => "||".into(),
         B::PGCustomBinaryOperator(parts) => match parts.as_slice() {
-            [schema, symbol] if schema == "pg_catalog" => symbol.clone(),
+            // Those of extensions are told by their types, in whichever schema.
+            [_, symbol] => symbol.clone(),
             [symbol] => symbol.clone(),
             _ => {
                 return Err(Error::new(

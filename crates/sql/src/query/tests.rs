@@ -84,6 +84,7 @@ impl World {
             grants: Default::default(),
             comment: None,
             template: false,
+            extensions: Vec::new(),
             replication_factor: None,
         }));
         catalog.put(Descriptor::Schema(Schema {

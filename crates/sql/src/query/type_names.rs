@@ -81,7 +81,10 @@ pub fn domain(
 /// The SQL type that a definition's text names, if it is built in or one of these.
 pub fn among(data_type: &ast::DataType, known: &[&SqlType]) -> Result<SqlType> {
     sql_type_with(data_type, &|_, name| {
-        let wanted = kept_id(name)?;
+        let (name, wanted) = kept_parts(name)?;
+        if let Some(kind) = types::packed::Kind::by_name(name).filter(|kind| kind.of_extension) {
+            return Some(kind.sql_type());
+        }
         let mut found = *known
             .iter()
             .find(|known| known.user_type() == Some(wanted))?;
@@ -231,13 +234,26 @@ pub fn mentions(text: &str, oid: ObjectId) -> bool {
 }
 
 /// The text of a definition with the names that its types have now.
-pub fn shown(text: &str, catalog: &Catalog, search_path: &[String]) -> String {
+pub fn shown(text: &str, catalog: &Catalog, database: ObjectId, search_path: &[String]) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find(KEPT) {
         let after = &rest[at + KEPT.len()..];
         let digits = after.bytes().take_while(u8::is_ascii_digit).count();
         let oid = after[..digits].parse().ok();
+        let extension = oid.and_then(|oid| {
+            catalog
+                .extension(oid)
+                .or_else(|| catalog.extension_of_type(database, oid))
+        });
+        if let (Some(extension), Some(open)) = (extension, rest[..at].rfind('"'))
+            && after[digits..].starts_with('"')
+        {
+            out.push_str(&rest[..open]);
+            out.push_str(&catalog.member_name(extension, search_path, &rest[open + 1..at]));
+            rest = &after[digits + 1..];
+            continue;
+        }
         let named = oid.and_then(|oid| match catalog.routine(oid) {
             Some(routine) => Some(catalog.routine_name(search_path, routine)),
             None => Some(catalog.type_name(search_path, &*catalog.any_type(oid)?)),
@@ -256,4 +272,9 @@ pub fn shown(text: &str, catalog: &Catalog, search_path: &[String]) -> String {
     }
     out.push_str(rest);
     out
+}
+
+/// The name and the object id in a name that [`kept_name`] made.
+pub fn kept_parts(name: &str) -> Option<(&str, ObjectId)> {
+    Some((name.rsplit_once(KEPT)?.0, kept_id(name)?))
 }

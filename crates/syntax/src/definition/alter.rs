@@ -32,6 +32,7 @@ impl Parser<'_> {
             K::Database => Self::alter_database,
             K::Type => Self::alter_type,
             K::Domain => Self::alter_domain,
+            K::Extension => Self::alter_extension,
             _ => return Err(foreign::refuse(self, foreign::ALTER)),
         };
         self.next();
@@ -49,6 +50,26 @@ impl Parser<'_> {
     fn alter_materialized_view(&mut self) -> Result<Statement> {
         self.expect(K::View)?;
         self.alter_relation("ALTER MATERIALIZED VIEW")
+    }
+
+    fn alter_extension(&mut self) -> Result<Statement> {
+        let name = self.column_id()?;
+        let schema = if self.eat_all(&[K::Set, K::Schema]) {
+            Some(self.column_id()?)
+        } else if self.eat(K::Update) {
+            if self.eat(K::To) {
+                self.string()
+                    .map(drop)
+                    .or_else(|_| self.free_word().map(drop))?;
+            }
+            None
+        } else {
+            return Err(self.unsupported_action("ALTER EXTENSION"));
+        };
+        Ok(super::define_extra(super::ExtraStatement::AlterExtension {
+            name,
+            schema,
+        }))
     }
 
     fn alter_schema(&mut self) -> Result<Statement> {

@@ -48,6 +48,11 @@ pub enum ExtraStatement {
         name: ObjectName,
         change: DomainChange,
     },
+    /// `SET SCHEMA`, or without a schema `UPDATE`.
+    AlterExtension {
+        name: Ident,
+        schema: Option<Ident>,
+    },
     DropDomain {
         names: Vec<ObjectName>,
         if_exists: bool,

@@ -21,7 +21,6 @@ const KINDS: &[(&str, Verbs)] = &[
     ("conversion", CREATE | ALTER | DROP | COMMENT),
     ("default conversion", CREATE),
     ("event trigger", CREATE | ALTER | DROP | COMMENT),
-    ("extension", ALTER),
     ("foreign data wrapper", CREATE | ALTER | DROP | COMMENT),
     ("foreign table", CREATE | ALTER | DROP | COMMENT),
     ("language", REPLACE | CREATE | ALTER | DROP | COMMENT),

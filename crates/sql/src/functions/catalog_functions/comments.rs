@@ -3,6 +3,7 @@
 use super::definitions::format_type;
 use super::visibility::relation_place;
 use super::*;
+use crate::pg_catalog::extensions::PG_EXTENSION;
 use crate::pg_catalog::relations::{PG_CONSTRAINT, PG_TYPE};
 
 pub(super) fn comments(to: &mut Register<'_>) {
@@ -20,6 +21,7 @@ pub(super) fn comments(to: &mut Register<'_>) {
             "pg_type" => PG_TYPE,
             "pg_proc" => crate::pg_catalog::routines::PG_PROC,
             "pg_trigger" => crate::pg_catalog::routines::PG_TRIGGER,
+            "pg_extension" => PG_EXTENSION,
             _ => return Ok(Datum::Null),
         };
         Ok(comment_of(ctx, oid_at(args, 0)?, class))
@@ -125,6 +127,7 @@ fn comment_of(ctx: &StatementContext, oid: u32, class: u32) -> Datum {
             .triggers(database(ctx))
             .find(|(.., it)| it.oid == oid)
             .and_then(|(.., it)| it.comment.as_deref()),
+        PG_EXTENSION => catalog.extension(oid).and_then(|e| e.comment.as_deref()),
         PG_DATABASE => catalog.database(oid).and_then(|d| d.comment.as_deref()),
         PG_AUTHID => catalog.role(oid).and_then(|r| r.comment.as_deref()),
         _ => {

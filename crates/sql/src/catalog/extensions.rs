@@ -1,0 +1,105 @@
+//! The extensions that are installed in a database.
+//!
+//! Their code is built in ([`crate::functions::extensions`]). Installing one makes its names visible in a schema, and is an entry
+//! in the descriptor of the database. In the texts of definitions its type and functions stand with the extension's object id.
+
+use super::Catalog;
+use super::descriptor::{NamedType, ObjectId, PG_CATALOG_OID};
+use crate::ddl::quote_ident;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use types::SqlType;
+use types::packed::Kind;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Extension {
+    pub oid: ObjectId,
+    pub database: ObjectId,
+    pub schema: ObjectId,
+    pub name: String,
+    pub owner: ObjectId,
+    pub comment: Option<String>,
+}
+
+impl Extension {
+    /// The type that it brings, which has its name, as if that had a descriptor.
+    pub fn named_type(&self) -> Option<Arc<NamedType>> {
+        Some(Arc::new(
+            self.as_type(Kind::by_name(&self.name)?.sql_type()),
+        ))
+    }
+
+    pub(crate) fn as_type(&self, sql_type: SqlType) -> NamedType {
+        NamedType {
+            oid: self.oid,
+            database: self.database,
+            schema: self.schema,
+            name: self.name.clone(),
+            owner: self.owner,
+            comment: None,
+            grants: Default::default(),
+            sql_type,
+            attributes: Vec::new(),
+            domain: None,
+        }
+    }
+}
+
+impl Catalog {
+    pub fn extensions(&self, database: ObjectId) -> &[Extension] {
+        self.database(database)
+            .map_or(&[], |found| &found.extensions)
+    }
+
+    pub fn extension(&self, oid: ObjectId) -> Option<&Extension> {
+        self.databases()
+            .flat_map(|database| &database.extensions)
+            .find(|own| own.oid == oid)
+    }
+
+    pub fn extension_by_name(&self, database: ObjectId, name: &str) -> Option<&Extension> {
+        self.extensions(database)
+            .iter()
+            .find(|own| own.name == name)
+    }
+
+    /// The extension of the type with this object id, or of that type's elements.
+    pub fn extension_of_type(&self, database: ObjectId, oid: u32) -> Option<&Extension> {
+        let has = |kind: &Kind| kind.oid == oid || kind.array_oid == oid;
+        self.extensions(database)
+            .iter()
+            .find(|own| Kind::by_name(&own.name).is_some_and(has))
+    }
+
+    /// Whether a name with this schema, or without one, finds what the extension has.
+    pub fn reaches(
+        &self,
+        extension: &Extension,
+        search_path: &[String],
+        schema: Option<&str>,
+    ) -> bool {
+        match self.schema(extension.schema) {
+            Some(own) => {
+                schema.map_or(search_path.contains(&own.name), |schema| schema == own.name)
+            }
+            None => {
+                extension.schema == PG_CATALOG_OID
+                    && schema.is_none_or(|schema| schema == "pg_catalog")
+            }
+        }
+    }
+
+    /// A type, function or operator of an extension, with its schema if the search path does not find it.
+    pub fn member_name(&self, extension: &Extension, search_path: &[String], name: &str) -> String {
+        match self
+            .schema(extension.schema)
+            .filter(|own| !search_path.contains(&own.name))
+        {
+            None => name.to_string(),
+            Some(own) if name.starts_with(char::is_alphabetic) => {
+                format!("{}.{name}", quote_ident(&own.name))
+            }
+            Some(own) => format!("OPERATOR({}.{name})", quote_ident(&own.name)),
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! CREATE, ALTER, DROP and COMMENT ON EXTENSION: changes of a list in the database's descriptor.
+
+use super::DdlContext;
+use super::drop::Plan;
+use super::drop_type::OfTypes;
+use super::names::ident;
+use crate::access::Privileges;
+use crate::catalog::descriptor::{Descriptor, ObjectId, PG_CATALOG_OID};
+use crate::catalog::extensions::Extension;
+use crate::catalog::store::{self, NameKind};
+use crate::functions::extensions::{Available, PLPGSQL};
+use sqlparser::ast::{CreateExtension, DropExtension, Ident, ReferentialAction};
+use types::packed::Kind;
+use types::{Error, Result, SqlState};
+
+pub(super) async fn create(
+    d: &mut DdlContext<'_>,
+    create: &CreateExtension,
+) -> Result<&'static str> {
+    let name = ident(&create.name);
+    let available = Available::named(&name)?;
+    let exists = |d: &DdlContext<'_>| {
+        name == PLPGSQL || d.catalog.extension_by_name(d.database, &name).is_some()
+    };
+    if !exists(d) {
+        d.rights().require_on(d.database, Privileges::CREATE)?;
+        d.lock_database(d.database).await?;
+    }
+    if exists(d) {
+        let text = format!("extension \"{name}\" already exists");
+        if !create.if_not_exists {
+            return Err(Error::new(SqlState::DUPLICATE_OBJECT, text));
+        }
+        d.notice_of(SqlState::DUPLICATE_OBJECT, format!("{text}, skipping"));
+        return Ok("CREATE EXTENSION");
+    }
+    if create
+        .version
+        .as_ref()
+        .is_some_and(|asked| asked.value != available.version)
+    {
+        d.notice(format!(
+            "extension \"{name}\" has only version \"{}\"",
+            available.version
+        ));
+    }
+    if let Some(caveat) = available.caveat {
+        d.notice(caveat);
+    }
+    let extension = Extension {
+        oid: d.ids.object_id().await?,
+        database: d.database,
+        schema: schema_for(d, &name, create.schema.as_ref()).await?,
+        name,
+        owner: d.owner(),
+        comment: Some(available.comment.into()),
+    };
+    change(d, |all| all.push(extension)).await?;
+    Ok("CREATE EXTENSION")
+}
+
+/// `SET SCHEMA`, or without a schema `UPDATE`.
+pub(super) async fn alter(
+    d: &mut DdlContext<'_>,
+    name: &Ident,
+    schema: Option<&Ident>,
+) -> Result<&'static str> {
+    let name = ident(name);
+    match (lock(d, &name).await?, schema) {
+        (_, None) => d.notice(format!(
+            "version \"{}\" of extension \"{name}\" is already installed",
+            Available::named(&name)?.version
+        )),
+        (None, _) => {
+            return Err(Error::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("extension \"{name}\" does not support SET SCHEMA"),
+            ));
+        }
+        (Some(at), _) => {
+            let schema = schema_for(d, &name, schema).await?;
+            change(d, |all| all[at].schema = schema).await?;
+        }
+    }
+    Ok("ALTER EXTENSION")
+}
+
+pub(super) async fn comment(
+    d: &mut DdlContext<'_>,
+    name: &str,
+    comment: Option<String>,
+) -> Result<()> {
+    match lock(d, name).await? {
+        Some(at) => change(d, |all| all[at].comment = comment).await,
+        // Old dumps repeat the comment that it has.
+        None => Ok(()),
+    }
+}
+
+pub(super) async fn drop(d: &mut DdlContext<'_>, drop: &DropExtension) -> Result<&'static str> {
+    for name in drop.names.iter().map(ident) {
+        let at = match lock(d, &name).await {
+            Err(missing) if drop.if_exists && missing.state == SqlState::UNDEFINED_OBJECT => {
+                d.notice(format!("{}, skipping", missing.message));
+                continue;
+            }
+            found => found?.ok_or_else(|| {
+                let message = format!(
+                    "cannot drop extension {name} because it is required by the database system"
+                );
+                Error::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+            })?,
+        };
+        let (mut plan, mut dependents) = (Plan::default(), OfTypes::default());
+        dependents.add_extension(d, &d.catalog.extensions(d.database)[at], &mut plan)?;
+        let cascade = drop.cascade_or_restrict == Some(ReferentialAction::Cascade);
+        plan.execute(d, &format!("extension {name}"), cascade)
+            .await?;
+        dependents.drop(d).await?;
+    }
+    Ok("DROP EXTENSION")
+}
+
+/// Changes the list of the current database.
+pub(super) async fn change(
+    d: &mut DdlContext<'_>,
+    edit: impl FnOnce(&mut Vec<Extension>),
+) -> Result<()> {
+    let mut database = (*d.lock_database(d.database).await?).clone();
+    edit(&mut database.extensions);
+    d.put(Descriptor::Database(database))
+}
+
+/// Locks the list and finds an extension of the current user in it. `None`: the one that every database has.
+async fn lock(d: &mut DdlContext<'_>, name: &str) -> Result<Option<usize>> {
+    if name == PLPGSQL {
+        return Ok(None);
+    }
+    let all = &d.lock_database(d.database).await?.extensions;
+    let at = all.iter().position(|own| own.name == name).ok_or_else(|| {
+        Error::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("extension \"{name}\" does not exist"),
+        )
+    })?;
+    d.must_own(all[at].owner, "extension", name)?;
+    Ok(Some(at))
+}
+
+/// The schema that an extension goes to, which must not have a type of the name of its own.
+async fn schema_for(
+    d: &mut DdlContext<'_>,
+    name: &str,
+    schema: Option<&Ident>,
+) -> Result<ObjectId> {
+    let schema = match schema.map(ident).as_deref() {
+        Some("pg_catalog") => return Ok(PG_CATALOG_OID),
+        schema => d.creation_schema(schema).await?.oid,
+    };
+    if Kind::by_name(name).is_some() && d.name_is_taken(NameKind::Type, schema, name).await? {
+        return Err(store::name_taken(NameKind::Type, name));
+    }
+    Ok(schema)
+}

@@ -1,0 +1,171 @@
+//! The extensions that are built in. Each has a registry of its own, which the binder asks where it is installed.
+
+use super::define::Definitions;
+use super::sets::set_function;
+use super::{Registry, Volatility};
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+use types::{Error, Result, SqlState};
+
+mod citext;
+mod crypto;
+mod fuzzy;
+mod hstore;
+mod trigrams;
+mod unaccent;
+mod uuids;
+
+/// Installed in every database.
+pub const PLPGSQL: &str = "plpgsql";
+
+/// Built-in functions that an extension has too. The extension's are taken for arguments of type `citext`.
+pub const OVERLOADS: [&str; 7] = [
+    "gen_random_uuid",
+    "regexp_match",
+    "regexp_replace",
+    "regexp_split_to_array",
+    "replace",
+    "split_part",
+    "strpos",
+];
+
+/// An extension that can be installed. Version and comment are PostgreSQL 18's.
+pub struct Available {
+    pub name: &'static str,
+    pub version: &'static str,
+    pub comment: &'static str,
+    /// Said in a notice when it is installed.
+    pub caveat: Option<&'static str>,
+    /// Functions that it has in PostgreSQL and not here.
+    refused: &'static str,
+    register: fn(&mut Definitions<'_>),
+}
+
+pub const AVAILABLE: &[Available] = &[
+    Available {
+        name: "btree_gin",
+        version: "1.3",
+        comment: "support for indexing common datatypes in GIN",
+        caveat: None,
+        refused: "",
+        register: |_| {},
+    },
+    Available {
+        name: "btree_gist",
+        version: "1.8",
+        comment: "support for indexing common datatypes in GiST",
+        caveat: None,
+        refused: "",
+        register: |_| {},
+    },
+    Available {
+        name: "citext",
+        version: "1.8",
+        comment: "data type for case-insensitive character strings",
+        caveat: None,
+        refused: "",
+        register: citext::register,
+    },
+    Available {
+        name: "fuzzystrmatch",
+        version: "1.2",
+        comment: "determine similarities and distance between strings",
+        caveat: None,
+        refused: "metaphone dmetaphone dmetaphone_alt daitch_mokotoff",
+        register: fuzzy::register,
+    },
+    Available {
+        name: "hstore",
+        version: "1.8",
+        comment: "data type for storing sets of (key, value) pairs",
+        caveat: None,
+        refused: "hstore_to_matrix hstore_to_json_loose hstore_to_jsonb_loose",
+        register: hstore::register,
+    },
+    Available {
+        name: "pg_stat_statements",
+        version: "1.12",
+        comment: "track planning and execution statistics of all SQL statements executed",
+        caveat: Some("statements are not tracked: pg_stat_statements cannot be read"),
+        refused: "pg_stat_statements pg_stat_statements_reset",
+        register: |_| {},
+    },
+    Available {
+        name: "pg_trgm",
+        version: "1.6",
+        comment: "text similarity measurement and index searching based on trigrams",
+        caveat: None,
+        refused: "strict_word_similarity",
+        register: trigrams::register,
+    },
+    Available {
+        name: "pgcrypto",
+        version: "1.4",
+        comment: "cryptographic functions",
+        caveat: None,
+        refused: "encrypt decrypt encrypt_iv decrypt_iv armor dearmor pgp_key_id \
+            pgp_sym_encrypt pgp_sym_decrypt pgp_sym_encrypt_bytea pgp_sym_decrypt_bytea \
+            pgp_pub_encrypt pgp_pub_decrypt pgp_pub_encrypt_bytea pgp_pub_decrypt_bytea",
+        register: crypto::register,
+    },
+    Available {
+        name: "plpgsql",
+        version: "1.0",
+        comment: "PL/pgSQL procedural language",
+        caveat: None,
+        refused: "",
+        register: |_| {},
+    },
+    Available {
+        name: "unaccent",
+        version: "1.1",
+        comment: "text search dictionary that removes accents",
+        caveat: None,
+        refused: "",
+        register: unaccent::register,
+    },
+    Available {
+        name: "uuid-ossp",
+        version: "1.1",
+        comment: "generate universally unique identifiers (UUIDs)",
+        caveat: None,
+        refused: "",
+        register: uuids::register,
+    },
+];
+
+impl Available {
+    /// 0A000 if there is none.
+    pub fn named(name: &str) -> Result<&'static Available> {
+        AVAILABLE
+            .iter()
+            .find(|own| own.name == name)
+            .ok_or_else(|| {
+                Error::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    format!("extension \"{name}\" is not available"),
+                )
+            })
+    }
+
+    /// Its functions and operators.
+    pub fn functions(&self) -> &'static Registry {
+        static ALL: LazyLock<BTreeMap<&str, Registry>> = LazyLock::new(|| {
+            let filled = |own: &Available| {
+                let mut registry = Registry::default();
+                (own.register)(&mut Definitions::new(&mut registry, Volatility::Immutable));
+                (own.name, registry)
+            };
+            AVAILABLE.iter().map(filled).collect()
+        });
+        &ALL[self.name]
+    }
+
+    /// Whether it has a function of this name, here or only in PostgreSQL.
+    pub fn has(&self, name: &str) -> bool {
+        let registered = |name: &str| !self.functions().overloads(name).is_empty();
+        registered(name)
+            || registered(&set_function(name))
+            || self.refused.split_whitespace().any(|own| own == name)
+    }
+}

@@ -1,0 +1,133 @@
+//! `pg_trgm`: how alike two texts are, by the groups of three characters that they share. No index helps.
+
+use crate::context::StatementContext;
+use crate::functions::Volatility;
+use crate::functions::define::*;
+use crate::functions::typed::typed;
+use std::collections::BTreeSet;
+use types::{Datum, Result};
+
+/// Settings, with their defaults.
+const THRESHOLD: (&str, f64) = ("pg_trgm.similarity_threshold", 0.3);
+const WORD_THRESHOLD: (&str, f64) = ("pg_trgm.word_similarity_threshold", 0.6);
+
+type Trigram = [char; 3];
+
+pub(super) fn register(d: &mut Definitions<'_>) {
+    d.strict(
+        "show_trgm(text) text[]",
+        typed!(|a: &str| text_array(distinct(a).iter().map(|own| Some(String::from_iter(own))))),
+    );
+    d.strict(
+        "similarity(text, text) float4",
+        typed!(|a: &str, b: &str| Datum::Float4(similarity(a, b))),
+    );
+    d.strict(
+        "op <->(text, text) float4",
+        typed!(|a: &str, b: &str| Datum::Float4(1.0 - similarity(a, b))),
+    );
+    d.strict(
+        "word_similarity(text, text) float4",
+        typed!(|a: &str, b: &str| Datum::Float4(word_similarity(a, b)?)),
+    );
+    d.strict(
+        "op <<->(text, text) float4",
+        typed!(|a: &str, b: &str| Datum::Float4(1.0 - word_similarity(a, b)?)),
+    );
+    d.strict(
+        "op <->>(text, text) float4",
+        typed!(|a: &str, b: &str| Datum::Float4(1.0 - word_similarity(b, a)?)),
+    );
+    with_thresholds(&mut d.with(Volatility::Stable));
+}
+
+fn with_thresholds(d: &mut Definitions<'_>) {
+    d.strict(
+        "op %(text, text) bool",
+        typed!(context, |a: &str, b: &str| f64::from(similarity(a, b))
+            >= setting(context, THRESHOLD)),
+    );
+    d.strict(
+        "op <%(text, text) bool",
+        typed!(context, |a: &str, b: &str| f64::from(word_similarity(
+            a, b
+        )?) >= setting(
+            context,
+            WORD_THRESHOLD
+        )),
+    );
+    d.strict(
+        "op %>(text, text) bool",
+        typed!(context, |a: &str, b: &str| f64::from(word_similarity(
+            b, a
+        )?) >= setting(
+            context,
+            WORD_THRESHOLD
+        )),
+    );
+    d.strict("show_limit() float4", |context, _| {
+        Ok(Datum::Float4(setting(context, THRESHOLD) as f32))
+    });
+    d.with(Volatility::Volatile)
+        .strict("set_limit(float4) float4", |context, args| {
+            context
+                .effects
+                .set_setting(THRESHOLD.0, &shown(context, &args[0]), false)?;
+            Ok(args[0].clone())
+        });
+}
+
+fn setting(context: &StatementContext, (name, default): (&str, f64)) -> f64 {
+    context
+        .effects
+        .setting(name)
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(default)
+}
+
+/// In their order. Each word has two blanks before it and one after.
+fn trigrams(text: &str) -> Vec<Trigram> {
+    let mut all = Vec::new();
+    for word in text
+        .split(|c: char| !c.is_alphanumeric())
+        .filter(|word| !word.is_empty())
+    {
+        let mut last = [' '; 3];
+        for c in word.chars().flat_map(char::to_lowercase).chain([' ']) {
+            last = [last[1], last[2], c];
+            all.push(last);
+        }
+    }
+    all
+}
+
+fn distinct(text: &str) -> BTreeSet<Trigram> {
+    trigrams(text).into_iter().collect()
+}
+
+fn share(common: usize, a: usize, b: usize) -> f32 {
+    common as f32 / (a + b - common).max(1) as f32
+}
+
+fn similarity(a: &str, b: &str) -> f32 {
+    let (a, b) = (distinct(a), distinct(b));
+    share(a.intersection(&b).count(), a.len(), b.len())
+}
+
+/// The greatest similarity of `a` to a stretch of the trigrams of `b`.
+fn word_similarity(a: &str, b: &str) -> Result<f32> {
+    let (a, b, mut best) = (distinct(a), trigrams(b), 0.0_f32);
+    for start in (0..b.len()).filter(|at| a.contains(&b[*at])) {
+        crate::cancel::check()?;
+        let (mut seen, mut common) = (BTreeSet::new(), 0);
+        for trigram in &b[start..] {
+            common += usize::from(seen.insert(trigram) && a.contains(trigram));
+            best = best.max(share(common, a.len(), seen.len()));
+            // Not even all of the rest of `a` would make it better.
+            if share(a.len(), a.len(), a.len() + seen.len() - common) <= best {
+                break;
+            }
+        }
+    }
+    Ok(best)
+}

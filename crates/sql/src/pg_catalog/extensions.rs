@@ -1,0 +1,104 @@
+//! Extensions: pg_extension, and those that can be installed.
+
+use super::definitions::RowBuilder;
+use super::relations::{PG_NAMESPACE, PG_TYPE, database};
+use super::value::{bool, character, oid, optional_text, text};
+use crate::catalog::descriptor::PG_CATALOG_OID;
+use crate::catalog::extensions::Extension;
+use crate::catalog::store::BOOTSTRAP_ROLE_OID;
+use crate::context::StatementContext;
+use crate::functions::extensions::{AVAILABLE, Available, PLPGSQL};
+use types::{Result, Row};
+
+/// The catalog's own object id.
+pub const PG_EXTENSION: u32 = 3079;
+const PLPGSQL_OID: u32 = 13562;
+
+/// Those of the session's database, after the one that every database has.
+pub(super) fn installed(ctx: &StatementContext) -> impl Iterator<Item = Extension> {
+    let database = database(ctx);
+    let plpgsql = Extension {
+        oid: PLPGSQL_OID,
+        database,
+        schema: PG_CATALOG_OID,
+        name: PLPGSQL.into(),
+        owner: BOOTSTRAP_ROLE_OID,
+        comment: Available::named(PLPGSQL).ok().map(|own| own.comment.into()),
+    };
+    std::iter::once(plpgsql).chain(ctx.catalog.extensions(database).iter().cloned())
+}
+
+pub fn pg_extension(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_extension")?;
+    for own in installed(ctx) {
+        out.push(&[
+            ("oid", oid(own.oid)),
+            ("extname", text(&own.name)),
+            ("extowner", oid(own.owner)),
+            ("extnamespace", oid(own.schema)),
+            ("extrelocatable", bool(own.name != PLPGSQL)),
+            ("extversion", text(Available::named(&own.name)?.version)),
+        ])?;
+    }
+    Ok(out.rows)
+}
+
+pub fn available(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_available_extensions")?;
+    for own in AVAILABLE {
+        let there = installed(ctx).any(|other| other.name == own.name);
+        out.push(&[
+            ("name", text(own.name)),
+            ("default_version", text(own.version)),
+            (
+                "installed_version",
+                optional_text(there.then_some(own.version)),
+            ),
+            ("comment", text(own.comment)),
+        ])?;
+    }
+    Ok(out.rows)
+}
+
+pub fn versions(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_available_extension_versions")?;
+    for own in AVAILABLE {
+        out.push(&[
+            ("name", text(own.name)),
+            ("version", text(own.version)),
+            (
+                "installed",
+                bool(installed(ctx).any(|other| other.name == own.name)),
+            ),
+            ("superuser", bool(true)),
+            ("trusted", bool(true)),
+            ("relocatable", bool(own.name != PLPGSQL)),
+            ("comment", text(own.comment)),
+        ])?;
+    }
+    Ok(out.rows)
+}
+
+/// Their rows of `pg_depend`. pg_dump leaves out the types that belong to an extension.
+pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Result<()> {
+    let mut add = |(class, object), (on_class, on), kind| {
+        out.push(&[
+            ("classid", oid(class)),
+            ("objid", oid(object)),
+            ("refclassid", oid(on_class)),
+            ("refobjid", oid(on)),
+            ("deptype", character(kind)),
+        ])
+    };
+    for own in ctx.catalog.extensions(database(ctx)) {
+        add((PG_EXTENSION, own.oid), (PG_NAMESPACE, own.schema), 'n')?;
+        if let Some(named) = own.named_type() {
+            add(
+                (PG_TYPE, named.sql_type.oid()),
+                (PG_EXTENSION, own.oid),
+                'e',
+            )?;
+        }
+    }
+    Ok(())
+}

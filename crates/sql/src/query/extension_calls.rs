@@ -1,0 +1,137 @@
+//! Calls of the functions of installed extensions.
+
+use super::binder::Binder;
+use super::expressions::Site;
+use super::names::object_name;
+use super::overload::{choose, undefined_function};
+use super::scope::Typed;
+use super::type_names::kept_parts;
+use crate::catalog::Catalog;
+use crate::catalog::descriptor::ObjectId;
+use crate::functions::extensions::{Available, OVERLOADS};
+use crate::functions::sets::set_function;
+use datafusion::logical_expr::{Expr, expr::Unnest};
+use sqlparser::ast;
+use types::packed::citext::CITEXT;
+use types::{Error, Result, SqlState, SqlType};
+
+/// A name that an installed extension has functions of.
+pub(crate) struct Found {
+    pub extension: ObjectId,
+    pub name: String,
+    available: &'static Available,
+}
+
+impl Found {
+    /// There are built-in functions of the name, too.
+    pub fn is_overload(&self) -> bool {
+        OVERLOADS.contains(&self.name.as_str())
+    }
+}
+
+pub(crate) fn find(
+    catalog: &Catalog,
+    database: ObjectId,
+    search_path: &[String],
+    written: &ast::ObjectName,
+) -> Option<Found> {
+    catalog.extensions(database).iter().find_map(|extension| {
+        let parts = object_name(written);
+        let (last, schema) = parts.split_last()?;
+        let (name, reached) = match kept_parts(last) {
+            Some((name, oid)) => (name, oid == extension.oid),
+            None => (
+                last.as_str(),
+                catalog.reaches(extension, search_path, schema.last().map(String::as_str)),
+            ),
+        };
+        let available = Available::named(&extension.name)
+            .ok()
+            .filter(|own| reached && own.has(name))?;
+        Some(Found {
+            extension: extension.oid,
+            name: name.into(),
+            available,
+        })
+    })
+}
+
+impl Binder<'_> {
+    /// `None`: the function is none of an extension.
+    pub(super) fn extension_in_expression(
+        &mut self,
+        call: &ast::Function,
+        site: &Site<'_>,
+    ) -> Result<Option<Typed>> {
+        let (ast::FunctionArguments::List(list), None, None) =
+            (&call.args, &call.over, &call.filter)
+        else {
+            return Ok(None);
+        };
+        match self.extension_call(&call.name, &list.args, site)? {
+            Some((_, true)) if !site.sets => Err(Error::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("set-returning functions are not allowed in {}", site.clause),
+            )),
+            Some((set, true)) => Ok(Some(Typed::new(
+                Expr::Unnest(Unnest::new(set.expr)),
+                set.ty.without_array().clone(),
+            ))),
+            value => Ok(value.map(|(value, _)| value)),
+        }
+    }
+
+    /// The value of a call, and whether that is an array that stands for a set.
+    pub(super) fn extension_call(
+        &mut self,
+        written: &ast::ObjectName,
+        arguments: &[ast::FunctionArg],
+        site: &Site<'_>,
+    ) -> Result<Option<(Typed, bool)>> {
+        let planner = self.planner;
+        let Some(found) = find(
+            planner.catalog,
+            planner.database,
+            &planner.settings.search_path,
+            written,
+        ) else {
+            return Ok(None);
+        };
+        let (name, functions) = (found.name.as_str(), found.available.functions());
+        let sets = functions.overloads(&set_function(name));
+        let overloads = if sets.is_empty() {
+            functions.overloads(name)
+        } else {
+            sets
+        };
+        if overloads.is_empty() {
+            return Err(Error::unsupported(format!(
+                "{name} of extension {}",
+                found.available.name
+            )));
+        }
+        let mut bound = Vec::with_capacity(arguments.len());
+        for argument in arguments {
+            let ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(argument)) = argument else {
+                return Ok(None);
+            };
+            bound.push(self.expr(argument, site)?);
+        }
+        let types: Vec<SqlType> = bound.iter().map(|own| own.ty.clone()).collect();
+        if let ("populate_record", [SqlType::Composite(own), _]) = (name, &types[..]) {
+            // A NULL has no fields to fill.
+            let nulls = Typed::new(super::records::template(own)?.expr, types[0].clone());
+            bound[0] = self.special_or_call("coalesce", vec![bound[0].clone(), nulls])?;
+        }
+        let chosen = choose(overloads, &types, false)?
+            .filter(|_| !found.is_overload() || types.iter().any(|ty| CITEXT.is(ty)));
+        let value = match chosen {
+            Some(chosen) => {
+                self.invoke(chosen.function, chosen.arguments, chosen.returns, bound)?
+            }
+            None if found.is_overload() => self.call(name, bound)?,
+            None => return Err(undefined_function(name, &types)),
+        };
+        Ok(Some((value, !sets.is_empty())))
+    }
+}
