@@ -262,8 +262,8 @@ impl Datum {
             Datum::Packed(v) => out.extend_from_slice(&v.bytes),
             Datum::Record(v) => {
                 out.extend_from_slice(&(v.values.len() as i32).to_be_bytes());
-                for (_, sql_type, value) in v.fields() {
-                    out.extend_from_slice(&sql_type.oid().to_be_bytes());
+                for (at, (_, sql_type, value)) in v.fields().enumerate() {
+                    out.extend_from_slice(&v.row_type.declared_oid(at).to_be_bytes());
                     write_member(value, sql_type, out);
                 }
             }
@@ -396,10 +396,10 @@ fn read_array(r: &mut Reader<'_>, element_type: SqlType) -> Result<Array> {
         return Err(malformed(format!("invalid array flags: {flags}")));
     }
     let oid = u32::from_be_bytes(r.fixed()?);
-    // Any string type may come in for another, as clients do not tell them apart.
+    // Any string type may come in for another, as clients do not tell them apart. An unknown id may be that of a domain.
     let sent = SqlType::from_oid(oid);
-    let alike = oid == element_type.oid()
-        || sent.is_some_and(|t| t.is_string() && element_type.is_string());
+    let alike =
+        oid == element_type.oid() || sent.is_none_or(|t| t.is_string() && element_type.is_string());
     if !alike {
         return Err(Error::new(
             SqlState::DATATYPE_MISMATCH,

@@ -26,6 +26,9 @@ struct Definition {
     name: String,
     fields: Vec<(String, SqlType)>,
     numbers: Vec<u16>,
+    /// The fields that were declared with a domain: attribute number, and the object id that clients expect.
+    #[serde(default)]
+    domains: Vec<(u16, u32)>,
 }
 
 /// A value of a composite type: one datum for each of its fields.
@@ -56,7 +59,24 @@ impl CompositeType {
             name: name.to_string(),
             fields,
             numbers,
+            domains: Vec::new(),
         }))
+    }
+
+    /// The same type, whose fields of these attribute numbers were declared with the domains of these object ids.
+    pub fn with_domains(mut self, domains: Vec<(u16, u32)>) -> CompositeType {
+        Arc::make_mut(&mut self.0).domains = domains;
+        self
+    }
+
+    /// The object id of the type that the field at this place was declared with.
+    pub(crate) fn declared_oid(&self, at: usize) -> u32 {
+        let domain = self
+            .0
+            .domains
+            .iter()
+            .find(|(number, _)| *number == self.0.numbers[at]);
+        domain.map_or(self.0.fields[at].1.oid(), |(_, oid)| *oid)
     }
 
     pub fn oid(&self) -> u32 {

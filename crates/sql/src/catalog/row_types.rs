@@ -16,22 +16,27 @@ pub fn row_type_oid(relation: ObjectId) -> ObjectId {
     relation + DERIVED_ID_STEP
 }
 
-/// The live ones of these columns as fields, with their attribute numbers.
-pub(crate) fn numbered(columns: &[Column]) -> impl Iterator<Item = (u16, (String, SqlType))> {
+/// The type whose fields are the live ones of these columns.
+pub(crate) fn of_columns(
+    oid: ObjectId,
+    array_oid: ObjectId,
+    name: &str,
+    columns: &[Column],
+) -> CompositeType {
     let live = (1..).zip(columns).filter(|(_, column)| !column.dropped);
-    live.map(|(number, column)| (number, (column.name.clone(), column.sql_type.clone())))
+    let domains = live
+        .clone()
+        .filter_map(|(number, column)| Some((number, column.domain?.type_oid())));
+    let fields =
+        live.map(|(number, column)| (number, (column.name.clone(), column.sql_type.clone())));
+    CompositeType::named(oid, array_oid, name, fields).with_domains(domains.collect())
 }
 
 impl Table {
     /// The type of its rows, without dropped columns.
     pub fn row_type(&self) -> CompositeType {
         let oid = row_type_oid(self.oid);
-        CompositeType::named(
-            oid,
-            oid + DERIVED_ID_STEP,
-            &self.name,
-            numbered(&self.columns),
-        )
+        of_columns(oid, oid + DERIVED_ID_STEP, &self.name, &self.columns)
     }
 }
 

@@ -10,12 +10,12 @@ use super::create_table::{check_collation, column_type};
 use super::names::{ident, no_column};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Column, Descriptor, IndexKey, NamedType, ObjectId, Table};
-use crate::catalog::row_types::numbered;
+use crate::catalog::row_types::of_columns;
 use sqlparser::ast::{ColumnDef, ColumnOption, ObjectName};
 use std::sync::Arc;
 use syntax::AttributeChange;
 use types::row::MAX_COLUMNS;
-use types::{CompositeType, Error, Result, SqlState, SqlType};
+use types::{Error, Result, SqlState, SqlType};
 
 /// Levels of types within a type, and its parts on all of them. Descriptors hold a copy of each part, as nested JSON.
 const MAX_LEVELS: usize = 12;
@@ -45,11 +45,11 @@ pub(super) async fn create(
 
 /// The type that a descriptor's name and attributes make.
 pub(super) fn type_of(named: &NamedType, array_oid: ObjectId) -> SqlType {
-    SqlType::Composite(CompositeType::named(
+    SqlType::Composite(of_columns(
         named.oid,
         array_oid,
         &named.name,
-        numbered(&named.attributes),
+        &named.attributes,
     ))
 }
 
@@ -234,7 +234,7 @@ fn has_fields_by_position(table: &Table, at: usize, oid: ObjectId) -> bool {
         })
 }
 
-/// A view, or one of these columns' tables, whose definition does not mean what it meant `before`.
+/// A view, a domain, or one of these columns' tables, whose definition does not mean what it meant `before`.
 fn broken_definition(
     d: &DdlContext<'_>,
     before: &Arc<Catalog>,
@@ -255,14 +255,25 @@ fn broken_definition(
             return Ok(Some(format!("view \"{}\"", view.name)));
         }
     }
-    for (table, at) in columns {
+    for named in d
+        .catalog
+        .named_types(d.database)
+        .filter(|named| named.domain.is_some())
+    {
+        let compiles = |catalog| {
+            d.analyser
+                .domain_rules(catalog, &super::domain::column_of(named))
+                .is_ok()
+        };
+        if compiles(before) && !compiles(d.catalog) {
+            return Ok(Some(format!("domain \"{}\"", named.name)));
+        }
+    }
+    for (table, _) in columns {
         let Some(table) = d.catalog.table(table.oid) else {
             continue;
         };
-        let mut holds = d
-            .analyser
-            .domain_rules(d.catalog, &table.columns[*at])
-            .is_ok();
+        let mut holds = true;
         for (text, target) in table.expressions() {
             holds &= d
                 .analyser

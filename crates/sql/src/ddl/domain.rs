@@ -270,7 +270,7 @@ fn with_domain(d: &DdlContext<'_>, named: &NamedType, domain: Domain) -> Arc<Cat
     Arc::new(catalog)
 }
 
-fn column_of(named: &NamedType) -> Column {
+pub(super) fn column_of(named: &NamedType) -> Column {
     Column {
         domain: Some(DomainUse {
             oid: named.oid,

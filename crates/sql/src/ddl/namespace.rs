@@ -1,7 +1,7 @@
 //! Schemas and databases.
 
 use super::context::{DdlContext, is_built_in_schema, schema_missing};
-use super::names::{ident, simple_name};
+use super::names::simple_name;
 use crate::access::roles::DATABASE_OWNER;
 use crate::access::{Grants, Privileges};
 use crate::catalog::descriptor::*;

@@ -80,6 +80,11 @@ fn put_composite(own: &CompositeType, out: &mut Vec<u8>) {
         put_counted(name.as_bytes(), out);
         put_type(sql_type, out);
     }
+    put_varint(own.0.domains.len() as u64, out);
+    for &(number, oid) in &own.0.domains {
+        put_varint(number.into(), out);
+        put_varint(oid.into(), out);
+    }
 }
 
 fn put_type(sql_type: &SqlType, out: &mut Vec<u8>) {
@@ -112,7 +117,11 @@ fn take_composite(bytes: &mut &[u8]) -> Result<CompositeType> {
         let number = take_varint(bytes)? as u16;
         fields.push((number, (take_text(bytes)?.to_string(), take_type(bytes)?)));
     }
-    Ok(CompositeType::named(oid, array_oid, name, fields))
+    let mut domains = Vec::new();
+    for _ in 0..take_varint(bytes)? {
+        domains.push((take_varint(bytes)? as u16, take_varint(bytes)? as u32));
+    }
+    Ok(CompositeType::named(oid, array_oid, name, fields).with_domains(domains))
 }
 
 fn take_type(bytes: &mut &[u8]) -> Result<SqlType> {

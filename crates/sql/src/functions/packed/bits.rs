@@ -7,6 +7,12 @@ use types::{Error, Result, SqlState};
 
 pub(super) fn register(d: &mut Definitions<'_>) {
     operators(d);
+    d.strict(
+        "position(bit, bit) int4",
+        typed!(|a: Bits, b: Bits| (0..a.bits.len())
+            .find(|at| a.bits[*at..].starts_with(&b.bits))
+            .map_or(0, |at| at as i32 + 1)),
+    );
     for signature in ["length(bit) int4", "bit_length(bit) int4"] {
         d.strict(signature, typed!(|a: Bits| a.bits.len() as i32));
     }

@@ -18,19 +18,31 @@ pub(super) fn register(d: &mut Definitions<'_>) {
         "op /(money, money) float8",
         typed!(|a: Money, b: Money| a.0 as f64 / divisor(b.0)? as f64),
     );
-    for signature in ["op *(money, int4) money", "op *(money, int8) money"] {
+    for signature in [
+        "op *(money, int2) money",
+        "op *(money, int4) money",
+        "op *(money, int8) money",
+    ] {
         d.strict(
             signature,
             typed!(|a: Money, n: &Datum| Money::checked(a.0.checked_mul(whole(n)))?),
         );
     }
-    for signature in ["op *(int4, money) money", "op *(int8, money) money"] {
+    for signature in [
+        "op *(int2, money) money",
+        "op *(int4, money) money",
+        "op *(int8, money) money",
+    ] {
         d.strict(
             signature,
             typed!(|n: &Datum, a: Money| Money::checked(a.0.checked_mul(whole(n)))?),
         );
     }
-    for signature in ["op /(money, int4) money", "op /(money, int8) money"] {
+    for signature in [
+        "op /(money, int2) money",
+        "op /(money, int4) money",
+        "op /(money, int8) money",
+    ] {
         d.strict(
             signature,
             typed!(|a: Money, n: &Datum| Money::checked(a.0.checked_div(divisor(whole(n))?))?),

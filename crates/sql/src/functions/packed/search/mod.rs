@@ -7,7 +7,7 @@ use crate::functions::typed::{Argument, Texts};
 use types::packed::regconfig::SearchConfig;
 use types::packed::tsquery::{Joint, TsQuery};
 use types::packed::tsvector::{self, TsVector};
-use types::{Datum, Result};
+use types::{Datum, Error, Result, SqlState};
 
 mod matching;
 mod queries;
@@ -124,7 +124,7 @@ fn vectors(d: &mut Definitions<'_>) {
     );
     d.strict(
         "array_to_tsvector(text[]) tsvector",
-        typed!(|texts: Texts| bare(texts.into_iter().flatten())),
+        typed!(|texts: Texts| of_lexemes(texts)?),
     );
     for signature in [
         "setweight(tsvector, char) tsvector",
@@ -183,6 +183,21 @@ fn operators(d: &mut Definitions<'_>) {
 fn config(context: &StatementContext) -> Result<SearchConfig> {
     let name = context.effects.setting("default_text_search_config");
     name.map_or(Ok(SearchConfig::English), |name| SearchConfig::named(&name))
+}
+
+fn of_lexemes(texts: Texts) -> Result<TsVector> {
+    let checked = texts.into_iter().map(|text| match text {
+        None => Err(Error::new(
+            SqlState::NULL_VALUE_NOT_ALLOWED,
+            "lexeme array may not contain nulls",
+        )),
+        Some(text) if text.is_empty() => Err(Error::new(
+            SqlState(*b"2200F"),
+            "lexeme array may not contain empty strings",
+        )),
+        Some(text) => Ok(text),
+    });
+    Ok(bare(checked.collect::<Result<Vec<_>>>()?.into_iter()))
 }
 
 fn bare(lexemes: impl Iterator<Item = String>) -> TsVector {
