@@ -16,6 +16,7 @@ pub mod bits;
 pub mod citext;
 pub mod hstore;
 pub mod inet;
+pub mod ltree;
 pub mod macaddr;
 pub mod money;
 pub mod point;
@@ -33,6 +34,7 @@ pub static KINDS: &[&Kind] = &[
     &hstore::HSTORE,
     &inet::CIDR,
     &inet::INET,
+    &ltree::LTREE,
     &macaddr::MACADDR,
     &money::MONEY,
     &point::POINT,
@@ -322,6 +324,7 @@ mod tests {
             "hstore" => &["", r#""a"=>"1", "bb"=>NULL"#],
             "cidr" => &["10.0.0.0/8", "10.0.0.0/16", "::/0"],
             "inet" => &["10.9.0.1/8", "10.0.0.0/16", "10.0.0.1", "::1"],
+            "ltree" => &["", "a", "a.b", "a-b"],
             "macaddr" => &["08:00:2b:01:02:03"],
             "money" => &["-$1.00", "$1,000.50"],
             "point" => &["(1.5,-2)"],

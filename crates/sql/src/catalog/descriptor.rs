@@ -89,7 +89,7 @@ pub struct Database {
     #[serde(default)]
     pub template: bool,
     #[serde(default)]
-    pub extensions: Vec<super::extensions::Extension>,
+    pub extensions: super::extensions::Extensions,
     /// Copies of the shards of its tables; `None`: as the cluster says.
     #[serde(default)]
     pub replication_factor: Option<u8>,

@@ -99,6 +99,17 @@ impl Catalog {
         })
     }
 
+    /// The domain, or array of one, that has this object id in `pg_type`.
+    pub fn domain_by_oid(&self, type_oid: ObjectId) -> Option<DomainUse> {
+        let element = type_oid.checked_sub(2 * DERIVED_ID_STEP);
+        let oid = element.unwrap_or(type_oid);
+        self.named_type(oid)?.domain.as_ref()?;
+        Some(DomainUse {
+            oid,
+            array: element.is_some(),
+        })
+    }
+
     /// The domain whose check has this object id, and the check.
     pub fn domain_check(&self, oid: ObjectId) -> Option<(&NamedType, &Check)> {
         self.types.values().find_map(|named| {

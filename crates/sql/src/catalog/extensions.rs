@@ -8,8 +8,8 @@ use super::descriptor::{NamedType, ObjectId, PG_CATALOG_OID};
 use crate::ddl::quote_ident;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use types::SqlType;
 use types::packed::Kind;
+use types::{Error, Result, SqlState, SqlType};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Extension {
@@ -19,6 +19,14 @@ pub struct Extension {
     pub name: String,
     pub owner: ObjectId,
     pub comment: Option<String>,
+}
+
+/// What a database has.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Extensions {
+    pub installed: Vec<Extension>,
+    /// A database begins with `plpgsql`, which has no entry.
+    pub plpgsql_dropped: bool,
 }
 
 impl Extension {
@@ -46,14 +54,25 @@ impl Extension {
 }
 
 impl Catalog {
+    /// 42704 if the language was dropped.
+    pub fn require_plpgsql(&self, database: ObjectId) -> Result<()> {
+        match self.database(database) {
+            Some(own) if own.extensions.plpgsql_dropped => Err(Error::new(
+                SqlState::UNDEFINED_OBJECT,
+                "language \"plpgsql\" does not exist",
+            )),
+            _ => Ok(()),
+        }
+    }
+
     pub fn extensions(&self, database: ObjectId) -> &[Extension] {
         self.database(database)
-            .map_or(&[], |found| &found.extensions)
+            .map_or(&[], |found| &found.extensions.installed)
     }
 
     pub fn extension(&self, oid: ObjectId) -> Option<&Extension> {
         self.databases()
-            .flat_map(|database| &database.extensions)
+            .flat_map(|database| &database.extensions.installed)
             .find(|own| own.oid == oid)
     }
 

@@ -101,8 +101,15 @@ impl Catalog {
 
     /// What a row of `pg_type` outside of `pg_catalog` stands for, and whether it is the array of that.
     pub fn listed_type(&self, settings: &ExprSettings, oid: u32) -> Option<(Arc<NamedType>, bool)> {
+        self.listed_in(
+            self.database_by_name(&settings.database)
+                .map_or(0, |own| own.oid),
+            oid,
+        )
+    }
+
+    pub(super) fn listed_in(&self, database: ObjectId, oid: u32) -> Option<(Arc<NamedType>, bool)> {
         self.user_type(oid).or_else(|| {
-            let database = self.database_by_name(&settings.database)?.oid;
             let named = self.extension_of_type(database, oid)?.named_type()?;
             let is_array = named.sql_type.oid() != oid;
             Some((named, is_array))
@@ -124,19 +131,6 @@ impl Catalog {
         match self.schema(named.schema).filter(|_| !visible) {
             Some(schema) => format!("{}.{name}", crate::ddl::quote_ident(&schema.name)),
             None => name,
-        }
-    }
-
-    /// What `format_type` shows for a type, built in or not.
-    pub fn shown_type(&self, search_path: &[String], sql_type: &SqlType) -> String {
-        match sql_type {
-            SqlType::Array(element) if element.user_type().is_some() => {
-                format!("{}[]", self.shown_type(search_path, element))
-            }
-            _ => match sql_type.user_type().and_then(|oid| self.any_type(oid)) {
-                Some(named) => self.type_name(search_path, &named),
-                None => sql_type.name(),
-            },
         }
     }
 

@@ -259,7 +259,7 @@ impl Catalog {
     pub fn routine_signature(&self, search_path: &[String], routine: &Routine) -> String {
         let types: Vec<String> = routine
             .inputs()
-            .map(|it| self.declared_name(search_path, it.type_oid))
+            .map(|it| self.name_in_signature(routine.database, search_path, it.type_oid))
             .collect();
         format!(
             "{}({})",
@@ -268,10 +268,22 @@ impl Catalog {
         )
     }
 
-    /// The name of a type in a signature.
+    /// The name of a type in a signature, for messages: that of an extension has no schema.
     pub fn declared_name(&self, search_path: &[String], oid: u32) -> String {
-        match self.sql_type(oid, -1) {
-            Some(found) if found.user_type().is_some() => self.shown_type(search_path, &found),
+        self.name_in_signature(0, search_path, oid)
+    }
+
+    /// The same as SQL needs it.
+    pub fn name_in_signature(
+        &self,
+        database: ObjectId,
+        search_path: &[String],
+        oid: u32,
+    ) -> String {
+        if let Some((named, is_array)) = self.listed_in(database, oid) {
+            return self.type_name(search_path, &named) + if is_array { "[]" } else { "" };
+        }
+        match SqlType::from_oid(oid) {
             Some(found) => found.bare_name(),
             None => crate::pg_catalog::type_names::shown(oid).unwrap_or_else(|| oid.to_string()),
         }

@@ -389,7 +389,7 @@ fn built_in() -> Vec<Descriptor> {
             grants: Default::default(),
             comment: Some(comment.into()),
             template,
-            extensions: Vec::new(),
+            extensions: Default::default(),
             replication_factor: None,
         })
     };

@@ -55,7 +55,7 @@ pub(super) fn bind_expression(d: &DdlContext<'_>, expr: &mut impl VisitMut) {
 /// An expression that a definition keeps, with its types bound.
 pub(super) fn bound_expression(d: &DdlContext<'_>, expr: &Expr) -> Expr {
     let mut bound = expr.clone();
-    let _ = VisitMut::visit(&mut bound, &mut Binder { d });
+    bind_expression(d, &mut bound);
     bound
 }
 
@@ -91,11 +91,14 @@ impl VisitorMut for Binder<'_, '_> {
 }
 
 impl Binder<'_, '_> {
-    /// A function of an extension gets the extension's object id.
+    /// A function of an extension gets the extension's object id, unless the name may mean a user's.
     fn bind_function(&self, name: &mut ObjectName) {
         let (d, path) = (self.d, &self.d.statement.settings.search_path);
         if let Some(found) = crate::query::extension_calls::find(d.catalog, d.database, path, name)
             && (name.0.len() > 1 || !found.is_overload())
+            && !d.catalog.routines(d.database).any(|own| {
+                own.name == found.name && (own.schema == found.schema || name.0.len() == 1)
+            })
         {
             let kept = kept_name(&found.name, found.extension);
             *name = vec![Ident::with_quote('"', kept.trim_matches('"'))].into();

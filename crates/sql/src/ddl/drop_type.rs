@@ -90,13 +90,11 @@ impl OfTypes {
             return Ok(());
         }
         self.types.push(named.oid);
-        self.add_users(
-            d,
-            named.oid,
-            Some(named),
-            &format!("type {}", shown(d, named)),
-            plan,
-        )
+        let depended = match named.sql_type {
+            SqlType::Unknown => format!("extension {}", named.name),
+            _ => format!("type {}", shown(d, named)),
+        };
+        self.add_users(d, named.oid, Some(named), &depended, plan)
     }
 
     /// The same for a type or a routine, which the texts of definitions name alike.
@@ -117,9 +115,10 @@ impl OfTypes {
             named.is_some_and(|it| sql_type.without_array().oid() == it.type_oids().0)
         };
         let uses = |text: &str| mentions(text, oid);
-        let array = named.map(|it| it.type_oids().1);
+        let listed = named.map(NamedType::type_oids);
         plan.add_routines(d, depended, |it| {
-            it.types().any(|own| own == oid || Some(own) == array)
+            it.types()
+                .any(|own| listed.is_some_and(|(one, array)| own == one || own == array))
                 || it.texts().any(|text| uses(text))
         });
         for other in d.catalog.named_types(d.database) {
@@ -257,7 +256,8 @@ impl OfTypes {
         }
         for oid in self.types {
             if d.catalog.extension(oid).is_some() {
-                super::extension::change(d, |all| all.retain(|own| own.oid != oid)).await?;
+                super::extension::change(d, |all| all.installed.retain(|own| own.oid != oid))
+                    .await?;
             }
             let Some(named) = d.catalog.named_type(oid).cloned() else {
                 continue;

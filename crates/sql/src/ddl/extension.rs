@@ -6,7 +6,8 @@ use super::drop_type::OfTypes;
 use super::names::ident;
 use crate::access::Privileges;
 use crate::catalog::descriptor::{Descriptor, ObjectId, PG_CATALOG_OID};
-use crate::catalog::extensions::Extension;
+use crate::catalog::extensions::{Extension, Extensions};
+use crate::catalog::routines::Language;
 use crate::catalog::store::{self, NameKind};
 use crate::functions::extensions::{Available, PLPGSQL};
 use sqlparser::ast::{CreateExtension, DropExtension, Ident, ReferentialAction};
@@ -20,7 +21,7 @@ pub(super) async fn create(
     let name = ident(&create.name);
     let available = Available::named(&name)?;
     let exists = |d: &DdlContext<'_>| {
-        name == PLPGSQL || d.catalog.extension_by_name(d.database, &name).is_some()
+        has_plpgsql(d, &name) || d.catalog.extension_by_name(d.database, &name).is_some()
     };
     if !exists(d) {
         d.rights().require_on(d.database, Privileges::CREATE)?;
@@ -47,6 +48,10 @@ pub(super) async fn create(
     if let Some(caveat) = available.caveat {
         d.notice(caveat);
     }
+    if name == PLPGSQL {
+        change(d, |all| all.plpgsql_dropped = false).await?;
+        return Ok("CREATE EXTENSION");
+    }
     let extension = Extension {
         oid: d.ids.object_id().await?,
         database: d.database,
@@ -55,7 +60,7 @@ pub(super) async fn create(
         owner: d.owner(),
         comment: Some(available.comment.into()),
     };
-    change(d, |all| all.push(extension)).await?;
+    change(d, |all| all.installed.push(extension)).await?;
     Ok("CREATE EXTENSION")
 }
 
@@ -79,7 +84,7 @@ pub(super) async fn alter(
         }
         (Some(at), _) => {
             let schema = schema_for(d, &name, schema).await?;
-            change(d, |all| all[at].schema = schema).await?;
+            change(d, |all| all.installed[at].schema = schema).await?;
         }
     }
     Ok("ALTER EXTENSION")
@@ -91,7 +96,7 @@ pub(super) async fn comment(
     comment: Option<String>,
 ) -> Result<()> {
     match lock(d, name).await? {
-        Some(at) => change(d, |all| all[at].comment = comment).await,
+        Some(at) => change(d, |all| all.installed[at].comment = comment).await,
         // Old dumps repeat the comment that it has.
         None => Ok(()),
     }
@@ -104,15 +109,21 @@ pub(super) async fn drop(d: &mut DdlContext<'_>, drop: &DropExtension) -> Result
                 d.notice(format!("{}, skipping", missing.message));
                 continue;
             }
-            found => found?.ok_or_else(|| {
-                let message = format!(
-                    "cannot drop extension {name} because it is required by the database system"
-                );
-                Error::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-            })?,
+            found => found?,
         };
         let (mut plan, mut dependents) = (Plan::default(), OfTypes::default());
-        dependents.add_extension(d, &d.catalog.extensions(d.database)[at], &mut plan)?;
+        match at {
+            Some(at) => {
+                dependents.add_extension(d, &d.catalog.extensions(d.database)[at], &mut plan)?
+            }
+            None => {
+                d.must_own(store::BOOTSTRAP_ROLE_OID, "extension", &name)?;
+                plan.add_routines(d, "language plpgsql", |own| {
+                    own.language == Language::Plpgsql && own.aggregate.is_none()
+                });
+                change(d, |all| all.plpgsql_dropped = true).await?;
+            }
+        }
         let cascade = drop.cascade_or_restrict == Some(ReferentialAction::Cascade);
         plan.execute(d, &format!("extension {name}"), cascade)
             .await?;
@@ -124,19 +135,19 @@ pub(super) async fn drop(d: &mut DdlContext<'_>, drop: &DropExtension) -> Result
 /// Changes the list of the current database.
 pub(super) async fn change(
     d: &mut DdlContext<'_>,
-    edit: impl FnOnce(&mut Vec<Extension>),
+    edit: impl FnOnce(&mut Extensions),
 ) -> Result<()> {
     let mut database = (*d.lock_database(d.database).await?).clone();
     edit(&mut database.extensions);
     d.put(Descriptor::Database(database))
 }
 
-/// Locks the list and finds an extension of the current user in it. `None`: the one that every database has.
+/// Locks the list and finds an extension of the current user in it. `None`: the one that every database begins with.
 async fn lock(d: &mut DdlContext<'_>, name: &str) -> Result<Option<usize>> {
-    if name == PLPGSQL {
+    if has_plpgsql(d, name) {
         return Ok(None);
     }
-    let all = &d.lock_database(d.database).await?.extensions;
+    let all = &d.lock_database(d.database).await?.extensions.installed;
     let at = all.iter().position(|own| own.name == name).ok_or_else(|| {
         Error::new(
             SqlState::UNDEFINED_OBJECT,
@@ -161,4 +172,8 @@ async fn schema_for(
         return Err(store::name_taken(NameKind::Type, name));
     }
     Ok(schema)
+}
+
+fn has_plpgsql(d: &DdlContext<'_>, name: &str) -> bool {
+    name == PLPGSQL && d.catalog.require_plpgsql(d.database).is_ok()
 }

@@ -159,7 +159,7 @@ pub(super) async fn make_database(
         grants: Default::default(),
         comment: None,
         template: false,
-        extensions: Vec::new(),
+        extensions: Default::default(),
         replication_factor: None,
     }))?;
     let schema = d.ids.object_id().await?;

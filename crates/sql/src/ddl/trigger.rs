@@ -8,6 +8,7 @@ use crate::catalog::Relation;
 use crate::catalog::descriptor::{Descriptor, ObjectId, Table, View};
 use crate::catalog::routines::{Enabled, Trigger, pseudo};
 use crate::dml::triggers::PreparedTrigger;
+use crate::functions::triggers::BuiltInTrigger;
 use sqlparser::ast;
 use syntax::{CreateTrigger, RoutineName, TriggerChange, TriggerStatement};
 use txn::kv::LockMode;
@@ -132,37 +133,39 @@ fn position(table: &Table, name: &str) -> Result<usize> {
     })
 }
 
+/// The object id of a trigger's function, which is kept from being dropped meanwhile.
+async fn function_of(d: &mut DdlContext<'_>, create: &CreateTrigger) -> Result<ObjectId> {
+    let function = RoutineName {
+        kind: Some(RoutineKind::Function),
+        name: create.function.clone(),
+        parameters: Some(Vec::new()),
+    };
+    let function = match d.require_routine(&function) {
+        Ok(found) => d.lock_routine(found.oid, LockMode::KeyShare).await?,
+        Err(missing) => {
+            let name = crate::query::names::function_label(&function.name);
+            return BuiltInTrigger::named(&name)
+                .map(|own| own.oid)
+                .ok_or(missing);
+        }
+    };
+    d.rights().require(function.object(), Privileges::EXECUTE)?;
+    if function.returns != pseudo::TRIGGER {
+        return Err(Error::new(
+            SqlState::INVALID_OBJECT_DEFINITION,
+            format!("function {} must return type trigger", function.name),
+        ));
+    }
+    Ok(function.oid)
+}
+
 async fn define(
     d: &mut DdlContext<'_>,
     table: &Table,
     name: String,
     create: &CreateTrigger,
 ) -> Result<Trigger> {
-    let function = RoutineName {
-        kind: Some(RoutineKind::Function),
-        name: create.function.clone(),
-        parameters: Some(Vec::new()),
-    };
-    let function =
-        d.require_routine(&function).map_err(
-            |missing| match crate::query::names::function_label(&function.name).as_str() {
-                name @ ("tsvector_update_trigger"
-                | "tsvector_update_trigger_column"
-                | "suppress_redundant_updates_trigger") => Error::unsupported(name),
-                _ => missing,
-            },
-        )?;
-    d.rights().require(function.object(), Privileges::EXECUTE)?;
-    if d.lock_routine(function.oid, LockMode::KeyShare)
-        .await?
-        .returns
-        != pseudo::TRIGGER
-    {
-        return Err(Error::new(
-            SqlState::INVALID_OBJECT_DEFINITION,
-            format!("function {} must return type trigger", function.name),
-        ));
-    }
+    let function = function_of(d, create).await?;
     let columns = create.columns.iter().map(ident).map(|it| {
         table
             .column_position(&it)
@@ -175,7 +178,7 @@ async fn define(
     let trigger = Trigger {
         oid: d.ids.object_id().await?,
         name,
-        function: function.oid,
+        function,
         arguments: create.arguments.clone(),
         timing: create.timing,
         events: create.events.clone(),

@@ -215,6 +215,7 @@ impl Scalar {
         self.any(&mut |node| match node {
             Scalar::Call { function, .. } => function.waits(),
             Scalar::Physical(physical) => physical.waits(),
+            Scalar::Cast { cast, .. } => cast.rules.as_ref().is_some_and(|rules| rules.waits()),
             _ => false,
         })
     }
@@ -231,7 +232,7 @@ impl Scalar {
         });
     }
 
-    pub(super) fn any(&self, test: &mut dyn FnMut(&Scalar) -> bool) -> bool {
+    pub(crate) fn any(&self, test: &mut dyn FnMut(&Scalar) -> bool) -> bool {
         if test(self) {
             return true;
         }

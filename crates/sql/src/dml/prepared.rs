@@ -365,7 +365,7 @@ impl Prepared {
             .chain(checks.iter().map(|(_, it)| it))
             .chain(generated.iter().map(|(_, it)| &it.scalar));
         Ok(Prepared {
-            waits: own.any(Scalar::waits),
+            waits: own.any(Scalar::waits) || domains.iter().any(|(_, rules)| rules.waits()),
             triggers: PreparedTrigger::all(planner, table)?,
             is_view: catalog.view(table.oid).is_some(),
             schema_name: catalog

@@ -4,6 +4,7 @@ use crate::catalog::descriptor::{Column, Table, View};
 use crate::catalog::routines::{Enabled, Trigger};
 use crate::context::StatementContext;
 use crate::direct::Scalar;
+use crate::functions::triggers::BuiltInTrigger;
 use crate::query::routine_calls::without_rows;
 use crate::query::{CastContext, Planner};
 use crate::routines::{Callee, Firing, Variables};
@@ -18,8 +19,13 @@ pub struct PreparedTrigger {
     pub trigger: Arc<Trigger>,
     pub row_type: CompositeType,
     relation: u32,
-    callee: Arc<Callee>,
+    function: Function,
     when: Option<(Variables, Scalar)>,
+}
+
+enum Function {
+    BuiltIn(&'static BuiltInTrigger),
+    Routine(Arc<Callee>),
 }
 
 /// NEW and OLD, as records or NULL.
@@ -51,32 +57,38 @@ impl PreparedTrigger {
         row_type: &CompositeType,
         trigger: &Trigger,
     ) -> Result<PreparedTrigger> {
-        let routine = planner.catalog.routine(trigger.function);
-        let routine = routine.ok_or_else(|| {
-            Error::new(
-                SqlState::UNDEFINED_FUNCTION,
-                format!(
-                    "the function of trigger \"{}\" does not exist",
-                    trigger.name
-                ),
-            )
-        })?;
-        let callee = Callee {
-            returns: SqlType::Composite(row_type.clone()),
-            ..Callee::new(planner.catalog, routine, None)?
+        let function = match BuiltInTrigger::by_oid(trigger.function) {
+            Some(own) => Function::BuiltIn(own),
+            None => {
+                let routine = planner.catalog.routine(trigger.function);
+                let routine = routine.ok_or_else(|| {
+                    Error::new(
+                        SqlState::UNDEFINED_FUNCTION,
+                        format!(
+                            "the function of trigger \"{}\" does not exist",
+                            trigger.name
+                        ),
+                    )
+                })?;
+                let callee = Callee {
+                    returns: SqlType::Composite(row_type.clone()),
+                    ..Callee::new(planner.catalog, routine, None)?
+                };
+                Function::Routine(Arc::new(callee))
+            }
         };
         if let Some(calls) = planner.surrounding.calls {
             calls.lock().add(Volatility::Volatile);
         }
         let when = trigger
             .condition()?
-            .map(|program| condition(planner, &program, &callee.returns))
+            .map(|program| condition(planner, &program, &SqlType::Composite(row_type.clone())))
             .transpose()?;
         Ok(PreparedTrigger {
             trigger: Arc::new(trigger.clone()),
             row_type: row_type.clone(),
             relation,
-            callee: Arc::new(callee),
+            function,
             when,
         })
     }
@@ -113,6 +125,10 @@ impl PreparedTrigger {
         tables: &[Datum],
         ctx: &StatementContext,
     ) -> Result<Datum> {
+        let callee = match &self.function {
+            Function::BuiltIn(own) => return own.fire(&self.trigger, &rows),
+            Function::Routine(callee) => callee,
+        };
         let names = [&self.trigger.new_table, &self.trigger.old_table];
         let tables = names
             .into_iter()
@@ -125,7 +141,7 @@ impl PreparedTrigger {
             relation: self.relation,
             tables,
         };
-        ctx.call(&self.callee, rows.into(), Some(firing)).await
+        ctx.call(callee, rows.into(), Some(firing)).await
     }
 
     /// Fires a trigger FOR EACH STATEMENT if it has this timing and its WHEN holds.

@@ -32,6 +32,7 @@ pub(crate) mod session;
 pub mod sets;
 mod strings;
 mod text_format;
+pub mod triggers;
 #[cfg(test)]
 mod truth;
 mod typed;

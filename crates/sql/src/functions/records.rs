@@ -13,6 +13,9 @@ use types::{Array, CompositeType, Datum, Error, FormatContext, Result, SqlState,
 /// Levels of records and arrays in a record. Its text form doubles its quotes with each.
 const MAX_NESTING: usize = 16;
 
+/// Tells `json_agg` that an element was a record or an array, which it puts on a line of its own. No JSON has a NUL.
+pub(super) const ON_A_NEW_LINE: &str = "\0";
+
 pub(super) fn register(registry: &mut Registry) {
     let mut d = Definitions::new(registry, Volatility::Immutable);
     d.nullable("record of(record, variadic any) record", |_, args| {
@@ -71,6 +74,17 @@ fn with_json(d: &mut Definitions<'_>) {
             Ok(writer.finish())
         });
     }
+    d.strict("json element(any) json", |context, args| {
+        let mut writer = JsonWriter {
+            format: &format_context(context),
+            out: Vec::new(),
+        };
+        if matches!(args[0], Datum::Record(_) | Datum::Array(_)) {
+            writer.out.extend(ON_A_NEW_LINE.bytes());
+        }
+        writer.value(&args[0])?;
+        Ok(writer.finish())
+    });
     // The template, the record that gives missing fields, the document, and the name that the client called.
     d.nullable(
         "record from json(record, record, json, text) record",

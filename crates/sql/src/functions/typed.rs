@@ -64,6 +64,7 @@ plain!(packed::bits::Bits, unpack, pack);
 plain!(packed::citext::Citext, unpack, pack);
 plain!(packed::hstore::Hstore, unpack, pack);
 plain!(packed::inet::Inet, unpack, pack);
+plain!(packed::ltree::Ltree, unpack, pack);
 plain!(packed::macaddr::MacAddress, unpack, pack);
 plain!(packed::money::Money, unpack, pack);
 plain!(packed::point::Point, unpack, pack);

@@ -14,7 +14,7 @@ use types::{Result, Row};
 pub const PG_EXTENSION: u32 = 3079;
 const PLPGSQL_OID: u32 = 13562;
 
-/// Those of the session's database, after the one that every database has.
+/// Those of the session's database, after the one that every database begins with.
 pub(super) fn installed(ctx: &StatementContext) -> impl Iterator<Item = Extension> {
     let database = database(ctx);
     let plpgsql = Extension {
@@ -25,7 +25,11 @@ pub(super) fn installed(ctx: &StatementContext) -> impl Iterator<Item = Extensio
         owner: BOOTSTRAP_ROLE_OID,
         comment: Available::named(PLPGSQL).ok().map(|own| own.comment.into()),
     };
-    std::iter::once(plpgsql).chain(ctx.catalog.extensions(database).iter().cloned())
+    ctx.catalog
+        .require_plpgsql(database)
+        .map(|()| plpgsql)
+        .into_iter()
+        .chain(ctx.catalog.extensions(database).iter().cloned())
 }
 
 pub fn pg_extension(ctx: &StatementContext) -> Result<Vec<Row>> {

@@ -5,6 +5,7 @@ use crate::catalog::Relation;
 use crate::catalog::routines::{Language, Parameter, Routine, Trigger};
 use crate::context::StatementContext;
 use crate::ddl::quote_ident;
+use crate::functions::triggers::BuiltInTrigger;
 use types::routine::{Event, Mode, RoutineKind, Volatility};
 
 /// PostgreSQL's estimates where a definition gives none.
@@ -16,9 +17,11 @@ fn literal(text: &str) -> String {
 }
 
 fn named(ctx: &StatementContext, parameter: &Parameter) -> String {
-    let shown = ctx
-        .catalog
-        .declared_name(&ctx.settings.search_path, parameter.type_oid);
+    let shown = ctx.catalog.name_in_signature(
+        super::relations::database(ctx),
+        &ctx.settings.search_path,
+        parameter.type_oid,
+    );
     match parameter.name.as_str() {
         "" => shown,
         name => format!("{} {shown}", quote_ident(name)),
@@ -33,8 +36,11 @@ pub fn default_of(ctx: &StatementContext, parameter: &Parameter) -> Option<Strin
         match is_untyped && !crate::catalog::routines::pseudo::is_polymorphic(parameter.type_oid) {
             true => format!(
                 "{text}::{}",
-                ctx.catalog
-                    .declared_name(&ctx.settings.search_path, parameter.type_oid)
+                ctx.catalog.name_in_signature(
+                    super::relations::database(ctx),
+                    &ctx.settings.search_path,
+                    parameter.type_oid
+                )
             ),
             false => with_types(ctx, &expression_text::shown(text, None)),
         },
@@ -76,9 +82,11 @@ pub fn result(ctx: &StatementContext, routine: &Routine) -> Option<String> {
         .filter(|it| it.mode == Mode::Table)
         .map(|it| named(ctx, it))
         .collect();
-    let shown = ctx
-        .catalog
-        .declared_name(&ctx.settings.search_path, routine.returns);
+    let shown = ctx.catalog.name_in_signature(
+        super::relations::database(ctx),
+        &ctx.settings.search_path,
+        routine.returns,
+    );
     (routine.kind != RoutineKind::Procedure).then(|| {
         match (columns.is_empty(), routine.returns_set) {
             (false, _) => format!("TABLE({})", columns.join(", ")),
@@ -175,10 +183,13 @@ pub fn trigger_condition(ctx: &StatementContext, trigger: &Trigger) -> Option<St
 }
 
 pub fn trigger_action(ctx: &StatementContext, trigger: &Trigger) -> Option<String> {
-    let name = ctx.catalog.routine_name(
-        &ctx.settings.search_path,
-        ctx.catalog.routine(trigger.function)?,
-    );
+    let name = match BuiltInTrigger::by_oid(trigger.function) {
+        Some(own) => own.name.to_string(),
+        None => ctx.catalog.routine_name(
+            &ctx.settings.search_path,
+            ctx.catalog.routine(trigger.function)?,
+        ),
+    };
     Some(format!(
         "EXECUTE FUNCTION {name}({})",
         trigger

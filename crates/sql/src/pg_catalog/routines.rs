@@ -229,7 +229,7 @@ pub(super) fn add_dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> 
     for routine in catalog.routines(database(ctx)) {
         for needed in routine
             .types()
-            .filter_map(|it| catalog.sql_type(it, -1)?.user_type())
+            .filter_map(|it| Some(catalog.listed_type(&ctx.settings, it)?.0.type_oids().0))
         {
             match needed.checked_sub(crate::catalog::row_types::DERIVED_ID_STEP) {
                 Some(relation) => add(PG_PROC, routine.oid, PG_CLASS, relation)?,
@@ -264,6 +264,17 @@ pub(super) fn add_dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> 
             .views(database(ctx))
             .map(|it| (PG_CLASS, it.oid, &it.query)),
     );
+    for named in catalog.named_types(database(ctx)) {
+        if let Some(domain) = &named.domain {
+            callers.extend(domain.default.iter().map(|text| (PG_TYPE, named.oid, text)));
+            callers.extend(
+                domain
+                    .checks
+                    .iter()
+                    .map(|it| (super::relations::PG_CONSTRAINT, it.oid, &it.expression)),
+            );
+        }
+    }
     for (class, caller, text) in callers {
         for needed in text
             .split('"')

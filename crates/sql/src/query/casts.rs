@@ -186,6 +186,15 @@ impl CastUdf {
     pub fn checking(ty: SqlType, rules: Arc<DomainRules>) -> Self {
         CastUdf {
             name: format!("check of {}", rules.name()),
+            // What must be waited for cannot be folded at planning.
+            signature: Signature::any(
+                1,
+                if rules.waits() {
+                    Volatility::Volatile
+                } else {
+                    Volatility::Immutable
+                },
+            ),
             rules: Some(rules),
             ..CastUdf::new(ty.clone(), ty, false)
         }

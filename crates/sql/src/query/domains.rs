@@ -13,11 +13,22 @@ use crate::catalog::descriptor::NamedType;
 use crate::catalog::domains::DomainUse;
 use crate::context::StatementContext;
 use crate::direct::scalar::{Input, Scalar};
+use crate::functions::ScalarFunction;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::DFSchema;
 use sqlparser::ast;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use types::{Datum, Error, Result, SqlState, SqlType};
+
+/// For binding the checks of one type, which may cast to further domains.
+const STACK_NEEDED_BYTES: usize = 1 << 20;
+
+thread_local! {
+    /// The types whose rules are being compiled. Casts and inlined functions may lead back to one, with binders of their own.
+    static COMPILING: RefCell<BTreeSet<u32>> = const { RefCell::new(BTreeSet::new()) };
+}
 
 /// What the values of a declared type must meet.
 #[derive(Default)]
@@ -67,6 +78,23 @@ impl DomainRules {
         Ok(())
     }
 
+    /// Whether a check has calls that are to be waited for.
+    pub fn waits(&self) -> bool {
+        self.calls(ScalarFunction::waits)
+    }
+
+    /// Whether a check calls such a function.
+    pub(super) fn calls(&self, test: fn(&ScalarFunction) -> bool) -> bool {
+        let mut is_call = |node: &Scalar| match node {
+            Scalar::Call { function, .. } => test(function),
+            Scalar::Cast { cast, .. } => cast.rules.iter().any(|rules| rules.calls(test)),
+            _ => false,
+        };
+        self.checks.iter().any(|(_, check)| check.any(&mut is_call))
+            || self.elements.iter().any(|rules| rules.calls(test))
+            || self.fields.iter().any(|(_, rules)| rules.calls(test))
+    }
+
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -99,7 +127,7 @@ impl Planner<'_> {
         domain: Option<DomainUse>,
     ) -> Result<Option<DomainRules>> {
         match self.catalog.type_descriptor(sql_type, domain) {
-            Some(_) => Binder::new(self, Vec::new()).rules(sql_type, domain),
+            Some(_) => Binder::new(&self.for_definitions(), Vec::new()).rules(sql_type, domain),
             None => Ok(None),
         }
     }
@@ -118,9 +146,19 @@ impl Planner<'_> {
 impl Binder<'_> {
     /// A value that was cast to the type of this name, under the constraints that the name stands for.
     pub(super) fn constrained(&mut self, value: Typed, data_type: &ast::DataType) -> Result<Typed> {
-        let Some(rules) = self.rules(&value.ty, self.planner.domain(data_type)?)? else {
+        self.under(value, self.planner.domain(data_type)?)
+    }
+
+    /// The same for an argument or the result of a routine, whose signature has this type.
+    pub(super) fn as_declared(&mut self, value: Typed, type_oid: u32) -> Result<Typed> {
+        self.under(value, self.planner.catalog.domain_by_oid(type_oid))
+    }
+
+    fn under(&mut self, value: Typed, domain: Option<DomainUse>) -> Result<Typed> {
+        let Some(rules) = self.planner.domain_rules(&value.ty, domain)? else {
             return Ok(value);
         };
+        self.has_effects |= rules.waits();
         let check = CastUdf::checking(value.ty.clone(), Arc::new(rules));
         Ok(Typed::new(check.call(value.expr), value.ty))
     }
@@ -155,7 +193,20 @@ impl Binder<'_> {
         let Some(named) = self.planner.catalog.type_descriptor(sql_type, domain) else {
             return Ok(None);
         };
-        let rules = self.deeper(|binder| binder.rules_of(named))?;
+        if !COMPILING.with_borrow_mut(|open| open.insert(named.oid)) {
+            return Err(Error::new(
+                SqlState::STATEMENT_TOO_COMPLEX,
+                format!(
+                    "the constraints of type {} depend on themselves",
+                    named.name
+                ),
+            ));
+        }
+        let rules = stacker::maybe_grow(STACK_NEEDED_BYTES, 4 * STACK_NEEDED_BYTES, || {
+            self.rules_of(named)
+        });
+        COMPILING.with_borrow_mut(|open| open.remove(&named.oid));
+        let rules = rules?;
         Ok(
             match domain.map_or(sql_type.is_array(), |used| used.array) {
                 _ if rules.is_empty() => None,

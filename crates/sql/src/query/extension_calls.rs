@@ -18,6 +18,7 @@ use types::{Error, Result, SqlState, SqlType};
 /// A name that an installed extension has functions of.
 pub(crate) struct Found {
     pub extension: ObjectId,
+    pub schema: ObjectId,
     pub name: String,
     available: &'static Available,
 }
@@ -50,6 +51,7 @@ pub(crate) fn find(
             .filter(|own| reached && own.has(name))?;
         Some(Found {
             extension: extension.oid,
+            schema: extension.schema,
             name: name.into(),
             available,
         })

@@ -34,7 +34,10 @@ impl Binder<'_> {
         let (mut values, returns_set) =
             match self.routine_in_from(function, arguments, alias, &site)? {
                 Some(found) => found,
-                None => self.built_in_columns(name, arguments, alias, &site)?,
+                None => match self.extension_call(function, arguments, &site)? {
+                    Some((value, is_set)) => (vec![(None, value)], is_set),
+                    None => self.built_in_columns(name, arguments, alias, &site)?,
+                },
             };
         let keep = returns_set && left.is_some() && kind == JoinType::Left;
         if keep {

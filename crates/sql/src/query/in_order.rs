@@ -55,7 +55,9 @@ pub(crate) fn has_waiting_call(expr: &Expr) -> bool {
 fn has_call(expr: &Expr, test: fn(&ScalarFunction) -> bool) -> bool {
     let waits = |expr: &Expr| match expr {
         Expr::ScalarFunction(call) => {
+            let rules = super::CastUdf::of(&call.func).and_then(|cast| cast.rules.as_ref());
             FunctionUdf::of(&call.func).is_some_and(|own| test(&own.function))
+                || rules.is_some_and(|rules| rules.calls(test))
         }
         _ => false,
     };

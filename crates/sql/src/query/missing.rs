@@ -30,6 +30,7 @@ pub(super) fn function(name: &str) -> Option<Error> {
 pub(super) fn operator(symbol: &str, left: &SqlType) -> Option<Error> {
     let feature = match (symbol, left) {
         ("@?" | "@@", SqlType::Jsonb) => "SQL/JSON path",
+        ("~" | "?" | "@", path) if types::packed::ltree::LTREE.is(path) => "a pattern of ltree",
         _ => return None,
     };
     Some(Error::unsupported(format!("{feature} ({symbol})")))

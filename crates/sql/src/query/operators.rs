@@ -294,13 +294,18 @@ impl Binder<'_> {
         let own = |t: &SqlType| match t {
             SqlType::Packed(own) => matches!(
                 own.kind().name,
-                "bit" | "varbit" | "hstore" | "tsvector" | "tsquery"
+                "bit" | "varbit" | "hstore" | "ltree" | "tsvector" | "tsquery"
             ),
             other => matches!(other, SqlType::Jsonb | SqlType::Bytea),
         };
         let text = |t: &SqlType| t.is_string();
         let unknown = left.is_unknown() || right.is_unknown();
-        let other = |t: &SqlType| !(t.is_string() || t.is_array() || own(t) && unknown);
+        let other = |t: &SqlType| {
+            !(types::packed::ltree::LTREE.is(t)
+                || t.is_string()
+                || t.is_array()
+                || own(t) && unknown)
+        };
         Ok(if text(&left.ty) && other(&right.ty) {
             (left, self.coerce(right, &SqlType::Text, true)?)
         } else if other(&left.ty) && text(&right.ty) {

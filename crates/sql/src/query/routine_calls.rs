@@ -307,6 +307,16 @@ impl Binder<'_> {
     }
 
     fn routine_call(&mut self, resolved: Resolved, site: &Site<'_>) -> Result<Typed> {
+        let routine = Arc::clone(&resolved.callee.routine);
+        let value = self.unchecked_call(resolved, site)?;
+        match routine.returns_set {
+            true => Ok(value),
+            false => self.as_declared(value, routine.returns),
+        }
+    }
+
+    /// Without the constraints of a domain that it returns.
+    fn unchecked_call(&mut self, resolved: Resolved, site: &Site<'_>) -> Result<Typed> {
         let Resolved {
             mut callee,
             arguments,

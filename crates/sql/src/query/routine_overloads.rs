@@ -224,7 +224,8 @@ impl Binder<'_> {
             }
             ([(_, value), ..], ..) => (*value).clone(),
         };
-        self.coerce(value, &wanted, false).map(Some)
+        let value = self.coerce(value, &wanted, false)?;
+        self.as_declared(value, parameter.type_oid).map(Some)
     }
 }
 

@@ -84,7 +84,7 @@ impl World {
             grants: Default::default(),
             comment: None,
             template: false,
-            extensions: Vec::new(),
+            extensions: Default::default(),
             replication_factor: None,
         }));
         catalog.put(Descriptor::Schema(Schema {

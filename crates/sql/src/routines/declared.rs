@@ -1,6 +1,7 @@
 //! From what a routine declares to its program and the types of its variables.
 
 use crate::catalog::descriptor::ObjectId;
+use crate::catalog::domains::DomainUse;
 use crate::catalog::routines::{Language, Parameter, Routine, pseudo};
 use crate::catalog::{Catalog, Relation};
 use crate::query::type_names::in_catalog;
@@ -74,9 +75,28 @@ impl Catalog {
         path: &[String],
         declared: &Declared,
     ) -> Result<u32> {
-        match pseudo_type(declared) {
+        let domain = || {
+            self.declared_domain(database, path, declared)
+                .map(DomainUse::type_oid)
+        };
+        match pseudo_type(declared).or_else(domain) {
             Some(oid) => Ok(oid),
             None => Ok(self.variable_type(database, path, declared, &[])?.oid()),
+        }
+    }
+
+    /// The domain that a parameter or variable is declared with by name.
+    pub fn declared_domain(
+        &self,
+        database: ObjectId,
+        path: &[String],
+        declared: &Declared,
+    ) -> Option<DomainUse> {
+        match declared {
+            Declared::Named(name) => {
+                crate::query::type_names::domain(name, self, database, path).ok()?
+            }
+            _ => None,
         }
     }
 

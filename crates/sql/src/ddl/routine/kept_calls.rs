@@ -35,6 +35,11 @@ pub(in crate::ddl) fn bind(d: &DdlContext<'_>, descriptor: &mut Descriptor) -> R
     let table = match &*descriptor {
         Descriptor::Table(table) => Some(table.clone()),
         Descriptor::View(view) => Some(view.as_target()),
+        Descriptor::Type(named) => Some(Table {
+            name: named.name.clone(),
+            columns: Vec::from_iter(named.value_column()),
+            ..Table::default()
+        }),
         _ => None,
     };
     let schema = table.as_ref().map_or(Ok(DFSchema::empty()), |it| {
@@ -116,6 +121,16 @@ fn expressions(descriptor: &mut Descriptor) -> Vec<&mut String> {
             .triggers
             .iter_mut()
             .flat_map(|it| &mut it.when)
+            .collect(),
+        Descriptor::Type(named) => named
+            .domain
+            .iter_mut()
+            .flat_map(|it| {
+                it.checks
+                    .iter_mut()
+                    .map(|it| &mut it.expression)
+                    .chain(&mut it.default)
+            })
             .collect(),
         Descriptor::Routine(routine) => routine
             .parameters

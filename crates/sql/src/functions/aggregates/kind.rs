@@ -3,6 +3,7 @@
 use super::fold::Fold;
 use super::folded::FoldKind;
 use crate::functions::json::JsonWriter;
+use crate::functions::records::ON_A_NEW_LINE;
 use std::sync::Arc;
 use types::{Datum, Error, FormatContext, Jsonb, Result, SqlState, SqlType};
 
@@ -138,10 +139,14 @@ fn json_array(rows: &[Arguments]) -> Result<Datum> {
             writer.out.extend_from_slice(b", ");
         }
         let element = value(row, 0)?;
-        if at > 0 && matches!(element, Datum::Record(_) | Datum::Array(_)) {
-            writer.out.extend_from_slice(b"\n ");
+        match element
+            .as_str()
+            .and_then(|text| text.strip_prefix(ON_A_NEW_LINE))
+        {
+            Some(text) if at > 0 => writer.out.extend("\n ".bytes().chain(text.bytes())),
+            Some(text) => writer.out.extend(text.bytes()),
+            None => writer.value(&element)?,
         }
-        writer.value(&element)?;
     }
     writer.out.push(b']');
     Ok(writer.finish())

@@ -58,7 +58,7 @@ pub fn is_ordered_set(name: &str) -> bool {
 /// context, such as its time zone.
 pub fn preparation(name: &str) -> &'static [Option<&'static str>] {
     match name {
-        "json_agg" => &[Some("to_json")],
+        "json_agg" => &[Some("json element")],
         "jsonb_agg" => &[Some("to_jsonb")],
         "json_object_agg" => &[Some(JSON_KEY), Some("to_json")],
         "jsonb_object_agg" => &[Some(JSON_KEY), Some("to_jsonb")],

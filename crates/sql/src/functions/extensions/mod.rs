@@ -11,6 +11,7 @@ mod citext;
 mod crypto;
 mod fuzzy;
 mod hstore;
+mod ltree;
 mod trigrams;
 mod unaccent;
 mod uuids;
@@ -81,6 +82,14 @@ pub const AVAILABLE: &[Available] = &[
         caveat: None,
         refused: "hstore_to_matrix hstore_to_json_loose hstore_to_jsonb_loose",
         register: hstore::register,
+    },
+    Available {
+        name: "ltree",
+        version: "1.3",
+        comment: "data type for hierarchical tree-like structures",
+        caveat: None,
+        refused: "lca",
+        register: ltree::register,
     },
     Available {
         name: "pg_stat_statements",

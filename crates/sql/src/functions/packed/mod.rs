@@ -8,7 +8,7 @@ mod money;
 mod network;
 mod point;
 mod ranges;
-mod search;
+pub(super) mod search;
 mod timetz;
 
 pub(super) fn register(registry: &mut Registry) {

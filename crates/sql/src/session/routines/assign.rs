@@ -61,7 +61,11 @@ impl Frame<'_> {
             );
             return Err(Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
         }
-        self.values[id] = self.convert(value, from, &self.code.types[id])?;
+        let value = self.convert(value, from, &self.code.types[id])?;
+        if let Some((_, rules)) = self.code.domains.iter().find(|(own, _)| *own == id) {
+            rules.check(&value, &self.ctx)?;
+        }
+        self.values[id] = value;
         Ok(())
     }
 

@@ -6,6 +6,7 @@ use crate::catalog::Relation;
 use crate::catalog::routines::Language;
 use crate::context::StatementContext;
 use crate::query::KeptRows;
+use crate::query::domains::DomainRules;
 use crate::routines::{Callee, Firing, Variables, program};
 use crate::session::Session;
 use crate::session::acting::Acting;
@@ -33,6 +34,8 @@ pub(super) struct Compiled {
     pub program: Program,
     /// Of all variables.
     pub types: Vec<SqlType>,
+    /// The variables that were declared with a domain.
+    pub domains: Vec<(usize, DomainRules)>,
     /// For each fragment, its plans.
     pub plans: Vec<Plans>,
     signature: String,
@@ -215,11 +218,27 @@ impl Session {
             return Ok(Arc::clone(known));
         }
         let (catalog, path) = (self.catalog(), &self.expr_settings.search_path);
+        if routine.language == Language::Plpgsql && routine.aggregate.is_none() {
+            catalog.require_plpgsql(self.database_oid)?;
+        }
         let program = program(routine)?;
+        let types = callee.variable_types(&program, &catalog, self.database_oid, path)?;
+        let mut domains = Vec::new();
+        for (id, (variable, sql_type)) in program.variables.iter().zip(&types).enumerate() {
+            let domain = catalog.declared_domain(self.database_oid, path, &variable.declared);
+            if domain.is_some() {
+                let rules = self
+                    .analyser()
+                    .planner(&catalog)
+                    .domain_rules(sql_type, domain)?;
+                domains.extend(rules.map(|rules| (id, rules)));
+            }
+        }
         let is_anonymous = routine.oid == 0;
         let compiled = Arc::new(Compiled {
             callee: Arc::clone(callee),
-            types: callee.variable_types(&program, &catalog, self.database_oid, path)?,
+            types,
+            domains,
             plans: program.fragments.iter().map(|_| Plans::default()).collect(),
             program,
             signature: if is_anonymous {

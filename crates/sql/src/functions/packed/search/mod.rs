@@ -12,7 +12,7 @@ use types::{Datum, Error, Result, SqlState};
 mod matching;
 mod queries;
 mod rank;
-mod words;
+pub(in crate::functions) mod words;
 
 pub(super) fn register(d: &mut Definitions<'_>) {
     vectors(d);

@@ -72,7 +72,7 @@ pub(super) fn lexemes(config: SearchConfig, text: &str) -> Result<Vec<Option<Str
 }
 
 /// `to_tsvector`.
-pub(super) fn vector(config: SearchConfig, text: &str) -> Result<TsVector> {
+pub(in crate::functions) fn vector(config: SearchConfig, text: &str) -> Result<TsVector> {
     let mut vector = TsVector::default();
     for (lexeme, position) in lexemes(config, text)?.iter().zip(1..) {
         if let Some(lexeme) = lexeme {
