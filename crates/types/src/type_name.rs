@@ -264,7 +264,7 @@ mod tests {
             state("numeric(1001)"),
             Err(SqlState::INVALID_PARAMETER_VALUE)
         );
-        assert_eq!(state("money"), Err(SqlState::FEATURE_NOT_SUPPORTED));
+        assert_eq!(state("xml"), Err(SqlState::FEATURE_NOT_SUPPORTED));
         assert_eq!(
             state("timestamp(-1)"),
             Err(SqlState::INVALID_PARAMETER_VALUE)
