@@ -23,7 +23,7 @@ pub fn pg_type(ctx: &StatementContext) -> Result<Vec<Row>> {
     let relations = catalog
         .tables(database)
         .map(|table| table.oid)
-        .chain(catalog.views(database).map(|view| view.oid));
+        .chain(catalog.plain_views(database).map(|view| view.oid));
     let row_types = relations.filter_map(|oid| catalog.relation(oid)?.named_type());
     let of_extensions = catalog
         .extensions(database)
