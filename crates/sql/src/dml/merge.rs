@@ -9,6 +9,7 @@
 
 use super::identity::RowIdentity;
 use super::insert::Rows;
+use super::permission::Guard;
 use super::permission::target_item;
 use super::prepared::PreparedSet;
 use super::returning::select;
@@ -163,7 +164,15 @@ pub(super) fn plan(
             .map(|change| super::plan_part(planner, change, &mut types))
             .transpose()
     });
-    let actions = actions.collect::<Result<Vec<_>>>()?;
+    let mut actions = actions.collect::<Result<Vec<_>>>()?;
+    // The join has read the row, so the policies for SELECT hold for what it becomes, too.
+    for action in actions.iter_mut().flatten() {
+        if action.command == "UPDATE"
+            && let Some(guard) = &mut action.guard
+        {
+            *guard = Guard::new(planner, &table, policy::Command::Update, true)?;
+        }
+    }
     *declared = types[..own].to_vec();
     adopt(declared, &query.parameter_types);
     let tables = actions

@@ -183,7 +183,12 @@ fn reads_target(
 }
 
 impl Guard {
-    fn new(planner: &Planner<'_>, table: &Table, command: Command, reads: bool) -> Result<Guard> {
+    pub(super) fn new(
+        planner: &Planner<'_>,
+        table: &Table,
+        command: Command,
+        reads: bool,
+    ) -> Result<Guard> {
         let commands = commands(command, reads);
         Ok(Guard {
             stored: RowChecks::plan(planner, table, &commands, Rows::Stored)?,
