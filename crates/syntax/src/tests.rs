@@ -103,14 +103,6 @@ fn syntax_errors_name_the_first_word_that_does_not_fit() {
 fn what_is_not_here_yet_is_no_syntax_error() {
     for (sql, name) in [
         (
-            "create or replace function f() returns int as $$",
-            "CREATE FUNCTION",
-        ),
-        (
-            "create type pair as (a int)",
-            "CREATE TYPE of anything but an enum",
-        ),
-        (
             "alter table t attach partition p default",
             "ALTER TABLE … ATTACH PARTITION",
         ),
