@@ -396,7 +396,8 @@ impl<'p> Builder<'p> {
         }
         let volatile = self.steps.iter().any(Step::is_volatile)
             || path.condition.as_ref().is_some_and(Scalar::is_volatile);
-        if volatile && !path.is_point() && !short && !(waits && lock.is_some()) {
+        let calls_after_lock = waits && lock.is_some();
+        if volatile && !path.is_point() && !short && !calls_after_lock {
             return None;
         }
         let mut wanted = Vec::new();
