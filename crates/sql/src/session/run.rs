@@ -21,6 +21,8 @@ use types::{Datum, Error, Result, SqlState, Timestamp};
 
 /// Times a statement is planned again because the catalog changed before it had its tables locked.
 const MAX_REPLANS: usize = 10;
+/// After so many of them only changes of its own tables count: other sessions may define things without pause.
+const STRICT_REPLANS: usize = 2;
 
 /// The one row that a statement is about.
 struct PointKey {
@@ -199,7 +201,9 @@ impl Session {
         self.refuse_if_read_only(prepared.statement.command())?;
         let mut params = Cow::Borrowed(params);
         for attempt in 0..MAX_REPLANS {
-            (prepared, params) = self.current_with(prepared, params).await?;
+            if !self.stays(&prepared, attempt) {
+                (prepared, params) = self.current_with(prepared, params).await?;
+            }
             let lock_keys: SmallVec<[&[u8]; 4]> = match &prepared.plan {
                 Plan::Change(plan) => plan.lock_keys().collect(),
                 Plan::With(plan) => plan.lock_keys().collect(),
@@ -230,7 +234,9 @@ impl Session {
                     false => self.catch_up().await?,
                 }
             }
-            if !self.is_current(&prepared) || !self.fits_snapshot(&prepared).await? {
+            if !(self.is_current(&prepared) || self.stays(&prepared, attempt))
+                || !self.fits_snapshot(&prepared).await?
+            {
                 continue;
             }
             if let Plan::Change(plan) = &prepared.plan
@@ -265,6 +271,20 @@ impl Session {
         Err(changed_too_often())
     }
 
+    /// Whether a plan that was the newest during this statement still fits its relations: see [`STRICT_REPLANS`].
+    fn stays(&self, prepared: &Prepared, attempt: usize) -> bool {
+        if attempt < STRICT_REPLANS {
+            return false;
+        }
+        let (before, now) = (prepared.catalog(), self.catalog());
+        prepared.tables().into_iter().all(|(oid, _)| {
+            before.descriptor(oid) == now.descriptor(oid)
+                && before
+                    .referencing_tables(oid)
+                    .eq(now.referencing_tables(oid))
+        })
+    }
+
     /// Takes the snapshot of a query, and gives its plan for that.
     pub(super) async fn begin_planned<'p>(
         &mut self,
@@ -288,9 +308,11 @@ impl Session {
         } else {
             self.begin_in(ReadScope::Spans(prepared.spans())).await?;
         }
-        for _ in 0..MAX_REPLANS {
+        for attempt in 0..MAX_REPLANS {
             let begun_for = Arc::clone(&prepared);
-            (prepared, params) = self.current_with(prepared, params).await?;
+            if !self.stays(&prepared, attempt) {
+                (prepared, params) = self.current_with(prepared, params).await?;
+            }
             if !Arc::ptr_eq(&begun_for, &prepared) && self.active_mut()?.txn.is_scoped() {
                 // Another plan, and perhaps other tables than the snapshot is for.
                 self.restart_statement().await?;
