@@ -64,8 +64,12 @@ const DIFFERENT: &[(&str, &str)] = &[
         "the name of an argument is a name, not an expression",
     ),
     ("dayz => 3", "the same"),
+    ("add(1, ", "the same"),
+    (".*)", "a whole row as an argument is an expression"),
+    ("(LIKE post)", "LIKE stands among the columns"),
+    ("(LIKE t)", "the same"),
     ("EXISTS (SELECT FROM", "a query without columns has one"),
-    ("ROW(x, 1)", "ROW says nothing about a row of several items"),
+    ("ROW(", "ROW says nothing about a row of several items"),
     ("row(1, 2)", "the same"),
     ("-2 ^ 2", "a sign binds tighter than a power"),
     (
@@ -80,6 +84,7 @@ const DIFFERENT: &[(&str, &str)] = &[
         r"'\'''",
         "a string that would be printed as another one is an E string",
     ),
+    ("it''''s", "the same"),
     ("LIKE ANY", "LIKE is an operator like others"),
     (
         "(VALUES (7))",
@@ -116,6 +121,11 @@ const NOT_WRITTEN: &[(&str, &str)] = &[
         "int UNIQUE NULLS NOT DISTINCT",
         "is printed for a table's constraint only",
     ),
+    (
+        "THEN DO NOTHING",
+        "stands in MERGE as an UPDATE of no column",
+    ),
+    ("text_pattern_ops DESC", "is printed in another order"),
     ("SEQUENCE NAME", "stands as a comment"),
     ("CREATE UNLOGGED", "stands as another dialect's word"),
 ];

@@ -584,7 +584,8 @@ impl InOrder {
                 Volatility::Volatile,
             ),
         });
-        let arguments = columns.into_iter().chain(place);
+        // Each twice: a projection whose column is read once is merged into this one, and a call that waits cannot be within another.
+        let arguments = columns.iter().chain(&columns).cloned().chain(place);
         let arguments = arguments.map(Expr::Column).collect();
         let call = Arc::new(AsyncScalarUDF::new(function).into_scalar_udf()).call(arguments);
         Ok((call, fields))

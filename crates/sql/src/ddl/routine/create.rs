@@ -132,11 +132,15 @@ fn bind_body(d: &DdlContext<'_>, routine: &mut Routine, mut calls: PlannedCalls)
             }
         };
         // Some clauses of changes are not printed as SQL.
-        texts.push(if text.contains(syntax::MARK) && !fragment.is_expression {
-            fragment.text
-        } else {
-            text
-        });
+        texts.push(
+            if !fragment.is_expression
+                && (text.contains(syntax::MARK) || Statement::parse(&text).is_err())
+            {
+                fragment.text
+            } else {
+                text
+            },
+        );
         routine.depends_on.extend(relations);
     }
     routine.body = texts.join(";\n ") + if routine.body.ends_with(';') { ";" } else { "" };
