@@ -160,9 +160,23 @@ fn plan_has_call(plan: &LogicalPlan, test: fn(&ScalarFunction) -> bool) -> bool 
 /// The plan with all calls that are to be waited for where that is done.
 fn place(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let mut names = 0;
+    // The subqueries that a LIMIT reaches. A condition would keep it out.
+    let mut limited = Vec::new();
     let plan = plan.transform_down_with_subqueries(|node| match node {
+        LogicalPlan::Limit(_) => {
+            let mut below = node.inputs()[0];
+            while let LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) = below {
+                if let LogicalPlan::SubqueryAlias(alias) = below {
+                    limited.push(alias.alias.clone());
+                }
+                below = below.inputs()[0];
+            }
+            Ok(Transformed::no(node))
+        }
         LogicalPlan::Sort(sort) => after_sort(sort, &mut names),
-        LogicalPlan::SubqueryAlias(mut alias) if has_effects(&alias.input) => {
+        LogicalPlan::SubqueryAlias(mut alias)
+            if !limited.contains(&alias.alias) && has_effects(&alias.input) =>
+        {
             alias.input = Arc::new(all_columns_needed(alias.input)?);
             Ok(Transformed::yes(LogicalPlan::SubqueryAlias(alias)))
         }
