@@ -2,9 +2,9 @@
 //!
 //! A relation is checked when FROM names it, with the rights of the session's role, or within a view with those of its owner.
 //! If the role may read only some columns, the others are *watched*: an expression that comes to one is refused. Policies
-//! become a filter on the table's scan, behind a [`barrier`].
+//! become a filter on the table's scan, behind a `barrier`.
 //!
-//! Changes of rows make queries of their own, and tell by [`Mark`]s what a FROM item is for.
+//! Changes of rows make queries of their own, and tell by `Mark`s what a FROM item is for.
 
 use super::barrier::barrier;
 use super::binder::Binder;
