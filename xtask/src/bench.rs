@@ -12,6 +12,7 @@ mod ddl;
 mod pgbench;
 mod plan;
 mod result;
+mod shop;
 mod tpch;
 
 use std::fs;
@@ -44,6 +45,7 @@ pub enum Against {
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  cargo xtask bench postgres\n  \
     cargo xtask bench postgres --rounds 3 --seconds 10 --only select\n  \
+    cargo xtask bench postgres --seconds 2 --only 'shop 200k' --only 'prepared, 8'\n  \
     cargo xtask bench postgres --only analytics --binary target/release/phantomdb\n\n\
     Writes postgres.md and postgres.svg into the folder bench of cargo's target folder.")]
 pub struct Args {
@@ -53,9 +55,9 @@ pub struct Args {
     /// How long each pgbench run takes.
     #[arg(long, default_value_t = 10)]
     seconds: u32,
-    /// Run only the workloads whose name contains this text.
+    /// Run only the workloads whose name contains this text; may be given several times.
     #[arg(long)]
-    only: Option<String>,
+    only: Vec<String>,
     /// A PhantomDB program to start instead of this workspace's release build.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -90,11 +92,7 @@ pub async fn run(against: Against) -> Result<bool> {
 async fn beside_postgres(args: Args) -> Result<bool> {
     let workloads: Vec<Workload> = plan::workloads()
         .into_iter()
-        .filter(|w| {
-            args.only
-                .as_deref()
-                .is_none_or(|text| w.name.contains(text))
-        })
+        .filter(|w| args.only.iter().all(|text| w.name.contains(text)))
         .collect();
     if args.list {
         workloads.iter().for_each(|w| println!("{}", w.name));
@@ -176,6 +174,14 @@ impl Bench {
     /// Loads what the workload reads, once for all workloads that use the same data.
     async fn prepare(&mut self, kind: &Kind, server: &Server) -> Result<()> {
         match kind {
+            Kind::Pgbench {
+                run:
+                    pgbench::Run {
+                        script: pgbench::Script::Shop(query),
+                        ..
+                    },
+                ..
+            } => query.prepare(&server.dsn()).await,
             Kind::Pgbench { .. } => pgbench::prepare(&self.tools, &server.dsn()),
             Kind::CopyIn => copy_in::prepare(),
             Kind::Analytics => tpch::load(&self.tools, server).await,

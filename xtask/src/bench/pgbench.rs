@@ -23,6 +23,7 @@ pub enum Script {
     SelectOnly,
     SimpleUpdate,
     TpcB,
+    Shop(super::shop::Query),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -44,6 +45,7 @@ impl Run {
             Script::SelectOnly => "select",
             Script::SimpleUpdate => "simple update",
             Script::TpcB => "tpc-b",
+            Script::Shop(query) => &format!("{}: {},", query.size.1, query.name),
         };
         let mode = match self.mode {
             Mode::Simple => "simple",
@@ -101,10 +103,15 @@ pub fn prepare(tools: &Path, dsn: &str) -> Result<()> {
 /// Runs for some seconds. Autovacuum is the server's own affair (`-n`), and the history is kept so that the
 /// sums can be checked at the end.
 pub fn run(tools: &Path, at: &At, run: Run, seconds: u32) -> Result<Figures> {
+    let file = tempfile::NamedTempFile::new()?;
     let script = match run.script {
-        Script::SelectOnly => "select-only",
-        Script::SimpleUpdate => "simple-update",
-        Script::TpcB => "tpcb-like",
+        Script::SelectOnly => "-bselect-only",
+        Script::SimpleUpdate => "-bsimple-update",
+        Script::TpcB => "-btpcb-like",
+        Script::Shop(query) => {
+            std::fs::write(&file, query.script())?;
+            &format!("-f{}", file.path().display())
+        }
     };
     let mode = match run.mode {
         Mode::Simple => "simple",
@@ -117,7 +124,7 @@ pub fn run(tools: &Path, at: &At, run: Run, seconds: u32) -> Result<Figures> {
         Duration::from_secs(seconds.into()) + RUN_GRACE,
         &[
             "-n".to_owned(),
-            format!("-b{script}"),
+            script.to_owned(),
             format!("-M{mode}"),
             format!("-c{}", run.clients),
             format!("-j{}", run.clients.min(THREADS)),

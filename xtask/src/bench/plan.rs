@@ -48,6 +48,14 @@ impl Kind {
     /// The name of the data that has to be there first.
     pub fn data(&self) -> &'static str {
         match self {
+            Kind::Pgbench {
+                run:
+                    Run {
+                        script: Script::Shop(query),
+                        ..
+                    },
+                ..
+            } => query.size.1,
             Kind::Pgbench { .. } => pgbench::DATA,
             Kind::CopyIn => "copy",
             Kind::Analytics => "tpch",
@@ -140,5 +148,24 @@ pub fn workloads() -> Vec<Workload> {
         Unit::Seconds,
         Target::AtMost(20.0),
     ));
+    for query in super::shop::SIZES
+        .into_iter()
+        .flat_map(super::shop::queries)
+    {
+        for (mode, clients) in [(Prepared, 1), (Prepared, 8), (Simple, 1), (Simple, 8)] {
+            all.push(pgbench(
+                (
+                    Script::Shop(query),
+                    mode,
+                    clients,
+                    Target::Ratio {
+                        floor: 0.8,
+                        goal: 1.5,
+                    },
+                ),
+                false,
+            ));
+        }
+    }
     all
 }
