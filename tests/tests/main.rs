@@ -7,6 +7,7 @@
 
 mod actions;
 mod builds;
+mod executors;
 mod flat;
 mod gateways;
 mod histories;

@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use types::{Datum, Error, Row, key};
 
-struct Client {
+pub struct Client {
     session: Session,
 }
 
 impl Client {
-    async fn new(instance: &Arc<Instance>) -> Result<Client, Error> {
+    pub async fn new(instance: &Arc<Instance>) -> Result<Client, Error> {
         let user = "phantom".to_string();
         let parameters = StartupParams {
             user,
@@ -100,11 +100,18 @@ async fn features_when_transactions_spill() {
     run_files(Layout::Spilling).await;
 }
 
+/// These tables are small, so that the others leave little to it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn features_in_datafusion() {
+    run_files(Layout::DataFusion).await;
+}
+
 #[derive(Clone, Copy, PartialEq)]
 enum Layout {
     OneShard,
     ManyShards,
     Spilling,
+    DataFusion,
 }
 
 async fn run_files(layout: Layout) {
@@ -157,7 +164,13 @@ async fn run_file(file: &Path, layout: Layout) -> Result<(), String> {
     }
     let mut runner = Runner::new(|| {
         let instance = Arc::clone(&instance);
-        async move { Client::new(&instance).await }
+        async move {
+            let mut client = Client::new(&instance).await?;
+            if layout == Layout::DataFusion {
+                client.run("SET phantom.executor = 'datafusion'").await?;
+            }
+            Ok(client)
+        }
     });
     runner.add_label("phantomdb");
     // A failure does not end the file: one run shows all that differs.

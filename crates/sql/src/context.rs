@@ -148,6 +148,7 @@ pub struct ExprSettings {
     pub search_path: Arc<[String]>,
     pub application_name: Arc<str>,
     pub backend_pid: i32,
+    pub executor: crate::rows::Executor,
     /// Unix microseconds: `now()` and `statement_timestamp()`.
     pub transaction_micros: i64,
     pub statement_micros: i64,
@@ -350,6 +351,8 @@ pub trait SessionEffects: Send + Sync {
     fn current_query(&self) -> Option<String> {
         None
     }
+    /// The statement runs a query in DataFusion.
+    fn note_batches(&self) {}
     /// How many triggers are running within each other.
     fn trigger_depth(&self) -> i32 {
         0

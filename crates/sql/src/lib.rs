@@ -1,9 +1,9 @@
 //! SQL: from statement text to rows.
 //!
-//! Two roads, one semantics. Every statement is analysed once, by our own binder, into a typed
-//! DataFusion `LogicalPlan` with PostgreSQL's rules ([`query`]). Point reads and writes, short ranges
-//! and single-table changes then run on the [`direct`] executor; everything else is a DataFusion
-//! physical plan. Both roads evaluate the same analysed expressions.
+//! Three executors, one semantics. Every statement is analysed once, by our own binder, into a typed
+//! DataFusion `LogicalPlan` with PostgreSQL's rules ([`query`]). Reads by key and single-table changes then run on the
+//! [`direct`] executor. Other queries run on the row executor ([`rows`]) if [`statistics`] say that they touch few rows, and
+//! else as a DataFusion physical plan. All evaluate the same analysed expressions.
 
 pub mod access;
 pub mod arrow_bridge;
@@ -25,7 +25,9 @@ pub mod plan_cache;
 pub mod query;
 pub mod response;
 pub mod routines;
+pub mod rows;
 pub mod session;
+pub mod statistics;
 pub mod table_codec;
 pub mod waiting;
 

@@ -195,6 +195,20 @@ impl TableCodec {
         !self.primary.is_empty()
     }
 
+    /// The key orders that have an entry for each row.
+    pub fn usable_accesses(&self) -> impl Iterator<Item = Access> {
+        let whole = self
+            .table
+            .indexes
+            .iter()
+            .enumerate()
+            .filter(|(_, index)| index.predicate.is_none() && index.is_usable());
+        self.has_primary_key()
+            .then_some(Access::Primary)
+            .into_iter()
+            .chain(whole.map(|(number, _)| Access::Secondary(number)))
+    }
+
     /// The key columns of an access path. A table without primary key has none for its rows.
     pub fn key_columns(&self, access: Access) -> &[KeyColumn] {
         match access {

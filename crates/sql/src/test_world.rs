@@ -87,6 +87,7 @@ impl World {
             virtual_tables: virtual_tables(),
             runtime: Runtime::new(256 << 20, 64 << 20, 1).unwrap(),
             settings: Arc::new(ExprSettings {
+                executor: Default::default(),
                 time_zone: "UTC".into(),
                 style: Default::default(),
                 user: "phantom".into(),
@@ -258,15 +259,21 @@ impl World {
         }
     }
 
-    /// A query on the direct road; `None` if it has no direct form.
+    /// A query on the direct executor, or else on the row executor; `None` if neither takes it.
     pub async fn direct(&self, sql: &str, params: &[Datum]) -> Result<Option<Vec<Row>>> {
         let query = self.analyse(sql)?;
-        let Some(direct) = compile_query(&query) else {
-            return Ok(None);
-        };
+
         let mut txn = self.begin(Isolation::ReadCommitted);
         let ctx = self.context(&mut txn);
-        direct.execute(&ctx.view, &ctx, params).await
+        if let Some(direct) = compile_query(&query) {
+            return direct.execute(&ctx.view, &ctx, params).await;
+        }
+        Ok(
+            match query.run_by_rows(params, &ctx, &self.runtime).await? {
+                crate::rows::Outcome::Rows(crate::response::RowSource::Ready(rows)) => Some(rows),
+                _ => None,
+            },
+        )
     }
 
     /// A direct query inside a transaction, as text.
@@ -285,7 +292,7 @@ impl World {
         let query = self.analyse(sql)?;
         let mut txn = self.begin(Isolation::ReadCommitted);
         let ctx = self.context(&mut txn);
-        let set = self.runtime.execute(&query, params, ctx).await?;
+        let set = self.runtime.execute_in_batches(&query, params, ctx).await?;
         let types: Vec<SqlType> = query.columns.iter().map(|c| c.sql_type.clone()).collect();
         let mut rows = Vec::new();
         match set.rows {

@@ -14,6 +14,7 @@
 //! | 7 | job's id | the [`crate::jobs::Job`] as JSON |
 //! | 11 | a temporary schema's object id | empty: written again and again while its session lives |
 //! | 20 | lane | the newest notifications there: [`crate::notify`] |
+//! | 21 | part, data id | [`crate::statistics`] |
 //!
 //! A name row is what keeps two transactions from making the same name: whoever creates, renames or
 //! drops an object locks its name row first and reads the newest version under the lock. In the same
@@ -44,6 +45,7 @@ const NAMES: u32 = 5;
 const JOBS: u32 = 7;
 const TEMPORARY_SCHEMAS: u32 = 11;
 pub(crate) const NOTIFICATIONS: u32 = 20;
+pub(crate) const STATISTICS: u32 = 21;
 
 /// Rows in one page when the catalog is read; bounds the memory of a page, not of the catalog.
 const PAGE_ROWS: usize = 1000;

@@ -130,6 +130,7 @@ pub async fn delete_dropped(
             let whole = span_of(&key::table_prefix(data_id));
             cluster.release_span(whole).await?;
         }
+        crate::statistics::store::delete(&mut txn, data_id).await?;
         txn.delete(mark)?;
     }
     txn.commit().await?;

@@ -108,6 +108,7 @@ impl World {
         // A second start changes nothing.
         store::bootstrap(&coordinator).await.unwrap();
         let settings = ExprSettings {
+            executor: Default::default(),
             time_zone: "UTC".into(),
             style: Default::default(),
             user: SUPERUSER.into(),

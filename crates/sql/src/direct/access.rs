@@ -112,17 +112,8 @@ impl AccessPath {
         order: &[OrderColumn],
     ) -> AccessPath {
         let terms = condition.as_ref().map_or(&[][..], conjuncts);
-        let primary = codec.has_primary_key().then_some(Access::Primary);
-        let secondary = codec
-            .table()
-            .indexes
-            .iter()
-            .enumerate()
-            .filter(|(_, index)| index.predicate.is_none() && index.is_usable())
-            .map(|(number, _)| Access::Secondary(number));
-        let best = primary
-            .into_iter()
-            .chain(secondary)
+        let best = codec
+            .usable_accesses()
             .filter_map(|access| Some((access, matching(&codec, access, terms, order)?)))
             .max_by_key(|(_, found)| found.merit);
         let Some((access, found)) = best else {

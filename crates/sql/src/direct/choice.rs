@@ -21,16 +21,16 @@ pub(super) struct Merit {
 }
 
 /// The conditions that a path uses.
-pub(super) struct Match {
-    pub(super) locator: Locator,
-    pub(super) used: Vec<usize>,
+pub(crate) struct Match {
+    pub(crate) locator: Locator,
+    pub(crate) used: Vec<usize>,
     pub(super) merit: Merit,
-    pub(super) reverse: bool,
+    pub(crate) reverse: bool,
     /// The order is wanted, and needs several buckets to be merged.
     pub(super) merged: bool,
 }
 
-pub(super) fn matching(
+pub(crate) fn matching(
     codec: &TableCodec,
     access: Access,
     terms: &[Scalar],
@@ -166,7 +166,13 @@ pub(super) fn order_of(
         return None;
     }
     let fixed = &keys[..equal.min(keys.len())];
-    let mut rest = keys[fixed.len()..].iter();
+    // Entries with equal values lie in the order of their rows.
+    let has_suffix = access != Access::Primary && codec.buckets() == 0;
+    let suffix = codec
+        .key_columns(Access::Primary)
+        .iter()
+        .filter(|key| has_suffix && keys.iter().all(|own| own.column != key.column));
+    let mut rest = keys[fixed.len()..].iter().chain(suffix);
     let mut direction = None;
     for wanted in order {
         if fixed.iter().any(|key| key.column == Some(wanted.column)) {
@@ -199,7 +205,7 @@ pub(super) fn order_of(
 }
 
 /// The key column inside casts that keep its values' identity and order.
-fn plain_column(scalar: &Scalar) -> Option<usize> {
+pub(crate) fn plain_column(scalar: &Scalar) -> Option<usize> {
     match scalar {
         Scalar::Column(column) => Some(*column),
         Scalar::Cast { operand, cast } if cast.rules.is_none() => {
@@ -224,6 +230,7 @@ fn plain_column(scalar: &Scalar) -> Option<usize> {
         Scalar::Call {
             function,
             arguments,
+            ..
         } if function.name == BESIDE_CHAR => plain_column(arguments.first()?),
         _ => None,
     }
@@ -293,6 +300,7 @@ fn list_on(term: &Scalar, column: usize) -> Option<(List, bool)> {
         Scalar::Call {
             function,
             arguments,
+            ..
         } if function.name == "op = any" => match arguments.as_slice() {
             [value, array] if plain_column(value) == Some(column) && is_bound_value(array) => {
                 Some((List::Array(array.clone()), true))

@@ -1,7 +1,7 @@
 //! From an analysed plan to a direct query, if it has one.
 
 use super::access::{AccessPath, OrderColumn};
-use super::join::Parts;
+
 use super::query::{DirectQuery, RowLock, Source};
 use super::scalar::{Input, Scalar, Truth};
 use super::steps::{Aggregate, AggregateKind, SortKey, Step, can_sum};
@@ -23,10 +23,7 @@ const MAX_LIMIT: i64 = 1000;
 
 /// The direct form of a query, if it has one.
 pub fn compile_query(query: &AnalyzedQuery) -> Option<DirectQuery> {
-    let mut builder = Builder {
-        parameters: Some(query.parameter_types.len()),
-        ..Builder::default()
-    };
+    let mut builder = Builder::default();
     builder.plan(&query.plan)?;
     let lock = match query.locking.as_slice() {
         [] => None,
@@ -86,9 +83,6 @@ impl StepsOver {
 struct Builder<'p> {
     /// See [`StepsOver`].
     given: Option<&'p LogicalPlan>,
-    /// How many the statement has, where that is known.
-    parameters: Option<usize>,
-    join: Option<Parts<'p>>,
     table: Option<Arc<Table>>,
     steps: Vec<Step>,
     /// See [`compile_repeated`].
@@ -101,10 +95,6 @@ impl<'p> Builder<'p> {
             return self.plan(hidden);
         }
         if self.given.is_some_and(|given| std::ptr::eq(given, plan)) {
-            return Some(());
-        }
-        if self.given.is_none() && is_join(plan) {
-            self.join = Some(Parts::of(plan, self.parameters?)?);
             return Some(());
         }
         match plan {
@@ -178,9 +168,7 @@ impl<'p> Builder<'p> {
             LogicalPlan::Unnest(unnest) => {
                 self.plan(&unnest.input)?;
                 // The set of a routine is in memory already.
-                let is_routine = self.table.is_none()
-                    && self.join.is_none()
-                    && self.steps.iter().any(Step::waits);
+                let is_routine = self.table.is_none() && self.steps.iter().any(Step::waits);
                 if !self.repeated && !is_routine {
                     return None;
                 }
@@ -309,9 +297,6 @@ impl<'p> Builder<'p> {
     }
 
     fn finish(mut self, lock: Option<RowLock>) -> Option<DirectQuery> {
-        if let Some(parts) = self.join.take() {
-            return self.finish_join(parts).filter(|_| lock.is_none());
-        }
         let Some(table) = self.table.take() else {
             if lock.is_some() {
                 return None;
@@ -454,29 +439,6 @@ impl<'p> Builder<'p> {
         !before.iter().any(Step::waits) && !sorted.iter().any(|at| columns[*at].waits())
     }
 
-    fn finish_join(self, parts: Parts<'_>) -> Option<DirectQuery> {
-        let is_unfit = |step: &Step| step.waits() || step.is_volatile() || step.may_take_long();
-        if self.steps.iter().any(is_unfit) {
-            return None;
-        }
-        let mut wanted = Vec::new();
-        if !self.collect_columns(&mut wanted) {
-            wanted.extend(0..parts.width());
-        }
-        Some(DirectQuery {
-            queue: Default::default(),
-            source: Source::Join(parts.order(wanted)?),
-            steps: self.steps,
-            waits: false,
-            streaming: 0,
-            plain: None,
-            lock: None,
-            may_leave: true,
-            repeatable: true,
-            may_take_long: false,
-        })
-    }
-
     /// The columns of the source that the steps read. `false`: they pass on its rows whole.
     fn collect_columns(&self, wanted: &mut Vec<usize>) -> bool {
         for step in &self.steps {
@@ -581,14 +543,6 @@ impl<'p> Builder<'p> {
             },
             _ => false,
         }
-    }
-}
-
-/// A join, perhaps under conditions.
-fn is_join(plan: &LogicalPlan) -> bool {
-    match plan {
-        LogicalPlan::Filter(filter) => is_join(&filter.input),
-        other => matches!(other, LogicalPlan::Join(_)),
     }
 }
 

@@ -45,7 +45,7 @@ impl Reader<'_> {
     }
 }
 
-pub(super) enum Target {
+pub(crate) enum Target {
     Key(Vec<u8>),
     Span(Span),
     /// Of several buckets, in the order of what stands behind the bucket.
@@ -53,7 +53,7 @@ pub(super) enum Target {
 }
 
 /// What is left of a span after a page that ended at `resume`.
-pub(super) fn rest_of(span: Span, resume: Option<Key>, reverse: bool) -> Option<Span> {
+pub(crate) fn rest_of(span: Span, resume: Option<Key>, reverse: bool) -> Option<Span> {
     let resume = resume?;
     Some(match reverse {
         true => Span {
@@ -211,6 +211,11 @@ impl Cursor {
                 }
             }
         }
+    }
+
+    /// Of a new cursor: what it would read.
+    pub(crate) fn into_targets(self) -> impl Iterator<Item = Target> {
+        self.points.into_iter()
     }
 
     /// The spans that are not read yet, keys included.

@@ -15,19 +15,11 @@ impl DirectQuery {
         nodes.push(match &self.source {
             Source::OneRow => "Result".to_string(),
             Source::Table { path, .. } => path.describe(),
-            Source::Join(_) => "Nested Loop".to_string(),
         });
-        let deepest = nodes.len();
-        if let Source::Join(join) = &self.source {
-            nodes.extend(join.lookups.iter().map(|lookup| lookup.path.describe()));
-        }
-        let indented = nodes
-            .iter()
-            .enumerate()
-            .map(|(depth, node)| match depth.min(deepest) {
-                0 => format!("{node}  (direct)"),
-                depth => format!("{}->  {node}", " ".repeat(6 * depth - 4)),
-            });
+        let indented = nodes.iter().enumerate().map(|(depth, node)| match depth {
+            0 => format!("{node}  (direct)"),
+            depth => format!("{}->  {node}", " ".repeat(6 * depth - 4)),
+        });
         indented.collect()
     }
 }

@@ -2,8 +2,7 @@
 //!
 //! [`compile_query`] looks at an analysed plan. If it reads one table through a bounded part of its
 //! primary key or of an index, or no table at all, the plan becomes a [`DirectQuery`]: an access path
-//! ([`access`]), then a short list of steps over rows. So do inner joins in which keys lead from table to table (`join`).
-//! Anything else is left to DataFusion.
+//! ([`access`]), then a short list of steps over rows. Anything else is left to [`crate::rows`] or DataFusion.
 //!
 //! Expressions become [`Scalar`]s, trees over [`types::Datum`]. An expression that has no tree of its
 //! own is evaluated by DataFusion on one row (`physical`), so the two roads have one meaning.
@@ -13,11 +12,11 @@
 
 pub mod access;
 mod bounds;
-mod choice;
+pub(crate) mod choice;
 mod compile;
 pub mod cursor;
 mod describe;
-mod join;
+mod integers;
 mod merge;
 mod physical;
 pub mod query;
@@ -35,5 +34,6 @@ pub use access::{AccessPath, Locator};
 pub use compile::{StepsOver, compile_query, compile_repeated};
 pub use query::{DirectQuery, RowLock};
 pub use scalar::{Input, Scalar};
+pub(crate) use scalar_compile::comparison_of;
 pub use scalar_eval::convert;
 pub use steps::limits;

@@ -1,8 +1,8 @@
-//! Direct queries: steps over the rows of one table or a join, and running them.
+//! Direct queries: steps over the rows of one table, and running them.
 
 use super::access::AccessPath;
 use super::cursor::Reader;
-use super::join::Join;
+
 use super::scalar::{LARGE_VALUE_BYTES, is_large};
 use super::steps::{Step, limits, project, sort_tagged};
 use crate::context::{ReadView, StatementContext};
@@ -34,7 +34,7 @@ pub struct RowLock {
 pub(super) enum Source {
     /// One row of no columns: SELECT without FROM.
     OneRow,
-    Join(Join),
+
     Table {
         path: AccessPath,
         /// Positions that the steps read.
@@ -65,6 +65,17 @@ impl DirectQuery {
     /// The query locks rows, so it needs a transaction: [`DirectQuery::execute_in`].
     pub fn locks_rows(&self) -> bool {
         self.lock.is_some()
+    }
+
+    /// Whether no statistics would lead to a better plan, or no other executor can run it. Otherwise it is for when the row
+    /// executor cannot.
+    pub fn is_best(&self) -> bool {
+        let Source::Table { path, .. } = &self.source else {
+            return true;
+        };
+        let is_plain_range =
+            path.access == Access::Primary && path.residual.is_none() && !self.may_leave;
+        path.is_point() || is_plain_range || path.merged || self.waits || !self.repeatable
     }
 
     /// The key of the one row that it reads, and how it locks that. `None`: there is no such key, or none can be made of
@@ -125,12 +136,6 @@ impl DirectQuery {
         ctx: &StatementContext,
         params: &[Datum],
     ) -> Result<Option<Vec<Row>>> {
-        if let Source::Join(join) = &self.source {
-            let rows = Box::pin(join.rows(reader, ctx, params)).await?;
-            return rows
-                .map(|rows| self.finish(rows, 0, ctx, params))
-                .transpose();
-        }
         let Source::Table { path, .. } = &self.source else {
             // A function that takes long would neither hear of a cancel request here nor let others go first.
             if self.may_leave || !self.waits && params.iter().any(is_large) {

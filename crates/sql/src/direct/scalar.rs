@@ -106,6 +106,7 @@ pub enum Scalar {
     Call {
         function: Arc<ScalarFunction>,
         arguments: Vec<Scalar>,
+        integers: Option<super::integers::IntegerOperator>,
     },
     /// By DataFusion, on a batch of one row.
     Physical(Arc<PhysicalScalar>),
@@ -181,6 +182,7 @@ impl Scalar {
             Scalar::Call {
                 function,
                 arguments,
+                ..
             } => size_argument(function.name)
                 .and_then(|size| arguments.get(size))
                 .is_some_and(|size| !size.is_small(params)),
@@ -230,6 +232,58 @@ impl Scalar {
             }
             false
         });
+    }
+
+    /// Replaces the outermost parts for which `replace` has something.
+    pub(crate) fn rewrite(&mut self, replace: &mut dyn FnMut(&Scalar) -> Option<Scalar>) {
+        match replace(self) {
+            Some(other) => *self = other,
+            None => self
+                .parts()
+                .into_iter()
+                .for_each(|part| part.rewrite(replace)),
+        }
+    }
+
+    pub(crate) fn parts(&mut self) -> Vec<&mut Scalar> {
+        match self {
+            Scalar::Column(_)
+            | Scalar::Constant(_)
+            | Scalar::Parameter(_)
+            | Scalar::Physical(_)
+            | Scalar::Member(_) => Vec::new(),
+            Scalar::Compare { left, right, .. }
+            | Scalar::Distinct { left, right, .. }
+            | Scalar::NullIf(left, right) => vec![left, right],
+            Scalar::And(list)
+            | Scalar::Or(list)
+            | Scalar::Coalesce(list)
+            | Scalar::Call {
+                arguments: list, ..
+            } => list.iter_mut().collect(),
+            Scalar::Not(operand) | Scalar::Is { operand, .. } | Scalar::Cast { operand, .. } => {
+                vec![operand]
+            }
+            Scalar::InList { operand, list, .. } => {
+                [&mut **operand].into_iter().chain(list).collect()
+            }
+            Scalar::Between {
+                operand, low, high, ..
+            } => vec![operand, low, high],
+            Scalar::Like { text, pattern, .. } => vec![text, pattern],
+            Scalar::Case {
+                operand,
+                branches,
+                otherwise,
+                ..
+            } => {
+                let branches = branches.iter_mut().flat_map(|(when, then)| [when, then]);
+                branches
+                    .chain(operand.as_deref_mut())
+                    .chain(otherwise.as_deref_mut())
+                    .collect()
+            }
+        }
     }
 
     pub(crate) fn any(&self, test: &mut dyn FnMut(&Scalar) -> bool) -> bool {

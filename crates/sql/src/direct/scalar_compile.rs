@@ -17,20 +17,44 @@ const MAX_DEPTH: usize = 200;
 impl Scalar {
     /// `None` if the expression is none of a single row: subqueries, aggregates, windows.
     pub fn compile(expr: &Expr, input: &Input<'_>) -> Option<Scalar> {
-        Compiler { input }.compile(expr, MAX_DEPTH)
+        Compiler {
+            input,
+            own: &mut |_| None,
+        }
+        .compile(expr, MAX_DEPTH)
+    }
+
+    /// The same where the caller compiles some parts itself.
+    pub(crate) fn compile_with(
+        expr: &Expr,
+        schema: &datafusion::common::DFSchema,
+        own: OwnParts<'_>,
+    ) -> Option<Scalar> {
+        Compiler {
+            input: &Input {
+                schema,
+                places: None,
+            },
+            own,
+        }
+        .compile(expr, MAX_DEPTH)
     }
 }
 
+/// Gives `None` for a part that is not its own, and `Some(None)` for one that cannot be compiled.
+type OwnParts<'a> = &'a mut dyn FnMut(&Expr) -> Option<Option<Scalar>>;
+
 struct Compiler<'a> {
+    own: OwnParts<'a>,
     input: &'a Input<'a>,
 }
 
 impl Compiler<'_> {
-    fn boxed(&self, expr: &Expr, depth: usize) -> Option<Box<Scalar>> {
+    fn boxed(&mut self, expr: &Expr, depth: usize) -> Option<Box<Scalar>> {
         self.compile(expr, depth).map(Box::new)
     }
 
-    fn all(&self, exprs: &[Expr], depth: usize) -> Option<Vec<Scalar>> {
+    fn all(&mut self, exprs: &[Expr], depth: usize) -> Option<Vec<Scalar>> {
         exprs.iter().map(|expr| self.compile(expr, depth)).collect()
     }
 
@@ -44,8 +68,11 @@ impl Compiler<'_> {
         matches!(self.sql_type(expr), Some(SqlType::Char(_)))
     }
 
-    fn compile(&self, expr: &Expr, depth: usize) -> Option<Scalar> {
+    fn compile(&mut self, expr: &Expr, depth: usize) -> Option<Scalar> {
         let depth = depth.checked_sub(1)?;
+        if let Some(own) = (self.own)(expr) {
+            return own;
+        }
         Some(match expr {
             Expr::Alias(alias) => return self.compile(&alias.expr, depth),
             Expr::Column(column) => Scalar::Column(self.input.place(column)?),
@@ -100,6 +127,7 @@ impl Compiler<'_> {
                 if let Some(own) = FunctionUdf::of(&call.func) {
                     return Some(Scalar::Call {
                         function: own.function.clone(),
+                        integers: super::integers::IntegerOperator::of(&own.function),
                         arguments: self.all(&call.args, depth)?,
                     });
                 }
@@ -123,7 +151,7 @@ impl Compiler<'_> {
         })
     }
 
-    fn is(&self, operand: &Expr, truth: Truth, negated: bool, depth: usize) -> Option<Scalar> {
+    fn is(&mut self, operand: &Expr, truth: Truth, negated: bool, depth: usize) -> Option<Scalar> {
         Some(Scalar::Is {
             truth,
             negated,
@@ -131,7 +159,7 @@ impl Compiler<'_> {
         })
     }
 
-    fn binary(&self, expr: &Expr, binary: &BinaryExpr, depth: usize) -> Option<Scalar> {
+    fn binary(&mut self, expr: &Expr, binary: &BinaryExpr, depth: usize) -> Option<Scalar> {
         let BinaryExpr { left, op, right } = binary;
         let comparison = match op {
             Operator::And | Operator::Or => {
@@ -155,13 +183,10 @@ impl Compiler<'_> {
                     right: self.boxed(right, depth)?,
                 });
             }
-            Operator::Eq => Comparison::Eq,
-            Operator::NotEq => Comparison::NotEq,
-            Operator::Lt => Comparison::Lt,
-            Operator::LtEq => Comparison::LtEq,
-            Operator::Gt => Comparison::Gt,
-            Operator::GtEq => Comparison::GtEq,
-            _ => return self.physical(expr),
+            other => match comparison_of(*other) {
+                Some(comparison) => comparison,
+                None => return self.physical(expr),
+            },
         };
         Some(Scalar::Compare {
             comparison,
@@ -171,7 +196,7 @@ impl Compiler<'_> {
         })
     }
 
-    fn like(&self, like: &Like, depth: usize) -> Option<Scalar> {
+    fn like(&mut self, like: &Like, depth: usize) -> Option<Scalar> {
         Some(Scalar::Like {
             kind: if like.case_insensitive {
                 LikeKind::Insensitive
@@ -185,7 +210,7 @@ impl Compiler<'_> {
         })
     }
 
-    fn case(&self, case: &Case, depth: usize) -> Option<Scalar> {
+    fn case(&mut self, case: &Case, depth: usize) -> Option<Scalar> {
         let operand = match &case.expr {
             Some(operand) => Some(self.boxed(operand, depth)?),
             None => None,
@@ -226,4 +251,16 @@ fn flatten<'e>(expr: &'e Expr, operator: Operator, out: &mut Vec<&'e Expr>) {
         }
         _ => out.push(expr),
     }
+}
+
+pub(crate) fn comparison_of(operator: Operator) -> Option<Comparison> {
+    Some(match operator {
+        Operator::Eq => Comparison::Eq,
+        Operator::NotEq => Comparison::NotEq,
+        Operator::Lt => Comparison::Lt,
+        Operator::LtEq => Comparison::LtEq,
+        Operator::Gt => Comparison::Gt,
+        Operator::GtEq => Comparison::GtEq,
+        _ => return None,
+    })
 }

@@ -12,11 +12,30 @@ use types::{Datum, Error, Result, SqlType};
 impl Scalar {
     /// The value for one row.
     pub fn eval(&self, row: &[Datum], params: &[Datum], ctx: &StatementContext) -> Result<Datum> {
+        if let Scalar::Call {
+            integers: Some(operator),
+            ..
+        } = self
+            && let Some(value) = self.integer(row, params)
+        {
+            return Ok(operator.datum(value));
+        }
         self.eval_ref(row, params, ctx).map(Cow::into_owned)
     }
 
     /// A condition: only TRUE is true.
     pub fn holds(&self, row: &[Datum], params: &[Datum], ctx: &StatementContext) -> Result<bool> {
+        if let Scalar::Compare {
+            comparison,
+            left,
+            right,
+            ..
+        } = self
+            && let Some(left) = left.integer(row, params)
+            && let Some(right) = right.integer(row, params)
+        {
+            return Ok(comparison.holds(left.cmp(&right)));
+        }
         // Policies rely on this: no term sees a row for which one before it is false or NULL.
         if let Scalar::And(terms) = self {
             for term in terms {
@@ -241,6 +260,7 @@ impl Scalar {
             Scalar::Call {
                 function,
                 arguments,
+                ..
             } => {
                 let mut values: SmallVec<[Datum; 4]> = SmallVec::new();
                 for argument in arguments {
@@ -266,7 +286,14 @@ impl Scalar {
 pub fn convert(value: Datum, cast: &CastUdf, ctx: &StatementContext) -> Result<Datum> {
     match (&value, &cast.to) {
         _ if cast.rules.is_some() => cast.convert(&value, ctx),
-        (Datum::Null, _) => Ok(value),
+        (Datum::Null, _) | (Datum::Numeric(_), SqlType::Numeric(None)) => Ok(value),
+        // Sums and products take integers as numerics that have digits for all of them.
+        (Datum::Int4(v), SqlType::Numeric(None | Some((10.., 0)))) => {
+            Ok(Datum::Numeric(i64::from(*v).into()))
+        }
+        (Datum::Int8(v), SqlType::Numeric(None | Some((19.., 0)))) => {
+            Ok(Datum::Numeric((*v).into()))
+        }
         (Datum::Int4(v), SqlType::Int8) => Ok(Datum::Int8(i64::from(*v))),
         (Datum::Int4(_), SqlType::Int4) | (Datum::Int8(_), SqlType::Int8) => Ok(value),
         (Datum::Text(_), SqlType::Text) if !matches!(cast.from, SqlType::Char(_)) => Ok(value),

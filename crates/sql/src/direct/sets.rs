@@ -87,7 +87,7 @@ impl Scalar {
     }
 
     /// The condition for one execution, with sets in the place of long lists.
-    pub(super) fn with_sets(&self, params: &[Datum], ctx: &StatementContext) -> Scalar {
+    pub(crate) fn with_sets(&self, params: &[Datum], ctx: &StatementContext) -> Scalar {
         let each = |list: &[Scalar]| -> Vec<Scalar> {
             list.iter()
                 .map(|item| item.with_sets(params, ctx))
@@ -114,6 +114,7 @@ impl Scalar {
             Scalar::Call {
                 function,
                 arguments,
+                ..
             } => match (function.name, arguments.as_slice()) {
                 (name @ ("op = any" | "op <> all"), [operand, array]) if is_fixed(array) => {
                     match array.eval(&[], params, ctx) {

@@ -62,6 +62,25 @@ impl DmlPlan {
             && !self.returned.as_ref().is_some_and(Returning::takes_queries)
     }
 
+    pub fn table(&self) -> &Table {
+        &self.target.table
+    }
+
+    /// The query that makes or finds its rows.
+    pub fn query(&self) -> Option<&crate::query::AnalyzedQuery> {
+        match &self.work {
+            Work::Insert(insert) => match &insert.source {
+                Source::Query { query, .. } => Some(query),
+                Source::Values(_) => None,
+            },
+            Work::Change(change) => match &change.find {
+                Find::Query(query, _) | Find::View(query) => Some(query),
+                _ => None,
+            },
+            Work::Merge(_) => None,
+        }
+    }
+
     pub fn is_insert(&self) -> bool {
         matches!(self.work, Work::Insert(_))
     }

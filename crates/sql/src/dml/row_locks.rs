@@ -374,6 +374,7 @@ impl Run {
         }
         let mut query = traced.query.clone();
         if let Some(same) = same.into_iter().reduce(Expr::and) {
+            query.row_plans = Default::default();
             query.plan = LogicalPlanBuilder::from(query.plan)
                 .filter(same)
                 .and_then(|builder| builder.build())

@@ -4,16 +4,24 @@
 //! proportion to the square of the number of tables. So the last rows of each catalog stay, for as long as the same role with
 //! the same search path asks about the same definitions.
 
+use crate::arrow_bridge::datum_at;
 use crate::catalog::Catalog;
 use crate::context::{ExprSettings, StatementContext};
 use crate::pg_catalog::VirtualTable;
+use crate::rows::{HashIndex, hash_of};
 use datafusion::arrow::record_batch::RecordBatch;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::sync::{Arc, Weak};
 
-/// Those that grow with the number of tables, and show nothing but definitions.
+/// Those that tools read often, and that show nothing but definitions.
 const KEPT: &[&str] = &[
+    "pg_am",
+    "pg_collation",
+    "pg_enum",
+    "pg_namespace",
+    "pg_opclass",
     "pg_attrdef",
     "pg_attribute",
     "pg_class",
@@ -31,8 +39,57 @@ const KEPT: &[&str] = &[
 /// Of all kept rows: enough for some ten thousand tables.
 const MAX_BYTES: usize = 64 << 20;
 
+/// `pg_class` has the row counts of statistics, which other nodes may change.
+const WITH_ROW_COUNTS: &str = "pg_class";
+
+/// The rows of a virtual table, with hash indexes that are made when they are first used.
+pub(crate) struct CatalogRows {
+    pub table: Arc<VirtualTable>,
+    pub batch: RecordBatch,
+    indexes: Vec<OnceLock<HashIndex>>,
+}
+
+impl std::fmt::Debug for CatalogRows {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.table.name)
+    }
+}
+
+impl CatalogRows {
+    pub fn new(table: Arc<VirtualTable>, batch: RecordBatch) -> CatalogRows {
+        CatalogRows {
+            indexes: vec![OnceLock::new(); batch.num_columns()],
+            table,
+            batch,
+        }
+    }
+
+    pub fn index(&self, column: usize) -> &HashIndex {
+        self.indexes[column].get_or_init(|| {
+            let mut index = HashIndex::default();
+            for row in 0..self.batch.num_rows() {
+                let value = datum_at(
+                    self.batch.column(column),
+                    row,
+                    &self.table.columns[column].1,
+                )
+                .expect("the column was made of datums");
+                index.entry(hash_of([&value])).or_default().push(row as u32);
+            }
+            index
+        })
+    }
+
+    /// The rows whose column has the hash of this value.
+    pub fn like(&self, column: usize, value: &types::Datum) -> &[u32] {
+        self.index(column)
+            .get(&hash_of([value]))
+            .map_or(&[], |rows| rows)
+    }
+}
+
 #[derive(Debug, Default)]
-pub(super) struct CatalogCache {
+pub(crate) struct CatalogCache {
     /// By the catalog's object id.
     entries: Mutex<BTreeMap<u32, Entry>>,
 }
@@ -42,7 +99,7 @@ struct Entry {
     /// A catalog that is changed moves away from its weak pointers.
     catalog: Weak<Catalog>,
     settings: Arc<ExprSettings>,
-    rows: RecordBatch,
+    rows: Arc<CatalogRows>,
 }
 
 impl CatalogCache {
@@ -50,24 +107,36 @@ impl CatalogCache {
         table.schema == "information_schema" || KEPT.contains(&table.name)
     }
 
-    pub fn get(&self, table: &VirtualTable, ctx: &StatementContext) -> Option<RecordBatch> {
+    pub fn get(&self, table: &VirtualTable, ctx: &StatementContext) -> Option<Arc<CatalogRows>> {
         let entries = self.entries.lock();
         let entry = entries.get(&table.oid)?;
         let (then, now) = (&entry.settings, &ctx.settings);
         let is_same = entry.catalog.as_ptr() == Arc::as_ptr(&ctx.catalog)
             && then.database == now.database
             && then.user == now.user
+            && (table.name != WITH_ROW_COUNTS
+                || now.statement_micros - then.statement_micros < crate::statistics::RELOAD_MICROS)
             && then.search_path == now.search_path;
         is_same.then(|| entry.rows.clone())
     }
 
-    pub fn put(&self, table: &VirtualTable, ctx: &StatementContext, rows: RecordBatch) {
+    pub fn forget_row_counts(&self) {
+        self.entries
+            .lock()
+            .retain(|_, entry| entry.rows.table.name != WITH_ROW_COUNTS);
+    }
+
+    pub fn put(&self, table: &VirtualTable, ctx: &StatementContext, rows: Arc<CatalogRows>) {
         let mut entries = self.entries.lock();
         entries.retain(|oid, entry| {
             *oid != table.oid && entry.catalog.as_ptr() == Arc::as_ptr(&ctx.catalog)
         });
         let all = entries.values().map(|entry| &entry.rows).chain([&rows]);
-        if all.map(RecordBatch::get_array_memory_size).sum::<usize>() <= MAX_BYTES {
+        if all
+            .map(|rows| rows.batch.get_array_memory_size())
+            .sum::<usize>()
+            <= MAX_BYTES
+        {
             entries.insert(
                 table.oid,
                 Entry {

@@ -132,7 +132,7 @@ fn filter_of_catalogs(plan: &LogicalPlan) -> Option<&Filter> {
     let fits = |node: &LogicalPlan| {
         node.expressions().iter().all(is_fixed)
             && match node {
-                LogicalPlan::TableScan(scan) => virtual_table::is_virtual(&scan.source),
+                LogicalPlan::TableScan(scan) => virtual_table::table_of(&scan.source).is_some(),
                 LogicalPlan::Join(join) => join.filter.is_some() || !join.on.is_empty(),
                 other => matches!(
                     other,

@@ -54,7 +54,7 @@ pub struct ColumnCache {
     bytes: AtomicUsize,
     state: Mutex<State>,
     /// System catalogs have a small place of their own.
-    pub(super) catalogs: super::catalog_cache::CatalogCache,
+    pub(crate) catalogs: super::catalog_cache::CatalogCache,
 }
 
 #[derive(Debug, Default)]

@@ -22,10 +22,12 @@ use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, DataFusionError, Result as DfResult, TableReference};
+use datafusion::datasource::DefaultTableSource;
 use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
+use datafusion::logical_expr::TableSource;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, TableScan, TableType};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{
@@ -102,7 +104,7 @@ pub(super) fn table(qualifier: String, bound: Bound, outermost: Option<&str>) ->
         .project(shown.collect::<Vec<_>>())
         .and_then(|builder| builder.build())
         .map_err(from_datafusion)?;
-    let inner = settle(ordered)?;
+    let inner = settle(ordered.clone())?;
     let mut columns = Vec::with_capacity(bound.columns.len());
     let mut fields = Vec::with_capacity(bound.columns.len());
     for (number, column) in bound.columns.into_iter().enumerate() {
@@ -120,6 +122,7 @@ pub(super) fn table(qualifier: String, bound: Bound, outermost: Option<&str>) ->
         },
         name: qualifier.clone(),
         plan: inner,
+        bound: ordered,
         schema: Arc::new(Schema::new(fields)),
     };
     let source = provider_as_source(Arc::new(rows));
@@ -152,10 +155,21 @@ fn is_working_table(scan: &TableScan) -> bool {
         .is_ok_and(|table| table.downcast_ref::<CteWorkTable>().is_some())
 }
 
+/// The WITH query behind a scan's source, as it was bound.
+pub(crate) fn query_of(source: &Arc<dyn TableSource>) -> Option<&LogicalPlan> {
+    let source = source.as_ref().downcast_ref::<DefaultTableSource>()?;
+    source
+        .table_provider
+        .downcast_ref::<QueryRows>()
+        .map(|rows| &rows.bound)
+}
+
 struct QueryRows {
     key: Key,
     name: String,
     plan: LogicalPlan,
+    /// Before its subqueries were settled.
+    bound: LogicalPlan,
     schema: SchemaRef,
 }
 

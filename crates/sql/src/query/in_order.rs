@@ -527,7 +527,7 @@ fn beside(
     all.push(call.alias(name.clone()));
     let parts = fields.iter().enumerate().map(|(number, part)| {
         let all = Expr::Column(Column::new_unqualified(name.clone()));
-        ListOf::call(all, number, part.clone())
+        ListOf::call(all, number, part.clone(), None)
     });
     let parts = parts.collect();
     let input = Projection::try_new(all, input)?;

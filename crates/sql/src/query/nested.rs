@@ -82,7 +82,7 @@ pub(super) fn subquery_in(expr: &Expr) -> Option<&Subquery> {
     }
 }
 
-pub(super) fn contains_subquery(expr: &Expr) -> bool {
+pub(crate) fn contains_subquery(expr: &Expr) -> bool {
     expr.exists(|e| Ok(subquery_in(e).is_some()))
         .unwrap_or(false)
 }
@@ -764,7 +764,10 @@ pub(super) fn rows_beside(
     for (number, list) in lists.iter().enumerate() {
         let rows = Expr::Column(Column::new_unqualified(rows.clone()));
         let name = format!("column {number} beside");
-        parts.push(ListOf::call(rows, number, list.clone()).alias(name.clone()));
+        parts.push(
+            ListOf::call(rows, number, list.clone(), Some(Arc::new(query.clone())))
+                .alias(name.clone()),
+        );
         arrays.push(Column::new_unqualified(name));
     }
     let mut named: Vec<Expr> = shown.collect();
@@ -776,4 +779,37 @@ pub(super) fn rows_beside(
         .unnest_columns_with_options(arrays, UnnestOptions::new().with_preserve_nulls(keep))?
         .project(named)?
         .build()
+}
+
+/// If [`rows_beside`] has made the plan: its `left`, `query` and `keep`.
+pub(crate) fn lateral_join_of(plan: &LogicalPlan) -> Option<(&LogicalPlan, &LogicalPlan, bool)> {
+    if let LogicalPlan::Unnest(unnest) = plan
+        && let LogicalPlan::Projection(parts) = &*unnest.input
+        && let (Some(Expr::Alias(last)), LogicalPlan::Projection(with_rows)) =
+            (parts.expr.last(), &*parts.input)
+        && let Expr::ScalarFunction(call) = &*last.expr
+    {
+        return Some((
+            &with_rows.input,
+            call.func.inner().downcast_ref::<ListOf>()?.query.as_ref()?,
+            unnest.options.preserve_nulls(),
+        ));
+    }
+    None
+}
+
+/// Whether a settled plan has a [`NestedQuery`].
+pub(crate) fn runs_for_each_row(plan: &LogicalPlan) -> bool {
+    let is_nested =
+        |expr: &Expr| Ok(matches!(expr, Expr::ScalarFunction(call) if NestedQuery::is(&call.func)));
+    let walked = plan.apply_with_subqueries(|node| {
+        node.apply_expressions(|expr| {
+            Ok(if expr.exists(is_nested)? {
+                TreeNodeRecursion::Stop
+            } else {
+                TreeNodeRecursion::Continue
+            })
+        })
+    });
+    matches!(walked, Ok(TreeNodeRecursion::Stop))
 }

@@ -221,14 +221,22 @@ impl NestedQuery {
 /// One column's array out of [`Shape::Rows`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ListOf {
+    /// The lateral query of the rows as it was bound, for the row executor.
+    pub query: Option<Arc<LogicalPlan>>,
     column: usize,
     returns: FieldRef,
     signature: Signature,
 }
 
 impl ListOf {
-    pub fn call(rows: Expr, column: usize, returns: FieldRef) -> Expr {
+    pub fn call(
+        rows: Expr,
+        column: usize,
+        returns: FieldRef,
+        query: Option<Arc<LogicalPlan>>,
+    ) -> Expr {
         let function = ListOf {
+            query,
             column,
             returns,
             signature: Signature::any(1, Volatility::Immutable),

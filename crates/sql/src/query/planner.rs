@@ -10,6 +10,7 @@ use crate::context::ExprSettings;
 use crate::functions::{Registry, Volatility};
 use crate::pg_catalog::VirtualTables;
 use crate::response::ResultColumn;
+use crate::rows::RowPlans;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use sqlparser::ast;
@@ -32,6 +33,7 @@ pub struct Planner<'a> {
 pub struct AnalyzedQuery {
     /// Typed, with placeholders; not optimised.
     pub plan: LogicalPlan,
+    pub row_plans: Arc<RowPlans>,
     /// What the client sees. Names may repeat; the plan's own are unique.
     pub columns: Arc<[ResultColumn]>,
     pub parameter_types: Vec<SqlType>,
@@ -92,11 +94,15 @@ impl<'a> Planner<'a> {
             })
             .collect();
         let parts = binder.finish();
+        let row_plans = Arc::new(RowPlans::new(
+            (!parts.has_effects && parts.acts.is_none()).then(|| bound.plan.clone()),
+        ));
         let plan = super::nested::settle(bound.plan)?;
         if let Some(acts) = parts.acts {
             super::actions::check_places(&plan, acts)?;
         }
         Ok(AnalyzedQuery {
+            row_plans,
             takes_turns: parts.has_effects && super::in_order::may_end_early(&plan),
             plan,
             columns,

@@ -59,10 +59,18 @@ pub fn arrow_schema(table: &Table) -> Schema {
 
 /// The stored table behind a scan's source, if it is one.
 pub fn table_of(source: &Arc<dyn TableSource>) -> Option<&Arc<Table>> {
+    data_of(source).map(|data| &data.table)
+}
+
+pub(crate) fn codec_of(source: &Arc<dyn TableSource>) -> Option<&Arc<TableCodec>> {
+    data_of(source)?.codec.as_ref().ok()
+}
+
+fn data_of(source: &Arc<dyn TableSource>) -> Option<&TableData> {
     let source = source.as_ref();
     let provider = source.downcast_ref::<DefaultTableSource>()?;
     let provider: &dyn std::any::Any = provider.table_provider.as_ref();
-    provider.downcast_ref::<TableData>().map(|data| &data.table)
+    provider.downcast_ref()
 }
 
 /// Whether a scan shows the keys of its rows.

@@ -121,7 +121,7 @@ impl Binder<'_> {
 }
 
 /// The part whose rows a scan's source has, if it is one of these.
-pub(super) fn returned_slot(source: &Arc<dyn TableSource>) -> Option<usize> {
+pub(crate) fn returned_slot(source: &Arc<dyn TableSource>) -> Option<usize> {
     let source = source.as_ref().downcast_ref::<DefaultTableSource>()?;
     let provider: &dyn std::any::Any = source.table_provider.as_ref();
     provider

@@ -40,6 +40,7 @@ pub struct Runtime {
     environment: Arc<RuntimeEnv>,
     columns: Arc<ColumnCache>,
     template: Arc<SessionState>,
+    pub statistics: Arc<crate::statistics::Statistics>,
 }
 
 impl Runtime {
@@ -89,6 +90,7 @@ impl Runtime {
             environment,
             columns,
             template: Arc::new(template),
+            statistics: Arc::default(),
         })
     }
 
@@ -158,8 +160,28 @@ impl Runtime {
             .map_err(from_datafusion)
     }
 
-    /// Starts a query and streams its rows. The query runs apart from the caller, and owns the snapshot.
-    pub async fn execute(
+    /// Runs a query on the executor that suits it.
+    #[inline(never)]
+    pub fn execute<'a>(
+        &'a self,
+        query: &'a AnalyzedQuery,
+        params: &'a [Datum],
+        mut context: StatementContext,
+    ) -> futures::future::BoxFuture<'a, Result<RowSet>> {
+        context.calls = None;
+        Box::pin(async move {
+            match query.run_by_rows(params, &context, self).await? {
+                crate::rows::Outcome::Rows(rows) => Ok(RowSet {
+                    columns: query.columns.clone(),
+                    rows,
+                }),
+                _ => Box::pin(self.execute_in_batches(query, params, context)).await,
+            }
+        })
+    }
+
+    /// Starts a query in DataFusion and streams its rows. The query runs apart from the caller, and owns the snapshot.
+    pub async fn execute_in_batches(
         &self,
         query: &AnalyzedQuery,
         params: &[Datum],
@@ -168,6 +190,7 @@ impl Runtime {
         if !query.locking.is_empty() {
             return Err(Error::unsupported("FOR UPDATE in this kind of query"));
         }
+        context.effects.note_batches();
         let parts = context.parts.as_ref();
         let common_rows = parts
             .and_then(|parts| parts.common_rows())

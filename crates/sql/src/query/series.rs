@@ -33,7 +33,7 @@ use types::{Datum, Error, Interval, Numeric, Result, SqlState, SqlType};
 pub(crate) const NAME: &str = "generate_series";
 
 /// What is left of a series.
-pub(super) struct Series {
+pub(crate) struct Series {
     /// The element given last; at first none.
     last: Option<Datum>,
     from: Datum,

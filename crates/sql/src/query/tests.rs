@@ -145,6 +145,7 @@ impl World {
             catalog: Arc::new(catalog),
             registry: Arc::new(registry),
             settings: Arc::new(ExprSettings {
+                executor: crate::rows::Executor::DataFusion,
                 time_zone: "UTC".into(),
                 style: Default::default(),
                 user: "phantom".into(),

@@ -1,6 +1,8 @@
 //! Virtual tables inside plans: rows computed when the plan runs, filters left to DataFusion.
 
 use super::catalog_cache::CatalogCache;
+use super::catalog_cache::CatalogRows;
+use super::columns::ColumnCache;
 use super::errors::external;
 use super::statement::Statement;
 use crate::arrow_bridge::{array_from_datums, field};
@@ -69,16 +71,14 @@ impl TableProvider for VirtualData {
         let wanted = projection.unwrap_or(&all);
         let cache =
             Statement::columns(state.config_options()).filter(|_| CatalogCache::keeps(&self.table));
-        let batch =
-            match cache.map(|cache| (&cache.catalogs, cache.catalogs.get(&self.table, context))) {
-                None => self.batch(context, wanted).await?,
-                Some((_, Some(whole))) => whole.project(wanted)?,
-                Some((cache, None)) => {
-                    let whole = self.batch(context, &all).await?;
-                    cache.put(&self.table, context, whole.clone());
-                    whole.project(wanted)?
-                }
-            };
+        let batch = match cache {
+            Some(cache) => rows(&self.table, context, cache)
+                .await
+                .map_err(external)?
+                .batch
+                .project(wanted)?,
+            None => self.batch(context, wanted).await?,
+        };
         let schema = batch.schema();
         let plan = MemorySourceConfig::try_new_exec(&[vec![batch]], schema, None)?;
         Ok(plan)
@@ -86,11 +86,7 @@ impl TableProvider for VirtualData {
 }
 
 impl VirtualData {
-    async fn batch(
-        &self,
-        context: &Arc<StatementContext>,
-        wanted: &[usize],
-    ) -> Result<RecordBatch> {
+    async fn batch(&self, context: &StatementContext, wanted: &[usize]) -> Result<RecordBatch> {
         let rows = match (View::of(&self.table), context.effects.cluster()) {
             (Some(view), Some(cluster)) => cluster.rows(view).await,
             _ => match jobs::rows_of(&self.table, context).await {
@@ -103,6 +99,9 @@ impl VirtualData {
         let rows =
             crate::pg_catalog::grants::complete(&self.table, context, rows.map_err(external)?);
 
+        let rows = crate::statistics::views::complete(&self.table, context, rows)
+            .await
+            .map_err(external)?;
         let mut arrays = Vec::with_capacity(wanted.len());
         for index in wanted {
             let values = rows.iter().map(|row| &row[*index]);
@@ -118,13 +117,35 @@ impl VirtualData {
     }
 }
 
-/// Whether a scan is of a virtual table.
-pub(super) fn is_virtual(source: &Arc<dyn TableSource>) -> bool {
+/// All rows and columns of a virtual table.
+pub(crate) async fn rows(
+    table: &Arc<VirtualTable>,
+    ctx: &StatementContext,
+    cache: &ColumnCache,
+) -> types::Result<Arc<CatalogRows>> {
+    if let Some(kept) = cache.catalogs.get(table, ctx) {
+        return Ok(kept);
+    }
+    ctx.pause().await?;
+    let (data, all) = (
+        VirtualData::new(Arc::clone(table)),
+        Vec::from_iter(0..table.columns.len()),
+    );
+    let batch = Box::pin(data.batch(ctx, &all))
+        .await
+        .map_err(super::errors::from_datafusion)?;
+    let rows = Arc::new(CatalogRows::new(data.table, batch));
+    if CatalogCache::keeps(table) {
+        cache.catalogs.put(table, ctx, Arc::clone(&rows));
+    }
+    Ok(rows)
+}
+
+/// The virtual table behind a scan's source, if it is one.
+pub(crate) fn table_of(source: &Arc<dyn TableSource>) -> Option<&Arc<VirtualTable>> {
+    let source = source.as_ref().downcast_ref::<DefaultTableSource>()?;
     source
-        .as_ref()
-        .downcast_ref::<DefaultTableSource>()
-        .is_some_and(|source| {
-            let provider: &dyn std::any::Any = source.table_provider.as_ref();
-            provider.is::<VirtualData>()
-        })
+        .table_provider
+        .downcast_ref::<VirtualData>()
+        .map(|data| &data.table)
 }

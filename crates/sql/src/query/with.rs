@@ -11,6 +11,8 @@ use super::set_operations::unequal_columns;
 use crate::functions::Volatility;
 use datafusion::common::Column;
 use datafusion::common::metadata::FieldMetadata;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::logical_expr::Distinct;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use sqlparser::ast;
 use types::{Error, Result, SqlState, SqlType};
@@ -29,6 +31,10 @@ impl Binder<'_> {
             None => true,
         };
         let first = self.common_tables.len();
+        let has_changes = with
+            .cte_tables
+            .iter()
+            .any(|cte| self.is_part(&fold(&cte.alias.name), &cte.query));
         for cte in &with.cte_tables {
             let name = fold(&cte.alias.name);
             if self.common_tables[first..].iter().any(|t| t.name == name) {
@@ -60,7 +66,8 @@ impl Binder<'_> {
                 Some(ast::CteAsMaterialized::NotMaterialized) if !volatile && !recursive => false,
                 _ => match around {
                     Some(query) => readers(query, &name) > readers(&cte.query, &name) + 1,
-                    None => volatile,
+                    // Parts that each ran it might get different rows.
+                    None => volatile || has_changes && chooses_rows(&bound.plan),
                 },
             };
             let bound = match once && !is_part && self.acts.is_none() {
@@ -257,4 +264,17 @@ fn readers(query: &ast::Query, table: &str) -> usize {
         std::ops::ControlFlow::<()>::Continue(())
     });
     found
+}
+
+/// Whether its rows may depend on the order in which they are read.
+fn chooses_rows(plan: &LogicalPlan) -> bool {
+    let mut chooses = false;
+    let walked = plan.apply_with_subqueries(|node| {
+        chooses |= matches!(
+            node,
+            LogicalPlan::Limit(_) | LogicalPlan::Window(_) | LogicalPlan::Distinct(Distinct::On(_))
+        ) && super::barrier::behind(node).is_none();
+        Ok(TreeNodeRecursion::Continue)
+    });
+    chooses || walked.is_err()
 }

@@ -193,6 +193,7 @@ impl Session {
         if written.is_err() {
             self.fail();
         }
+        self.instance.note_changes(&copy.table, copy.rows);
         written.map(|()| format!("COPY {}", copy.rows))
     }
 

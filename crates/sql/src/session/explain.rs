@@ -3,6 +3,8 @@
 use super::Session;
 use super::prepared::{Plan, Prepared};
 use super::utility::{rows, text_columns};
+use crate::direct::DirectQuery;
+use crate::query::AnalyzedQuery;
 use crate::response::{Response, ResultColumn, RowsTag};
 use datafusion::physical_plan::displayable;
 use std::sync::Arc;
@@ -25,16 +27,17 @@ impl Session {
             (None, other) => other.clone(),
         };
         let prepared = Arc::new(self.plan("".into(), inner, declared)?);
-        let started = self.instance.env.clock.monotonic_nanos();
-        let mut lines = Vec::new();
+        let mut params = params.to_vec();
+        params.resize(
+            params.len().max(prepared.parameter_types.len()),
+            Datum::Null,
+        );
+        let mut lines = Box::pin(self.explain_lines(&prepared, &params, verbose)).await?;
         if analyze {
-            let response = Box::pin(self.run_for_explain(Arc::clone(&prepared), params)).await?;
-            lines = self.explain_lines(&prepared, verbose).await?;
+            let started = self.instance.env.clock.monotonic_nanos();
+            lines = Box::pin(self.measured_lines(prepared, &params, lines)).await?;
             let nanos = self.instance.env.clock.monotonic_nanos() - started;
-            lines.push(response);
             lines.push(format!("Execution Time: {:.3} ms", nanos as f64 / 1e6));
-        } else {
-            lines.extend(self.explain_lines(&prepared, verbose).await?);
         }
         let tag = RowsTag::Fixed("EXPLAIN");
         if json {
@@ -79,34 +82,96 @@ impl Session {
         })
     }
 
-    async fn explain_lines(&mut self, prepared: &Prepared, verbose: bool) -> Result<Vec<String>> {
+    /// Runs the statement. The row executor counts for each node; `planned` is shown of the others.
+    async fn measured_lines(
+        &mut self,
+        prepared: Arc<Prepared>,
+        params: &[Datum],
+        mut planned: Vec<String>,
+    ) -> Result<Vec<String>> {
+        if let Plan::Query { analyzed, direct } = &prepared.plan
+            && !prepared.calls.needs_session
+            && !direct.as_ref().is_some_and(DirectQuery::is_best)
+        {
+            let ctx = self.statement_context(false)?;
+            let (lines, why) = analyzed
+                .explain_rows(params, &ctx, &self.instance.runtime, true)
+                .await?;
+            self.note_reads(&ctx)?;
+            if !lines.is_empty() {
+                return Ok(with_executor(lines, "rows", &why));
+            }
+            if planned
+                .last()
+                .is_some_and(|line| line.starts_with("Executor: rows"))
+            {
+                planned = with_executor(planned, "then DataFusion", &why);
+            }
+        }
+        planned.push(Box::pin(self.run_for_explain(prepared, params)).await?);
+        Ok(planned)
+    }
+
+    async fn explain_lines(
+        &mut self,
+        prepared: &Prepared,
+        params: &[Datum],
+        verbose: bool,
+    ) -> Result<Vec<String>> {
         match &prepared.plan {
             Plan::Query {
                 direct: Some(direct),
                 ..
-            } => Ok(direct.explain()),
-            Plan::Query {
-                analyzed,
-                direct: None,
-            } => {
-                self.ensure_active();
-                self.begin_statement().await?;
-                let ctx = Arc::new(self.statement_context(true)?);
-                let params = vec![Datum::Null; analyzed.parameter_types.len()];
-                let runtime = &self.instance.runtime;
-                let plan = runtime
-                    .physical_plan(
-                        analyzed,
-                        &params,
-                        &runtime.query_state(&ctx, analyzed, &params, &Arc::default()),
-                    )
-                    .await?;
-                let text = displayable(plan.as_ref()).indent(verbose).to_string();
-                Ok(text.lines().map(str::to_string).collect())
+            } if direct.is_best() => Ok(direct.explain()),
+            Plan::Query { analyzed, .. } => self.query_lines(analyzed, params, verbose).await,
+            Plan::Change(plan) => {
+                let mut lines = plan.explain();
+                if let Some(query) = plan.query() {
+                    lines.extend(
+                        self.query_lines(query, params, verbose)
+                            .await?
+                            .iter()
+                            .map(|line| format!("        {line}")),
+                    );
+                }
+                Ok(lines)
             }
-            Plan::Change(plan) => Ok(plan.explain()),
             Plan::With(plan) => Ok(plan.explain()),
             Plan::Call(_) | Plan::Other => Err(Error::unsupported("EXPLAIN of this statement")),
         }
     }
+
+    async fn query_lines(
+        &mut self,
+        query: &AnalyzedQuery,
+        params: &[Datum],
+        verbose: bool,
+    ) -> Result<Vec<String>> {
+        self.ensure_active();
+        self.begin_statement().await?;
+        let ctx = Arc::new(self.statement_context(true)?);
+        let runtime = &self.instance.runtime;
+        let (lines, why) = query.explain_rows(params, &ctx, runtime, false).await?;
+        if !lines.is_empty() {
+            return Ok(with_executor(lines, "rows", &why));
+        }
+        let plan = runtime
+            .physical_plan(
+                query,
+                params,
+                &runtime.query_state(&ctx, query, params, &Arc::default()),
+            )
+            .await?;
+        let text = displayable(plan.as_ref()).indent(verbose).to_string();
+        Ok(with_executor(
+            text.lines().map(str::to_string).collect(),
+            "DataFusion",
+            &why,
+        ))
+    }
+}
+
+fn with_executor(mut lines: Vec<String>, executor: &str, why: &str) -> Vec<String> {
+    lines.push(format!("Executor: {executor} ({why})"));
+    lines
 }

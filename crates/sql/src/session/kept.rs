@@ -7,6 +7,7 @@ use super::{Session, TransactionStatus};
 use crate::catalog::Catalog;
 use crate::context::{ExprSettings, ReadView, SessionContext, StatementContext};
 use crate::query::LargeValues;
+use crate::rows::Executor;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -143,6 +144,11 @@ impl Session {
         copy.user = catalog.role_text(copy.authority.role).into();
         copy.session_user = catalog.role_text(settings.session_role()).into();
         copy.style = settings.style();
+        copy.executor = match settings.get("phantom.executor").as_deref() {
+            Some("rows") => Executor::Rows,
+            Some("datafusion") => Executor::DataFusion,
+            _ => Executor::Auto,
+        };
         copy.time_zone = settings.get("timezone").unwrap_or_default().into();
         copy.application_name = settings.get("application_name").unwrap_or_default().into();
         copy.search_path = settings.search_path(&copy.user).into();

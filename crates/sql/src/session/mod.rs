@@ -16,6 +16,7 @@
 mod acting;
 pub mod activity;
 mod analyser;
+mod analyze;
 mod channels;
 mod constraints;
 mod copy;
@@ -105,6 +106,7 @@ impl Session {
         identity: Identity,
     ) -> Self {
         let expr_settings = ExprSettings {
+            executor: Default::default(),
             time_zone: "UTC".into(),
             style: Default::default(),
             user: Arc::clone(&identity.user),

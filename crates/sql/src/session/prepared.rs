@@ -41,6 +41,9 @@ pub struct Prepared {
     unpopulated: Option<Box<str>>,
     /// What its tree and its plan take ([`Session::parse_counted`]).
     pub(super) memory: KeptRows,
+    /// Of a text whose literals were lifted out: the last statement of its shape ran without DataFusion, which plans better
+    /// with the literals.
+    pub(super) is_small: std::sync::atomic::AtomicBool,
 }
 
 pub enum Plan {
@@ -60,6 +63,11 @@ impl Prepared {
     /// The types of its parameters, to plan a part of it with.
     pub fn declared_types(&self) -> Vec<Option<SqlType>> {
         self.parameter_types.iter().cloned().map(Some).collect()
+    }
+
+    /// Whether it was planned in this space of the plan cache and with this catalog.
+    pub(super) fn is_of(&self, space: u64, catalog: &Arc<Catalog>) -> bool {
+        self.space == space && Arc::ptr_eq(&self.catalog, catalog)
     }
 
     /// The catalog that it was planned with.
@@ -242,6 +250,7 @@ impl Session {
             space: self.plan_space,
             spans: Box::default(),
             unpopulated: None,
+            is_small: false.into(),
             memory: KeptRows::default(),
         };
         let tables = prepared.tables().into_iter();

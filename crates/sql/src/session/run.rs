@@ -8,12 +8,15 @@ use super::utility::is_concurrent;
 use crate::catalog::descriptor::{Descriptor, ObjectId};
 use crate::catalog::store;
 use crate::context::{ReadView, StatementContext};
+use crate::direct::DirectQuery;
 use crate::dml;
+use crate::query::AnalyzedQuery;
 use crate::response::{Response, RowSet, RowSource, RowsTag};
+use crate::rows::Outcome;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use std::borrow::Cow;
-use std::pin::pin;
 use std::sync::Arc;
 use syntax::Statement;
 use txn::kv::{Key, LockMode, Point, ReadScope, Span, WaitPolicy};
@@ -91,7 +94,7 @@ impl Session {
         let ends_transaction = prepared.statement.ends_transaction();
         let mut limit = self.time_limit();
         let response = {
-            let run = pin!(self.dispatch(prepared, params));
+            let run = self.dispatch(prepared, params);
             match ends_transaction {
                 true => limit.hold(run).await?,
                 // What is dropped in the middle has only buffered writes and queued for locks, both undone by the end of the
@@ -117,16 +120,18 @@ impl Session {
         Ok(())
     }
 
-    pub(super) async fn dispatch(
-        &mut self,
+    /// The box hides the future's type. Otherwise each crate that awaits a session would compile all statements again.
+    #[inline(never)]
+    pub(super) fn dispatch<'a>(
+        &'a mut self,
         prepared: Arc<Prepared>,
-        params: &[Datum],
-    ) -> Result<Response> {
+        params: &'a [Datum],
+    ) -> BoxFuture<'a, Result<Response>> {
         match &prepared.plan {
-            Plan::Query { .. } => self.run_query(prepared, params).await,
-            Plan::Change(_) | Plan::With(_) => self.run_change(prepared, params).await,
-            Plan::Call(_) => Box::pin(self.run_call(prepared, params)).await,
-            Plan::Other => self.run_other(&prepared, params).await,
+            Plan::Query { .. } => Box::pin(self.run_query(prepared, params)),
+            Plan::Change(_) | Plan::With(_) => Box::pin(self.run_change(prepared, params)),
+            Plan::Call(_) => Box::pin(self.run_call(prepared, params)),
+            Plan::Other => Box::pin(async move { self.run_other(&prepared, params).await }),
         }
     }
 
@@ -155,26 +160,20 @@ impl Session {
                 tag: RowsTag::Counted("SELECT"),
             });
         }
-        if let Some(direct) = direct {
-            let ctx = self.statement_context(false)?;
-            let active = self.active_mut()?;
-            if let Some(found) = direct.execute_in(&mut active.txn, &ctx, params).await? {
-                let columns = Arc::clone(&analyzed.columns);
-                let set = RowSet {
-                    columns,
-                    rows: RowSource::Ready(found),
-                };
-                return Ok(Response::Rows {
-                    set,
-                    tag: RowsTag::Counted("SELECT"),
-                });
-            }
+        if let Some(rows) = self.run_small(analyzed, direct.as_ref(), params).await? {
+            return Ok(Response::Rows {
+                set: RowSet {
+                    columns: Arc::clone(&analyzed.columns),
+                    rows,
+                },
+                tag: RowsTag::Counted("SELECT"),
+            });
         }
         let ctx = self.statement_context(true)?;
         let set = self
             .instance
             .runtime
-            .execute(analyzed, params, ctx.clone())
+            .execute_in_batches(analyzed, params, ctx.clone())
             .await?;
         let rows = match self.needs_reads_noted() || analyzed.has_effects {
             // What is read or done must be known before the transaction goes on.
@@ -190,6 +189,32 @@ impl Session {
             set: RowSet { columns, rows },
             tag: RowsTag::Counted("SELECT"),
         })
+    }
+
+    /// `None`: the query is one for DataFusion.
+    async fn run_small(
+        &mut self,
+        query: &AnalyzedQuery,
+        direct: Option<&DirectQuery>,
+        params: &[Datum],
+    ) -> Result<Option<RowSource>> {
+        let ctx = self.statement_context(false)?;
+        if !direct.is_some_and(DirectQuery::is_best) {
+            let outcome = Box::pin(query.run_by_rows(params, &ctx, &self.instance.runtime)).await;
+            self.note_reads(&ctx)?;
+            match outcome? {
+                Outcome::Rows(rows) => return Ok(Some(rows)),
+                Outcome::TooMany => return Ok(None),
+                Outcome::Unsupported => {}
+            }
+        }
+        let Some(direct) = direct else {
+            return Ok(None);
+        };
+        Ok(direct
+            .execute_in(&mut self.active_mut()?.txn, &ctx, params)
+            .await?
+            .map(RowSource::Ready))
     }
 
     pub(super) async fn run_change(
@@ -266,6 +291,9 @@ impl Session {
                 .deferred
                 .append(std::mem::take(&mut result.deferred));
             self.note_reads(&ctx)?;
+            if let Plan::Change(plan) = &prepared.plan {
+                instance.note_changes(plan.table(), result.affected);
+            }
             return Ok(change_response(&prepared, result));
         }
         Err(changed_too_often())
@@ -410,15 +438,8 @@ impl Session {
     }
 
     pub(super) async fn commit_active(&mut self) -> Result<()> {
-        if !self.active_mut()?.deferred.is_empty()
-            && let Err(error) = Box::pin(self.deferred_checks()).await
-        {
-            self.abort();
-            return Err(error);
-        }
-        if self.temporary.is_some()
-            && let Err(error) = Box::pin(self.temporary_on_commit()).await
-        {
+        let has_work = !self.active_mut()?.deferred.is_empty() || self.temporary.is_some();
+        if has_work && let Err(error) = self.before_commit().await {
             self.abort();
             return Err(error);
         }
@@ -426,6 +447,18 @@ impl Session {
             return Box::pin(self.commit_with_channels()).await;
         }
         self.commit_writes().await
+    }
+
+    /// In a box as [`Session::dispatch`] is.
+    #[inline(never)]
+    fn before_commit(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            self.deferred_checks().await?;
+            if self.temporary.is_some() {
+                self.temporary_on_commit().await?;
+            }
+            Ok(())
+        })
     }
 
     pub(super) async fn commit_writes(&mut self) -> Result<()> {

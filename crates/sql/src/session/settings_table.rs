@@ -67,6 +67,11 @@ const EFFECTIVE: &[Definition] = &[
     reported("application_name", Kind::Text, ""),
     silent("bytea_output", Kind::Enum(&["escape", "hex"]), "hex"),
     reported("client_encoding", Kind::Encoding, "UTF8"),
+    silent(
+        "phantom.executor",
+        Kind::Enum(&["auto", "rows", "datafusion"]),
+        "auto",
+    ),
     silent("client_min_messages", MESSAGE_LEVELS, "notice"),
     silent(
         "default_transaction_isolation",

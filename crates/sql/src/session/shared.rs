@@ -41,6 +41,8 @@ pub struct SessionShared {
     /// Warnings of functions, until the session takes them.
     warnings: Mutex<Vec<Error>>,
     has_warnings: AtomicBool,
+    /// A query has run in DataFusion since this was cleared.
+    pub(super) used_batches: AtomicBool,
     pub(super) trigger_depth: std::sync::atomic::AtomicI32,
 }
 
@@ -73,6 +75,7 @@ impl SessionShared {
             survey: Mutex::default(),
             warnings: Mutex::default(),
             trigger_depth: Default::default(),
+            used_batches: AtomicBool::new(false),
             has_warnings: AtomicBool::new(false),
         }
     }
@@ -240,6 +243,10 @@ impl SessionEffects for Effects {
 
     fn transaction_number(&self) -> i64 {
         self.shared.advisory.transaction_number()
+    }
+
+    fn note_batches(&self) {
+        self.shared.used_batches.store(true, Ordering::Relaxed);
     }
 
     fn trigger_depth(&self) -> i32 {

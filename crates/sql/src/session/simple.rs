@@ -9,6 +9,7 @@ use crate::response::Response;
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use syntax::Statement;
 use syntax::text::{Literal, Normalised, located, normalise, split_statements};
 use types::{Datum, Error, Result, SqlType};
@@ -18,6 +19,8 @@ pub struct SimpleQuery<'q> {
     /// Until it is taken apart.
     text: Option<&'q str>,
     steps: VecDeque<Step>,
+    /// The plan of the text without its literals, if it is to hear how the statement has run.
+    shape: Option<Arc<Prepared>>,
 }
 
 enum Step {
@@ -33,6 +36,7 @@ impl Session {
         SimpleQuery {
             text: Some(sql),
             steps: VecDeque::new(),
+            shape: None,
         }
     }
 
@@ -43,7 +47,9 @@ impl Session {
             self.end_limits();
             self.begin_limits();
             let mut limit = self.time_limit();
-            let steps = limit.run(pin!(self.simple_steps(sql))).await;
+            let steps = limit
+                .run(pin!(self.simple_steps(sql, &mut query.shape)))
+                .await;
             match steps {
                 Ok(steps) if steps.is_empty() => return Some(Ok(Response::Empty)),
                 Ok(steps) => query.steps = steps,
@@ -57,7 +63,15 @@ impl Session {
             // Still open only after COPY FROM, whose data came between two calls.
             return self.end_implicit().await.err().map(Err);
         };
+        let is_alike = |shape: &Arc<Prepared>| matches!(&step, Step::Ready(own, _) if super::prepared::same_columns(own.columns.as_deref(), shape.columns.as_deref()));
+        let shape = query.shape.take().filter(is_alike);
+        self.shared.used_batches.store(false, Relaxed);
         let result = self.run_step(step, query.steps.is_empty()).await;
+        if let (Some(shape), Ok(_)) = (shape, &result) {
+            shape
+                .is_small
+                .store(!self.shared.used_batches.load(Relaxed), Relaxed);
+        }
         if result.is_err() {
             query.steps.clear();
         }
@@ -95,7 +109,11 @@ impl Session {
         self.execute_prepared(prepared, &params, place).await
     }
 
-    async fn simple_steps(&mut self, sql: &str) -> Result<VecDeque<Step>> {
+    async fn simple_steps(
+        &mut self,
+        sql: &str,
+        shape: &mut Option<Arc<Prepared>>,
+    ) -> Result<VecDeque<Step>> {
         self.refresh_settings();
         let escaped = self
             .kept
@@ -103,7 +121,7 @@ impl Session {
             .then(|| syntax::lexer::with_escape_strings(sql))
             .transpose()?;
         let sql = escaped.as_deref().unwrap_or(sql);
-        if let Some(step) = self.cached_step(sql).await? {
+        if let Some(step) = self.cached_step(sql, shape).await? {
             return Ok(VecDeque::from([step]));
         }
         Box::pin(self.planned_steps(sql)).await
@@ -151,7 +169,11 @@ impl Session {
     }
 
     /// A step from the plan cache: by the text with its literals lifted out, or by the text itself.
-    async fn cached_step(&mut self, sql: &str) -> Result<Option<Step>> {
+    async fn cached_step(
+        &mut self,
+        sql: &str,
+        shape: &mut Option<Arc<Prepared>>,
+    ) -> Result<Option<Step>> {
         if self.sees_own_catalog() {
             return Ok(None);
         }
@@ -179,7 +201,10 @@ impl Session {
             },
         };
         if !plan.is_direct() {
-            return Ok(None);
+            *shape = Some(Arc::clone(&plan)).filter(|it| super::run::is_planned(&it.statement));
+            if !plan.is_small.load(Relaxed) {
+                return Ok(None);
+            }
         }
         match self.bind_literals(&plan, normalised.literals) {
             Ok(params) => Ok(Some(Step::Ready(plan, params))),

@@ -178,6 +178,9 @@ impl Session {
                 return Box::pin(explain).await;
             }
             Statement::Maintenance { tag, relations } => {
+                if matches!(*tag, "ANALYZE" | "VACUUM") {
+                    Box::pin(self.run_analyze(relations)).await?;
+                }
                 for (schema, name) in relations {
                     let relation = self.relation(schema.as_deref(), name)?;
                     if *tag == "REINDEX" {

@@ -3,7 +3,7 @@
 //! A literal becomes a parameter only where a parameter means the same: not in ORDER BY or GROUP BY
 //! (where `1` is an ordinal), not as a type modifier (`numeric(10,2)`), not in `DATE '…'`, not after
 //! LIMIT or OFFSET. Those stay in the text and so in the cache key. Statements other than
-//! SELECT, INSERT, UPDATE and DELETE, and such with parameters of their own, are left as they are.
+//! SELECT, INSERT, UPDATE, DELETE and WITH, and such with parameters of their own, are left as they are.
 
 use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, Token, TokenKind, tokens};
@@ -40,7 +40,7 @@ pub fn normalise(sql: &str) -> Result<Option<Normalised>> {
     {
         tokens.pop();
     }
-    let verbs = [K::Select, K::Insert, K::Update, K::Delete].map(TokenKind::Keyword);
+    let verbs = [K::Select, K::Insert, K::Update, K::Delete, K::With].map(TokenKind::Keyword);
     let is_known = tokens
         .first()
         .is_some_and(|first| verbs.contains(&first.kind));

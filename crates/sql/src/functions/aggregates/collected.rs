@@ -27,11 +27,11 @@ use types::{Datum, SqlType};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Collected {
     name: String,
-    kind: Kind,
+    pub kind: Kind,
     arguments: Vec<SqlType>,
     returns: SqlType,
     /// Each value counts once. DataFusion is not told, because it would tell equal values apart.
-    distinct: bool,
+    pub distinct: bool,
     signature: Signature,
 }
 

@@ -17,7 +17,7 @@ use types::SqlType;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Folded {
     name: String,
-    kind: FoldKind,
+    pub kind: FoldKind,
     argument: SqlType,
     returns: SqlType,
     signature: Signature,

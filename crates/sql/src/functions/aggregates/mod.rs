@@ -5,11 +5,14 @@
 //! keep a sum or a value (`folded`, `fold`): they are for types that DataFusion's own aggregates do
 //! not know, and work in moving frames too.
 
+mod by_row;
 mod collected;
 mod floats;
 mod fold;
 mod folded;
 mod kind;
+
+pub use by_row::{Accumulator, RowAggregate};
 
 use crate::query::coerce::numeric_shape;
 use collected::Collected;

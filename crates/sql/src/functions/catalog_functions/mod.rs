@@ -13,6 +13,8 @@ mod session;
 pub mod sizes;
 mod visibility;
 
+pub(crate) use sizes::column_size;
+
 use super::{ArgType, Evaluate, Registry, ReturnType, ScalarFunction, Volatility};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;

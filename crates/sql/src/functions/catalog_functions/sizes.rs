@@ -213,7 +213,7 @@ pub(super) fn sizes(to: &mut Register<'_>) {
 }
 
 /// What a value takes in a row of PostgreSQL, about: there is no compression here, and `jsonb` counts as text.
-fn column_size(value: &Datum) -> usize {
+pub(crate) fn column_size(value: &Datum) -> usize {
     // A length of one byte, or of four.
     let varying = |bytes: usize| bytes + if bytes < 127 { 1 } else { 4 };
     match value {

@@ -27,7 +27,7 @@ impl Frame<'_> {
     pub async fn repeat(&mut self, level: usize, over: &Over, body: &[Step]) -> Result<Flow> {
         let place = self.place;
         let mut progress = Box::pin(self.begin_loop(over, body)).await?;
-        let mut has_run = false;
+        let (mut has_run, mut rest) = (false, Vec::new());
         let flow = loop {
             self.place = place;
             self.ctx.pace().await?;
@@ -35,7 +35,14 @@ impl Frame<'_> {
                 break Flow::Next;
             }
             has_run = true;
-            match self.run_steps(body).await? {
+            let mut flow = self.run_at_once(body, &mut rest)?;
+            for steps in &rest {
+                if let Flow::Next = flow {
+                    flow = self.run_steps(steps).await?;
+                }
+            }
+            rest.clear();
+            match flow {
                 Flow::Next => {}
                 Flow::Leave {
                     level: left,
@@ -140,7 +147,12 @@ impl Frame<'_> {
     async fn advance(&mut self, progress: &mut Progress<'_>, has_run: bool) -> Result<bool> {
         match progress {
             Progress::Condition(None) => {}
-            Progress::Condition(Some(condition)) => return self.holds(*condition).await,
+            Progress::Condition(Some(condition)) => {
+                return match self.holds_at_once(*condition)? {
+                    Some(holds) => Ok(holds),
+                    None => self.holds(*condition).await,
+                };
+            }
             Progress::Integers {
                 variable,
                 next,

@@ -7,6 +7,7 @@
 //! session (the transaction, settings, savepoints) is put back by the `Drop` of the value that moved it.
 
 mod assign;
+mod at_once;
 mod errors;
 mod frame;
 mod loops;

@@ -31,6 +31,8 @@ pub(super) struct Planned {
     scalar: Option<Scalar>,
     /// Its parameters are the variables themselves.
     is_in_place: bool,
+    /// Also, evaluating it twice does nothing twice.
+    is_immediate: bool,
     may_take_long: bool,
     /// The fragment is `[NOT] EXISTS (query)`, and this is its value if there is a row.
     exists: Option<bool>,
@@ -127,6 +129,18 @@ impl<'s> Frame<'s> {
                 format!("{what} cannot be null"),
             )),
         }
+    }
+
+    /// An expression over the variables themselves and its type, if the fragment is known to be one.
+    #[inline]
+    pub fn immediate(&self, id: FragmentId) -> Option<(&'s Scalar, &'s SqlType)> {
+        let planned = self.code.plans[id].first.get()?;
+        let fits = planned.is_immediate
+            && planned.records.is_empty()
+            && planned
+                .prepared
+                .is_of(self.session.plan_space, &self.ctx.catalog);
+        fits.then(|| Some((planned.scalar.as_ref()?, planned.value_type())))?
     }
 
     fn evaluate_at_once(&self, planned: &Planned) -> Option<Result<Datum>> {
@@ -235,7 +249,7 @@ impl<'s> Frame<'s> {
         let prepared = &planned.prepared;
         self.admit(prepared)?;
         let params = self.enter_statement(planned, params);
-        let response = Box::pin(self.session.dispatch(Arc::clone(prepared), &params)).await;
+        let response = self.session.dispatch(Arc::clone(prepared), &params).await;
         self.leave_statement();
         let (rows, count) = match response.map_err(|error| self.within(error, &prepared.text))? {
             Response::Rows { set, .. } => {
@@ -422,6 +436,7 @@ impl<'s> Frame<'s> {
             row_type: row_type(prepared.columns.as_deref().unwrap_or_default()),
             may_take_long,
             is_in_place: in_place.is_some(),
+            is_immediate: in_place.as_ref().is_some_and(|it| !it.is_volatile()),
             scalar: in_place.or(scalar),
             prepared: Arc::new(prepared),
             variables,

@@ -1,0 +1,83 @@
+//! Arithmetic and comparisons of integers without datums in between: the bulk of what loops and conditions compute.
+
+use super::Scalar;
+use crate::functions::{ArgType, ScalarFunction};
+use types::{Datum, SqlType};
+
+/// A built-in operator on two `integer`s or two `bigint`s.
+#[derive(Clone, Copy)]
+pub struct IntegerOperator {
+    symbol: u8,
+    is_wide: bool,
+}
+
+impl IntegerOperator {
+    pub(super) fn of(function: &ScalarFunction) -> Option<IntegerOperator> {
+        let is_wide = match &function.arguments[..] {
+            [ArgType::Exact(SqlType::Int4), ArgType::Exact(SqlType::Int4)] => false,
+            [ArgType::Exact(SqlType::Int8), ArgType::Exact(SqlType::Int8)] => true,
+            _ => return None,
+        };
+        match function.name.strip_prefix("op ")?.as_bytes() {
+            &[symbol @ (b'+' | b'-' | b'*' | b'/' | b'%')] => {
+                Some(IntegerOperator { symbol, is_wide })
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn datum(self, value: i64) -> Datum {
+        match self.is_wide {
+            true => Datum::Int8(value),
+            false => Datum::Int4(value as i32),
+        }
+    }
+
+    fn apply(self, left: i64, right: i64) -> Option<i64> {
+        let value = match self.symbol {
+            b'+' => left.checked_add(right),
+            b'-' => left.checked_sub(right),
+            b'*' => left.checked_mul(right),
+            b'/' => left.checked_div(right),
+            _ => left.checked_rem(right),
+        };
+        value.filter(|value| self.is_wide || i32::try_from(*value).is_ok())
+    }
+}
+
+impl Scalar {
+    /// The value, if all parts are integers and nothing is NULL or fails. Otherwise the general way tells.
+    #[inline]
+    pub(super) fn integer(&self, row: &[Datum], params: &[Datum]) -> Option<i64> {
+        let value = match self {
+            Scalar::Column(place) => row.get(*place)?,
+            Scalar::Parameter(number) => params.get(*number)?,
+            Scalar::Constant(value) => value,
+            _ => return self.computed_integer(row, params),
+        };
+        match value {
+            Datum::Int4(value) => Some(i64::from(*value)),
+            Datum::Int8(value) => Some(*value),
+            _ => None,
+        }
+    }
+
+    fn computed_integer(&self, row: &[Datum], params: &[Datum]) -> Option<i64> {
+        match self {
+            Scalar::Call {
+                integers: Some(operator),
+                arguments,
+                ..
+            } => operator.apply(
+                arguments[0].integer(row, params)?,
+                arguments[1].integer(row, params)?,
+            ),
+            Scalar::Cast { operand, cast }
+                if matches!(cast.to, SqlType::Int8) && cast.rules.is_none() =>
+            {
+                operand.integer(row, params)
+            }
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Aggregates over datums, for the row executor. Its caller sees to FILTER, DISTINCT and ORDER BY.
+
+use super::collected::Collected;
+use super::floats::FloatResult;
+use super::fold::Fold;
+use super::folded::{FoldKind, Folded};
+use super::kind::Kind;
+use crate::functions::arithmetic::bigint_out_of_range;
+use datafusion::logical_expr::AggregateUDF;
+use std::cmp::Ordering;
+use types::{Datum, Error, Result, Row, SqlType};
+
+/// What an aggregate of a bound plan computes.
+#[derive(Clone)]
+pub struct RowAggregate {
+    method: Method,
+    returns: SqlType,
+}
+
+#[derive(Clone, Copy)]
+enum Method {
+    Count,
+    Sum,
+    Extreme(Ordering),
+    Fold(FoldKind),
+    Collect(Kind),
+}
+
+/// What an aggregate keeps of the rows of one group.
+pub struct Accumulator(State);
+
+enum State {
+    Count(i64),
+    Value(Datum),
+    Fold(Box<Fold>),
+    Rows(Vec<Row>),
+}
+
+impl RowAggregate {
+    /// `None`: only DataFusion has it.
+    pub fn of(function: &AggregateUDF, returns: SqlType) -> Option<RowAggregate> {
+        let own = function.inner();
+        let method = match (
+            own.downcast_ref::<Folded>(),
+            own.downcast_ref::<Collected>(),
+            function.name(),
+        ) {
+            (Some(folded), _, _) => Method::Fold(folded.kind),
+            // `json` has no order to tell distinct values by.
+            (_, Some(collected), _) if collected.distinct && returns == SqlType::Json => {
+                return None;
+            }
+            (_, Some(collected), _) => Method::Collect(collected.kind),
+            (_, _, "count") => Method::Count,
+            (_, _, "sum") if returns.is_float() => {
+                Method::Fold(FoldKind::Floats(FloatResult::Sum { single: false }))
+            }
+            (_, _, "sum") => Method::Sum,
+            (_, _, "avg") => Method::Fold(FoldKind::Floats(FloatResult::Mean)),
+            (_, _, "min" | "bool_and") => Method::Extreme(Ordering::Less),
+            (_, _, "max" | "bool_or") => Method::Extreme(Ordering::Greater),
+            (_, _, "array_agg") => Method::Collect(Kind::Array),
+            (_, _, "string_agg") => Method::Collect(Kind::Joined),
+            _ => return None,
+        };
+        Some(RowAggregate { method, returns })
+    }
+
+    /// `Less` if it gives the least value, `Greater` if the greatest.
+    pub fn extreme(&self) -> Option<Ordering> {
+        match self.method {
+            Method::Extreme(wanted) => Some(wanted),
+            _ => None,
+        }
+    }
+
+    /// Whether its state grows with the rows.
+    pub fn keeps_rows(&self) -> bool {
+        matches!(self.method, Method::Collect(_))
+    }
+
+    pub fn start(&self) -> Accumulator {
+        Accumulator(match self.method {
+            Method::Count => State::Count(0),
+            Method::Sum | Method::Extreme(_) => State::Value(Datum::Null),
+            Method::Fold(kind) => State::Fold(Box::new(Fold::new(kind, false))),
+            Method::Collect(_) => State::Rows(Vec::new()),
+        })
+    }
+
+    pub fn add(&self, accumulator: &mut Accumulator, arguments: &[Datum]) -> Result<()> {
+        match (&mut accumulator.0, self.method, arguments) {
+            (State::Rows(rows), Method::Collect(kind), _) => {
+                rows.extend((!kind.passes_over(arguments)).then(|| arguments.to_vec()))
+            }
+            _ if arguments.iter().any(Datum::is_null) => {}
+            (State::Count(count), ..) => *count += 1,
+            (State::Fold(fold), _, [value]) => fold.add(value.clone())?,
+            (State::Value(first @ Datum::Null), _, [value]) => *first = value.clone(),
+            (State::Value(best), Method::Extreme(wanted), [value]) => {
+                if best.compare_typed(value, &self.returns) != wanted {
+                    *best = value.clone();
+                }
+            }
+            (State::Value(Datum::Int8(sum)), _, [Datum::Int8(value)]) => {
+                *sum = sum.checked_add(*value).ok_or_else(bigint_out_of_range)?
+            }
+            (State::Value(Datum::Numeric(sum)), _, [Datum::Numeric(value)]) => {
+                *sum = sum.add(value)?
+            }
+            _ => return Err(Error::internal("an aggregate over another type")),
+        }
+        Ok(())
+    }
+
+    /// The result so far.
+    pub fn finish(&self, accumulator: &Accumulator) -> Result<Datum> {
+        match (&accumulator.0, self.method) {
+            (State::Count(count), _) => Ok(Datum::Int8(*count)),
+            (State::Value(value), _) => Ok(value.clone()),
+            (State::Fold(fold), _) => fold.finish(),
+            (State::Rows(rows), Method::Collect(kind)) => {
+                Ok(match kind.finish(rows, &self.returns)? {
+                    // DataFusion's `string_agg` has the Arrow type of `json`, and a cast follows it.
+                    Datum::Text(text) if self.returns == SqlType::Json => Datum::Json(text),
+                    value => value,
+                })
+            }
+            _ => Err(Error::internal("a state of another aggregate")),
+        }
+    }
+}

@@ -1,0 +1,316 @@
+//! Expressions, and the subqueries in them.
+
+use super::{Bound, Computed};
+use crate::arrow_bridge::sql_type_of;
+use crate::direct::scalar::Truth;
+use crate::direct::{Scalar, comparison_of};
+use crate::functions::Volatility;
+use crate::functions::comparison::Comparison;
+use crate::query::series;
+use crate::rows::optimize::Demand;
+use crate::rows::planner::{Origin, Planned, Planner, Scope};
+use crate::rows::value::{Slot, Subquery, Test, Value};
+use datafusion::logical_expr::expr::SetQuantifier;
+use datafusion::logical_expr::{Expr, ExprSchemable, Operator};
+use std::sync::Arc;
+use types::SqlType;
+
+/// Volatile functions that do nothing but give a value, so that an execution may begin again.
+const WITHOUT_EFFECTS: [&str; 6] = [
+    "clock_timestamp",
+    "gen_random_uuid",
+    "random",
+    "uuid_generate_v4",
+    "uuidv4",
+    "uuidv7",
+];
+
+/// Functions that only change how Arrow holds or compares a value.
+const FOR_ARROW: [&str; 3] = ["enum_list", "float_order", "maybe_null"];
+
+/// How often a correlated subquery is taken to run.
+const SUBQUERY_LOOPS: f64 = 20.0;
+
+const UNKNOWN: &str = "an expression of another kind";
+
+impl Planner<'_> {
+    pub(super) fn slots_of(
+        &mut self,
+        exprs: &[Expr],
+        scope: &Scope,
+        computed: &mut Computed,
+    ) -> Planned<Vec<Slot>> {
+        exprs
+            .iter()
+            .map(|expr| self.slot_of(expr, scope, computed))
+            .collect()
+    }
+
+    /// The slot of a column, or a new one for what is to be computed. An outer column is copied: a left join may clear it.
+    pub(super) fn slot_of(
+        &mut self,
+        expr: &Expr,
+        scope: &Scope,
+        computed: &mut Computed,
+    ) -> Planned<Slot> {
+        let value = self.value(expr, scope)?;
+        if let Scalar::Column(slot) = value.scalar
+            && scope.1.contains(&slot)
+        {
+            return Ok(slot);
+        }
+        let slot = self.slot(type_of(expr, scope)?, Origin::Computed);
+        computed.push((slot, Arc::new(value)));
+        Ok(slot)
+    }
+
+    /// An expression without subqueries.
+    pub(super) fn scalar(&mut self, expr: &Expr, scope: &Scope) -> Planned<Scalar> {
+        let value = self.repeatable(|planner| planner.value(expr, scope))?;
+        value
+            .subqueries
+            .is_empty()
+            .then_some(value.scalar)
+            .ok_or(UNKNOWN)
+    }
+
+    pub(super) fn value(&mut self, expr: &Expr, scope: &Scope) -> Planned<Value> {
+        let mut subqueries = Vec::new();
+        let scalar = self.compile(expr, scope, &mut subqueries)?;
+        if !subqueries.is_empty() {
+            if scalar.is_volatile() {
+                return Err("a volatile function beside a subquery");
+            }
+            guard(&scalar, &mut Vec::new(), &mut subqueries);
+        }
+        let is_hashable = match expr {
+            Expr::BinaryExpr(it) if matches!(it.op, Operator::Eq | Operator::IsNotDistinctFrom) => {
+                hash_alike(&type_of(&it.left, scope)?, &type_of(&it.right, scope)?)
+            }
+            _ => false,
+        };
+        Ok(Value {
+            is_hashable,
+            ..Value::new(scalar, subqueries)
+        })
+    }
+
+    fn compile(
+        &mut self,
+        expr: &Expr,
+        scope: &Scope,
+        subqueries: &mut Vec<Subquery>,
+    ) -> Planned<Scalar> {
+        let mut refusal = UNKNOWN;
+        let scalar = Scalar::compile_with(expr, &scope.0, &mut |part| {
+            self.own_part(part, scope, subqueries)
+                .map_err(|why| refusal = why)
+                .transpose()
+                .map(Result::ok)
+        });
+        let scalar = scalar.ok_or(refusal)?;
+        let is_unfit = scalar.any(&mut |part| match part {
+            Scalar::Call { function, .. } if function.volatility == Volatility::Volatile => {
+                self.made.volatile += 1;
+                !WITHOUT_EFFECTS.contains(&function.name)
+            }
+            // Only by itself is a series made element by element.
+            Scalar::Call { function, .. } => {
+                function.name == series::NAME && !std::ptr::eq(part, &scalar)
+            }
+            other => matches!(other, Scalar::Physical(_)),
+        });
+        if is_unfit || scalar.waits() {
+            return Err("a function that waits, has effects, or works on batches");
+        }
+        if scalar.may_take_long() {
+            self.made.growing.push(scalar.clone());
+        }
+        Ok(scalar)
+    }
+
+    /// The parts that mean something else here than in an expression over one row.
+    fn own_part(
+        &mut self,
+        expr: &Expr,
+        scope: &Scope,
+        subqueries: &mut Vec<Subquery>,
+    ) -> Planned<Option<Scalar>> {
+        let (query, test, negated) = match expr {
+            Expr::Column(column) => {
+                return Ok(Some(Scalar::Column(
+                    scope.1[scope.0.maybe_index_of_column(column).ok_or(UNKNOWN)?],
+                )));
+            }
+            Expr::OuterReferenceColumn(_, column) => {
+                let slot = self.made.scopes.iter().rev().find_map(|(schema, slots)| {
+                    let at = schema.iter().position(|(of, field)| {
+                        of == column.relation.as_ref() && *field.name() == column.name
+                    });
+                    at.map(|at| slots[at])
+                });
+                return Ok(Some(Scalar::Column(slot.ok_or(UNKNOWN)?)));
+            }
+            Expr::ScalarFunction(call)
+                if FOR_ARROW.contains(&call.name())
+                    && crate::query::FunctionUdf::of(&call.func).is_none() =>
+            {
+                return self.compile(&call.args[0], scope, subqueries).map(Some);
+            }
+            Expr::ScalarSubquery(query) => (query, Test::Single, false),
+            Expr::Exists(it) => (&it.subquery, Test::Exists, it.negated),
+            Expr::InSubquery(it) => {
+                let operand = self.compile(&it.expr, scope, subqueries)?;
+                (
+                    &it.subquery,
+                    Test::Quantified {
+                        operand,
+                        comparison: Comparison::Eq,
+                        all: false,
+                    },
+                    it.negated,
+                )
+            }
+            Expr::SetComparison(it) => {
+                let (operand, all) = (
+                    self.compile(&it.expr, scope, subqueries)?,
+                    matches!(it.quantifier, SetQuantifier::All),
+                );
+                (
+                    &it.subquery,
+                    Test::Quantified {
+                        operand,
+                        comparison: comparison_of(it.op).ok_or(UNKNOWN)?,
+                        all,
+                    },
+                    false,
+                )
+            }
+            _ => return Ok(None),
+        };
+        let bound = self.inside(&query.subquery, scope)?;
+        let subquery = self.subquery(bound, test)?;
+        let result = negate(Scalar::Column(subquery.slot), negated);
+        subqueries.push(subquery);
+        Ok(Some(result))
+    }
+
+    fn subquery(&mut self, (relation, mut columns): Bound, test: Test) -> Planned<Subquery> {
+        let mut demand = Demand {
+            loops: if relation.reads.is_empty() {
+                1.0
+            } else {
+                SUBQUERY_LOOPS
+            },
+            ..Demand::ALL
+        };
+        if let Test::Exists = test {
+            demand.rows = 1.0;
+            columns.clear();
+        }
+        let sql_type = match test {
+            Test::Single => self.made.types[columns[0]].clone(),
+            _ => SqlType::Bool,
+        };
+        let output = Arc::new(self.output((relation, columns), demand)?);
+        Ok(Subquery {
+            slot: self.slot(sql_type, Origin::Computed),
+            test,
+            output,
+            guards: Vec::new(),
+        })
+    }
+
+    /// `[NOT] EXISTS` of a relation.
+    pub(super) fn exists(&mut self, bound: Bound, negated: bool) -> Planned<Arc<Value>> {
+        let subquery = self.subquery(bound, Test::Exists)?;
+        Ok(Arc::new(Value::new(
+            negate(Scalar::Column(subquery.slot), negated),
+            vec![subquery],
+        )))
+    }
+}
+
+pub(super) fn type_of(expr: &Expr, scope: &Scope) -> Planned<SqlType> {
+    expr.to_field(scope.0.as_ref())
+        .map(|(_, field)| sql_type_of(&field))
+        .map_err(|_| UNKNOWN)
+}
+
+/// Whether values of the two types that are equal have the same hash.
+pub(super) fn hash_alike(left: &SqlType, right: &SqlType) -> bool {
+    let both = |test: fn(&SqlType) -> bool| test(left) && test(right);
+    both(|it| it.is_integer() || it.is_oid())
+        || both(SqlType::is_string)
+        || left.same_base(right) && !left.without_array().is_record()
+}
+
+fn negate(scalar: Scalar, negated: bool) -> Scalar {
+    if negated {
+        Scalar::Not(Box::new(scalar))
+    } else {
+        scalar
+    }
+}
+
+/// Tells each subquery under which conditions the expression looks at it: one in a branch that is not taken must not fail.
+fn guard(scalar: &Scalar, guards: &mut Vec<(Scalar, bool)>, subqueries: &mut [Subquery]) {
+    let outer = guards.len();
+    let is = |truth, operand: &Scalar| Scalar::Is {
+        truth,
+        negated: false,
+        operand: Box::new(operand.clone()),
+    };
+    match scalar {
+        Scalar::Column(slot) => {
+            if let Some(subquery) = subqueries.iter_mut().find(|it| it.slot == *slot) {
+                subquery.guards = guards.clone();
+                if let Test::Quantified { operand, .. } = subquery.test.clone() {
+                    guard(&operand, guards, subqueries);
+                }
+            }
+        }
+        Scalar::And(parts) | Scalar::Or(parts) | Scalar::Coalesce(parts) => {
+            for part in parts {
+                guard(part, guards, subqueries);
+                guards.push(match scalar {
+                    Scalar::And(_) => (is(Truth::False, part), false),
+                    Scalar::Or(_) => (part.clone(), false),
+                    _ => (is(Truth::Null, part), true),
+                });
+            }
+        }
+        Scalar::Case {
+            operand,
+            blank_padded,
+            branches,
+            otherwise,
+        } => {
+            operand.iter().for_each(|it| guard(it, guards, subqueries));
+            for (when, then) in branches {
+                guard(when, guards, subqueries);
+                let taken = operand.clone().map_or_else(
+                    || when.clone(),
+                    |left| Scalar::Compare {
+                        comparison: Comparison::Eq,
+                        blank_padded: *blank_padded,
+                        left,
+                        right: Box::new(when.clone()),
+                    },
+                );
+                guards.push((taken, true));
+                guard(then, guards, subqueries);
+                guards.last_mut().expect("it was just added").1 = false;
+            }
+            otherwise
+                .iter()
+                .for_each(|it| guard(it, guards, subqueries));
+        }
+        other => other
+            .clone()
+            .parts()
+            .into_iter()
+            .for_each(|part| guard(part, guards, subqueries)),
+    }
+    guards.truncate(outer);
+}

@@ -1,0 +1,151 @@
+//! Aggregates and window functions.
+
+use super::expressions::type_of;
+use super::{Bound, Computed};
+use crate::functions::aggregates::{self, RowAggregate};
+use crate::rows::plan::{Aggregate, FrameEnd, Order, Step, Window, WindowFunction};
+use crate::rows::planner::{Origin, Planned, Planner, Scope};
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::{
+    self as logical, Expr, WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition,
+};
+use std::sync::Arc;
+
+const AGGREGATE: &str = "an aggregate of another kind";
+const WINDOW: &str = "a window function or frame of another kind";
+
+impl Planner<'_> {
+    pub(super) fn group(&mut self, group: &logical::Aggregate) -> Planned<Bound> {
+        if matches!(group.group_expr.first(), Some(Expr::GroupingSet(_))) {
+            return Err("grouping sets");
+        }
+        let (input, scope) = self.scoped(&group.input)?;
+        let (input, keys) = self.project(input, &group.group_expr, &scope)?;
+        let aggregates: Arc<[Aggregate]> = group
+            .aggr_expr
+            .iter()
+            .map(|it| self.aggregate(it, &scope))
+            .collect::<Planned<_>>()?;
+        let columns = keys
+            .iter()
+            .copied()
+            .chain(aggregates.iter().map(|it| it.slot))
+            .collect();
+        Ok((
+            self.over(
+                input,
+                Step::Group {
+                    keys,
+                    aggregates,
+                    sorted_by: None,
+                },
+            ),
+            columns,
+        ))
+    }
+
+    fn aggregate(&mut self, expr: &Expr, scope: &Scope) -> Planned<Aggregate> {
+        let call = match expr {
+            Expr::Alias(alias) => return self.aggregate(&alias.expr, scope),
+            Expr::AggregateFunction(call) if call.params.null_treatment.is_none() => call,
+            _ => return Err(AGGREGATE),
+        };
+        let (returns, mut inputs) = (type_of(expr, scope)?, Vec::new());
+        Ok(Aggregate {
+            function: RowAggregate::of(&call.func, returns.clone()).ok_or(AGGREGATE)?,
+            filter: call
+                .params
+                .filter
+                .as_ref()
+                .map(|it| self.value(it, scope))
+                .transpose()?,
+            arguments: self.slots_of(&call.params.args, scope, &mut inputs)?,
+            order: self.order_of(&call.params.order_by, scope, &mut inputs)?,
+            is_distinct: call.params.distinct || aggregates::is_distinct(&call.func),
+            slot: self.slot(returns, Origin::Computed),
+            inputs,
+        })
+    }
+
+    pub(super) fn windows(&mut self, windows: &logical::Window) -> Planned<Bound> {
+        let (mut relation, scope) = self.scoped(&windows.input)?;
+        let mut columns = scope.1.clone();
+        for expr in &windows.window_expr {
+            let mut computed = Vec::new();
+            let window = self.repeatable(|planner| planner.window(expr, &scope, &mut computed))?;
+            columns.push(window.slot);
+            relation = self.over(
+                self.over(relation, Step::Compute(computed)),
+                Step::Window(Arc::new(window)),
+            );
+        }
+        Ok((relation, columns))
+    }
+
+    fn window(&mut self, expr: &Expr, scope: &Scope, computed: &mut Computed) -> Planned<Window> {
+        let call = match expr {
+            Expr::Alias(alias) => return self.window(&alias.expr, scope, computed),
+            Expr::WindowFunction(call)
+                if call.params.null_treatment.is_none() && call.params.filter.is_none() =>
+            {
+                call
+            }
+            _ => return Err(WINDOW),
+        };
+        let returns = type_of(expr, scope)?;
+        let function = match (&call.fun, call.fun.name()) {
+            (WindowFunctionDefinition::AggregateUDF(it), _) => {
+                WindowFunction::Aggregate(RowAggregate::of(it, returns.clone()).ok_or(AGGREGATE)?)
+            }
+            (_, "row_number") => WindowFunction::RowNumber,
+            (_, "rank") => WindowFunction::Rank,
+            (_, "dense_rank") => WindowFunction::DenseRank,
+            (_, "percent_rank") => WindowFunction::PercentRank,
+            (_, "cume_dist") => WindowFunction::CumulativeDistribution,
+            (_, "lag") => WindowFunction::Shift(-1),
+            (_, "lead") => WindowFunction::Shift(1),
+            (_, "first_value") => WindowFunction::First,
+            (_, "last_value") => WindowFunction::Last,
+            _ => return Err(WINDOW),
+        };
+        let (params, frame) = (&call.params, &call.params.window_frame);
+        let mut order: Vec<Order> = self
+            .slots_of(&params.partition_by, scope, computed)?
+            .into_iter()
+            .map(Order::ascending)
+            .collect();
+        order.extend(self.order_of(&params.order_by, scope, computed)?);
+        Ok(Window {
+            function,
+            arguments: self.slots_of(&params.args, scope, computed)?,
+            partition_keys: params.partition_by.len(),
+            order,
+            frame: [
+                frame_end(&frame.start_bound, frame.units)?,
+                frame_end(&frame.end_bound, frame.units)?,
+            ],
+            slot: self.slot(returns, Origin::Computed),
+        })
+    }
+}
+
+fn frame_end(bound: &WindowFrameBound, units: WindowFrameUnits) -> Planned<FrameEnd> {
+    let is_rows = units == WindowFrameUnits::Rows;
+    let (sign, distance) = match bound {
+        WindowFrameBound::CurrentRow => {
+            return Ok(if is_rows {
+                FrameEnd::Rows(0)
+            } else {
+                FrameEnd::Peer
+            });
+        }
+        WindowFrameBound::Preceding(distance) => (-1, distance),
+        WindowFrameBound::Following(distance) => (1, distance),
+    };
+    let rows = match distance {
+        unbounded if unbounded.is_null() => u32::MAX,
+        ScalarValue::UInt64(Some(rows)) if is_rows => u32::try_from(*rows).unwrap_or(u32::MAX),
+        _ => return Err(WINDOW),
+    };
+    Ok(FrameEnd::Rows(sign * i64::from(rows)))
+}

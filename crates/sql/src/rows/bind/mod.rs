@@ -1,0 +1,188 @@
+//! From the binder's plan, in which columns have names, to relations over slots.
+//!
+//! A column that is only handed on keeps its slot. So a condition means the same above and below a step that does not set
+//! what it reads, and nested joins and subqueries in FROM flatten into one [`Join`].
+
+mod expressions;
+mod groups;
+mod joins;
+mod sources;
+
+use super::plan::{Limit, Order, Step};
+use super::planner::{Planned, Planner, Scope, TOO_LARGE};
+use super::relation::{Join, Kind, Relation};
+use super::value::{Slot, Value};
+use crate::query::{barrier, nested};
+use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, SortExpr};
+use std::sync::Arc;
+
+/// Bounds the depth of the stack, the time for planning, and what an execution allocates.
+const MAX_STEPS: usize = 400;
+const MAX_SLOTS: usize = 4000;
+
+/// A relation, and the slot of each column of its bound plan.
+pub type Bound = (Relation, Vec<Slot>);
+
+/// Slots that are to be computed.
+type Computed = Vec<(Slot, Arc<Value>)>;
+
+impl Planner<'_> {
+    pub fn relation(&mut self, plan: &LogicalPlan) -> Planned<Bound> {
+        self.made.steps += 1;
+        if self.made.steps > MAX_STEPS
+            || self.next_slot() + plan.schema().fields().len() > MAX_SLOTS
+        {
+            return Err(TOO_LARGE);
+        }
+        super::with_stack(|| self.step_of(plan))
+    }
+
+    fn step_of(&mut self, plan: &LogicalPlan) -> Planned<Bound> {
+        let first = self.next_slot();
+        if let Some(hidden) = barrier::behind(plan) {
+            let (input, columns) = self.relation(hidden)?;
+            return Ok((self.since(first, Kind::Barrier(Box::new(input))), columns));
+        }
+        if let Some((left, right, is_left)) = nested::lateral_join_of(plan) {
+            return self.lateral_join(left, right, is_left);
+        }
+        match plan {
+            LogicalPlan::SubqueryAlias(alias) => self.relation(&alias.input),
+            LogicalPlan::Subquery(lateral) => self.relation(&lateral.subquery),
+            LogicalPlan::EmptyRelation(empty) if empty.produce_one_row => {
+                Ok((self.since(first, Kind::Join(Join::default())), Vec::new()))
+            }
+            LogicalPlan::TableScan(scan) => self.table(scan),
+            LogicalPlan::Values(values) => self.values(values),
+            LogicalPlan::Union(union) => self.union(union),
+            LogicalPlan::RecursiveQuery(query) => self.recursion(query),
+            LogicalPlan::Unnest(unnest) => self.unnest(unnest),
+            LogicalPlan::Filter(filter) => self.filter(filter),
+            LogicalPlan::Join(join) => self.join(join),
+            LogicalPlan::Aggregate(aggregate) => self.group(aggregate),
+            LogicalPlan::Window(window) => self.windows(window),
+            LogicalPlan::Projection(projection) => {
+                let (input, scope) = self.scoped(&projection.input)?;
+                self.project(input, &projection.expr, &scope)
+            }
+            LogicalPlan::Sort(sort) if sort.fetch.is_none() => {
+                let (input, scope) = self.scoped(&sort.input)?;
+                Ok((self.sort(input, &sort.expr, &scope)?, scope.1))
+            }
+            LogicalPlan::Limit(limit) => {
+                let (input, scope) = self.scoped(&limit.input)?;
+                let [skip, fetch] = [&limit.skip, &limit.fetch]
+                    .map(|it| it.as_ref().map(|it| self.scalar(it, &scope)).transpose());
+                Ok((
+                    self.over(
+                        input,
+                        Step::Limit(Limit {
+                            skip: skip?,
+                            fetch: fetch?,
+                        }),
+                    ),
+                    scope.1,
+                ))
+            }
+            LogicalPlan::Distinct(Distinct::All(input)) => {
+                let (input, columns) = self.relation(input)?;
+                Ok((self.over(input, Step::Distinct(columns.clone())), columns))
+            }
+            LogicalPlan::Distinct(Distinct::On(on)) => {
+                let (input, scope) = self.scoped(&on.input)?;
+                let sorted =
+                    self.sort(input, on.sort_expr.as_deref().unwrap_or_default(), &scope)?;
+                let (keyed, keys) = self.project(sorted, &on.on_expr, &scope)?;
+                self.project(
+                    self.over(keyed, Step::Distinct(keys)),
+                    &on.select_expr,
+                    &scope,
+                )
+            }
+            _ => Err("a step of another kind"),
+        }
+    }
+
+    fn scoped(&mut self, plan: &LogicalPlan) -> Planned<(Relation, Scope)> {
+        let (relation, columns) = self.relation(plan)?;
+        match columns.len() == plan.schema().fields().len() {
+            true => Ok((relation, (Arc::clone(plan.schema()), columns))),
+            false => Err("hidden columns"),
+        }
+    }
+
+    /// A query that may name the columns of `scope`.
+    fn inside(&mut self, plan: &LogicalPlan, scope: &Scope) -> Planned<Bound> {
+        self.made.scopes.push(scope.clone());
+        let bound = self.repeatable(|planner| planner.relation(plan));
+        self.made.scopes.pop();
+        bound
+    }
+
+    /// Binds what the optimiser may run more or less often than it is written.
+    fn repeatable<T>(&mut self, bind: impl FnOnce(&mut Self) -> Planned<T>) -> Planned<T> {
+        let before = self.made.volatile;
+        let bound = bind(self)?;
+        (self.made.volatile == before)
+            .then_some(bound)
+            .ok_or("a volatile function in a condition, join or subquery")
+    }
+
+    /// A relation of all slots from `first` on.
+    fn since(&self, first: Slot, kind: Kind) -> Relation {
+        Relation::new(kind, first..self.next_slot())
+    }
+
+    fn over(&self, input: Relation, step: Step) -> Relation {
+        match step {
+            Step::Compute(values) if values.is_empty() => input,
+            step => self.since(input.slots.start, Kind::Step(step, Box::new(input))),
+        }
+    }
+
+    fn project(&mut self, input: Relation, exprs: &[Expr], scope: &Scope) -> Planned<Bound> {
+        let mut computed = Vec::new();
+        let columns = self.slots_of(exprs, scope, &mut computed)?;
+        Ok((self.over(input, Step::Compute(computed)), columns))
+    }
+
+    fn order_of(
+        &mut self,
+        keys: &[SortExpr],
+        scope: &Scope,
+        computed: &mut Computed,
+    ) -> Planned<Vec<Order>> {
+        let order = |key: &SortExpr| {
+            Ok(Order {
+                slot: self.slot_of(&key.expr, scope, computed)?,
+                ascending: key.asc,
+                nulls_first: key.nulls_first,
+            })
+        };
+        keys.iter().map(order).collect()
+    }
+
+    /// What the keys do not need is computed after the sort, and so only for the rows that a LIMIT lets through.
+    fn sort(&mut self, input: Relation, keys: &[SortExpr], scope: &Scope) -> Planned<Relation> {
+        if keys.is_empty() {
+            return Ok(input);
+        }
+        let mut computed = Vec::new();
+        let order = self.order_of(keys, scope, &mut computed)?;
+        let input = self.over(input, Step::Compute(computed));
+        let (input, later) = match input.kind {
+            Kind::Step(Step::Compute(values), below) => {
+                let (before, later) = values
+                    .into_iter()
+                    .partition(|(slot, _)| order.iter().any(|key| key.slot == *slot));
+                (self.over(*below, Step::Compute(before)), later)
+            }
+            _ => (input, Vec::new()),
+        };
+        let slots = input.slots.clone();
+        Ok(self.over(
+            Relation::new(Kind::Ordered(order, Box::new(input)), slots),
+            Step::Compute(later),
+        ))
+    }
+}

@@ -1,0 +1,232 @@
+//! Tables, and what else rows come from.
+
+use super::Bound;
+use crate::arrow_bridge::sql_type_of;
+use crate::query::{common_rows, provider, returned, virtual_table};
+use crate::rows::cost::{self, Estimate};
+use crate::rows::optimize::Demand;
+use crate::rows::plan::{Source, Step};
+use crate::rows::planner::{Origin, Planned, Planner, TOO_LARGE};
+use crate::rows::relation::Kind;
+use crate::rows::value::Slot;
+use datafusion::common::DFSchema;
+use datafusion::logical_expr::{LogicalPlan, RecursiveQuery, TableScan, Union, Unnest, Values};
+use std::sync::Arc;
+use types::SqlType;
+
+/// Rounds that a recursion is taken to have, and rows in each.
+const ROUNDS: f64 = 5.0;
+const ROUND_ROWS: f64 = 3.0;
+/// Expressions in a VALUES list.
+const MAX_VALUES: usize = 20_000;
+
+const UNKNOWN: &str = "a relation of another kind";
+
+impl Planner<'_> {
+    pub(super) fn table(&mut self, scan: &TableScan) -> Planned<Bound> {
+        if scan.projection.is_some() || !scan.filters.is_empty() || scan.fetch.is_some() {
+            return Err(UNKNOWN);
+        }
+        let first = self.next_slot();
+        if let Some(codec) = provider::codec_of(&scan.source) {
+            let table = codec.table();
+            let (_, statistics) = self
+                .statistics
+                .iter()
+                .find(|(id, _)| *id == table.data_id)
+                .ok_or(UNKNOWN)?;
+            for (position, column) in table.columns.iter().enumerate() {
+                self.slot(
+                    column.sql_type.clone(),
+                    Origin::Table(Arc::clone(statistics), position),
+                );
+            }
+            let key = Some(self.slot(SqlType::Bytea, Origin::Computed))
+                .filter(|_| provider::has_keys(&scan.source));
+            let columns = table
+                .live_columns()
+                .map(|(position, _)| first + position)
+                .chain(key)
+                .collect();
+            let kind = Kind::Table {
+                codec: Arc::clone(codec),
+                statistics: Arc::clone(statistics),
+                alias: scan.table_name.table().into(),
+            };
+            return Ok((self.since(first, kind), columns));
+        }
+        let columns = self.new_columns(&scan.projected_schema);
+        let kind = if let Some(table) = virtual_table::table_of(&scan.source) {
+            let number = self
+                .catalogs
+                .iter()
+                .position(|it| Arc::ptr_eq(&it.table, table))
+                .ok_or(UNKNOWN)?;
+            for slot in &columns {
+                self.made.origins[*slot] =
+                    Origin::Catalog(Arc::clone(&self.catalogs[number]), slot - first);
+            }
+            Kind::Catalog(number)
+        } else {
+            self.intermediate(scan, columns.clone())?
+        };
+        Ok((self.since(first, kind), columns))
+    }
+
+    /// Rows that the statement makes itself.
+    fn intermediate(&mut self, scan: &TableScan, columns: Vec<Slot>) -> Planned<Kind> {
+        let name = scan.table_name.table();
+        if let Some(part) = returned::returned_slot(&scan.source) {
+            let rows = self
+                .ctx
+                .parts
+                .as_ref()
+                .and_then(|parts| parts.returned(part))
+                .map_or(1, |rows| rows.len());
+            return Ok(Kind::Source(
+                Source::Returned(part, columns),
+                in_memory(rows as f64),
+            ));
+        }
+        if let Some(recursion) = self.made.recursions.get(name) {
+            return Ok(Kind::Source(
+                Source::Working(*recursion, columns),
+                in_memory(ROUND_ROWS),
+            ));
+        }
+        let query = common_rows::query_of(&scan.source).ok_or(UNKNOWN)?;
+        if self.ctx.parts.is_some() {
+            return Err("a WITH query that it shares with other parts of its statement");
+        }
+        if !self.made.common.contains_key(name) {
+            let bound = self.relation(query)?;
+            let output = self.output(bound, Demand::ALL)?;
+            self.made.common.insert(name.into(), Arc::new(output));
+        }
+        let output = Arc::clone(&self.made.common[name]);
+        let estimate = Estimate {
+            once: output.node.estimate.total(),
+            ..in_memory(output.node.estimate.rows)
+        };
+        Ok(Kind::Source(Source::Common(output, columns), estimate))
+    }
+
+    pub(super) fn values(&mut self, list: &Values) -> Planned<Bound> {
+        if list.values.len() * list.schema.fields().len() > MAX_VALUES {
+            return Err(TOO_LARGE);
+        }
+        let (first, scope) = (self.next_slot(), (Arc::new(DFSchema::empty()), Vec::new()));
+        let rows = list
+            .values
+            .iter()
+            .map(|row| row.iter().map(|it| self.value(it, &scope)).collect())
+            .collect::<Planned<_>>()?;
+        let columns = self.new_columns(&list.schema);
+        let kind = Kind::Source(
+            Source::Values(rows, columns.clone()),
+            in_memory(list.values.len() as f64),
+        );
+        Ok((self.since(first, kind), columns))
+    }
+
+    pub(super) fn union(&mut self, union: &Union) -> Planned<Bound> {
+        let first = self.next_slot();
+        let parts: Vec<Bound> = union
+            .inputs
+            .iter()
+            .map(|part| self.relation(part))
+            .collect::<Planned<_>>()?;
+        let like = |slot: &Slot| {
+            self.slot(
+                self.made.types[*slot].clone(),
+                self.made.origins[*slot].clone(),
+            )
+        };
+        let columns: Vec<Slot> = parts[0].1.iter().map(like).collect();
+        Ok((
+            self.since(first, Kind::Union(parts, columns.clone())),
+            columns,
+        ))
+    }
+
+    pub(super) fn recursion(&mut self, query: &RecursiveQuery) -> Planned<Bound> {
+        let columns = self.new_columns(query.static_term.schema());
+        let first = *columns.first().ok_or(UNKNOWN)?;
+        self.made.recursions.insert(query.name.clone(), first);
+        let [start, step] =
+            [(&query.static_term, 1.0), (&query.recursive_term, ROUNDS)].map(|(term, loops)| {
+                let bound = self.repeatable(|planner| planner.relation(term))?;
+                self.output(
+                    bound,
+                    Demand {
+                        loops,
+                        ..Demand::ALL
+                    },
+                )
+                .map(Arc::new)
+            });
+        let (start, step) = (start?, step?);
+        let (begun, round) = (start.node.estimate, step.node.estimate);
+        let estimate = Estimate {
+            rows: begun.rows + ROUNDS * round.rows,
+            once: begun.once + round.once,
+            start: begun.start,
+            rest: begun.rest + ROUNDS * (round.start + round.rest),
+        };
+        let source = Source::Recursion {
+            start,
+            step,
+            is_distinct: query.is_distinct,
+            columns: columns.clone(),
+        };
+        Ok((self.since(first, Kind::Source(source, estimate)), columns))
+    }
+
+    /// The sets are computed by this step itself, so that a series is never an array.
+    pub(super) fn unnest(&mut self, unnest: &Unnest) -> Planned<Bound> {
+        let is_flat = unnest.struct_type_columns.is_empty()
+            && unnest.list_type_columns.iter().all(|(_, to)| to.depth == 1);
+        let (LogicalPlan::Projection(projection), true) = (&*unnest.input, is_flat) else {
+            return Err(UNKNOWN);
+        };
+        let (input, scope) = self.scoped(&projection.input)?;
+        let (mut computed, mut sets, mut columns) = (Vec::new(), Vec::new(), Vec::new());
+        for (from, field) in unnest.dependency_indices.iter().zip(unnest.schema.fields()) {
+            let expr = &projection.expr[*from];
+            if unnest.list_type_columns.iter().any(|(at, _)| at == from) {
+                let slot = self.slot(sql_type_of(field), Origin::Computed);
+                sets.push((slot, Arc::new(self.value(expr, &scope)?)));
+                columns.push(slot);
+            } else {
+                columns.push(self.slot_of(expr, &scope, &mut computed)?);
+            }
+        }
+        let input = self.over(input, Step::Compute(computed));
+        Ok((
+            self.over(
+                input,
+                Step::Unnest {
+                    sets,
+                    keeps_row: unnest.options.preserve_nulls(),
+                },
+            ),
+            columns,
+        ))
+    }
+
+    fn new_columns(&mut self, schema: &DFSchema) -> Vec<Slot> {
+        schema
+            .fields()
+            .iter()
+            .map(|field| self.slot(sql_type_of(field), Origin::Computed))
+            .collect()
+    }
+}
+
+fn in_memory(rows: f64) -> Estimate {
+    Estimate {
+        rows: rows.max(1.0),
+        ..Estimate::default()
+    }
+    .each(cost::PASS)
+}

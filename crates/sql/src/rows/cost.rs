@@ -1,0 +1,68 @@
+//! What work costs. The unit is about a microsecond with all data in memory; estimates and running plans count alike.
+
+use crate::direct::Scalar;
+
+/// Finding one key.
+pub const GET: f64 = 1.5;
+/// Beginning a page of a scan, and each entry in it.
+pub const SEEK: f64 = 3.0;
+pub const ENTRY: f64 = 0.3;
+/// Each byte of a stored or kept value.
+pub const BYTE: f64 = 0.0005;
+/// Putting a row into a hash table, a group or a sort.
+pub const KEEP: f64 = 0.15;
+/// Handing on a row that is in memory.
+pub const PASS: f64 = 0.05;
+/// DataFusion: planning for each step of a query, and reading a row that is likely to be in the column cache.
+pub const BATCH_STEP: f64 = 200.0;
+pub const BATCH_ROW: f64 = 0.03;
+
+/// One part of an expression. Constants are free: long lists of them are looked up.
+pub fn of_expression(part: &Scalar) -> f64 {
+    match part {
+        Scalar::Column(_) | Scalar::Constant(_) | Scalar::Parameter(_) => 0.0,
+        Scalar::Call { integers: None, .. } | Scalar::Like { .. } => 0.15,
+        _ => 0.02,
+    }
+}
+
+/// What a step and its inputs are expected to give and to take.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Estimate {
+    /// Of each loop.
+    pub rows: f64,
+    /// Work that is done once for all loops.
+    pub once: f64,
+    /// Work of each loop before its first row, and from there to its last.
+    pub start: f64,
+    pub rest: f64,
+}
+
+impl Estimate {
+    /// Of one loop that ends after so many rows.
+    pub fn until(&self, rows: f64) -> f64 {
+        self.start + self.rest * (rows / self.rows).min(1.0)
+    }
+
+    pub fn total(&self) -> f64 {
+        self.once + self.start + self.rest
+    }
+
+    /// With more work for each row.
+    pub fn each(self, work: f64) -> Estimate {
+        Estimate {
+            rest: self.rest + self.rows * work,
+            ..self
+        }
+    }
+
+    /// Of a step that takes in all these rows before it gives its own.
+    pub fn blocking(self, rows: f64) -> Estimate {
+        Estimate {
+            rows,
+            once: self.once,
+            start: self.start + self.rest + self.rows * KEEP,
+            rest: rows * PASS,
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! The row executor: queries of any shape that touch few rows (decision 0020).
+//!
+//! ```text
+//! bound plan ─bind→ relations ─optimize→ nodes ─run→ rows
+//!                      statistics ↗        └ kept with the statement (`choice`)
+//! ```
+//!
+//! DataFusion plans for each execution and reads tables whole, but takes nanoseconds for a row. This executor plans once and
+//! follows indexes from table to table, but takes a microsecond for a row. [`RowPlans`] compares the two estimates.
+//!
+//! **Guarantee:** an execution has no effects and gives no row before it has all. So it can always begin again: when answers
+//! of other nodes have come (`run::reads`), on another thread when it takes long, with another plan when the estimates were
+//! wrong, or in DataFusion.
+//!
+//! It does not lock rows or call what must be waited for, such as routines and sequences: [`crate::direct`] does that for one
+//! table. Expressions, access paths and aggregates are those of the other executors.
+
+mod bind;
+mod choice;
+mod cost;
+mod explain;
+mod optimize;
+mod plan;
+mod planner;
+mod relation;
+mod run;
+mod value;
+
+pub use choice::{Executor, Outcome, RowPlans};
+pub(crate) use run::{HashIndex, hash_of};
+
+/// Stack that the deepest plan needs, and how much is added when less is left, in bytes.
+const STACK_NEEDED_BYTES: usize = 1 << 20;
+const STACK_ADDED_BYTES: usize = 8 << 20;
+
+fn with_stack<T>(work: impl FnOnce() -> T) -> T {
+    stacker::maybe_grow(STACK_NEEDED_BYTES, STACK_ADDED_BYTES, work)
+}

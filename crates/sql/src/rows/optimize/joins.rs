@@ -1,0 +1,359 @@
+//! The order of a join.
+//!
+//! Plans are chains: each member runs for each row of those before it, by lookups or from a hash table. Chains grow member by
+//! member. Of those with the same members the cheapest stays, and of each length the [`BEAM`] cheapest.
+
+use super::{Demand, filter, split};
+use crate::rows::cost::Estimate;
+use crate::rows::plan::{Node, Operator, Source};
+use crate::rows::planner::Planner;
+use crate::rows::relation::{Join, Relation};
+use crate::rows::value::{Conditions, Slot, Value, same_as_slot};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// All orders of five members are looked at.
+const BEAM: usize = 10;
+
+/// Some members, by a bit each.
+type Set = u64;
+
+/// A join with all that is asked of it.
+struct Search<'a> {
+    join: &'a Join,
+    /// The conditions of the left joins that must stay such.
+    optional: Vec<Option<&'a Conditions>>,
+    /// Each with the members that it reads.
+    conditions: Vec<(Arc<Value>, Set)>,
+    /// For each member, those that must come before it.
+    needs: Vec<Set>,
+    /// By member, numbers of conditions and magnitude of loops.
+    known: BTreeMap<(usize, Vec<usize>, i32), Rc<Link>>,
+}
+
+/// A member's place in a chain.
+struct Link {
+    member: usize,
+    node: Node,
+    /// Of a left join: the conditions after it, and the share of rows that meet them.
+    after: Option<(Conditions, f64)>,
+}
+
+#[derive(Clone)]
+struct Chain {
+    members: Set,
+    links: Vec<Rc<Link>>,
+    estimate: Estimate,
+}
+
+impl Planner<'_> {
+    pub(super) fn join_order(
+        &mut self,
+        join: &Join,
+        own: &Range<Slot>,
+        given: &[Arc<Value>],
+        demand: Demand<'_>,
+    ) -> Option<Node> {
+        let conditions = [&join.conditions[..], given].concat();
+        match &join.members[..] {
+            [] => return Some(filter(one_row(), conditions, 1.0)),
+            [only] if only.optional.is_none() => {
+                return self.best(&only.relation, &conditions, demand);
+            }
+            many if many.len() > Set::BITS as usize => return None,
+            _ => {}
+        }
+        let mut search = Search::new(join, own, conditions);
+        let mut chain = self.best_chain(&mut search, demand, None)?;
+        if demand.rows < chain.estimate.rows {
+            // Now that it is known how much of the join is wanted, lookups may be cheaper than hash tables.
+            chain =
+                self.best_chain(&mut search, demand, Some(demand.rows / chain.estimate.rows))?;
+        }
+        chain.links.iter().fold(None, |outer, link| {
+            Some(link.after(outer, &join.members[link.member].relation))
+        })
+    }
+
+    /// `share`: of the join's rows, those that are taken.
+    fn best_chain(
+        &mut self,
+        search: &mut Search<'_>,
+        demand: Demand<'_>,
+        share: Option<f64>,
+    ) -> Option<Chain> {
+        let mut chains = vec![Chain {
+            members: 0,
+            links: Vec::new(),
+            estimate: one_row().estimate,
+        }];
+        let taken = |estimate: &Estimate| {
+            share.map_or(estimate.rows, |share| (estimate.rows * share).max(1.0))
+        };
+        let rank = |chain: &Chain| {
+            Demand {
+                rows: taken(&chain.estimate),
+                ..demand
+            }
+            .work(&chain.estimate)
+                + demand.loops * taken(&chain.estimate)
+        };
+        for _ in 0..search.needs.len() {
+            let mut longer: BTreeMap<Set, Chain> = BTreeMap::new();
+            for (chain, member) in chains
+                .iter()
+                .flat_map(|chain| (0..search.needs.len()).map(move |it| (chain, it)))
+                .collect::<Vec<_>>()
+            {
+                if chain.members & 1 << member != 0 || search.needs[member] & !chain.members != 0 {
+                    continue;
+                }
+                let link = match chain.members {
+                    0 if search.optional[member].is_none() => {
+                        self.first_link(search, member, demand, share)
+                    }
+                    0 if !demand.order.is_empty() => None,
+                    // Estimates of less than a row are often wrong, and then each further row would read a whole table.
+                    _ => self.link(
+                        search,
+                        chain.members,
+                        member,
+                        (demand.loops * taken(&chain.estimate)).max(1.5),
+                    ),
+                };
+                let Some(link) = link else { continue };
+                let next = Chain {
+                    members: chain.members | 1 << member,
+                    estimate: link.estimate(chain),
+                    links: [&chain.links[..], &[link]].concat(),
+                };
+                if longer
+                    .get(&next.members)
+                    .is_none_or(|other| rank(&next) < rank(other))
+                {
+                    longer.insert(next.members, next);
+                }
+            }
+            chains = longer.into_values().collect();
+            chains.sort_by(|a, b| rank(a).total_cmp(&rank(b)));
+            chains.truncate(BEAM);
+        }
+        chains.pop()
+    }
+
+    /// The first member gives the chain its order. It may be sorted before the others are looked up.
+    fn first_link(
+        &mut self,
+        search: &Search<'_>,
+        member: usize,
+        demand: Demand<'_>,
+        share: Option<f64>,
+    ) -> Option<Rc<Link>> {
+        let relation = &search.join.members[member].relation;
+        if !demand
+            .order
+            .iter()
+            .all(|key| relation.slots.contains(&key.slot))
+        {
+            return None;
+        }
+        let conditions = search.named(&search.due(0, member));
+        let mut plan = |rows| match demand.order {
+            [] => self.best(relation, &conditions, Demand { rows, ..demand }),
+            _ => self.sorted(relation, &conditions, Demand { rows, ..demand }),
+        };
+        let mut node = plan(f64::INFINITY)?;
+        if let Some(share) = share {
+            node = plan((node.estimate.rows * share).max(1.0))?;
+        }
+        Some(Rc::new(Link {
+            member,
+            node,
+            after: None,
+        }))
+    }
+
+    fn link(
+        &mut self,
+        search: &mut Search<'_>,
+        before: Set,
+        member: usize,
+        loops: f64,
+    ) -> Option<Rc<Link>> {
+        let key = (member, search.due(before, member), loops.log2() as i32);
+        if let Some(link) = search.known.get(&key) {
+            return Some(Rc::clone(link));
+        }
+        let (relation, due) = (&search.join.members[member].relation, search.named(&key.1));
+        let node = self.best(
+            relation,
+            search.optional[member].unwrap_or(&due),
+            Demand {
+                loops,
+                ..Demand::ALL
+            },
+        )?;
+        // The statistics know nothing of the NULLs that the join adds.
+        let share = super::estimates::UNKNOWN_SHARE.powi(due.len() as i32);
+        let link = Rc::new(Link {
+            member,
+            node,
+            after: search.optional[member].map(|_| (due, share)),
+        });
+        search.known.insert(key, Rc::clone(&link));
+        Some(link)
+    }
+}
+
+impl<'a> Search<'a> {
+    fn new(join: &'a Join, own: &Range<Slot>, mut conditions: Conditions) -> Self {
+        let mut optional: Vec<_> = join.members.iter().map(|it| it.optional.as_ref()).collect();
+        for (member, on) in join.members.iter().zip(&mut optional).rev() {
+            if conditions
+                .iter()
+                .any(|it| it.rejects_nulls(&member.relation.slots))
+            {
+                conditions.extend(on.take().into_iter().flatten().cloned());
+            }
+        }
+        spread_values(&mut conditions, join, own);
+        let setting = |reads: &[Slot]| -> Set {
+            let members = join.members.iter().enumerate();
+            members
+                .filter(|(_, it)| reads.iter().any(|slot| it.relation.slots.contains(slot)))
+                .map(|(at, _)| 1 << at)
+                .sum()
+        };
+        let needs = join
+            .members
+            .iter()
+            .zip(&optional)
+            .enumerate()
+            .map(|(at, (member, on))| {
+                on.iter()
+                    .copied()
+                    .flatten()
+                    .fold(setting(&member.relation.reads), |all, it| {
+                        all | setting(&it.reads)
+                    })
+                    & !(1 << at)
+            });
+        let conditions = conditions
+            .into_iter()
+            .map(|it| (Arc::clone(&it), setting(&it.reads)))
+            .collect();
+        Search {
+            join,
+            needs: needs.collect(),
+            optional,
+            conditions,
+            known: BTreeMap::new(),
+        }
+    }
+
+    /// The numbers of the conditions that can be tested once this member follows those.
+    fn due(&self, before: Set, member: usize) -> Vec<usize> {
+        let is_due = |reads: Set| reads & !before == 1 << member || reads | before == 0;
+        (0..self.conditions.len())
+            .filter(|at| is_due(self.conditions[*at].1))
+            .collect()
+    }
+
+    fn named(&self, numbers: &[usize]) -> Conditions {
+        numbers
+            .iter()
+            .map(|at| Arc::clone(&self.conditions[*at].0))
+            .collect()
+    }
+}
+
+/// Makes `a = 1 AND b = 1` of `a = 1 AND a = b`, so that either member can come first.
+fn spread_values(conditions: &mut Conditions, join: &Join, own: &Range<Slot>) {
+    let (mut fixed, _) = split(conditions, |it| it.fixes(own).is_some());
+    while let Some(known) = fixed.pop() {
+        let Some((slot, value)) = known.fixes(own) else {
+            continue;
+        };
+        let Some(member) = join
+            .members
+            .iter()
+            .find(|it| it.relation.slots.contains(&slot))
+        else {
+            continue;
+        };
+        for condition in conditions.iter_mut() {
+            if let Some((_, other)) = condition
+                .fixes(&member.relation.slots)
+                .filter(|(same, _)| *same == slot)
+                && let Some(other) = same_as_slot(other).filter(|it| own.contains(it))
+            {
+                *condition = Value::equality(other, value.clone());
+                fixed.push(Arc::clone(condition));
+            }
+        }
+    }
+}
+
+impl Link {
+    fn estimate(&self, chain: &Chain) -> Estimate {
+        match &self.after {
+            None if chain.members == 0 => self.node.estimate,
+            None => self.looped(chain.estimate),
+            Some((_, share)) => {
+                let joined = self.looped(chain.estimate);
+                Estimate {
+                    rows: joined.rows * share,
+                    ..joined
+                }
+            }
+        }
+    }
+
+    fn looped(&self, outer: Estimate) -> Estimate {
+        let (inner, loops) = (self.node.estimate, outer.rows.max(1.0));
+        Estimate {
+            rows: loops
+                * if self.after.is_some() {
+                    inner.rows.max(1.0)
+                } else {
+                    inner.rows
+                },
+            once: outer.once + inner.once,
+            start: outer.start + inner.start,
+            rest: outer.rest + (loops - 1.0) * inner.start + loops * inner.rest,
+        }
+    }
+
+    fn after(&self, outer: Option<Node>, relation: &Relation) -> Node {
+        let Some(outer) = outer.or_else(|| self.after.as_ref().map(|_| one_row())) else {
+            return self.node.clone();
+        };
+        let estimate = self.looped(outer.estimate);
+        let node = Node::new(
+            Operator::Loop {
+                outer: Box::new(outer),
+                inner: Box::new(self.node.clone()),
+                is_left: self.after.is_some(),
+            },
+            estimate,
+        );
+        match &self.after {
+            Some((conditions, share)) => {
+                filter(node.providing(relation), conditions.clone(), *share)
+            }
+            None => node,
+        }
+    }
+}
+
+pub(super) fn one_row() -> Node {
+    Node::new(
+        Operator::Source(Source::Values(Arc::new([Vec::new()]), Vec::new())),
+        Estimate {
+            rows: 1.0,
+            ..Estimate::default()
+        },
+    )
+}

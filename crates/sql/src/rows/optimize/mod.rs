@@ -1,0 +1,358 @@
+//! The cheapest nodes for a relation.
+//!
+//! A relation is asked for its rows under some conditions and a [`Demand`]. The conditions may read slots that an outer loop
+//! sets, and go down through all steps that allow it until they meet an index. So a join looks rows up in a view, a union or a
+//! grouped subquery as it does in a table.
+
+mod estimates;
+mod joins;
+mod scans;
+mod steps;
+
+use super::cost::{self, Estimate};
+use super::plan::{Node, Operator, Order, Step};
+use super::planner::Planner;
+use super::relation::{Kind, Relation};
+use super::value::{Conditions, Slot, Test, Value, with_slots};
+use crate::direct::Scalar;
+use std::sync::Arc;
+
+/// Planning gives up after so many: some tens of milliseconds.
+const MAX_ALTERNATIVES: usize = 20_000;
+
+/// How the rows will be used.
+#[derive(Clone, Copy)]
+pub struct Demand<'a> {
+    /// How many of them are taken.
+    pub rows: f64,
+    /// How often the node runs.
+    pub loops: f64,
+    /// They must come so without a sort at the end.
+    pub order: &'a [Order],
+}
+
+impl Demand<'_> {
+    pub const ALL: Demand<'static> = Demand {
+        rows: f64::INFINITY,
+        loops: 1.0,
+        order: &[],
+    };
+
+    /// Of a step that takes all rows of its input, in any order.
+    fn all_rows(self) -> Demand<'static> {
+        Demand {
+            loops: self.loops,
+            ..Demand::ALL
+        }
+    }
+
+    fn work(self, estimate: &Estimate) -> f64 {
+        estimate.once + self.loops * estimate.until(self.rows)
+    }
+
+    /// The first of those that take the least work.
+    fn cheapest(self, nodes: impl IntoIterator<Item = Option<Node>>) -> Option<Node> {
+        nodes
+            .into_iter()
+            .flatten()
+            .min_by(|a, b| self.work(&a.estimate).total_cmp(&self.work(&b.estimate)))
+    }
+}
+
+impl Node {
+    fn new(operator: Operator, estimate: Estimate) -> Node {
+        Node {
+            id: 0,
+            operator,
+            estimate,
+            slots: Vec::new(),
+        }
+    }
+
+    fn then(self, step: Step, estimate: Estimate) -> Node {
+        Node::new(Operator::Step(step, Box::new(self)), estimate)
+    }
+
+    fn providing(self, relation: &Relation) -> Node {
+        Node {
+            slots: relation.slots.clone().collect(),
+            ..self
+        }
+    }
+}
+
+impl Planner<'_> {
+    /// `None`: the order cannot be had, or planning takes too long.
+    pub fn best(
+        &mut self,
+        relation: &Relation,
+        conditions: &[Arc<Value>],
+        demand: Demand<'_>,
+    ) -> Option<Node> {
+        self.made.alternatives += 1;
+        if self.made.alternatives > MAX_ALTERNATIVES {
+            return None;
+        }
+        if conditions.iter().any(|it| !it.reads_any(&relation.slots)) {
+            return self.gated(relation, conditions, demand);
+        }
+        let repeated = super::with_stack(|| self.for_each_loop(relation, conditions, demand));
+        let may_keep = demand.loops > 1.0 && demand.order.is_empty() && relation.reads.is_empty();
+        // What a serializable transaction reads beyond its need conflicts with more writes.
+        let is_narrow =
+            || self.ctx.view.reads.is_some() && repeated.as_ref().is_some_and(scans::is_lookup);
+        let hashed = (may_keep && !is_narrow())
+            .then(|| self.hashed(relation, conditions))
+            .flatten();
+        demand.cheapest([repeated, hashed])
+    }
+
+    /// Conditions that are the same for all rows are tested before any is read.
+    fn gated(
+        &mut self,
+        relation: &Relation,
+        conditions: &[Arc<Value>],
+        demand: Demand<'_>,
+    ) -> Option<Node> {
+        let (own, gates) = split(conditions, |it| it.reads_any(&relation.slots));
+        let (outer, inner) = (
+            Box::new(filter(joins::one_row(), gates, 1.0)),
+            Box::new(self.best(relation, &own, demand)?),
+        );
+        let estimate = Estimate {
+            once: outer.estimate.once + inner.estimate.once,
+            start: outer.estimate.rest + inner.estimate.start,
+            ..inner.estimate
+        };
+        Some(Node::new(
+            Operator::Loop {
+                outer,
+                inner,
+                is_left: false,
+            },
+            estimate,
+        ))
+    }
+
+    fn for_each_loop(
+        &mut self,
+        relation: &Relation,
+        conditions: &[Arc<Value>],
+        demand: Demand<'_>,
+    ) -> Option<Node> {
+        match &relation.kind {
+            Kind::Table { .. } => self.scan(relation, conditions, demand),
+            Kind::Join(join) => self.join_order(join, &relation.slots, conditions, demand),
+            Kind::Step(step, input) => self.step(relation, step, input, conditions, demand),
+            Kind::Ordered(order, input) if order.starts_with(demand.order) => {
+                self.sorted(input, conditions, Demand { order, ..demand })
+            }
+            Kind::Barrier(input) => {
+                let (below, above) = split(conditions, |it| it.only_compares(&relation.slots));
+                let node = self.best(input, &below, self.before(&above, relation, demand))?;
+                Some(self.filtered(node, above, relation))
+            }
+            Kind::Ordered(..) => None,
+            _ if !demand.order.is_empty() => None,
+            Kind::Catalog(table) => Some(self.catalog_scan(*table, relation, conditions)),
+            Kind::Source(source, estimate) => Some(self.filtered(
+                Node::new(Operator::Source(source.clone()), *estimate),
+                conditions.to_vec(),
+                relation,
+            )),
+            Kind::Union(parts, columns) => {
+                let (below, above) = split(conditions, |it| it.subqueries.is_empty());
+                let node = self.appended(
+                    parts,
+                    columns,
+                    &below,
+                    self.before(&above, relation, demand),
+                )?;
+                Some(self.filtered(node, above, relation))
+            }
+        }
+    }
+
+    /// Reads the relation once, and finds the rows of each loop in a hash table.
+    fn hashed(&mut self, relation: &Relation, conditions: &[Arc<Value>]) -> Option<Node> {
+        let own = &relation.slots;
+        let (fixed, varying) = split(conditions, |it| {
+            it.reads.iter().all(|slot| own.contains(slot))
+        });
+        let input = self.best(relation, &fixed, Demand::ALL)?;
+        let (equal, others) = split(&varying, |it| it.sides(own).is_some());
+        let (keys, probes) = equal
+            .iter()
+            .filter_map(|it| it.sides(own))
+            .map(|(key, probe)| (key.clone(), probe.clone()))
+            .unzip();
+        let all = input.estimate;
+        let rows = all.rows * self.selectivity(&equal, relation, all.rows);
+        let estimate = Estimate {
+            rows,
+            once: all.total() + all.rows * cost::KEEP,
+            start: cost::PASS,
+            rest: rows * cost::PASS,
+        };
+        let found = input
+            .then(Step::Hash { keys, probes }, estimate)
+            .providing(relation);
+        let share = self.selectivity(&others, relation, all.rows);
+        Some(filter(found, [equal, others].concat(), share))
+    }
+
+    /// In the demanded order: as they come, sorted, or sorted within the order of the first key until there are enough.
+    fn sorted(
+        &mut self,
+        relation: &Relation,
+        conditions: &[Arc<Value>],
+        demand: Demand<'_>,
+    ) -> Option<Node> {
+        let sort = |input: Node, taken: Estimate, is_presorted| {
+            let step = Step::Sort {
+                order: demand.order.to_vec(),
+                limit: None,
+                is_presorted,
+            };
+            let estimate = taken.each(cost::KEEP).blocking(input.estimate.rows);
+            input.then(step, estimate).providing(relation)
+        };
+        let natural = self.best(relation, conditions, demand);
+        let whole = self
+            .best(relation, conditions, demand.all_rows())
+            .map(|input| {
+                let all = input.estimate;
+                sort(input, all, false)
+            });
+        let by_first = Demand {
+            order: &demand.order[..1],
+            rows: demand.rows + 1.0,
+            ..demand
+        };
+        let may_end_early = demand.order.len() > 1 && demand.rows.is_finite();
+        let partial = may_end_early
+            .then(|| self.best(relation, conditions, by_first))
+            .flatten()
+            .map(|input| {
+                let all = input.estimate;
+                let ties = all.rows / self.distinct(demand.order[0].slot).unwrap_or(1.0);
+                let mut node = sort(input, all, true);
+                node.estimate = Estimate {
+                    start: all.until(ties + 1.0),
+                    ..all.each(2.0 * cost::KEEP)
+                };
+                node
+            });
+        demand.cheapest([natural, whole, partial])
+    }
+
+    fn appended(
+        &mut self,
+        parts: &[(Relation, Vec<Slot>)],
+        columns: &[Slot],
+        conditions: &[Arc<Value>],
+        demand: Demand<'_>,
+    ) -> Option<Node> {
+        let (mut nodes, mut sum) = (Vec::new(), Estimate::default());
+        for (part, own) in parts {
+            let in_part = |slot| {
+                Scalar::Column(
+                    columns
+                        .iter()
+                        .position(|it| *it == slot)
+                        .map_or(slot, |at| own[at]),
+                )
+            };
+            let moved = |it: &Arc<Value>| {
+                Arc::new(Value {
+                    is_hashable: it.is_hashable,
+                    ..Value::new(with_slots(&it.scalar, in_part), Vec::new())
+                })
+            };
+            let node = self.best(
+                part,
+                &conditions.iter().map(moved).collect::<Vec<_>>(),
+                demand,
+            )?;
+            let Estimate {
+                rows,
+                once,
+                start,
+                rest,
+            } = node.estimate;
+            sum = Estimate {
+                rows: sum.rows + rows,
+                once: sum.once + once,
+                start: sum.start + start,
+                rest: sum.rest + rest,
+            };
+            nodes.push((node, own.clone()));
+        }
+        Some(Node::new(Operator::Union(nodes, columns.to_vec()), sum))
+    }
+
+    /// The demand on rows that are yet to meet these conditions.
+    fn before<'d>(
+        &self,
+        conditions: &[Arc<Value>],
+        relation: &Relation,
+        demand: Demand<'d>,
+    ) -> Demand<'d> {
+        Demand {
+            rows: demand.rows / self.selectivity(conditions, relation, estimates::UNKNOWN_DISTINCT),
+            ..demand
+        }
+    }
+
+    fn filtered(&self, node: Node, conditions: Conditions, relation: &Relation) -> Node {
+        let share = self.selectivity(&conditions, relation, node.estimate.rows);
+        filter(node, conditions, share)
+    }
+}
+
+/// `share` of the rows meet the conditions.
+fn filter(node: Node, mut conditions: Conditions, share: f64) -> Node {
+    if conditions.is_empty() {
+        return node;
+    }
+    conditions.sort_by_key(|it| !it.subqueries.is_empty());
+    let rows = node.estimate.rows * share;
+    let mut estimate = node.estimate;
+    let mut passing = share;
+    for _ in conditions.iter().filter(|it| !it.subqueries.is_empty()) {
+        passing /= estimates::UNKNOWN_SHARE;
+    }
+    for condition in &conditions {
+        // Subqueries run for the rows that have met the other conditions.
+        estimate.rows = node.estimate.rows
+            * if condition.subqueries.is_empty() {
+                1.0
+            } else {
+                passing.min(1.0)
+            };
+        estimate = evaluating(estimate, condition);
+    }
+    node.then(Step::Filter(conditions), Estimate { rows, ..estimate })
+}
+
+/// With the work of an expression for each row.
+fn evaluating(mut estimate: Estimate, value: &Value) -> Estimate {
+    for subquery in &value.subqueries {
+        let inner = subquery.output.node.estimate;
+        let work = inner.until(if matches!(subquery.test, Test::Exists) {
+            1.0
+        } else {
+            f64::INFINITY
+        });
+        estimate.once += inner.once;
+        match subquery.output.reads.is_empty() {
+            true => estimate.once += work,
+            false => estimate = estimate.each(work),
+        }
+    }
+    estimate.each(value.work)
+}
+
+fn split(conditions: &[Arc<Value>], test: impl Fn(&Value) -> bool) -> (Conditions, Conditions) {
+    conditions.iter().cloned().partition(|it| test(it))
+}

@@ -1,0 +1,243 @@
+//! The way into one table.
+
+use super::{Demand, evaluating, filter, split};
+use crate::direct::access::{List, OrderColumn};
+use crate::direct::choice::{matching, plain_column};
+use crate::direct::{AccessPath, Locator, Scalar};
+use crate::rows::cost::{self, Estimate};
+use crate::rows::plan::{Node, Operator, Scan, Step};
+use crate::rows::planner::Planner;
+use crate::rows::relation::{Kind, Relation};
+use crate::rows::value::{Conditions, Test, Value, with_slots};
+use crate::table_codec::Access;
+use std::sync::Arc;
+
+/// Entries in a first page, unless fewer are likely to do.
+const PAGE_ROWS: f64 = 256.0;
+
+impl Planner<'_> {
+    pub(super) fn scan(
+        &mut self,
+        relation: &Relation,
+        conditions: &[Arc<Value>],
+        demand: Demand<'_>,
+    ) -> Option<Node> {
+        let (
+            Kind::Table {
+                codec,
+                statistics,
+                alias,
+            },
+            own,
+        ) = (&relation.kind, &relation.slots)
+        else {
+            return None;
+        };
+        let terms: Vec<Scalar> = conditions.iter().map(|it| as_term(it, relation)).collect();
+        let order = demand.order.iter().map(|key| {
+            own.contains(&key.slot).then(|| OrderColumn {
+                column: key.slot - own.start,
+                ascending: key.ascending,
+                nulls_first: key.nulls_first,
+            })
+        });
+        let order: Vec<OrderColumn> = order.collect::<Option<_>>()?;
+        let whole = AccessPath::whole(Arc::clone(codec), None);
+        let mut paths: Vec<(AccessPath, Vec<usize>)> = codec
+            .usable_accesses()
+            .filter_map(|access| {
+                let found = matching(codec, access, &terms, &order)?;
+                Some((
+                    AccessPath {
+                        access,
+                        locator: found.locator,
+                        reverse: found.reverse,
+                        ..whole.clone()
+                    },
+                    found.used,
+                ))
+            })
+            .collect();
+        // A key is taken also where the table is small: it may have grown since, and fewer writes conflict with the read.
+        if paths.iter().any(|(path, _)| is_single(path)) {
+            paths.retain(|(path, _)| is_single(path));
+        } else if !paths
+            .iter()
+            .any(|(path, _)| path.is_narrow() && statistics.is_exact)
+        {
+            paths.push((whole, Vec::new()));
+        }
+        let all = statistics.rows.max(1.0);
+        let matches = all * self.selectivity(conditions, relation, all);
+        self.made.batch_rows.entry(own.start).or_insert(all);
+        let mut nodes = Vec::new();
+        for (path, used) in paths
+            .into_iter()
+            .filter(|(path, _)| is_single(path) || path.gives_order(&order))
+        {
+            let bounds: Conditions = used.iter().map(|at| Arc::clone(&conditions[*at])).collect();
+            let (_, rest) = split(conditions, |it| {
+                bounds.iter().any(|bound| std::ptr::eq(&**bound, it))
+            });
+
+            let mut estimate = self.reading(
+                &path,
+                all * self.selectivity(&bounds, relation, all),
+                statistics.correlation(&path),
+            );
+            let share = (matches / estimate.rows)
+                .min(1.0)
+                .max(self.selectivity(&rest, relation, all));
+            if path.access == Access::Primary
+                && bounds.iter().all(|it| {
+                    it.reads.iter().all(|slot| own.contains(slot)) && it.subqueries.is_empty()
+                })
+            {
+                self.made
+                    .batch_rows
+                    .entry(own.start)
+                    .and_modify(|rows| *rows = rows.min(estimate.rows));
+            }
+            let before = bounds.iter().fold(
+                Estimate {
+                    rows: 1.0,
+                    ..Estimate::default()
+                },
+                |sum, it| evaluating(sum, it),
+            );
+            (estimate.once, estimate.start) = (before.once, estimate.start + before.rest);
+            let page_rows = (demand.rows / share).clamp(1.0, PAGE_ROWS).ceil() as usize;
+            let scan = Scan {
+                path,
+                alias: Arc::clone(alias),
+                first: own.start,
+                bounds,
+                page_rows,
+                is_covered: false,
+            };
+            nodes.push(Some(filter(
+                Node::new(Operator::Scan(Box::new(scan)), estimate).providing(relation),
+                rest,
+                share,
+            )));
+        }
+        demand.cheapest(nodes)
+    }
+
+    /// Rows that lie in the order of the index are found in blocks that were just read.
+    fn reading(&self, path: &AccessPath, rows: f64, correlation: f64) -> Estimate {
+        let keys = match &path.locator {
+            Locator::Points {
+                list: List::Values(values),
+                ..
+            } => values.len().max(1) as f64,
+            Locator::Points {
+                list: List::Array(array),
+                ..
+            } => self.elements(array),
+            Locator::Range { .. } => 1.0,
+        };
+        let fetch = if path.access == Access::Primary {
+            0.0
+        } else {
+            cost::GET * (1.0 - correlation.abs() / 4.0)
+        };
+        let (rows, seek) = match is_single(path)
+            || path.is_point() && matches!(path.locator, Locator::Points { .. })
+        {
+            true => (keys, cost::GET),
+            false => (
+                rows.max(1.0),
+                cost::SEEK * path.buckets().map_or(1.0, |(read, _)| f64::from(read)),
+            ),
+        };
+        Estimate {
+            rows,
+            once: 0.0,
+            start: seek,
+            rest: (keys - 1.0) * seek,
+        }
+        .each(cost::ENTRY + fetch)
+    }
+
+    /// Any column of a catalog can be looked up by its hash.
+    pub(super) fn catalog_scan(
+        &mut self,
+        table: usize,
+        relation: &Relation,
+        conditions: &[Arc<Value>],
+    ) -> Node {
+        let (catalog, first) = (&self.catalogs[table], relation.slots.start);
+        let all = catalog.batch.num_rows().max(1) as f64;
+        let probes = conditions.iter().filter_map(|it| {
+            let (column, value) = it.sides(&relation.slots)?;
+            Some((
+                self.selectivity(std::slice::from_ref(it), relation, all),
+                (plain_column(column)? - first, value.clone()),
+            ))
+        });
+        let (found, probe) = probes.min_by(|a, b| a.0.total_cmp(&b.0)).unzip();
+        let (found, share) = (
+            found.unwrap_or(1.0),
+            self.selectivity(conditions, relation, all),
+        );
+        // DataFusion calls the functions of catalogs row by row too.
+        self.made
+            .batch_rows
+            .insert(first, all * cost::SEEK / cost::BATCH_ROW);
+        let estimate = Estimate {
+            rows: all * found,
+            start: cost::PASS,
+            ..Estimate::default()
+        }
+        .each(cost::KEEP);
+        filter(
+            Node::new(
+                Operator::Catalog {
+                    table,
+                    first,
+                    probe,
+                },
+                estimate,
+            )
+            .providing(relation),
+            conditions.to_vec(),
+            share / found,
+        )
+    }
+}
+
+/// A condition as [`matching`] takes it: the table's columns by position, and all other slots as parameters.
+fn as_term(condition: &Value, table: &Relation) -> Scalar {
+    let own = &table.slots;
+    let is_known_before = condition.subqueries.iter().all(|it| {
+        matches!(it.test, Test::Single)
+            && it.guards.is_empty()
+            && !it.output.reads.iter().any(|slot| own.contains(slot))
+    });
+    match is_known_before && !condition.is_counted && !matches!(condition.scalar, Scalar::Or(_)) {
+        true => with_slots(&condition.scalar, |slot| {
+            if own.contains(&slot) {
+                Scalar::Column(slot - own.start)
+            } else {
+                Scalar::Parameter(slot)
+            }
+        }),
+        false => Scalar::And(Vec::new()),
+    }
+}
+
+/// Whether it finds one row at most. A unique index may have many NULLs.
+fn is_single(path: &AccessPath) -> bool {
+    path.is_point()
+        && matches!(&path.locator, Locator::Range { equal, .. } if equal.iter().all(Scalar::is_row_independent))
+}
+
+pub(super) fn is_lookup(node: &Node) -> bool {
+    match &node.operator {
+        Operator::Scan(scan) => scan.path.is_narrow(),
+        Operator::Step(Step::Hash { .. }, _) => false,
+        Operator::Step(_, input) => is_lookup(input),
+        _ => false,
+    }
+}

@@ -1,0 +1,230 @@
+//! Steps over one input: which conditions and demands pass through them.
+
+use super::{Demand, evaluating, split};
+use crate::direct::scalar::Truth;
+use crate::direct::{Scalar, limits};
+use crate::rows::cost::{self, Estimate};
+use crate::rows::plan::{Aggregate, Limit, Node, Operator, Order, Step};
+use crate::rows::planner::Planner;
+use crate::rows::relation::Relation;
+use crate::rows::value::{Slot, Value};
+use std::sync::Arc;
+
+impl Planner<'_> {
+    pub(super) fn step(
+        &mut self,
+        relation: &Relation,
+        step: &Step,
+        input: &Relation,
+        conditions: &[Arc<Value>],
+        demand: Demand<'_>,
+    ) -> Option<Node> {
+        let own = &relation.slots;
+        let (below, above) = split(conditions, |it| match step {
+            Step::Compute(values) | Step::Unnest { sets: values, .. } => {
+                !values.iter().any(|(slot, _)| it.reads.contains(slot))
+            }
+            Step::Limit(_) => false,
+            _ => {
+                it.reads_any(own)
+                    && it.only_compares(own)
+                    && it
+                        .reads
+                        .iter()
+                        .all(|slot| !own.contains(slot) || is_key(step, *slot))
+            }
+        });
+        let demand = self.before(&above, relation, demand);
+        let node = match step {
+            Step::Compute(values) | Step::Unnest { sets: values, .. } => {
+                if values
+                    .iter()
+                    .any(|(slot, _)| demand.order.iter().any(|key| key.slot == *slot))
+                {
+                    return None;
+                }
+                let node = self.best(input, &below, demand)?;
+                let mut estimate = step.values().into_iter().fold(node.estimate, evaluating);
+                if let Step::Unnest { .. } = step {
+                    estimate.rows *= values
+                        .iter()
+                        .map(|(_, set)| self.elements(&set.scalar))
+                        .fold(1.0, f64::max);
+                    estimate = estimate.each(cost::PASS);
+                }
+                node.then(step.clone(), estimate)
+            }
+            Step::Limit(limit) => self.limited(limit.clone(), input, &[], demand)?,
+            Step::Distinct(keys)
+                if keys.iter().all(|key| {
+                    below
+                        .iter()
+                        .any(|it| it.fixes(own).is_some_and(|(slot, _)| slot == *key))
+                }) =>
+            {
+                self.limited(Limit::one_row(), input, &below, demand)?
+            }
+            Step::Distinct(keys) => {
+                let node = self.best(input, &below, demand)?;
+                let estimate = Estimate {
+                    rows: self.groups(keys, node.estimate.rows, &below, own),
+                    ..node.estimate.each(cost::KEEP)
+                };
+                node.then(step.clone(), estimate)
+            }
+            Step::Group {
+                keys, aggregates, ..
+            } => self.grouped(keys, aggregates, input, &below, demand)?,
+            Step::Window(window) if window.order.starts_with(demand.order) => {
+                let node = self.best(input, &below, demand.all_rows())?;
+                let estimate = node.estimate.each(cost::KEEP).blocking(node.estimate.rows);
+                node.then(step.clone(), estimate).providing(input)
+            }
+            _ => return None,
+        };
+        Some(self.filtered(node, above, relation))
+    }
+
+    fn limited(
+        &mut self,
+        limit: Limit,
+        input: &Relation,
+        conditions: &[Arc<Value>],
+        demand: Demand<'_>,
+    ) -> Option<Node> {
+        let (skip, fetch) = limits(
+            limit.skip.as_ref(),
+            limit.fetch.as_ref(),
+            self.params,
+            self.ctx,
+        )
+        .unwrap_or((0, None));
+        let fetch = fetch.map_or(f64::INFINITY, |rows| rows.max(1) as f64);
+        let mut node = self.best(
+            input,
+            conditions,
+            Demand {
+                rows: skip as f64 + fetch.min(demand.rows),
+                ..demand
+            },
+        )?;
+        bound_sort(&mut node, &limit);
+        let all = node.estimate;
+        let start = all.until(skip as f64);
+        let estimate = Estimate {
+            rows: all.rows.min(fetch),
+            once: all.once,
+            start,
+            rest: all.until(skip as f64 + fetch) - start,
+        };
+        Some(node.then(Step::Limit(limit), estimate))
+    }
+
+    fn grouped(
+        &mut self,
+        keys: &[Slot],
+        aggregates: &Arc<[Aggregate]>,
+        input: &Relation,
+        conditions: &[Arc<Value>],
+        demand: Demand<'_>,
+    ) -> Option<Node> {
+        if !demand.order.iter().all(|key| keys.contains(&key.slot)) {
+            return None;
+        }
+        let sorted_by = demand.order.first().map(|key| key.slot);
+        let mut node = self.best(input, conditions, demand.all_rows())?;
+        let rows = if keys.is_empty() {
+            1.0
+        } else {
+            self.groups(keys, node.estimate.rows, conditions, &input.slots)
+        };
+        if sorted_by.is_some() {
+            node = self.best(
+                input,
+                conditions,
+                Demand {
+                    rows: (demand.rows + 1.0) * node.estimate.rows / rows,
+                    ..demand
+                },
+            )?;
+        } else if let ([], [only]) = (keys, &aggregates[..]) {
+            let first = self.extreme_row(only, input, conditions, demand);
+            node = demand.all_rows().cheapest([Some(node), first])?;
+        }
+        let step = Step::Group {
+            keys: keys.to_vec(),
+            aggregates: Arc::clone(aggregates),
+            sorted_by,
+        };
+        let taken = step.values().into_iter().fold(node.estimate, evaluating);
+        let estimate = match sorted_by {
+            Some(_) => Estimate {
+                rows,
+                start: taken.until(taken.rows / rows),
+                ..taken.each(cost::KEEP)
+            },
+            None => taken.blocking(rows),
+        };
+        Some(node.then(step, estimate))
+    }
+
+    /// `min` or `max` is in the first row of its column's order.
+    fn extreme_row(
+        &mut self,
+        aggregate: &Aggregate,
+        input: &Relation,
+        conditions: &[Arc<Value>],
+        demand: Demand<'_>,
+    ) -> Option<Node> {
+        let ascending = aggregate
+            .function
+            .extreme()
+            .filter(|_| aggregate.filter.is_none() && aggregate.inputs.is_empty())?
+            .is_lt();
+        let slot = *aggregate.arguments.first()?;
+        let not_null = Scalar::Is {
+            truth: Truth::Null,
+            negated: true,
+            operand: Box::new(Scalar::Column(slot)),
+        };
+        let conditions = [conditions, &[Arc::new(Value::new(not_null, Vec::new()))]].concat();
+        self.limited(
+            Limit::one_row(),
+            input,
+            &conditions,
+            Demand {
+                order: &[Order {
+                    slot,
+                    ascending,
+                    nulls_first: !ascending,
+                }],
+                ..demand
+            },
+        )
+    }
+}
+
+/// Whether the step treats rows that differ in this slot apart from each other.
+fn is_key(step: &Step, slot: Slot) -> bool {
+    match step {
+        Step::Distinct(keys) | Step::Group { keys, .. } => keys.contains(&slot),
+        Step::Window(window) => window.order[..window.partition_keys]
+            .iter()
+            .any(|key| key.slot == slot),
+        _ => false,
+    }
+}
+
+/// Tells a sort of a limit above it, if each of its rows gets there.
+fn bound_sort(node: &mut Node, above: &Limit) {
+    match &mut node.operator {
+        Operator::Step(Step::Sort { limit, .. }, _) => *limit = Some(above.clone()),
+        Operator::Step(Step::Compute(_), input)
+        | Operator::Loop {
+            outer: input,
+            is_left: true,
+            ..
+        } => bound_sort(input, above),
+        _ => {}
+    }
+}

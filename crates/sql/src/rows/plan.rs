@@ -1,0 +1,298 @@
+//! A plan of the row executor: a tree of nodes, each of which sets its slots for one row after the other.
+
+use super::cost::Estimate;
+use super::value::{Conditions, Slot, Value};
+use crate::direct::{AccessPath, Scalar};
+use crate::functions::aggregates::RowAggregate;
+use std::sync::Arc;
+
+/// A finished plan and its columns.
+pub struct Output {
+    pub node: Node,
+    pub columns: Vec<Slot>,
+    /// The slots that it takes from outside.
+    pub reads: Vec<Slot>,
+}
+
+#[derive(Clone)]
+pub struct Node {
+    /// Its place among the states of an execution.
+    pub id: usize,
+    pub operator: Operator,
+    pub estimate: Estimate,
+    /// The slots that it must provide. While the plan is made, all that it could; then those that are read.
+    pub slots: Vec<Slot>,
+}
+
+#[derive(Clone)]
+pub enum Operator {
+    Scan(Box<Scan>),
+    /// A virtual table, perhaps only the rows whose column has the hash of a value.
+    Catalog {
+        table: usize,
+        first: Slot,
+        probe: Option<(usize, Scalar)>,
+    },
+    Source(Source),
+    Step(Step, Box<Node>),
+    /// The inner node runs for each row of the outer one. In a left join, its slots are NULL where it gives no row.
+    Loop {
+        outer: Box<Node>,
+        inner: Box<Node>,
+        is_left: bool,
+    },
+    Union(Vec<(Node, Vec<Slot>)>, Vec<Slot>),
+}
+
+#[derive(Clone)]
+pub struct Scan {
+    /// Its parameters are slots.
+    pub path: AccessPath,
+    pub alias: Arc<str>,
+    /// The slot of the table's first column.
+    pub first: Slot,
+    /// The conditions that the path stands for.
+    pub bounds: Conditions,
+    /// Entries in the first page.
+    pub page_rows: usize,
+    /// The index entries have all that is read.
+    pub is_covered: bool,
+}
+
+/// Rows that come from no table.
+#[derive(Clone)]
+pub enum Source {
+    Values(Arc<[Vec<Value>]>, Vec<Slot>),
+    /// What an earlier part of the statement has returned.
+    Returned(usize, Vec<Slot>),
+    /// A WITH query, which runs once for all its readers.
+    Common(Arc<Output>, Vec<Slot>),
+    Recursion {
+        start: Arc<Output>,
+        step: Arc<Output>,
+        is_distinct: bool,
+        columns: Vec<Slot>,
+    },
+    /// The last round's rows of the recursion that has this first column.
+    Working(Slot, Vec<Slot>),
+}
+
+/// What is done to the rows of one input.
+#[derive(Clone)]
+pub enum Step {
+    Filter(Conditions),
+    Compute(Vec<(Slot, Arc<Value>)>),
+    /// A row for each element of these arrays or series, side by side. `keeps_row`: one of NULLs if all are NULL.
+    Unnest {
+        sets: Vec<(Slot, Arc<Value>)>,
+        keeps_row: bool,
+    },
+    Limit(Limit),
+    /// The first row for each combination of these slots.
+    Distinct(Vec<Slot>),
+    /// `sorted_by`: a key by which the input is sorted, so that groups are complete when it changes.
+    Group {
+        keys: Vec<Slot>,
+        aggregates: Arc<[Aggregate]>,
+        sorted_by: Option<Slot>,
+    },
+    /// `limit`: only so many of the first rows will be taken. `is_presorted`: the input is sorted by the first key.
+    Sort {
+        order: Vec<Order>,
+        limit: Option<Limit>,
+        is_presorted: bool,
+    },
+    Window(Arc<Window>),
+    /// Keeps the input's rows for all loops; each gets those whose `keys` have the hash of its `probes`.
+    Hash {
+        keys: Vec<Scalar>,
+        probes: Vec<Scalar>,
+    },
+}
+
+#[derive(Clone)]
+pub struct Limit {
+    pub skip: Option<Scalar>,
+    pub fetch: Option<Scalar>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Order {
+    pub slot: Slot,
+    pub ascending: bool,
+    pub nulls_first: bool,
+}
+
+pub struct Aggregate {
+    pub slot: Slot,
+    pub function: RowAggregate,
+    pub filter: Option<Value>,
+    /// What is computed for the rows that pass the filter.
+    pub inputs: Vec<(Slot, Arc<Value>)>,
+    pub arguments: Vec<Slot>,
+    pub order: Vec<Order>,
+    pub is_distinct: bool,
+}
+
+/// One function over a window.
+pub struct Window {
+    pub slot: Slot,
+    pub function: WindowFunction,
+    pub arguments: Vec<Slot>,
+    /// So many of the first keys make the partitions.
+    pub partition_keys: usize,
+    pub order: Vec<Order>,
+    /// The frame's first and last row.
+    pub frame: [FrameEnd; 2],
+}
+
+pub enum WindowFunction {
+    RowNumber,
+    Rank,
+    DenseRank,
+    PercentRank,
+    CumulativeDistribution,
+    /// `lag` with -1, `lead` with 1.
+    Shift(i64),
+    First,
+    Last,
+    Aggregate(RowAggregate),
+}
+
+#[derive(Clone, Copy)]
+pub enum FrameEnd {
+    /// So many rows after the current one.
+    Rows(i64),
+    /// The first or last of the rows that sort like the current one.
+    Peer,
+}
+
+impl Order {
+    pub fn ascending(slot: Slot) -> Order {
+        Order {
+            slot,
+            ascending: true,
+            nulls_first: false,
+        }
+    }
+}
+
+impl Limit {
+    pub fn one_row() -> Limit {
+        Limit {
+            skip: None,
+            fetch: Some(Scalar::Constant(1i64.into())),
+        }
+    }
+}
+
+impl Source {
+    pub fn collect_reads(&self, out: &mut Vec<Slot>) {
+        match self {
+            Source::Values(rows, _) => out.extend(rows.iter().flatten().flat_map(|it| &it.reads)),
+            Source::Returned(..) | Source::Common(..) => {}
+            Source::Recursion { start, step, .. } => {
+                out.extend(start.reads.iter().chain(&step.reads))
+            }
+            // So that nothing takes its rows for the same in each round.
+            Source::Working(recursion, _) => out.push(*recursion),
+        }
+    }
+}
+
+impl Step {
+    /// Its expressions that may have subqueries.
+    pub fn values(&self) -> Vec<&Value> {
+        match self {
+            Step::Filter(conditions) => conditions.iter().map(|it| &**it).collect(),
+            Step::Compute(values) | Step::Unnest { sets: values, .. } => {
+                values.iter().map(|(_, it)| &**it).collect()
+            }
+            Step::Group { aggregates, .. } => aggregates
+                .iter()
+                .flat_map(|it| it.inputs.iter().map(|(_, it)| &**it).chain(&it.filter))
+                .collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    pub fn collect_reads(&self, out: &mut Vec<Slot>) {
+        out.extend(self.values().into_iter().flat_map(|it| &it.reads));
+        match self {
+            Step::Filter(_) | Step::Compute(_) | Step::Unnest { .. } => {}
+            Step::Limit(limit) => limit
+                .skip
+                .iter()
+                .chain(&limit.fetch)
+                .for_each(|it| it.collect_columns(out)),
+            Step::Distinct(keys) => out.extend(keys),
+            Step::Group {
+                keys, aggregates, ..
+            } => {
+                out.extend(keys);
+                for aggregate in aggregates.iter() {
+                    out.extend(
+                        aggregate
+                            .arguments
+                            .iter()
+                            .chain(aggregate.order.iter().map(|it| &it.slot)),
+                    );
+                }
+            }
+            Step::Sort { order, .. } => out.extend(order.iter().map(|it| it.slot)),
+            Step::Window(window) => out.extend(
+                window
+                    .arguments
+                    .iter()
+                    .chain(window.order.iter().map(|it| &it.slot)),
+            ),
+            Step::Hash { keys, probes } => keys
+                .iter()
+                .chain(probes)
+                .for_each(|it| it.collect_columns(out)),
+        }
+    }
+}
+
+impl Node {
+    /// Numbers the nodes, and takes out what is not `needed` by those that get its rows. Adds what it needs itself.
+    pub fn finish(&mut self, needed: &mut Vec<Slot>, nodes: &mut usize) {
+        self.id = *nodes;
+        *nodes += 1;
+        if let Operator::Step(step, _) = &mut self.operator {
+            if let Step::Compute(values) = step {
+                values.retain(|(slot, _)| needed.contains(slot));
+            }
+            step.collect_reads(needed);
+        }
+        needed.sort_unstable();
+        needed.dedup();
+        self.slots.retain(|slot| needed.binary_search(slot).is_ok());
+        match &mut self.operator {
+            Operator::Scan(scan) => {
+                needed.extend(scan.bounds.iter().flat_map(|it| &it.reads));
+                scan.is_covered = scan.covers(&self.slots);
+            }
+            Operator::Catalog { probe, .. } => {
+                probe.iter().for_each(|(_, it)| it.collect_columns(needed))
+            }
+            Operator::Source(source) => source.collect_reads(needed),
+            Operator::Step(_, input) => input.finish(needed, nodes),
+            Operator::Loop { outer, inner, .. } => {
+                inner.finish(needed, nodes);
+                outer.finish(needed, nodes);
+            }
+            Operator::Union(parts, columns) => {
+                let kept: Vec<usize> = (0..columns.len())
+                    .filter(|at| needed.contains(&columns[*at]))
+                    .collect();
+                *columns = kept.iter().map(|at| columns[*at]).collect();
+                for (part, own) in parts {
+                    *own = kept.iter().map(|at| own[*at]).collect();
+                    needed.extend(&*own);
+                    part.finish(needed, nodes);
+                }
+            }
+        }
+    }
+}

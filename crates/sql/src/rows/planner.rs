@@ -1,0 +1,126 @@
+//! From a bound query to a [`Plan`]: `bind` makes relations of it, and `optimize` nodes of those.
+
+use super::plan::Output;
+use super::value::Slot;
+use super::{cost, optimize::Demand};
+use crate::context::StatementContext;
+use crate::direct::Scalar;
+use crate::query::catalog_cache::CatalogRows;
+use crate::statistics::TableStatistics;
+use datafusion::common::DFSchemaRef;
+use datafusion::logical_expr::LogicalPlan;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use types::{Datum, SqlType};
+
+/// Why a query is left to DataFusion: completes "the query has …".
+pub type Planned<T> = Result<T, &'static str>;
+
+pub const TOO_LARGE: &str = "too many parts";
+
+/// Good for any number of executions, with any parameters.
+pub struct Plan {
+    pub output: Output,
+    /// Of each slot.
+    pub types: Vec<SqlType>,
+    pub parameters: usize,
+    pub nodes: usize,
+    /// Expressions whose parameters may ask for a large value.
+    pub growing: Vec<Scalar>,
+    /// What DataFusion would take.
+    pub batch_work: f64,
+}
+
+/// Where a slot's values come from, for estimates.
+#[derive(Clone)]
+pub enum Origin {
+    Computed,
+    Table(Arc<TableStatistics>, usize),
+    Catalog(Arc<CatalogRows>, usize),
+}
+
+/// The columns of a bound plan, and their slots.
+pub type Scope = (DFSchemaRef, Vec<Slot>);
+
+pub struct Planner<'a> {
+    pub ctx: &'a StatementContext,
+    /// Those of one execution, for estimates only.
+    pub params: &'a [Datum],
+    /// By data id.
+    pub statistics: &'a [(u32, Arc<TableStatistics>)],
+    pub catalogs: &'a [Arc<CatalogRows>],
+    pub made: Made,
+}
+
+/// What planning has come to so far.
+#[derive(Default)]
+pub struct Made {
+    pub types: Vec<SqlType>,
+    pub origins: Vec<Origin>,
+    pub nodes: usize,
+    pub growing: Vec<Scalar>,
+    /// The queries around the one that is being bound, the innermost last.
+    pub scopes: Vec<Scope>,
+    /// WITH queries and recursions, by their names in the bound plan.
+    pub common: BTreeMap<String, Arc<Output>>,
+    pub recursions: BTreeMap<String, Slot>,
+    /// Steps of the bound plan, and alternatives that were looked at.
+    pub steps: usize,
+    pub alternatives: usize,
+    /// Calls of volatile functions.
+    pub volatile: usize,
+    /// Rows that DataFusion would read of each table, by its first slot.
+    pub batch_rows: BTreeMap<Slot, f64>,
+}
+
+impl Planner<'_> {
+    pub fn plan(mut self, query: &LogicalPlan, parameters: &[SqlType]) -> Planned<Plan> {
+        for parameter in parameters {
+            self.slot(parameter.clone(), Origin::Computed);
+        }
+        let bound = self.relation(query)?;
+        let output = self.output(bound, Demand::ALL)?;
+        let Made {
+            types,
+            nodes,
+            growing,
+            steps,
+            batch_rows,
+            ..
+        } = self.made;
+        let batch_work =
+            steps as f64 * cost::BATCH_STEP + batch_rows.values().sum::<f64>() * cost::BATCH_ROW;
+        Ok(Plan {
+            output,
+            types,
+            parameters: parameters.len(),
+            nodes,
+            growing,
+            batch_work,
+        })
+    }
+
+    pub fn slot(&mut self, sql_type: SqlType, origin: Origin) -> Slot {
+        self.made.types.push(sql_type);
+        self.made.origins.push(origin);
+        self.made.types.len() - 1
+    }
+
+    pub fn next_slot(&self) -> Slot {
+        self.made.types.len()
+    }
+
+    pub fn output(
+        &mut self,
+        (relation, columns): super::bind::Bound,
+        demand: Demand<'_>,
+    ) -> Planned<Output> {
+        let mut node = self.best(&relation, &[], demand).ok_or(TOO_LARGE)?;
+        node.finish(&mut columns.clone(), &mut self.made.nodes);
+        Ok(Output {
+            node,
+            columns,
+            reads: relation.reads,
+        })
+    }
+}

@@ -1,0 +1,93 @@
+//! What a query asks for, before it is decided how: the optimiser's input.
+
+use super::plan::{Order, Source, Step};
+use super::value::{Conditions, Slot};
+use crate::statistics::TableStatistics;
+use crate::table_codec::TableCodec;
+use std::ops::Range;
+use std::sync::Arc;
+
+pub struct Relation {
+    pub kind: Kind,
+    /// All slots that it and its parts set.
+    pub slots: Range<Slot>,
+    /// The slots that it takes from outside.
+    pub reads: Vec<Slot>,
+}
+
+pub enum Kind {
+    /// Its slots are the columns by position, then the row's key.
+    Table {
+        codec: Arc<TableCodec>,
+        statistics: Arc<TableStatistics>,
+        alias: Arc<str>,
+    },
+    /// By its number among the plan's virtual tables. Its slots are the columns.
+    Catalog(usize),
+    /// Rows that can be had in one way only.
+    Source(Source, super::cost::Estimate),
+    Join(Join),
+    Step(Step, Box<Relation>),
+    /// Rows in this order.
+    Ordered(Vec<Order>, Box<Relation>),
+    /// See [`crate::query::barrier`].
+    Barrier(Box<Relation>),
+    /// Each part with its columns, and the columns of the whole.
+    Union(Vec<(Relation, Vec<Slot>)>, Vec<Slot>),
+}
+
+/// Any number of relations, to be joined in any order that gives each what it reads. Without any, one row.
+#[derive(Default)]
+pub struct Join {
+    pub members: Vec<Member>,
+    pub conditions: Conditions,
+}
+
+pub struct Member {
+    pub relation: Relation,
+    /// The conditions of its LEFT JOIN.
+    pub optional: Option<Conditions>,
+}
+
+impl Join {
+    pub fn of(relation: Relation) -> Join {
+        match relation.kind {
+            Kind::Join(join) => join,
+            _ => Join {
+                members: vec![Member {
+                    relation,
+                    optional: None,
+                }],
+                conditions: Vec::new(),
+            },
+        }
+    }
+}
+
+impl Relation {
+    pub fn new(kind: Kind, slots: Range<Slot>) -> Relation {
+        let mut reads = Vec::new();
+        match &kind {
+            Kind::Table { .. } | Kind::Catalog(_) => {}
+            Kind::Source(source, _) => source.collect_reads(&mut reads),
+            Kind::Join(join) => {
+                let optional = join
+                    .members
+                    .iter()
+                    .flat_map(|it| it.optional.iter().flatten());
+                reads.extend(optional.chain(&join.conditions).flat_map(|it| &it.reads));
+                reads.extend(join.members.iter().flat_map(|it| &it.relation.reads));
+            }
+            Kind::Step(step, input) => {
+                step.collect_reads(&mut reads);
+                reads.extend(&input.reads);
+            }
+            Kind::Ordered(_, input) | Kind::Barrier(input) => reads.extend(&input.reads),
+            Kind::Union(parts, _) => reads.extend(parts.iter().flat_map(|(part, _)| &part.reads)),
+        }
+        reads.retain(|slot| !slots.contains(slot));
+        reads.sort_unstable();
+        reads.dedup();
+        Relation { kind, slots, reads }
+    }
+}

@@ -1,0 +1,155 @@
+//! Rows that a node keeps, and hash tables of them.
+
+use super::{Consumer, Execution, Flow, State};
+use crate::direct::Scalar;
+use crate::rows::plan::Node;
+use crate::rows::value::Slot;
+use rustc_hash::{FxHashMap, FxHasher};
+use smallvec::SmallVec;
+use std::hash::{Hash, Hasher};
+use std::rc::Rc;
+use types::Datum;
+
+/// The numbers of rows by the [`hash_of`] their keys. Whether the keys are equal is still to be tested.
+pub type HashIndex = FxHashMap<u64, SmallVec<[u32; 4]>>;
+
+/// Rows of one width in one allocation.
+pub struct Rows {
+    width: usize,
+    pub count: usize,
+    values: Vec<Datum>,
+}
+
+pub struct Table {
+    pub rows: Rows,
+    index: HashIndex,
+}
+
+impl Rows {
+    pub fn new(width: usize) -> Rows {
+        Rows {
+            width,
+            count: 0,
+            values: Vec::new(),
+        }
+    }
+
+    pub fn push<'d>(&mut self, row: impl IntoIterator<Item = &'d Datum>) {
+        self.values.extend(row.into_iter().cloned());
+        self.count += 1;
+    }
+
+    pub fn get(&self, number: usize) -> &[Datum] {
+        &self.values[number * self.width..][..self.width]
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &[Datum]> {
+        (0..self.count).map(|number| self.get(number))
+    }
+}
+
+impl Table {
+    pub fn new(width: usize) -> Table {
+        Table {
+            rows: Rows::new(width),
+            index: HashIndex::default(),
+        }
+    }
+
+    pub fn numbers(&self, hash: u64) -> impl Iterator<Item = usize> {
+        self.index
+            .get(&hash)
+            .into_iter()
+            .flatten()
+            .map(|number| *number as usize)
+    }
+}
+
+/// The same for values that are equal as any type: blanks at the end do not count.
+pub fn hash_of<'d>(values: impl IntoIterator<Item = &'d Datum>) -> u64 {
+    let mut hasher = FxHasher::default();
+    for value in values {
+        match value {
+            Datum::Text(text) => text.trim_end_matches(' ').hash(&mut hasher),
+            Datum::Array(array) => hasher.write_u64(hash_of(&array.elements)),
+            Datum::Record(record) => hasher.write_u64(hash_of(&record.values)),
+            other => other.hash_into(&mut hasher),
+        }
+    }
+    hasher.finish()
+}
+
+impl<'e> Execution<'e> {
+    pub(super) fn keep(&mut self, rows: &mut Rows, slots: &[Slot]) -> Flow {
+        rows.push(self.values(slots));
+        self.count_kept(slots)
+    }
+
+    fn add(&mut self, table: &mut Table, hash: u64, slots: &[Slot]) -> Flow {
+        table
+            .index
+            .entry(hash)
+            .or_default()
+            .push(table.rows.count as u32);
+        self.keep(&mut table.rows, slots)
+    }
+
+    /// The number of the row that is not distinct from these slots, and whether it is new.
+    pub(super) fn find_or_add(&mut self, table: &mut Table, slots: &[Slot]) -> Flow<(usize, bool)> {
+        let hash = hash_of(self.values(slots));
+        let is_same = |number: &usize| {
+            slots
+                .iter()
+                .zip(table.rows.get(*number))
+                .all(|(slot, value)| self.has(*slot, value))
+        };
+        let found = table.numbers(hash).find(is_same);
+        match found {
+            Some(number) => Ok((number, false)),
+            None => self
+                .add(table, hash, slots)
+                .map(|()| (table.rows.count - 1, true)),
+        }
+    }
+
+    /// Whether the slot is not distinct from the value.
+    pub(super) fn has(&self, slot: Slot, value: &Datum) -> bool {
+        self.slots[slot]
+            .compare_typed(value, &self.types[slot])
+            .is_eq()
+    }
+
+    pub(super) fn probe(
+        &mut self,
+        node: &Node,
+        keys: &[Scalar],
+        probes: &[Scalar],
+        input: &Node,
+        consumer: Consumer<'_, 'e>,
+    ) -> Flow {
+        let table = match &self.states[node.id] {
+            State::Table(table) => Rc::clone(table),
+            _ => {
+                let mut table = Table::new(node.slots.len());
+                self.run(input, &mut |it| {
+                    it.add(&mut table, it.hash(keys)?, &node.slots)
+                })?;
+                let table = Rc::new(table);
+                self.states[node.id] = State::Table(Rc::clone(&table));
+                table
+            }
+        };
+        for number in table.numbers(self.hash(probes)?) {
+            self.restore(&node.slots, table.rows.get(number))?;
+            consumer(self)?;
+        }
+        Ok(())
+    }
+
+    fn hash(&self, keys: &[Scalar]) -> Flow<u64> {
+        keys.iter().try_fold(0u64, |hash, key| {
+            Ok(hash.rotate_left(7)
+                ^ hash_of([&*key.eval_ref(&self.slots, &self.slots, self.ctx)?]))
+        })
+    }
+}

@@ -1,0 +1,357 @@
+//! One attempt at running a plan.
+//!
+//! A node sets its slots and calls its consumer, row after row. Nothing is copied from node to node, and nothing waits: see
+//! [`reads`].
+
+mod groups;
+mod kept;
+pub mod reads;
+mod scan;
+mod sort;
+mod sources;
+mod values;
+mod windows;
+
+use super::cost;
+use super::plan::{Limit, Node, Operator, Step};
+use super::planner::Plan;
+use super::value::Slot;
+use crate::context::StatementContext;
+use crate::direct::{Scalar, limits};
+use crate::query::KeptRows;
+use crate::query::catalog_cache::CatalogRows;
+pub use kept::{HashIndex, hash_of};
+use kept::{Rows, Table};
+use reads::Reads;
+use rustc_hash::FxHashMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use types::{Datum, Error, Row, SqlType};
+
+/// Of all that an execution keeps. DataFusion gives rows as it makes them, and sorts on disk.
+pub const MAX_BYTES: usize = 32 << 20;
+/// Work between two looks at the cancel token.
+const CHECK_WORK: f64 = 20.0;
+
+/// Why a node does not go on.
+pub enum Stop {
+    /// The consumer of the node with this number has all that it wants.
+    Enough(usize),
+    /// Enough reads are waiting to be sent.
+    Waiting,
+    TooMuchWork,
+    TooMuchMemory,
+    Failed(Box<Error>),
+}
+
+impl From<Error> for Stop {
+    #[cold]
+    fn from(error: Error) -> Stop {
+        Stop::Failed(Box::new(error))
+    }
+}
+
+pub type Flow<T = ()> = Result<T, Stop>;
+
+/// Is called for each row of a node.
+type Consumer<'c, 'e> = &'c mut dyn FnMut(&mut Execution<'e>) -> Flow;
+
+/// What a node has done, for EXPLAIN ANALYZE. The time includes its inputs'.
+#[derive(Clone, Copy, Default)]
+pub struct Actual {
+    pub loops: u64,
+    pub rows: u64,
+    pub nanos: u64,
+}
+
+/// The outcome of an execution.
+pub struct Answer {
+    pub rows: Vec<Row>,
+    pub memory: KeptRows,
+    pub work: f64,
+    /// By node, if they were asked for.
+    pub actual: Vec<Actual>,
+    /// How often it had to wait for reads.
+    pub exchanges: usize,
+}
+
+/// What all attempts of an execution are given.
+#[derive(Clone, Copy)]
+pub struct Given<'e> {
+    pub ctx: &'e StatementContext,
+    pub params: &'e [Datum],
+    pub catalogs: &'e [Arc<CatalogRows>],
+    pub is_measured: bool,
+}
+
+/// What a node keeps from loop to loop.
+#[derive(Clone)]
+enum State {
+    /// Rows that a filter has tested; at first the state of all nodes.
+    Tested(u32),
+    Tests(Rc<[Scalar]>),
+    Table(Rc<Table>),
+    /// The last key that a scan has looked up, and its row.
+    Found(Vec<u8>, Option<txn::kv::Value>),
+}
+
+pub struct Execution<'e> {
+    ctx: &'e StatementContext,
+    types: &'e [SqlType],
+    catalogs: &'e [Arc<CatalogRows>],
+    reads: &'e mut Reads,
+    slots: Row,
+    states: Vec<State>,
+    /// The rows of subqueries and WITH queries that run once, by their first node.
+    results: FxHashMap<usize, Rc<Table>>,
+    /// By the recursion's first column.
+    working: FxHashMap<Slot, Rc<Rows>>,
+    actual: Vec<Actual>,
+    memory: KeptRows,
+    work: f64,
+    next_check: f64,
+    max_work: f64,
+}
+
+/// The outcome means nothing if `reads` has some waiting afterwards.
+pub fn attempt(plan: &Plan, given: &Given<'_>, reads: &mut Reads, max_work: f64) -> Flow<Answer> {
+    let mut slots = Vec::with_capacity(plan.types.len());
+    slots.extend_from_slice(&given.params[..plan.parameters]);
+    slots.resize_with(plan.types.len(), || Datum::Null);
+    let mut execution = Execution {
+        ctx: given.ctx,
+        types: &plan.types,
+        catalogs: given.catalogs,
+        reads,
+        slots,
+        states: vec![State::Tested(0); plan.nodes],
+        results: FxHashMap::default(),
+        working: FxHashMap::default(),
+        actual: vec![Actual::default(); if given.is_measured { plan.nodes } else { 0 }],
+        memory: given.ctx.large_values.kept_rows(),
+        work: 0.0,
+        next_check: CHECK_WORK,
+        max_work,
+    };
+    let (mut rows, columns) = (Vec::new(), &plan.output.columns);
+    super::with_stack(|| {
+        execution.run(&plan.output.node, &mut |it| {
+            rows.push(it.values(columns).cloned().collect());
+            it.count_kept(columns)
+        })
+    })?;
+    Ok(Answer {
+        rows,
+        memory: execution.memory,
+        work: execution.work,
+        actual: execution.actual,
+        exchanges: execution.reads.exchanges,
+    })
+}
+
+impl<'e> Execution<'e> {
+    fn run(&mut self, node: &Node, consumer: Consumer<'_, 'e>) -> Flow {
+        if self.actual.is_empty() {
+            return self.operate(node, consumer);
+        }
+        let clock = &self.ctx.env.clock;
+        let (mut since, mut rows, mut nanos) = (clock.monotonic_nanos(), 0, 0);
+        let flow = self.operate(node, &mut |it| {
+            rows += 1;
+            nanos += clock.monotonic_nanos() - since;
+            let flow = consumer(it);
+            since = clock.monotonic_nanos();
+            flow
+        });
+        let actual = &mut self.actual[node.id];
+        actual.loops += 1;
+        actual.rows += rows;
+        actual.nanos += nanos + (clock.monotonic_nanos() - since);
+        flow
+    }
+
+    fn operate(&mut self, node: &Node, consumer: Consumer<'_, 'e>) -> Flow {
+        match &node.operator {
+            Operator::Scan(scan) => self.scan(node, scan, consumer),
+            Operator::Catalog {
+                table,
+                first,
+                probe,
+            } => self.catalog(node, *table, *first, probe.as_ref(), consumer),
+            Operator::Source(source) => self.source(source, consumer),
+            Operator::Step(step, input) => self.step(node, step, input, consumer),
+            Operator::Loop {
+                outer,
+                inner,
+                is_left: false,
+            } => self.run(outer, &mut |it| it.run(inner, consumer)),
+            Operator::Loop {
+                outer,
+                inner,
+                is_left: true,
+            } => self.run(outer, &mut |it| {
+                let mut is_found = false;
+                it.run(inner, &mut |it| {
+                    is_found = true;
+                    consumer(it)
+                })?;
+                if is_found {
+                    return Ok(());
+                }
+                node.slots
+                    .iter()
+                    .for_each(|slot| it.slots[*slot] = Datum::Null);
+                consumer(it)
+            }),
+            Operator::Union(parts, columns) => parts.iter().try_for_each(|(part, own)| {
+                self.run(part, &mut |it| {
+                    it.copy(own, columns);
+                    consumer(it)
+                })
+            }),
+        }
+    }
+
+    fn step(&mut self, node: &Node, step: &Step, input: &Node, consumer: Consumer<'_, 'e>) -> Flow {
+        match step {
+            Step::Filter(conditions) => self.run(input, &mut |it| {
+                if it.meets(node, conditions)? {
+                    consumer(it)
+                } else {
+                    Ok(())
+                }
+            }),
+            Step::Compute(values) => self.run(input, &mut |it| {
+                it.compute(values)?;
+                consumer(it)
+            }),
+            Step::Unnest { sets, keeps_row } => {
+                self.run(input, &mut |it| it.unnest(sets, *keeps_row, consumer))
+            }
+            Step::Limit(limit) => self.limit(limit, input, consumer),
+            Step::Distinct(keys) => {
+                let mut seen = Table::new(keys.len());
+                self.run(input, &mut |it| {
+                    if it.find_or_add(&mut seen, keys)?.1 {
+                        consumer(it)
+                    } else {
+                        Ok(())
+                    }
+                })
+            }
+            Step::Group {
+                keys,
+                aggregates,
+                sorted_by,
+            } => self.group(keys, aggregates, *sorted_by, input, consumer),
+            Step::Sort {
+                order,
+                limit,
+                is_presorted,
+            } => {
+                let end = limit
+                    .as_ref()
+                    .map(|it| self.range(it))
+                    .transpose()?
+                    .map_or(usize::MAX, |it| it.end);
+                self.sort(&node.slots, order, end, *is_presorted, input, consumer)
+            }
+            Step::Window(window) => self.window(&node.slots, window, input, consumer),
+            Step::Hash { keys, probes } => self.probe(node, keys, probes, input, consumer),
+        }
+    }
+
+    fn limit(&mut self, limit: &Limit, input: &Node, consumer: Consumer<'_, 'e>) -> Flow {
+        let (wanted, mut seen) = (self.range(limit)?, 0);
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        self.run_while(input, &mut |it| {
+            seen += 1;
+            if seen > wanted.start {
+                consumer(it)?;
+            }
+            Ok(seen < wanted.end)
+        })
+    }
+
+    /// The numbers of the rows that it lets through.
+    fn range(&self, limit: &Limit) -> Flow<std::ops::Range<usize>> {
+        let [skip, fetch] = [&limit.skip, &limit.fetch].map(|it| {
+            it.as_ref()
+                .map(|it| self.eval(it).map(Scalar::Constant))
+                .transpose()
+        });
+        let (skip, fetch) = limits(skip?.as_ref(), fetch?.as_ref(), &[], self.ctx)?;
+        Ok(skip..skip.saturating_add(fetch.unwrap_or(usize::MAX)))
+    }
+
+    /// Runs a node until the consumer says `false`.
+    fn run_while(
+        &mut self,
+        node: &Node,
+        consumer: &mut dyn FnMut(&mut Self) -> Flow<bool>,
+    ) -> Flow {
+        match self.run(node, &mut |it| {
+            if consumer(it)? {
+                Ok(())
+            } else {
+                Err(Stop::Enough(node.id))
+            }
+        }) {
+            Err(Stop::Enough(id)) if id == node.id => Ok(()),
+            flow => flow,
+        }
+    }
+
+    fn values(&self, slots: &[Slot]) -> impl Iterator<Item = &Datum> + Clone {
+        slots.iter().map(|slot| &self.slots[*slot])
+    }
+
+    fn copy(&mut self, from: &[Slot], to: &[Slot]) {
+        from.iter()
+            .zip(to)
+            .for_each(|(from, to)| self.slots[*to] = self.slots[*from].clone());
+    }
+
+    /// Makes a kept row the present one.
+    fn restore(&mut self, slots: &[Slot], row: &[Datum]) -> Flow {
+        slots
+            .iter()
+            .zip(row)
+            .for_each(|(slot, value)| self.slots[*slot] = value.clone());
+        self.spend(cost::PASS)
+    }
+
+    /// Every loop calls this for each of its turns.
+    #[inline]
+    fn spend(&mut self, work: f64) -> Flow {
+        self.work += work;
+        if self.work < self.next_check {
+            return Ok(());
+        }
+        self.next_check = self.work + CHECK_WORK;
+        self.ctx.cancel.check()?;
+        if self.work > self.max_work {
+            Err(Stop::TooMuchWork)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Counts a copy of these slots. Nothing is given back before the execution ends.
+    fn count_kept(&mut self, slots: &[Slot]) -> Flow {
+        self.count_bytes(
+            size_of::<Row>() + self.values(slots).map(Datum::memory_size).sum::<usize>(),
+        )
+    }
+
+    fn count_bytes(&mut self, bytes: usize) -> Flow {
+        match self.memory.add_bytes(bytes) {
+            Ok(has_grown) if !has_grown || self.memory.bytes() <= MAX_BYTES => {
+                self.spend(cost::KEEP + bytes as f64 * cost::BYTE)
+            }
+            _ => Err(Stop::TooMuchMemory),
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Reads that never wait.
+//!
+//! Most answers are there at once: the shard is on this node. A read that is not is noted, and the plan goes on as if it had
+//! found nothing, so that it comes to all other reads that do not depend on this one. Then all are sent together, their
+//! answers are kept, and the plan begins again. Only an attempt that missed no answer counts, for its rows and for its
+//! errors. All attempts read at one snapshot.
+//!
+//! So a query takes as many exchanges as its longest chain of reads that lead to each other, whatever its shape.
+
+use super::{Flow, MAX_BYTES, Stop};
+use crate::context::{ReadView, StatementContext};
+use crate::query::KeptRows;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, TryFutureExt, TryStreamExt};
+use rustc_hash::FxHashMap;
+use std::sync::Arc;
+use txn::kv::{ScanPage, ScanRequest, Span, Value};
+use types::{MaybeReady, Result};
+
+/// Reads in one exchange: at first, and after exchanges that were full. A LIMIT may need few of them.
+const FIRST_READS: usize = 128;
+const MAX_READS: usize = 1024;
+const PAGE_BYTES: usize = 256 << 10;
+
+/// A span, whether it is read backwards, and the most rows.
+type PageName = (Span, bool, usize);
+
+enum Found {
+    Value(Vec<u8>, Option<Value>),
+    Page(PageName, ScanPage),
+}
+
+#[derive(Default)]
+pub struct Reads {
+    /// What is still waited for is in these as empty.
+    values: FxHashMap<Vec<u8>, Option<Value>>,
+    pages: FxHashMap<PageName, Arc<ScanPage>>,
+    waiting: Vec<BoxFuture<'static, Result<Found>>>,
+    most_so_far: usize,
+    memory: Option<KeptRows>,
+    pub exchanges: usize,
+}
+
+impl Reads {
+    pub fn is_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Sends what is waiting, and keeps the answers.
+    pub async fn exchange(&mut self, ctx: &StatementContext) -> Flow {
+        self.exchanges += 1;
+        self.most_so_far = self.most_so_far.max(self.waiting.len());
+        let mut answers: FuturesUnordered<_> = self.waiting.drain(..).collect();
+        while let Some(found) = answers.try_next().await? {
+            let bytes;
+            match found {
+                Found::Value(key, value) => {
+                    bytes = key.len() + value.as_ref().map_or(0, Value::len);
+                    self.values.insert(key, value);
+                }
+                Found::Page(name, page) => {
+                    bytes = page
+                        .rows
+                        .iter()
+                        .map(|row| size_of_val(row) + row.0.len() + row.1.len())
+                        .sum();
+                    self.pages
+                        .insert(name.clone(), as_seen(&ctx.view, &name, page)?);
+                }
+            }
+            let memory = self
+                .memory
+                .get_or_insert_with(|| ctx.large_values.kept_rows());
+            if memory.add_bytes(size_of::<Found>() + bytes).is_err() || memory.bytes() > MAX_BYTES {
+                return Err(Stop::TooMuchMemory);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn get(&mut self, view: &ReadView, key: &[u8]) -> Flow<Option<Value>> {
+        if let Some(known) = self.values.get(key) {
+            return Ok(known.clone());
+        }
+        match view.get(key) {
+            MaybeReady::Ready(Some(value)) => Ok(value?),
+            later => {
+                let key = key.to_vec();
+                self.values.insert(key.clone(), None);
+                self.wait_for(later.map_ok(|value| Found::Value(key, value)).boxed())
+            }
+        }
+    }
+
+    pub(super) fn page(&mut self, view: &ReadView, name: &PageName) -> Flow<Arc<ScanPage>> {
+        if let Some(known) = self.pages.get(name) {
+            return Ok(Arc::clone(known));
+        }
+        let (span, reverse, limit) = name.clone();
+        match view.shards.scan(ScanRequest {
+            span,
+            at: view.at,
+            reverse,
+            limit,
+            limit_bytes: PAGE_BYTES,
+        }) {
+            MaybeReady::Ready(Some(page)) => Ok(as_seen(view, name, page?)?),
+            later => {
+                let name = name.clone();
+                self.pages.insert(name.clone(), Arc::default());
+                self.wait_for(later.map_ok(|page| Found::Page(name, page)).boxed())
+            }
+        }
+    }
+
+    fn wait_for<T: Default>(&mut self, answer: BoxFuture<'static, Result<Found>>) -> Flow<T> {
+        self.waiting.push(answer);
+        match self.waiting.len() < (4 * self.most_so_far).clamp(FIRST_READS, MAX_READS) {
+            true => Ok(T::default()),
+            false => Err(Stop::Waiting),
+        }
+    }
+}
+
+/// A page with the transaction's own writes. Only as far as it reaches does its span count as read.
+fn as_seen(
+    view: &ReadView,
+    (span, reverse, rows): &PageName,
+    page: ScanPage,
+) -> Result<Arc<ScanPage>> {
+    let page = match &view.overlay {
+        Some(own) => own.merge(page, span, *reverse, *rows, PAGE_BYTES)?,
+        None => page,
+    };
+    if view.reads.is_some() {
+        let part = crate::direct::cursor::rest_of(span.clone(), page.resume.clone(), !reverse);
+        view.note_read(part.as_ref().unwrap_or(span));
+    }
+    Ok(Arc::new(page))
+}

@@ -1,0 +1,172 @@
+//! Stored rows into slots.
+
+use super::{Consumer, Execution, Flow, State};
+use crate::direct::cursor::{Target, rest_of};
+use crate::rows::cost;
+use crate::rows::plan::{Node, Scan};
+use crate::rows::value::Slot;
+use crate::table_codec::{Access, KeyColumn};
+use txn::kv::Span;
+use types::{Datum, SqlType, key};
+
+/// Pages grow up to so many entries.
+const MAX_PAGE_ROWS: usize = 4096;
+
+impl<'e> Execution<'e> {
+    pub(super) fn scan(&mut self, node: &Node, scan: &Scan, consumer: Consumer<'_, 'e>) -> Flow {
+        scan.bounds
+            .iter()
+            .try_for_each(|bound| self.run_subqueries(bound))?;
+        if let Some(key) = scan.path.primary_point(&self.slots, self.ctx) {
+            return key?.map_or(Ok(()), |key| self.point(node, scan, key, consumer));
+        }
+        scan.path
+            .open(&self.slots, self.ctx, None)?
+            .into_targets()
+            .try_for_each(|target| match target {
+                Target::Key(key) => self.point(node, scan, key, consumer),
+                Target::Span(span) => self.span(node, scan, span, consumer),
+                Target::Merged(_) => unreachable!("no path of this executor merges buckets"),
+            })
+    }
+
+    /// Neighbouring rows often refer to the same one.
+    fn point(
+        &mut self,
+        node: &Node,
+        scan: &Scan,
+        key: Vec<u8>,
+        consumer: Consumer<'_, 'e>,
+    ) -> Flow {
+        let value = match std::mem::replace(&mut self.states[node.id], State::Tested(0)) {
+            State::Found(last, value) if last == key => value,
+            _ => self.get(&key)?,
+        };
+        let flow = value.as_ref().map_or(Ok(()), |value| {
+            self.entry(node, scan, &key, value, consumer)
+        });
+        self.states[node.id] = State::Found(key, value);
+        flow
+    }
+
+    fn get(&mut self, key: &[u8]) -> Flow<Option<txn::kv::Value>> {
+        self.spend(cost::GET)?;
+        self.reads.get(&self.ctx.view, key)
+    }
+
+    fn span(&mut self, node: &Node, scan: &Scan, span: Span, consumer: Consumer<'_, 'e>) -> Flow {
+        let mut next = Some((span, scan.path.reverse, scan.page_rows));
+        while let Some(name) = next {
+            self.spend(cost::SEEK)?;
+            let page = self.reads.page(&self.ctx.view, &name)?;
+            for (key, value, _) in &page.rows {
+                self.entry(node, scan, key, value, consumer)?;
+            }
+            let (span, reverse, rows) = name;
+            next = rest_of(span, page.resume.clone(), reverse)
+                .map(|rest| (rest, reverse, (2 * rows + 8).min(MAX_PAGE_ROWS)));
+        }
+        Ok(())
+    }
+
+    fn entry(
+        &mut self,
+        node: &Node,
+        scan: &Scan,
+        key: &[u8],
+        value: &[u8],
+        consumer: Consumer<'_, 'e>,
+    ) -> Flow {
+        let (codec, access) = (&scan.path.codec, scan.path.access);
+        self.spend(cost::ENTRY)?;
+        match access {
+            _ if node.slots.is_empty() => {}
+            Access::Primary => self.row(node, scan, key, value)?,
+            Access::Secondary(_) if scan.is_covered => {
+                self.key_columns(
+                    node,
+                    scan,
+                    codec.key_columns(access),
+                    codec.behind_prefix(key),
+                )?;
+                self.key_columns(node, scan, codec.key_columns(Access::Primary), value)?;
+            }
+            Access::Secondary(_) => {
+                let key = codec.row_key_of_suffix(value);
+                match self.get(&key)? {
+                    Some(row) => self.row(node, scan, &key, &row)?,
+                    None => return Ok(()),
+                }
+            }
+        }
+        consumer(self)
+    }
+
+    fn row(&mut self, node: &Node, scan: &Scan, key: &[u8], value: &[u8]) -> Flow {
+        self.spend(value.len() as f64 * cost::BYTE)?;
+        let codec = &scan.path.codec;
+        let (view, width) = (codec.view(value)?, codec.table().columns.len());
+        for slot in &node.slots {
+            self.slots[*slot] = match slot - scan.first {
+                position if position < width => codec.column(&view, position)?,
+                _ => Datum::Bytea(key.to_vec().into()),
+            };
+        }
+        Ok(())
+    }
+
+    fn key_columns(
+        &mut self,
+        node: &Node,
+        scan: &Scan,
+        columns: &[KeyColumn],
+        mut bytes: &[u8],
+    ) -> Flow {
+        if scan
+            .readable(columns)
+            .any(|(slot, _)| node.slots.contains(&slot))
+        {
+            for (slot, column) in scan.readable(columns) {
+                self.slots[slot] = key::decode(&mut bytes, &column.sql_type, column.descending)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Scan {
+    /// Whether the entries of a secondary index tell these slots.
+    pub fn covers(&self, slots: &[Slot]) -> bool {
+        let (codec, access) = (&self.path.codec, self.path.access);
+        let tells = |slot: &Slot| {
+            [access, Access::Primary].iter().any(|of| {
+                self.readable(codec.key_columns(*of))
+                    .any(|(it, _)| it == *slot)
+            })
+        };
+        access != Access::Primary && codec.buckets() == 0 && slots.iter().all(tells)
+    }
+
+    /// The first columns of a key, as far as it has their values whole: it lacks the scale of a numeric, for example.
+    fn readable<'c>(
+        &self,
+        columns: &'c [KeyColumn],
+    ) -> impl Iterator<Item = (Slot, &'c KeyColumn)> {
+        use SqlType::{Bool, Date, Int2, Int4, Int8, Text, Timestamp, TimestampTz, Uuid, Varchar};
+        columns.iter().map_while(|it| {
+            let is_whole = matches!(
+                it.sql_type,
+                Bool | Date
+                    | Int2
+                    | Int4
+                    | Int8
+                    | Text
+                    | Timestamp(_)
+                    | TimestampTz(_)
+                    | Uuid
+                    | Varchar(_)
+            );
+            is_whole.then_some((self.first + it.column?, it))
+        })
+    }
+}

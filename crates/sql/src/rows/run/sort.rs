@@ -1,0 +1,124 @@
+//! Sorting. Rows that sort alike stay in the order in which they came.
+
+use super::kept::Rows;
+use super::{Consumer, Execution, Flow};
+use crate::rows::plan::{Node, Order};
+use crate::rows::value::Slot;
+use smallvec::SmallVec;
+use std::cmp::Ordering;
+use types::{Datum, Row, SqlType};
+
+/// Under a limit, rows beyond it are dropped when they are as many again, and so many at least.
+const SPARE_ROWS: usize = 64;
+
+/// An order of kept rows: each key with its place in them.
+pub struct Keys<'t>(SmallVec<[(usize, Order, &'t SqlType); 4]>);
+
+impl Keys<'_> {
+    pub fn compare(&self, a: &[Datum], b: &[Datum]) -> Ordering {
+        self.compare_by(|at, _| &a[at], b)
+    }
+
+    fn compare_by<'d>(
+        &self,
+        value: impl Fn(usize, Slot) -> &'d Datum,
+        other: &[Datum],
+    ) -> Ordering {
+        for (at, key, sql_type) in &self.0 {
+            let (a, b) = (value(*at, key.slot), &other[*at]);
+            // NULL compares above all values.
+            let ordering = a.compare_typed(b, sql_type);
+            if ordering.is_ne() {
+                let is_reversed = if a.is_null() || b.is_null() {
+                    key.nulls_first
+                } else {
+                    !key.ascending
+                };
+                return if is_reversed {
+                    ordering.reverse()
+                } else {
+                    ordering
+                };
+            }
+        }
+        Ordering::Equal
+    }
+
+    pub fn sorted<'r>(&self, rows: &'r Rows) -> Vec<&'r [Datum]> {
+        let mut sorted: Vec<&[Datum]> = rows.iter().collect();
+        sorted.sort_by(|a, b| self.compare(a, b));
+        sorted
+    }
+}
+
+/// Where a slot is in rows that were kept of `slots`.
+pub fn place(slots: &[Slot], slot: Slot) -> usize {
+    slots
+        .iter()
+        .position(|it| *it == slot)
+        .expect("a step keeps what it reads")
+}
+
+impl<'e> Execution<'e> {
+    pub(super) fn keys(&self, slots: &[Slot], order: &[Order]) -> Keys<'e> {
+        Keys(
+            order
+                .iter()
+                .map(|key| (place(slots, key.slot), *key, &self.types[key.slot]))
+                .collect(),
+        )
+    }
+
+    /// `wanted`: how many of the first rows may be taken.
+    pub(super) fn sort(
+        &mut self,
+        slots: &[Slot],
+        order: &[Order],
+        wanted: usize,
+        is_presorted: bool,
+        input: &Node,
+        consumer: Consumer<'_, 'e>,
+    ) -> Flow {
+        let keys = self.keys(slots, order);
+        let mut give = |it: &mut Self, rows: Rows| {
+            keys.sorted(&rows).into_iter().try_for_each(|row| {
+                it.restore(slots, row)?;
+                consumer(it)
+            })
+        };
+        // The first `wanted` rows are sorted, and the best of all up to some time.
+        let (mut rows, mut is_cut) = (Rows::new(slots.len()), false);
+        self.run(input, &mut |it| {
+            if is_presorted && rows.count > 0 && !it.has(order[0].slot, &rows.get(0)[keys.0[0].0]) {
+                is_cut = false;
+                it.aside(slots, &mut |it| {
+                    give(it, std::mem::replace(&mut rows, Rows::new(slots.len())))
+                })?;
+            }
+            if is_cut
+                && keys
+                    .compare_by(|_, slot| &it.slots[slot], rows.get(wanted - 1))
+                    .is_ge()
+            {
+                return Ok(());
+            }
+            it.keep(&mut rows, slots)?;
+            if wanted > 0 && rows.count >= wanted.saturating_add(wanted.max(SPARE_ROWS)) {
+                let mut best = Rows::new(slots.len());
+                keys.sorted(&rows)[..wanted]
+                    .iter()
+                    .for_each(|row| best.push(*row));
+                (rows, is_cut) = (best, true);
+            }
+            Ok(())
+        })?;
+        give(self, rows)
+    }
+
+    /// Gives out earlier rows while the input is at a later one, whose slots it may read again.
+    pub(super) fn aside(&mut self, slots: &[Slot], work: Consumer<'_, 'e>) -> Flow {
+        let present: Row = self.values(slots).cloned().collect();
+        work(self)?;
+        self.restore(slots, &present)
+    }
+}

@@ -1,0 +1,174 @@
+//! Rows that come from no stored table.
+
+use super::kept::{Rows, Table};
+use super::{Consumer, Execution, Flow};
+use crate::arrow_bridge::datum_at;
+use crate::direct::Scalar;
+use crate::query::series::{self, Series};
+use crate::rows::cost;
+use crate::rows::plan::{Node, Output, Source};
+use crate::rows::value::{Slot, Value};
+use std::rc::Rc;
+use std::sync::Arc;
+use types::{Array, Datum, Error, Row};
+
+enum Set {
+    Null,
+    Array(Arc<Array>),
+    Series(Box<Series>),
+}
+
+impl<'e> Execution<'e> {
+    pub(super) fn source(&mut self, source: &Source, consumer: Consumer<'_, 'e>) -> Flow {
+        let mut give = |it: &mut Self, columns: &[Slot], row: &[Datum]| {
+            it.restore(columns, row).and_then(|()| consumer(it))
+        };
+        match source {
+            Source::Values(rows, columns) => rows.iter().try_for_each(|row| {
+                let row: Row = row
+                    .iter()
+                    .map(|value| self.evaluate(value))
+                    .collect::<Flow<_>>()?;
+                give(self, columns, &row)
+            }),
+            Source::Returned(part, columns) => {
+                let rows = self
+                    .ctx
+                    .parts
+                    .as_ref()
+                    .and_then(|parts| parts.returned(*part));
+                rows.ok_or_else(|| Error::internal("a part of WITH has not run"))?
+                    .iter()
+                    .try_for_each(|row| give(self, columns, row))
+            }
+            Source::Common(output, columns) => {
+                let kept = self.once(output, &mut |it, kept| {
+                    kept.rows = Rows::new(output.columns.len());
+                    it.run(&output.node, &mut |it| {
+                        it.keep(&mut kept.rows, &output.columns)
+                    })
+                })?;
+                kept.rows
+                    .iter()
+                    .try_for_each(|row| give(self, columns, row))
+            }
+            Source::Working(recursion, columns) => Rc::clone(&self.working[recursion])
+                .iter()
+                .try_for_each(|row| give(self, columns, row)),
+            Source::Recursion {
+                start,
+                step,
+                is_distinct,
+                columns,
+            } => self.recursion([start, step], *is_distinct, columns, consumer),
+        }
+    }
+
+    fn recursion(
+        &mut self,
+        [start, step]: [&Output; 2],
+        is_distinct: bool,
+        columns: &[Slot],
+        consumer: Consumer<'_, 'e>,
+    ) -> Flow {
+        let (mut seen, mut term) = (Table::new(columns.len()), start);
+        loop {
+            let mut added = Rows::new(columns.len());
+            self.run(&term.node, &mut |it| {
+                it.copy(&term.columns, columns);
+                if is_distinct && !it.find_or_add(&mut seen, columns)?.1 {
+                    return Ok(());
+                }
+                it.keep(&mut added, columns)?;
+                consumer(it)
+            })?;
+            if added.count == 0 {
+                return Ok(());
+            }
+            self.working.insert(columns[0], Rc::new(added));
+            term = step;
+        }
+    }
+
+    pub(super) fn catalog(
+        &mut self,
+        node: &Node,
+        table: usize,
+        first: Slot,
+        probe: Option<&(usize, Scalar)>,
+        consumer: Consumer<'_, 'e>,
+    ) -> Flow {
+        let catalog = &self.catalogs[table];
+        let found = probe
+            .map(|(column, value)| self.eval(value).map(|value| catalog.like(*column, &value)))
+            .transpose()?;
+        for number in 0..found.map_or(catalog.batch.num_rows(), <[u32]>::len) {
+            let row = found.map_or(number, |found| found[number] as usize);
+            for slot in &node.slots {
+                self.slots[*slot] = datum_at(
+                    catalog.batch.column(slot - first),
+                    row,
+                    &catalog.table.columns[slot - first].1,
+                )?;
+            }
+            self.spend(cost::KEEP)?;
+            consumer(self)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn unnest(
+        &mut self,
+        values: &[(Slot, Arc<Value>)],
+        keeps_row: bool,
+        consumer: Consumer<'_, 'e>,
+    ) -> Flow {
+        let mut sets: Vec<Set> = values
+            .iter()
+            .map(|(_, value)| self.set(value))
+            .collect::<Flow<_>>()?;
+        for number in 0.. {
+            let mut has_row = keeps_row && number == 0;
+            for (set, (slot, _)) in sets.iter_mut().zip(values) {
+                let element = match set {
+                    Set::Null => None,
+                    Set::Array(array) => array.elements.get(number).cloned(),
+                    Set::Series(series) => series.next()?,
+                };
+                has_row |= element.is_some();
+                self.slots[*slot] = element.unwrap_or(Datum::Null);
+            }
+            if !has_row {
+                break;
+            }
+            self.spend(cost::PASS)?;
+            consumer(self)?;
+        }
+        Ok(())
+    }
+
+    fn set(&mut self, value: &Value) -> Flow<Set> {
+        self.run_subqueries(value)?;
+        if let Scalar::Call {
+            function,
+            arguments,
+            ..
+        } = &value.scalar
+            && function.name == series::NAME
+        {
+            let bounds: Row = arguments
+                .iter()
+                .map(|it| self.eval(it))
+                .collect::<Flow<_>>()?;
+            return Ok(if bounds.iter().any(Datum::is_null) {
+                Set::Null
+            } else {
+                Set::Series(Box::new(Series::new(self.ctx, &bounds)?))
+            });
+        }
+        Ok(match self.eval(&value.scalar)? {
+            Datum::Array(array) => Set::Array(array),
+            _ => Set::Null,
+        })
+    }
+}

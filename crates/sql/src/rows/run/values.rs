@@ -1,0 +1,188 @@
+//! Expressions and their subqueries.
+
+use super::kept::{Table, hash_of};
+use super::{Execution, Flow, State};
+use crate::direct::Scalar;
+use crate::functions::comparison::Comparison;
+use crate::query::nested_function::many_rows;
+use crate::rows::cost;
+use crate::rows::plan::{Node, Output};
+use crate::rows::value::{Slot, Subquery, Test, Value};
+use std::rc::Rc;
+use std::sync::Arc;
+use types::Datum;
+
+/// After so many rows it pays to compute the constant parts of a filter, and to make sets of its lists.
+const ROWS_BEFORE_FOLDING: u32 = 32;
+
+impl Execution<'_> {
+    pub(super) fn eval(&self, scalar: &Scalar) -> Flow<Datum> {
+        Ok(scalar.eval(&self.slots, &self.slots, self.ctx)?)
+    }
+
+    pub(super) fn evaluate(&mut self, value: &Value) -> Flow<Datum> {
+        self.run_subqueries(value)?;
+        self.eval(&value.scalar)
+    }
+
+    pub(super) fn compute(&mut self, values: &[(Slot, Arc<Value>)]) -> Flow {
+        for (slot, value) in values {
+            self.slots[*slot] = self.evaluate(value)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn meets(&mut self, filter: &Node, conditions: &[Arc<Value>]) -> Flow<bool> {
+        match &mut self.states[filter.id] {
+            State::Tested(ROWS_BEFORE_FOLDING) => {
+                self.states[filter.id] = State::Tests(
+                    conditions
+                        .iter()
+                        .map(|it| self.folded(&it.scalar))
+                        .collect(),
+                )
+            }
+            State::Tested(rows) => *rows += 1,
+            _ => {}
+        }
+        for (at, condition) in conditions.iter().enumerate() {
+            self.run_subqueries(condition)?;
+            let test = match &self.states[filter.id] {
+                State::Tests(tests) => &tests[at],
+                _ => &condition.scalar,
+            };
+            if !test.holds(&self.slots, &self.slots, self.ctx)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// A part that fails stays as it is: no row may come to it.
+    fn folded(&self, condition: &Scalar) -> Scalar {
+        let mut folded = condition.clone();
+        folded.rewrite(&mut |part| {
+            part.is_row_independent()
+                .then(|| self.eval(part).ok().map(Scalar::Constant))
+                .flatten()
+        });
+        folded.with_sets(&self.slots, self.ctx)
+    }
+
+    #[inline]
+    pub(super) fn run_subqueries(&mut self, value: &Value) -> Flow {
+        self.spend(value.work)?;
+        value
+            .subqueries
+            .iter()
+            .try_for_each(|subquery| self.subquery(subquery))
+    }
+
+    fn subquery(
+        &mut self,
+        Subquery {
+            slot,
+            test,
+            output,
+            guards,
+        }: &Subquery,
+    ) -> Flow {
+        for (guard, wanted) in guards {
+            if guard.holds(&self.slots, &self.slots, self.ctx)? != *wanted {
+                return Ok(());
+            }
+        }
+        self.slots[*slot] = match test {
+            Test::Quantified {
+                operand,
+                comparison,
+                all,
+            } => self.quantified(&self.eval(operand)?, *comparison, *all, output)?,
+            _ if output.reads.is_empty() => {
+                let kept = self.once(output, &mut |it, table| {
+                    it.single(test, output)
+                        .map(|value| table.rows.push([&value]))
+                })?;
+                kept.rows.get(0)[0].clone()
+            }
+            _ => self.single(test, output)?,
+        };
+        Ok(())
+    }
+
+    /// What is kept of a query that takes nothing from outside: one value for each row, or all its columns.
+    pub(super) fn once(
+        &mut self,
+        output: &Output,
+        fill: &mut dyn FnMut(&mut Self, &mut Table) -> Flow,
+    ) -> Flow<Rc<Table>> {
+        if !self.results.contains_key(&output.node.id) {
+            let mut table = Table::new(output.columns.len().max(1));
+            fill(self, &mut table)?;
+            self.results.insert(output.node.id, Rc::new(table));
+        }
+        Ok(Rc::clone(&self.results[&output.node.id]))
+    }
+
+    fn single(&mut self, test: &Test, output: &Output) -> Flow<Datum> {
+        let (is_value, mut found) = (matches!(test, Test::Single), None);
+        self.run_while(&output.node, &mut |it| match found.replace(if is_value {
+            it.slots[output.columns[0]].clone()
+        } else {
+            Datum::Bool(true)
+        }) {
+            Some(_) => Err(many_rows().into()),
+            None => Ok(is_value),
+        })?;
+        Ok(found.unwrap_or(if is_value {
+            Datum::Null
+        } else {
+            Datum::Bool(false)
+        }))
+    }
+
+    fn quantified(
+        &mut self,
+        operand: &Datum,
+        comparison: Comparison,
+        all: bool,
+        output: &Output,
+    ) -> Flow<Datum> {
+        let (column, mut result) = (output.columns[0], Datum::Bool(all));
+        let sql_type = &self.types[column];
+        let mut is_open_after = |value: &Datum| {
+            if operand.is_null() || value.is_null() {
+                result = Datum::Null;
+                return !operand.is_null();
+            }
+            let is_open = comparison.holds(operand.compare_typed(value, sql_type)) == all;
+            if !is_open {
+                result = Datum::Bool(!all);
+            }
+            is_open
+        };
+        if !output.reads.is_empty() {
+            self.run_while(&output.node, &mut |it| Ok(is_open_after(&it.slots[column])))?;
+            return Ok(result);
+        }
+        let set = self.once(output, &mut |it, set| {
+            it.run(&output.node, &mut |it| {
+                it.find_or_add(set, &[column]).map(drop)
+            })
+        })?;
+        if comparison == Comparison::Eq && !all && !operand.is_null() && !sql_type.is_record() {
+            let mut candidates = set
+                .numbers(hash_of([operand]))
+                .chain(set.numbers(hash_of([&Datum::Null])));
+            candidates.all(|number| is_open_after(&set.rows.get(number)[0]));
+        } else {
+            let compared = set
+                .rows
+                .iter()
+                .take_while(|row| is_open_after(&row[0]))
+                .count();
+            self.spend(compared as f64 * cost::PASS)?;
+        }
+        Ok(result)
+    }
+}

@@ -1,0 +1,43 @@
+//! ANALYZE: see [`crate::statistics`].
+
+use super::Session;
+use crate::catalog::Relation;
+use types::{Error, Result, SqlState};
+
+impl Session {
+    /// Without names: all tables of the database that the role owns.
+    pub(super) async fn run_analyze(&mut self, names: &[(Option<String>, String)]) -> Result<()> {
+        self.ensure_active();
+        self.begin_statement().await?;
+        let ctx = self.statement_context(false)?;
+        let mut tables: Vec<_> = ctx
+            .catalog
+            .tables(self.database_oid)
+            .filter(|_| names.is_empty())
+            .cloned()
+            .collect();
+        for (schema, name) in names {
+            if let Relation::Table(table) = self.relation(schema.as_deref(), name)? {
+                tables.push(table);
+            }
+        }
+        let owns_database = ctx
+            .catalog
+            .database(self.database_oid)
+            .is_some_and(|it| ctx.rights().inherits(it.owner));
+        for table in tables {
+            if owns_database || ctx.rights().inherits(table.owner) {
+                self.instance.analyze(&table, &ctx.view).await?;
+            } else if !names.is_empty() {
+                ctx.effects.warn(Error::new(
+                    SqlState::WARNING,
+                    format!(
+                        "permission denied to analyze \"{}\", skipping it",
+                        table.name
+                    ),
+                ));
+            }
+        }
+        Ok(())
+    }
+}

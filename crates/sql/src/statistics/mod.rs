@@ -1,0 +1,301 @@
+//! What the planner knows of the rows of tables. No answer depends on it.
+//!
+//! `ANALYZE` reads a table, keeps a random `sample`, and writes what that shows into the system shard (`store`). A node does the
+//! same by itself once its sessions have changed a tenth of a table, and when a query needs a table that has no statistics.
+//! Nodes read stored statistics again after [`RELOAD_MICROS`].
+//!
+//! A table that fits into one page is simply read when a plan is made. Of a larger one without statistics, that page stands
+//! in until they are there.
+
+mod column;
+mod sample;
+pub(crate) mod store;
+pub(crate) mod views;
+
+pub use column::ColumnStatistics;
+
+use crate::catalog::descriptor::Table;
+use crate::context::{ReadView, StatementContext};
+use crate::direct::AccessPath;
+use crate::instance::Instance;
+use futures::future::{Either, select};
+use parking_lot::{Mutex, RwLock};
+use rustc_hash::FxHashMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+use txn::{Isolation, ReadScope};
+use types::Result;
+
+/// Statistics are stale after so many changed rows and this share of the table, as PostgreSQL's autovacuum has it.
+const STALE_ROWS: f64 = 50.0;
+const STALE_SHARE: f64 = 0.1;
+/// How long a node keeps statistics that another one may have replaced.
+pub const RELOAD_MICROS: i64 = 30_000_000;
+/// The least time between two looks at a table whose plans go wrong.
+const DOUBT_MICROS: i64 = 1_000_000;
+/// How long a stale table that no query needs may go on changing before it is analysed.
+const ANALYSIS_DELAY: Duration = Duration::from_secs(60);
+/// After an analysis of its own, a node leaves the table alone for so many times as long as that took.
+const REST_FACTOR: i64 = 20;
+/// A query does not wait longer for statistics: they may lie in a shard that it does not need.
+const PATIENCE: Duration = Duration::from_millis(200);
+/// Rows that a table is taken to have of which only the first page is known.
+const UNKNOWN_ROWS: f64 = 100_000.0;
+/// Tables that are remembered; with one more, all are forgotten.
+const MAX_TABLES: usize = 4096;
+
+pub struct TableStatistics {
+    pub rows: f64,
+    /// By position; `None` where nothing is known.
+    pub columns: Vec<Option<ColumnStatistics>>,
+    /// They are of a whole table that fits into a page.
+    pub is_exact: bool,
+}
+
+/// One node's statistics.
+#[derive(Default)]
+pub struct Statistics {
+    /// By data id.
+    tables: RwLock<FxHashMap<u32, Arc<Mutex<Entry>>>>,
+    /// Counts analyses.
+    version: AtomicU32,
+    /// Analyses in the background run one at a time.
+    turn: tokio::sync::Mutex<()>,
+}
+
+#[derive(Default)]
+struct Entry {
+    known: Option<Arc<TableStatistics>>,
+    /// The table is known to have no stored statistics that fit.
+    is_guess: bool,
+    read_micros: i64,
+    /// Rows that this node has changed since the last analysis, and how many of them before `read_micros`.
+    changes: u64,
+    changes_seen: u64,
+    /// An analysis is waiting: its delay.
+    planned: Option<Duration>,
+    rests_until_micros: i64,
+}
+
+impl TableStatistics {
+    /// Between the order of a path and that of the stored rows.
+    pub fn correlation(&self, path: &AccessPath) -> f64 {
+        let first = path
+            .codec
+            .key_columns(path.access)
+            .first()
+            .and_then(|key| self.columns.get(key.column?)?.as_ref());
+        first.map_or(0.0, |column| column.correlation)
+    }
+}
+
+impl Entry {
+    fn is_stale_after(&self, changes: u64) -> bool {
+        changes as f64
+            > STALE_ROWS + STALE_SHARE * self.known.as_ref().map_or(0.0, |known| known.rows)
+    }
+}
+
+impl Statistics {
+    pub fn version(&self) -> u32 {
+        self.version.load(Relaxed)
+    }
+
+    /// By data id. `is_doubted`: a plan that was made with them has gone wrong.
+    pub async fn of_tables(
+        &self,
+        tables: &[Arc<Table>],
+        ctx: &StatementContext,
+        is_doubted: bool,
+    ) -> Vec<(u32, Arc<TableStatistics>)> {
+        futures::future::join_all(
+            tables.iter().map(|table| async {
+                (table.data_id, self.of_table(table, ctx, is_doubted).await)
+            }),
+        )
+        .await
+    }
+
+    async fn of_table(
+        &self,
+        table: &Arc<Table>,
+        ctx: &StatementContext,
+        is_doubted: bool,
+    ) -> Arc<TableStatistics> {
+        let (shared, now) = (self.entry(table), ctx.env.clock.wall_micros());
+        let is_due = {
+            let entry = shared.lock();
+            let age = now - entry.read_micros;
+            entry.known.as_ref().is_none_or(|known| {
+                age > RELOAD_MICROS
+                    || entry.is_stale_after(entry.changes - entry.changes_seen)
+                    || is_doubted && (known.is_exact || age > DOUBT_MICROS)
+            })
+        };
+        if is_due {
+            let read = pin!(read(table, ctx));
+            let found = select(read, ctx.env.clock.sleep(PATIENCE)).await;
+            let mut entry = shared.lock();
+            (entry.read_micros, entry.changes_seen) = (now, entry.changes);
+            if let Either::Left((Ok((known, is_guess)), _)) = found {
+                (entry.known, entry.is_guess) = (Some(Arc::new(known)), is_guess);
+            }
+        }
+        let mut entry = shared.lock();
+        let known = Arc::clone(entry.known.get_or_insert_with(|| {
+            Arc::new(TableStatistics {
+                rows: UNKNOWN_ROWS,
+                columns: Vec::new(),
+                is_exact: false,
+            })
+        }));
+        if !known.is_exact
+            && (entry.is_guess || entry.is_stale_after(entry.changes))
+            && let Ok((instance, _)) = ctx.effects.session()
+        {
+            instance.analyze_later(table, &mut entry, Duration::ZERO);
+        }
+        known
+    }
+
+    fn entry(&self, table: &Table) -> Arc<Mutex<Entry>> {
+        if let Some(entry) = self.tables.read().get(&table.data_id) {
+            return Arc::clone(entry);
+        }
+        let mut tables = self.tables.write();
+        if tables.len() >= MAX_TABLES {
+            tables.clear();
+        }
+        Arc::clone(tables.entry(table.data_id).or_default())
+    }
+}
+
+/// The best that can be had at once, and whether it is a guess.
+async fn read(table: &Arc<Table>, ctx: &StatementContext) -> Result<(TableStatistics, bool)> {
+    let first = sample::first_page(table, &ctx.view).await?;
+    if first.is_whole {
+        return Ok((first.statistics(first.rows), false));
+    }
+    Ok(match store::read(&ctx.view.shards, table).await? {
+        Some(stored) if stored.rows >= first.rows => (stored, false),
+        _ => (first.statistics(UNKNOWN_ROWS), true),
+    })
+}
+
+impl Instance {
+    /// A statement has inserted, updated or deleted so many rows.
+    pub(crate) fn note_changes(self: &Arc<Self>, table: &Table, rows: u64) {
+        let entry = self.runtime.statistics.entry(table);
+        let mut entry = entry.lock();
+        entry.changes += rows;
+        if entry.planned.is_none() && entry.is_stale_after(entry.changes) {
+            self.analyze_later(table, &mut entry, ANALYSIS_DELAY);
+        }
+    }
+
+    /// Gathers the statistics of a table as the view shows it. They stay, whatever becomes of the view's transaction.
+    pub(crate) async fn analyze(&self, table: &Arc<Table>, view: &ReadView) -> Result<()> {
+        let statistics = &self.runtime.statistics;
+        let entry = statistics.entry(table);
+        let before = entry.lock().changes;
+        let sample = sample::whole(table, view, &self.env).await?;
+        let known = Arc::new(sample.statistics(sample.rows));
+        if self
+            .catalog
+            .current()
+            .table(table.oid)
+            .is_some_and(|it| it.data_id == table.data_id)
+        {
+            store::write(&self.coordinator, table, &known).await?;
+        }
+        let mut entry = entry.lock();
+        let (read_micros, changes) = (
+            self.env.clock.wall_micros(),
+            entry.changes.saturating_sub(before),
+        );
+        *entry = Entry {
+            known: Some(known),
+            is_guess: false,
+            read_micros,
+            changes,
+            changes_seen: 0,
+            ..*entry
+        };
+        statistics.version.fetch_add(1, Relaxed);
+        self.runtime.columns().catalogs.forget_row_counts();
+        Ok(())
+    }
+
+    fn analyze_later(self: &Arc<Self>, table: &Table, entry: &mut Entry, delay: Duration) {
+        if entry.planned.is_some_and(|planned| planned <= delay) {
+            return;
+        }
+        entry.planned = Some(delay);
+        let rest =
+            u64::try_from(entry.rests_until_micros - self.env.clock.wall_micros()).unwrap_or(0);
+        let pause = self.env.clock.sleep(delay.max(Duration::from_micros(rest)));
+        let (weak, oid, data_id) = (Arc::downgrade(self), table.oid, table.data_id);
+        let task = async move {
+            pause.await;
+            let Some(instance) = weak.upgrade() else {
+                return;
+            };
+            let spawn = Arc::clone(&instance.env.spawn);
+            spawn
+                .compute(Box::pin(instance.analyze_in_turn(oid, data_id)))
+                .await;
+        };
+        self.env.spawn.spawn("analysis", Box::pin(task));
+    }
+
+    async fn analyze_in_turn(self: Arc<Self>, oid: u32, data_id: u32) {
+        let (statistics, clock) = (&self.runtime.statistics, &self.env.clock);
+        let _turn = statistics.turn.lock().await;
+        let Some(table) = self
+            .catalog
+            .current()
+            .table(oid)
+            .filter(|it| it.data_id == data_id)
+            .cloned()
+        else {
+            statistics.tables.write().remove(&data_id);
+            return;
+        };
+        let (entry, began) = (statistics.entry(&table), clock.wall_micros());
+        if let Err(error) = self.analyze_if_stale(&table, &entry).await {
+            tracing::debug!("table {} is not analysed: {error}", table.name);
+        }
+        let (mut entry, now) = (entry.lock(), clock.wall_micros());
+        entry.planned = None;
+        entry.rests_until_micros = entry
+            .rests_until_micros
+            .max(now + REST_FACTOR * (now - began));
+    }
+
+    async fn analyze_if_stale(&self, table: &Arc<Table>, entry: &Mutex<Entry>) -> Result<()> {
+        let shards = Arc::clone(self.coordinator.shards());
+        let stored = store::read(&shards, table).await?.map(Arc::new);
+        {
+            let mut entry = entry.lock();
+            entry.known = entry.known.take().or(stored);
+            if !entry.is_guess && !entry.is_stale_after(entry.changes) {
+                return Ok(());
+            }
+        }
+        let mut txn = self.coordinator.begin(Isolation::RepeatableRead, true);
+        let at = txn.begin_statement(ReadScope::All).await?;
+        self.analyze(
+            table,
+            &ReadView {
+                shards,
+                at,
+                overlay: None,
+                reads: None,
+                guard: None,
+            },
+        )
+        .await
+    }
+}

@@ -1,0 +1,140 @@
+//! Random queries of all shapes give the same rows on the row executor and in DataFusion.
+//!
+//! Each query has two integer columns, `a` and `b`, so that any can stand in the FROM of any other. `SEEDS=n` runs more.
+
+use crate::slt::Client;
+use sql::instance::{Instance, InstanceOptions};
+use sqllogictest::{AsyncDB, DBOutput};
+
+const SEEDS: u64 = 300;
+
+/// The same columns with a primary key, with indexes, without either, and with a unique key.
+const TABLES: &str = "
+    CREATE TABLE keyed (a int PRIMARY KEY, b int);
+    CREATE TABLE indexed (id serial PRIMARY KEY, a bigint, b smallint);
+    CREATE INDEX ON indexed (a);
+    CREATE INDEX ON indexed (b DESC, a);
+    CREATE TABLE heap (a int, b int);
+    CREATE TABLE pairs (a int, b int, UNIQUE (a, b));
+    INSERT INTO keyed SELECT g, nullif(g * 7 % 5, 3) FROM generate_series(0, 11) g;
+    INSERT INTO indexed (a, b) SELECT nullif(g * 5 % 13, 2), nullif(g % 7, 4) FROM generate_series(1, 40) g;
+    INSERT INTO heap SELECT nullif(g % 4, 1), nullif(g % 6, 5) FROM generate_series(1, 14) g;
+    INSERT INTO pairs SELECT nullif(g / 3, 0), nullif(g % 3, 0) FROM generate_series(0, 15) g";
+
+/// `@` is a relation, `?x` a condition on `x`, `#` a small number, and `[…|…]` one of these.
+const QUERIES: &[&str] = &[
+    "SELECT x.[a|b] a, y.[a|b] b FROM @ x [|LEFT|RIGHT] JOIN @ y ON x.[a|b] [=|=|=|<] y.[a|b] [|AND ?x|AND ?y] [|WHERE ?x|WHERE ?y]",
+    "SELECT x.b a, z.b FROM @ x [|LEFT] JOIN @ y ON x.a = y.[a|b] [|LEFT] JOIN @ z ON z.a = [x|y].b WHERE [?x|?y|?z]",
+    "SELECT x.a, y.b FROM @ x [|LEFT] JOIN LATERAL (SELECT z.b FROM @ z WHERE z.a = x.[a|b] ORDER BY 1 [|DESC] LIMIT #) y ON [true|y.b > #]",
+    "SELECT x.a, x.b FROM @ x WHERE ?x [AND|OR] [|NOT] EXISTS (SELECT 1 FROM @ y WHERE y.[a|b] [=|=|>] x.a [|AND ?y|AND y.b <> x.b])",
+    "SELECT x.a, x.b FROM @ x WHERE x.[a|b] [IN|IN|NOT IN|> ALL|<= ANY] (SELECT y.a FROM @ y WHERE [?y|y.b = x.b])",
+    "SELECT x.a, (SELECT [count(*)|max(y.b)|min(y.a)] FROM @ y WHERE [y.a = x.a|?y]) b FROM @ x",
+    "SELECT x.a, [count(*)|count(DISTINCT x.b)|sum(x.b)::int|max(x.b) FILTER (WHERE ?x)] b FROM @ x GROUP BY x.a [|HAVING count(*) > #]",
+    "SELECT x.a, [row_number()|rank()|dense_rank()|count(x.b)|lag(x.b)|last_value(x.b)] OVER (PARTITION BY x.a ORDER BY x.b [|DESC] \
+     [|ROWS BETWEEN # PRECEDING AND # FOLLOWING]) b FROM @ x",
+    "SELECT [DISTINCT|DISTINCT ON (x.a)] x.a, x.b FROM @ x ORDER BY 1 [|DESC], 2",
+    "SELECT x.a, x.b FROM @ x [|WHERE ?x] ORDER BY [1, 2|1 DESC, 2|2 DESC, 1|2 NULLS FIRST, 1 DESC] LIMIT # + 1 [|OFFSET #]",
+    "SELECT x.a, x.b FROM @ x [UNION|INTERSECT|EXCEPT] [|ALL] SELECT y.b, y.a FROM @ y WHERE ?y",
+    "SELECT coalesce(x.a, #) a, [#|x.b + 1] b FROM @ x WHERE ?x AND ?x",
+    "SELECT x.a, y.b FROM @ x, [generate_series(x.b, #)|(VALUES (#), (#), (NULL))] y (b)",
+    "WITH w AS (SELECT x.a, x.b FROM @ x WHERE ?x) SELECT y.a, z.b FROM w y JOIN w z ON y.b = z.a",
+    "WITH RECURSIVE r AS (SELECT # a, 0 b UNION [|ALL] SELECT x.b, r.b + 1 FROM r JOIN pairs x ON x.a = r.a WHERE r.b < 3) SELECT a, b FROM r",
+];
+
+const CONDITIONS: &[&str] = &[
+    "t.[a|b] [=|=|<>|<|>=] #",
+    "t.[a|b] IS [|NOT] NULL",
+    "t.[a|b] [|NOT] IN (#, #, #)",
+    "(t.a, t.b) [<|>|>=] (#, #)",
+    "(t.a = # OR t.[a|b] = #)",
+    "t.a BETWEEN # AND 9",
+];
+
+struct Generator(u64);
+
+impl Generator {
+    fn below(&mut self, end: usize) -> usize {
+        self.0 = self
+            .0
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
+        (self.0 >> 33) as usize % end
+    }
+
+    fn one_of(&mut self, patterns: &[&str], depth: usize) -> String {
+        let (mut pattern, mut text) = (patterns[self.below(patterns.len())].chars(), String::new());
+        while let Some(next) = pattern.next() {
+            text += &match next {
+                '#' => self.below(6).to_string(),
+                '@' if self.below(3) < depth => format!("({})", self.one_of(QUERIES, depth - 1)),
+                '@' => self.one_of(&["keyed", "indexed", "heap", "pairs"], 0),
+                '?' => self
+                    .one_of(CONDITIONS, 0)
+                    .replace("t.", &format!("{}.", pattern.next().unwrap())),
+                '[' => {
+                    let choices: String = pattern.by_ref().take_while(|it| *it != ']').collect();
+                    self.one_of(&choices.split('|').collect::<Vec<_>>(), depth)
+                }
+                other => other.into(),
+            };
+        }
+        text
+    }
+}
+
+async fn rows(client: &mut Client, executor: &str, sql: &str) -> Result<Vec<String>, String> {
+    match client
+        .run(&format!("SET phantom.executor = '{executor}'; {sql}"))
+        .await
+    {
+        Ok(DBOutput::Rows { rows, .. }) => {
+            let mut rows: Vec<String> = rows.iter().map(|row| row.join(" ")).collect();
+            rows.sort();
+            Ok(rows)
+        }
+        Ok(_) => Ok(Vec::new()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn both_give_the_same_rows() {
+    let (store, options) = (
+        node::testing::memory_store().unwrap(),
+        InstanceOptions::default(),
+    );
+    let instance = Instance::open(
+        store.coordinator(options.transaction_limits()),
+        node::testing::real_env(),
+        options,
+    )
+    .await
+    .unwrap();
+    let mut client = Client::new(&instance).await.unwrap();
+    client.run(TABLES).await.unwrap();
+    let seeds = std::env::var("SEEDS").map_or(SEEDS, |seeds| seeds.parse().unwrap());
+    let (mut differences, mut by_rows) = (Vec::new(), 0);
+    for seed in 0..seeds {
+        let sql = Generator(seed).one_of(QUERIES, seed as usize % 3);
+        let plan = rows(&mut client, "rows", &format!("EXPLAIN {sql}"))
+            .await
+            .unwrap_or_default();
+        by_rows += u64::from(plan.iter().any(|line| line.starts_with("Executor: rows")));
+        let (one, other) = (
+            rows(&mut client, "rows", &sql).await,
+            rows(&mut client, "datafusion", &sql).await,
+        );
+        if one.is_err() || one != other {
+            differences.push(format!(
+                "seed {seed}: {sql}\n  rows: {one:?}\n  DataFusion: {other:?}"
+            ));
+        }
+    }
+    drop(client);
+    store.shutdown().await;
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+    assert!(
+        by_rows * 10 >= seeds * 9,
+        "the row executor ran only {by_rows} of {seeds} queries"
+    );
+}
