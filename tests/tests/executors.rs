@@ -19,7 +19,8 @@ const TABLES: &str = "
     INSERT INTO keyed SELECT g, nullif(g * 7 % 5, 3) FROM generate_series(0, 11) g;
     INSERT INTO indexed (a, b) SELECT nullif(g * 5 % 13, 2), nullif(g % 7, 4) FROM generate_series(1, 40) g;
     INSERT INTO heap SELECT nullif(g % 4, 1), nullif(g % 6, 5) FROM generate_series(1, 14) g;
-    INSERT INTO pairs SELECT nullif(g / 3, 0), nullif(g % 3, 0) FROM generate_series(0, 15) g";
+    INSERT INTO pairs SELECT nullif(g / 3, 0), nullif(g % 3, 0) FROM generate_series(0, 15) g;
+    CREATE FUNCTION twice(n bigint) RETURNS bigint LANGUAGE plpgsql STABLE AS 'BEGIN RETURN 2 * n; END'";
 
 /// `@` is a relation, `?x` a condition on `x`, `#` a small number, and `[…|…]` one of these.
 const QUERIES: &[&str] = &[
@@ -39,6 +40,14 @@ const QUERIES: &[&str] = &[
     "SELECT x.a, y.b FROM @ x, [generate_series(x.b, #)|(VALUES (#), (#), (NULL))] y (b)",
     "WITH w AS (SELECT x.a, x.b FROM @ x WHERE ?x) SELECT y.a, z.b FROM w y JOIN w z ON y.b = z.a",
     "WITH RECURSIVE r AS (SELECT # a, 0 b UNION [|ALL] SELECT x.b, r.b + 1 FROM r JOIN pairs x ON x.a = r.a WHERE r.b < 3) SELECT a, b FROM r",
+];
+
+/// Steps that only DataFusion has, over subplans that the row executor runs.
+const OVER_SUBPLANS: &[&str] = &[
+    "SELECT x.a, count(y.b) b FROM @ x [|LEFT] JOIN @ y ON x.a = y.[a|b] WHERE ?x GROUP BY ROLLUP (x.a)",
+    "SELECT x.a, y.b FROM (SELECT * FROM @ x WHERE ?x) x FULL JOIN (SELECT * FROM @ y WHERE ?y) y ON x.a = y.a",
+    "SELECT twice(x.a) a, y.b FROM @ x JOIN @ y ON x.b = y.a WHERE ?x AND twice(y.b) [>|<] # AND ?y",
+    "SELECT x.a, twice(x.b) b FROM @ x WHERE ?x AND EXISTS (SELECT 1 FROM @ y WHERE y.a = x.b) ORDER BY 1, 2 LIMIT # + 1",
 ];
 
 const CONDITIONS: &[&str] = &[
@@ -99,6 +108,16 @@ async fn rows(client: &mut Client, executor: &str, sql: &str) -> Result<Vec<Stri
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_give_the_same_rows() {
+    compare(QUERIES, SEEDS, "Executor: rows").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn subplans_change_no_rows() {
+    compare(OVER_SUBPLANS, SEEDS / 3, "Subplan 1:").await;
+}
+
+/// `mark`: what EXPLAIN says where the row executor takes part.
+async fn compare(queries: &[&str], seeds: u64, mark: &str) {
     let (store, options) = (
         node::testing::memory_store().unwrap(),
         InstanceOptions::default(),
@@ -112,14 +131,14 @@ async fn both_give_the_same_rows() {
     .unwrap();
     let mut client = Client::new(&instance).await.unwrap();
     client.run(TABLES).await.unwrap();
-    let seeds = std::env::var("SEEDS").map_or(SEEDS, |seeds| seeds.parse().unwrap());
+    let seeds = std::env::var("SEEDS").map_or(seeds, |seeds| seeds.parse().unwrap());
     let (mut differences, mut by_rows) = (Vec::new(), 0);
     for seed in 0..seeds {
-        let sql = Generator(seed).one_of(QUERIES, seed as usize % 3);
+        let sql = Generator(seed).one_of(queries, seed as usize % 3);
         let plan = rows(&mut client, "rows", &format!("EXPLAIN {sql}"))
             .await
             .unwrap_or_default();
-        by_rows += u64::from(plan.iter().any(|line| line.starts_with("Executor: rows")));
+        by_rows += u64::from(plan.iter().any(|line| line.contains(mark)));
         let (one, other) = (
             rows(&mut client, "rows", &sql).await,
             rows(&mut client, "datafusion", &sql).await,

@@ -85,3 +85,24 @@ async fn workers_take_different_jobs_at_the_same_time() {
     work_off(&world, "NOT NULL", FORMS[1]).await;
     world.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_join_finds_the_free_jobs_behind_many_that_are_locked() {
+    let world = World::new().await;
+    let (mut busy, mut worker) = world.clients().await;
+    busy.ok(
+        "CREATE TABLE kinds (id int PRIMARY KEY); INSERT INTO kinds VALUES (1);
+         CREATE TABLE jobs (id int PRIMARY KEY, kind int, prio int);
+         INSERT INTO jobs SELECT g, 1, g / 100 FROM generate_series(1, 400) g",
+    )
+    .await;
+    // The free ones lie in the query's first run, in its second and in its third.
+    busy.ok("BEGIN; SELECT FROM jobs WHERE id NOT IN (3, 120, 399) FOR UPDATE")
+        .await;
+    let taken = worker
+        .ok("SELECT j.id FROM jobs j JOIN kinds k ON k.id = j.kind ORDER BY prio LIMIT 4 FOR UPDATE OF j SKIP LOCKED")
+        .await;
+    assert_eq!(taken, ["3", "120", "399"]);
+    busy.ok("ROLLBACK").await;
+    world.end().await;
+}

@@ -53,13 +53,20 @@ mod over_the_wire {
     use super::Args;
     use crate::peer::{Peer, Session, Target, connect, sqlstate, try_connect, workspace_folder};
 
+    /// Files about what PostgreSQL does not have: table options for shards, and PhantomDB's plans.
+    const OWN_FILES: [&str; 3] = ["large_tables", "plans", "sharding"];
+
     pub async fn run(args: Args) -> Result<bool> {
         let folder = workspace_folder().join("tests/slt");
         let mut files = Vec::new();
         for entry in std::fs::read_dir(&folder).context("no folder tests/slt")? {
             let path = entry?.path();
             let name = path.file_stem().map(|stem| stem.to_string_lossy());
-            let chosen = args.file.is_none() || name.as_deref() == args.file.as_deref();
+            let is_own = name.as_deref().is_some_and(|it| OWN_FILES.contains(&it));
+            let chosen = match args.file {
+                None => !(is_own && matches!(args.peer, Peer::Postgres)),
+                Some(_) => name.as_deref() == args.file.as_deref(),
+            };
             if chosen && path.extension().is_some_and(|extension| extension == "slt") {
                 files.push(path);
             }

@@ -15,6 +15,7 @@ pub mod copy;
 pub mod ddl;
 pub mod direct;
 pub mod dml;
+pub mod explain;
 pub mod functions;
 pub mod instance;
 pub mod jobs;

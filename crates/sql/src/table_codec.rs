@@ -8,7 +8,7 @@
 //!
 //! A unique index entry with a NULL in it is keyed like one of a non-unique index (NULLs are
 //! distinct), unless the index is `NULLS NOT DISTINCT`. A row's own value always holds its key
-//! columns too, so keys are never decoded.
+//! columns too, so only an index-only scan decodes keys.
 //!
 //! In a table whose rows are put in buckets (see [`sharding::strategy`]) all of them begin with data id · 0 ·
 //! bucket instead of data id, and "the row key's part" is bucket · 1 · primary key columns. An index entry has

@@ -269,7 +269,7 @@ impl World {
             return direct.execute(&ctx.view, &ctx, params).await;
         }
         Ok(
-            match query.run_by_rows(params, &ctx, &self.runtime).await? {
+            match query.by_rows(params, &ctx, &self.runtime).run().await? {
                 crate::rows::Outcome::Rows(crate::response::RowSource::Ready(rows)) => Some(rows),
                 _ => None,
             },

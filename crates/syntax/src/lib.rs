@@ -54,8 +54,8 @@ pub use names::folded;
 pub use parser::MAX_DEPTH;
 pub use query::{KEY_SHARE, NO_KEY_UPDATE, SHARE, UPDATE, marked_lock};
 pub use statement::{
-    ChannelStatement, Discard, Isolation, SetValue, Statement, TransactionModes, changes_rows,
-    is_change,
+    ChannelStatement, Discard, ExplainOptions, Isolation, SetValue, Statement, TransactionModes,
+    changes_rows, is_change,
 };
 
 use parser::Parser;

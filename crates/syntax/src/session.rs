@@ -369,7 +369,14 @@ impl Parser<'_> {
     }
 
     fn explain(&mut self) -> Result<Statement> {
-        let (mut analyze, mut verbose, mut json) = (false, false, false);
+        let mut options = crate::ExplainOptions {
+            analyze: false,
+            verbose: false,
+            json: false,
+            costs: true,
+            timing: true,
+            summary: true,
+        };
         if self.at(Symbol::LeftParen) && !self.begins_explained_query() {
             for (option, value) in self.utility_options()? {
                 let value = value.as_deref();
@@ -377,16 +384,18 @@ impl Parser<'_> {
                 match option.as_str() {
                     "format" => match value {
                         Some("text") => {}
-                        Some("json") => json = true,
+                        Some("json") => options.json = true,
                         other => {
                             let format = other.unwrap_or_default();
                             return Err(Error::unsupported(format!("EXPLAIN (FORMAT {format})")));
                         }
                     },
-                    "analyze" => analyze = on,
-                    "verbose" => verbose = on,
-                    "costs" | "buffers" | "timing" | "summary" | "settings" | "wal" | "memory"
-                    | "generic_plan" | "serialize" => {}
+                    "analyze" => options.analyze = on,
+                    "verbose" => options.verbose = on,
+                    "costs" => options.costs = on,
+                    "timing" => options.timing = on,
+                    "summary" => options.summary = on,
+                    "buffers" | "settings" | "wal" | "memory" | "generic_plan" | "serialize" => {}
                     other => {
                         return Err(Error::syntax(format!(
                             "unrecognized EXPLAIN option \"{other}\""
@@ -395,8 +404,8 @@ impl Parser<'_> {
                 }
             }
         } else {
-            analyze = self.eat_any(&[K::Analyze, K::Analyse]).is_some();
-            verbose = self.eat(K::Verbose);
+            options.analyze = self.eat_any(&[K::Analyze, K::Analyse]).is_some();
+            options.verbose = self.eat(K::Verbose);
         }
         let first = self.peek();
         // Here and not after the fact: each EXPLAIN in the rest would be a level of recursion.
@@ -410,12 +419,7 @@ impl Parser<'_> {
             | Statement::ChangeWith(_)
             | Statement::Execute { .. }
             | Statement::CreateTableAs { .. }
-            | Statement::Declare { .. } => Ok(Statement::Explain {
-                analyze,
-                verbose,
-                json,
-                statement,
-            }),
+            | Statement::Declare { .. } => Ok(Statement::Explain { options, statement }),
             _ => Err(self.error_at(first, "syntax error")),
         }
     }

@@ -48,9 +48,7 @@ pub enum Statement {
     /// Within the body of a routine: valid, and refused (0A000) only if it is run.
     Refused(Error),
     Explain {
-        analyze: bool,
-        verbose: bool,
-        json: bool,
+        options: ExplainOptions,
         statement: Box<Statement>,
     },
     Begin(TransactionModes),
@@ -272,6 +270,17 @@ impl Statement {
             Statement::Commit { .. } | Statement::Rollback { .. } | Statement::RollbackTo(_)
         )
     }
+}
+
+/// What EXPLAIN is asked to do and to show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ExplainOptions {
+    pub analyze: bool,
+    pub verbose: bool,
+    pub json: bool,
+    pub costs: bool,
+    pub timing: bool,
+    pub summary: bool,
 }
 
 /// Whether the query is a change of rows itself.

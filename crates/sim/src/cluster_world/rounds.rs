@@ -1,9 +1,12 @@
-//! How often a commit crosses the network before its client is answered. Disks and processors take no time here, so it is
+//! How often a commit or a query crosses the network before its client is answered. Disks and processors take no time here, so it is
 //! read off the clock.
 
 use super::client::Gateway;
 use super::*;
 use bytes::Bytes;
+use sql::instance::{Instance, InstanceOptions, StartupParams};
+use sql::response::Response;
+use sql::session::Session;
 use txn::kv::{Isolation, LockMode, ReadScope, WaitPolicy};
 use types::Result;
 
@@ -41,8 +44,8 @@ async fn rounds(gateway: &Gateway, shards: &[u8]) -> Result<u64> {
     Ok((took + MILLI) / (2 * LATENCY_NANOS))
 }
 
-#[test]
-fn a_commit_takes_one_round_over_however_many_shards_and_none_without_writes() {
+/// Three nodes that are well, and far from each other.
+fn distant_nodes() -> World {
     let options = Options {
         faults: Some(Vec::new()),
         ..Options::default()
@@ -60,6 +63,12 @@ fn a_commit_takes_one_round_over_however_many_shards_and_none_without_writes() {
             world.network.slow_down(from, to, latency);
         }
     }
+    world
+}
+
+#[test]
+fn a_commit_takes_one_round_over_however_many_shards_and_none_without_writes() {
+    let mut world = distant_nodes();
     let took = world.carry_out(NodeId(1), async |gateway| -> Result<[u64; 4]> {
         for shard in 1..SHARDS {
             let at = key(shard).into();
@@ -86,4 +95,68 @@ fn a_commit_takes_one_round_over_however_many_shards_and_none_without_writes() {
         ])
     });
     assert_eq!(took, [0, 1, 1, 2]);
+}
+
+/// How many rows the last of these statements gives.
+async fn run(session: &mut Session, sql: &str) -> Result<usize> {
+    let (mut query, mut rows) = (session.simple(sql), 0);
+    while let Some(response) = session.next_simple(&mut query).await {
+        if let Response::Rows { set, .. } = response? {
+            rows = set.collect().await?.len();
+        }
+    }
+    Ok(rows)
+}
+
+#[test]
+fn a_join_by_keys_takes_one_exchange_for_each_table_however_many_rows() {
+    const SHOP: &str = "
+        CREATE TABLE customers (id int PRIMARY KEY, name text);
+        CREATE TABLE orders (id int PRIMARY KEY, customer int);
+        CREATE TABLE items (id int PRIMARY KEY, \"order\" int);
+        INSERT INTO customers SELECT g, 'c' || g FROM generate_series(1, 1000) g;
+        INSERT INTO orders SELECT g, 1 + g * 7 % 1000 FROM generate_series(1, 1000) g;
+        INSERT INTO items SELECT g, 1 + g * 3 % 1000 FROM generate_series(1, 1000) g;
+        ANALYZE";
+    const JOIN: &str = "SELECT c.name FROM items i JOIN orders o ON o.id = i.\"order\" JOIN customers c ON c.id = o.customer";
+    let mut world = distant_nodes();
+    let is_holder =
+        |world: &World, node| !world.board.lock().gateways[&node].store.leases().is_empty();
+    let far = world
+        .nodes()
+        .find(|node| !is_holder(&world, *node))
+        .expect("one shard has one lease");
+    let took = world.carry_out(far, async |gateway| -> Result<Vec<(usize, u64)>> {
+        let options = InstanceOptions::default();
+        let instance =
+            Instance::open(gateway.coordinator.clone(), gateway.env.clone(), options).await?;
+        let (user, database) = ("phantom".into(), "phantom".into());
+        let mut session = instance
+            .connect(StartupParams {
+                user,
+                database,
+                ..StartupParams::default()
+            })
+            .await?;
+        run(&mut session, SHOP).await?;
+        let mut took = Vec::new();
+        for condition in ["i.id = 5", "i.id BETWEEN 1 AND 40"] {
+            let sql = format!("{JOIN} WHERE {condition}");
+            run(&mut session, &sql).await?;
+            run(&mut session, &sql).await?;
+            // A write ends the read lease by which this node would answer by itself.
+            run(
+                &mut session,
+                "UPDATE customers SET name = name || '.' WHERE id = 1",
+            )
+            .await?;
+            let before = gateway.env.clock.monotonic_nanos();
+            let rows = run(&mut session, &sql).await?;
+            let nanos = gateway.env.clock.monotonic_nanos() - before;
+            took.push((rows, (nanos + MILLI) / (2 * LATENCY_NANOS)));
+        }
+        Ok(took)
+    });
+    // A first row that is known by its key comes with the snapshot; a range takes an exchange of its own.
+    assert_eq!(took, [(1, 3), (40, 4)]);
 }

@@ -1,71 +1,69 @@
 //! A direct plan in words, for EXPLAIN.
 
-use super::access::{AccessPath, Locator};
+use super::access::AccessPath;
 use super::query::{DirectQuery, Source};
 use super::steps::Step;
+use crate::explain::PlanNode;
 use crate::table_codec::Access;
 
 impl DirectQuery {
-    /// Lines as PostgreSQL's EXPLAIN would have them: the last step first, what it reads indented.
-    pub fn explain(&self) -> Vec<String> {
-        let mut nodes: Vec<String> = self.steps.iter().rev().filter_map(describe_step).collect();
-        if self.locks_rows() {
-            nodes.insert(0, "LockRows".to_string());
-        }
-        nodes.push(match &self.source {
-            Source::OneRow => "Result".to_string(),
-            Source::Table { path, .. } => path.describe(),
-        });
-        let indented = nodes.iter().enumerate().map(|(depth, node)| match depth {
-            0 => format!("{node}  (direct)"),
-            depth => format!("{}->  {node}", " ".repeat(6 * depth - 4)),
-        });
-        indented.collect()
+    pub fn explain(&self) -> PlanNode {
+        let source = match &self.source {
+            Source::OneRow => PlanNode::new("Result"),
+            Source::Table { path, .. } => path.explain(false),
+        };
+        let steps = self
+            .steps
+            .iter()
+            .filter_map(kind_of)
+            .chain(self.locks_rows().then_some("LockRows"));
+        let mut plan = steps.fold(source, |input, kind| PlanNode::new(kind).over(input));
+        plan.label += "  (direct)";
+        plan
     }
 }
 
 impl AccessPath {
-    /// `Index Scan using t_pkey on t`.
-    pub fn describe(&self) -> String {
+    /// `Index Scan using t_pkey on t`. `is_covered`: the index has all that is read.
+    pub fn explain(&self, is_covered: bool) -> PlanNode {
         let table = self.codec.table();
-        let direction = if self.reverse { " Backward" } else { "" };
         let index = match self.access {
-            Access::Primary => table.primary_key.as_ref().map(|key| key.name.clone()),
-            Access::Secondary(index) => Some(table.indexes[index].name.clone()),
+            Access::Primary => table
+                .primary_key
+                .as_ref()
+                .filter(|_| self.is_bounded())
+                .map(|key| &key.name),
+            Access::Secondary(index) => Some(&table.indexes[index].name),
         };
-        let bounded = match &self.locator {
-            Locator::Points { .. } => true,
-            Locator::Range {
-                equal,
-                lower,
-                upper,
-            } => !(equal.is_empty() && lower.is_empty() && upper.is_empty()),
-        };
-        let buckets = match self.buckets() {
-            None => String::new(),
-            Some((read, all)) if self.merged => format!(" (buckets: {read} of {all}, merged)"),
-            Some((read, all)) => format!(" (buckets: {read} of {all})"),
-        };
-        match index {
-            Some(index) if bounded || self.access != Access::Primary => {
-                format!(
-                    "Index Scan{direction} using {index} on {}{buckets}",
-                    table.name
-                )
-            }
-            _ => format!("Seq Scan{direction} on {}{buckets}", table.name),
+        let mut node = PlanNode::new(match index {
+            None => "Seq Scan",
+            Some(_) if is_covered => "Index Only Scan",
+            Some(_) => "Index Scan",
+        });
+        if self.reverse {
+            node.label += " Backward";
         }
+        if let Some(index) = index {
+            node.label += &format!(" using {index}");
+            node.properties.push(("Index Name", index.clone()));
+        }
+        node = node.on(&table.name);
+        if let Some((read, all)) = self.buckets() {
+            let merged = if self.merged { ", merged" } else { "" };
+            node.label += &format!(" (buckets: {read} of {all}{merged})");
+        }
+        node
     }
 }
 
-fn describe_step(step: &Step) -> Option<String> {
+fn kind_of(step: &Step) -> Option<&'static str> {
     Some(match step {
         Step::Project(_) => return None,
-        Step::Filter(_) => "Filter".to_string(),
-        Step::Sort(keys) => format!("Sort ({} keys)", keys.len()),
-        Step::Limit { .. } => "Limit".to_string(),
-        Step::Distinct(_) => "Unique".to_string(),
-        Step::Unnest { .. } => "ProjectSet".to_string(),
-        Step::Aggregate(_) => "Aggregate".to_string(),
+        Step::Filter(_) => "Filter",
+        Step::Sort(_) => "Sort",
+        Step::Limit { .. } => "Limit",
+        Step::Distinct(_) => "Unique",
+        Step::Unnest { .. } => "ProjectSet",
+        Step::Aggregate(_) => "Aggregate",
     })
 }

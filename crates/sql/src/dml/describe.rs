@@ -6,6 +6,7 @@ use super::returning::Returning;
 use super::{DmlPlan, Work};
 use crate::catalog::descriptor::Table;
 use crate::context::StatementContext;
+use crate::explain::PlanNode;
 use txn::kv::LockMode;
 use types::Datum;
 use types::routine::Event;
@@ -134,8 +135,8 @@ impl DmlPlan {
         }
     }
 
-    /// Lines as PostgreSQL's EXPLAIN would have them.
-    pub fn explain(&self) -> Vec<String> {
+    /// For EXPLAIN.
+    pub fn explain(&self) -> PlanNode {
         let verb = match self.command {
             "INSERT" => "Insert",
             "UPDATE" => "Update",
@@ -143,22 +144,23 @@ impl DmlPlan {
             _ => "Delete",
         };
         let source = match &self.work {
-            Work::Merge(_) => "Query".to_string(),
-            Work::Insert(insert) => match &insert.source {
-                Source::Values(rows) if rows.len() == 1 => "Result".to_string(),
-                Source::Values(_) => "Values Scan".to_string(),
-                Source::Query { .. } => "Query".to_string(),
-            },
+            Work::Merge(_) => PlanNode::new("Query"),
+            Work::Insert(insert) => PlanNode::new(match &insert.source {
+                Source::Values(rows) if rows.len() == 1 => "Result",
+                Source::Values(_) => "Values Scan",
+                Source::Query { .. } => "Query",
+            }),
             Work::Change(change) => match &change.find {
-                Find::Direct { path, .. } => path.describe(),
-                _ => "Query".to_string(),
+                Find::Direct { path, .. } => path.explain(false),
+                _ => PlanNode::new("Query"),
             },
         };
-        let road = if self.is_direct() { "  (direct)" } else { "" };
-        let table = &self.target.table.name;
-        vec![
-            format!("{verb} on {table}{road}"),
-            format!("  ->  {source}"),
-        ]
+        let mut plan = PlanNode::new(verb).on(&self.target.table.name).over(source);
+        plan.kind = "ModifyTable".into();
+        plan.properties.push(("Operation", verb.into()));
+        if self.is_direct() {
+            plan.label += "  (direct)";
+        }
+        plan
     }
 }

@@ -3,6 +3,7 @@
 //! A query of one table is run by the direct executor. Any other is traced: it runs without its LIMIT, and shows beside
 //! its own columns which rows of which tables each of its rows is made of. These are locked one after the other, in the
 //! order of the result, until there are enough; so rows beyond LIMIT, and those behind a row that is skipped, stay free.
+//! The row executor is asked for little more than LIMIT wants, and again for more if need be.
 //! Cursors do the same with every query that can be traced, as they are read.
 //!
 //! A row that was changed after the snapshot is judged again, as READ COMMITTED wants it: the query is run for just
@@ -20,16 +21,25 @@ use crate::direct::{DirectQuery, Input, Scalar, compile_query, limits};
 use crate::query::coerce::CastContext;
 use crate::query::permission::Mark;
 use crate::query::planner::{AnalyzedQuery, LockStrength, LockWait, Planner};
-use crate::query::{Runtime, errors, names};
-use crate::response::ResultColumn;
+use crate::query::{Runtime, names};
+use crate::response::{ResultColumn, RowSource};
+use crate::rows::Outcome;
 use crate::table_codec::{TableCodec, table_lock_key};
 use datafusion::common::DFSchema;
-use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
+use datafusion::common::tree_node::TreeNode;
+use datafusion::logical_expr::LogicalPlan;
 use sqlparser::ast;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use txn::kv::{Key, LockMode, ReadScope, WaitPolicy};
 use txn::{LockedRow, Overlay, Transaction};
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
+
+/// Rows beyond its LIMIT that a traced query is asked for at first: others may have locked some.
+const SPARE_ROWS: usize = 16;
+/// If those were not enough, it is asked for so many times as many, and beyond the maximum for all.
+const GROWTH: usize = 8;
+const MAX_ASKED_ROWS: usize = 10_000;
 
 pub struct RowLocks {
     /// What the client sees; its tables are those of the statement.
@@ -51,6 +61,8 @@ pub struct TracedQuery {
     /// How many columns are the client's.
     width: usize,
     sources: Vec<Source>,
+    /// No two of its rows are made of the same rows of the sources.
+    is_of_tables: bool,
     skip: Option<Scalar>,
     fetch: Option<Scalar>,
 }
@@ -172,6 +184,7 @@ impl TracedQuery {
             known.item(item, false, &mut found)?;
         }
         let mut sources = Vec::new();
+        let has_only_tables = found.iter().all(|item| item.table.is_some());
         for item in found {
             let Some(table) = item.table else {
                 if locks_all && item.has_rows {
@@ -215,7 +228,11 @@ impl TracedQuery {
         for source in &mut sources {
             first = source.identity.begin_at(first);
         }
+        let has_sets = query
+            .plan
+            .exists(|step| Ok(matches!(step, LogicalPlan::Unnest(_))));
         Ok(TracedQuery {
+            is_of_tables: has_only_tables && matches!(has_sets, Ok(false)),
             query,
             width: analyzed.columns.len(),
             sources,
@@ -240,9 +257,11 @@ impl TracedQuery {
         later: bool,
     ) -> Result<TracedRows> {
         let (skip, left) = limits(self.skip.as_ref(), self.fetch.as_ref(), params, ctx)?;
-        let set = runtime.execute(&self.query, params, ctx.clone()).await?;
-        Ok(TracedRows {
-            found: Rows::new(set.rows, &self.query),
+        let wanted = left.filter(|_| self.is_of_tables && !later);
+        let mut rows = TracedRows {
+            found: Rows::new(RowSource::Ready(Vec::new()), &self.query),
+            asked: None,
+            seen: wanted.map(|_| BTreeSet::new()),
             run: Run {
                 query: Arc::clone(self),
                 params: params.to_vec(),
@@ -251,13 +270,23 @@ impl TracedQuery {
             },
             skip,
             left,
-        })
+        };
+        rows.start(
+            runtime,
+            wanted.map(|rows| rows.saturating_add(skip).saturating_add(SPARE_ROWS)),
+        )
+        .await?;
+        Ok(rows)
     }
 }
 
 /// Rows of a [`TracedQuery`], locked as they are read.
 pub struct TracedRows {
     found: Rows,
+    /// The query was asked for so many rows only, and has given that many.
+    asked: Option<usize>,
+    /// What the rows so far were made of, if the query may run again.
+    seen: Option<BTreeSet<Vec<Option<Key>>>>,
     run: Run,
     skip: usize,
     left: Option<usize>,
@@ -280,7 +309,7 @@ impl TracedRows {
     /// The next row, with the columns that tell what it is made of.
     pub async fn next(&mut self, txn: &mut Transaction, runtime: &Runtime) -> Result<Option<Row>> {
         while self.left != Some(0)
-            && let Some(row) = self.found.next().await?
+            && let Some(row) = self.unseen(runtime).await?
         {
             self.run.ctx.pace().await?;
             if self.left.is_none() && !self.run.later {
@@ -312,6 +341,61 @@ impl TracedRows {
             return Ok(row);
         }
         Ok(None)
+    }
+
+    /// Runs the query, for its first `rows` if the row executor takes it.
+    async fn start(&mut self, runtime: &Runtime, rows: Option<usize>) -> Result<()> {
+        let Run {
+            query, params, ctx, ..
+        } = &self.run;
+        let (query, ctx) = (
+            &query.query,
+            StatementContext {
+                calls: None,
+                ..ctx.clone()
+            },
+        );
+        if let Some(rows) = rows.filter(|rows| *rows <= MAX_ASKED_ROWS)
+            && let Outcome::Rows(RowSource::Ready(first)) =
+                Box::pin(query.by_rows(params, &ctx, runtime).first(rows).run()).await?
+        {
+            self.asked = Some(rows).filter(|rows| first.len() == *rows);
+            self.found = Rows::new(RowSource::Ready(first), query);
+        } else {
+            self.asked = None;
+            self.found = Rows::new(runtime.execute(query, params, ctx).await?.rows, query);
+        }
+        Ok(())
+    }
+
+    /// The query's next row. A later run has the same snapshot, but may give rows that sort alike in another order.
+    async fn unseen(&mut self, runtime: &Runtime) -> Result<Option<Row>> {
+        loop {
+            match (self.found.next().await?, self.asked) {
+                (None, None) => return Ok(None),
+                (None, Some(rows)) => self.start(runtime, Some(rows * GROWTH)).await?,
+                (Some(row), asked) => {
+                    let Some(seen) = &mut self.seen else {
+                        return Ok(Some(row));
+                    };
+                    let keys = self
+                        .run
+                        .query
+                        .sources
+                        .iter()
+                        .map(|it| it.identity.key(&row))
+                        .collect();
+                    let is_new = if asked.is_some() {
+                        seen.insert(keys)
+                    } else {
+                        !seen.contains(&keys)
+                    };
+                    if is_new {
+                        return Ok(Some(row));
+                    }
+                }
+            }
+        }
     }
 }
 
@@ -358,28 +442,10 @@ impl Run {
         let mut ctx = self.ctx.clone();
         ctx.view.overlay = own;
         ctx.view.at = ctx.view.shards.read_timestamp(ReadScope::All).await?;
-        let shown = traced.query.plan.schema().columns();
-        let mut same = Vec::new();
-        for column in traced.sources.iter().flat_map(|s| s.identity.columns()) {
-            let value = &row[column];
-            let expr = Expr::Column(shown[column].clone());
-            same.push(match value.is_null() {
-                true => expr.is_null(),
-                false => {
-                    let sql_type = &traced.query.columns[column].sql_type;
-                    let value = crate::arrow_bridge::scalar_value(value, sql_type)?;
-                    expr.eq(Expr::Literal(value, None))
-                }
-            });
-        }
-        let mut query = traced.query.clone();
-        if let Some(same) = same.into_iter().reduce(Expr::and) {
-            query.row_plans = Default::default();
-            query.plan = LogicalPlanBuilder::from(query.plan)
-                .filter(same)
-                .and_then(|builder| builder.build())
-                .map_err(errors::from_datafusion)?;
-        }
+        let identities = traced.sources.iter().flat_map(|s| s.identity.columns());
+        let query = traced
+            .query
+            .with_values(identities.map(|column| (column, &row[column])))?;
         let set = runtime.execute(&query, &self.params, ctx).await?;
         Rows::new(set.rows, &query).next().await
     }

@@ -10,6 +10,7 @@ use super::row_locks::RowLocks;
 use super::{DmlPlan, DmlResult, plan_part};
 use crate::catalog::descriptor::ObjectId;
 use crate::context::{StatementContext, StatementParts};
+use crate::explain::PlanNode;
 use crate::query::common_rows::CommonRows;
 use crate::query::planner::{AnalyzedQuery, Planner};
 use crate::query::returned::{ReturnedRows, Surrounding};
@@ -309,15 +310,10 @@ impl WithPlan {
         Ok(result)
     }
 
-    /// Lines as PostgreSQL's EXPLAIN would have them.
-    pub fn explain(&self) -> Vec<String> {
-        let mut lines = Vec::new();
-        if let Main::Query(_) | Main::Lock(_) = self.main {
-            lines.push("Query".to_string());
-        }
-        for change in self.changes() {
-            lines.extend(change.explain());
-        }
-        lines
+    /// For EXPLAIN.
+    pub fn explain(&self) -> PlanNode {
+        self.changes().fold(PlanNode::new("Query"), |plan, change| {
+            plan.over(change.explain())
+        })
     }
 }

@@ -66,6 +66,7 @@ mod from_tables;
 pub mod functions;
 mod grouping;
 mod grouping_sets;
+pub(crate) mod in_memory;
 pub(crate) mod in_order;
 pub(crate) mod interval_fields;
 mod join_order;

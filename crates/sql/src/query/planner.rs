@@ -4,6 +4,7 @@ use super::binder::Binder;
 use super::coerce::CastContext;
 use super::returned::Surrounding;
 use super::scope::Scope;
+use crate::arrow_bridge::scalar_value;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{ObjectId, Table};
 use crate::context::ExprSettings;
@@ -12,10 +13,11 @@ use crate::pg_catalog::VirtualTables;
 use crate::response::ResultColumn;
 use crate::rows::RowPlans;
 use datafusion::common::DFSchema;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::common::metadata::FieldMetadata;
+use datafusion::logical_expr::{Expr, Filter, LogicalPlan};
 use sqlparser::ast;
 use std::sync::Arc;
-use types::{Result, SqlType};
+use types::{Datum, Result, SqlType};
 
 /// All that analysis depends on. Cheap to make, one per statement.
 pub struct Planner<'a> {
@@ -33,6 +35,7 @@ pub struct Planner<'a> {
 pub struct AnalyzedQuery {
     /// Typed, with placeholders; not optimised.
     pub plan: LogicalPlan,
+    /// The same query for the row executor.
     pub row_plans: Arc<RowPlans>,
     /// What the client sees. Names may repeat; the plan's own are unique.
     pub columns: Arc<[ResultColumn]>,
@@ -46,6 +49,45 @@ pub struct AnalyzedQuery {
     pub takes_turns: bool,
     /// FOR UPDATE and its kin, in the order written.
     pub locking: Vec<Locking>,
+}
+
+impl AnalyzedQuery {
+    /// Its rows whose columns, by number, have these values. NULL is equal to NULL.
+    pub fn with_values<'v>(
+        &self,
+        values: impl Iterator<Item = (usize, &'v Datum)>,
+    ) -> Result<AnalyzedQuery> {
+        let shown = self.plan.schema().columns();
+        let mut same = Vec::new();
+        for (column, value) in values {
+            let (expr, sql_type) = (
+                Expr::Column(shown[column].clone()),
+                &self.columns[column].sql_type,
+            );
+            let metadata = FieldMetadata::from(self.plan.schema().field(column).as_ref());
+            same.push(match value.is_null() {
+                true => expr.is_null(),
+                false => expr.eq(Expr::Literal(
+                    scalar_value(value, sql_type)?,
+                    Some(metadata),
+                )),
+            });
+        }
+        let Some(same) = same.into_iter().reduce(Expr::and) else {
+            return Ok(self.clone());
+        };
+        let filtered = |plan| {
+            let filter = Filter::try_new(same.clone(), Arc::new(plan));
+            filter
+                .map(LogicalPlan::Filter)
+                .map_err(super::errors::from_datafusion)
+        };
+        Ok(AnalyzedQuery {
+            plan: filtered(self.plan.clone())?,
+            row_plans: Arc::new(self.row_plans.changed(filtered)?),
+            ..self.clone()
+        })
+    }
 }
 
 /// A row-locking clause.
@@ -94,10 +136,12 @@ impl<'a> Planner<'a> {
             })
             .collect();
         let parts = binder.finish();
+        let plan = super::nested::settle(bound.plan.clone())?;
         let row_plans = Arc::new(RowPlans::new(
-            (!parts.has_effects && parts.acts.is_none()).then(|| bound.plan.clone()),
+            bound.plan,
+            super::nested::runs_for_each_row(&plan),
+            parts.has_effects || parts.acts.is_some() || !parts.locking.is_empty(),
         ));
-        let plan = super::nested::settle(bound.plan)?;
         if let Some(acts) = parts.acts {
             super::actions::check_places(&plan, acts)?;
         }

@@ -1,28 +1,21 @@
 //! What a part of a statement that changes or locks rows returns, as a table for the parts after it.
 //!
 //! `WITH d AS (DELETE … RETURNING *) SELECT … FROM d` runs the DELETE first and leaves its rows in
-//! [`StatementParts`]; a scan of `ReturnedData` reads them there, so that plans hold no rows.
+//! [`crate::context::StatementParts`]; a scan reads them there, so that plans hold no rows.
 
 use super::binder::{Binder, Bound};
-use super::errors::{external, from_datafusion};
+use super::errors::from_datafusion;
+use super::in_memory::{InMemory, Origin};
 use super::output_columns::output;
-use super::statement::Statement;
-use crate::arrow_bridge::{array_from_datums, field};
-use crate::context::StatementParts;
+use crate::arrow_bridge::field;
 use crate::response::ResultColumn;
-use async_trait::async_trait;
-use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
-use datafusion::arrow::datatypes::{Schema, SchemaRef};
-use datafusion::catalog::{Session, TableProvider};
-use datafusion::common::{DataFusionError, Result as DfResult, TableReference};
-use datafusion::datasource::memory::MemorySourceConfig;
-use datafusion::datasource::{DefaultTableSource, provider_as_source};
-use datafusion::logical_expr::{Expr, LogicalPlanBuilder, TableSource, TableType};
-use datafusion::physical_plan::ExecutionPlan;
+use datafusion::common::TableReference;
+use datafusion::datasource::provider_as_source;
+use datafusion::logical_expr::{LogicalPlanBuilder, TableSource};
 use sqlparser::ast;
 use std::sync::Arc;
 use syntax::changes_rows;
-use types::{Error, Result, SqlState, SqlType};
+use types::{Error, Result, SqlState};
 
 /// What stands around a statement that is a part of another one, or of a routine.
 #[derive(Clone, Copy, Default)]
@@ -89,13 +82,8 @@ impl Binder<'_> {
                 ..output(column.name.clone(), column.sql_type.clone())
             });
         }
-        let data = ReturnedData::new(
-            slot,
-            columns
-                .iter()
-                .map(|c| (c.internal.clone(), c.ty.clone()))
-                .collect(),
-        );
+        let fields = columns.iter().map(|it| field(&it.internal, &it.ty, true));
+        let data = InMemory::new(Origin::Returned(slot), fields.collect());
         let qualifier = self.qualifier(name);
         let plan = LogicalPlanBuilder::scan(
             TableReference::bare(qualifier),
@@ -122,66 +110,8 @@ impl Binder<'_> {
 
 /// The part whose rows a scan's source has, if it is one of these.
 pub(crate) fn returned_slot(source: &Arc<dyn TableSource>) -> Option<usize> {
-    let source = source.as_ref().downcast_ref::<DefaultTableSource>()?;
-    let provider: &dyn std::any::Any = source.table_provider.as_ref();
-    provider
-        .downcast_ref::<ReturnedData>()
-        .map(|data| data.slot)
-}
-
-#[derive(Debug)]
-struct ReturnedData {
-    slot: usize,
-    types: Vec<SqlType>,
-    schema: SchemaRef,
-}
-
-impl ReturnedData {
-    fn new(slot: usize, columns: Vec<(String, SqlType)>) -> Self {
-        let fields: Vec<_> = columns
-            .iter()
-            .map(|(name, ty)| field(name, ty, true))
-            .collect();
-        ReturnedData {
-            slot,
-            types: columns.into_iter().map(|(_, ty)| ty).collect(),
-            schema: Arc::new(Schema::new(fields)),
-        }
-    }
-}
-
-#[async_trait]
-impl TableProvider for ReturnedData {
-    fn schema(&self) -> SchemaRef {
-        self.schema.clone()
-    }
-
-    fn table_type(&self) -> TableType {
-        TableType::Temporary
-    }
-
-    async fn scan(
-        &self,
-        state: &dyn Session,
-        projection: Option<&Vec<usize>>,
-        _filters: &[Expr],
-        _limit: Option<usize>,
-    ) -> DfResult<Arc<dyn ExecutionPlan>> {
-        let parts = Statement::of(state.config_options())?.parts.as_deref();
-        let rows = parts
-            .and_then(|parts: &StatementParts| parts.returned(self.slot))
-            .ok_or_else(|| DataFusionError::Internal("a part of WITH has not run".into()))?;
-        let all: Vec<usize> = (0..self.types.len()).collect();
-        let wanted = projection.unwrap_or(&all);
-        let schema: SchemaRef = Arc::new(self.schema.project(wanted)?);
-        let mut arrays = Vec::with_capacity(wanted.len());
-        for index in wanted {
-            let values = rows.iter().map(|row| &row[*index]);
-            arrays.push(array_from_datums(values, &self.types[*index]).map_err(external)?);
-        }
-        let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
-        let batch = RecordBatch::try_new_with_options(schema.clone(), arrays, &options)?;
-        let plan = MemorySourceConfig::try_new_exec(&[vec![batch]], schema, None)?;
-        Ok(plan)
+    match super::in_memory::origin_of(source)? {
+        Origin::Returned(slot) => Some(*slot),
+        Origin::Given { .. } => None,
     }
 }

@@ -170,7 +170,7 @@ impl Runtime {
     ) -> futures::future::BoxFuture<'a, Result<RowSet>> {
         context.calls = None;
         Box::pin(async move {
-            match query.run_by_rows(params, &context, self).await? {
+            match query.by_rows(params, &context, self).run().await? {
                 crate::rows::Outcome::Rows(rows) => Ok(RowSet {
                     columns: query.columns.clone(),
                     rows,
@@ -201,7 +201,9 @@ impl Runtime {
         };
         let cancel = context.cancel.clone();
         cancel.check()?;
-        let (runtime, started, params) = (self.clone(), query.clone(), params.to_vec());
+        let started = Box::pin(query.by_rows(params, &context, self).run_subplans()).await?;
+        let started = started.unwrap_or_else(|| query.clone());
+        let (runtime, params) = (self.clone(), params.to_vec());
         let mut rows = Apart::start(context, query.has_effects, |context, rows| async move {
             let run = runtime.run(&started, &params, context, common_rows, &rows);
             run.await

@@ -7,18 +7,18 @@
 use super::planner::{Plan, Planned, Planner};
 use super::run::reads::Reads;
 use super::run::{Answer, Flow, Given, Stop, attempt};
-use crate::catalog::descriptor::Table;
+use super::subplans::Subplans;
+use super::tables::Tables;
 use crate::context::StatementContext;
 use crate::direct::scalar::is_large;
-use crate::pg_catalog::VirtualTable;
-use crate::query::{AnalyzedQuery, Runtime, common_rows, nested, table_of, virtual_table};
+use crate::query::{AnalyzedQuery, Runtime, virtual_table};
 use crate::response::RowSource;
 use crate::statistics::TableStatistics;
-use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::LogicalPlan;
 use parking_lot::RwLock;
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
+use txn::kv::{Key, Value};
 use types::{Datum, Result};
 
 const WRONG_BY: f64 = 100.0;
@@ -36,13 +36,16 @@ const RETRY_EVERY: u32 = 16;
 /// The setting `phantom.executor`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Executor {
+    /// The one with the lower estimate.
     #[default]
     Auto,
     /// Whatever the estimates, for all queries that this executor can run.
     Rows,
+    /// For all queries that the direct executor does not take.
     DataFusion,
 }
 
+/// What the row executor has made of a query.
 pub enum Outcome {
     Rows(RowSource),
     /// DataFusion will be quicker.
@@ -51,27 +54,24 @@ pub enum Outcome {
 }
 
 /// What the row executor keeps of one query.
-#[derive(Default)]
 pub struct RowPlans {
-    /// The query as it was bound, without what is done to its subqueries for DataFusion. `None`: it has effects.
-    bound: Option<LogicalPlan>,
-    inputs: OnceLock<Inputs>,
-    refusal: OnceLock<&'static str>,
+    /// The query as it was bound, without what is done to its subqueries for DataFusion.
+    pub(super) bound: LogicalPlan,
+    /// DataFusion would run a part of the query again and again.
+    repeats: bool,
+    tables: OnceLock<Tables>,
+    /// Why no execution can run here.
+    pub(super) refusal: OnceLock<&'static str>,
+    /// Of a query that is refused.
+    pub(super) subplans: OnceLock<Subplans>,
     kept: RwLock<Option<Arc<Kept>>>,
     /// Executions since the last one that was not given up.
     misses: AtomicU32,
 }
 
-#[derive(Default)]
-struct Inputs {
-    tables: Vec<Arc<Table>>,
-    catalogs: Vec<Arc<VirtualTable>>,
-    /// DataFusion would run a part of the query again and again.
-    repeats: bool,
-}
-
-struct Kept {
-    plan: Plan,
+/// A plan, and what is known of its executions.
+pub(super) struct Kept {
+    pub plan: Plan,
     statistics: Vec<(u32, Arc<TableStatistics>)>,
     /// When they were last seen to be the newest, and the version of all statistics then.
     checked_micros: AtomicI64,
@@ -80,21 +80,33 @@ struct Kept {
     expected: AtomicU32,
 }
 
-/// What has come of an execution.
-enum Verdict {
+/// One execution of a query.
+#[derive(Clone, Copy)]
+pub struct Request<'a> {
+    pub(super) query: &'a AnalyzedQuery,
+    params: &'a [Datum],
+    pub(super) ctx: &'a StatementContext,
+    runtime: &'a Runtime,
+    pub(super) purpose: Purpose,
+    rows: usize,
+    known: Option<&'a (Key, Option<Value>)>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Purpose {
+    Run,
+    Explain,
+    Measure,
+}
+
+/// What has come of a request.
+pub(super) enum Verdict {
     Ran(Arc<Kept>, Answer),
     /// It was only to be planned.
     Chosen(Arc<Kept>),
     Costly(Arc<Kept>),
     GivenUp,
     Refused(&'static str),
-}
-
-#[derive(Clone, Copy, PartialEq)]
-enum Purpose {
-    Run,
-    Explain,
-    Measure,
 }
 
 impl std::fmt::Debug for RowPlans {
@@ -104,95 +116,117 @@ impl std::fmt::Debug for RowPlans {
 }
 
 impl AnalyzedQuery {
-    /// Runs the query on the row executor, if that is the one for it.
-    pub async fn run_by_rows(
-        &self,
-        params: &[Datum],
-        ctx: &StatementContext,
-        runtime: &Runtime,
-    ) -> Result<Outcome> {
-        Ok(
-            match self
-                .row_plans
-                .decide(self, params, ctx, runtime, Purpose::Run)
-                .await?
-            {
-                Verdict::Ran(_, answer) => {
-                    Outcome::Rows(RowSource::counted(answer.rows, answer.memory))
-                }
-                Verdict::Refused(_) => Outcome::Unsupported,
-                _ => Outcome::TooMany,
-            },
-        )
+    /// An execution that is offered to the row executor.
+    pub fn by_rows<'a>(
+        &'a self,
+        params: &'a [Datum],
+        ctx: &'a StatementContext,
+        runtime: &'a Runtime,
+    ) -> Request<'a> {
+        Request {
+            query: self,
+            params,
+            ctx,
+            runtime,
+            purpose: Purpose::Run,
+            rows: usize::MAX,
+            known: None,
+        }
+    }
+}
+
+impl<'a> Request<'a> {
+    /// Only so many of the first rows are wanted.
+    pub fn first(self, rows: usize) -> Self {
+        Request { rows, ..self }
     }
 
-    /// The lines of its plan, none if it is left to another executor, and the reason for the choice. `analyze`: it runs.
-    pub async fn explain_rows(
-        &self,
-        params: &[Datum],
-        ctx: &StatementContext,
-        runtime: &Runtime,
-        analyze: bool,
-    ) -> Result<(Vec<String>, String)> {
-        let plans = &self.row_plans;
-        let costs = |plan: &Plan| {
-            format!(
-                "estimated cost {:.0} by rows, {:.0} in DataFusion",
-                plan.output.node.estimate.total(),
-                plan.batch_work
-            )
+    /// This key has this value at the snapshot: see [`RowPlans::first_key`].
+    pub fn knowing(self, known: Option<&'a (Key, Option<Value>)>) -> Self {
+        Request { known, ..self }
+    }
+
+    /// Runs it, if the row executor is the one for it.
+    pub async fn run(self) -> Result<Outcome> {
+        Ok(match self.query.row_plans.decide(self).await? {
+            Verdict::Ran(_, answer) => {
+                Outcome::Rows(RowSource::counted(answer.rows, answer.memory))
+            }
+            Verdict::Refused(_) => Outcome::Unsupported,
+            _ => Outcome::TooMany,
+        })
+    }
+
+    /// For EXPLAIN: it runs only under `analyze`, and then counts for each node.
+    pub(super) fn explained(self, analyze: bool) -> Self {
+        let purpose = if analyze {
+            Purpose::Measure
+        } else {
+            Purpose::Explain
         };
-        let shown = |plan: &Plan, answer| {
-            (
-                super::explain::lines(plan, &plans.inputs(self).catalogs, answer),
-                costs(plan),
-            )
-        };
-        Ok(
-            match plans
-                .decide(
-                    self,
-                    params,
-                    ctx,
-                    runtime,
-                    if analyze {
-                        Purpose::Measure
-                    } else {
-                        Purpose::Explain
-                    },
-                )
-                .await?
-            {
-                Verdict::Ran(kept, answer) => shown(&kept.plan, Some(&answer)),
-                Verdict::Chosen(kept) => shown(&kept.plan, None),
-                Verdict::Costly(kept) => (Vec::new(), costs(&kept.plan)),
-                Verdict::GivenUp => (
-                    Vec::new(),
-                    "the row executor met more rows than estimated".into(),
-                ),
-                Verdict::Refused(what) => (Vec::new(), format!("the query has {what}")),
-            },
-        )
+        Request { purpose, ..self }
     }
 }
 
 impl RowPlans {
-    pub fn new(bound: Option<LogicalPlan>) -> RowPlans {
+    /// `repeats`: DataFusion would run a part of the query for each row. `has_effects`: it locks rows or calls what does more
+    /// than give a value.
+    pub fn new(bound: LogicalPlan, repeats: bool, has_effects: bool) -> RowPlans {
         RowPlans {
             bound,
-            ..RowPlans::default()
+            repeats,
+            tables: OnceLock::new(),
+            refusal: if has_effects {
+                "effects".into()
+            } else {
+                OnceLock::new()
+            },
+            subplans: OnceLock::new(),
+            kept: RwLock::default(),
+            misses: AtomicU32::default(),
         }
     }
 
-    async fn decide(
+    /// Those of another query, which `change` makes of this one by a step without effects.
+    pub fn changed(
         &self,
-        query: &AnalyzedQuery,
-        params: &[Datum],
-        ctx: &StatementContext,
-        runtime: &Runtime,
-        purpose: Purpose,
-    ) -> Result<Verdict> {
-        if let Some(what) = self.obstacle(query, params, ctx) {
+        change: impl FnOnce(LogicalPlan) -> Result<LogicalPlan>,
+    ) -> Result<RowPlans> {
+        Ok(RowPlans {
+            refusal: self.refusal.clone(),
+            ..RowPlans::new(change(self.bound.clone())?, self.repeats, false)
+        })
+    }
+
+    /// The key of the row that an execution is likely to read first. It may come with the snapshot, in one exchange.
+    pub fn first_key(&self, params: &[Datum], ctx: &StatementContext) -> Option<Vec<u8>> {
+        let kept = self
+            .kept
+            .read()
+            .clone()
+            .filter(|kept| params.len() >= kept.plan.parameters)?;
+        let scan = kept.plan.output.node.first_scan()?;
+        let is_known = |bound: &Arc<super::value::Value>| {
+            bound.reads.is_empty() && bound.subqueries.is_empty()
+        };
+        scan.bounds
+            .iter()
+            .all(is_known)
+            .then(|| scan.path.point_ahead(params, ctx))?
+    }
+
+    pub(super) fn tables(&self) -> &Tables {
+        self.tables.get_or_init(|| Tables::of(&self.bound))
+    }
+
+    pub(super) async fn decide(&self, request: Request<'_>) -> Result<Verdict> {
+        let Request {
+            params,
+            ctx,
+            runtime,
+            ..
+        } = request;
+        if let Some(what) = self.obstacle(&request) {
             return Ok(Verdict::Refused(what));
         }
         if self.misses.load(Relaxed) >= 2
@@ -204,30 +238,31 @@ impl RowPlans {
             return Ok(Verdict::GivenUp);
         }
         let mut catalogs = Vec::new();
-        for table in &self.inputs(query).catalogs {
+        for table in &self.tables().catalogs {
             catalogs.push(Box::pin(virtual_table::rows(table, ctx, runtime.columns())).await?);
         }
         let given = Given {
             ctx,
             params,
             catalogs: &catalogs,
-            is_measured: purpose == Purpose::Measure,
+            rows: request.rows,
+            is_measured: request.purpose == Purpose::Measure,
         };
         let mut known = self.kept.read().clone();
         if let Some(kept) = &known
             && !kept.is_recent(ctx, runtime)
-            && !Box::pin(self.is_current(kept, query, ctx, runtime)).await
+            && !Box::pin(self.is_current(kept, ctx, runtime)).await
         {
             known = None;
         }
-        let mut reads = Reads::default();
+        let mut reads = Reads::knowing(request.known);
         for is_second in [false, true] {
             let kept = match known
                 .take()
                 .filter(|kept| params.is_empty() || kept.is_cheaper(ctx))
             {
                 Some(kept) => kept,
-                None => match Box::pin(self.plan(query, &given, runtime, is_second)).await {
+                None => match Box::pin(self.plan(&request, &given, is_second)).await {
                     Ok(kept) => kept,
                     Err(what) => return Ok(Verdict::Refused(self.refusal.get_or_init(|| what))),
                 },
@@ -241,14 +276,15 @@ impl RowPlans {
                 return Ok(Verdict::Refused("large values"));
             } else if !kept.is_cheaper(ctx) {
                 return Ok(Verdict::Costly(kept));
-            } else if purpose == Purpose::Explain {
+            } else if request.purpose == Purpose::Explain {
                 return Ok(Verdict::Chosen(kept));
             }
             let most = (PATIENCE * kept.rival_work(ctx)).min(MAX_WORK);
-            let limit = if is_second {
-                most
-            } else {
-                most.min(SHORT_WORK.max(WRONG_BY * f64::from(kept.expected.load(Relaxed))))
+            let limit = match is_second {
+                true => most,
+                false => {
+                    most.min(SHORT_WORK.max(WRONG_BY * f64::from(kept.expected.load(Relaxed))))
+                }
             };
             match kept.run(&given, &mut reads, limit).await {
                 Ok(answer) => {
@@ -266,17 +302,12 @@ impl RowPlans {
         Ok(Verdict::GivenUp)
     }
 
-    fn obstacle(
-        &self,
-        query: &AnalyzedQuery,
-        params: &[Datum],
-        ctx: &StatementContext,
-    ) -> Option<&'static str> {
-        if self.bound.is_none() || !query.locking.is_empty() {
-            Some("effects")
-        } else if ctx.settings.executor == Executor::DataFusion {
+    fn obstacle(&self, request: &Request<'_>) -> Option<&'static str> {
+        if request.ctx.settings.executor == Executor::DataFusion {
             Some("phantom.executor set to datafusion")
-        } else if params.len() < query.parameter_types.len() || params.iter().any(is_large) {
+        } else if request.params.len() < request.query.parameter_types.len()
+            || request.params.iter().any(is_large)
+        {
             Some("large or missing parameters")
         } else {
             self.refusal.get().copied()
@@ -286,114 +317,61 @@ impl RowPlans {
     /// `is_doubted`: the last plan was far from its estimates.
     async fn plan(
         &self,
-        query: &AnalyzedQuery,
+        request: &Request<'_>,
         given: &Given<'_>,
-        runtime: &Runtime,
         is_doubted: bool,
     ) -> Planned<Arc<Kept>> {
-        let (
-            Given {
-                ctx,
-                params,
-                catalogs,
-                ..
-            },
-            inputs,
-        ) = (*given, self.inputs(query));
+        let Request {
+            query,
+            ctx,
+            runtime,
+            ..
+        } = *request;
+        let types = &query.parameter_types;
         let version = runtime.statistics.version();
         let statistics = runtime
             .statistics
-            .of_tables(&inputs.tables, ctx, is_doubted)
+            .of_tables(&self.tables().stored, ctx, is_doubted)
             .await;
         let planner = Planner {
             ctx,
-            params: &params[..query.parameter_types.len()],
+            params: &request.params[..types.len()],
             statistics: &statistics,
-            catalogs,
+            catalogs: given.catalogs,
             made: Default::default(),
         };
-        let mut plan = planner.plan(
-            self.bound.as_ref().ok_or("effects")?,
-            &query.parameter_types,
-        )?;
-        if inputs.repeats {
+        let mut plan = planner.plan(&self.bound, types, request.rows)?;
+        if self.repeats || self.tables().has_recursion {
             plan.batch_work = plan.batch_work.max(MAX_WORK);
         }
-        let expected = (plan.output.node.estimate.total() as u32).into();
         let kept = Arc::new(Kept {
+            expected: (plan.work as u32).into(),
             plan,
             statistics,
             checked_micros: ctx.settings.statement_micros.into(),
             version: version.into(),
-            expected,
         });
         *self.kept.write() = Some(Arc::clone(&kept));
         Ok(kept)
     }
 
-    async fn is_current(
-        &self,
-        kept: &Kept,
-        query: &AnalyzedQuery,
-        ctx: &StatementContext,
-        runtime: &Runtime,
-    ) -> bool {
+    async fn is_current(&self, kept: &Kept, ctx: &StatementContext, runtime: &Runtime) -> bool {
         kept.checked_micros
             .store(ctx.settings.statement_micros, Relaxed);
         kept.version.store(runtime.statistics.version(), Relaxed);
         let newest = runtime
             .statistics
-            .of_tables(&self.inputs(query).tables, ctx, false)
+            .of_tables(&self.tables().stored, ctx, false)
             .await;
-        newest
+        let is_same = newest
             .iter()
             .zip(&kept.statistics)
-            .all(|(new, old)| Arc::ptr_eq(&new.1, &old.1))
-    }
-
-    fn inputs(&self, query: &AnalyzedQuery) -> &Inputs {
-        self.inputs.get_or_init(|| {
-            let mut inputs = Inputs {
-                repeats: nested::runs_for_each_row(&query.plan),
-                ..Inputs::default()
-            };
-            self.bound
-                .iter()
-                .for_each(|plan| inputs.add(plan, &mut Vec::new()));
-            inputs
-        })
-    }
-}
-
-impl Inputs {
-    /// `seen`: the names of WITH queries.
-    fn add(&mut self, plan: &LogicalPlan, seen: &mut Vec<String>) {
-        let walked = plan.apply_with_subqueries(|node| {
-            self.repeats |= matches!(node, LogicalPlan::RecursiveQuery(_));
-            if let Some((_, query, _)) = nested::lateral_join_of(node) {
-                self.add(query, seen);
-            }
-            if let LogicalPlan::TableScan(scan) = node {
-                self.tables.extend(
-                    table_of(&scan.source)
-                        .filter(|new| self.tables.iter().all(|it| it.data_id != new.data_id))
-                        .cloned(),
-                );
-                self.catalogs.extend(
-                    virtual_table::table_of(&scan.source)
-                        .filter(|new| !self.catalogs.iter().any(|it| Arc::ptr_eq(it, new)))
-                        .cloned(),
-                );
-                if let Some(query) = common_rows::query_of(&scan.source)
-                    && !seen.contains(&scan.table_name.to_string())
-                {
-                    seen.push(scan.table_name.to_string());
-                    self.add(query, seen);
-                }
-            }
-            Ok(TreeNodeRecursion::Continue)
-        });
-        debug_assert!(walked.is_ok(), "the walk itself cannot fail");
+            .all(|(new, old)| Arc::ptr_eq(&new.1, &old.1));
+        if !is_same {
+            // Otherwise an execution that is canceled now would leave it as checked.
+            *self.kept.write() = None;
+        }
+        is_same
     }
 }
 
@@ -413,7 +391,7 @@ impl Kept {
     }
 
     fn is_cheaper(&self, ctx: &StatementContext) -> bool {
-        self.plan.output.node.estimate.total() <= self.rival_work(ctx)
+        self.plan.work <= self.rival_work(ctx)
     }
 
     /// Makes attempts until one has all its reads. What takes long does so on the threads for that.

@@ -1,49 +1,121 @@
-//! A plan in the words and the layout of PostgreSQL's EXPLAIN.
+//! What EXPLAIN is told of the row executor's plan and choice.
 
+use super::choice::{Request, Verdict};
 use super::plan::{Node, Operator, Source, Step};
 use super::planner::Plan;
 use super::run::Answer;
 use super::value::Value;
+use crate::explain::{Estimated, PlanNode};
 use crate::pg_catalog::VirtualTable;
 use std::sync::Arc;
+use types::Result;
 
-struct Text<'a> {
+/// Who runs a query.
+pub enum Choice {
+    Rows {
+        plan: PlanNode,
+        costs: Costs,
+        /// How often it has waited for other nodes, if it ran.
+        exchanges: usize,
+    },
+    /// DataFusion is expected to be quicker.
+    Costly { rows: f64, costs: Costs },
+    /// Its plans have gone wrong.
+    GivenUp,
+    /// Completes "the query has …".
+    Refused(&'static str),
+}
+
+/// The estimates of both executors.
+pub struct Costs {
+    rows: f64,
+    batches: f64,
+}
+
+impl Choice {
+    pub fn reason(&self, with_costs: bool) -> String {
+        match self {
+            Choice::Rows { costs, .. } | Choice::Costly { costs, .. } if with_costs => {
+                format!(
+                    "estimated cost {:.0} by rows, {:.0} in DataFusion",
+                    costs.rows, costs.batches
+                )
+            }
+            Choice::Rows { .. } => "few rows".into(),
+            Choice::Costly { .. } => "many rows".into(),
+            Choice::GivenUp => "the row executor met more rows than estimated".into(),
+            Choice::Refused(what) => format!("the query has {what}"),
+        }
+    }
+
+    /// Of the whole query, on the executor that is chosen.
+    pub fn estimated(&self) -> Option<Estimated> {
+        match self {
+            Choice::Rows { plan, .. } => plan.estimated,
+            Choice::Costly { rows, costs } => Some(Estimated {
+                startup_cost: 0.0,
+                total_cost: costs.batches,
+                rows: *rows,
+            }),
+            Choice::GivenUp | Choice::Refused(_) => None,
+        }
+    }
+}
+
+impl Request<'_> {
+    /// `analyze`: the query runs, if it is for this executor.
+    pub async fn explain(self, analyze: bool) -> Result<Choice> {
+        let plans = &self.query.row_plans;
+        let costs = |plan: &Plan| Costs {
+            rows: plan.work,
+            batches: plan.batch_work,
+        };
+        let chosen = |plan: &Plan, answer: Option<&Answer>| Choice::Rows {
+            plan: tree(plan, &plans.tables().catalogs, answer),
+            costs: costs(plan),
+            exchanges: answer.map_or(0, |it| it.exchanges),
+        };
+        Ok(match plans.decide(self.explained(analyze)).await? {
+            Verdict::Ran(kept, answer) => chosen(&kept.plan, Some(&answer)),
+            Verdict::Chosen(kept) => chosen(&kept.plan, None),
+            Verdict::Costly(kept) => Choice::Costly {
+                rows: kept.plan.output.node.estimate.rows,
+                costs: costs(&kept.plan),
+            },
+            Verdict::GivenUp => Choice::GivenUp,
+            Verdict::Refused(what) => Choice::Refused(what),
+        })
+    }
+}
+
+pub(super) fn tree(
+    plan: &Plan,
+    catalogs: &[Arc<VirtualTable>],
+    answer: Option<&Answer>,
+) -> PlanNode {
+    Tree {
+        catalogs,
+        answer,
+        shown: Vec::new(),
+    }
+    .node(&plan.output.node)
+}
+
+struct Tree<'a> {
     catalogs: &'a [Arc<VirtualTable>],
     answer: Option<&'a Answer>,
     /// WITH queries are shown once.
     shown: Vec<usize>,
-    lines: Vec<String>,
 }
 
-/// Rows and times are for one loop, and times in milliseconds.
-pub fn lines(plan: &Plan, catalogs: &[Arc<VirtualTable>], answer: Option<&Answer>) -> Vec<String> {
-    let mut text = Text {
-        catalogs,
-        answer,
-        shown: Vec::new(),
-        lines: Vec::new(),
-    };
-    text.node(&plan.output.node, 0, "");
-    if let Some(answer) = answer {
-        text.lines.extend([
-            format!("Rows: {}", answer.rows.len()),
-            format!("Exchanges: {}", answer.exchanges),
-        ]);
-    }
-    text.lines
-}
-
-impl Text<'_> {
-    fn node(&mut self, node: &Node, depth: usize, role: &str) {
-        if self.shown.contains(&node.id) {
-            return;
-        }
+impl Tree<'_> {
+    fn node(&mut self, node: &Node) -> PlanNode {
         self.shown.push(node.id);
         let (inputs, values): (Vec<&Node>, Vec<&Value>) = match &node.operator {
             Operator::Step(Step::Compute(values), input)
                 if values.iter().all(|(_, it)| it.subqueries.is_empty()) =>
             {
-                return self.node(input, depth, role);
+                return self.node(input);
             }
             Operator::Step(step, input) => (vec![input], step.values()),
             Operator::Scan(scan) => (Vec::new(), scan.bounds.iter().map(|it| &**it).collect()),
@@ -55,77 +127,55 @@ impl Text<'_> {
             }
             Operator::Source(_) | Operator::Catalog { .. } => Default::default(),
         };
-        let arrow = if depth == 0 {
-            String::new()
-        } else {
-            format!("{}->  ", " ".repeat(6 * depth - 4))
-        };
-        self.lines.push(format!(
-            "{arrow}{role}{}  {}",
-            self.name(node),
-            self.figures(node)
-        ));
-        inputs
-            .into_iter()
-            .for_each(|input| self.node(input, depth + 1, ""));
-        for output in values
-            .iter()
-            .flat_map(|it| &it.subqueries)
-            .map(|it| &it.output)
-        {
-            self.node(
-                &output.node,
-                depth + 1,
-                if output.reads.is_empty() {
-                    "InitPlan: "
-                } else {
-                    "SubPlan: "
-                },
-            );
-        }
-    }
-
-    fn figures(&self, node: &Node) -> String {
         let estimate = node.estimate;
-        let estimated = format!(
-            "(cost={:.2}..{:.2} rows={:.0})",
-            estimate.once + estimate.start,
-            estimate.total(),
-            estimate.rows.max(1.0)
-        );
-        match self.answer.map(|answer| answer.actual[node.id]) {
-            None => estimated,
-            Some(actual) if actual.loops == 0 => format!("{estimated} (never executed)"),
-            Some(actual) => {
-                let loops = actual.loops as f64;
-                format!(
-                    "{estimated} (actual time={:.3} rows={:.0} loops={loops})",
-                    actual.nanos as f64 / loops / 1e6,
-                    actual.rows as f64 / loops
-                )
+        let mut shown = PlanNode {
+            estimated: Some(Estimated {
+                startup_cost: estimate.once + estimate.start,
+                total_cost: estimate.total(),
+                rows: estimate.rows,
+            }),
+            measured: self.answer.map(|answer| answer.measured[node.id]),
+            ..self.named(node)
+        };
+        let subqueries = values.iter().flat_map(|it| &it.subqueries).map(|it| {
+            let role = if it.output.reads.is_empty() {
+                "InitPlan"
+            } else {
+                "SubPlan"
+            };
+            (&it.output.node, Some(role))
+        });
+        for (input, role) in inputs.into_iter().map(|it| (it, None)).chain(subqueries) {
+            if self.shown.contains(&input.id) {
+                continue;
             }
+            let mut input = super::with_stack(|| self.node(input));
+            if let Some(role) = role {
+                input.label = format!("{role}: {}", input.label);
+                input.properties.push(("Parent Relationship", role.into()));
+            }
+            shown.inputs.push(input);
         }
+        shown
     }
 
-    fn name(&self, node: &Node) -> String {
-        let name = match &node.operator {
+    fn named(&self, node: &Node) -> PlanNode {
+        PlanNode::new(match &node.operator {
             Operator::Scan(scan) => {
-                let name =
-                    scan.path
-                        .describe()
-                        .replacen("Index", "Index Only", scan.is_covered.into());
-                return if *scan.alias == scan.path.codec.table().name {
-                    name
-                } else {
-                    format!("{name} {}", scan.alias)
-                };
+                let mut shown = scan.path.explain(scan.is_covered);
+                if *scan.alias != scan.path.codec.table().name {
+                    shown.label += &format!(" {}", scan.alias);
+                }
+                shown.properties.push(("Alias", scan.alias.to_string()));
+                return shown;
             }
             Operator::Catalog { table, probe, .. } => {
                 let table = &self.catalogs[*table];
-                let by = probe
-                    .as_ref()
-                    .map(|(column, _)| format!(" by {}", table.columns[*column].0));
-                return format!("Catalog Scan on {}{}", table.name, by.unwrap_or_default());
+                let mut shown = PlanNode::new("Catalog Scan").on(table.name);
+                if let Some((column, _)) = probe {
+                    shown.label += &format!(" by {}", table.columns[*column].0);
+                }
+                return shown;
             }
             Operator::Loop { is_left: false, .. } => "Nested Loop",
             Operator::Loop { is_left: true, .. } => "Nested Loop Left Join",
@@ -154,7 +204,6 @@ impl Text<'_> {
                 Step::Hash { keys, .. } if keys.is_empty() => "Materialize",
                 Step::Hash { .. } => "Hash Lookup",
             },
-        };
-        name.into()
+        })
     }
 }

@@ -1,4 +1,4 @@
-//! The row executor: queries of any shape that touch few rows (decision 0020).
+//! The row executor: queries of any shape that touch few rows (decision 0019).
 //!
 //! ```text
 //! bound plan ─bind→ relations ─optimize→ nodes ─run→ rows
@@ -13,7 +13,7 @@
 //! wrong, or in DataFusion.
 //!
 //! It does not lock rows or call what must be waited for, such as routines and sequences: [`crate::direct`] does that for one
-//! table. Expressions, access paths and aggregates are those of the other executors.
+//! table, and DataFusion over the rows of `subplans`. Expressions, access paths and aggregates are those of the other executors.
 
 mod bind;
 mod choice;
@@ -24,9 +24,12 @@ mod plan;
 mod planner;
 mod relation;
 mod run;
+mod subplans;
+mod tables;
 mod value;
 
-pub use choice::{Executor, Outcome, RowPlans};
+pub use choice::{Executor, Outcome, Request, RowPlans};
+pub use explain::Choice;
 pub(crate) use run::{HashIndex, hash_of};
 
 /// Stack that the deepest plan needs, and how much is added when less is left, in bytes.

@@ -255,6 +255,15 @@ impl Step {
 }
 
 impl Node {
+    /// The table that it begins with.
+    pub fn first_scan(&self) -> Option<&Scan> {
+        match &self.operator {
+            Operator::Scan(scan) => Some(scan),
+            Operator::Step(_, first) | Operator::Loop { outer: first, .. } => first.first_scan(),
+            _ => None,
+        }
+    }
+
     /// Numbers the nodes, and takes out what is not `needed` by those that get its rows. Adds what it needs itself.
     pub fn finish(&mut self, needed: &mut Vec<Slot>, nodes: &mut usize) {
         self.id = *nodes;

@@ -27,7 +27,8 @@ pub struct Plan {
     pub nodes: usize,
     /// Expressions whose parameters may ask for a large value.
     pub growing: Vec<Scalar>,
-    /// What DataFusion would take.
+    /// What it is expected to take, and what DataFusion would.
+    pub work: f64,
     pub batch_work: f64,
 }
 
@@ -74,12 +75,30 @@ pub struct Made {
 }
 
 impl Planner<'_> {
-    pub fn plan(mut self, query: &LogicalPlan, parameters: &[SqlType]) -> Planned<Plan> {
+    /// `rows`: how many of the first rows will be taken; `usize::MAX` for all.
+    pub fn plan(
+        mut self,
+        query: &LogicalPlan,
+        parameters: &[SqlType],
+        rows: usize,
+    ) -> Planned<Plan> {
         for parameter in parameters {
             self.slot(parameter.clone(), Origin::Computed);
         }
         let bound = self.relation(query)?;
-        let output = self.output(bound, Demand::ALL)?;
+        let rows = if rows == usize::MAX {
+            f64::INFINITY
+        } else {
+            rows as f64
+        };
+        let output = self.output(
+            bound,
+            Demand {
+                rows,
+                ..Demand::ALL
+            },
+        )?;
+        let estimate = output.node.estimate;
         let Made {
             types,
             nodes,
@@ -96,6 +115,7 @@ impl Planner<'_> {
             parameters: parameters.len(),
             nodes,
             growing,
+            work: estimate.once + estimate.until(rows),
             batch_work,
         })
     }

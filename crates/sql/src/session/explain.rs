@@ -1,177 +1,210 @@
-//! EXPLAIN.
+//! EXPLAIN: which executor would run a statement, and with which plan.
 
 use super::Session;
 use super::prepared::{Plan, Prepared};
-use super::utility::{rows, text_columns};
+use super::utility::{rows, text_column, text_columns};
 use crate::direct::DirectQuery;
+use crate::explain::{Explanation, Measured, PlanNode};
 use crate::query::AnalyzedQuery;
 use crate::response::{Response, ResultColumn, RowsTag};
+use crate::rows::Choice;
 use datafusion::physical_plan::displayable;
 use std::sync::Arc;
-use syntax::Statement;
+use syntax::{ExplainOptions, Statement};
 use types::{Datum, Error, Result, SqlType};
+
+/// The one column of its answer.
+pub(super) fn columns(options: ExplainOptions) -> Arc<[ResultColumn]> {
+    match options.json {
+        true => Arc::new([ResultColumn {
+            sql_type: SqlType::Json,
+            ..text_column("QUERY PLAN")
+        }]),
+        false => text_columns(&["QUERY PLAN"]),
+    }
+}
 
 impl Session {
     pub(super) async fn run_explain(
         &mut self,
-        analyze: bool,
-        verbose: bool,
-        json: bool,
+        options: ExplainOptions,
         statement: &Statement,
         declared: Vec<Option<SqlType>>,
         params: &[Datum],
     ) -> Result<Response> {
-        let inner = match (statement.explained(), statement) {
-            (Some(inner), _) => inner,
-            (None, Statement::Execute { name, .. }) => self.statement(name)?.statement.clone(),
-            (None, other) => other.clone(),
+        let (prepared, mut params) = match statement {
+            Statement::Execute { name, arguments } => self.with_arguments(name, arguments).await?,
+            other => {
+                let inner = other.explained().expect("it is no EXECUTE");
+                (
+                    Arc::new(self.plan("".into(), inner, declared)?),
+                    params.to_vec(),
+                )
+            }
         };
-        let prepared = Arc::new(self.plan("".into(), inner, declared)?);
-        let mut params = params.to_vec();
         params.resize(
             params.len().max(prepared.parameter_types.len()),
             Datum::Null,
         );
-        let mut lines = Box::pin(self.explain_lines(&prepared, &params, verbose)).await?;
-        if analyze {
-            let started = self.instance.env.clock.monotonic_nanos();
-            lines = Box::pin(self.measured_lines(prepared, &params, lines)).await?;
-            let nanos = self.instance.env.clock.monotonic_nanos() - started;
-            lines.push(format!("Execution Time: {:.3} ms", nanos as f64 / 1e6));
+        let mut explanation = Box::pin(self.planned(&prepared, &params, options)).await?;
+        if options.analyze {
+            Box::pin(self.measure(prepared, &params, options, &mut explanation)).await?;
         }
-        let tag = RowsTag::Fixed("EXPLAIN");
-        if json {
-            let plan =
-                serde_json::json!([{ "Plan": { "Node Type": lines.first(), "Lines": lines } }]);
-            let text = serde_json::to_string_pretty(&plan)
-                .map_err(|error| Error::internal(format!("plan as JSON: {error}")))?;
-            let column = ResultColumn {
-                sql_type: SqlType::Json,
-                ..super::utility::text_column("QUERY PLAN")
-            };
-            return Ok(rows(
-                Arc::new([column]),
-                vec![vec![Datum::Json(text.into())]],
-                tag,
-            ));
-        }
-        let lines = lines
-            .into_iter()
-            .map(|line| vec![Datum::Text(line.into())])
-            .collect();
-        Ok(rows(text_columns(&["QUERY PLAN"]), lines, tag))
+        let values = match options.json {
+            true => vec![Datum::Json(explanation.json(options).into())],
+            false => explanation
+                .lines(options)
+                .into_iter()
+                .map(|line| Datum::Text(line.into()))
+                .collect(),
+        };
+        let values = values.into_iter().map(|value| vec![value]).collect();
+        Ok(rows(columns(options), values, RowsTag::Fixed("EXPLAIN")))
     }
 
-    /// Runs the statement, and says how many rows it gave.
-    async fn run_for_explain(
+    async fn planned(
         &mut self,
-        prepared: Arc<Prepared>,
+        prepared: &Prepared,
         params: &[Datum],
-    ) -> Result<String> {
-        let response = match &prepared.plan {
-            Plan::Query { .. } => self.run_query(prepared, params).await?,
-            Plan::Change(_) | Plan::With(_) => self.run_change(prepared, params).await?,
+        options: ExplainOptions,
+    ) -> Result<Explanation> {
+        let (plan, executor) = match &prepared.plan {
+            Plan::Query { analyzed, direct } => {
+                self.query_plan(analyzed, direct.as_ref(), params, options)
+                    .await?
+            }
+            Plan::Change(change) => match change.query() {
+                Some(query) => {
+                    let (input, executor) = self.query_plan(query, None, params, options).await?;
+                    (
+                        PlanNode {
+                            inputs: vec![input],
+                            ..change.explain()
+                        },
+                        executor,
+                    )
+                }
+                None => (change.explain(), None),
+            },
+            Plan::With(with) => (with.explain(), None),
             Plan::Call(_) | Plan::Other => {
-                return Err(Error::unsupported("EXPLAIN ANALYZE of this statement"));
+                return Err(Error::unsupported("EXPLAIN of this statement"));
             }
         };
-        Ok(match response {
-            Response::Rows { set, .. } => format!("Rows: {}", set.count().await?),
-            Response::Complete(tag) => format!("Result: {tag}"),
-            _ => String::new(),
+        let facts = executor.map(|it| ("Executor", it)).into_iter().collect();
+        Ok(Explanation {
+            plan,
+            facts,
+            nanos: None,
         })
     }
 
-    /// Runs the statement. The row executor counts for each node; `planned` is shown of the others.
-    async fn measured_lines(
+    /// The plan, and its executor with the reason where there was a choice.
+    async fn query_plan(
+        &mut self,
+        query: &AnalyzedQuery,
+        direct: Option<&DirectQuery>,
+        params: &[Datum],
+        options: ExplainOptions,
+    ) -> Result<(PlanNode, Option<String>)> {
+        self.ensure_active();
+        self.begin_statement().await?;
+        let ctx = Arc::new(self.statement_context(true)?);
+        let runtime = &self.instance.runtime;
+        let request = query.by_rows(params, &ctx, runtime);
+        let choice = request.explain(false).await?;
+        let why = choice.reason(options.costs);
+        let estimated = choice.estimated();
+        match (choice, direct) {
+            (choice, Some(direct)) if direct.is_best() || matches!(choice, Choice::Refused(_)) => {
+                Ok((
+                    PlanNode {
+                        estimated,
+                        ..direct.explain()
+                    },
+                    None,
+                ))
+            }
+            (Choice::Rows { plan, .. }, _) => Ok((plan, Some(format!("rows ({why})")))),
+            _ => {
+                let (rest, inputs) = request.explain_subplans(false).await?;
+                let query = rest.as_ref().unwrap_or(query);
+                let state = runtime.query_state(&ctx, query, params, &Arc::default());
+                let plan = runtime.physical_plan(query, params, &state).await?;
+                let text = displayable(plan.as_ref())
+                    .indent(options.verbose)
+                    .to_string();
+                let notes = text.lines().map(str::to_string).collect();
+                let plan = PlanNode {
+                    estimated,
+                    notes,
+                    inputs,
+                    ..PlanNode::new("DataFusion")
+                };
+                Ok((plan, Some(format!("DataFusion ({why})"))))
+            }
+        }
+    }
+
+    /// Runs the statement. The row executor counts for each node, the others for the whole.
+    async fn measure(
         &mut self,
         prepared: Arc<Prepared>,
         params: &[Datum],
-        mut planned: Vec<String>,
-    ) -> Result<Vec<String>> {
+        options: ExplainOptions,
+        explanation: &mut Explanation,
+    ) -> Result<()> {
+        let clock = Arc::clone(&self.instance.env.clock);
+        let started = clock.monotonic_nanos();
         if let Plan::Query { analyzed, direct } = &prepared.plan
             && !prepared.calls.needs_session
             && !direct.as_ref().is_some_and(DirectQuery::is_best)
         {
             let ctx = self.statement_context(false)?;
-            let (lines, why) = analyzed
-                .explain_rows(params, &ctx, &self.instance.runtime, true)
+            let choice = analyzed
+                .by_rows(params, &ctx, &self.instance.runtime)
+                .explain(true)
                 .await?;
             self.note_reads(&ctx)?;
-            if !lines.is_empty() {
-                return Ok(with_executor(lines, "rows", &why));
-            }
-            if planned
-                .last()
-                .is_some_and(|line| line.starts_with("Executor: rows"))
-            {
-                planned = with_executor(planned, "then DataFusion", &why);
-            }
-        }
-        planned.push(Box::pin(self.run_for_explain(prepared, params)).await?);
-        Ok(planned)
-    }
-
-    async fn explain_lines(
-        &mut self,
-        prepared: &Prepared,
-        params: &[Datum],
-        verbose: bool,
-    ) -> Result<Vec<String>> {
-        match &prepared.plan {
-            Plan::Query {
-                direct: Some(direct),
-                ..
-            } if direct.is_best() => Ok(direct.explain()),
-            Plan::Query { analyzed, .. } => self.query_lines(analyzed, params, verbose).await,
-            Plan::Change(plan) => {
-                let mut lines = plan.explain();
-                if let Some(query) = plan.query() {
-                    lines.extend(
-                        self.query_lines(query, params, verbose)
-                            .await?
-                            .iter()
-                            .map(|line| format!("        {line}")),
-                    );
+            let why = choice.reason(options.costs);
+            match choice {
+                Choice::Rows {
+                    plan, exchanges, ..
+                } => {
+                    let facts = vec![
+                        ("Executor", format!("rows ({why})")),
+                        ("Exchanges", exchanges.to_string()),
+                    ];
+                    *explanation = Explanation {
+                        plan,
+                        facts,
+                        nanos: Some(clock.monotonic_nanos() - started),
+                    };
+                    return Ok(());
                 }
-                Ok(lines)
+                Choice::GivenUp => explanation
+                    .facts
+                    .push(("Then", format!("DataFusion ({why})"))),
+                Choice::Costly { .. } | Choice::Refused(_) => {}
             }
-            Plan::With(plan) => Ok(plan.explain()),
-            Plan::Call(_) | Plan::Other => Err(Error::unsupported("EXPLAIN of this statement")),
         }
-    }
-
-    async fn query_lines(
-        &mut self,
-        query: &AnalyzedQuery,
-        params: &[Datum],
-        verbose: bool,
-    ) -> Result<Vec<String>> {
-        self.ensure_active();
-        self.begin_statement().await?;
-        let ctx = Arc::new(self.statement_context(true)?);
-        let runtime = &self.instance.runtime;
-        let (lines, why) = query.explain_rows(params, &ctx, runtime, false).await?;
-        if !lines.is_empty() {
-            return Ok(with_executor(lines, "rows", &why));
+        let response = match &prepared.plan {
+            Plan::Query { .. } => Box::pin(self.run_query(prepared, params)).await?,
+            _ => Box::pin(self.run_change(prepared, params)).await?,
+        };
+        let mut rows = 0;
+        match response {
+            Response::Rows { set, .. } => rows = set.count().await? as u64,
+            Response::Complete(tag) => explanation.facts.push(("Result", tag)),
+            _ => {}
         }
-        let plan = runtime
-            .physical_plan(
-                query,
-                params,
-                &runtime.query_state(&ctx, query, params, &Arc::default()),
-            )
-            .await?;
-        let text = displayable(plan.as_ref()).indent(verbose).to_string();
-        Ok(with_executor(
-            text.lines().map(str::to_string).collect(),
-            "DataFusion",
-            &why,
-        ))
+        let nanos = clock.monotonic_nanos() - started;
+        explanation.plan.measured = Some(Measured {
+            loops: 1,
+            rows,
+            nanos,
+        });
+        explanation.nanos = Some(nanos);
+        Ok(())
     }
-}
-
-fn with_executor(mut lines: Vec<String>, executor: &str, why: &str) -> Vec<String> {
-    lines.push(format!("Executor: {executor} ({why})"));
-    lines
 }

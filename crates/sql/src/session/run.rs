@@ -200,7 +200,9 @@ impl Session {
     ) -> Result<Option<RowSource>> {
         let ctx = self.statement_context(false)?;
         if !direct.is_some_and(DirectQuery::is_best) {
-            let outcome = Box::pin(query.run_by_rows(params, &ctx, &self.instance.runtime)).await;
+            let known = self.active_mut()?.txn.opened_row();
+            let request = query.by_rows(params, &ctx, &self.instance.runtime);
+            let outcome = Box::pin(request.knowing(known.as_ref()).run()).await;
             self.note_reads(&ctx)?;
             match outcome? {
                 Outcome::Rows(rows) => return Ok(Some(rows)),
@@ -325,7 +327,8 @@ impl Session {
         let tables = prepared.tables_with_locked_rows();
         if row.is_some() || !tables.is_empty() {
             let policy = self.wait_policy();
-            let row_span = row.as_ref().map(|row| [row.span()]);
+            let only_row = row.as_ref().filter(|_| prepared.is_direct());
+            let row_span = only_row.map(|row| [row.span()]);
             let scope = row_span.as_ref().map_or(prepared.spans(), |span| &span[..]);
             let tables: SmallVec<[&[u8]; 4]> = tables.iter().map(|key| &key[..]).collect();
             let txn = &mut self.active_mut()?.txn;
@@ -549,9 +552,10 @@ impl Session {
             .then(|| row.map(PointKey::span).into_iter().collect())
     }
 
-    /// The one row that a statement is about, where it helps to know.
+    /// The one row that a statement is about, or the first that a query reads, where it helps to know.
     fn point_of(&mut self, prepared: &Prepared, params: &[Datum]) -> Option<PointKey> {
-        if !prepared.is_direct() || prepared.calls.shares_snapshot {
+        let is_query = matches!(prepared.plan, Plan::Query { .. });
+        if !(is_query || prepared.is_direct()) || prepared.calls.shares_snapshot {
             return None;
         }
         let shards = self.instance.coordinator.shards();
@@ -561,7 +565,11 @@ impl Session {
         }
         let ctx = self.context_without_rows();
         let (key, lock) = match &prepared.plan {
-            Plan::Query { direct, .. } => direct.as_ref()?.point(params, &ctx)?,
+            Plan::Query {
+                direct: Some(direct),
+                ..
+            } => direct.point(params, &ctx)?,
+            Plan::Query { analyzed, .. } => (analyzed.row_plans.first_key(params, &ctx)?, None),
             Plan::Change(plan) => plan.point(params, &ctx)?,
             Plan::With(_) | Plan::Call(_) | Plan::Other => return None,
         };

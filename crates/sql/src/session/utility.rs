@@ -37,11 +37,7 @@ impl Session {
         Ok(match statement {
             Statement::Show(name) => Some(text_columns(&[&name.to_lowercase()])),
             Statement::ShowAll => Some(text_columns(&["name", "setting", "description"])),
-            Statement::Explain { json: false, .. } => Some(text_columns(&["QUERY PLAN"])),
-            Statement::Explain { json: true, .. } => Some(Arc::new([ResultColumn {
-                sql_type: SqlType::Json,
-                ..text_column("QUERY PLAN")
-            }])),
+            Statement::Explain { options, .. } => Some(super::explain::columns(*options)),
             Statement::Fetch(fetch) if !fetch.moves_only => {
                 let cursor = self.cursors.get(&fetch.cursor);
                 cursor.map(|cursor| Arc::clone(cursor.columns()))
@@ -166,15 +162,9 @@ impl Session {
             Statement::Fetch(fetch) => return Box::pin(self.run_fetch(fetch)).await,
             Statement::CloseCursor(name) => self.run_close(name.as_deref())?,
             Statement::Copy(copy) => return Box::pin(self.run_copy(copy)).await,
-            Statement::Explain {
-                analyze,
-                verbose,
-                json,
-                statement,
-            } => {
+            Statement::Explain { options, statement } => {
                 let declared = prepared.declared_types();
-                let explain =
-                    self.run_explain(*analyze, *verbose, *json, statement, declared, params);
+                let explain = self.run_explain(*options, statement, declared, params);
                 return Box::pin(explain).await;
             }
             Statement::Maintenance { tag, relations } => {
@@ -487,6 +477,27 @@ impl Session {
     }
 
     async fn run_execute(&mut self, name: &str, arguments: &[ast::Expr]) -> Result<Response> {
+        let (prepared, params) = self.with_arguments(name, arguments).await?;
+        let columns = prepared.columns.clone();
+        if let super::prepared::Plan::Other = prepared.plan {
+            return Box::pin(self.run_other(&prepared, &params)).await;
+        }
+        let response = Box::pin(self.dispatch(prepared, &params)).await?;
+        // The catalog may have changed while the statement waited for a lock.
+        if let Response::Rows { set, .. } = &response
+            && !same_columns(Some(&set.columns), columns.as_deref())
+        {
+            return Err(columns_changed());
+        }
+        Ok(response)
+    }
+
+    /// A prepared statement, and the values that EXECUTE gives it.
+    pub(super) async fn with_arguments(
+        &mut self,
+        name: &str,
+        arguments: &[ast::Expr],
+    ) -> Result<(Arc<Prepared>, Vec<Datum>)> {
         let prepared = self.current_statement(name).await?;
         if arguments.len() != prepared.parameter_types.len() {
             return Err(Error::syntax(format!(
@@ -503,18 +514,7 @@ impl Session {
         for (argument, sql_type) in arguments.iter().zip(&prepared.parameter_types) {
             params.push(self.evaluate(argument, sql_type).await?);
         }
-        let columns = prepared.columns.clone();
-        if let super::prepared::Plan::Other = prepared.plan {
-            return Box::pin(self.run_other(&prepared, &params)).await;
-        }
-        let response = Box::pin(self.dispatch(prepared, &params)).await?;
-        // The catalog may have changed while the statement waited for a lock.
-        if let Response::Rows { set, .. } = &response
-            && !same_columns(Some(&set.columns), columns.as_deref())
-        {
-            return Err(columns_changed());
-        }
-        Ok(response)
+        Ok((prepared, params))
     }
 
     /// A constant expression's value as a parameter of the type.

@@ -215,6 +215,16 @@ impl Transaction {
         Ok(Some(at))
     }
 
+    /// The row that came with the present statement's snapshot, if one did: its key, and its value if it is there.
+    pub fn opened_row(&self) -> Option<(Key, Option<Value>)> {
+        let (key, known) = self
+            .known
+            .0
+            .iter()
+            .find(|(_, known)| known.lock.is_none())?;
+        Some((key.clone(), known.version.value.clone()))
+    }
+
     /// Whether it takes an exchange with another node to lock and read the row.
     pub fn is_far(&self, key: &[u8], mode: LockMode) -> bool {
         self.is_open(key, mode) && self.shared.shards.is_elsewhere(key)

@@ -18,6 +18,7 @@ use super::planner::Plan;
 use super::value::Slot;
 use crate::context::StatementContext;
 use crate::direct::{Scalar, limits};
+use crate::explain::Measured;
 use crate::query::KeptRows;
 use crate::query::catalog_cache::CatalogRows;
 pub use kept::{HashIndex, hash_of};
@@ -56,21 +57,13 @@ pub type Flow<T = ()> = Result<T, Stop>;
 /// Is called for each row of a node.
 type Consumer<'c, 'e> = &'c mut dyn FnMut(&mut Execution<'e>) -> Flow;
 
-/// What a node has done, for EXPLAIN ANALYZE. The time includes its inputs'.
-#[derive(Clone, Copy, Default)]
-pub struct Actual {
-    pub loops: u64,
-    pub rows: u64,
-    pub nanos: u64,
-}
-
 /// The outcome of an execution.
 pub struct Answer {
     pub rows: Vec<Row>,
     pub memory: KeptRows,
     pub work: f64,
     /// By node, if they were asked for.
-    pub actual: Vec<Actual>,
+    pub measured: Vec<Measured>,
     /// How often it had to wait for reads.
     pub exchanges: usize,
 }
@@ -81,6 +74,8 @@ pub struct Given<'e> {
     pub ctx: &'e StatementContext,
     pub params: &'e [Datum],
     pub catalogs: &'e [Arc<CatalogRows>],
+    /// It ends after so many.
+    pub rows: usize,
     pub is_measured: bool,
 }
 
@@ -106,7 +101,7 @@ pub struct Execution<'e> {
     results: FxHashMap<usize, Rc<Table>>,
     /// By the recursion's first column.
     working: FxHashMap<Slot, Rc<Rows>>,
-    actual: Vec<Actual>,
+    measured: Vec<Measured>,
     memory: KeptRows,
     work: f64,
     next_check: f64,
@@ -127,7 +122,7 @@ pub fn attempt(plan: &Plan, given: &Given<'_>, reads: &mut Reads, max_work: f64)
         states: vec![State::Tested(0); plan.nodes],
         results: FxHashMap::default(),
         working: FxHashMap::default(),
-        actual: vec![Actual::default(); if given.is_measured { plan.nodes } else { 0 }],
+        measured: vec![Measured::default(); if given.is_measured { plan.nodes } else { 0 }],
         memory: given.ctx.large_values.kept_rows(),
         work: 0.0,
         next_check: CHECK_WORK,
@@ -135,23 +130,24 @@ pub fn attempt(plan: &Plan, given: &Given<'_>, reads: &mut Reads, max_work: f64)
     };
     let (mut rows, columns) = (Vec::new(), &plan.output.columns);
     super::with_stack(|| {
-        execution.run(&plan.output.node, &mut |it| {
+        execution.run_while(&plan.output.node, &mut |it| {
             rows.push(it.values(columns).cloned().collect());
-            it.count_kept(columns)
+            it.count_kept(columns)?;
+            Ok(rows.len() < given.rows)
         })
     })?;
     Ok(Answer {
         rows,
         memory: execution.memory,
         work: execution.work,
-        actual: execution.actual,
+        measured: execution.measured,
         exchanges: execution.reads.exchanges,
     })
 }
 
 impl<'e> Execution<'e> {
     fn run(&mut self, node: &Node, consumer: Consumer<'_, 'e>) -> Flow {
-        if self.actual.is_empty() {
+        if self.measured.is_empty() {
             return self.operate(node, consumer);
         }
         let clock = &self.ctx.env.clock;
@@ -163,10 +159,10 @@ impl<'e> Execution<'e> {
             since = clock.monotonic_nanos();
             flow
         });
-        let actual = &mut self.actual[node.id];
-        actual.loops += 1;
-        actual.rows += rows;
-        actual.nanos += nanos + (clock.monotonic_nanos() - since);
+        let measured = &mut self.measured[node.id];
+        measured.loops += 1;
+        measured.rows += rows;
+        measured.nanos += nanos + (clock.monotonic_nanos() - since);
         flow
     }
 

@@ -15,7 +15,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, TryFutureExt, TryStreamExt};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
-use txn::kv::{ScanPage, ScanRequest, Span, Value};
+use txn::kv::{Key, ScanPage, ScanRequest, Span, Value};
 use types::{MaybeReady, Result};
 
 /// Reads in one exchange: at first, and after exchanges that were full. A LIMIT may need few of them.
@@ -43,6 +43,14 @@ pub struct Reads {
 }
 
 impl Reads {
+    pub fn knowing(row: Option<&(Key, Option<Value>)>) -> Reads {
+        let values = row.iter().map(|(key, value)| (key.to_vec(), value.clone()));
+        Reads {
+            values: values.collect(),
+            ..Reads::default()
+        }
+    }
+
     pub fn is_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }

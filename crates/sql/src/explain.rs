@@ -1,0 +1,204 @@
+//! Plans as EXPLAIN shows them, in the words and the layout of PostgreSQL's (its manual, "Using EXPLAIN").
+
+use serde_json::{Map, Value};
+use syntax::ExplainOptions;
+
+/// A step of any executor's plan.
+#[derive(Default)]
+pub struct PlanNode {
+    /// `Index Scan`.
+    pub kind: String,
+    /// `Index Scan using t_pkey on t`.
+    pub label: String,
+    /// What JSON has beside the kind, such as `Relation Name`.
+    pub properties: Vec<(&'static str, String)>,
+    pub estimated: Option<Estimated>,
+    pub measured: Option<Measured>,
+    /// Lines below its own.
+    pub notes: Vec<String>,
+    pub inputs: Vec<PlanNode>,
+}
+
+/// Of one loop. Costs are about microseconds.
+#[derive(Clone, Copy)]
+pub struct Estimated {
+    pub startup_cost: f64,
+    pub total_cost: f64,
+    pub rows: f64,
+}
+
+/// Of all loops together. The time includes that of the inputs.
+#[derive(Clone, Copy, Default)]
+pub struct Measured {
+    pub loops: u64,
+    pub rows: u64,
+    pub nanos: u64,
+}
+
+/// A plan, and what is said of the statement as a whole.
+pub struct Explanation {
+    pub plan: PlanNode,
+    /// `Executor` and its like, with their values.
+    pub facts: Vec<(&'static str, String)>,
+    /// How long the statement ran, if it did.
+    pub nanos: Option<u64>,
+}
+
+impl PlanNode {
+    pub fn new(kind: &str) -> PlanNode {
+        PlanNode {
+            kind: kind.into(),
+            label: kind.into(),
+            ..PlanNode::default()
+        }
+    }
+
+    /// The same with one more input.
+    pub fn over(mut self, input: PlanNode) -> PlanNode {
+        self.inputs.push(input);
+        self
+    }
+
+    /// The same, said to work on a table.
+    pub fn on(mut self, table: &str) -> PlanNode {
+        self.label += &format!(" on {table}");
+        self.properties.push(("Relation Name", table.into()));
+        self
+    }
+
+    fn write(&self, depth: usize, options: ExplainOptions, lines: &mut Vec<String>) {
+        let arrow = match depth {
+            0 => String::new(),
+            _ => format!("{}->  ", " ".repeat(6 * depth - 4)),
+        };
+        let mut line = arrow + &self.label;
+        if let Some(it) = self.estimated.filter(|_| options.costs) {
+            line += &format!(
+                "  (cost={:.2}..{:.2} rows={:.0})",
+                it.startup_cost,
+                it.total_cost,
+                it.rows.max(1.0)
+            );
+        }
+        line += &match self.measured {
+            None => String::new(),
+            Some(Measured { loops: 0, .. }) => " (never executed)".into(),
+            Some(it) if options.timing => format!(
+                " (actual time={:.3} rows={} loops={})",
+                it.millis(),
+                it.loop_rows(),
+                it.loops
+            ),
+            Some(it) => format!(" (actual rows={} loops={})", it.loop_rows(), it.loops),
+        };
+        lines.push(line);
+        lines.extend(
+            self.notes
+                .iter()
+                .map(|note| format!("{}{note}", " ".repeat(6 * depth + 2))),
+        );
+        for input in &self.inputs {
+            input.write(depth + 1, options, lines);
+        }
+    }
+
+    fn json(&self, options: ExplainOptions) -> Value {
+        let mut fields: Vec<(&str, Value)> = vec![("Node Type", self.kind.as_str().into())];
+        fields.extend(
+            self.properties
+                .iter()
+                .map(|(name, value)| (*name, value.as_str().into())),
+        );
+        if let Some(it) = self.estimated.filter(|_| options.costs) {
+            fields.extend([
+                ("Startup Cost", rounded(it.startup_cost)),
+                ("Total Cost", rounded(it.total_cost)),
+                ("Plan Rows", (it.rows.max(1.0).round() as u64).into()),
+            ]);
+        }
+        if let Some(it) = self.measured {
+            fields.extend(
+                options
+                    .timing
+                    .then(|| ("Actual Total Time", rounded(it.millis()))),
+            );
+            fields.extend([
+                ("Actual Rows", it.loop_rows().into()),
+                ("Actual Loops", it.loops.into()),
+            ]);
+        }
+        if !self.notes.is_empty() {
+            fields.push(("Lines", self.notes.clone().into()));
+        }
+        if !self.inputs.is_empty() {
+            fields.push((
+                "Plans",
+                self.inputs.iter().map(|it| it.json(options)).collect(),
+            ));
+        }
+        object(fields)
+    }
+}
+
+impl Measured {
+    fn loop_rows(&self) -> u64 {
+        (self.rows + self.loops / 2) / self.loops.max(1)
+    }
+
+    /// Of one loop.
+    fn millis(&self) -> f64 {
+        self.nanos as f64 / self.loops.max(1) as f64 / 1e6
+    }
+}
+
+impl Explanation {
+    /// FORMAT TEXT.
+    pub fn lines(&self, options: ExplainOptions) -> Vec<String> {
+        let mut lines = Vec::new();
+        self.plan.write(0, options, &mut lines);
+        lines.extend(
+            self.facts
+                .iter()
+                .map(|(name, value)| format!("{name}: {value}")),
+        );
+        lines.extend(
+            self.millis(options)
+                .map(|millis| format!("Execution Time: {millis:.3} ms")),
+        );
+        lines
+    }
+
+    /// FORMAT JSON.
+    pub fn json(&self, options: ExplainOptions) -> String {
+        let mut fields = vec![("Plan", self.plan.json(options))];
+        fields.extend(
+            self.facts
+                .iter()
+                .map(|(name, value)| (*name, value.as_str().into())),
+        );
+        fields.extend(
+            self.millis(options)
+                .map(|millis| ("Execution Time", rounded(millis))),
+        );
+        format!("{:#}", Value::Array(vec![object(fields)]))
+    }
+
+    fn millis(&self, options: ExplainOptions) -> Option<f64> {
+        self.nanos
+            .filter(|_| options.summary)
+            .map(|nanos| nanos as f64 / 1e6)
+    }
+}
+
+fn object(fields: Vec<(&str, Value)>) -> Value {
+    Value::Object(
+        fields
+            .into_iter()
+            .map(|(name, value)| (name.into(), value))
+            .collect::<Map<_, _>>(),
+    )
+}
+
+fn rounded(number: f64) -> Value {
+    ((number * 1e3).round() / 1e3).into()
+}

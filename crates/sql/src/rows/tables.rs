@@ -1,0 +1,57 @@
+//! The tables that a bound query reads.
+
+use crate::catalog::descriptor::Table;
+use crate::pg_catalog::VirtualTable;
+use crate::query::{common_rows, nested, table_of, virtual_table};
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::logical_expr::{LogicalPlan, TableScan};
+use std::sync::Arc;
+
+/// Each once, also those of subqueries and WITH queries.
+#[derive(Default)]
+pub struct Tables {
+    pub stored: Vec<Arc<Table>>,
+    pub catalogs: Vec<Arc<VirtualTable>>,
+    pub has_recursion: bool,
+    /// The names of the WITH queries that were looked into.
+    seen: Vec<String>,
+}
+
+impl Tables {
+    pub fn of(plan: &LogicalPlan) -> Tables {
+        let mut tables = Tables::default();
+        tables.add(plan);
+        tables
+    }
+
+    fn add(&mut self, plan: &LogicalPlan) {
+        let walked = plan.apply_with_subqueries(|node| {
+            self.has_recursion |= matches!(node, LogicalPlan::RecursiveQuery(_));
+            if let Some((_, query, _)) = nested::lateral_join_of(node) {
+                self.add(query);
+            }
+            if let LogicalPlan::TableScan(scan) = node {
+                self.add_scan(scan);
+            }
+            Ok(TreeNodeRecursion::Continue)
+        });
+        debug_assert!(walked.is_ok(), "the walk itself cannot fail");
+    }
+
+    fn add_scan(&mut self, scan: &TableScan) {
+        if let Some(table) = table_of(&scan.source) {
+            if self.stored.iter().all(|it| it.data_id != table.data_id) {
+                self.stored.push(Arc::clone(table));
+            }
+        } else if let Some(table) = virtual_table::table_of(&scan.source) {
+            if !self.catalogs.iter().any(|it| Arc::ptr_eq(it, table)) {
+                self.catalogs.push(Arc::clone(table));
+            }
+        } else if let Some(query) = common_rows::query_of(&scan.source)
+            && !self.seen.contains(&scan.table_name.to_string())
+        {
+            self.seen.push(scan.table_name.to_string());
+            self.add(query);
+        }
+    }
+}
