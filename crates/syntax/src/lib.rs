@@ -37,6 +37,7 @@ mod query;
 mod session;
 mod statement;
 pub mod text;
+pub mod walk;
 
 pub use change::{MARK, OVERRIDING_SYSTEM, OVERRIDING_USER, WITH_ELEMENT, current_of};
 pub use copy::{CopyDirection, CopyKind, CopyOptions, CopySource, CopyStatement};

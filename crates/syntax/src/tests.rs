@@ -116,7 +116,6 @@ fn what_is_not_here_yet_is_no_syntax_error() {
 
 #[test]
 fn operators_bind_as_in_postgresql() {
-    use sqlparser::ast::visit_expressions_mut;
     // Parentheses as PostgreSQL shows them.
     for (written, meant) in [
         ("a>-1", "a>(-1)"),
@@ -148,7 +147,7 @@ fn operators_bind_as_in_postgresql() {
         let shape = |text| {
             let mut expr = expression(text).expect(text);
             // Every part in parentheses, once.
-            let _ = visit_expressions_mut(&mut expr, |expr| {
+            let _ = crate::walk::expressions_mut(&mut expr, |expr| {
                 *expr = match expr.clone() {
                     Expr::Nested(inner) => *inner,
                     other => Expr::Nested(Box::new(other)),

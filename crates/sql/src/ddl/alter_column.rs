@@ -330,7 +330,7 @@ pub(super) fn rename_in(text: &str, old: &str, new: &str) -> Result<String> {
             };
         }
     };
-    let _ = ast::visit_expressions_mut(&mut expression, |part| {
+    let _ = syntax::walk::expressions_mut(&mut expression, |part| {
         match part {
             Expr::Identifier(name) => renamed(name),
             Expr::CompoundIdentifier(parts) => {

@@ -565,7 +565,7 @@ pub fn parse_expression(text: &str) -> Result<Expr> {
 /// Positions of the table's columns that an expression names.
 pub fn columns_used(table: &Table, expr: &Expr) -> BTreeSet<usize> {
     let mut used = BTreeSet::new();
-    let _ = ast::visit_expressions(expr, |part| {
+    let _ = syntax::walk::expressions(expr, |part| {
         let name = match part {
             Expr::Identifier(name) => Some(name),
             Expr::CompoundIdentifier(parts) => parts.last(),
@@ -580,7 +580,7 @@ pub fn columns_used(table: &Table, expr: &Expr) -> BTreeSet<usize> {
 }
 
 pub(crate) fn has_subquery(expr: &Expr) -> bool {
-    let found = ast::visit_expressions(expr, |part| match part {
+    let found = syntax::walk::expressions(expr, |part| match part {
         Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),
     });

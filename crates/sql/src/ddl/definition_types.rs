@@ -8,7 +8,7 @@ use crate::query::names::object_name;
 use crate::query::type_names::{kept_name, sql_type};
 use sqlparser::ast::{
     ArrayElemTypeDef, DataType, Expr, Ident, ObjectName, ObjectNamePart, Statement, TableFactor,
-    VisitMut, VisitorMut, visit_expressions_mut,
+    VisitMut, VisitorMut,
 };
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -28,7 +28,7 @@ pub(super) fn bound(d: &DdlContext<'_>, statement: &Statement) -> Option<Stateme
         return None;
     }
     let mut bound = statement.clone();
-    let _ = VisitMut::visit(&mut bound, &mut Binder { d });
+    let _ = syntax::walk::visit_mut(&mut bound, &mut Binder { d });
     Some(bound)
 }
 
@@ -37,9 +37,9 @@ pub(super) fn bound_changes(d: &DdlContext<'_>, changes: &[TableChange]) -> Vec<
     let mut bound = changes.to_vec();
     for change in &mut bound {
         let _ = match change {
-            TableChange::Known(operation) => VisitMut::visit(operation, &mut Binder { d }),
+            TableChange::Known(operation) => syntax::walk::visit_mut(operation, &mut Binder { d }),
             TableChange::Column(_, ColumnChange::SetExpression(expr)) => {
-                VisitMut::visit(expr, &mut Binder { d })
+                syntax::walk::visit_mut(expr, &mut Binder { d })
             }
             _ => continue,
         };
@@ -49,7 +49,7 @@ pub(super) fn bound_changes(d: &DdlContext<'_>, changes: &[TableChange]) -> Vec<
 
 /// The same for a condition, a default or a body.
 pub(super) fn bind_expression(d: &DdlContext<'_>, expr: &mut impl VisitMut) {
-    let _ = VisitMut::visit(expr, &mut Binder { d });
+    let _ = syntax::walk::visit_mut(expr, &mut Binder { d });
 }
 
 /// An expression that a definition keeps, with its types bound.
@@ -179,7 +179,7 @@ pub(super) fn with_label<T: VisitMut + Clone>(
 /// Replaces the nth of the string constants that are `old`; false if there are not so many.
 fn replace<T: VisitMut>(definition: &mut T, nth: usize, old: &str, new: &str) -> bool {
     let mut seen = 0;
-    visit_expressions_mut(definition, |part| {
+    syntax::walk::expressions_mut(definition, |part| {
         if let Expr::Value(value) = part
             && crate::query::literals::string_value(&value.value) == Some(old)
         {

@@ -289,7 +289,7 @@ pub(super) fn nextval_text(sequence: ObjectId) -> String {
 /// default is declared. `currval` and `setval` likewise.
 pub(super) fn bind_sequence_names(d: &DdlContext<'_>, expr: &Expr) -> Result<Expr> {
     let mut bound = expr.clone();
-    let outcome = ast::visit_expressions_mut(&mut bound, |part| {
+    let outcome = syntax::walk::expressions_mut(&mut bound, |part| {
         let Expr::Function(function) = part else {
             return ControlFlow::Continue(());
         };

@@ -452,7 +452,7 @@ pub(super) fn bind_relations<T: VisitMut + Clone>(
         hidden: BTreeSet::new(),
         found: BTreeSet::new(),
     };
-    match VisitMut::visit(&mut bound, &mut binder) {
+    match syntax::walk::visit_mut(&mut bound, &mut binder) {
         ControlFlow::Break(error) => Err(error),
         ControlFlow::Continue(()) => Ok((bound, binder.found.into_iter().collect())),
     }

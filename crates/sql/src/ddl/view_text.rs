@@ -10,7 +10,7 @@ use super::view::quoted_ident;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::*;
 use crate::query::names::object_name;
-use sqlparser::ast::{self, Expr, Ident, Query, SelectItem, SetExpr, VisitMut, VisitorMut};
+use sqlparser::ast::{self, Expr, Ident, Query, SelectItem, SetExpr, VisitorMut};
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -92,7 +92,7 @@ pub(super) async fn relation_moved(
     for view in views_over(d, relation) {
         let view = d.lock_view(view.oid).await?;
         let mut query = syntax::query(&view.query)?;
-        let _ = query.visit(&mut Moved { old, new });
+        let _ = syntax::walk::visit_mut(&mut query, &mut Moved { old, new });
         put_query(d, &view, &query)?;
     }
     Ok(())
@@ -178,7 +178,7 @@ pub(super) fn views_of_column(
             .analyser
             .query(&probing(d, &view, table.oid, position, false), &query);
         if !without.is_ok_and(|columns| columns.iter().all(|column| column.name != PROBE))
-            || query.visit(&mut UnnamedUses).is_break()
+            || syntax::walk::visit_mut(&mut query, &mut UnnamedUses).is_break()
             || !references(d, &view, &query, table, position).is_empty()
         {
             found.push(view);
@@ -262,7 +262,7 @@ fn renamed(query: &Query, old: &str, new: &str, numbers: &[usize]) -> (Query, us
         seen: 0,
     };
     let mut query = query.clone();
-    let _ = VisitMut::visit(&mut query, &mut renaming);
+    let _ = syntax::walk::visit_mut(&mut query, &mut renaming);
     (query, renaming.seen)
 }
 

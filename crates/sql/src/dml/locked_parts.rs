@@ -5,7 +5,7 @@
 //! the rows are locked once, whatever the way on which the rest finds its own.
 
 use crate::query::names;
-use sqlparser::ast::{self, VisitMut, VisitorMut};
+use sqlparser::ast::{self, VisitorMut};
 use std::ops::ControlFlow;
 use syntax::MARK;
 use types::Result;
@@ -47,7 +47,7 @@ pub fn without_locks(query: &ast::Query) -> ast::Query {
         }
     }
     let mut query = query.clone();
-    let _ = VisitMut::visit(&mut query, &mut Clear);
+    let _ = syntax::walk::visit_mut(&mut query, &mut Clear);
     query
 }
 
@@ -83,7 +83,7 @@ pub fn locks_inside(query: &ast::Query) -> bool {
             ControlFlow::Continue(())
         }
     }
-    ast::Visit::visit(query, &mut Look { depth: 0 }).is_break()
+    syntax::walk::visit(query, &mut Look { depth: 0 }).is_break()
 }
 
 #[derive(Default)]
@@ -101,7 +101,7 @@ impl Hoist {
     /// Takes the queries that lock rows out of `query`, but for itself.
     fn inside(&mut self, query: &mut ast::Query) -> Result<()> {
         let entered = std::mem::replace(&mut self.enters, true);
-        let result = VisitMut::visit(query, self);
+        let result = syntax::walk::visit_mut(query, self);
         self.enters = entered;
         match result {
             ControlFlow::Continue(()) => Ok(()),
@@ -180,7 +180,7 @@ impl VisitorMut for Hoist {
 
 /// Whether a query names a relation without its schema.
 fn mentions(query: &ast::Query, name: &str) -> bool {
-    let found = ast::visit_relations(query, |relation| {
+    let found = syntax::walk::relations(query, |relation| {
         match names::object_name(relation).as_slice() {
             [own] if own == name => ControlFlow::Break(()),
             _ => ControlFlow::Continue(()),

@@ -127,7 +127,7 @@ pub(super) fn plan(
     let query = select(join.items, vec![from], None)?;
     // A parameter that is a whole value of a clause gets its type there.
     let mut used = BTreeSet::new();
-    let _ = ast::visit_expressions(&query, |part| {
+    let _ = syntax::walk::expressions(&query, |part| {
         if let Expr::Value(_) = part {
             used.insert(highest_parameter(part));
         }

@@ -148,7 +148,7 @@ impl Columns {
     /// Whether there was a column of the part in it.
     fn replace(&mut self, expr: &mut ast::Expr) -> bool {
         // What a name means in a query inside is not known here.
-        let query = ast::visit_expressions(expr, |inner| match inner {
+        let query = syntax::walk::expressions(expr, |inner| match inner {
             ast::Expr::Subquery(_)
             | ast::Expr::Exists { .. }
             | ast::Expr::InSubquery { .. }
@@ -160,7 +160,7 @@ impl Columns {
         });
         self.fits &= query.is_continue();
         let mut replaced = false;
-        let _ = ast::visit_expressions_mut(expr, |inner| {
+        let _ = syntax::walk::expressions_mut(expr, |inner| {
             let name = match inner {
                 ast::Expr::Identifier(name) => {
                     let name = names::fold(name);

@@ -122,7 +122,7 @@ impl RowQuery {
 /// The highest `$n` of a piece of syntax; 0 if it has none.
 pub fn highest_parameter(item: &impl ast::Visit) -> usize {
     let mut highest = 0;
-    let _ = ast::visit_expressions(item, |expr| {
+    let _ = syntax::walk::expressions(item, |expr| {
         if let ast::Expr::Value(value) = expr
             && let ast::Value::Placeholder(name) = &value.value
             && let Some(number) = name.strip_prefix('$').and_then(|n| n.parse().ok())

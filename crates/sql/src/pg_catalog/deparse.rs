@@ -43,9 +43,8 @@ pub fn default_text(
 
 /// `nextval('16400'::regclass)` with the sequence's name.
 fn name_sequences(catalog: &Catalog, settings: &ExprSettings, mut expression: Expr) -> String {
-    use sqlparser::ast::visit_expressions_mut;
     use std::ops::ControlFlow;
-    let _ = visit_expressions_mut(&mut expression, |part| {
+    let _ = syntax::walk::expressions_mut(&mut expression, |part| {
         if let Expr::Value(value) = part
             && let Value::SingleQuotedString(text) = &mut value.value
             && let Ok(oid) = text.parse::<ObjectId>()

@@ -19,7 +19,7 @@ pub(crate) fn is_column(expr: &ast::Expr, wanted: &str) -> bool {
 }
 
 pub(crate) fn names_ctid(syntax: &impl ast::Visit) -> bool {
-    ast::visit_expressions(syntax, |expr| match is_column(expr, CTID) {
+    syntax::walk::expressions(syntax, |expr| match is_column(expr, CTID) {
         true => ControlFlow::Break(()),
         false => ControlFlow::Continue(()),
     })

@@ -218,7 +218,7 @@ impl Binder<'_> {
 
 /// Whether a subquery of an expression names `table`.
 fn in_subquery(body: &ast::SetExpr, table: &str) -> bool {
-    let found = ast::visit_expressions(body, |expr| {
+    let found = syntax::walk::expressions(body, |expr| {
         let named = match expr {
             ast::Expr::Subquery(query)
             | ast::Expr::Exists {
@@ -240,7 +240,7 @@ fn in_subquery(body: &ast::SetExpr, table: &str) -> bool {
 /// How often a query names `table` in its FROM clauses.
 fn mentions(query: &ast::Query, table: &str) -> usize {
     let mut found = 0;
-    let _ = ast::visit_relations(query, |name| {
+    let _ = syntax::walk::relations(query, |name| {
         found += usize::from(object_name(name).as_slice() == [table.to_string()]);
         std::ops::ControlFlow::<()>::Continue(())
     });
@@ -250,7 +250,7 @@ fn mentions(query: &ast::Query, table: &str) -> usize {
 /// How many read `table`: a subquery of an expression may do so many times.
 fn readers(query: &ast::Query, table: &str) -> usize {
     let mut found = mentions(query, table);
-    let _ = ast::visit_expressions(query, |expr| {
+    let _ = syntax::walk::expressions(query, |expr| {
         if let ast::Expr::Subquery(inner)
         | ast::Expr::Exists {
             subquery: inner, ..

@@ -5,7 +5,7 @@ use crate::ddl::quote_ident;
 use crate::query::names::{fold, object_name};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::logical_expr::Expr;
-use sqlparser::ast::{self, VisitMut, VisitorMut};
+use sqlparser::ast::{self, VisitorMut};
 use std::ops::ControlFlow;
 use syntax::Statement;
 use syntax::procedural::{Conflict, Program, Reference, VariableId};
@@ -151,8 +151,8 @@ impl Variables {
         let _ = match &mut statement {
             Statement::Query(query)
             | Statement::ChangeWith(query)
-            | Statement::CreateTableAs { query, .. } => query.visit(&mut self),
-            Statement::Change(change) => change.visit(&mut self),
+            | Statement::CreateTableAs { query, .. } => syntax::walk::visit_mut(query, &mut self),
+            Statement::Change(change) => syntax::walk::visit_mut(change, &mut self),
             _ => ControlFlow::Continue(()),
         };
         statement

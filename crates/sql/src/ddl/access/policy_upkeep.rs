@@ -14,7 +14,7 @@ use crate::ddl::view::quoted_ident;
 use crate::pg_catalog::relations::schema_name;
 use crate::query::names::object_name;
 use crate::query::permission::ColumnId;
-use sqlparser::ast::{Expr, Ident, TableFactor, VisitMut, VisitorMut, visit_expressions_mut};
+use sqlparser::ast::{Expr, Ident, TableFactor, VisitorMut};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use types::{Error, Result, SqlState};
@@ -145,7 +145,7 @@ impl Change<'_, '_> {
             if let (Some(old), Some(new)) = (full_name(self.before, *oid), full_name(after, *oid))
                 && old != new
             {
-                let _ = VisitMut::visit(&mut condition, &mut Moved { old, new });
+                let _ = syntax::walk::visit_mut(&mut condition, &mut Moved { old, new });
             }
         }
         let now = self
@@ -241,7 +241,7 @@ fn full_name(catalog: &Catalog, relation: ObjectId) -> Option<[String; 2]> {
 
 /// Gives the nth reference to a column another name. `false`: there are not so many.
 fn rename_reference(condition: &mut Expr, mut nth: usize, new: &str) -> bool {
-    let visited = visit_expressions_mut(condition, |part| {
+    let visited = syntax::walk::expressions_mut(condition, |part| {
         let name = match part {
             Expr::Identifier(name) => Some(name),
             Expr::CompoundIdentifier(path) => path.last_mut(),

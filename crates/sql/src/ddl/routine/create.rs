@@ -100,7 +100,7 @@ fn bind_body(d: &DdlContext<'_>, routine: &mut Routine, mut calls: PlannedCalls)
         calls: &mut PlannedCalls,
     ) -> Result<(String, Vec<u32>)> {
         let mut tree = tree.clone();
-        let _ = tree.visit(calls);
+        let _ = syntax::walk::visit_mut(&mut tree, calls);
         crate::ddl::definition_types::bind_expression(d, &mut tree);
         crate::ddl::view::bind_relations(d, &tree)
             .map(|(tree, relations)| (tree.to_string(), relations))

@@ -154,7 +154,7 @@ fn bind_text<T: VisitMut + ToString>(
     plan(&planner, &tree);
     let mut calls = calls.into_inner();
     if !calls.resolved.is_empty() {
-        let _ = tree.visit(&mut calls);
+        let _ = syntax::walk::visit_mut(&mut tree, &mut calls);
         *text = tree.to_string();
     }
     Ok(())

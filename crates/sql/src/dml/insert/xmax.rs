@@ -25,7 +25,7 @@ pub(super) fn returning(
 ) -> Result<Option<Returning>> {
     let mut items = insert.returning.clone().unwrap_or_default();
     let mut asks = false;
-    let _ = ast::visit_expressions_mut(&mut items, |expr| {
+    let _ = syntax::walk::expressions_mut(&mut items, |expr| {
         if is_column(expr, XMAX) {
             asks = true;
             *expr = ast::Expr::Identifier(XMAX.into());

@@ -16,7 +16,7 @@ use types::{Error, Result, SqlType};
 pub(super) const EXCLUDED: &str = "excluded";
 
 fn each_part(expr: &mut Expr, mut visit: impl FnMut(&mut Expr)) {
-    let _ = ast::visit_expressions_mut(expr, |part| {
+    let _ = syntax::walk::expressions_mut(expr, |part| {
         visit(part);
         ControlFlow::<()>::Continue(())
     });

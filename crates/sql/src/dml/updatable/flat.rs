@@ -9,7 +9,7 @@ use crate::query::permission::{Mark, last_name};
 use crate::query::planner::Planner;
 use crate::query::routine_permission::mark_bound;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
-use sqlparser::ast::{self, Expr, Ident, SelectItem, VisitMut, VisitorMut};
+use sqlparser::ast::{self, Expr, Ident, SelectItem, VisitorMut};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use types::routine::Event;
@@ -45,7 +45,7 @@ struct Simple {
 /// The error says which views are not.
 fn simple(catalog: &Catalog, view: &View) -> Result<Simple, &'static str> {
     let mut query = syntax::query(&view.query).map_err(|_| NOT_SINGLE)?;
-    let _ = query.visit(&mut OfView(view, catalog));
+    let _ = syntax::walk::visit_mut(&mut query, &mut OfView(view, catalog));
     let select = loop {
         if query.with.is_some() {
             return Err("containing WITH");
@@ -202,7 +202,7 @@ fn has_query(expr: &Expr) -> bool {
             ControlFlow::Break(())
         }
     }
-    ast::Visit::visit(expr, &mut Finder).is_break()
+    syntax::walk::visit(expr, &mut Finder).is_break()
 }
 
 fn nested(expr: Expr) -> Expr {
