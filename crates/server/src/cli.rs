@@ -100,6 +100,11 @@ pub struct StartArgs {
     #[arg(long, value_name = "SIZE", env = "PHANTOMDB_CACHE_SIZE")]
     pub cache_size: Option<Bytes>,
 
+    /// Memory for rows and index entries that are read often; 0: keep none
+    /// [default: an eighth of --memory-limit, less --cache-size]
+    #[arg(long, value_name = "SIZE", env = "PHANTOMDB_ROW_CACHE_SIZE")]
+    pub row_cache_size: Option<Bytes>,
+
     /// Memory for columns of tables that queries have read, kept for the next query; it counts
     /// as memory of statements, which take it back when they need it; 0: keep none [default: 256MiB]
     #[arg(long, value_name = "SIZE", env = "PHANTOMDB_COLUMN_CACHE_SIZE")]

@@ -45,6 +45,8 @@ pub struct Config {
     pub cache_bytes: u64,
     /// A part of the statements' memory.
     pub column_cache_bytes: u64,
+    /// `None`: it follows the memory limit.
+    row_cache_bytes: Option<u64>,
     pub memory_limit_bytes: u64,
     pub max_connections: usize,
     pub max_message_bytes: usize,
@@ -75,6 +77,7 @@ struct File {
     http_addr: Option<Address>,
     cache_size: Option<Bytes>,
     column_cache_size: Option<Bytes>,
+    row_cache_size: Option<Bytes>,
     memory_limit: Option<Bytes>,
     max_connections: Option<usize>,
     max_message_size: Option<Bytes>,
@@ -183,6 +186,7 @@ impl Config {
                 .or(file.column_cache_size)
                 .unwrap_or(DEFAULT_COLUMN_CACHE)
                 .0,
+            row_cache_bytes: args.row_cache_size.or(file.row_cache_size).map(|it| it.0),
             memory_limit_bytes: args
                 .memory_limit
                 .or(file.memory_limit)
@@ -228,6 +232,12 @@ impl Config {
     pub fn column_cache_bytes(&self) -> usize {
         let bytes = usize::try_from(self.column_cache_bytes).unwrap_or(usize::MAX);
         bytes.min(self.query_memory_bytes() / 4)
+    }
+
+    /// By default, what statements, transactions and the cache of blocks leave of the memory limit.
+    pub fn row_cache_bytes(&self) -> u64 {
+        self.row_cache_bytes
+            .unwrap_or((self.memory_limit_bytes / 8).saturating_sub(self.cache_bytes))
     }
 
     /// Of the memory limit, what open transactions may keep of their writes.

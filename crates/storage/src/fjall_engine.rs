@@ -21,6 +21,10 @@
 //!
 //! When flushes or compactions lag behind, the writer waits, before fjall would make it wait.
 //!
+//! # A read
+//!
+//! Reads of `data` ask the `row_cache` first.
+//!
 //! # What is checked
 //!
 //! - Before opening: journals (`journal_check`), lists of tables (`manifest_check`).
@@ -39,6 +43,7 @@
 mod folder;
 mod opened;
 mod options;
+mod row_cache;
 mod scratch;
 mod snapshot;
 #[cfg(test)]
@@ -58,6 +63,7 @@ use bytes::Bytes;
 use folder::{create, newest_journal, open_store, wait_until_closed};
 use opened::Opened;
 use parking_lot::{Mutex, RwLock};
+use row_cache::RowCache;
 use snapshot::{FjallSnapshot, NoSnapshot};
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -89,6 +95,7 @@ pub struct FjallEngine {
     /// `None` only for the moment of reopening, under the write lock, and after that failed.
     opened: RwLock<Option<Arc<Opened>>>,
     space: Arc<DiskSpace>,
+    row_cache: Arc<RowCache>,
     /// Serialises writers, so that numbers rise in journal order. Holds the bytes written since the
     /// last look at the backlog.
     writer: Mutex<u64>,
@@ -149,6 +156,7 @@ impl FjallEngine {
         file.sync_all().map_err(|error| io(&store, error))?;
         frontier.advance(batch)?;
         Ok(FjallEngine {
+            row_cache: Arc::new(RowCache::new(options.row_cache_bytes)),
             options,
             store,
             opened: RwLock::new(Some(Arc::new(opened))),
@@ -268,6 +276,7 @@ impl FjallEngine {
         if batch.ops.iter().any(deletes_intents) {
             target.insert(&opened.intents, INTENTS_ANCHOR, []);
         }
+        let writing = self.row_cache.begin_write(&batch);
         for (keyspace, key, value) in batch.ops {
             let keyspace = opened.keyspace(keyspace);
             match value {
@@ -278,6 +287,9 @@ impl FjallEngine {
         target.insert(&opened.raft, MARK_KEY, number.to_be_bytes().as_slice());
         match target.commit() {
             Ok(()) => {
+                if let Some(writing) = writing {
+                    writing.finish();
+                }
                 self.committed.store(number, Ordering::Release);
                 Ok(())
             }
@@ -378,6 +390,11 @@ impl Engine for FjallEngine {
         let Some(opened) = &*opened else {
             return Err(self.failure());
         };
+        if keyspace == Keyspace::Data
+            && let Some(found) = self.row_cache.get(&opened.data, key, u64::MAX)
+        {
+            return Ok(found);
+        }
         match opened.keyspace(keyspace).get(key) {
             Ok(value) => Ok(value.map(Bytes::from)),
             Err(error) => Err(opened.map_error(error, Some(keyspace))),
@@ -387,8 +404,15 @@ impl Engine for FjallEngine {
     fn snapshot(&self) -> Box<dyn Snapshot> {
         match self.opened() {
             Ok(opened) => {
+                let generation = self.row_cache.generation();
                 let snapshot = opened.database.snapshot();
-                Box::new(FjallSnapshot { opened, snapshot })
+                let row_cache = Arc::clone(&self.row_cache);
+                Box::new(FjallSnapshot {
+                    opened,
+                    snapshot,
+                    row_cache,
+                    generation,
+                })
             }
             Err(error) => Box::new(NoSnapshot(error)),
         }
@@ -428,6 +452,10 @@ impl Engine for FjallEngine {
         // The table is durable at once, so all that comes before it must be.
         self.sync()?;
         let opened = self.opened()?;
+        let keys = batch
+            .first_and_last()
+            .filter(|_| batch.keyspace() == Keyspace::Data);
+        let _writing = keys.map(|(first, last)| self.row_cache.begin_change(first, last));
         opened
             .ingest(batch)
             .map_err(|error| self.table_failed(&opened, error))
@@ -525,6 +553,7 @@ impl Engine for FjallEngine {
 
     fn discard(&self, damage: &Damage) -> Result<bool> {
         self.check_usable()?;
+        let _writing = self.row_cache.begin_change(&damage.first, &damage.last);
         self.opened()?.discard(damage)
     }
 }

@@ -57,6 +57,8 @@ const HASH_BUCKETS_PER_KEY: f32 = 1.33;
 pub struct FjallOptions {
     /// Decompressed blocks kept in memory, in bytes.
     pub cache_bytes: u64,
+    /// Rows kept sorted in memory, in bytes; 0: none.
+    pub row_cache_bytes: u64,
     /// Size of all journals, in bytes; at least 64 MiB.
     pub journals_bytes: u64,
     /// Background threads; the reason for their number is at the default.
@@ -73,6 +75,7 @@ impl Default for FjallOptions {
     fn default() -> Self {
         FjallOptions {
             cache_bytes: CACHE_DEFAULT_BYTES,
+            row_cache_bytes: CACHE_DEFAULT_BYTES,
             journals_bytes: JOURNALS_DEFAULT_BYTES,
             workers: WORKERS_DEFAULT,
             reserve_bytes: None,

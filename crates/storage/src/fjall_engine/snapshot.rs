@@ -1,6 +1,7 @@
 //! Reads from one moment of the real disk.
 
 use super::opened::Opened;
+use super::row_cache::{CachedScan, RowCache};
 use crate::engine::{Error, KeyRange, Keyspace, Pairs, Result, Snapshot};
 use crate::journal_check::MARK_KEY;
 use crate::sim_disk::is_empty_range;
@@ -12,20 +13,13 @@ use std::sync::Arc;
 pub struct FjallSnapshot {
     pub snapshot: fjall::Snapshot,
     pub opened: Arc<Opened>,
+    pub row_cache: Arc<RowCache>,
+    /// Of the row cache, just before the snapshot was taken.
+    pub generation: u64,
 }
 
-impl Snapshot for FjallSnapshot {
-    fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>> {
-        match self.snapshot.get(self.opened.keyspace(keyspace), key) {
-            Ok(value) => Ok(value.map(Bytes::from)),
-            Err(error) => Err(self.opened.map_error(error, Some(keyspace))),
-        }
-    }
-
-    fn scan(&self, keyspace: Keyspace, range: KeyRange, reverse: bool) -> Pairs<'_> {
-        if is_empty_range(&range) {
-            return Box::new(std::iter::empty());
-        }
+impl FjallSnapshot {
+    fn scan_tree(&self, keyspace: Keyspace, range: KeyRange, reverse: bool) -> Pairs<'_> {
         let rows = self.snapshot.range(self.opened.keyspace(keyspace), range);
         let pair = move |guard: fjall::Guard| match guard.into_inner() {
             Ok((key, value)) => Ok((Bytes::from(key), Bytes::from(value))),
@@ -36,6 +30,38 @@ impl Snapshot for FjallSnapshot {
             Box::new(rows.rev().map(pair).filter(shown))
         } else {
             Box::new(rows.map(pair).filter(shown))
+        }
+    }
+}
+
+impl Snapshot for FjallSnapshot {
+    fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>> {
+        if keyspace == Keyspace::Data
+            && let Some(found) = self.row_cache.get(&self.opened.data, key, self.generation)
+        {
+            return Ok(found);
+        }
+        match self.snapshot.get(self.opened.keyspace(keyspace), key) {
+            Ok(value) => Ok(value.map(Bytes::from)),
+            Err(error) => Err(self.opened.map_error(error, Some(keyspace))),
+        }
+    }
+
+    fn scan(&self, keyspace: Keyspace, range: KeyRange, reverse: bool) -> Pairs<'_> {
+        if is_empty_range(&range) {
+            return Box::new(std::iter::empty());
+        }
+        let uncached = move |range| self.scan_tree(keyspace, range, reverse);
+        match keyspace {
+            Keyspace::Data => CachedScan::pairs(
+                &self.row_cache,
+                &self.opened.data,
+                self.generation,
+                range,
+                reverse,
+                uncached,
+            ),
+            _ => uncached(range),
         }
     }
 

@@ -1,0 +1,373 @@
+//! The rows of `data` that are read often, sorted in memory (decision 0020).
+//!
+//! A get in the LSM tree takes 3 µs and a seek 10 µs although all blocks are cached: each asks the memtable and every level. A
+//! join makes hundreds of them. Here a [`Leaf`] has *all* pairs of a short range of keys, so one lookup answers a get, also of
+//! an absent key, or the beginning of a scan.
+//!
+//! **Guarantee:** a leaf that is in the cache has what the tree has in its range.
+//!
+//! - A writer takes out the leaves that it touches before the tree shows its batch, and puts them back changed afterwards.
+//! - A reader that misses reads the keys around its own, and adds them unless a write has begun or ended meanwhile.
+//! - Beginnings and ends of writes are counted: the *generation*. A leaf has been as it is since some generation, and a snapshot
+//!   uses it only if that is not later than its own.
+//!
+//! A leaf that goes before it is used again was a waste. So each index has a credit: hits add what they save, lost leaves take
+//! what it took to read them, and an index in debt gets no new leaves. A table far larger than the cache, or one that is being
+//! loaded, costs little more than without it.
+
+mod leaf;
+mod scan;
+#[cfg(test)]
+mod tests;
+
+pub use scan::CachedScan;
+
+use crate::engine::{Keyspace, WriteBatch};
+use bytes::Bytes;
+use leaf::{Change, Leaf};
+use parking_lot::RwLock;
+use smallvec::SmallVec;
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use types::key::INDEX_PREFIX_LEN;
+
+/// A batch with more changes of `data` drops the leaves that it touches: to copy them would delay its commit.
+const MAX_CHANGES: usize = 512;
+/// Leaves that one eviction passes over, under the lock, before it takes one that is in use.
+const MAX_SPARED: usize = 64;
+/// Indexes share so many credits, by a hash.
+const CREDITS: usize = 64;
+/// In nanoseconds: what a hit saves; what a miss adds, so that a debt ends; the most credit; the most debt for many small losses.
+const HIT_NANOS: i64 = 2000;
+const MISS_NANOS: i64 = 100;
+const MAX_CREDIT_NANOS: i64 = 5_000_000;
+const MAX_DEBT_NANOS: i64 = 50_000_000;
+/// A loss counts so many times, so that most of what hits save is not spent on other leaves.
+const LOSS_FACTOR: i64 = 4;
+
+/// Short keys lie in the map's own nodes.
+type Key = SmallVec<[u8; 24]>;
+
+/// See the module.
+pub struct RowCache {
+    capacity_bytes: usize,
+    state: RwLock<State>,
+    /// Changes only under the lock.
+    generation: AtomicU64,
+    credits: [AtomicI64; CREDITS],
+}
+
+#[derive(Default)]
+struct State {
+    /// By their first keys. No two have a key in common.
+    leaves: BTreeMap<Key, Arc<Leaf>>,
+    bytes: usize,
+    writers: usize,
+    /// Where the search for a leaf to evict goes on.
+    hand: Key,
+}
+
+/// A write that is under way. Without [`Writing::finish`], the leaves that it has taken are lost.
+pub struct Writing<'a> {
+    cache: &'a RowCache,
+    generation: u64,
+    taken: Vec<(Arc<Leaf>, Vec<Change>)>,
+}
+
+/// Where a leaf is wanted: at a key, or just below it.
+#[derive(Clone, Copy)]
+enum Place<'k> {
+    At(&'k [u8]),
+    Below(&'k [u8]),
+}
+
+impl RowCache {
+    pub fn new(capacity_bytes: u64) -> RowCache {
+        RowCache {
+            capacity_bytes: usize::try_from(capacity_bytes).unwrap_or(usize::MAX),
+            state: RwLock::default(),
+            generation: AtomicU64::new(0),
+            credits: std::array::from_fn(|_| AtomicI64::new(MAX_CREDIT_NANOS)),
+        }
+    }
+
+    /// To be read *before* the snapshot that it is for is taken.
+    pub fn generation(&self) -> u64 {
+        self.generation.load(Ordering::SeqCst)
+    }
+
+    /// The key's value in `tree` at that generation (`u64::MAX`: now). `None`: the tree has to be asked.
+    pub fn get(
+        &self,
+        tree: &fjall::Keyspace,
+        key: &[u8],
+        generation: u64,
+    ) -> Option<Option<Bytes>> {
+        let leaf = self.leaf(Some(tree), self.index_of(key)?, Place::At(key), generation)?;
+        Some(leaf.get(key))
+    }
+
+    /// To be called before the tree gets the batch.
+    pub fn begin_write(&self, batch: &WriteBatch) -> Option<Writing<'_>> {
+        let changes = || {
+            batch
+                .ops
+                .iter()
+                .filter(|(keyspace, ..)| *keyspace == Keyspace::Data)
+        };
+        let count = changes().count();
+        if count == 0 || self.capacity_bytes == 0 {
+            return None;
+        }
+        let (mut writing, mut state) = self.begin();
+        // The keys of a large batch are sorted, and most lie between the same two leaves as the one before.
+        let mut gap: Option<(&[u8], Option<Key>)> = None;
+        let mut taken: BTreeMap<Key, (Arc<Leaf>, Vec<Change>)> = BTreeMap::new();
+        for (_, key, value) in changes() {
+            if gap.as_ref().is_some_and(|(first, end)| {
+                *first <= &key[..] && end.as_ref().is_none_or(|end| key[..] < end[..])
+            }) {
+                continue;
+            }
+            match state.find(Place::At(key)).cloned() {
+                Some(leaf) if count > MAX_CHANGES => self.lose(&state.remove(&leaf.start)),
+                Some(leaf) => taken
+                    .entry(leaf.start.clone())
+                    .or_insert((leaf, Vec::new()))
+                    .1
+                    .push((key.clone(), value.clone())),
+                None => gap = Some((key, state.next_after(key).cloned())),
+            }
+        }
+        for start in taken.keys() {
+            state.remove(start);
+        }
+        writing.taken = taken.into_values().collect();
+        Some(writing)
+    }
+
+    /// To be called before the tree changes in another way, from `first` to `last`.
+    pub fn begin_change(&self, first: &[u8], last: &[u8]) -> Writing<'_> {
+        let (writing, mut state) = self.begin();
+        while let Some(leaf) = state
+            .leaves
+            .range::<[u8], _>((Unbounded, Included(last)))
+            .next_back()
+            .map(|(_, it)| Arc::clone(it))
+            && first < &leaf.end[..]
+        {
+            self.lose(&state.remove(&leaf.start));
+        }
+        writing
+    }
+
+    /// In this order, so that the lock is dropped first.
+    fn begin(&self) -> (Writing<'_>, parking_lot::RwLockWriteGuard<'_, State>) {
+        let mut state = self.state.write();
+        state.writers += 1;
+        let generation = self.generation.fetch_add(1, Ordering::SeqCst) + 1;
+        (
+            Writing {
+                cache: self,
+                generation,
+                taken: Vec::new(),
+            },
+            state,
+        )
+    }
+
+    /// No leaf reaches beyond its index: the neighbour may be a large table that is being deleted.
+    fn index_of<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
+        key.get(..INDEX_PREFIX_LEN)
+            .filter(|_| self.capacity_bytes > 0)
+    }
+
+    /// A leaf that is good for this generation. One that is missing is read from `tree`, if that is given.
+    fn leaf(
+        &self,
+        tree: Option<&fjall::Keyspace>,
+        index: &[u8],
+        place: Place<'_>,
+        generation: u64,
+    ) -> Option<Arc<Leaf>> {
+        let found = self.state.read().find(place).cloned();
+        let credit = self.credit(index);
+        let left = credit.load(Ordering::Relaxed);
+        if left < MAX_CREDIT_NANOS {
+            credit.fetch_add(
+                if found.is_some() {
+                    HIT_NANOS
+                } else {
+                    MISS_NANOS
+                },
+                Ordering::Relaxed,
+            );
+        }
+        let leaf = match found {
+            Some(leaf) => {
+                leaf.mark_used();
+                leaf
+            }
+            None => self.fill(tree.filter(|_| left > 0)?, index, place)?,
+        };
+        (leaf.since <= generation).then_some(leaf)
+    }
+
+    fn fill(&self, tree: &fjall::Keyspace, index: &[u8], place: Place<'_>) -> Option<Arc<Leaf>> {
+        let (Place::At(key) | Place::Below(key)) = place;
+        let index_end = types::key::prefix_end(index)?;
+        let (lower, upper, since) = {
+            let state = self.state.read();
+            if state.writers > 0 || state.find(place).is_some() {
+                return None;
+            }
+            let before = state
+                .leaves
+                .range::<[u8], _>((Unbounded, Excluded(key)))
+                .next_back();
+            let after = state
+                .leaves
+                .range::<[u8], _>((Included(key), Unbounded))
+                .next();
+            let lower = before.map_or(index, |(_, leaf)| index.max(&leaf.end));
+            let upper = after.map_or(&index_end[..], |(start, _)| index_end.as_slice().min(start));
+            (Key::from(lower), Key::from(upper), self.generation())
+        };
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "a real disk's own speed, on which no answer depends"
+        )]
+        let now = std::time::Instant::now;
+        let began = now();
+        let leaf = Leaf::read(tree, &lower, key, &upper).filter(|leaf| leaf.has(place));
+        let nanos = i64::try_from((now() - began).as_nanos()).unwrap_or(i64::MAX / LOSS_FACTOR);
+        let mut state = self.state.write();
+        let is_good = |leaf: &Leaf| self.generation() == since && state.is_free(leaf);
+        let Some(leaf) = leaf.filter(is_good) else {
+            self.charge(index, nanos);
+            return None;
+        };
+        let leaf = Arc::new(leaf.dated(since, nanos));
+        state.add(Arc::clone(&leaf));
+        if state.evict(self.capacity_bytes) {
+            self.charge(index, nanos);
+        }
+        Some(leaf)
+    }
+
+    fn lose(&self, leaf: &Leaf) {
+        self.charge(&leaf.start[..INDEX_PREFIX_LEN], leaf.cost_nanos);
+    }
+
+    fn charge(&self, index: &[u8], nanos: i64) {
+        let (credit, loss) = (self.credit(index), nanos * LOSS_FACTOR);
+        let left = credit.load(Ordering::Relaxed);
+        credit.store(
+            (left - loss).max(-MAX_DEBT_NANOS.max(loss)).min(left),
+            Ordering::Relaxed,
+        );
+    }
+
+    fn credit(&self, index: &[u8]) -> &AtomicI64 {
+        let hash = index.iter().fold(0usize, |hash, byte| {
+            hash.wrapping_mul(31) + usize::from(*byte)
+        });
+        &self.credits[hash % CREDITS]
+    }
+}
+
+impl Writing<'_> {
+    /// The tree has the batch.
+    pub fn finish(mut self) {
+        let mut changed = Vec::with_capacity(self.taken.len());
+        for (leaf, changes) in std::mem::take(&mut self.taken) {
+            match leaf.changed(changes) {
+                Some(new) => changed.push((new, leaf.cost_nanos)),
+                None => self.cache.lose(&leaf),
+            }
+        }
+        if changed.is_empty() {
+            return;
+        }
+        let mut state = self.cache.state.write();
+        // Another write may have touched them unseen.
+        if state.writers == 1 && self.cache.generation() == self.generation {
+            // That of the write's end. No reader adds a leaf before.
+            let since = self.generation + 1;
+            for (leaf, cost_nanos) in changed {
+                state.add(Arc::new(leaf.dated(since, cost_nanos)));
+            }
+            state.evict(self.cache.capacity_bytes);
+        }
+    }
+}
+
+impl Drop for Writing<'_> {
+    fn drop(&mut self) {
+        let mut state = self.cache.state.write();
+        state.writers -= 1;
+        self.cache.generation.fetch_add(1, Ordering::SeqCst);
+    }
+}
+
+impl State {
+    fn find(&self, place: Place<'_>) -> Option<&Arc<Leaf>> {
+        let upper = match place {
+            Place::At(key) => Included(key),
+            Place::Below(key) => Excluded(key),
+        };
+        let (_, leaf) = self
+            .leaves
+            .range::<[u8], _>((Unbounded, upper))
+            .next_back()?;
+        leaf.has(place).then_some(leaf)
+    }
+
+    fn next_after(&self, key: &[u8]) -> Option<&Key> {
+        self.leaves
+            .range::<[u8], _>((Excluded(key), Unbounded))
+            .next()
+            .map(|(start, _)| start)
+    }
+
+    fn is_free(&self, new: &Leaf) -> bool {
+        let before = self
+            .leaves
+            .range::<[u8], _>((Unbounded, Excluded(&new.end[..])))
+            .next_back();
+        before.is_none_or(|(_, leaf)| leaf.end <= new.start)
+    }
+
+    fn add(&mut self, leaf: Arc<Leaf>) {
+        assert!(self.is_free(&leaf), "no two leaves have a key in common");
+        self.bytes += leaf.bytes();
+        self.leaves.insert(leaf.start.clone(), leaf);
+    }
+
+    fn remove(&mut self, start: &[u8]) -> Arc<Leaf> {
+        let leaf = self
+            .leaves
+            .remove(start)
+            .expect("it was found under this lock");
+        self.bytes -= leaf.bytes();
+        leaf
+    }
+
+    /// Removes leaves that were not used since the hand last passed them, until the rest fits. Whether there were any.
+    fn evict(&mut self, capacity_bytes: usize) -> bool {
+        let is_full = self.bytes > capacity_bytes;
+        let mut spared = 0;
+        while self.bytes > capacity_bytes {
+            let next = self.next_after(&self.hand).or(self.leaves.keys().next());
+            self.hand = next.expect("the bytes are those of leaves").clone();
+            if spared < MAX_SPARED && self.leaves[&self.hand].take_used() {
+                spared += 1;
+            } else {
+                self.remove(&self.hand.clone());
+            }
+        }
+        is_full
+    }
+}

@@ -1,0 +1,182 @@
+//! The engine with a row cache answers as a map does, now and in its snapshots.
+
+use super::super::tests::small;
+use crate::engine::{Engine, Keyspace, Snapshot, WriteBatch};
+use crate::{FjallEngine, FjallOptions, SortedBatch};
+use bytes::Bytes;
+use proptest::prelude::*;
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included};
+
+const KEYS: u16 = 600;
+
+/// Of two neighbouring indexes.
+fn key(number: u16) -> Bytes {
+    let index = types::key::index_prefix(100, number / (KEYS / 2));
+    match number % (KEYS / 2) {
+        0 => Bytes::copy_from_slice(&index),
+        rest => [&index[..], &rest.to_be_bytes()].concat().into(),
+    }
+}
+
+fn open(folder: &tempfile::TempDir, row_cache_bytes: u64) -> FjallEngine {
+    FjallEngine::open(
+        folder.path(),
+        FjallOptions {
+            row_cache_bytes,
+            ..small()
+        },
+    )
+    .unwrap()
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    /// Keys, and the lengths of their values.
+    Write(Vec<(u16, Option<usize>)>),
+    /// Every so many keys, in one batch or as a table.
+    Load(usize, bool),
+    Snapshot,
+    /// A key, and a scan from there on or backwards down to there.
+    Read(u16, u16, bool),
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let length = prop_oneof![20 => 0..60usize, 1 => 3000..20_000usize];
+    let change = (0..KEYS, proptest::option::weighted(0.7, length));
+    prop_oneof![
+        8 => proptest::collection::vec(change, 1..6).prop_map(Step::Write),
+        1 => (1..4usize, any::<bool>()).prop_map(|(every, sorted)| Step::Load(every, sorted)),
+        2 => Just(Step::Snapshot),
+        12 => (0..KEYS, 1..200u16, any::<bool>()).prop_map(|(first, length, reverse)| Step::Read(first, length, reverse)),
+    ]
+}
+
+type Model = BTreeMap<Bytes, Bytes>;
+
+fn check(snapshot: &dyn Snapshot, model: &Model, first: u16, length: u16, reverse: bool) {
+    let range = (
+        Included(key(first)),
+        Excluded(key(KEYS.min(first + length))),
+    );
+    let mut found: Vec<_> = snapshot
+        .scan(Keyspace::Data, range.clone(), reverse)
+        .map(Result::unwrap)
+        .collect();
+    if reverse {
+        found.reverse();
+    }
+    assert!(
+        found
+            .iter()
+            .map(|(key, value)| (key, value))
+            .eq(model.range(range))
+    );
+    assert_eq!(
+        snapshot.get(Keyspace::Data, &key(first)).unwrap().as_ref(),
+        model.get(&key(first))
+    );
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
+    #[test]
+    fn reads_are_those_of_a_map(steps in proptest::collection::vec(step(), 1..150), kibibytes in 1..200u64) {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = open(&folder, kibibytes << 10);
+        let (mut model, mut snapshots) = (Model::new(), Vec::new());
+        for (turn, step) in (0u8..).zip([Step::Load(1, false)].into_iter().chain(steps)) {
+            let changes: BTreeMap<u16, Option<usize>> = match &step {
+                Step::Write(changes) => changes.iter().copied().collect(),
+                Step::Load(every, sorted) => (0..KEYS).step_by(*every).map(|it| (it, Some(if *sorted { 1400 } else { 8 }))).collect(),
+                Step::Snapshot => {
+                    snapshots.push((engine.snapshot(), model.clone()));
+                    continue;
+                }
+                &Step::Read(first, length, reverse) => {
+                    prop_assert_eq!(engine.get(Keyspace::Data, &key(first)).unwrap(), model.get(&key(first)).cloned());
+                    check(&*engine.snapshot(), &model, first, length, reverse);
+                    snapshots.iter().for_each(|(snapshot, model)| check(&**snapshot, model, first, length, reverse));
+                    continue;
+                }
+            };
+            let (mut batch, mut table) = (WriteBatch::default(), SortedBatch::new(Keyspace::Data));
+            for (number, length) in changes {
+                let value = length.map(|length| Bytes::from(vec![turn; length]));
+                table.put(&key(number), value.as_deref().unwrap_or_default());
+                batch.ops.push((Keyspace::Data, key(number), value.clone()));
+                match value {
+                    Some(value) => model.insert(key(number), value),
+                    None => model.remove(&key(number)),
+                };
+            }
+            match step {
+                Step::Load(_, true) => engine.write_sorted(table).unwrap(),
+                _ => engine.write(batch).unwrap(),
+            }
+            prop_assert!(engine.row_cache.state.read().bytes as u64 <= kibibytes << 10);
+        }
+    }
+}
+
+#[test]
+fn a_snapshot_beside_a_writer_has_whole_batches_and_all_that_were_written_before() {
+    use std::sync::atomic::{AtomicU16, Ordering::SeqCst};
+    const BATCHES: u16 = 3000;
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(&folder, 1 << 20);
+    let write = |turn: u16, every| {
+        let mut batch = WriteBatch::default();
+        for number in (0..KEYS / 2).step_by(every) {
+            batch.put(Keyspace::Data, key(number), turn.to_be_bytes().to_vec());
+        }
+        engine.write(batch).unwrap();
+    };
+    write(0, 1);
+    let written = AtomicU16::new(0);
+    let turn_of = |value: Bytes| u16::from_be_bytes([value[0], value[1]]);
+    let read = || {
+        let before = written.load(SeqCst);
+        let all = (Included(key(0)), Excluded(key(KEYS / 2)));
+        let snapshot = engine.snapshot();
+        let turns: Vec<u16> = snapshot
+            .scan(Keyspace::Data, all, false)
+            .step_by(100)
+            .map(|pair| turn_of(pair.unwrap().1))
+            .collect();
+        assert!(
+            turns[0] >= before && turns == [turns[0]; 3],
+            "{turns:?} after {before}"
+        );
+        assert!(turn_of(engine.get(Keyspace::Data, &key(100)).unwrap().unwrap()) >= turns[0]);
+        before
+    };
+    read();
+    assert!(!engine.row_cache.state.read().leaves.is_empty());
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            for turn in 1..=BATCHES {
+                write(turn, 100);
+                written.store(turn, SeqCst);
+            }
+        });
+        while read() < BATCHES && !writer.is_finished() {}
+    });
+}
+
+#[test]
+fn an_index_whose_leaves_are_lost_unused_gets_few_new_ones() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(&folder, 1 << 20);
+    let mut fills = 0;
+    for _ in 0..400 {
+        let mut batch = WriteBatch::default();
+        (0..KEYS).for_each(|number| batch.put(Keyspace::Data, key(number), "value"));
+        engine.write(batch).unwrap();
+        engine.get(Keyspace::Data, &key(100)).unwrap();
+        fills += engine.row_cache.state.read().leaves.len();
+    }
+    // Each takes two seeks, more than 5 µs on any machine.
+    assert!((1..300).contains(&fills), "{fills}");
+}
