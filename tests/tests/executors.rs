@@ -153,7 +153,7 @@ async fn compare(queries: &[&str], seeds: u64, mark: &str) {
     store.shutdown().await;
     assert!(differences.is_empty(), "{}", differences.join("\n"));
     assert!(
-        by_rows * 10 >= seeds * 9,
+        by_rows * 100 >= seeds * 97,
         "the row executor ran only {by_rows} of {seeds} queries"
     );
 }

@@ -133,15 +133,10 @@ impl Runtime {
     }
 
     fn state_of(&self, statement: Statement) -> SessionState {
-        let mut config = self.template.config().clone();
-        config.options_mut().extensions.insert(statement);
-        config
-            .options_mut()
-            .extensions
-            .insert(super::nested_function::Template(self.template.clone()));
-        let mut state = SessionStateBuilder::new_from_existing(self.template.as_ref().clone())
-            .with_config(config)
-            .build();
+        let mut state = SessionState::clone(&self.template);
+        let extensions = &mut state.config_mut().options_mut().extensions;
+        extensions.insert(statement);
+        extensions.insert(super::nested_function::Template(self.template.clone()));
         // Functions find the statement through the execution properties also while planning.
         state.mark_start_execution();
         state

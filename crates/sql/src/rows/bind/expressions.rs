@@ -75,10 +75,10 @@ impl Planner<'_> {
     }
 
     pub(super) fn value(&mut self, expr: &Expr, scope: &Scope) -> Planned<Value> {
-        let mut subqueries = Vec::new();
+        let (mut subqueries, volatile) = (Vec::new(), self.made.volatile);
         let scalar = self.compile(expr, scope, &mut subqueries)?;
         if !subqueries.is_empty() {
-            if scalar.is_volatile() {
+            if self.made.volatile != volatile {
                 return Err("a volatile function beside a subquery");
             }
             guard(&scalar, &mut Vec::new(), &mut subqueries);
@@ -110,13 +110,13 @@ impl Planner<'_> {
         });
         let scalar = scalar.ok_or(refusal)?;
         let is_unfit = scalar.any(&mut |part| match part {
+            // It only counts as volatile so that no array is made of it. Only by itself is it made element by element.
+            Scalar::Call { function, .. } if function.name == series::NAME => {
+                !std::ptr::eq(part, &scalar)
+            }
             Scalar::Call { function, .. } if function.volatility == Volatility::Volatile => {
                 self.made.volatile += 1;
                 !WITHOUT_EFFECTS.contains(&function.name)
-            }
-            // Only by itself is a series made element by element.
-            Scalar::Call { function, .. } => {
-                function.name == series::NAME && !std::ptr::eq(part, &scalar)
             }
             other => matches!(other, Scalar::Physical(_)),
         });
