@@ -19,4 +19,5 @@ mod row_locks;
 mod sessions;
 mod shaken;
 mod slt;
+mod spread;
 mod stage;

@@ -106,7 +106,8 @@ pub struct StartArgs {
     pub row_cache_size: Option<Bytes>,
 
     /// Memory for columns of tables that queries have read, kept for the next query; it counts
-    /// as memory of statements, which take it back when they need it; 0: keep none [default: 256MiB]
+    /// as memory of statements, which take it back when they need it; 0: keep none [default, and at
+    /// most: half of --memory-limit less 512MiB, or an eighth of it if that is more]
     #[arg(long, value_name = "SIZE", env = "PHANTOMDB_COLUMN_CACHE_SIZE")]
     pub column_cache_size: Option<Bytes>,
 

@@ -553,7 +553,7 @@ impl Peer for Taking {
     fn call(&self, from: Option<StoreId>, request: Bytes) -> BoxFuture<Bytes> {
         if Part::of(&request) == Some(Part::Sessions) {
             return match from.and(self.instance.get()).and_then(Weak::upgrade) {
-                Some(instance) => Box::pin(instance.answer_peer(request)),
+                Some(instance) => instance.answer_peer(request),
                 None => nothing(),
             };
         }

@@ -20,8 +20,10 @@ const DEFAULT_HTTP_ADDR: &str = "127.0.0.1:5452";
 
 /// Decompressed blocks kept in memory.
 const DEFAULT_CACHE: Bytes = Bytes(storage::CACHE_DEFAULT_BYTES);
-/// Decoded columns kept between queries: those in use of some million rows. An idle node has none.
-const DEFAULT_COLUMN_CACHE: Bytes = Bytes(256 << 20);
+/// Decoded columns kept between queries: as many as [`Config::column_cache_bytes`] allows. An idle node has none.
+const DEFAULT_COLUMN_CACHE: Bytes = Bytes(u64::MAX);
+/// Of the statements' memory, what the column cache leaves free. Columns that it gives up stay in memory while a scan has them.
+const BESIDE_COLUMN_CACHE_BYTES: usize = 512 << 20;
 /// Memory of statements that sort, join or aggregate, and of buffered writes, all together.
 const DEFAULT_MEMORY_LIMIT: Bytes = Bytes(4 << 30);
 /// PostgreSQL's default is 100; a session here is a task, not a process.
@@ -228,10 +230,11 @@ impl Config {
         usize::try_from(self.memory_limit_bytes / 2).unwrap_or(usize::MAX)
     }
 
-    /// Of the statements' memory, what columns may keep between them: at most a quarter.
+    /// Of the statements' memory, what columns may keep between them: all but 512 MiB, and a quarter in any case.
     pub fn column_cache_bytes(&self) -> usize {
         let bytes = usize::try_from(self.column_cache_bytes).unwrap_or(usize::MAX);
-        bytes.min(self.query_memory_bytes() / 4)
+        let all = self.query_memory_bytes();
+        bytes.min(all.saturating_sub(BESIDE_COLUMN_CACHE_BYTES).max(all / 4))
     }
 
     /// By default, what statements, transactions and the cache of blocks leave of the memory limit.

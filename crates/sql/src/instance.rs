@@ -8,12 +8,14 @@ use crate::catalog::shared::SharedCatalog;
 use crate::catalog::store;
 use crate::cluster::{ClusterActions, ClusterStatus};
 use crate::context::ReadView;
+use crate::cross_shard::SliceService;
 use crate::ddl::cleanup;
 use crate::functions::Registry;
 use crate::jobs::Jobs;
 use crate::notify::Hub;
 use crate::peers::Peers;
 use crate::peers::handover::Settled;
+use crate::peers::snapshots::ForeignSnapshots;
 use crate::pg_catalog::{VirtualTables, virtual_tables};
 use crate::plan_cache::PlanCache;
 use crate::query::Runtime;
@@ -103,6 +105,9 @@ pub struct Instance {
     /// The same.
     pub(crate) peers: OnceLock<Arc<dyn Peers>>,
     pub(crate) settled: Settled,
+    pub(crate) foreign_snapshots: ForeignSnapshots,
+    /// The slices of queries that this node runs for other gateways.
+    pub(crate) slices: SliceService,
     pub(crate) hub: Arc<Hub>,
     max_connections: usize,
     sessions: Mutex<BTreeMap<i32, SessionEntry>>,
@@ -167,6 +172,8 @@ impl Instance {
             cluster_actions: Arc::default(),
             peers: OnceLock::new(),
             settled: Settled::default(),
+            foreign_snapshots: ForeignSnapshots::default(),
+            slices: SliceService::new(options.parallelism),
             hub: Hub::new(coordinator.clone(), env.clone()),
             max_connections: options.max_connections,
             sessions: Mutex::default(),

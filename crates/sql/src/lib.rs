@@ -12,6 +12,7 @@ pub mod catalog;
 pub mod cluster;
 pub mod context;
 pub mod copy;
+mod cross_shard;
 pub mod ddl;
 pub mod direct;
 pub mod dml;

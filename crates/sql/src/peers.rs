@@ -1,6 +1,7 @@
 //! What the instances of a cluster's nodes say to each other beside transactions.
 
 pub(crate) mod handover;
+pub(crate) mod snapshots;
 pub mod survey;
 
 use crate::instance::Instance;
@@ -13,7 +14,7 @@ use std::time::Duration;
 use survey::Survey;
 use txn::Handover;
 use types::StoreId;
-use types::env::Transport;
+use types::env::{BoxFuture, Transport};
 use types::service::Part;
 
 /// A message: notifications were committed.
@@ -21,6 +22,15 @@ const NOTIFIED: u8 = Part::Sessions as u8;
 
 /// A call: a [`Question`] as JSON, answered by a [`Survey`].
 const ASKED: u8 = NOTIFIED + 1;
+
+/// A call: run a slice of a query ([`crate::cross_shard`]).
+pub(crate) const RUN_SLICE: u8 = NOTIFIED + 2;
+
+/// A message: the answer of such a call is not wanted any more.
+pub(crate) const CANCEL_SLICE: u8 = NOTIFIED + 3;
+
+/// A message: the sender's oldest snapshot ([`snapshots`]).
+const OLDEST_SNAPSHOT: u8 = NOTIFIED + 4;
 
 /// A node that takes longer is left out of views.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -51,11 +61,19 @@ impl Instance {
     pub fn join_peers(self: &Arc<Self>, peers: Arc<dyn Peers>) {
         if self.peers.set(peers).is_ok() {
             self.watch_advisory_locks();
+            self.tell_of_snapshots();
         }
     }
 
     /// Answers a call of [`Part::Sessions`]; what is not understood, by nothing.
-    pub async fn answer_peer(self: Arc<Self>, request: Bytes) -> Bytes {
+    pub fn answer_peer(self: Arc<Self>, request: Bytes) -> BoxFuture<Bytes> {
+        match request.first() {
+            Some(&RUN_SLICE) => self.serve_slice(request.slice(1..)),
+            _ => Box::pin(self.answer_question(request)),
+        }
+    }
+
+    async fn answer_question(self: Arc<Self>, request: Bytes) -> Bytes {
         let question = request
             .strip_prefix(&[ASKED])
             .and_then(|json| serde_json::from_slice(json).ok());
@@ -122,8 +140,11 @@ impl Instance {
 
     /// Takes a message of [`Part::Sessions`].
     pub fn hear(&self, message: &[u8]) {
-        if message.first() == Some(&NOTIFIED) {
-            self.hub.wake();
+        match message.split_first() {
+            Some((&NOTIFIED, _)) => self.hub.wake(),
+            Some((&CANCEL_SLICE, id)) => self.slices.cancel(id),
+            Some((&OLDEST_SNAPSHOT, body)) => self.hear_of_snapshot(body),
+            _ => {}
         }
     }
 

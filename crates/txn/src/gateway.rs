@@ -48,8 +48,8 @@ mod tests;
 mod touched;
 
 use crate::kv::{
-    Changes, CommitRequest, Committed, Key, LockMode, Opened, Opening, ReadScope, ScanPage,
-    ScanRequest, Shards, Span, Staged, TxnId, Value, Version, Visitor, WaitPolicy,
+    Changes, CommitRequest, Committed, Key, Location, LockMode, Opened, Opening, ReadScope,
+    ScanPage, ScanRequest, Shards, Span, Staged, TxnId, Value, Version, Visitor, WaitPolicy,
 };
 use crate::node_clock::NodeClock;
 use crate::shard_server::ShardServer;
@@ -186,6 +186,10 @@ impl Shards for Gateway {
 
     fn changes(&self, span: &Span, after: Timestamp, upto: Timestamp) -> Changes {
         self.shared.changes(span, after, upto)
+    }
+
+    fn locate(&self, span: &Span, at: Timestamp) -> Location {
+        self.shared.locate(span, at)
     }
 
     fn lock(

@@ -7,7 +7,7 @@
 use crate::overlay::Overlay;
 use bytes::Bytes;
 use std::sync::Arc;
-use types::{MaybeReady, Result, Timestamp, key};
+use types::{MaybeReady, Result, StoreId, Timestamp, key};
 
 pub type Key = Bytes;
 pub type Value = Bytes;
@@ -40,6 +40,17 @@ pub enum Changes {
     Keys(Vec<(Timestamp, Key)>),
     /// The shards do not remember that far back.
     Unknown,
+}
+
+/// Where the first keys of a span are: see [`Shards::locate`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Location {
+    /// The end of the span, or that of its first shard.
+    pub end: Key,
+    /// The node that holds the lease; `None`: this one, or it is not known.
+    pub holder: Option<StoreId>,
+    /// This node can read the keys by itself: it holds the lease or a read lease.
+    pub is_near: bool,
 }
 
 /// A transaction's name, unique in the cluster for as long as its locks or records can live.
@@ -313,6 +324,15 @@ pub trait Shards: Send + Sync + 'static {
     /// means that both see the same rows there, now and later.
     fn changes(&self, _span: &Span, _after: Timestamp, _upto: Timestamp) -> Changes {
         Changes::Unknown
+    }
+
+    /// Where the first shard of a span is believed to be, for a read at `at`. Asks no other node.
+    fn locate(&self, span: &Span, _at: Timestamp) -> Location {
+        Location {
+            end: span.end.clone(),
+            holder: None,
+            is_near: true,
+        }
     }
 
     /// Takes or strengthens a lock for `txn`. `Ok(false)` only under `SkipLocked`.

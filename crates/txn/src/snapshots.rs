@@ -23,6 +23,8 @@ pub struct ActiveSnapshots {
     slots: Box<[AtomicU64]>,
     overflow: Mutex<BTreeMap<u64, Timestamp>>,
     next_overflow: AtomicU64,
+    /// The oldest snapshot of other gateways, as far as they have told of it; [`FREE`]: none.
+    foreign: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -37,6 +39,7 @@ impl Default for ActiveSnapshots {
             slots: (0..SLOTS).map(|_| AtomicU64::new(FREE)).collect(),
             overflow: Mutex::default(),
             next_overflow: AtomicU64::new(0),
+            foreign: AtomicU64::new(FREE),
         }
     }
 }
@@ -45,9 +48,27 @@ impl ActiveSnapshots {
     /// The oldest timestamp at which somebody may still read. Take the bound it is compared with
     /// *before* the call: who enters later reads at or above that bound.
     pub fn oldest(&self) -> Option<Timestamp> {
+        let foreign = Some(self.foreign.load(Ordering::SeqCst)).filter(|at| *at != FREE);
+        let own = self.oldest_above(FREE);
+        own.into_iter().chain(foreign.map(Timestamp)).min()
+    }
+
+    /// The oldest timestamp that a transaction of this gateway has chosen: what other nodes are told.
+    pub fn oldest_chosen(&self) -> Option<Timestamp> {
+        self.oldest_above(CHOOSING)
+    }
+
+    /// Holds what is seen at the oldest snapshot of the other gateways, in place of the one that was given before.
+    pub fn hold_foreign(&self, oldest: Option<Timestamp>) {
+        self.foreign
+            .store(oldest.map_or(FREE, |at| at.0), Ordering::SeqCst);
+    }
+
+    fn oldest_above(&self, floor: u64) -> Option<Timestamp> {
         let slots = self.slots.iter().map(|slot| slot.load(Ordering::SeqCst));
-        let own = slots.filter(|at| *at != FREE).min().map(Timestamp);
-        let overflow = self.overflow.lock().values().min().copied();
+        let own = slots.filter(|at| *at > floor).min().map(Timestamp);
+        let overflow = self.overflow.lock();
+        let overflow = overflow.values().filter(|at| at.0 > floor).min().copied();
         own.into_iter().chain(overflow).min()
     }
 

@@ -25,3 +25,4 @@ mod proxy;
 mod refusals;
 mod repair;
 mod sessions;
+mod spread;

@@ -75,6 +75,19 @@ async fn sorts_of_wide_rows_go_to_disk_beside_statements_that_want_too_much() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_join_of_three_times_the_memory_goes_to_disk() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = node_with(LIMIT_MIB, &folder);
+    // 800 MB on each side.
+    let side =
+        "(SELECT g, repeat(lpad(g::text, 32, '0'), 625) AS t FROM generate_series(0, 39999) g)";
+    let sql = format!("SELECT count(*) FROM {side} a JOIN {side} b ON a.g = b.g AND a.t >= b.t");
+    assert_eq!(answer(&node.connect().await, &sql).await, "40000");
+    let peak = peak_mib(&node);
+    assert!(peak <= LIMIT_MIB, "{peak} MiB");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn rows_of_very_different_widths_are_merged_in_several_passes() {
     let folder = tempfile::tempdir().expect("a folder");
     let node = node_with(64, &folder);

@@ -42,6 +42,7 @@ pub(crate) use enums::ENUM_RANGE;
 use crate::context::StatementContext;
 use datafusion::arrow::array::ArrayRef;
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 use types::{Datum, Result, SqlType};
 
 pub use types::routine::Volatility;
@@ -220,6 +221,24 @@ impl Registry {
     pub fn names(&self) -> impl Iterator<Item = &'static str> + '_ {
         self.by_name.keys().copied()
     }
+}
+
+/// Whether a function of this name may need more than its arguments, the time zone, the styles and the statement's times: the
+/// session, the catalog or the store. Only the gateway calls such a function.
+pub(crate) fn needs_gateway(name: &str) -> bool {
+    static FUNCTIONS: LazyLock<Registry> = LazyLock::new(|| {
+        let mut registry = Registry::default();
+        backends::register(&mut registry);
+        session::register(&mut registry);
+        sets::register(&mut registry);
+        catalog_functions::register(&mut registry);
+        packed::search::register_stable(&mut define::Definitions::new(
+            &mut registry,
+            Volatility::Stable,
+        ));
+        registry
+    });
+    !FUNCTIONS.overloads(name).is_empty()
 }
 
 /// A function without a body, by its signature as [`define`] reads it.

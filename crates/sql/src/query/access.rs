@@ -121,6 +121,7 @@ fn tighten<'d>(current: &mut Bound<&'d Datum>, new: Bound<&'d Datum>, is_lower: 
 }
 
 /// What is known of a span before it is read.
+#[derive(Clone)]
 pub(crate) struct SpanFacts {
     pub rows: u64,
     /// The mean of the rows that were seen.

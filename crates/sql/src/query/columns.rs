@@ -122,9 +122,13 @@ impl Meaning {
 /// Where the rows of a part of a span are.
 #[derive(Debug)]
 pub(crate) enum Found {
-    /// Here: the wanted columns in the order in which they were asked for. The rows may reach over the
+    /// Here: the wanted columns in the order in which they were asked for. `span` may reach over the
     /// ends of the span that was asked for.
-    Memory { rows: usize, arrays: Vec<ArrayRef> },
+    Memory {
+        span: Span,
+        rows: usize,
+        arrays: Vec<ArrayRef>,
+    },
     /// In the store. There were about so many rows; `also` are columns that would be good to have
     /// here, if they cost little; `keep` says that this page may come here.
     Store {
@@ -224,8 +228,9 @@ impl ColumnCache {
         }
         let range = cached.overlapping(span);
         let Some(changed) = cached.changed(range.clone(), view) else {
-            if cached.portions[range].iter().all(|p| p.at <= view.at) {
-                state.forget(table.data_id);
+            let portions = &cached.portions[range.clone()];
+            if portions.iter().all(|p| p.at <= view.at) {
+                state.forget_portions(table.data_id, range);
                 self.bytes.store(state.bytes, Ordering::Relaxed);
             }
             return unknown;
@@ -260,8 +265,8 @@ impl ColumnCache {
                 false => portion.arrays(&wanted),
             };
             if let Some(arrays) = arrays {
-                let rows = portion.rows;
-                parts.push(Found::Memory { rows, arrays });
+                let (span, rows) = (portion.span.clone(), portion.rows);
+                parts.push(Found::Memory { span, rows, arrays });
                 mergeable = false;
                 continue;
             }
@@ -341,6 +346,26 @@ impl ColumnCache {
 }
 
 impl Found {
+    /// The same without rows outside of `bounds`: a portion that reaches over them is read from the store.
+    pub fn within(self, bounds: &Span) -> Found {
+        match self {
+            Found::Memory { span, rows, .. }
+                if span.start < bounds.start || bounds.end < span.end =>
+            {
+                Found::Store {
+                    span: Span {
+                        start: span.start.max(bounds.start.clone()),
+                        end: span.end.min(bounds.end.clone()),
+                    },
+                    rows,
+                    also: Vec::new(),
+                    keep: false,
+                }
+            }
+            other => other,
+        }
+    }
+
     /// Takes a span of the store behind this one in, if both together are a page.
     fn merge(&mut self, next: &Found) -> bool {
         let (
@@ -472,6 +497,17 @@ impl State {
         if let Some(cached) = self.tables.remove(&table) {
             let freed: usize = cached.portions.iter().map(Portion::bytes).sum();
             self.bytes -= freed;
+        }
+    }
+
+    /// The other portions of the table stay: they may be of shards whose changes are known here.
+    fn forget_portions(&mut self, table: u32, range: Range<usize>) {
+        match self.tables.get_mut(&table) {
+            Some(cached) if range.len() < cached.portions.len() => {
+                let removed = cached.portions.drain(range);
+                self.bytes -= removed.map(|portion| portion.bytes()).sum::<usize>();
+            }
+            _ => self.forget(table),
         }
     }
 

@@ -6,6 +6,7 @@
 //! them only while joins are chosen ([`JoinsByFacts`]).
 
 use super::scan::ScanExec;
+use crate::cross_shard::SpreadExec;
 use datafusion::arrow::array::{Array, ArrowPrimitiveType, AsArray};
 use datafusion::arrow::compute::{max, min};
 use datafusion::arrow::datatypes::{
@@ -57,6 +58,9 @@ impl PhysicalOptimizerRule for JoinsByFacts {
 
 fn telling(plan: Arc<dyn ExecutionPlan>, tells: bool) -> Result<Arc<dyn ExecutionPlan>> {
     let told = plan.transform_up(|node| {
+        if let Some(spread) = node.downcast_ref::<SpreadExec>() {
+            return Ok(Transformed::yes(Arc::new(spread.telling_facts(tells)) as _));
+        }
         Ok(match node.downcast_ref::<ScanExec>() {
             Some(scan) => Transformed::yes(Arc::new(scan.telling_facts(tells)) as _),
             None => Transformed::no(node),
@@ -106,6 +110,13 @@ pub(crate) fn statistics_of<'f>(arrays: impl Iterator<Item = &'f Facts>) -> Colu
         statistics.max_value = Precision::Inexact(greatest.clone());
     }
     statistics
+}
+
+/// Whether least and greatest values are told of columns of this type.
+pub(crate) fn has_bounds(data_type: &DataType) -> bool {
+    use DataType as T;
+    data_type.is_signed_integer()
+        || matches!(data_type, T::Date32 | T::Decimal128(..) | T::Timestamp(..))
 }
 
 fn bounds(array: &dyn Array) -> Option<(ScalarValue, ScalarValue)> {

@@ -60,6 +60,16 @@ pub(crate) fn sort_key(expr: Expr) -> Expr {
     }
 }
 
+/// The function of this module that has this name.
+pub(crate) fn by_name(name: &str) -> Option<ScalarUDF> {
+    let signature = Signature::any(1, Volatility::Immutable);
+    match name {
+        "sort_key" => Some(ScalarUDF::new_from_impl(SortKeyUdf { signature })),
+        "float_order" => Some(ScalarUDF::new_from_impl(FloatOrder { signature })),
+        _ => None,
+    }
+}
+
 /// The argument of a call of `sort_key`.
 pub(crate) fn keyed_argument(expr: &Expr) -> Option<&Expr> {
     match expr {

@@ -4,14 +4,15 @@
 //! decodes the wanted columns straight into Arrow builders. Absent columns (added after a row was
 //! written) get the value that the descriptor says. Pages may be in memory already ([`super::columns`]).
 
-use super::access::{key_condition, probe, spans_of};
+use super::access::{SpanFacts, key_condition, probe, spans_of};
 use super::columns::{ColumnCache, Found};
 use super::errors::external;
 use super::scan::{GROWN_PAGE_ROWS, Keeper, PAGE_ROWS, Scan, ScanExec, Segment};
 use super::statement::Statement;
 use crate::arrow_bridge::field;
 use crate::catalog::descriptor::Table;
-use crate::context::ReadView;
+use crate::context::{ReadView, StatementContext};
+use crate::cross_shard::{self, Placement, Quota};
 use crate::table_codec::TableCodec;
 use async_trait::async_trait;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
@@ -39,6 +40,22 @@ pub struct TableData {
     codec: types::Result<Arc<TableCodec>>,
     /// Positions in the stored row of the schema's columns. [`ROW_KEY`], if it is there, comes after them.
     positions: Vec<usize>,
+}
+
+/// What a scan reads of a table.
+pub(crate) struct Read<'a> {
+    pub context: &'a Arc<StatementContext>,
+    pub cache: Option<&'a Arc<ColumnCache>>,
+    /// Places in the table's schema.
+    pub projection: &'a [usize],
+    pub spans: &'a [Span],
+    /// Conditions on the key narrow the spans.
+    pub bounded: bool,
+    pub limit: Option<usize>,
+    /// The most that it may have.
+    pub partitions: usize,
+    /// Of a slice, which has one span and one partition. It gives no row from outside of its span.
+    pub quota: Option<Arc<Quota>>,
 }
 
 impl fmt::Debug for TableData {
@@ -106,6 +123,66 @@ impl TableData {
         self.codec.as_ref().map_err(|e| external(e.clone()))
     }
 
+    /// The position in the stored row of the column at this place of the schema; `None` for [`ROW_KEY`].
+    pub(crate) fn position(&self, place: usize) -> Option<usize> {
+        self.positions.get(place).copied()
+    }
+
+    /// A scan by this node. `probed`: what is known of some spans already.
+    pub(crate) async fn scan_here(
+        &self,
+        read: Read<'_>,
+        probed: &[(Span, SpanFacts)],
+    ) -> Result<ScanExec> {
+        let (wanted, spans, view) = (read.projection, read.spans, &read.context.view);
+        let codec = self.codec()?;
+        let keys = wanted.iter().position(|i| *i == self.positions.len());
+        let columns: Vec<usize> = wanted.iter().filter_map(|i| self.position(*i)).collect();
+        let schema: SchemaRef = Arc::new(self.schema.project(wanted)?);
+        // The cache has no keys.
+        let (mut parts, statistics, keeper) = match read.cache.filter(|_| keys.is_none()) {
+            Some(cache) => self.look_up(cache, &columns, spans, view),
+            None => (
+                spans.iter().cloned().map(Found::Gap).collect(),
+                Vec::new(),
+                None,
+            ),
+        };
+        if read.quota.is_some() {
+            assert!(spans.len() == 1 && read.partitions == 1, "not a slice");
+            parts = parts.into_iter().map(|it| it.within(&spans[0])).collect();
+        }
+        let plan = SegmentPlan {
+            view,
+            schema: &schema,
+            partitions: read.partitions,
+            keep: !read.bounded,
+            row_bytes: read.cache.map_or(0, |cache| cache.row_bytes(&self.table)),
+            limit: read.limit,
+            probed,
+        };
+        let segments = parts.into_iter().map(|part| plan.segments(part));
+        let segments = try_join_all(segments).await?.into_iter().flatten();
+        let segments = segments.collect();
+        let scan = Scan {
+            table: self.table.clone(),
+            codec: codec.clone(),
+            schema,
+            columns,
+            keys,
+            limit: read.limit,
+            bounded: read.bounded,
+            buckets: match codec.buckets() {
+                0 => None,
+                all => Some((spans.len() as u16, all)),
+            },
+            keeper: keeper.filter(|_| read.limit.is_none()),
+            quota: read.quota,
+            context: read.context.clone(),
+        };
+        Ok(ScanExec::new(scan, segments, statistics, read.partitions))
+    }
+
     /// Where the columns at these positions are, span after span.
     fn look_up(
         &self,
@@ -145,16 +222,18 @@ struct SegmentPlan<'a> {
     limit: Option<usize>,
     /// Of a stored row, as far as the cache knows.
     row_bytes: usize,
+    /// Spans that need not be probed again.
+    probed: &'a [(Span, SpanFacts)],
 }
 
 impl SegmentPlan<'_> {
     async fn segments(&self, part: Found) -> Result<Vec<Segment>> {
         Ok(match part {
-            Found::Memory { rows, arrays } => {
+            Found::Memory { span, rows, arrays } => {
                 let options = RecordBatchOptions::new().with_row_count(Some(rows));
                 let schema = self.schema.clone();
                 let batch = RecordBatch::try_new_with_options(schema, arrays, &options)?;
-                vec![Segment::Memory(batch)]
+                vec![Segment::Memory(batch, span.start)]
             }
             Found::Store {
                 span,
@@ -174,8 +253,12 @@ impl SegmentPlan<'_> {
                 let (spans, rows, row_bytes) = match self.limit {
                     Some(limit) if limit <= PAGE_ROWS => (vec![span], None, 0),
                     _ => {
-                        let facts = probe(self.view, span, self.partitions).await;
-                        let facts = facts.map_err(external)?;
+                        let facts = match self.probed.iter().find(|(it, _)| *it == span) {
+                            Some((_, facts)) => facts.clone(),
+                            None => probe(self.view, span, self.partitions)
+                                .await
+                                .map_err(external)?,
+                        };
                         let rows = facts.rows as usize / facts.parts.len().max(1);
                         (facts.parts, Some(rows), facts.row_bytes)
                     }
@@ -225,56 +308,22 @@ impl TableProvider for TableData {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let context = Statement::of(state.config_options())?.clone();
+        let context = Statement::of(state.config_options())?;
         let all: Vec<usize> = (0..self.schema.fields().len()).collect();
-        let wanted = projection.unwrap_or(&all);
         let codec = self.codec()?;
-        let spans = spans_of(codec, filters);
-        let bounded = filters.iter().any(|f| key_condition(codec, f).is_some());
-        let keys = wanted.iter().position(|i| *i == self.positions.len());
-        let stored = wanted.iter().filter_map(|i| self.positions.get(*i));
-        let columns: Vec<usize> = stored.copied().collect();
-        let schema: SchemaRef = Arc::new(self.schema.project(wanted)?);
-        let view = &context.view;
-        let cache = Statement::columns(state.config_options());
-        // The cache has no keys.
-        let (parts, statistics, keeper) = match cache.filter(|_| keys.is_none()) {
-            Some(cache) => self.look_up(cache, &columns, &spans, view),
-            None => (
-                spans.iter().cloned().map(Found::Gap).collect(),
-                Vec::new(),
-                None,
-            ),
-        };
-        let partitions = state.config().target_partitions();
-        let plan = SegmentPlan {
-            view,
-            schema: &schema,
-            partitions,
-            keep: !bounded,
-            row_bytes: cache.map_or(0, |cache| cache.row_bytes(&self.table)),
-            limit,
-        };
-        let segments = parts.into_iter().map(|part| plan.segments(part));
-        let segments = try_join_all(segments).await?.into_iter().flatten();
-        let segments = segments.collect();
-        let scan = Scan {
-            table: self.table.clone(),
-            codec: codec.clone(),
-            schema,
-            columns,
-            keys,
-            limit,
-            bounded,
-            buckets: match codec.buckets() {
-                0 => None,
-                all => Some((spans.len() as u16, all)),
-            },
-            keeper: keeper.filter(|_| limit.is_none()),
+        let read = Read {
             context,
+            cache: Statement::columns(state.config_options()),
+            projection: projection.unwrap_or(&all),
+            spans: &spans_of(codec, filters),
+            bounded: filters.iter().any(|f| key_condition(codec, f).is_some()),
+            limit,
+            partitions: state.config().target_partitions(),
+            quota: None,
         };
-        Ok(Arc::new(ScanExec::new(
-            scan, segments, statistics, partitions,
-        )))
+        match cross_shard::place(self, &read).await? {
+            Placement::Spread(spread) => Ok(Arc::new(spread)),
+            Placement::Gateway(probed) => Ok(Arc::new(self.scan_here(read, &probed).await?)),
+        }
     }
 }

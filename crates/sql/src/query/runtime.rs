@@ -20,7 +20,7 @@ use crate::response::{RowChunk, RowSet, RowSource};
 use datafusion::common::ParamValues;
 use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
-use datafusion::execution::{SessionState, SessionStateBuilder};
+use datafusion::execution::{SessionState, SessionStateBuilder, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::Analyzer;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
@@ -76,6 +76,8 @@ impl Runtime {
         super::facts::JoinsByFacts::replace_in(&mut physical);
         physical.insert(0, Arc::new(super::grouping_sets::GroupingSets));
         physical.push(Arc::new(super::union_order::UnionOrder));
+        physical.push(Arc::new(super::join_keys::FilterByJoinKeys));
+        physical.push(Arc::new(crate::cross_shard::PushToNodes));
         physical.push(Arc::new(super::pauses::Pauses));
         physical.push(Arc::new(Bounded));
         let template = SessionStateBuilder::new()
@@ -130,6 +132,23 @@ impl Runtime {
         let statement = Statement::new(context.clone(), Some(self.columns.clone()));
         let types = &query.parameter_types;
         self.state_of(statement.with_common_rows(types, params, common_rows))
+    }
+
+    /// What a plan that is made without a planner runs in.
+    pub(crate) fn task_context(&self, context: &Arc<StatementContext>) -> Arc<TaskContext> {
+        let mut config = self.template.config().clone();
+        let statement = Statement::new(context.clone(), Some(self.columns.clone()));
+        config.options_mut().extensions.insert(statement);
+        Arc::new(TaskContext::new(
+            None,
+            String::new(),
+            config,
+            Default::default(),
+            Default::default(),
+            Default::default(),
+            Default::default(),
+            self.environment.clone(),
+        ))
     }
 
     fn state_of(&self, statement: Statement) -> SessionState {

@@ -6,11 +6,13 @@
 use super::columns::{ColumnCache, Page, page_span};
 use super::decode::ColumnDecoder;
 use super::errors::external;
+use super::join_keys::{KeyFilter, Sieve};
 use crate::arrow_bridge::array_from_datums;
 use crate::catalog::descriptor::Table;
 use crate::context::{ReadView, StatementContext};
+use crate::cross_shard::Quota;
 use crate::table_codec::TableCodec;
-use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
+use datafusion::arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::stats::Precision;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -20,6 +22,7 @@ use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{
     Boundedness, EmissionType, ReplaceChildrenOptions,
 };
+use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties,
@@ -27,7 +30,8 @@ use datafusion::physical_plan::{
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use txn::kv::Span;
+use std::time::Duration;
+use txn::kv::{Key, Span};
 use types::{Datum, SqlType};
 
 /// Rows in a page of a scan: as many as DataFusion's batches have. Tests want many pages of few rows.
@@ -39,12 +43,13 @@ const PAGE_BYTES: usize = 4 << 20;
 /// Bytes guessed for a text value where sizes of tables are compared.
 const TEXT_WIDTH: usize = 24;
 /// Scans of fewer rows are not worth a second partition.
-const MIN_PARTITION_ROWS: usize = 2 * PAGE_ROWS;
+pub(crate) const MIN_PARTITION_ROWS: usize = 2 * PAGE_ROWS;
 
 /// Where some rows of a scan are.
 #[derive(Clone, Debug)]
 pub(crate) enum Segment {
-    Memory(RecordBatch),
+    /// With the first key of the rows' span.
+    Memory(RecordBatch, Key),
     Store {
         span: Span,
         /// Guessed.
@@ -63,8 +68,15 @@ pub(crate) enum Segment {
 impl Segment {
     fn rows(&self) -> Option<usize> {
         match self {
-            Segment::Memory(batch) => Some(batch.num_rows()),
+            Segment::Memory(batch, _) => Some(batch.num_rows()),
             Segment::Store { rows, .. } => *rows,
+        }
+    }
+
+    fn start(&self) -> &Key {
+        match self {
+            Segment::Memory(_, start) => start,
+            Segment::Store { span, .. } => &span.start,
         }
     }
 }
@@ -114,6 +126,8 @@ pub(crate) struct Scan {
     pub buckets: Option<(u16, u16)>,
     pub context: Arc<StatementContext>,
     pub keeper: Option<Keeper>,
+    /// Ends a scan of one partition early.
+    pub quota: Option<Arc<Quota>>,
 }
 
 /// See the module.
@@ -125,7 +139,9 @@ pub struct ScanExec {
     columns: Vec<ColumnStatistics>,
     /// See [`super::facts::JoinsByFacts`].
     tells_facts: bool,
+    key_filters: Vec<KeyFilter>,
     properties: Arc<PlanProperties>,
+    metrics: ExecutionPlanMetricsSet,
 }
 
 impl fmt::Debug for ScanExec {
@@ -155,7 +171,21 @@ impl ScanExec {
             partitions,
             columns,
             tells_facts: false,
+            key_filters: Vec::new(),
+            metrics: ExecutionPlanMetricsSet::new(),
         }
+    }
+
+    /// The same scan, which may leave out the rows that a join has no use for.
+    pub(crate) fn with_key_filter(mut self, filter: KeyFilter) -> Self {
+        self.key_filters.push(filter);
+        self
+    }
+
+    /// Guessed; `None`: not known.
+    pub(super) fn rows(&self) -> Option<usize> {
+        let segments = self.partitions.iter().flat_map(|segments| segments.iter());
+        segments.map(Segment::rows).sum()
     }
 
     /// The same scan, whose statistics have facts of its columns or not.
@@ -169,20 +199,12 @@ impl ScanExec {
     }
 
     fn statistics(&self, partitions: &[Arc<[Segment]>]) -> Statistics {
-        let mut statistics = Statistics::new_unknown(&self.scan.schema);
-        let segments = || partitions.iter().flat_map(|segments| segments.iter());
-        let rows: Option<usize> = segments().map(Segment::rows).sum();
-        let Some(rows) = rows else {
-            return statistics;
+        let segments = partitions.iter().flat_map(|segments| segments.iter());
+        let Some(rows) = segments.map(Segment::rows).sum::<Option<usize>>() else {
+            return Statistics::new_unknown(&self.scan.schema);
         };
         let rows = rows.min(self.scan.limit.unwrap_or(rows));
-        let fields = self.scan.schema.fields().iter();
-        let width: usize = fields
-            .map(|f| f.data_type().primitive_width().unwrap_or(TEXT_WIDTH))
-            .sum();
-        // Guesses all: they choose join orders, and answer nothing.
-        statistics.num_rows = Precision::Inexact(rows);
-        statistics.total_byte_size = Precision::Inexact(rows * width.max(1));
+        let mut statistics = guessed_statistics(&self.scan.schema, rows);
         if self.tells_facts && !self.columns.is_empty() {
             statistics.column_statistics = self.columns.clone();
         }
@@ -193,7 +215,7 @@ impl ScanExec {
     pub(super) fn row_bytes(&self) -> usize {
         let segments = self.partitions.iter().flat_map(|segments| segments.iter());
         let widths = segments.map(|segment| match segment {
-            Segment::Memory(batch) => super::bounded::mean_row_bytes(batch),
+            Segment::Memory(batch, _) => super::bounded::mean_row_bytes(batch),
             Segment::Store { row_bytes, .. } => *row_bytes,
         });
         widths.max().unwrap_or(0)
@@ -201,7 +223,20 @@ impl ScanExec {
 
     fn is_in_memory(&self) -> bool {
         let mut segments = self.partitions.iter().flat_map(|segments| segments.iter());
-        segments.all(|segment| matches!(segment, Segment::Memory(_)))
+        segments.all(|segment| matches!(segment, Segment::Memory(..)))
+    }
+}
+
+/// Of a scan that gives about so many rows. Guesses all: they choose join orders, and answer nothing.
+pub(crate) fn guessed_statistics(schema: &SchemaRef, rows: usize) -> Statistics {
+    let fields = schema.fields().iter();
+    let width: usize = fields
+        .map(|f| f.data_type().primitive_width().unwrap_or(TEXT_WIDTH))
+        .sum();
+    Statistics {
+        num_rows: Precision::Inexact(rows),
+        total_byte_size: Precision::Inexact(rows.saturating_mul(width.max(1))),
+        ..Statistics::new_unknown(schema)
     }
 }
 
@@ -278,6 +313,8 @@ impl Scan {
         }
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         if let Some(keeper) = keeper {
+            // While they are not shared. The last page of a shard may have far fewer rows than were guessed.
+            arrays.iter_mut().for_each(Array::shrink_to_fit);
             let wanted = self.columns.iter().copied().zip(arrays.iter().cloned());
             let also = also.into_iter().filter_map(|(position, decoder)| {
                 let array = decoder?.finish().ok()?;
@@ -311,17 +348,38 @@ struct Cursor {
     rest: Option<Span>,
     /// Rows still wanted.
     wanted: usize,
+    sieve: Sieve,
+    metrics: BaselineMetrics,
 }
 
 impl Cursor {
+    /// The next batch. It is empty if joins have no use for its rows.
+    async fn next(&mut self) -> Result<Option<RecordBatch>> {
+        let clock = Arc::clone(&self.scan.context.env.clock);
+        self.sieve.wait(&*clock).await;
+        let began_nanos = clock.monotonic_nanos();
+        let batch = self.read().await.map_err(external)?;
+        let batch = batch.map(|batch| self.sieve.sift(batch)).transpose()?;
+        let took = Duration::from_nanos(clock.monotonic_nanos() - began_nanos);
+        self.metrics.elapsed_compute().add_duration(took);
+        self.metrics
+            .record_output(batch.as_ref().map_or(0, RecordBatch::num_rows));
+        Ok(batch)
+    }
+
     /// The next batch with rows in it.
-    async fn next(&mut self) -> types::Result<Option<RecordBatch>> {
+    async fn read(&mut self) -> types::Result<Option<RecordBatch>> {
         while self.wanted > 0
             && let Some(segment) = self.segments.get(self.place)
         {
             self.scan.context.cancel.check()?;
+            let next = self.rest.as_ref().map_or(segment.start(), |it| &it.start);
+            let quota = self.scan.quota.as_ref();
+            if quota.is_some_and(|quota| quota.ends_before(next)) {
+                break;
+            }
             let batch = match segment {
-                Segment::Memory(batch) => {
+                Segment::Memory(batch, _) => {
                     self.place += 1;
                     batch.slice(0, batch.num_rows().min(self.wanted))
                 }
@@ -343,6 +401,9 @@ impl Cursor {
                     batch
                 }
             };
+            if let Some(quota) = quota {
+                quota.count(batch.num_rows());
+            }
             if batch.num_rows() > 0 {
                 self.wanted -= batch.num_rows();
                 return Ok(Some(batch));
@@ -367,7 +428,7 @@ impl DisplayAs for ScanExec {
         if let Some(limit) = self.scan.limit {
             write!(f, ", limit={limit}")?;
         }
-        Ok(())
+        KeyFilter::show(&self.key_filters, &self.scan.schema, f)
     }
 }
 
@@ -406,6 +467,10 @@ impl ExecutionPlan for ScanExec {
         Ok(TreeNodeRecursion::Continue)
     }
 
+    fn metrics(&self) -> Option<MetricsSet> {
+        Some(self.metrics.clone_inner())
+    }
+
     fn partition_statistics(&self, partition: Option<usize>) -> Result<Arc<Statistics>> {
         let partitions = match partition {
             None => &self.partitions[..],
@@ -426,9 +491,11 @@ impl ExecutionPlan for ScanExec {
             place: 0,
             rest: None,
             wanted: self.scan.limit.unwrap_or(usize::MAX),
+            sieve: Sieve::new(&self.key_filters),
+            metrics: BaselineMetrics::new(&self.metrics, partition),
         };
         let batches = futures::stream::try_unfold(cursor, |mut cursor| async move {
-            let batch = cursor.next().await.map_err(external)?;
+            let batch = cursor.next().await?;
             Ok(batch.map(|batch| (batch, cursor)))
         });
         let schema = self.scan.schema.clone();

@@ -146,7 +146,7 @@ impl Session {
         }
     }
 
-    /// Runs the statement. The row executor counts for each node, the others for the whole.
+    /// Runs the statement. The row executor and DataFusion count for each node of a query, the others for the whole.
     async fn measure(
         &mut self,
         prepared: Arc<Prepared>,
@@ -186,6 +186,12 @@ impl Session {
                     .facts
                     .push(("Then", format!("DataFusion ({why})"))),
                 Choice::Costly { .. } | Choice::Refused(_) => {}
+            }
+            if explanation.plan.kind == "DataFusion" && analyzed.locking.is_empty() {
+                let (runtime, plan) = (&self.instance.runtime, &mut explanation.plan);
+                Box::pin(runtime.measure(analyzed, params, &ctx, options.timing, plan)).await?;
+                explanation.nanos = Some(clock.monotonic_nanos() - started);
+                return self.note_reads(&ctx);
             }
         }
         let response = match &prepared.plan {

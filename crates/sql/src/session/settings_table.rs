@@ -72,6 +72,11 @@ const EFFECTIVE: &[Definition] = &[
         Kind::Enum(&["auto", "rows", "datafusion"]),
         "auto",
     ),
+    silent(
+        "phantom.spread",
+        Kind::Enum(&["auto", "always", "off"]),
+        "auto",
+    ),
     silent("client_min_messages", MESSAGE_LEVELS, "notice"),
     silent(
         "default_transaction_isolation",

@@ -160,6 +160,16 @@ impl Statistics {
         known
     }
 
+    /// Those of one table, unless they are a guess.
+    pub(crate) async fn measured(
+        &self,
+        table: &Arc<Table>,
+        ctx: &StatementContext,
+    ) -> Option<Arc<TableStatistics>> {
+        let known = self.of_table(table, ctx, false).await;
+        (!known.columns.is_empty() && !self.entry(table).lock().is_guess).then_some(known)
+    }
+
     fn entry(&self, table: &Table) -> Arc<Mutex<Entry>> {
         if let Some(entry) = self.tables.read().get(&table.data_id) {
             return Arc::clone(entry);

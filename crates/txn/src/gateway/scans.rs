@@ -4,7 +4,7 @@
 //! has no row yet: then the next shard is asked at once.
 
 use super::asking::{Asked, Shared, Target};
-use crate::kv::{Changes, Key, ScanPage, ScanRequest, Span, Visitor};
+use crate::kv::{Changes, Key, Location, ScanPage, ScanRequest, Span, Visitor};
 use crate::shard_server::{Answer, Failure, ShardServer};
 use sharding::ShardDescriptor;
 use std::sync::Arc;
@@ -84,6 +84,16 @@ impl Shared {
             Ok(resume) => Some(Ok(resume.or(border))),
             Err(Failure::Failed(error)) => Some(Err(error)),
             Err(Failure::Refused(_) | Failure::Unreachable(_)) => None,
+        }
+    }
+
+    pub(super) fn locate(&self, span: &Span, at: Timestamp) -> Location {
+        let router = self.router.load();
+        let route = router.route(&span.start);
+        Location {
+            end: within(span, route.shard).end,
+            holder: route.holder.filter(|holder| *holder != self.store),
+            is_near: self.answers_here(&route, at),
         }
     }
 

@@ -5,9 +5,11 @@
 //!
 //! - gives steps with wide rows batches of fewer ([`Batched`]); a plan of narrow rows gets no such step,
 //! - puts [`sort`] in the place of DataFusion's, which measures every row and goes to disk when it is refused memory,
+//! - has hash joins go to disk, too ([`join`]),
 //! - counts the rows that window functions hold ([`held`]).
 
 mod held;
+mod join;
 mod merge;
 mod sort;
 mod widths;
@@ -19,7 +21,7 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::filter::FilterExec;
-use datafusion::physical_plan::joins::{CrossJoinExec, NestedLoopJoinExec};
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::limit::LocalLimitExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
@@ -44,7 +46,7 @@ const PICKED_BATCHES: usize = 4;
 
 /// The rule.
 #[derive(Debug)]
-pub(super) struct Bounded;
+pub(crate) struct Bounded;
 
 impl PhysicalOptimizerRule for Bounded {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
@@ -119,6 +121,9 @@ fn replacement(node: Plan, batch_rows: usize) -> Result<Plan> {
     }
     if node.is::<WindowAggExec>() || node.is::<BoundedWindowAggExec>() {
         return held::counted(node);
+    }
+    if let Some(join) = node.downcast_ref::<HashJoinExec>() {
+        return join::instead_of(join, &node);
     }
     let fetch = node.fetch();
     if fetch.is_some_and(|rows| rows <= PICKED_BATCHES * batch_rows) {

@@ -1,6 +1,7 @@
 //! The bytes of rows: measured in a batch, and guessed for the steps of a plan.
 
 use super::Plan;
+use crate::cross_shard::SpreadExec;
 use crate::query::scan::ScanExec;
 use datafusion::arrow::array::{Array, AsArray, OffsetSizeTrait, RecordBatch};
 use datafusion::arrow::datatypes::{DataType, Schema};
@@ -103,6 +104,11 @@ impl Widths {
         let gives_long = schema.fields().iter().any(|f| may_be_long(f.data_type()));
         let taken = match node.downcast_ref::<ScanExec>() {
             Some(scan) if gives_long => scan.row_bytes(),
+            _ if let Some(spread) = node.downcast_ref::<SpreadExec>()
+                && gives_long =>
+            {
+                spread.row_bytes()
+            }
             // Its rows are parts of one value, unless other columns are repeated beside them.
             _ if node.downcast_ref::<UnnestExec>().is_some_and(|unnest| {
                 unnest.list_column_indices().len() == schema.fields().len()

@@ -57,7 +57,7 @@ pub(super) fn register(d: &mut Definitions<'_>) {
 }
 
 /// Those that use `default_text_search_config`.
-pub(super) fn register_stable(d: &mut Definitions<'_>) {
+pub(in crate::functions) fn register_stable(d: &mut Definitions<'_>) {
     d.strict(
         "to_tsvector(text) tsvector",
         typed!(context, |text: &str| words::vector(config(context)?, text)?),

@@ -1,0 +1,85 @@
+//! A query over three processes, whose shards split, move and lose their node while its rows are read.
+
+use crate::cluster::{at_last, number, rpc_of, start_with, until};
+use tokio_postgres::{Client, SimpleQueryMessage};
+
+const ROWS: i64 = 60_000;
+/// So that a slice is one page.
+const LITTLE_MEMORY: [&str; 2] = ["--memory-limit", "64MiB"];
+
+/// The first value of each row.
+async fn column(client: &Client, sql: &str) -> Vec<String> {
+    let messages = client.simple_query(sql).await;
+    let messages = messages.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
+    let values = messages.iter().filter_map(|message| match message {
+        SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
+        _ => None,
+    });
+    values.collect()
+}
+
+/// Reads all rows through a cursor, with `meanwhile` after the first. Each must come once.
+async fn read_around(client: &Client, meanwhile: impl AsyncFnOnce()) {
+    let first = "BEGIN; DECLARE c NO SCROLL CURSOR FOR SELECT id, note FROM t; FETCH 1 FROM c";
+    let mut ids = column(client, first).await;
+    meanwhile().await;
+    ids.extend(column(client, "FETCH ALL FROM c; COMMIT").await);
+    let mut ids: Vec<i64> = ids.iter().map(|id| id.parse().expect("an id")).collect();
+    ids.sort_unstable();
+    assert!(ids.iter().copied().eq(1..=ROWS), "{} rows", ids.len());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_query_outlives_a_split_a_move_and_a_node() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let start = |name: &str, join: &str| {
+        start_with(
+            &folder.path().join(name),
+            "127.0.0.1:0",
+            join,
+            &LITTLE_MEMORY,
+        )
+    };
+    let mut nodes = vec![start("1", "")];
+    let table = format!(
+        "CREATE TABLE t (id int PRIMARY KEY, note text);
+         INSERT INTO t SELECT g, lpad(g::text, 40) FROM generate_series(1, {ROWS}) g; ANALYZE t"
+    );
+    column(&nodes[0].connect().await, &table).await;
+    let join = rpc_of(&nodes[0]);
+    nodes.extend([start("2", &join), start("3", &join)]);
+    let (client, operator) = (nodes[2].connect().await, nodes[2].connect().await);
+    let voters = "SELECT count(*) FROM phantom.replicas WHERE role = 'voter'";
+    until(&operator, voters, 3).await;
+
+    column(&client, "SET phantom.executor = datafusion").await;
+    let plan = column(&client, "EXPLAIN ANALYZE SELECT sum(id) FROM t").await;
+    let plan = plan.join("\n");
+    assert!(plan.contains(&format!("read={ROWS} ")), "{plan}");
+    assert!(
+        plan.contains("Node 1: ") && !plan.contains("failed="),
+        "{plan}"
+    );
+
+    let act = async |sql: &str| at_last(async || operator.execute(sql, &[]).await).await;
+    read_around(&client, async || {
+        act("SELECT phantom.split_shard('t', 26000)").await;
+        act("SELECT phantom.split_shard('t', 57000)").await;
+        act("SELECT phantom.drain_node(1)").await;
+        until(
+            &operator,
+            "SELECT count(*) FROM phantom.leases WHERE node = 1",
+            0,
+        )
+        .await;
+        act("SELECT phantom.cancel_node(1)").await;
+    })
+    .await;
+
+    // The node of the first shard, which has several slices, is killed. The query runs at another.
+    let first_shard = "SELECT node FROM phantom.leases ORDER BY shard LIMIT 1";
+    let victim = nodes.remove(number(&operator, first_shard).await as usize - 1);
+    let client = nodes[0].connect().await;
+    column(&client, "SET phantom.executor = datafusion").await;
+    read_around(&client, async || drop(victim)).await;
+}

@@ -1,0 +1,117 @@
+//! Shards split and move, and nodes fail, while a query runs; sessions cancel, and stop reading.
+
+use super::{Fate, World, until};
+use crate::gateways::Client;
+use std::sync::Arc;
+
+const ROWS: usize = 60_000;
+/// Its slices are full after a page or two.
+const ALL_ROWS: &str = "SELECT id, note FROM t";
+const SUMS: &str = "SELECT count(*), sum(id), count(DISTINCT note) FROM t";
+
+/// A table in two shards at other nodes, each of several slices.
+async fn world() -> World {
+    let mut world = World::new().await;
+    let table = format!(
+        "CREATE TABLE t (id int PRIMARY KEY, note text);
+         INSERT INTO t SELECT g, lpad(g::text, 60) FROM generate_series(1, {ROWS}) g; ANALYZE t"
+    );
+    world.client.ok(&table).await;
+    world.split("t", ROWS / 2).await;
+    world
+}
+
+/// Every row comes once.
+async fn check(world: &mut World) {
+    let rows = world.rows("auto", ALL_ROWS).await;
+    assert_eq!(rows.len(), ROWS);
+    assert!(rows.windows(2).all(|pair| pair[0] != pair[1]));
+    let sums = format!("{ROWS}|{}|{ROWS}", ROWS * (ROWS + 1) / 2);
+    assert_eq!(world.rows("auto", SUMS).await, [sums]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shards_split_and_move_before_every_call() {
+    let mut world = world().await;
+    check(&mut world).await;
+    assert!(world.calls() >= 10, "{} calls", world.calls());
+    // The new borders lie inside of pages that the nodes have in their caches.
+    let (keys, mut place) = (world.keys("t").await, 0);
+    *world.cluster.script.lock() = Some(Box::new(move |map| {
+        place = (place + 23_456) % ROWS;
+        if map.borders.len() < 20 {
+            map.borders.push(keys[place].clone());
+            map.borders.sort();
+        }
+        map.holders.rotate_left(1);
+        Fate::Answered
+    }));
+    check(&mut world).await;
+    world.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_gateway_runs_the_slices_of_a_node_that_fails() {
+    let mut world = world().await;
+    for fate in [Fate::Unsent, Fate::AnswerLost] {
+        // Some of a span's rows have come by then.
+        let mut calls = 0;
+        *world.cluster.script.lock() = Some(Box::new(move |_| {
+            calls += 1;
+            if calls % 3 == 0 { fate } else { Fate::Answered }
+        }));
+        check(&mut world).await;
+        let plan = world.measured(ALL_ROWS).await;
+        assert!(
+            plan.contains("failed=1") && plan.contains("Gateway: slices="),
+            "{plan}"
+        );
+    }
+    world.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cancel_request_and_a_timeout_reach_all_nodes() {
+    let mut world = world().await;
+    *world.cluster.hangs.lock() = true;
+    let nodes = world.nodes.clone();
+    let slices = |count| nodes[1..].iter().all(|node| node.slice_count() == count);
+    let pid = world.client.ok("SELECT pg_backend_pid()").await.remove(0);
+    let (state, ()) = tokio::join!(world.client.fails(SUMS), async {
+        until("both nodes run a slice", || slices(1)).await;
+        nodes[0].signal(pid.parse().expect("a number"), false);
+    });
+    assert_eq!(state, "57014");
+    until("the slices have ended", || slices(0)).await;
+    let calls = world.calls();
+    world.client.ok("SET statement_timeout = '1s'").await;
+    // It is the wire layer that holds the limit while rows are taken; EXPLAIN takes them itself.
+    let measured = format!("EXPLAIN ANALYZE {SUMS}");
+    assert_eq!(world.client.fails(&measured).await, "57014");
+    assert_eq!(world.calls(), calls + 2);
+    world.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_cursor_holds_its_history_at_all_nodes_and_no_work() {
+    let mut world = world().await;
+    let cursor = format!("BEGIN; DECLARE c NO SCROLL CURSOR FOR {ALL_ROWS}; FETCH 1 FROM c");
+    world.client.ok(&cursor).await;
+    let snapshot = world.nodes[0].coordinator.snapshots().oldest();
+    assert!(snapshot.is_some());
+    let holds = |node: &Arc<sql::instance::Instance>| {
+        node.coordinator.snapshots().oldest() == snapshot && node.slice_count() == 0
+    };
+    until("all hold the snapshot", || world.nodes.iter().all(holds)).await;
+    let early_calls = world.calls();
+    let mut other = Client::new(&world.nodes[1], "phantom")
+        .await
+        .expect("a session");
+    other
+        .ok("DELETE FROM t WHERE id BETWEEN 59000 AND 59100")
+        .await;
+    assert_eq!(world.client.ok("FETCH ALL FROM c").await.len(), ROWS - 1);
+    assert!(world.calls() > early_calls, "all was read ahead");
+    world.client.ok("COMMIT").await;
+    world.end().await;
+}
