@@ -40,6 +40,8 @@ pub enum Against {
     Cluster(cluster::Args),
     /// Commits that write 2 and 8 shards beside those that write one.
     Commits(commits::Args),
+    /// TPC-H on one node and on three, beside PostgreSQL and DuckDB.
+    Tpch(tpch::nodes::Args),
 }
 
 #[derive(clap::Args)]
@@ -86,6 +88,7 @@ pub async fn run(against: Against) -> Result<bool> {
         Against::Postgres(args) => beside_postgres(args).await,
         Against::Cluster(args) => cluster::run(args).await,
         Against::Commits(args) => commits::run(args).await,
+        Against::Tpch(args) => tpch::nodes::run(args).await,
     }
 }
 

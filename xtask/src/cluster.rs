@@ -19,7 +19,7 @@
 pub mod clock;
 pub mod disk;
 pub mod gaps;
-mod http;
+pub mod http;
 pub mod load;
 mod namespaces;
 mod node;

@@ -57,7 +57,7 @@ pub async fn measure(tools: &Path, server: &Server) -> Result<f64> {
         .await
         .map_err(failed)?;
     let began = Instant::now();
-    copy(tools, server, "bench_copy", &file()?, "")?;
+    copy(tools, &server.dsn(), "bench_copy", &file()?, "")?;
     let seconds = began.elapsed().as_secs_f64();
     let count: i64 = session
         .query_one("SELECT count(*) FROM bench_copy", &[])
@@ -73,18 +73,10 @@ pub async fn measure(tools: &Path, server: &Server) -> Result<f64> {
 }
 
 /// `\copy table from file options` by psql.
-pub fn copy(tools: &Path, server: &Server, table: &str, file: &Path, options: &str) -> Result<()> {
+pub fn copy(tools: &Path, dsn: &str, table: &str, file: &Path, options: &str) -> Result<()> {
     quietly(
         within(COPY_LIMIT, tools.join("psql"))
-            .args([
-                "-X",
-                "-q",
-                "-v",
-                "ON_ERROR_STOP=1",
-                "-d",
-                &server.dsn(),
-                "-c",
-            ])
+            .args(["-X", "-q", "-v", "ON_ERROR_STOP=1", "-d", dsn, "-c"])
             .arg(format!(
                 "\\copy {table} from '{}' {options}",
                 file.display()

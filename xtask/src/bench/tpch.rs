@@ -1,4 +1,7 @@
-//! The analytic set: TPC-H's tables and 22 queries at a small scale, PostgreSQL's answers as the truth.
+//! The analytic set: TPC-H's tables and 22 queries with PostgreSQL's answers as the truth.
+
+mod duckdb;
+pub mod nodes;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -16,20 +19,32 @@ use super::result::{Side, median, number};
 use crate::peer::{Server, cache_folder, connect, describe, quietly};
 use crate::report;
 
-const SCALE: &str = "0.1";
+/// Of the workload beside the others; [`nodes`] takes any.
+const SCALE: f64 = 0.1;
 const TABLES: [&str; 8] = [
     "region", "nation", "supplier", "part", "partsupp", "customer", "orders", "lineitem",
 ];
 const GENERATOR: &str = "tpchgen-cli==4.0.0";
 /// A query that takes longer counts as failed.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(120);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(600);
 /// How far two computed numbers may lie apart, relative to the larger: averages differ in their last digits.
 const TOLERANCE: f64 = 1e-6;
 
 /// Makes, fills and analyses the tables.
 pub async fn load(tools: &Path, server: &Server) -> Result<()> {
-    let data = generate()?;
-    let session = connect(&server.dsn()).await?;
+    load_at(tools, &server.dsn(), SCALE, &[], true).await
+}
+
+/// The same at any scale. `before_rows`: statements for the empty tables.
+async fn load_at(
+    tools: &Path,
+    dsn: &str,
+    scale: f64,
+    before_rows: &[String],
+    with_indexes: bool,
+) -> Result<()> {
+    let data = generate(scale)?;
+    let session = connect(dsn).await?;
     let run = async |sql: &str| {
         session
             .batch_execute(sql)
@@ -42,21 +57,21 @@ pub async fn load(tools: &Path, server: &Server) -> Result<()> {
     let (tables, indexes): (Vec<_>, Vec<_>) = statements(include_str!("tpch/schema.sql"))
         .into_iter()
         .partition(|sql| sql.contains("CREATE TABLE"));
-    for sql in tables {
-        run(&sql).await?;
+    for sql in tables.iter().chain(before_rows) {
+        run(sql).await?;
     }
     for table in TABLES {
         copy(
             tools,
-            server,
+            dsn,
             table,
             &data.join(format!("{table}.psv")),
             "with (delimiter '|')",
         )
         .with_context(|| format!("loading {table}"))?;
     }
-    for sql in indexes {
-        run(&sql).await?;
+    for sql in indexes.iter().filter(|_| with_indexes) {
+        run(sql).await?;
     }
     for table in TABLES {
         run(&format!("ANALYZE {table}")).await?;
@@ -79,8 +94,10 @@ fn statements(text: &str) -> Vec<String> {
 }
 
 /// (name, SQL) of the queries.
-fn queries() -> Vec<(String, String)> {
-    let text = include_str!("tpch/queries.sql");
+fn queries(scale: f64) -> Vec<(String, String)> {
+    // The fraction of query 11 depends on the scale, and is written for 0.1.
+    let fraction = format!("* {:.10}", 0.0001 / scale);
+    let text = include_str!("tpch/queries.sql").replace("* 0.001", &fraction);
     let parts = text.split("\n-- q").skip(1);
     parts
         .filter_map(|part| {
@@ -95,35 +112,17 @@ fn queries() -> Vec<(String, String)> {
 }
 
 /// Generates the data into the cache, without the bar at the end of each line.
-fn generate() -> Result<PathBuf> {
-    let cache = cache_folder()?;
-    let folder = cache.join(format!("tpch-{SCALE}"));
+fn generate(scale: f64) -> Result<PathBuf> {
+    let folder = cache_folder()?.join(format!("tpch-{scale}"));
     let done = folder.join("done");
     if done.exists() {
         return Ok(folder);
     }
-    let environment = cache.join("tpchgen");
-    let generator = environment.join("bin/tpchgen-cli");
-    if !generator.exists() {
-        eprintln!("installing {GENERATOR} from PyPI");
-        quietly(
-            Command::new("python3")
-                .args(["-m", "venv"])
-                .arg(&environment),
-        )?;
-        quietly(Command::new(environment.join("bin/python")).args([
-            "-m",
-            "pip",
-            "install",
-            "--quiet",
-            "--disable-pip-version-check",
-            GENERATOR,
-        ]))?;
-    }
+    let generator = installed("tpchgen", GENERATOR)?.join("tpchgen-cli");
     fs::create_dir_all(&folder)?;
     quietly(
         Command::new(&generator)
-            .args(["-s", SCALE])
+            .args(["-s", &scale.to_string()])
             .arg(format!("--output-dir={}", folder.display())),
     )?;
     for table in TABLES {
@@ -138,6 +137,30 @@ fn generate() -> Result<PathBuf> {
     }
     fs::write(done, "")?;
     Ok(folder)
+}
+
+/// The programs of a Python environment in the cache that has this package.
+fn installed(name: &str, package: &str) -> Result<PathBuf> {
+    let environment = cache_folder()?.join(name);
+    let (programs, done) = (environment.join("bin"), environment.join(package));
+    if !done.exists() {
+        eprintln!("installing {package} from PyPI");
+        quietly(
+            Command::new("python3")
+                .args(["-m", "venv"])
+                .arg(&environment),
+        )?;
+        quietly(Command::new(programs.join("python")).args([
+            "-m",
+            "pip",
+            "install",
+            "--quiet",
+            "--disable-pip-version-check",
+            package,
+        ]))?;
+        fs::write(done, "")?;
+    }
+    Ok(programs)
 }
 
 type Rows = Vec<Vec<Option<String>>>;
@@ -183,9 +206,9 @@ impl Results {
     pub async fn run_all(&mut self, side: Side, server: &Server) -> Result<f64> {
         let mut total = 0.0;
         let mut failed = Vec::new();
-        for (name, sql) in queries() {
+        for (name, sql) in queries(SCALE) {
             let query = self.queries.entry(name.clone()).or_default();
-            match answer(server, &sql).await {
+            match answer(&server.dsn(), "", &sql).await {
                 Ok((seconds, rows)) => {
                     total += seconds;
                     query.seconds[place(side)].push(seconds);
@@ -273,9 +296,10 @@ impl Results {
     }
 }
 
-/// Runs a query on a connection of its own, so that one that breaks it does not fail the next.
-async fn answer(server: &Server, sql: &str) -> Result<(f64, Rows)> {
-    let session = connect(&server.dsn()).await?;
+/// Runs a query on a connection of its own, so that one that breaks it does not fail the next. `settings` runs before.
+async fn answer(dsn: &str, settings: &str, sql: &str) -> Result<(f64, Rows)> {
+    let session = connect(dsn).await?;
+    session.batch_execute(settings).await?;
     let began = Instant::now();
     let messages = match tokio::time::timeout(QUERY_TIMEOUT, session.simple_query(sql)).await {
         Ok(answered) => answered.map_err(|error| anyhow!(describe(&error)))?,
@@ -331,7 +355,7 @@ mod tests {
 
     #[test]
     fn there_are_22_queries_and_8_tables() {
-        let queries = queries();
+        let queries = queries(SCALE);
         assert_eq!(queries.len(), 22);
         assert!(
             queries
