@@ -92,6 +92,20 @@ async fn scans_leave_out_only_rows_that_no_join_needs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_expression_sees_a_group_that_has_lost_rows() {
+    let mut world = world().await;
+    // The filter is of no use on the first pages, so only later rows of group 5 are left out.
+    let table = "CREATE TABLE skewed (id int PRIMARY KEY, k int);
+        INSERT INTO skewed SELECT id, CASE WHEN id BETWEEN 2 AND 9000 OR id = 35999 THEN 7 ELSE 5 END FROM facts";
+    world.client.ok(table).await;
+    let groups = "SELECT k, 1 / (max(id) / 35000) AS one FROM skewed GROUP BY k";
+    let sql = format!("SELECT sum(one) FROM keys JOIN ({groups}) g USING (k)");
+    assert_eq!(world.rows("off", &sql).await, ["2"]);
+    assert!(world.measured(&sql).await.contains("join_keys="));
+    world.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn all_kinds_of_joins_go_to_disk() {
     let mut world = World::new().await;
     // 40 MB each, with keys that are NULL, on one side only, and there twice.
