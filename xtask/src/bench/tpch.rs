@@ -16,6 +16,7 @@ use tokio_postgres::{NoTls, SimpleQueryMessage};
 
 use super::copy_in::copy;
 use super::result::{Side, median, number};
+use crate::cluster::spread;
 use crate::peer::{Server, cache_folder, connect, describe, quietly};
 use crate::report;
 
@@ -25,6 +26,8 @@ const TABLES: [&str; 8] = [
     "region", "nation", "supplier", "part", "partsupp", "customer", "orders", "lineitem",
 ];
 const GENERATOR: &str = "tpchgen-cli==4.0.0";
+/// A COPY fails with 40001 if a lease moves under it.
+const COPY_ATTEMPTS: u32 = 5;
 /// A query that takes longer counts as failed.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(600);
 /// How far two computed numbers may lie apart, relative to the larger: averages differ in their last digits.
@@ -35,7 +38,7 @@ pub async fn load(tools: &Path, server: &Server) -> Result<()> {
     load_at(tools, &server.dsn(), SCALE, &[], true).await
 }
 
-/// The same at any scale. `before_rows`: statements for the empty tables.
+/// The same at any scale. `before_rows`: statements that split the empty tables.
 async fn load_at(
     tools: &Path,
     dsn: &str,
@@ -60,15 +63,19 @@ async fn load_at(
     for sql in tables.iter().chain(before_rows) {
         run(sql).await?;
     }
+    if !before_rows.is_empty() {
+        spread::wait_for_leases(dsn).await?;
+    }
     for table in TABLES {
-        copy(
-            tools,
-            dsn,
-            table,
-            &data.join(format!("{table}.psv")),
-            "with (delimiter '|')",
-        )
-        .with_context(|| format!("loading {table}"))?;
+        let file = data.join(format!("{table}.psv"));
+        let mut attempts = 1;
+        while let Err(error) = copy(tools, dsn, table, &file, "with (delimiter '|')") {
+            let lease_has_moved = format!("{error:#}").contains("could not serialize");
+            if !lease_has_moved || attempts == COPY_ATTEMPTS {
+                return Err(error.context(format!("loading {table}")));
+            }
+            attempts += 1;
+        }
     }
     for sql in indexes.iter().filter(|_| with_indexes) {
         run(sql).await?;
