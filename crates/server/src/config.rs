@@ -20,7 +20,7 @@ const DEFAULT_HTTP_ADDR: &str = "127.0.0.1:5452";
 
 /// Decompressed blocks kept in memory.
 const DEFAULT_CACHE: Bytes = Bytes(storage::CACHE_DEFAULT_BYTES);
-/// Decoded columns kept between queries: as many as [`Config::column_cache_bytes`] allows. An idle node has none.
+/// Decoded columns kept between queries: as many as [`Config::column_cache_bytes()`] allows. An idle node has none.
 const DEFAULT_COLUMN_CACHE: Bytes = Bytes(u64::MAX);
 /// Of the statements' memory, what the column cache leaves free. Columns that it gives up stay in memory while a scan has them.
 const BESIDE_COLUMN_CACHE_BYTES: usize = 512 << 20;

@@ -4,7 +4,7 @@
 //! - A *fragment* is what a node does with rows of one table: scan some columns, leave out rows by the keys of joins
 //!   ([`crate::query::join_keys`]), filter, project, aggregate partially, keep the first rows of an order ([`fragment`]).
 //! - A *slice* is one run of a fragment: from a key on, within one shard, until the span ends or a [`Quota`] of rows, time or
-//!   output is spent. Its answer is all of its output, and the key at which the next slice begins ([`slice`]).
+//!   output is spent. Its answer is all of its output, and the key at which the next slice begins ([`mod@slice`]).
 //!
 //! # How it works
 //! ```text
