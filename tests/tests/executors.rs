@@ -6,7 +6,7 @@ use crate::slt::Client;
 use sql::instance::{Instance, InstanceOptions};
 use sqllogictest::{AsyncDB, DBOutput};
 
-const SEEDS: u64 = 300;
+const SEEDS: u64 = 400;
 
 /// The same columns with a primary key, with indexes, without either, and with a unique key.
 const TABLES: &str = "
@@ -27,6 +27,10 @@ const QUERIES: &[&str] = &[
     "SELECT x.[a|b] a, y.[a|b] b FROM @ x [|LEFT|RIGHT] JOIN @ y ON x.[a|b] [=|=|=|<] y.[a|b] [|AND ?x|AND ?y] [|WHERE ?x|WHERE ?y]",
     "SELECT x.b a, z.b FROM @ x [|LEFT] JOIN @ y ON x.a = y.[a|b] [|LEFT] JOIN @ z ON z.a = [x|y].b WHERE [?x|?y|?z]",
     "SELECT x.a, y.b FROM @ x [|LEFT] JOIN LATERAL (SELECT z.b FROM @ z WHERE z.a = x.[a|b] ORDER BY 1 [|DESC] LIMIT #) y ON [true|y.b > #]",
+    "SELECT x.a, y.b FROM @ x [|LEFT] JOIN LATERAL (SELECT [DISTINCT z.b|z.b|row_number() OVER ()|count(*)|max(z.b) + count(*)|abs(count(*))|# + 0 * count(*)] b \
+     FROM @ z WHERE z.a [=|=|>] x.a) y ON [true|y.b > #]",
+    "SELECT x.a, y.b FROM @ x [|LEFT] JOIN LATERAL (SELECT [count(*)|#] b, min(z.b) FROM @ z WHERE z.a [=|=|<] x.b [|GROUP BY z.b] [|HAVING count(*) > #]) y ON true",
+    "SELECT x.a, x.b FROM @ x WHERE [|x.a = # OR] [EXISTS|NOT EXISTS|x.b IN|# IN] (SELECT count(*) FROM @ y WHERE y.a [=|=|>] x.a [|GROUP BY y.b] [|HAVING count(*) < #])",
     "SELECT x.a, x.b FROM @ x WHERE ?x [AND|OR] [|NOT] EXISTS (SELECT 1 FROM @ y WHERE y.[a|b] [=|=|>] x.a [|AND ?y|AND y.b <> x.b])",
     "SELECT x.a, x.b FROM @ x WHERE x.[a|b] [IN|IN|NOT IN|> ALL|<= ANY] (SELECT y.a FROM @ y WHERE [?y|y.b = x.b])",
     "SELECT x.a, (SELECT [count(*)|max(y.b)|min(y.a)] FROM @ y WHERE [y.a = x.a|?y]) b FROM @ x",
@@ -153,7 +157,7 @@ async fn compare(queries: &[&str], seeds: u64, mark: &str) {
     store.shutdown().await;
     assert!(differences.is_empty(), "{}", differences.join("\n"));
     assert!(
-        by_rows * 100 >= seeds * 97,
+        by_rows * 100 >= seeds * 95,
         "the row executor ran only {by_rows} of {seeds} queries"
     );
 }

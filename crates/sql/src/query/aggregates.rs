@@ -387,10 +387,18 @@ fn make(
                     "aggregate ORDER BY is not implemented for window functions",
                 ));
             }
+            // The arguments of a window are computed for all rows.
+            let guarded = |argument: Expr| match &filter {
+                Some(filter) if !super::barrier::is_harmless(&argument) => {
+                    let branches = vec![(Box::new(filter.clone()), Box::new(argument))];
+                    Expr::Case(datafusion::logical_expr::Case::new(None, branches, None))
+                }
+                _ => argument,
+            };
             Ok(Expr::WindowFunction(Box::new(WindowFunction {
                 fun: WindowFunctionDefinition::AggregateUDF(udaf),
                 params: WindowFunctionParams {
-                    args: arguments,
+                    args: arguments.into_iter().map(guarded).collect(),
                     partition_by: window.partition_by.clone(),
                     order_by: window.order_by.clone(),
                     window_frame: window.frame.clone(),

@@ -6,7 +6,7 @@
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
-use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
+use datafusion::logical_expr::utils::{conjunction, split_conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, Filter, Limit, LogicalPlan, Operator, lit};
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::push_down_filter::PushDownFilter;
@@ -74,10 +74,45 @@ impl OptimizerRule for PassHarmless {
         plan: LogicalPlan,
         config: &dyn OptimizerConfig,
     ) -> Result<Transformed<LogicalPlan>> {
+        if let Some(kept) = kept_above_groups(&plan)? {
+            let is_changed = kept != plan;
+            return Ok(Transformed::new_transformed(kept, is_changed));
+        }
         PushDownFilter::new()
             .rewrite(plan, config)?
             .transform_data(Self::pass)
     }
+}
+
+/// Filters over an aggregate that have terms which must stay there, with only the others ready to go down. DataFusion 55 takes a term
+/// below the aggregate if it names no aggregate, also `random() < 0.5`, and also a constant where the aggregate makes a row of
+/// no rows (`findings/datafusion-constant-below-aggregate.sh`).
+fn kept_above_groups(plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
+    let (mut input, mut terms) = (plan, Vec::new());
+    while let LogicalPlan::Filter(filter) = input {
+        terms.splice(0..0, split_conjunction(&filter.predicate));
+        input = &filter.input;
+    }
+    let LogicalPlan::Aggregate(aggregate) = input else {
+        return Ok(None);
+    };
+    let has_total = matches!(
+        aggregate.group_expr.first(),
+        None | Some(Expr::GroupingSet(_))
+    );
+    let stays = |term: &&Expr| term.is_volatile() || has_total && !term.any_column_refs();
+    let (kept, others): (Vec<&Expr>, Vec<&Expr>) = terms.into_iter().partition(stays);
+    let Some(kept) = conjunction(kept.into_iter().cloned()) else {
+        return Ok(None);
+    };
+    let mut input = input.clone();
+    if let Some(others) = conjunction(others.into_iter().cloned()) {
+        input = LogicalPlan::Filter(Filter::try_new(others, Arc::new(input))?);
+    }
+    Ok(Some(LogicalPlan::Filter(Filter::try_new(
+        kept,
+        Arc::new(input),
+    )?)))
 }
 
 impl PassHarmless {

@@ -258,7 +258,7 @@ fn group_key(group: Expr, schema: &DFSchemaRef) -> Result<Expr> {
     })
 }
 
-fn is_keyed_expr(expr: &Expr, schema: &DFSchema) -> bool {
+pub(super) fn is_keyed_expr(expr: &Expr, schema: &DFSchema) -> bool {
     match expr.get_type(schema) {
         Ok(DataType::Utf8) => expr
             .to_field(schema)

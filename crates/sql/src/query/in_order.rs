@@ -97,6 +97,13 @@ pub(crate) fn has_effects(plan: &LogicalPlan) -> bool {
     })
 }
 
+/// Whether a plan has calls that may give another value each time.
+pub(super) fn is_volatile(plan: &LogicalPlan) -> bool {
+    plan_has_call(plan, |it| {
+        it.volatility == crate::functions::Volatility::Volatile && it.name != super::series::NAME
+    })
+}
+
 fn is_volatile_routine(function: &ScalarFunction) -> bool {
     function.callee.is_some()
         && function.waits()
@@ -125,6 +132,7 @@ pub(super) async fn physical_plan(
     plan: LogicalPlan,
     state: &SessionState,
 ) -> DfResult<Arc<dyn ExecutionPlan>> {
+    super::nested::check_depth(&plan, 0)?;
     if !is_needed(&plan) {
         return state.create_physical_plan(&plan).await;
     }

@@ -52,6 +52,7 @@ pub mod columns;
 pub mod common_rows;
 pub(crate) mod comparisons;
 pub(crate) mod decode;
+mod decorrelation;
 pub mod domains;
 mod element_assignment;
 mod enum_lists;

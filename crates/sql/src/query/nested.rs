@@ -11,7 +11,8 @@
 
 use super::case_branches::Branches;
 use super::comparisons::array_comparison;
-use super::errors::from_datafusion;
+use super::decorrelation::{Use, is_sound};
+use super::errors::{external, from_datafusion};
 use super::expressions::binary_expr;
 use super::functions::FunctionUdf;
 use super::nested_function::{ListOf, NestedQuery, Shape, SingleRow, Slot};
@@ -32,7 +33,10 @@ use datafusion::optimizer::decorrelate::PullUpCorrelatedExpr;
 use datafusion::scalar::ScalarValue;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use types::{Result, SqlType};
+use types::{Error, Result, SqlState, SqlType};
+
+/// DataFusion's check of a plan takes twice as long with each level of subqueries, and cannot be canceled: 0.1 s at this depth.
+const MAX_DEPTH: usize = 13;
 
 /// The plan with only subqueries that DataFusion can run.
 pub(crate) fn settle(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -507,6 +511,7 @@ fn runs_in_filter(expr: &Expr, node: &LogicalPlan) -> bool {
             let predicate = output.map(|o| binary_expr(*within.expr.clone(), Operator::Eq, o));
             predicate.is_some() && pulls_up(&subquery.subquery, predicate, false)
         }
+        Expr::SetComparison(_) => subquery.outer_ref_columns.is_empty(),
         _ => pulls_up(&subquery.subquery, None, false),
     }
 }
@@ -523,7 +528,14 @@ fn scalar_runs(expr: &Expr, node: &LogicalPlan) -> bool {
 
 /// Whether the conditions on outer columns can be pulled up into a join.
 fn pulls_up(plan: &LogicalPlan, predicate: Option<Expr>, scalar: bool) -> bool {
-    if super::in_order::is_needed(plan) && !free_references(plan).is_empty() {
+    let usage = match (scalar, &predicate) {
+        (true, _) => Use::Rows,
+        (false, Some(_)) => Use::In,
+        (false, None) => Use::Exists,
+    };
+    if super::in_order::is_needed(plan) && !free_references(plan).is_empty()
+        || !is_sound(plan, usage)
+    {
         return false;
     }
 
@@ -717,6 +729,26 @@ fn nested(
         arguments.push(wanted);
     }
     NestedQuery::call(plan.clone(), slots, arguments, shape, returns)
+}
+
+/// 54001 if subqueries lie within each other more than [`MAX_DEPTH`] levels deep.
+pub(super) fn check_depth(plan: &LogicalPlan, depth: usize) -> DfResult<TreeNodeRecursion> {
+    if depth > MAX_DEPTH {
+        let message = format!("subqueries are nested more than {MAX_DEPTH} levels deep");
+        return Err(external(
+            Error::new(SqlState::STATEMENT_TOO_COMPLEX, message)
+                .hint("Write some of them as joins."),
+        ));
+    }
+    plan.apply(|node| {
+        node.apply_expressions(|expr| {
+            expr.apply(|e| {
+                subquery_in(e).map_or(Ok(TreeNodeRecursion::Continue), |it| {
+                    check_depth(&it.subquery, depth + 1)
+                })
+            })
+        })
+    })
 }
 
 /// Whether DataFusion turns a lateral query into a join.

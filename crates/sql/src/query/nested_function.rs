@@ -322,8 +322,8 @@ impl AsyncScalarUDFImpl for NestedQuery {
         let mut directly = Directly::new(self, &args.arg_fields, &state, context).await?;
         let mut known: FxHashMap<Vec<ScalarValue>, u64> = FxHashMap::default();
         let mut results: Vec<ArrayRef> = Vec::new();
-        let has_effects = self.slots.iter().any(|it| matches!(it, Slot::Outer(_)))
-            && in_order::has_effects(&self.plan);
+        let is_volatile = self.slots.iter().any(|it| matches!(it, Slot::Outer(_)))
+            && in_order::is_volatile(&self.plan);
         let mut indices = Vec::with_capacity(rows);
         for row in 0..rows {
             let values = arguments
@@ -351,7 +351,7 @@ impl AsyncScalarUDFImpl for NestedQuery {
                 super::kernels::as_type(result, self.returns.data_type()).map_err(external)?;
             let index = results.len() as u64;
             results.push(result);
-            if !has_effects {
+            if !is_volatile {
                 known.insert(values, index);
             }
             indices.push(index);

@@ -130,7 +130,11 @@ impl Binder<'_> {
         };
         for (key, item) in keys.iter().zip(order) {
             let typed = place(key, &mut extra);
-            sorts.push(sort(typed, &item.options)?);
+            let key = sort(typed, &item.options)?;
+            // Named again, it decides nothing.
+            if sorts.iter().all(|earlier| earlier.expr != key.expr) {
+                sorts.push(key);
+            }
         }
         if distinct && !extra.is_empty() {
             return Err(Error::new(

@@ -1,6 +1,6 @@
 //! Binding of subqueries in expressions, and of IN, ANY and ALL over a subquery or an array.
 
-use super::binder::{Binder, literal, unnested};
+use super::binder::{Binder, Bound, literal, unnested};
 use super::coerce::membership_type;
 use super::expressions::{Site, balanced, binary_expr, is_comparison};
 use super::scope::{Scope, Typed};
@@ -9,6 +9,7 @@ use datafusion::logical_expr::expr::{
     Case, Exists, InList, InSubquery, SetComparison, SetQuantifier,
 };
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder, Operator, Subquery};
+use datafusion::logical_expr::{LogicalPlan, Projection};
 use sqlparser::ast;
 use std::sync::Arc;
 use types::{Datum, Error, Result, SqlState, SqlType};
@@ -84,14 +85,45 @@ impl Binder<'_> {
             };
             return self.array_comparison(value, operator, list, all);
         }
-        let bound = self.coerce_columns(bound, std::slice::from_ref(&common))?;
-        let value = self.coerce_exactly(value, &common)?;
+        let (value, subquery) = self.comparable(value, bound, &common)?;
         let expr = Expr::InSubquery(InSubquery {
             expr: Box::new(value),
-            subquery: subquery_of(bound.plan),
+            subquery,
             negated,
         });
         Ok(Typed::new(expr, SqlType::Bool))
+    }
+
+    /// A value and the one column of a subquery, both in the type in which they are compared.
+    fn comparable(
+        &mut self,
+        mut value: Typed,
+        mut rows: Bound,
+        common: &SqlType,
+    ) -> Result<(Expr, Subquery)> {
+        let written = rows.columns[0].ty.clone();
+        // Beside a `char(n)`, the blanks at the end of a `varchar` do not count.
+        match (&value.ty, &written) {
+            (SqlType::Varchar(_), SqlType::Char(_)) => {
+                value = self.coerce(value, &SqlType::BPCHAR, false)?
+            }
+            (SqlType::Char(_), SqlType::Varchar(_)) => {
+                rows = self.coerce_columns(rows, &[SqlType::BPCHAR])?
+            }
+            _ => {}
+        }
+        let mut plan = self
+            .coerce_columns(rows, std::slice::from_ref(common))?
+            .plan;
+        // DataFusion shows the column that is converted beside the result, so they must differ in their names.
+        if written != *common
+            && let LogicalPlan::Projection(projection) = &plan
+        {
+            let renamed = projection.expr[0].clone().unalias().alias("compared#");
+            let renamed = Projection::try_new(vec![renamed], projection.input.clone());
+            plan = LogicalPlan::Projection(renamed.map_err(super::errors::from_datafusion)?);
+        }
+        Ok((self.coerce_exactly(value, common)?, subquery_of(plan)))
     }
 
     /// The columns of a subquery of one row, each as a subquery of its own.
@@ -199,11 +231,10 @@ impl Binder<'_> {
             let common = membership_type(&value.ty, &column.ty).ok_or_else(|| {
                 super::overload::undefined_operator(&op.to_string(), Some(&value.ty), &column.ty)
             })?;
-            let bound = self.coerce_columns(bound, std::slice::from_ref(&common))?;
-            let value = self.coerce_exactly(value, &common)?;
+            let (value, subquery) = self.comparable(value, bound, &common)?;
             let expr = Expr::SetComparison(SetComparison {
                 expr: Box::new(value),
-                subquery: subquery_of(bound.plan),
+                subquery,
                 op: operator,
                 quantifier: if all {
                     SetQuantifier::All

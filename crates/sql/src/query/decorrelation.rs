@@ -1,0 +1,156 @@
+//! Which correlated subqueries DataFusion may turn into joins.
+//!
+//! It moves the conditions on outer columns up to the top of the subquery, and joins by them. That is wrong above a step that
+//! looks at several rows together, and DataFusion 55 does not refuse all of those: it numbers the rows of a window over all
+//! outer rows together, for example (`findings/datafusion-lateral-window.sh`). So only the forms that are listed here are left
+//! to it. All others run for each outer row ([`super::nested`]), which in most cases the row executor does.
+
+use super::equality::is_keyed_expr;
+use super::functions::FunctionUdf;
+use super::nested::free_references;
+use datafusion::common::DFSchema;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::{
+    Aggregate, BinaryExpr, Distinct, Expr, JoinType, LogicalPlan, Operator,
+};
+
+/// What is made of a subquery's rows.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Use {
+    /// Whether there is one.
+    Exists,
+    /// Whether one has a value.
+    In,
+    /// They are the result: of a scalar subquery, or a lateral one.
+    Rows,
+}
+
+/// Whether the join means what the subquery does.
+pub(super) fn is_sound(plan: &LogicalPlan, usage: Use) -> bool {
+    // The conditions of a lateral query within it would be moved up with its own.
+    let has_lateral = || {
+        plan.exists(|step| Ok(matches!(step, LogicalPlan::Subquery(it) if !free_references(&it.subquery).is_empty())))
+    };
+    free_references(plan).is_empty()
+        || !super::in_order::is_volatile(plan)
+            && matches!(has_lateral(), Ok(false))
+            && is_sound_at_top(plan, usage)
+}
+
+fn is_sound_at_top(plan: &LogicalPlan, usage: Use) -> bool {
+    match plan {
+        LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty() => {
+            usage == Use::Rows && passes(&aggregate.input, true)
+        }
+        LogicalPlan::Projection(projection) => match &*projection.input {
+            LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty() => {
+                projection
+                    .expr
+                    .iter()
+                    .all(|it| has_value_for_no_rows(it, aggregate))
+                    && is_sound_at_top(&projection.input, usage)
+            }
+            input if usage == Use::Rows => passes(input, false),
+            input => is_sound_at_top(input, usage),
+        },
+        LogicalPlan::Limit(limit)
+            if usage == Use::Exists
+                && limit.skip.is_none()
+                && matches!(limit.fetch.as_deref(), Some(Expr::Literal(..))) =>
+        {
+            is_sound_at_top(&limit.input, usage)
+        }
+        LogicalPlan::Distinct(Distinct::All(input)) if usage != Use::Rows => {
+            is_sound_at_top(input, usage)
+        }
+        other => passes(other, false),
+    }
+}
+
+/// Whether conditions on outer columns mean the same above the plan as where they are. `is_grouped`: a step above makes groups,
+/// to whose keys the inner columns of those conditions are added.
+fn passes(plan: &LogicalPlan, is_grouped: bool) -> bool {
+    if free_references(plan).is_empty() {
+        return true;
+    }
+    match plan {
+        LogicalPlan::Filter(filter) => {
+            let fits = |term: &Expr| {
+                !is_grouped
+                    || !term.contains_outer()
+                    || is_key_equality(term, filter.input.schema())
+            };
+            split_conjunction(&filter.predicate).into_iter().all(fits)
+                && passes(&filter.input, is_grouped)
+        }
+        LogicalPlan::Projection(projection) => passes(&projection.input, is_grouped),
+        LogicalPlan::SubqueryAlias(alias) => passes(&alias.input, is_grouped),
+        LogicalPlan::Sort(sort) if sort.fetch.is_none() => passes(&sort.input, is_grouped),
+        LogicalPlan::Distinct(Distinct::All(input)) => passes(input, true),
+        LogicalPlan::Aggregate(aggregate) => {
+            aggregate
+                .group_expr
+                .first()
+                .is_some_and(|key| !matches!(key, Expr::GroupingSet(_)))
+                && passes(&aggregate.input, true)
+        }
+        LogicalPlan::Join(join) => match join.join_type {
+            JoinType::Inner => passes(&join.left, is_grouped) && passes(&join.right, is_grouped),
+            JoinType::Left => {
+                passes(&join.left, is_grouped) && free_references(&join.right).is_empty()
+            }
+            _ => false,
+        },
+        _ => false,
+    }
+}
+
+/// `column = outer value`, where equal values have the same Arrow form.
+fn is_key_equality(term: &Expr, schema: &DFSchema) -> bool {
+    let Expr::BinaryExpr(BinaryExpr {
+        left,
+        op: Operator::Eq,
+        right,
+    }) = term
+    else {
+        return false;
+    };
+    let is_column = |side: &Expr| match side {
+        Expr::Cast(cast) => {
+            matches!(*cast.expr, Expr::Column(_)) && cast.field.data_type().is_integer()
+        }
+        other => matches!(other, Expr::Column(_)) && !is_keyed_expr(other, schema),
+    };
+    is_column(left) && !right.any_column_refs() || is_column(right) && !left.any_column_refs()
+}
+
+/// For outer rows without a match, DataFusion computes what stands above the aggregates while it plans, and only where that names
+/// an aggregate. Most functions cannot run then, unless a NULL spares them.
+fn has_value_for_no_rows(expr: &Expr, aggregate: &Aggregate) -> bool {
+    let cannot_run = |part: &Expr| {
+        let Expr::ScalarFunction(call) = part else {
+            return Ok(false);
+        };
+        let is_arithmetic = FunctionUdf::of(&call.func)
+            .and_then(super::kernels::builtin)
+            .is_some();
+        Ok(!is_arithmetic && !is_null_for_no_rows(part, aggregate))
+    };
+    expr.any_column_refs() && matches!(expr.exists(cannot_run), Ok(false))
+}
+
+fn is_null_for_no_rows(expr: &Expr, aggregate: &Aggregate) -> bool {
+    match expr {
+        Expr::Column(column) => aggregate.schema.maybe_index_of_column(column).is_some_and(|at| {
+            let is_count = |it: &Expr| Ok(matches!(it, Expr::AggregateFunction(call) if call.func.name().ends_with("count")));
+            matches!(aggregate.aggr_expr[at].exists(is_count), Ok(false))
+        }),
+        Expr::Alias(alias) => is_null_for_no_rows(&alias.expr, aggregate),
+        Expr::Cast(cast) => is_null_for_no_rows(&cast.expr, aggregate),
+        Expr::ScalarFunction(call) => {
+            FunctionUdf::of(&call.func).is_none_or(|own| own.function.strict) && call.args.iter().any(|it| is_null_for_no_rows(it, aggregate))
+        }
+        _ => false,
+    }
+}
