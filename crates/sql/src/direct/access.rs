@@ -6,7 +6,7 @@
 //! in [`AccessPath::residual`].
 
 use super::bounds::{Converted, evaluate_bound, evaluate_equal, least_value, tighter, to_key_type};
-use super::choice::{matching, order_of};
+use super::choice::{Match, matching, order_of};
 use super::cursor::{Cursor, Target};
 use super::scalar::Scalar;
 use crate::context::StatementContext;
@@ -70,6 +70,8 @@ pub struct AccessPath {
     pub residual: Option<Scalar>,
     /// The whole condition, for a row whose newest version must be judged again.
     pub condition: Option<Scalar>,
+    /// Ways to the same rows by other indexes, if no order is taken from this one: see [`AccessPath::cheapest`].
+    pub others: Vec<AccessPath>,
 }
 
 /// A wish for an order of rows: column position, ascending, NULLs first.
@@ -102,6 +104,7 @@ impl AccessPath {
             merged: false,
             residual: condition.clone(),
             condition,
+            others: Vec::new(),
         }
     }
 
@@ -112,32 +115,43 @@ impl AccessPath {
         order: &[OrderColumn],
     ) -> AccessPath {
         let terms = condition.as_ref().map_or(&[][..], conjuncts);
-        let best = codec
+        let mut matches: Vec<(Access, Match)> = codec
             .usable_accesses()
             .filter_map(|access| Some((access, matching(&codec, access, terms, order)?)))
-            .max_by_key(|(_, found)| found.merit);
-        let Some((access, found)) = best else {
+            .collect();
+        matches.sort_by_key(|(_, found)| found.merit);
+        let path = |(access, found): (Access, Match)| {
+            let left = terms
+                .iter()
+                .enumerate()
+                .filter(|(number, _)| !found.used.contains(number));
+            let left: Vec<Scalar> = left.map(|(_, term)| term.clone()).collect();
+            AccessPath {
+                codec: codec.clone(),
+                access,
+                locator: found.locator,
+                reverse: found.reverse,
+                merged: found.merged,
+                residual: match left.len() {
+                    0 => None,
+                    1 => left.into_iter().next(),
+                    _ => Some(Scalar::And(left)),
+                },
+                condition: condition.clone(),
+                others: Vec::new(),
+            }
+        };
+        let Some(mut best) = matches.pop().map(path) else {
             return AccessPath::whole(codec, condition);
         };
-        let left: Vec<Scalar> = terms
-            .iter()
-            .enumerate()
-            .filter(|(number, _)| !found.used.contains(number))
-            .map(|(_, term)| term.clone())
-            .collect();
-        AccessPath {
-            codec,
-            access,
-            locator: found.locator,
-            reverse: found.reverse,
-            merged: found.merged,
-            residual: match left.len() {
-                0 => None,
-                1 => left.into_iter().next(),
-                _ => Some(Scalar::And(left)),
-            },
-            condition,
+        if !best.is_point() && (order.is_empty() || !best.gives_order(order)) {
+            best.others = matches
+                .into_iter()
+                .map(path)
+                .filter(AccessPath::is_bounded)
+                .collect();
         }
+        best
     }
 
     /// The path with what one execution makes of its condition: rows are not compared with each value of a long list.
@@ -148,6 +162,7 @@ impl AccessPath {
                 locator: self.locator.clone(),
                 residual: Some(residual.with_sets(params, ctx)),
                 condition: self.condition.clone(),
+                others: Vec::new(),
                 ..*self
             }),
             _ => Cow::Borrowed(self),

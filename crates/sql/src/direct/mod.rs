@@ -16,6 +16,7 @@ pub(crate) mod choice;
 mod compile;
 pub mod cursor;
 mod describe;
+mod estimate;
 mod integers;
 mod merge;
 mod physical;

@@ -228,7 +228,6 @@ impl DirectQuery {
         let Source::Table { path, wanted, .. } = &self.source else {
             return Ok(Vec::new());
         };
-        let path = &*path.for_execution(params, ctx);
         let mut rows = Vec::new();
         let mut memory = ctx.large_values.kept_rows();
         let order = match self.steps.get(self.streaming) {
@@ -237,6 +236,13 @@ impl DirectQuery {
         };
         let done = self.streaming + usize::from(order.is_some());
         let enough = self.rows_needed(done, ctx, params)?;
+        // The head of a queue is known for one index only.
+        let is_queue = order.is_none() && enough.is_some();
+        let path = match is_queue || path.others.is_empty() {
+            true => path,
+            false => Box::pin(path.cheapest(params, ctx)).await,
+        };
+        let path = &*path.for_execution(params, ctx);
         if order.is_none()
             && let Some(enough) = enough
         {

@@ -97,7 +97,10 @@ impl Scalar {
         let set = match self {
             Scalar::And(list) => return Scalar::And(each(list)),
             Scalar::Not(operand) => return Scalar::Not(Box::new(operand.with_sets(params, ctx))),
-            Scalar::Or(list) => match alternatives(list) {
+            Scalar::Or(list) => match (list.len() >= LEAST_VALUES)
+                .then(|| alternatives(list))
+                .flatten()
+            {
                 Some(found) => self.set_of_rows(found, params, ctx),
                 None => return Scalar::Or(each(list)),
             },
@@ -197,9 +200,6 @@ pub(super) struct Alternatives<'s> {
 
 /// `None` if the items of a disjunction are not equalities on the same columns, or too few to care.
 pub(super) fn alternatives(list: &[Scalar]) -> Option<Alternatives<'_>> {
-    if list.len() < LEAST_VALUES {
-        return None;
-    }
     let mut operands: Vec<&Scalar> = Vec::new();
     let mut rows = Vec::with_capacity(list.len());
     for item in list {

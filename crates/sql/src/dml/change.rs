@@ -599,6 +599,10 @@ impl Change {
         result: &mut DmlResult,
     ) -> Result<()> {
         let ctx = writer.ctx;
+        let path = match path.others.is_empty() {
+            true => path,
+            false => Box::pin(path.cheapest(params, ctx)).await,
+        };
         let path = &*path.for_execution(params, ctx);
         if ctx.parts.is_none()
             && let Some(key) = path.primary_point(params, ctx)

@@ -67,6 +67,17 @@ impl DmlPlan {
         &self.target.table
     }
 
+    /// The way to its rows, if no query finds them.
+    pub fn path(&self) -> Option<&crate::direct::AccessPath> {
+        match &self.work {
+            Work::Change(super::change::Change {
+                find: Find::Direct { path, .. },
+                ..
+            }) => Some(path),
+            _ => None,
+        }
+    }
+
     /// The query that makes or finds its rows.
     pub fn query(&self) -> Option<&crate::query::AnalyzedQuery> {
         match &self.work {

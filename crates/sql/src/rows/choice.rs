@@ -23,9 +23,10 @@ use types::{Datum, Result};
 
 const WRONG_BY: f64 = 100.0;
 const PATIENCE: f64 = 3.0;
-/// Work that may be done on the thread of a session, and at all.
+/// Work that may be done on the thread of a session.
 const SHORT_WORK: f64 = 2000.0;
-const MAX_WORK: f64 = 2_000_000.0;
+/// What DataFusion is taken to need for a recursion: it plans and reads anew for each round.
+const RECURSION_WORK: f64 = 2_000_000.0;
 /// Each exchange repeats the work before it.
 const MAX_EXCHANGES: usize = 100;
 /// How often a plan's statistics are looked at.
@@ -279,7 +280,7 @@ impl RowPlans {
             } else if request.purpose == Purpose::Explain {
                 return Ok(Verdict::Chosen(kept));
             }
-            let most = (PATIENCE * kept.rival_work(ctx)).min(MAX_WORK);
+            let most = PATIENCE * kept.rival_work(ctx);
             let limit = match is_second {
                 true => most,
                 false => {
@@ -294,7 +295,7 @@ impl RowPlans {
                     return Ok(Verdict::Ran(kept, answer));
                 }
                 Err(Stop::Failed(error)) => return Err(*error),
-                Err(Stop::TooMuchWork) if limit < MAX_WORK => {}
+                Err(Stop::TooMuchWork) => {}
                 Err(_) => break,
             }
         }
@@ -341,8 +342,10 @@ impl RowPlans {
             made: Default::default(),
         };
         let mut plan = planner.plan(&self.bound, types, request.rows)?;
-        if self.repeats || self.tables().has_recursion {
-            plan.batch_work = plan.batch_work.max(MAX_WORK);
+        if self.repeats {
+            plan.batch_work = f64::INFINITY;
+        } else if self.tables().has_recursion {
+            plan.batch_work = plan.batch_work.max(RECURSION_WORK);
         }
         let kept = Arc::new(Kept {
             expected: (plan.work as u32).into(),
@@ -386,7 +389,7 @@ impl Kept {
         if ctx.settings.executor == Executor::Rows {
             f64::INFINITY
         } else {
-            self.plan.batch_work.min(MAX_WORK)
+            self.plan.batch_work
         }
     }
 

@@ -16,6 +16,8 @@ pub const PASS: f64 = 0.05;
 /// DataFusion: planning for each step of a query, and reading a row that is likely to be in the column cache.
 pub const BATCH_STEP: f64 = 200.0;
 pub const BATCH_ROW: f64 = 0.03;
+/// DataFusion: each pair of rows in a join without an equality.
+pub const BATCH_PAIR: f64 = 0.003;
 
 /// One part of an expression. Constants are free: long lists of them are looked up.
 pub fn of_expression(part: &Scalar) -> f64 {
@@ -64,5 +66,17 @@ impl Estimate {
             start: self.start + self.rest + self.rows * KEEP,
             rest: rows * PASS,
         }
+    }
+}
+
+/// Of steps that run one after the other.
+impl std::iter::Sum for Estimate {
+    fn sum<I: Iterator<Item = Estimate>>(all: I) -> Estimate {
+        all.fold(Estimate::default(), |sum, it| Estimate {
+            rows: sum.rows + it.rows,
+            once: sum.once + it.once,
+            start: sum.start + it.start,
+            rest: sum.rest + it.rest,
+        })
     }
 }

@@ -35,6 +35,9 @@ pub struct Costs {
 impl Choice {
     pub fn reason(&self, with_costs: bool) -> String {
         match self {
+            Choice::Rows { costs, .. } if costs.batches.is_infinite() => {
+                "DataFusion would plan a subquery for each row".into()
+            }
             Choice::Rows { costs, .. } | Choice::Costly { costs, .. } if with_costs => {
                 format!(
                     "estimated cost {:.0} by rows, {:.0} in DataFusion",

@@ -139,6 +139,8 @@ pub struct Window {
     pub slot: Slot,
     pub function: WindowFunction,
     pub arguments: Vec<Slot>,
+    /// An aggregate takes only the rows in which this is true.
+    pub filter: Option<Slot>,
     /// So many of the first keys make the partitions.
     pub partition_keys: usize,
     pub order: Vec<Order>,
@@ -244,6 +246,7 @@ impl Step {
                 window
                     .arguments
                     .iter()
+                    .chain(&window.filter)
                     .chain(window.order.iter().map(|it| &it.slot)),
             ),
             Step::Hash { keys, probes } => keys

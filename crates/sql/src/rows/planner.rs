@@ -72,6 +72,8 @@ pub struct Made {
     pub volatile: usize,
     /// Rows that DataFusion would read of each table, by its first slot.
     pub batch_rows: BTreeMap<Slot, f64>,
+    /// Pairs of rows that it would try in a join without an equality, by the join's first slot.
+    pub batch_pairs: BTreeMap<Slot, f64>,
 }
 
 impl Planner<'_> {
@@ -105,10 +107,12 @@ impl Planner<'_> {
             growing,
             steps,
             batch_rows,
+            batch_pairs,
             ..
         } = self.made;
-        let batch_work =
-            steps as f64 * cost::BATCH_STEP + batch_rows.values().sum::<f64>() * cost::BATCH_ROW;
+        let batch_work = steps as f64 * cost::BATCH_STEP
+            + batch_rows.values().sum::<f64>() * cost::BATCH_ROW
+            + batch_pairs.values().sum::<f64>() * cost::BATCH_PAIR;
         Ok(Plan {
             output,
             types,

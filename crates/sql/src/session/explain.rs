@@ -84,7 +84,16 @@ impl Session {
                         executor,
                     )
                 }
-                None => (change.explain(), None),
+                None => {
+                    let mut plan = change.explain();
+                    if let Some(path) = change.path() {
+                        self.ensure_active();
+                        self.begin_statement().await?;
+                        let ctx = self.statement_context(false)?;
+                        plan.inputs = vec![path.cheapest(params, &ctx).await.explain(false)];
+                    }
+                    (plan, None)
+                }
             },
             Plan::With(with) => (with.explain(), None),
             Plan::Call(_) | Plan::Other => {

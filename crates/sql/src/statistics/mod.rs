@@ -118,7 +118,8 @@ impl Statistics {
         .await
     }
 
-    async fn of_table(
+    /// The same for one table.
+    pub async fn of_table(
         &self,
         table: &Arc<Table>,
         ctx: &StatementContext,

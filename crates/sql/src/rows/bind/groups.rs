@@ -85,11 +85,7 @@ impl Planner<'_> {
     fn window(&mut self, expr: &Expr, scope: &Scope, computed: &mut Computed) -> Planned<Window> {
         let call = match expr {
             Expr::Alias(alias) => return self.window(&alias.expr, scope, computed),
-            Expr::WindowFunction(call)
-                if call.params.null_treatment.is_none() && call.params.filter.is_none() =>
-            {
-                call
-            }
+            Expr::WindowFunction(call) if call.params.null_treatment.is_none() => call,
             _ => return Err(WINDOW),
         };
         let returns = type_of(expr, scope)?;
@@ -118,6 +114,11 @@ impl Planner<'_> {
         Ok(Window {
             function,
             arguments: self.slots_of(&params.args, scope, computed)?,
+            filter: params
+                .filter
+                .as_ref()
+                .map(|it| self.slot_of(it, scope, computed))
+                .transpose()?,
             partition_keys: params.partition_by.len(),
             order,
             frame: [

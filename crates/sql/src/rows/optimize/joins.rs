@@ -7,7 +7,7 @@ use super::{Demand, filter, split};
 use crate::rows::cost::Estimate;
 use crate::rows::plan::{Node, Operator, Source};
 use crate::rows::planner::Planner;
-use crate::rows::relation::{Join, Relation};
+use crate::rows::relation::{Join, Kind, Relation};
 use crate::rows::value::{Conditions, Slot, Value, same_as_slot};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -72,9 +72,34 @@ impl Planner<'_> {
             chain =
                 self.best_chain(&mut search, demand, Some(demand.rows / chain.estimate.rows))?;
         }
+        self.made
+            .batch_pairs
+            .insert(own.start, self.batch_pairs(&search, &chain));
         chain.links.iter().fold(None, |outer, link| {
             Some(link.after(outer, &join.members[link.member].relation))
         })
+    }
+
+    /// See [`crate::rows::planner::Made::batch_pairs`]. Only a join of two tables is judged.
+    fn batch_pairs(&self, search: &Search<'_>, chain: &Chain) -> f64 {
+        let [outer, inner] = &chain.links[..] else {
+            return 0.0;
+        };
+        let relation = &search.join.members[inner.member].relation;
+        let due = search.named(&search.due(1 << outer.member, inner.member));
+        let conditions = search.optional[inner.member].unwrap_or(&due);
+        let all = self.made.batch_rows.get(&relation.slots.start);
+        match all {
+            Some(rows)
+                if matches!(relation.kind, Kind::Table { .. })
+                    && conditions
+                        .iter()
+                        .all(|it| it.sides(&relation.slots).is_none()) =>
+            {
+                outer.node.estimate.rows * rows
+            }
+            _ => 0.0,
+        }
     }
 
     /// `share`: of the join's rows, those that are taken.

@@ -253,7 +253,7 @@ impl Planner<'_> {
         conditions: &[Arc<Value>],
         demand: Demand<'_>,
     ) -> Option<Node> {
-        let (mut nodes, mut sum) = (Vec::new(), Estimate::default());
+        let mut nodes = Vec::new();
         for (part, own) in parts {
             let in_part = |slot| {
                 Scalar::Column(
@@ -274,20 +274,9 @@ impl Planner<'_> {
                 &conditions.iter().map(moved).collect::<Vec<_>>(),
                 demand,
             )?;
-            let Estimate {
-                rows,
-                once,
-                start,
-                rest,
-            } = node.estimate;
-            sum = Estimate {
-                rows: sum.rows + rows,
-                once: sum.once + once,
-                start: sum.start + start,
-                rest: sum.rest + rest,
-            };
             nodes.push((node, own.clone()));
         }
+        let sum = nodes.iter().map(|(node, _)| node.estimate).sum();
         Some(Node::new(Operator::Union(nodes, columns.to_vec()), sum))
     }
 

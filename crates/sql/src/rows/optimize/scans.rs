@@ -1,8 +1,9 @@
 //! The way into one table.
 
 use super::{Demand, evaluating, filter, split};
-use crate::direct::access::{List, OrderColumn};
+use crate::direct::access::{List, OrderColumn, conjuncts};
 use crate::direct::choice::{matching, plain_column};
+use crate::direct::scalar::Truth;
 use crate::direct::{AccessPath, Locator, Scalar};
 use crate::rows::cost::{self, Estimate};
 use crate::rows::plan::{Node, Operator, Scan, Step};
@@ -14,6 +15,9 @@ use std::sync::Arc;
 
 /// Entries in a first page, unless fewer are likely to do.
 const PAGE_ROWS: f64 = 256.0;
+/// An OR of up to so many alternatives is taken apart, unless a scan takes less work than this.
+const MAX_ALTERNATIVES: usize = 8;
+const SHORT_SCAN: f64 = 50.0;
 
 impl Planner<'_> {
     pub(super) fn scan(
@@ -121,7 +125,58 @@ impl Planner<'_> {
                 share,
             )));
         }
+        if demand.order.is_empty()
+            && !nodes
+                .iter()
+                .flatten()
+                .any(|it| it.estimate.total() < SHORT_SCAN)
+        {
+            nodes.push(self.by_alternatives(relation, conditions, demand));
+        }
         demand.cheapest(nodes)
+    }
+
+    /// `a = 1 OR b = 2` as the rows with `a = 1`, and then the others with `b = 2`, each by its own index.
+    fn by_alternatives(
+        &mut self,
+        relation: &Relation,
+        conditions: &[Arc<Value>],
+        demand: Demand<'_>,
+    ) -> Option<Node> {
+        let (at, alternatives) =
+            conditions
+                .iter()
+                .enumerate()
+                .find_map(|(at, it)| match &it.scalar {
+                    Scalar::Or(list)
+                        if list.len() <= MAX_ALTERNATIVES && it.subqueries.is_empty() =>
+                    {
+                        Some((at, list))
+                    }
+                    _ => None,
+                })?;
+        let condition = |scalar| Arc::new(Value::new(scalar, Vec::new()));
+        let (mut others, mut parts) = (
+            [&conditions[..at], &conditions[at + 1..]].concat(),
+            Vec::new(),
+        );
+        for alternative in alternatives {
+            let own = conjuncts(alternative).iter().cloned().map(condition);
+            let all: Conditions = others.iter().cloned().chain(own).collect();
+            parts.push((self.best(relation, &all, demand)?, Vec::new()));
+            let operand = Box::new(alternative.clone());
+            let is_not_met = Scalar::Is {
+                truth: Truth::True,
+                negated: true,
+                operand,
+            };
+            others.push(Arc::new(Value {
+                is_counted: true,
+                ..Value::new(is_not_met, Vec::new())
+            }));
+        }
+        let estimate = parts.iter().map(|(part, _)| part.estimate).sum();
+        Some(Node::new(Operator::Union(parts, Vec::new()), estimate))
     }
 
     /// Rows that lie in the order of the index are found in blocks that were just read.
@@ -212,7 +267,9 @@ fn as_term(condition: &Value, table: &Relation) -> Scalar {
     let own = &table.slots;
     let is_known_before = condition.subqueries.iter().all(|it| {
         matches!(it.test, Test::Single)
-            && it.guards.is_empty()
+            && !it.guards.iter().any(|(guard, _)| {
+                guard.any(&mut |part| matches!(part, Scalar::Column(slot) if own.contains(slot)))
+            })
             && !it.output.reads.iter().any(|slot| own.contains(slot))
     });
     match is_known_before && !condition.is_counted && !matches!(condition.scalar, Scalar::Or(_)) {

@@ -68,18 +68,29 @@ impl<'e> Execution<'e> {
             };
             if is_new {
                 groups.partials.extend(aggregates.iter().map(Partial::new));
-                it.count_bytes(aggregates.len() * size_of::<Partial>())?;
+                it.hold_with(
+                    &mut groups.keys.rows,
+                    aggregates.len() * size_of::<Partial>(),
+                )?;
             }
             let partials = &mut groups.partials[number * aggregates.len()..];
             aggregates
                 .iter()
                 .zip(partials)
-                .try_for_each(|(aggregate, partial)| it.accumulate(aggregate, partial))
+                .try_for_each(|(aggregate, partial)| {
+                    it.accumulate(aggregate, partial, &mut groups.keys.rows)
+                })
         })?;
         give(self, groups)
     }
 
-    fn accumulate(&mut self, aggregate: &Aggregate, partial: &mut Partial) -> Flow {
+    /// What it keeps counts with the `groups`.
+    fn accumulate(
+        &mut self,
+        aggregate: &Aggregate,
+        partial: &mut Partial,
+        groups: &mut Rows,
+    ) -> Flow {
         if let Some(filter) = &aggregate.filter
             && self.evaluate(filter)? != Datum::Bool(true)
         {
@@ -97,7 +108,7 @@ impl<'e> Execution<'e> {
             }
         }
         if function.keeps_rows() {
-            self.count_kept(arguments)
+            self.hold_with(groups, self.bytes_of(arguments))
         } else {
             Ok(())
         }

@@ -6,6 +6,7 @@ use crate::rows::plan::Node;
 use crate::rows::value::Slot;
 use rustc_hash::{FxHashMap, FxHasher};
 use smallvec::SmallVec;
+use std::cell::Cell;
 use std::hash::{Hash, Hasher};
 use std::rc::Rc;
 use types::Datum;
@@ -18,6 +19,9 @@ pub struct Rows {
     width: usize,
     pub count: usize,
     values: Vec<Datum>,
+    /// What counts for them, and the execution's sum that has it.
+    pub bytes: usize,
+    held: Option<Rc<Cell<usize>>>,
 }
 
 pub struct Table {
@@ -31,6 +35,8 @@ impl Rows {
             width,
             count: 0,
             values: Vec::new(),
+            bytes: 0,
+            held: None,
         }
     }
 
@@ -45,6 +51,14 @@ impl Rows {
 
     pub fn iter(&self) -> impl Iterator<Item = &[Datum]> {
         (0..self.count).map(|number| self.get(number))
+    }
+}
+
+impl Drop for Rows {
+    fn drop(&mut self) {
+        if let Some(held) = &self.held {
+            held.set(held.get() - self.bytes);
+        }
     }
 }
 
@@ -82,7 +96,14 @@ pub fn hash_of<'d>(values: impl IntoIterator<Item = &'d Datum>) -> u64 {
 impl<'e> Execution<'e> {
     pub(super) fn keep(&mut self, rows: &mut Rows, slots: &[Slot]) -> Flow {
         rows.push(self.values(slots));
-        self.count_kept(slots)
+        self.hold_with(rows, self.bytes_of(slots))
+    }
+
+    /// Counts bytes for as long as these rows are there.
+    pub(super) fn hold_with(&mut self, rows: &mut Rows, bytes: usize) -> Flow {
+        rows.held.get_or_insert_with(|| Rc::clone(&self.held));
+        rows.bytes += bytes;
+        self.hold(bytes)
     }
 
     fn add(&mut self, table: &mut Table, hash: u64, slots: &[Slot]) -> Flow {

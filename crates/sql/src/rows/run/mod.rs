@@ -25,11 +25,12 @@ pub use kept::{HashIndex, hash_of};
 use kept::{Rows, Table};
 use reads::Reads;
 use rustc_hash::FxHashMap;
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 use types::{Datum, Error, Row, SqlType};
 
-/// Of all that an execution keeps. DataFusion gives rows as it makes them, and sorts on disk.
+/// Of all that an execution keeps at a time, if DataFusion can run the query: that gives rows as it makes them, and sorts on disk.
 pub const MAX_BYTES: usize = 32 << 20;
 /// Work between two looks at the cancel token.
 const CHECK_WORK: f64 = 20.0;
@@ -102,7 +103,12 @@ pub struct Execution<'e> {
     /// By the recursion's first column.
     working: FxHashMap<Slot, Rc<Rows>>,
     measured: Vec<Measured>,
+    /// The most that `held` has been.
     memory: KeptRows,
+    peak_bytes: usize,
+    /// Bytes of the rows that are kept now.
+    held: Rc<Cell<usize>>,
+    max_bytes: usize,
     work: f64,
     next_check: f64,
     max_work: f64,
@@ -124,6 +130,13 @@ pub fn attempt(plan: &Plan, given: &Given<'_>, reads: &mut Reads, max_work: f64)
         working: FxHashMap::default(),
         measured: vec![Measured::default(); if given.is_measured { plan.nodes } else { 0 }],
         memory: given.ctx.large_values.kept_rows(),
+        peak_bytes: 0,
+        held: Rc::default(),
+        max_bytes: if plan.batch_work.is_finite() {
+            MAX_BYTES
+        } else {
+            usize::MAX
+        },
         work: 0.0,
         next_check: CHECK_WORK,
         max_work,
@@ -132,7 +145,7 @@ pub fn attempt(plan: &Plan, given: &Given<'_>, reads: &mut Reads, max_work: f64)
     super::with_stack(|| {
         execution.run_while(&plan.output.node, &mut |it| {
             rows.push(it.values(columns).cloned().collect());
-            it.count_kept(columns)?;
+            it.hold(it.bytes_of(columns))?;
             Ok(rows.len() < given.rows)
         })
     })?;
@@ -335,19 +348,19 @@ impl<'e> Execution<'e> {
         }
     }
 
-    /// Counts a copy of these slots. Nothing is given back before the execution ends.
-    fn count_kept(&mut self, slots: &[Slot]) -> Flow {
-        self.count_bytes(
-            size_of::<Row>() + self.values(slots).map(Datum::memory_size).sum::<usize>(),
-        )
+    /// Of a copy of these slots.
+    fn bytes_of(&self, slots: &[Slot]) -> usize {
+        size_of::<Row>() + self.values(slots).map(Datum::memory_size).sum::<usize>()
     }
 
-    fn count_bytes(&mut self, bytes: usize) -> Flow {
-        match self.memory.add_bytes(bytes) {
-            Ok(has_grown) if !has_grown || self.memory.bytes() <= MAX_BYTES => {
-                self.spend(cost::KEEP + bytes as f64 * cost::BYTE)
-            }
-            _ => Err(Stop::TooMuchMemory),
+    /// Counts bytes until the execution ends: see [`Execution::hold_with`].
+    fn hold(&mut self, bytes: usize) -> Flow {
+        self.held.set(self.held.get() + bytes);
+        let more = self.held.get().saturating_sub(self.peak_bytes);
+        self.peak_bytes += more;
+        if self.peak_bytes > self.max_bytes || self.memory.add_bytes(more).is_err() {
+            return Err(Stop::TooMuchMemory);
         }
+        self.spend(cost::KEEP + bytes as f64 * cost::BYTE)
     }
 }

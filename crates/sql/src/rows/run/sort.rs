@@ -108,7 +108,9 @@ impl<'e> Execution<'e> {
                 keys.sorted(&rows)[..wanted]
                     .iter()
                     .for_each(|row| best.push(*row));
+                let bytes = rows.bytes / rows.count * wanted;
                 (rows, is_cut) = (best, true);
+                it.hold_with(&mut rows, bytes)?;
             }
             Ok(())
         })?;

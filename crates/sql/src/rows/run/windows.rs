@@ -15,6 +15,7 @@ struct Position<'p> {
     partition: &'p [&'p [Datum]],
     /// Where its rows have the arguments.
     arguments: &'p [usize],
+    filter: Option<usize>,
     at: usize,
     /// The rows that sort like it, and how many such groups there are up to here.
     peers: Range<usize>,
@@ -49,6 +50,7 @@ impl<'e> Execution<'e> {
             let mut position = Position {
                 partition,
                 arguments: &arguments,
+                filter: window.filter.map(|slot| place(slots, slot)),
                 at: 0,
                 peers: 0..0,
                 groups: 0,
@@ -73,6 +75,7 @@ impl<'e> Execution<'e> {
         let Position {
             partition,
             arguments,
+            filter,
             at,
             ref peers,
             groups,
@@ -118,7 +121,8 @@ impl<'e> Execution<'e> {
                         }) as f64
                         * cost::KEEP,
                 )?;
-                for row in &partition[done..frame.end] {
+                let counts = |row: &&&[Datum]| filter.is_none_or(|at| row[at] == Datum::Bool(true));
+                for row in partition[done..frame.end].iter().filter(counts) {
                     function.add(
                         &mut state,
                         &arguments.iter().map(|at| row[*at].clone()).collect::<Row>(),
