@@ -16,6 +16,7 @@
 //! loaded, costs little more than without it.
 
 mod leaf;
+mod leaves;
 mod scan;
 #[cfg(test)]
 mod tests;
@@ -25,18 +26,16 @@ pub use scan::CachedScan;
 use crate::engine::{Keyspace, WriteBatch};
 use bytes::Bytes;
 use leaf::{Change, Leaf};
+use leaves::Leaves;
 use parking_lot::RwLock;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use types::key::INDEX_PREFIX_LEN;
 
 /// A batch with more changes of `data` drops the leaves that it touches: to copy them would delay its commit.
 const MAX_CHANGES: usize = 512;
-/// Leaves that one eviction passes over, under the lock, before it takes one that is in use.
-const MAX_SPARED: usize = 64;
 /// Indexes share so many credits, by a hash.
 const CREDITS: usize = 64;
 /// In nanoseconds: what a hit saves; what a miss adds, so that a debt ends; the most credit; the most debt for many small losses.
@@ -47,7 +46,7 @@ const MAX_DEBT_NANOS: i64 = 50_000_000;
 /// A loss counts so many times, so that most of what hits save is not spent on other leaves.
 const LOSS_FACTOR: i64 = 4;
 
-/// Short keys lie in the map's own nodes.
+/// Short keys need no allocation.
 type Key = SmallVec<[u8; 24]>;
 
 /// See the module.
@@ -61,12 +60,9 @@ pub struct RowCache {
 
 #[derive(Default)]
 struct State {
-    /// By their first keys. No two have a key in common.
-    leaves: BTreeMap<Key, Arc<Leaf>>,
-    bytes: usize,
+    leaves: Leaves,
+    /// Writes that are under way.
     writers: usize,
-    /// Where the search for a leaf to evict goes on.
-    hand: Key,
 }
 
 /// A write that is under way. Without [`Writing::finish`], the leaves that it has taken are lost.
@@ -131,19 +127,28 @@ impl RowCache {
             }) {
                 continue;
             }
-            match state.find(Place::At(key)).cloned() {
-                Some(leaf) if count > MAX_CHANGES => self.lose(&state.remove(&leaf.start)),
-                Some(leaf) => taken
-                    .entry(leaf.start.clone())
-                    .or_insert((leaf, Vec::new()))
-                    .1
-                    .push((key.clone(), value.clone())),
-                None => gap = Some((key, state.next_after(key).cloned())),
+            match state.leaves.find(Place::At(key)).cloned() {
+                Some(leaf) if count > MAX_CHANGES => {
+                    state.leaves.remove(&leaf);
+                    self.lose(&leaf);
+                }
+                Some(leaf) => {
+                    let (_, changes) = taken
+                        .entry(leaf.start.clone())
+                        .or_insert((leaf, Vec::new()));
+                    changes.push((key.clone(), value.clone()));
+                }
+                None => {
+                    gap = Some((
+                        key,
+                        state.leaves.first_from(key).map(|next| next.start.clone()),
+                    ))
+                }
             }
         }
-        for start in taken.keys() {
-            state.remove(start);
-        }
+        taken
+            .values()
+            .for_each(|(leaf, _)| state.leaves.remove(leaf));
         writing.taken = taken.into_values().collect();
         Some(writing)
     }
@@ -151,14 +156,11 @@ impl RowCache {
     /// To be called before the tree changes in another way, from `first` to `last`.
     pub fn begin_change(&self, first: &[u8], last: &[u8]) -> Writing<'_> {
         let (writing, mut state) = self.begin();
-        while let Some(leaf) = state
-            .leaves
-            .range::<[u8], _>((Unbounded, Included(last)))
-            .next_back()
-            .map(|(_, it)| Arc::clone(it))
+        while let Some(leaf) = state.leaves.last_up_to(Place::At(last)).cloned()
             && first < &leaf.end[..]
         {
-            self.lose(&state.remove(&leaf.start));
+            state.leaves.remove(&leaf);
+            self.lose(&leaf);
         }
         writing
     }
@@ -192,7 +194,7 @@ impl RowCache {
         place: Place<'_>,
         generation: u64,
     ) -> Option<Arc<Leaf>> {
-        let found = self.state.read().find(place).cloned();
+        let found = self.state.read().leaves.find(place).cloned();
         let credit = self.credit(index);
         let left = credit.load(Ordering::Relaxed);
         if left < MAX_CREDIT_NANOS {
@@ -220,19 +222,12 @@ impl RowCache {
         let index_end = types::key::prefix_end(index)?;
         let (lower, upper, since) = {
             let state = self.state.read();
-            if state.writers > 0 || state.find(place).is_some() {
+            if state.writers > 0 || state.leaves.find(place).is_some() {
                 return None;
             }
-            let before = state
-                .leaves
-                .range::<[u8], _>((Unbounded, Excluded(key)))
-                .next_back();
-            let after = state
-                .leaves
-                .range::<[u8], _>((Included(key), Unbounded))
-                .next();
-            let lower = before.map_or(index, |(_, leaf)| index.max(&leaf.end));
-            let upper = after.map_or(&index_end[..], |(start, _)| index_end.as_slice().min(start));
+            let (before, after) = (state.leaves.last_up_to(place), state.leaves.first_from(key));
+            let lower = before.map_or(index, |leaf| index.max(&leaf.end));
+            let upper = after.map_or(&index_end[..], |leaf| index_end.as_slice().min(&leaf.start));
             (Key::from(lower), Key::from(upper), self.generation())
         };
         #[expect(
@@ -244,14 +239,14 @@ impl RowCache {
         let leaf = Leaf::read(tree, &lower, key, &upper).filter(|leaf| leaf.has(place));
         let nanos = i64::try_from((now() - began).as_nanos()).unwrap_or(i64::MAX / LOSS_FACTOR);
         let mut state = self.state.write();
-        let is_good = |leaf: &Leaf| self.generation() == since && state.is_free(leaf);
+        let is_good = |leaf: &Leaf| self.generation() == since && state.leaves.has_room_for(leaf);
         let Some(leaf) = leaf.filter(is_good) else {
             self.charge(index, nanos);
             return None;
         };
         let leaf = Arc::new(leaf.dated(since, nanos));
-        state.add(Arc::clone(&leaf));
-        if state.evict(self.capacity_bytes) {
+        state.leaves.add(Arc::clone(&leaf));
+        if state.leaves.evict(self.capacity_bytes) {
             self.charge(index, nanos);
         }
         Some(leaf)
@@ -297,9 +292,9 @@ impl Writing<'_> {
             // That of the write's end. No reader adds a leaf before.
             let since = self.generation + 1;
             for (leaf, cost_nanos) in changed {
-                state.add(Arc::new(leaf.dated(since, cost_nanos)));
+                state.leaves.add(Arc::new(leaf.dated(since, cost_nanos)));
             }
-            state.evict(self.cache.capacity_bytes);
+            state.leaves.evict(self.cache.capacity_bytes);
         }
     }
 }
@@ -309,65 +304,5 @@ impl Drop for Writing<'_> {
         let mut state = self.cache.state.write();
         state.writers -= 1;
         self.cache.generation.fetch_add(1, Ordering::SeqCst);
-    }
-}
-
-impl State {
-    fn find(&self, place: Place<'_>) -> Option<&Arc<Leaf>> {
-        let upper = match place {
-            Place::At(key) => Included(key),
-            Place::Below(key) => Excluded(key),
-        };
-        let (_, leaf) = self
-            .leaves
-            .range::<[u8], _>((Unbounded, upper))
-            .next_back()?;
-        leaf.has(place).then_some(leaf)
-    }
-
-    fn next_after(&self, key: &[u8]) -> Option<&Key> {
-        self.leaves
-            .range::<[u8], _>((Excluded(key), Unbounded))
-            .next()
-            .map(|(start, _)| start)
-    }
-
-    fn is_free(&self, new: &Leaf) -> bool {
-        let before = self
-            .leaves
-            .range::<[u8], _>((Unbounded, Excluded(&new.end[..])))
-            .next_back();
-        before.is_none_or(|(_, leaf)| leaf.end <= new.start)
-    }
-
-    fn add(&mut self, leaf: Arc<Leaf>) {
-        assert!(self.is_free(&leaf), "no two leaves have a key in common");
-        self.bytes += leaf.bytes();
-        self.leaves.insert(leaf.start.clone(), leaf);
-    }
-
-    fn remove(&mut self, start: &[u8]) -> Arc<Leaf> {
-        let leaf = self
-            .leaves
-            .remove(start)
-            .expect("it was found under this lock");
-        self.bytes -= leaf.bytes();
-        leaf
-    }
-
-    /// Removes leaves that were not used since the hand last passed them, until the rest fits. Whether there were any.
-    fn evict(&mut self, capacity_bytes: usize) -> bool {
-        let is_full = self.bytes > capacity_bytes;
-        let mut spared = 0;
-        while self.bytes > capacity_bytes {
-            let next = self.next_after(&self.hand).or(self.leaves.keys().next());
-            self.hand = next.expect("the bytes are those of leaves").clone();
-            if spared < MAX_SPARED && self.leaves[&self.hand].take_used() {
-                spared += 1;
-            } else {
-                self.remove(&self.hand.clone());
-            }
-        }
-        is_full
     }
 }

@@ -28,9 +28,19 @@ pub struct Leaf {
     pub cost_nanos: i64,
     /// Keys and values in turn.
     data: Bytes,
-    /// Where each of them begins, and where the last ends.
-    offsets: Box<[u16]>,
+    entries: Box<[Entry]>,
+    /// So many first bytes are the same in all keys of the range.
+    common_bytes: usize,
     is_used: AtomicBool,
+}
+
+/// Where a pair is in the data. A search reads little else than these: memory is slow, and the data much larger.
+#[derive(Clone, Copy)]
+struct Entry {
+    /// The key's next four bytes behind the common ones.
+    head: u32,
+    key: u16,
+    value: u16,
 }
 
 impl Leaf {
@@ -63,14 +73,17 @@ impl Leaf {
         if pairs.len() > MAX_PAIRS || bytes > MAX_BYTES {
             return None;
         }
-        let (mut data, mut offsets) = (
-            Vec::with_capacity(bytes),
-            Vec::with_capacity(2 * pairs.len() + 1),
-        );
-        offsets.push(0);
-        for part in pairs.iter().flat_map(|(key, value)| [key, value]) {
-            data.extend_from_slice(part);
-            offsets.push(data.len() as u16);
+        let (mut data, mut entries) = (Vec::with_capacity(bytes), Vec::with_capacity(pairs.len()));
+        let common_bytes = start.iter().zip(&end).take_while(|(a, b)| a == b).count();
+        for (key, value) in pairs {
+            let at = data.len();
+            entries.push(Entry {
+                head: head_of(key, common_bytes),
+                key: at as u16,
+                value: (at + key.len()) as u16,
+            });
+            data.extend_from_slice(key);
+            data.extend_from_slice(value);
         }
         Some(Leaf {
             start,
@@ -78,7 +91,8 @@ impl Leaf {
             since: u64::MAX,
             cost_nanos: 0,
             data: data.into(),
-            offsets: offsets.into(),
+            entries: entries.into(),
+            common_bytes,
             is_used: AtomicBool::new(true),
         })
     }
@@ -98,7 +112,7 @@ impl Leaf {
             return None;
         }
         let (mut pairs, mut next) = (Vec::with_capacity(self.len() + changes.len()), 0);
-        let old = |at| (self.key(at), &self.data[self.part(2 * at + 1)]);
+        let old = |at| (self.key(at), &self.data[self.value_range(at)]);
         for (key, value) in &changes {
             let at = self.first_from(key);
             pairs.extend((next..at).map(old));
@@ -119,7 +133,8 @@ impl Leaf {
     /// Of a key in its range.
     pub fn get(&self, key: &[u8]) -> Option<Bytes> {
         let at = self.first_from(key);
-        (at < self.len() && self.key(at) == key).then(|| self.data.slice(self.part(2 * at + 1)))
+        (at < self.len() && self.key(at) == key)
+            .then(|| Bytes::copy_from_slice(&self.data[self.value_range(at)]))
     }
 
     /// The numbers of its pairs from `start` on and below `end`.
@@ -129,15 +144,15 @@ impl Leaf {
 
     pub fn pair(&self, at: usize) -> (Bytes, Bytes) {
         (
-            self.data.slice(self.part(2 * at)),
-            self.data.slice(self.part(2 * at + 1)),
+            self.data.slice(self.key_range(at)),
+            self.data.slice(self.value_range(at)),
         )
     }
 
     /// Of memory.
     pub fn bytes(&self) -> usize {
         let keys = 2 * self.start.len() + self.end.len();
-        size_of::<Leaf>() + OVERHEAD_BYTES + keys + self.data.len() + size_of_val(&*self.offsets)
+        size_of::<Leaf>() + OVERHEAD_BYTES + keys + self.data.len() + size_of_val(&*self.entries)
     }
 
     pub fn mark_used(&self) {
@@ -152,29 +167,49 @@ impl Leaf {
     }
 
     fn len(&self) -> usize {
-        self.offsets.len() / 2
+        self.entries.len()
     }
 
-    fn part(&self, number: usize) -> Range<usize> {
-        self.offsets[number].into()..self.offsets[number + 1].into()
+    fn key_range(&self, at: usize) -> Range<usize> {
+        self.entries[at].key.into()..self.entries[at].value.into()
+    }
+
+    fn value_range(&self, at: usize) -> Range<usize> {
+        self.entries[at].value.into()
+            ..self
+                .entries
+                .get(at + 1)
+                .map_or(self.data.len(), |next| next.key.into())
     }
 
     fn key(&self, at: usize) -> &[u8] {
-        &self.data[self.part(2 * at)]
+        &self.data[self.key_range(at)]
     }
 
     /// The number of the first pair whose key is not below this one.
     fn first_from(&self, key: &[u8]) -> usize {
-        let (mut low, mut high) = (0, self.len());
-        while low < high {
-            let middle = low.midpoint(high);
-            match self.key(middle) < key {
-                true => low = middle + 1,
-                false => high = middle,
-            }
+        if key <= &self.start[..] {
+            return 0;
+        } else if key >= &self.end[..] {
+            return self.len();
         }
-        low
+        let head = head_of(key, self.common_bytes);
+        let first = self.entries.partition_point(|it| it.head < head);
+        let alike = self.entries[first..]
+            .iter()
+            .take_while(|it| it.head == head)
+            .count();
+        first
+            + self.entries[first..first + alike]
+                .partition_point(|it| &self.data[it.key.into()..it.value.into()] < key)
     }
+}
+
+/// See [`Entry::head`]. A key that ends before is filled up with zeros.
+fn head_of(key: &[u8], common_bytes: usize) -> u32 {
+    (common_bytes..common_bytes + 4).fold(0, |head, at| {
+        head << 8 | u32::from(key.get(at).copied().unwrap_or(0))
+    })
 }
 
 type Pair = (fjall::UserKey, fjall::UserValue);

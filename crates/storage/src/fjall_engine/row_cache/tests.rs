@@ -10,11 +10,19 @@ use std::ops::Bound::{Excluded, Included};
 
 const KEYS: u16 = 600;
 
-/// Of two neighbouring indexes.
+/// Of two neighbouring indexes. Those of the second differ only far behind.
 fn key(number: u16) -> Bytes {
     let index = types::key::index_prefix(100, number / (KEYS / 2));
     match number % (KEYS / 2) {
         0 => Bytes::copy_from_slice(&index),
+        rest if number > KEYS / 2 => [
+            &index[..],
+            &[0; 9],
+            &(rest / 20).to_be_bytes(),
+            &vec![0; usize::from(rest % 20)],
+        ]
+        .concat()
+        .into(),
         rest => [&index[..], &rest.to_be_bytes()].concat().into(),
     }
 }
@@ -115,7 +123,7 @@ proptest! {
                 Step::Load(_, true) => engine.write_sorted(table).unwrap(),
                 _ => engine.write(batch).unwrap(),
             }
-            prop_assert!(engine.row_cache.state.read().bytes as u64 <= kibibytes << 10);
+            prop_assert!(engine.row_cache.state.read().leaves.bytes as u64 <= kibibytes << 10);
         }
     }
 }
@@ -153,7 +161,7 @@ fn a_snapshot_beside_a_writer_has_whole_batches_and_all_that_were_written_before
         before
     };
     read();
-    assert!(!engine.row_cache.state.read().leaves.is_empty());
+    assert!(engine.row_cache.state.read().leaves.bytes > 0);
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
             for turn in 1..=BATCHES {
@@ -175,7 +183,7 @@ fn an_index_whose_leaves_are_lost_unused_gets_few_new_ones() {
         (0..KEYS).for_each(|number| batch.put(Keyspace::Data, key(number), "value"));
         engine.write(batch).unwrap();
         engine.get(Keyspace::Data, &key(100)).unwrap();
-        fills += engine.row_cache.state.read().leaves.len();
+        fills += usize::from(engine.row_cache.state.read().leaves.bytes > 0);
     }
     // Each takes two seeks, more than 5 µs on any machine.
     assert!((1..300).contains(&fills), "{fills}");
