@@ -30,6 +30,11 @@ pub const LOG_AHEAD: u32 = 32;
 /// take longer. What a statement that fails leaves of them is skipped after a crash.
 const MAX_ROWS_RESERVED: usize = 1 << 16;
 
+/// While statements of several rows follow each other, a write reserves for one more of them after each so many writes, up to the
+/// maximum. A few such statements leave no larger gap after a restart than one does.
+const WRITES_PER_STATEMENT: usize = 4;
+const MAX_STATEMENTS_RESERVED: usize = 16;
+
 /// Where a sequence stands: the value, and whether it was given already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Position {
@@ -115,6 +120,8 @@ struct State {
     durable: Option<Position>,
     /// Values that can be given without another write.
     left: u32,
+    /// How many reservations in a row were for several rows.
+    streak: usize,
 }
 
 #[derive(Debug)]
@@ -265,6 +272,7 @@ impl Sequences {
                         at: None,
                         durable: None,
                         left: 0,
+                        streak: 0,
                     }),
                     writing: tokio::sync::Mutex::new(()),
                 })
@@ -291,19 +299,25 @@ impl Sequences {
     /// Reserves the next values durably and gives the first of them.
     async fn reserve(&self, entry: &Entry, sequence: &Sequence, rows: usize) -> Result<i64> {
         let (mut txn, durable) = self.locked(sequence).await?;
-        let from = {
+        let (from, streak) = {
             let state = entry.state.lock();
-            match (state.at, durable) {
+            let from = match (state.at, durable) {
                 // Nobody else has moved the row since: go on from the last value given.
                 (Some(at), _) if durable == state.durable => at,
                 (_, Some(durable)) => durable,
                 (_, None) => Position::start(sequence),
-            }
+            };
+            (from, if rows > 1 { state.streak + 1 } else { 0 })
         };
         let first = from.step(sequence)?;
         let mut end = first;
         let mut left = 0;
-        let ahead = LOG_AHEAD + rows.saturating_sub(1).min(MAX_ROWS_RESERVED) as u32;
+        let statements = (streak / WRITES_PER_STATEMENT).clamp(1, MAX_STATEMENTS_RESERVED);
+        let ahead = LOG_AHEAD
+            + rows
+                .saturating_mul(statements)
+                .saturating_sub(1)
+                .min(MAX_ROWS_RESERVED) as u32;
         while left < ahead {
             match end.step(sequence) {
                 Ok(next) => end = next,
@@ -321,6 +335,7 @@ impl Sequences {
         state.at = Some(first);
         state.durable = Some(end);
         state.left = left;
+        state.streak = streak;
         Ok(first.last)
     }
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use types::Datum;
 
 /// After so many rows it pays to compute the constant parts of a filter, and to make sets of its lists.
-const ROWS_BEFORE_FOLDING: u32 = 32;
+const ROWS_BEFORE_FOLDING: u32 = 8;
 
 impl Execution<'_> {
     pub(super) fn eval(&self, scalar: &Scalar) -> Flow<Datum> {
