@@ -19,6 +19,7 @@ pub mod explain;
 pub mod functions;
 pub mod instance;
 pub mod jobs;
+mod large_objects;
 pub mod notify;
 pub mod peers;
 pub mod pg_catalog;

@@ -53,7 +53,7 @@ pub use expression::is_variadic;
 pub use expression::{SYMMETRIC, readable};
 pub use names::folded;
 pub use parser::MAX_DEPTH;
-pub use query::{KEY_SHARE, NO_KEY_UPDATE, SHARE, UPDATE, marked_lock};
+pub use query::{KEY_SHARE, NO_KEY_UPDATE, ROWS_FROM, SHARE, UPDATE, is_only, marked_lock};
 pub use statement::{
     ChannelStatement, Discard, ExplainOptions, Isolation, SetValue, Statement, TransactionModes,
     changes_rows, is_change,

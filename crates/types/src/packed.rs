@@ -21,6 +21,7 @@ pub mod macaddr;
 pub mod money;
 pub mod point;
 pub mod range;
+pub mod refcursor;
 pub mod regconfig;
 pub mod timetz;
 pub mod tsquery;
@@ -44,6 +45,7 @@ pub static KINDS: &[&Kind] = &[
     &range::NUMRANGE,
     &range::TSRANGE,
     &range::TSTZRANGE,
+    &refcursor::REFCURSOR,
     &regconfig::REGCONFIG,
     &timetz::TIMETZ,
     &tsquery::TSQUERY,
@@ -332,6 +334,7 @@ mod tests {
             "int4range" | "int8range" => &["empty", "(,1)", "[-1,2)", "[-1,)"],
             "numrange" => &["[1,2)", "[1,2]", "(1,1.50)"],
             "tsrange" | "tstzrange" => &["empty", "(,)"],
+            "refcursor" => &["<unnamed portal 1>", "c"],
             "regconfig" => &["simple", "english"],
             "timetz" => &["12:00:00+02", "10:00:00+00", "09:00:00.5-03:30"],
             "tsquery" => &["", "!( 'a':*B | 'b' ) <2> 'c'"],

@@ -265,6 +265,14 @@ impl Output {
         self.empty_message(b'3');
     }
 
+    /// FunctionCallResponse; `None` is NULL.
+    pub fn function_result(&mut self, value: Option<&[u8]>) {
+        self.begin(b'V');
+        self.put_i32(value.map_or(-1, |value| value.len() as i32));
+        self.bytes.extend_from_slice(value.unwrap_or_default());
+        self.end();
+    }
+
     pub fn portal_suspended(&mut self) {
         self.empty_message(b's');
     }

@@ -327,9 +327,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
             FrontendMessage::CopyData(_)
             | FrontendMessage::CopyDone
             | FrontendMessage::CopyFail(_) => Ok(()),
-            FrontendMessage::FunctionCall => {
-                Err(Error::unsupported("the function call protocol").into())
-            }
+            FrontendMessage::FunctionCall(call) => Box::pin(self.call_function(call)).await,
             FrontendMessage::Terminate => Err(Failure::End(End::Closed)),
         }
     }
@@ -361,6 +359,39 @@ impl<'a, S: Transport> Conversation<'a, S> {
         if let Some(tag) = copied {
             self.complete(&tag);
         }
+        self.ready();
+        Ok(())
+    }
+
+    async fn call_function(&mut self, call: frontend::FunctionCall) -> Result<(), Failure> {
+        self.server.metrics.statement();
+        if self.session.client_encoding().is_some()
+            && call.formats.iter().all(|format| *format == 0)
+            && !call.arguments.is_empty()
+        {
+            return Err(Error::unsupported(
+                "a function call in text format with a client encoding other than UTF8",
+            )
+            .into());
+        }
+        let cancel = &self.cancel;
+        let called = self
+            .session
+            .call_function(call.function, &call.formats, &call.arguments);
+        let (value, sql_type) = self.io.run(|| cancel.leave(), pin!(called)).await?;
+        let mut bytes = Vec::new();
+        match call.is_result_binary {
+            _ if value.is_null() => {}
+            true => value.write_binary(&sql_type, &mut bytes),
+            false => {
+                bytes = value
+                    .to_text(&sql_type, self.session.format_context())
+                    .into_bytes()
+            }
+        }
+        self.say_notices();
+        let is_null = value.is_null() && sql_type != types::SqlType::Void;
+        self.io.output.function_result((!is_null).then_some(&bytes));
         self.ready();
         Ok(())
     }

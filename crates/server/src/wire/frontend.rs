@@ -41,8 +41,17 @@ pub enum FrontendMessage<'a> {
     CopyData(Bytes),
     CopyDone,
     CopyFail(&'a str),
-    FunctionCall,
+    FunctionCall(FunctionCall),
     Terminate,
+}
+
+/// A call of a function by its object id. Formats are those of [`Bind`].
+#[derive(Debug, PartialEq)]
+pub struct FunctionCall {
+    pub function: u32,
+    pub formats: Vec<i16>,
+    pub arguments: Vec<Option<Bytes>>,
+    pub is_result_binary: bool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -101,7 +110,7 @@ pub fn decode(frame: &Frame) -> Result<FrontendMessage<'_>> {
         b'd' => return Ok(FrontendMessage::CopyData(frame.body.clone())),
         b'c' => FrontendMessage::CopyDone,
         b'f' => FrontendMessage::CopyFail(reader.text()?),
-        b'F' => return Ok(FrontendMessage::FunctionCall),
+        b'F' => FrontendMessage::FunctionCall(function_call(&mut reader)?),
         b'X' => FrontendMessage::Terminate,
         other => return Err(invalid_type(other)),
     };
@@ -137,6 +146,29 @@ fn bind<'a>(reader: &mut Reader<'a>) -> Result<Bind<'a>> {
         parameter_formats,
         parameters,
         result_formats,
+    })
+}
+
+fn function_call(reader: &mut Reader<'_>) -> Result<FunctionCall> {
+    let function = reader.u32()?;
+    let count = usize::from(reader.u16()?);
+    let formats = reader.array(count, 2, Reader::i16)?.to_vec();
+    let count = usize::from(reader.u16()?);
+    let arguments = reader.array(count, 4, Reader::value)?.to_vec();
+    let is_result_binary = match reader.i16()? {
+        format @ (0 | 1) => format == 1,
+        other => {
+            return Err(Error::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("unsupported format code: {other}"),
+            ));
+        }
+    };
+    Ok(FunctionCall {
+        function,
+        formats,
+        arguments,
+        is_result_binary,
     })
 }
 

@@ -333,6 +333,9 @@ pub struct View {
     pub version: u64,
     /// Name and type of each output column.
     pub columns: Vec<(String, SqlType)>,
+    /// The domains of columns, by position.
+    #[serde(default)]
+    pub domains: BTreeMap<usize, DomainUse>,
     /// SQL text of the query, relations qualified by their schemas.
     pub query: String,
     /// Tables and views that the query names.
@@ -392,6 +395,15 @@ impl Table {
 }
 
 impl View {
+    /// The column at a position, as if it were a table's.
+    pub fn column(&self, position: usize) -> Column {
+        let (name, sql_type) = self.columns[position].clone();
+        Column {
+            domain: self.domains.get(&position).copied(),
+            ..Column::new(name, sql_type)
+        }
+    }
+
     /// Whether a Boolean option is on.
     pub fn has_option(&self, name: &str) -> bool {
         self.options.iter().any(|(key, value)| {

@@ -71,6 +71,13 @@ impl NamedType {
 }
 
 impl Catalog {
+    /// The domain of a query's column that shows a column of a table.
+    pub fn result_domain(&self, shown: &crate::response::ResultColumn) -> Option<DomainUse> {
+        let position = usize::try_from(shown.attribute).ok()?.checked_sub(1)?;
+        let column = self.table(shown.table)?.columns.get(position)?;
+        column.domain.filter(|_| column.sql_type == shown.sql_type)
+    }
+
     /// The SQL text of a column's default, which may be its domain's.
     pub fn default_of<'a>(&'a self, column: &'a Column) -> Option<&'a String> {
         column.default.as_ref().or_else(|| {

@@ -82,6 +82,19 @@ impl Catalog {
             .find(|own| own.name == name)
     }
 
+    /// The installed extension that has this operator class for an access method.
+    pub fn extension_of_class(
+        &self,
+        database: ObjectId,
+        method: &str,
+        class: &str,
+    ) -> Option<&Extension> {
+        let (name, ..) = OPERATOR_CLASSES
+            .iter()
+            .find(|it| (it.1, it.2) == (method, class))?;
+        self.extension_by_name(database, name)
+    }
+
     /// The extension of the type with this object id, or of that type's elements.
     pub fn extension_of_type(&self, database: ObjectId, oid: u32) -> Option<&Extension> {
         let has = |kind: &Kind| kind.oid == oid || kind.array_oid == oid;
@@ -122,3 +135,22 @@ impl Catalog {
         }
     }
 }
+
+/// Operator classes that extensions bring: the extension, the access method, the class.
+const OPERATOR_CLASSES: &[(&str, &str, &str)] = &[
+    ("citext", "btree", "citext_ops"),
+    ("citext", "btree", "citext_pattern_ops"),
+    ("citext", "hash", "citext_ops"),
+    ("hstore", "btree", "btree_hstore_ops"),
+    ("hstore", "hash", "hash_hstore_ops"),
+    ("hstore", "gin", "gin_hstore_ops"),
+    ("hstore", "gist", "gist_hstore_ops"),
+    ("intarray", "gin", "gin__int_ops"),
+    ("intarray", "gist", "gist__int_ops"),
+    ("intarray", "gist", "gist__intbig_ops"),
+    ("ltree", "btree", "ltree_ops"),
+    ("ltree", "gist", "gist_ltree_ops"),
+    ("ltree", "gist", "gist__ltree_ops"),
+    ("pg_trgm", "gin", "gin_trgm_ops"),
+    ("pg_trgm", "gist", "gist_trgm_ops"),
+];

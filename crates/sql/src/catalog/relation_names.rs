@@ -73,6 +73,7 @@ mod tests {
             version: 1,
             columns: Vec::new(),
             query: String::new(),
+            domains: BTreeMap::new(),
             depends_on: Vec::new(),
             grouped_by_keys: Vec::new(),
             known_columns: Vec::new(),

@@ -12,7 +12,7 @@ use types::{Error, Result, SqlState, SqlType};
 
 /// Types that routines may declare and columns may not, by PostgreSQL's object ids.
 pub mod pseudo {
-    pub const REFCURSOR: u32 = 1790;
+
     pub const TRIGGER: u32 = 2279;
     /// `anyelement`, `anynonarray`, `anyenum`, `anycompatible`, `anycompatiblenonarray`.
     pub const ANY_ELEMENT: [u32; 5] = [2283, 2776, 3500, 5077, 5079];
@@ -63,6 +63,8 @@ pub enum Language {
     Sql,
     /// With RETURN or BEGIN ATOMIC in the place of a string.
     StandardSql,
+    /// Built in: a function of large objects.
+    Internal,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -292,7 +294,6 @@ impl Catalog {
     /// The type of values for a type in a signature. `element`: what a call has made of the polymorphic ones.
     pub fn declared_type(&self, oid: u32, element: Option<&SqlType>) -> Result<SqlType> {
         let found = match oid {
-            pseudo::REFCURSOR => Some(SqlType::Text),
             pseudo::TRIGGER => Some(SqlType::Record),
             _ if pseudo::ANY_ELEMENT.contains(&oid) => element.cloned(),
             _ if pseudo::ANY_ARRAY.contains(&oid) => element.cloned().map(SqlType::array_of),

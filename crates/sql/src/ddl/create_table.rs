@@ -85,7 +85,17 @@ pub(super) async fn create_table_as(
             SqlType::Unknown => SqlType::Text,
             known => storable(&name, known.clone())?,
         };
-        push_column(&mut table, Column::new(name, sql_type))?;
+        let domain = d.catalog.result_domain(column);
+        if let Some(used) = domain {
+            d.refresh(used.oid, txn::kv::LockMode::KeyShare).await?;
+        }
+        push_column(
+            &mut table,
+            Column {
+                domain,
+                ..Column::new(name, sql_type)
+            },
+        )?;
     }
     let oid = table.oid;
     settle_shards(d, &mut table).await?;

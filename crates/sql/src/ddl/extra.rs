@@ -117,6 +117,10 @@ pub async fn execute(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Resu
             alter_database(d, &ident(name), rename, owner, options).await?;
             "ALTER DATABASE"
         }
+        ExtraStatement::AlterLargeObject { oid, owner } => {
+            super::large_objects::change_owner(d, *oid, namespace::role_of(d, owner)?).await?;
+            "ALTER LARGE OBJECT"
+        }
         ExtraStatement::Access(statement) => super::access::execute(d, statement).await?,
     };
     Ok(tag.to_string())

@@ -72,7 +72,7 @@ pub(super) async fn create_index(
     d.claim_name(NameKind::Relation, table.schema, &name, oid)
         .await?;
     let id = take_index_id(&mut changed)?;
-    let tuning = method.tuning(create, &table, &columns)?;
+    let tuning = method.tuning(d, create, &table, &columns)?;
     method.announce(d, &name);
     changed.indexes.push(Index {
         oid,

@@ -5,28 +5,12 @@
 //! only speed depends on it.
 
 use super::DdlContext;
-use super::names::{ident, quote_ident};
+use super::names::ident;
 use crate::catalog::descriptor::{IndexColumn, IndexKey, IndexTuning, Table};
 use crate::pg_catalog::operator_classes;
 use crate::query::names::object_name;
 use sqlparser::ast::{self, Expr, IndexType};
 use types::{Error, Result, SqlState, SqlType};
-
-/// Operator classes of PostgreSQL's own extensions, with their methods.
-const OF_EXTENSIONS: &[(&str, &str)] = &[
-    ("btree", "citext_ops"),
-    ("btree", "citext_pattern_ops"),
-    ("btree", "btree_hstore_ops"),
-    ("hash", "citext_ops"),
-    ("hash", "hash_hstore_ops"),
-    ("gin", "gin_hstore_ops"),
-    ("gin", "gin_trgm_ops"),
-    ("gin", "gin__int_ops"),
-    ("gist", "gist_hstore_ops"),
-    ("gist", "gist_trgm_ops"),
-    ("gist", "gist__int_ops"),
-    ("gist", "gist__intbig_ops"),
-];
 
 pub(super) struct Method {
     pub name: String,
@@ -83,6 +67,7 @@ impl Method {
     /// Checks the types and operator classes of an index's columns.
     pub fn tuning(
         &self,
+        d: &DdlContext<'_>,
         create: &ast::CreateIndex,
         table: &Table,
         columns: &[IndexColumn],
@@ -100,7 +85,7 @@ impl Method {
                 super::constraints::must_have_class(sql_type, &self.name)?;
             }
             if let Some(class) = &given.operator_class
-                && let Some(class) = self.class(class, sql_type)?
+                && let Some(class) = self.class(d, class, sql_type)?
             {
                 tuning.classes.insert(at, class);
             }
@@ -109,7 +94,12 @@ impl Method {
     }
 
     /// An operator class as it is shown; `None` for the type's default. In collation C all of a type order alike.
-    fn class(&self, given: &ast::ObjectName, sql_type: &SqlType) -> Result<Option<String>> {
+    fn class(
+        &self,
+        d: &DdlContext<'_>,
+        given: &ast::ObjectName,
+        sql_type: &SqlType,
+    ) -> Result<Option<String>> {
         let parts = object_name(given);
         let name = parts.last().map_or("", String::as_str);
         if let Some(class) = operator_classes::by_name(self.oid, name) {
@@ -118,9 +108,12 @@ impl Method {
                 .is_none_or(|default| default.oid != class.oid)
                 .then(|| name.to_string()));
         }
-        if OF_EXTENSIONS.contains(&(self.name.as_str(), name)) {
-            let parts: Vec<String> = parts.iter().map(|part| quote_ident(part)).collect();
-            return Ok(Some(parts.join(".")));
+        let schema = parts.iter().rev().nth(1).map(String::as_str);
+        if let Some(extension) = d.catalog.extension_of_class(d.database, &self.name, name)
+            && d.catalog
+                .reaches(extension, &d.statement.settings.search_path, schema)
+        {
+            return Ok(Some(name.to_string()));
         }
         Err(Error::new(
             SqlState::UNDEFINED_OBJECT,

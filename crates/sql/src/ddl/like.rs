@@ -66,7 +66,7 @@ pub(super) fn expand(
                 }
                 constraint_texts(&table, including, &mut texts);
                 if including.indexes {
-                    indexes(&table, &create.name, &mut after.indexes)?;
+                    indexes(d.catalog, &table, &create.name, &mut after.indexes)?;
                 }
             }
             Relation::View(view) => {
@@ -198,6 +198,7 @@ fn constraint_texts(table: &Table, including: Including, texts: &mut Vec<String>
 }
 
 fn indexes(
+    catalog: &crate::catalog::Catalog,
     table: &Arc<Table>,
     target: &ast::ObjectName,
     found: &mut Vec<ast::CreateIndex>,
@@ -211,7 +212,7 @@ fn indexes(
             };
             format!(
                 "{key}{}",
-                crate::pg_catalog::deparse::key_options(index, at)
+                crate::pg_catalog::deparse::key_options(catalog, &[], table, index, at)
             )
         });
         let keys = keys.collect::<Vec<_>>().join(", ");

@@ -45,6 +45,7 @@ mod extension;
 pub mod extra;
 mod index;
 mod index_method;
+mod large_objects;
 mod like;
 pub(crate) mod materialized;
 mod named_type;

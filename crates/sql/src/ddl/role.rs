@@ -247,7 +247,8 @@ pub(super) async fn drop_role(d: &mut DdlContext<'_>, name: &str, if_exists: boo
     }
     d.lock_role(oid).await?;
     members::end_memberships(d, |membership| membership.role == oid).await?;
-    let dependents = owned::dependents(d.catalog, oid);
+    let mut dependents = owned::dependents(d.catalog, oid);
+    dependents.extend(super::large_objects::dependents(d, oid).await?);
     if !dependents.is_empty() {
         return Err(Error::new(
             SqlState::DEPENDENT_OBJECTS_STILL_EXIST,

@@ -326,7 +326,7 @@ async fn tables_with_everything_come_back_after_a_restart() {
     );
     let o = w.table("o");
     assert_eq!(o.options, [("fillfactor".to_string(), "100".to_string())]);
-    let shown = |oid| deparse::index_definition(&catalog, &o, oid, false).unwrap();
+    let shown = |oid| deparse::index_definition(&catalog, &[], &o, oid, false).unwrap();
     assert_eq!(
         shown(o.indexes[0].oid),
         "CREATE INDEX o_x_c_id_idx ON public.o USING btree (x DESC, c_id)"

@@ -45,6 +45,11 @@ pub(super) async fn create_view(
             "CREATE VIEW specifies more column names than columns",
         ));
     }
+    let domains = found
+        .iter()
+        .enumerate()
+        .filter_map(|(at, column)| Some((at, d.catalog.result_domain(column)?)))
+        .collect();
     let mut columns: Vec<(String, SqlType)> = Vec::with_capacity(found.len());
     for (at, column) in found.into_iter().enumerate() {
         let name = match create.columns.get(at) {
@@ -98,6 +103,7 @@ pub(super) async fn create_view(
             let mut changed = (*old).clone();
             changed.version += 1;
             changed.columns = columns;
+            changed.domains = domains;
             changed.query = query.to_string();
             changed.depends_on = depends_on;
             changed.grouped_by_keys = grouped_by_keys;
@@ -118,6 +124,7 @@ pub(super) async fn create_view(
                 options: Vec::new(),
                 version: 1,
                 columns,
+                domains,
                 query: query.to_string(),
                 depends_on,
                 known_columns,

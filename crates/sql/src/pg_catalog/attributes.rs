@@ -127,7 +127,13 @@ pub fn pg_attribute(ctx: &StatementContext) -> Result<Vec<Row>> {
     }
     for view in ctx.catalog.plain_views(database) {
         for (at, (name, sql_type)) in view.columns.iter().enumerate() {
-            add(view.oid, at + 1, name, sql_type, &[])?;
+            add(
+                view.oid,
+                at + 1,
+                name,
+                sql_type,
+                &declared_type(&view.column(at)),
+            )?;
         }
     }
     for named in ctx.catalog.named_types(database) {

@@ -95,11 +95,22 @@ pub fn index_column(table: &Table, column: &IndexColumn, pretty: bool) -> String
 }
 
 /// What follows a key column of an index: operator class and order.
-pub fn key_options(index: &Index, at: usize) -> String {
+pub fn key_options(
+    catalog: &Catalog,
+    path: &[String],
+    table: &Table,
+    index: &Index,
+    at: usize,
+) -> String {
     let order = index_order(&index.columns[at]);
-    match index.tuning.classes.get(&at) {
-        Some(class) => format!(" {class}{order}"),
-        None => order.to_string(),
+    let Some(class) = index.tuning.classes.get(&at) else {
+        return order.to_string();
+    };
+    // Older descriptors have the schema that the statement named.
+    let name = class.rsplit('.').next().unwrap_or(class);
+    match catalog.extension_of_class(table.database, &index.method, name) {
+        Some(extension) => format!(" {}{order}", catalog.member_name(extension, path, name)),
+        None => format!(" {class}{order}"),
     }
 }
 
@@ -116,6 +127,7 @@ fn index_order(column: &IndexColumn) -> &'static str {
 /// `pretty` has parentheses only where they are needed.
 pub fn index_definition(
     catalog: &Catalog,
+    path: &[String],
     table: &Table,
     oid: ObjectId,
     pretty: bool,
@@ -146,7 +158,7 @@ pub fn index_definition(
                 },
                 IndexKey::Column(_) => index_column(table, column, pretty),
             };
-            format!("{key}{}", key_options(index, at))
+            format!("{key}{}", key_options(catalog, path, table, index, at))
         })
         .collect();
     let mut out = format!(

@@ -241,7 +241,8 @@ pub fn columns(ctx: &StatementContext) -> Result<Vec<Row>> {
     for view in shown_views(ctx) {
         let schema = schema_name(&ctx.catalog, view.schema);
         for (at, (name, sql_type)) in view.columns.iter().enumerate() {
-            add(&schema, &view.name, at + 1, name, sql_type, Vec::new())?;
+            let more = Vec::from_iter(super::domains::column_facts(ctx, &view.column(at)));
+            add(&schema, &view.name, at + 1, name, sql_type, more)?;
         }
     }
     for definition in definitions() {

@@ -108,6 +108,7 @@ pub fn language(routine: &Routine) -> &'static str {
     match routine.language {
         _ if routine.aggregate.is_some() => "internal",
         Language::Plpgsql => "plpgsql",
+        Language::Internal => "internal",
         Language::Sql | Language::StandardSql => "sql",
     }
 }

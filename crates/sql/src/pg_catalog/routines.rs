@@ -25,7 +25,8 @@ fn list(is_shown: bool, element: SqlType, values: impl Iterator<Item = Datum>) -
 pub fn pg_proc(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_proc")?;
     out.rows = definitions::pg_proc(ctx)?;
-    for it in ctx.catalog.routines(database(ctx)) {
+    let built_in = crate::large_objects::routines::ALL.iter();
+    for it in built_in.chain(ctx.catalog.routines(database(ctx))) {
         let all = || it.parameters.iter();
         let has_modes = all().any(|it| it.mode != Mode::In);
         let variadic = all().find(|it| it.mode == Mode::Variadic).map(|it| {
@@ -40,6 +41,7 @@ pub fn pg_proc(ctx: &StatementContext) -> Result<Vec<Row>> {
             .collect();
         let standard_body = routine_text::standard_body(ctx, it);
         let (language, source) = match routine_text::language(it) {
+            "internal" if it.aggregate.is_none() => (12, &*it.body),
             "internal" => (12, "aggregate_dummy"),
             "sql" => (
                 14,

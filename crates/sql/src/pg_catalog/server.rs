@@ -162,7 +162,13 @@ pub fn pg_indexes(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_indexes")?;
     for table in ctx.catalog.tables(database(ctx)) {
         for index in indexes(table) {
-            let definition = deparse::index_definition(&ctx.catalog, table, index.oid, false);
+            let definition = deparse::index_definition(
+                &ctx.catalog,
+                &ctx.settings.search_path,
+                table,
+                index.oid,
+                false,
+            );
             out.push(&[
                 ("schemaname", text(&schema_name(&ctx.catalog, table.schema))),
                 ("tablename", text(&table.name)),

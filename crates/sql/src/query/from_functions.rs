@@ -30,15 +30,15 @@ impl Binder<'_> {
         let empty = Scope::nested_in(parent);
         let scope = left.as_ref().map_or(&empty, |l| l.scope);
         let site = Site::plain(scope, "functions in FROM");
-        let name = &super::names::function_label(function);
-        let (mut values, returns_set) =
-            match self.routine_in_from(function, arguments, alias, &site)? {
-                Some(found) => found,
-                None => match self.extension_call(function, arguments, &site)? {
-                    Some((value, is_set)) => (vec![(None, value)], is_set),
-                    None => self.built_in_columns(name, arguments, alias, &site)?,
-                },
-            };
+        let is_rows_from = function.to_string() == syntax::ROWS_FROM;
+        let name = &super::names::function_label(match arguments.first() {
+            Some(first) if is_rows_from => call_in_rows_from(first)?.0,
+            _ => function,
+        });
+        let (mut values, returns_set) = match is_rows_from {
+            true => (self.rows_from(arguments, &site)?, true),
+            false => self.function_columns(function, arguments, alias, &site)?,
+        };
         let keep = returns_set && left.is_some() && kind == JoinType::Left;
         if keep {
             for (_, value) in &mut values {
@@ -70,7 +70,9 @@ impl Binder<'_> {
         let scalar = columns.len() == 1;
         if ordinality {
             let numbers = match values.as_slice() {
-                [(_, value), ..] if returns_set && (scalar || name != "unnest") => {
+                [(_, value), ..]
+                    if returns_set && (scalar || name != "unnest" && !is_rows_from) =>
+                {
                     ordinals(std::slice::from_ref(value))
                 }
                 several if returns_set => {
@@ -164,6 +166,53 @@ impl Binder<'_> {
 }
 
 impl Binder<'_> {
+    /// The columns of a function of any kind, and whether they are sets.
+    fn function_columns(
+        &mut self,
+        function: &ast::ObjectName,
+        arguments: &[ast::FunctionArg],
+        alias: Option<&ast::TableAlias>,
+        site: &Site<'_>,
+    ) -> Result<(SetColumns, bool)> {
+        if let Some(found) = self.routine_in_from(function, arguments, alias, site)? {
+            return Ok(found);
+        }
+        match self.extension_call(function, arguments, site)? {
+            Some((value, is_set)) => Ok((vec![(None, value)], is_set)),
+            None => self.built_in_columns(
+                &super::names::function_label(function),
+                arguments,
+                alias,
+                site,
+            ),
+        }
+    }
+
+    /// The columns of several functions side by side, all as sets.
+    fn rows_from(&mut self, calls: &[ast::FunctionArg], site: &Site<'_>) -> Result<SetColumns> {
+        let mut all = SetColumns::new();
+        for call in calls {
+            let (function, arguments) = call_in_rows_from(call)?;
+            let (columns, is_set) = self.function_columns(function, arguments, None, site)?;
+            let is_alone = calls.len() == 1 && columns.len() == 1;
+            for (name, mut value) in columns {
+                if !is_set {
+                    value = self.settle(value)?;
+                    if value.ty.is_array() {
+                        return Err(Error::unsupported(
+                            "a function that returns one array within ROWS FROM",
+                        ));
+                    }
+                    let element = value.ty.clone();
+                    value = self.make_array(vec![value], element)?;
+                }
+                let label = (!is_alone).then(|| super::names::function_label(function));
+                all.push((name.or(label), value));
+            }
+        }
+        Ok(all)
+    }
+
     /// The columns of a built-in function, and whether they are sets.
     fn built_in_columns(
         &mut self,
@@ -242,6 +291,15 @@ impl Binder<'_> {
             }
         }
         builder.project(exprs).map_err(from_datafusion)
+    }
+}
+
+fn call_in_rows_from(call: &ast::FunctionArg) -> Result<(&ast::ObjectName, &[ast::FunctionArg])> {
+    match call {
+        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(ast::Expr::Function(call))) => {
+            Ok((&call.name, super::routine_calls::arguments_of(call)))
+        }
+        other => Err(Error::unsupported(format!("{other} within ROWS FROM"))),
     }
 }
 

@@ -211,6 +211,10 @@ impl Binder<'_> {
         alias: Option<&ast::TableAlias>,
     ) -> Result<Factor> {
         self.saw_volatility(crate::functions::Volatility::Stable);
+        if let Some(calls) = self.planner.surrounding.calls {
+            // Their rows are stored, and read at the statement's snapshot.
+            calls.lock().shares_snapshot |= table.name.starts_with("pg_largeobject");
+        }
         let source = provider_as_source(Arc::new(VirtualData::new(table.clone())));
         let columns = table
             .columns

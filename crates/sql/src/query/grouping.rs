@@ -228,17 +228,10 @@ impl Binder<'_> {
             let Some(key) = &table.primary_key else {
                 continue;
             };
-            let grouped = |name: &str| {
-                relation
-                    .columns
-                    .iter()
-                    .any(|c| c.name == name && groups.contains(&c.value.expr))
-            };
             let whole_key = key.columns.iter().all(|position| {
-                table
-                    .columns
-                    .get(*position)
-                    .is_some_and(|c| grouped(&c.name))
+                let mut columns = relation.columns.iter();
+                columns
+                    .any(|c| c.attribute as usize == position + 1 && groups.contains(&c.value.expr))
             });
             if whole_key && !groups.iter().any(|g| matches!(g, Expr::GroupingSet(_))) {
                 let dependent: Vec<Expr> = relation

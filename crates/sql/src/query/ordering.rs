@@ -130,7 +130,10 @@ impl Binder<'_> {
         };
         for (key, item) in keys.iter().zip(order) {
             let typed = place(key, &mut extra);
-            sorts.push(sort(typed, &item.options)?);
+            let key = sort(typed, &item.options)?;
+            if distinct_on.is_empty() || sorts.iter().all(|earlier| earlier.expr != key.expr) {
+                sorts.push(key);
+            }
         }
         if distinct && !extra.is_empty() {
             return Err(Error::new(
@@ -162,14 +165,7 @@ impl Binder<'_> {
             builder = builder.distinct().map_err(from_datafusion)?;
         }
         if !on.is_empty() {
-            // The ON expressions must lead the order.
-            let leading = sorts.iter().take(on.len()).all(|s| on.contains(&s.expr));
-            if !leading {
-                return Err(Error::new(
-                    SqlState::INVALID_COLUMN_REFERENCE,
-                    "SELECT DISTINCT ON expressions must match initial ORDER BY expressions",
-                ));
-            }
+            let on = in_sort_order(on, &mut sorts)?;
             let outputs: Vec<Expr> = builder
                 .schema()
                 .columns()
@@ -203,6 +199,29 @@ impl Binder<'_> {
         let plan = builder.build().map_err(from_datafusion)?;
         Ok(Bound { plan, columns })
     }
+}
+
+/// The expressions of DISTINCT ON, each once and in the order of ORDER BY, which they must lead. An ORDER BY that names only
+/// some of them gets the others.
+fn in_sort_order(on: Vec<Expr>, sorts: &mut Vec<Sort>) -> Result<Vec<Expr>> {
+    let leading = sorts.iter().take_while(|sort| on.contains(&sort.expr));
+    let mut ordered: Vec<Expr> = leading.map(|sort| sort.expr.clone()).collect();
+    for expr in on {
+        if ordered.contains(&expr) {
+            continue;
+        }
+        if sorts.len() > ordered.len() {
+            return Err(Error::new(
+                SqlState::INVALID_COLUMN_REFERENCE,
+                "SELECT DISTINCT ON expressions must match initial ORDER BY expressions",
+            ));
+        }
+        if !sorts.is_empty() {
+            sorts.push(expr.clone().sort(true, false));
+        }
+        ordered.push(expr);
+    }
+    Ok(ordered)
 }
 
 /// A position in ORDER BY or GROUP BY. `None` if the value is no integer.

@@ -393,7 +393,7 @@ impl Binder<'_> {
             && !callee.may_be_denied
             && routine.settings.is_empty()
             && !callee.returns.is_record();
-        if routine.language == Language::Plpgsql
+        if matches!(routine.language, Language::Plpgsql | Language::Internal)
             || !is_plain
             || within.len() > MAX_INLINED
             || within.contains(&routine.oid)
@@ -433,7 +433,7 @@ impl Binder<'_> {
     }
 }
 
-fn arguments_of(call: &ast::Function) -> &[ast::FunctionArg] {
+pub(super) fn arguments_of(call: &ast::Function) -> &[ast::FunctionArg] {
     match &call.args {
         ast::FunctionArguments::List(list) => &list.args,
         _ => &[],

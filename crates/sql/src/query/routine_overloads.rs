@@ -40,10 +40,16 @@ impl Binder<'_> {
     ) -> Result<Option<Resolved>> {
         let (planner, catalog) = (self.planner, self.planner.catalog);
         let full = object_name(written);
-        let ([schema @ .., name], true) = (full.as_slice(), catalog.has_routines()) else {
+        let [schema @ .., name] = full.as_slice() else {
             return Ok(None);
         };
-        let routines = self.visible_routines(written, schema.last().map(String::as_str), name)?;
+        let within = schema.last().map(String::as_str);
+        let built_in = crate::large_objects::routines::named(name)
+            .filter(|_| matches!(within, None | Some("pg_catalog")));
+        let mut routines: Vec<_> = built_in.cloned().collect();
+        if catalog.has_routines() {
+            routines.extend(self.visible_routines(written, within, name)?);
+        }
         if routines.is_empty() {
             return Ok(None);
         }
@@ -129,7 +135,8 @@ impl Binder<'_> {
             let value = self.argument_for(parameter, &given, element.as_ref())?;
             arguments.extend(value.filter(|_| parameter.mode.is_input()));
         }
-        if let Some(calls) = planner.surrounding.calls {
+        let is_built_in = routine.language == crate::catalog::routines::Language::Internal;
+        if let Some(calls) = planner.surrounding.calls.filter(|_| !is_built_in) {
             calls
                 .lock()
                 .resolved
@@ -137,7 +144,7 @@ impl Binder<'_> {
         }
         Ok(Some(Resolved {
             callee: Callee {
-                may_be_denied: !self.may_call(routine)?,
+                may_be_denied: !is_built_in && !self.may_call(routine)?,
                 ..Callee::new(catalog, routine, element.as_ref())?
             },
             element,

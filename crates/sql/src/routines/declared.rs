@@ -109,7 +109,6 @@ impl Catalog {
         earlier: &[SqlType],
     ) -> Result<SqlType> {
         Ok(match declared {
-            _ if pseudo_type(declared) == Some(pseudo::REFCURSOR) => SqlType::Text,
             Declared::Given | Declared::Record => SqlType::Record,
             Declared::Named(name) => in_catalog(name, self, database, path)?,
             Declared::SameAs(variable) => earlier[*variable].clone(),
@@ -151,6 +150,5 @@ fn pseudo_type(declared: &Declared) -> Option<u32> {
     };
     let oid =
         crate::pg_catalog::type_names::type_oid(&name.to_string().to_lowercase().replace('"', ""))?;
-    (pseudo::is_polymorphic(oid) || [pseudo::TRIGGER, pseudo::REFCURSOR].contains(&oid))
-        .then_some(oid)
+    (pseudo::is_polymorphic(oid) || oid == pseudo::TRIGGER).then_some(oid)
 }

@@ -55,6 +55,8 @@ pub struct Active {
     pub constraints: Option<Arc<ConstraintModes>>,
     /// Means nothing here, but is shown.
     pub deferrable: bool,
+    /// By descriptor.
+    pub(super) large_objects: Vec<Option<super::large_objects::OpenObject>>,
     savepoints: Vec<Savepoint>,
 }
 
@@ -126,6 +128,7 @@ impl Active {
             deferred: DeferredChecks::default(),
             constraints: None,
             deferrable: false,
+            large_objects: Vec::new(),
             savepoints: Vec::new(),
         }
     }
@@ -204,6 +207,9 @@ impl Active {
 
     pub fn release_savepoint(&mut self, name: &str) -> Result<()> {
         let at = self.find(name)?;
+        for open in self.large_objects.iter_mut().flatten() {
+            open.savepoints = open.savepoints.min(at);
+        }
         let Some(savepoint) = self.savepoints.drain(at..).next() else {
             return Ok(());
         };
@@ -217,6 +223,9 @@ impl Active {
     pub fn rollback_to_savepoint(&mut self, name: &str) -> Result<SessionMark> {
         let at = self.find(name)?;
         self.savepoints.truncate(at + 1);
+        for slot in &mut self.large_objects {
+            slot.take_if(|open| open.savepoints > at);
+        }
         let savepoint = &self.savepoints[at];
         self.txn.rollback_to(savepoint.id)?;
         self.working = savepoint.working.clone();

@@ -33,10 +33,25 @@ impl Parser<'_> {
             K::Type => Self::alter_type,
             K::Domain => Self::alter_domain,
             K::Extension => Self::alter_extension,
+            K::Large => Self::alter_large_object,
             _ => return Err(foreign::refuse(self, foreign::ALTER)),
         };
         self.next();
         read(self)
+    }
+
+    fn alter_large_object(&mut self) -> Result<Statement> {
+        self.expect(K::Object)?;
+        let oid = self
+            .token_text(self.peek())
+            .parse()
+            .map_err(|_| self.unexpected())?;
+        self.next();
+        self.expect_all(&[K::Owner, K::To])?;
+        let owner = self.owner()?;
+        Ok(super::define_extra(
+            super::ExtraStatement::AlterLargeObject { oid, owner },
+        ))
     }
 
     fn alter_index(&mut self) -> Result<Statement> {

@@ -88,6 +88,11 @@ pub enum ExtraStatement {
         /// `SET (…)`.
         options: Vec<(String, String)>,
     },
+    /// `OWNER TO`.
+    AlterLargeObject {
+        oid: u32,
+        owner: sqlparser::ast::Owner,
+    },
     Access(Box<super::access::AccessStatement>),
 }
 

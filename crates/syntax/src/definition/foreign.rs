@@ -24,7 +24,7 @@ const KINDS: &[(&str, Verbs)] = &[
     ("foreign data wrapper", CREATE | ALTER | DROP | COMMENT),
     ("foreign table", CREATE | ALTER | DROP | COMMENT),
     ("language", REPLACE | CREATE | ALTER | DROP | COMMENT),
-    ("large object", ALTER | COMMENT),
+    ("large object", COMMENT),
     ("operator class", CREATE | ALTER | DROP | COMMENT),
     ("operator family", CREATE | ALTER | DROP | COMMENT),
     ("operator", CREATE | ALTER | DROP | COMMENT),

@@ -5,7 +5,7 @@ use super::{Action, BoundCursor, Declared, Open, Sql, VariableId};
 use crate::FetchCount;
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
-use sqlparser::ast::DataType;
+use sqlparser::ast::{DataType, Ident};
 use types::{Error, Result, SqlState};
 
 impl Reader<'_> {
@@ -35,7 +35,8 @@ impl Reader<'_> {
         let text = self.text_until(&[])?;
         let query = self.fragment(text, false)?;
         self.scopes.pop();
-        let id = self.add_variable(name, Declared::Named(DataType::Text));
+        let refcursor = DataType::Custom(vec![Ident::new("refcursor")].into(), Vec::new());
+        let id = self.add_variable(name, Declared::Named(refcursor));
         self.program.variables[id].cursor = Some(BoundCursor {
             parameters,
             query,

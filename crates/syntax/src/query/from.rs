@@ -27,6 +27,18 @@ const JOINS: &[K] = &[
     K::Natural,
 ];
 
+/// The name of the function in FROM that stands for `ROWS FROM`. No text has such a name without quotes.
+pub const ROWS_FROM: &str = "ROWS FROM";
+
+/// The end of the last part of a relation's name that stood after ONLY. No text is that long.
+const AFTER_ONLY: u64 = u64::MAX;
+
+/// Whether ONLY stood before a relation's name. That is not printed with the name.
+pub fn is_only(name: &ObjectName) -> bool {
+    let last = name.0.last().and_then(|part| part.as_ident());
+    last.is_some_and(|last| last.span.end.line == AFTER_ONLY)
+}
+
 impl Parser<'_> {
     pub fn tables(&mut self) -> Result<Vec<TableWithJoins>> {
         self.list(Self::joined_tables)
@@ -65,15 +77,18 @@ impl Parser<'_> {
         Ok(changed)
     }
 
-    /// Tables have no children, so ONLY and the star say nothing.
+    /// A relation's name, which keeps an ONLY before it for [`is_only`].
     pub fn relation(&mut self) -> Result<ObjectName> {
         if self.eat(K::Only) {
-            if self.eat(Symbol::LeftParen) {
-                let name = self.qualified_name()?;
+            let has_parens = self.eat(Symbol::LeftParen);
+            let mut name = self.qualified_name()?;
+            if has_parens {
                 self.expect(Symbol::RightParen)?;
-                return Ok(name);
             }
-            return self.qualified_name();
+            if let Some(sqlparser::ast::ObjectNamePart::Identifier(last)) = name.0.last_mut() {
+                last.span.end.line = AFTER_ONLY;
+            }
+            return Ok(name);
         }
         let name = self.qualified_name()?;
         self.eat(Symbol::Star);
@@ -161,7 +176,7 @@ impl Parser<'_> {
         }
         match self.peek().kind {
             TokenKind::Keyword(K::Rows) if self.is(1, K::From) => {
-                return Err(Error::unsupported("ROWS FROM"));
+                return self.rows_from(lateral);
             }
             TokenKind::Keyword(K::Xmltable) if self.is(1, Symbol::LeftParen) => {
                 return Err(Error::unsupported("XMLTABLE"));
@@ -244,6 +259,26 @@ impl Parser<'_> {
             *ordinality = with_ordinality;
         }
         Ok(factor)
+    }
+
+    /// `ROWS FROM (f(…), g(…))` is kept as a call of [`ROWS_FROM`] with the calls as its arguments, which prints the same.
+    fn rows_from(&mut self, lateral: bool) -> Result<TableFactor> {
+        use sqlparser::ast::{FunctionArg, FunctionArgExpr};
+        self.expect_all(&[K::Rows, K::From])?;
+        let calls = self.in_parens(|p| {
+            let call = p.simple_expression()?;
+            if p.at(K::As) {
+                return Err(Error::unsupported(
+                    "a column definition list within ROWS FROM",
+                ));
+            }
+            Ok(FunctionArg::Unnamed(FunctionArgExpr::Expr(call)))
+        })?;
+        self.table_function(
+            lateral,
+            vec![sqlparser::ast::Ident::new(ROWS_FROM)].into(),
+            calls,
+        )
     }
 
     /// A function that the grammar knows by a keyword.

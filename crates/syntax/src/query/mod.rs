@@ -4,6 +4,8 @@ mod from;
 mod locks;
 mod select;
 
+pub use from::{ROWS_FROM, is_only};
+
 pub use locks::{KEY_SHARE, NO_KEY_UPDATE, SHARE, UPDATE, marked_lock};
 
 use crate::keywords::Keyword as K;

@@ -273,8 +273,8 @@ async fn a_bad_body_is_an_error_and_a_bad_frame_is_the_end() {
     assert!(answers[0].starts_with("E ERROR 08P01"), "{answers:?}");
     let answers = client.ask(&[frame(b'Q', b"SELECT '\xff'\0")]).await;
     assert!(answers[0].starts_with("E ERROR 22021"), "{answers:?}");
-    let answers = client.ask(&[frame(b'F', &[0; 12])]).await;
-    assert!(answers[0].starts_with("E ERROR 0A000"), "{answers:?}");
+    let answers = client.ask(&[frame(b'F', &[0; 10])]).await;
+    assert!(answers[0].starts_with("E ERROR 42883"), "{answers:?}");
     let answers = client.ask(&[b"Q\0\0\0\x01".to_vec()]).await;
     assert!(answers[0].starts_with("E FATAL 08P01"), "{answers:?}");
     assert_eq!(answers[1], "closed");

@@ -113,7 +113,8 @@ pub(super) async fn reassign(d: &mut DdlContext<'_>, names: &[Ident], to: &Ident
     for oid in find(d, |object| roles.contains(&object.owner)) {
         d.change_owner(oid, to).await?;
     }
-    Ok(())
+    crate::ddl::large_objects::hand_over(d, d.database, |owner| roles.contains(&owner), Some(to))
+        .await
 }
 
 pub(super) async fn drop_owned(
@@ -127,6 +128,8 @@ pub(super) async fn drop_owned(
         forget_in_objects(d, *role).await?;
         forget_in_roles(d, *role).await?;
     }
+    crate::ddl::large_objects::hand_over(d, d.database, |owner| roles.contains(&owner), None)
+        .await?;
     let before = Arc::clone(d.catalog);
     let notices = d.notices.len();
     for noun in DROP_ORDER {

@@ -144,7 +144,8 @@ fn index_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
         None => 0,
     };
     if number == 0 {
-        let shown = deparse::index_definition(&ctx.catalog, table, oid, pretty);
+        let shown =
+            deparse::index_definition(&ctx.catalog, &ctx.settings.search_path, table, oid, pretty);
         let shown = shown.map(|shown| with_types(ctx, &shown));
         return Ok(optional_text(shown.as_deref()));
     }

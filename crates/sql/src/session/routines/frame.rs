@@ -83,6 +83,9 @@ impl Frame<'_> {
         may_commit: bool,
     ) -> Deep<'_, Result<Datum>> {
         Deep::new(async move {
+            if callee.routine.language == Language::Internal {
+                return Box::pin(session.large_object_call(&callee.routine.name, &arguments)).await;
+            }
             let entered = Entered::new(session, &callee, firing.is_some())?;
             let session = &mut *entered.session;
             let code = session.compiled(&callee, firing.as_ref().map_or(0, |it| it.trigger.oid))?;

@@ -31,7 +31,7 @@ pub(super) fn entries<'a>(
     .map(|(_, positions)| positions)
 }
 
-fn takes(term: &Term, weight: u8) -> bool {
+pub(super) fn takes(term: &Term, weight: u8) -> bool {
     term.weights == 0 || term.weights >> weight & 1 == 1
 }
 

@@ -9,6 +9,7 @@ use types::packed::tsquery::{Joint, TsQuery};
 use types::packed::tsvector::{self, TsVector};
 use types::{Datum, Error, Result, SqlState};
 
+mod covers;
 mod matching;
 mod queries;
 mod rank;
@@ -37,6 +38,19 @@ pub(super) fn register(d: &mut Definitions<'_>) {
         "websearch_to_tsquery(regconfig, text) tsquery",
         typed!(|config: SearchConfig, text: &str| queries::web(config, text)?),
     );
+    for signature in [
+        "ts_rank_cd(tsvector, tsquery) float4",
+        "ts_rank_cd(tsvector, tsquery, int4) float4",
+        "ts_rank_cd(float4[], tsvector, tsquery) float4",
+        "ts_rank_cd(float4[], tsvector, tsquery, int4) float4",
+    ] {
+        d.strict(signature, |_, args| {
+            let (weights, args) = rank::weights(args)?;
+            let method = Option::<i32>::read(args, 2)?.unwrap_or(0);
+            let (vector, query) = (TsVector::read(args, 0)?, TsQuery::read(args, 1)?);
+            covers::rank(weights, &vector, &query, method).map(Datum::Float4)
+        });
+    }
     for signature in [
         "ts_rank(tsvector, tsquery) float4",
         "ts_rank(tsvector, tsquery, int4) float4",
