@@ -647,6 +647,8 @@ mod tests {
             triggers_disabled: false,
             triggers: Vec::new(),
             successor: None,
+            partitioning: None,
+            partition: None,
             part_comments: Default::default(),
         }
     }

@@ -164,6 +164,8 @@ impl World {
             triggers_disabled: false,
             triggers: Vec::new(),
             successor: None,
+            partitioning: None,
+            partition: None,
             part_comments: Default::default(),
         };
         change(&mut table);

@@ -49,6 +49,7 @@ pub use definition::routine::{
 pub use definition::trigger::{CreateTrigger, TriggerChange, TriggerStatement};
 pub use definition::{AlterSequence, ExtraStatement, LikeClause, RoleChange, TypeChange};
 pub use definition::{AttributeChange, ColumnChange, DomainChange, TableChange};
+pub use definition::{PartitionBound, PartitionBy};
 pub use expression::is_variadic;
 pub use expression::{SYMMETRIC, readable};
 pub use names::folded;

@@ -5,6 +5,7 @@
 //! disturb plans over another.
 
 use super::domains::{Domain, DomainUse};
+use super::partitions::{Partition, Partitioning};
 use super::routines::{Routine, Trigger};
 use super::sharding::Sharding;
 use crate::access::Grants;
@@ -162,6 +163,12 @@ pub struct Table {
     /// them in both.
     #[serde(default)]
     pub successor: Option<Box<Table>>,
+    /// It is partitioned, and has no rows of its own.
+    #[serde(default)]
+    pub partitioning: Option<Partitioning>,
+    /// It is a partition of another table.
+    #[serde(default)]
+    pub partition: Option<Partition>,
     /// Comments on constraints and on the primary key's index, by object id.
     #[serde(default)]
     pub part_comments: BTreeMap<ObjectId, String>,

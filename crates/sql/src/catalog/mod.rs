@@ -9,6 +9,7 @@ pub mod domains;
 pub mod extensions;
 pub mod ids;
 pub(crate) mod named_types;
+pub mod partitions;
 mod relation_names;
 pub mod routines;
 pub mod row_types;

@@ -58,7 +58,7 @@ pub(super) async fn add_column(
 }
 
 /// Gives existing rows the new column's value: by remembering a constant, or by a rewrite.
-async fn fill_column(
+pub(super) async fn fill_column(
     d: &mut DdlContext<'_>,
     old: &Arc<Table>,
     mut changed: Table,

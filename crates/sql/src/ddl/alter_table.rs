@@ -48,6 +48,7 @@ pub(super) async fn alter_relation(
     if_exists: bool,
     changes: &[TableChange],
 ) -> Result<&'static str> {
+    let only = syntax::is_only(name);
     let (schema, name) = object_name(d, name)?;
     let relation = match d.resolve(schema.as_deref(), &name) {
         Some(relation) => relation,
@@ -67,7 +68,7 @@ pub(super) async fn alter_relation(
             for change in changes {
                 let table = d.lock_table(table.oid).await?;
                 super::materialized::check_change(&table, change)?;
-                table_change::apply(d, &table, change).await?;
+                super::partition::alter(d, &table, change, only).await?;
             }
             Ok("ALTER TABLE")
         }
@@ -102,6 +103,11 @@ async fn alter_other(
     }
     for change in changes {
         if table_change::set_options(d, relation, change).await? {
+            continue;
+        }
+        if let (Relation::Index(table, index), TableChange::AttachIndex(copy)) = (relation, change)
+        {
+            super::partition::attach_index(d, table.oid, *index, copy).await?;
             continue;
         }
         let TableChange::Known(operation) = change else {

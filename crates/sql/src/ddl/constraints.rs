@@ -395,7 +395,10 @@ async fn add_foreign_key(
             "number of referencing and referenced columns for foreign key disagree",
         ));
     }
-    if !key.referred_columns.is_empty() && !is_unique(&referenced, &referenced_columns) {
+    let leaves = d.catalog.leaves(&Arc::new(referenced.clone()));
+    let holds_in =
+        |leaf: &Arc<Table>| is_unique(leaf, &leaf.positions_of(&referenced, &referenced_columns));
+    if !is_unique(&referenced, &referenced_columns) || !leaves.iter().all(holds_in) {
         return Err(Error::new(
             SqlState::INVALID_FOREIGN_KEY,
             format!(
@@ -467,7 +470,7 @@ async fn referenced_table(
     match d.require(schema.as_deref(), &name)? {
         Relation::Table(found) if found.oid == table.oid => Ok(table.clone()),
         Relation::Table(found) if found.materialized.is_none() => {
-            Ok((*d.lock_table(found.oid).await?).clone())
+            Ok((*super::partition::lock_tree(d, found.oid).await?[0]).clone())
         }
         _ => Err(Error::new(
             SqlState::WRONG_OBJECT_TYPE,

@@ -112,6 +112,7 @@ impl DdlContext<'_> {
         super::routine::kept_calls::bind(self, &mut descriptor)?;
         let descriptor = super::materialized::with_table(self.catalog, descriptor);
         if let Descriptor::Table(table) = &descriptor {
+            super::partition::check(self.catalog, table)?;
             super::sharding::check(table)?;
             self.put_rule(table)?;
         }

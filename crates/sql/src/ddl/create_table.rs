@@ -21,10 +21,12 @@ use types::{Error, Result, SqlState, SqlType};
 /// The first secondary index's id.
 const FIRST_INDEX_ID: u16 = PRIMARY_INDEX_ID + 1;
 
+/// `parent`: the table whose columns it takes, to become its partition. `None`: it exists, and may.
 pub(super) async fn create_table(
     d: &mut DdlContext<'_>,
     create: &ast::CreateTable,
-) -> Result<&'static str> {
+    parent: Option<&Table>,
+) -> Result<Option<ObjectId>> {
     refuse_unsupported(create)?;
     if create.query.is_some() {
         return Err(Error::internal("CREATE TABLE AS came without its rows"));
@@ -35,8 +37,13 @@ pub(super) async fn create_table(
     };
     let create = expanded.as_ref().unwrap_or(create);
     let Some(mut table) = begin(d, create).await? else {
-        return Ok("CREATE TABLE");
+        return Ok(None);
     };
+    let columns = parent.iter().flat_map(|it| it.live_columns());
+    table
+        .columns
+        .extend(columns.map(|(_, it)| super::partition::inherited_column(it)));
+    let oid = table.oid;
     let mut pending = Pending::default();
     let mut todo = Vec::new();
     for definition in &create.columns {
@@ -58,7 +65,7 @@ pub(super) async fn create_table(
     for index in &after.indexes {
         super::index::create_index(d, index).await?;
     }
-    Ok("CREATE TABLE")
+    Ok(Some(oid))
 }
 
 pub(super) async fn create_table_as(
@@ -107,8 +114,6 @@ fn refuse_unsupported(create: &ast::CreateTable) -> Result<()> {
     let refused = [
         (create.external, "CREATE EXTERNAL TABLE"),
         (create.or_replace, "CREATE OR REPLACE TABLE"),
-        (create.partition_by.is_some(), "CREATE TABLE … PARTITION BY"),
-        (create.partition_of.is_some(), "CREATE TABLE … PARTITION OF"),
         (create.inherits.is_some(), "CREATE TABLE … INHERITS"),
         (create.clone.is_some(), "CREATE TABLE … CLONE"),
         (create.global == Some(true), "CREATE GLOBAL TABLE"),
@@ -177,6 +182,8 @@ async fn begin(d: &mut DdlContext<'_>, create: &ast::CreateTable) -> Result<Opti
         triggers_disabled: false,
         triggers: Vec::new(),
         successor: None,
+        partitioning: None,
+        partition: None,
         part_comments: Default::default(),
     }))
 }

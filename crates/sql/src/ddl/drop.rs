@@ -145,7 +145,8 @@ async fn drop_relations(
     for relation in &wanted {
         match relation {
             Relation::Table(table) => {
-                plan.tables.insert(table.oid);
+                plan.tables
+                    .extend(d.catalog.partition_tree(table).iter().map(|it| it.oid));
             }
             Relation::View(view) => {
                 plan.views.insert(view.oid);
@@ -160,6 +161,7 @@ async fn drop_relations(
         match relation {
             Relation::Table(table) => {
                 let table = d.lock_named_table(table).await?;
+                super::partition::lock_tree(d, table.oid).await?;
                 plan.depend_on_table(d, &table)?;
             }
             Relation::View(view) => {
@@ -183,8 +185,16 @@ fn wrong_kind_to_drop(name: &str, kind: &str, found: &Relation) -> Error {
 }
 
 impl Plan {
-    /// Finds what goes with a table: its sequences and what takes values from them, foreign keys to it, views over it.
+    /// Finds what goes with a table: its partitions, its sequences and what takes values from them, foreign keys to its rows,
+    /// views over it.
     pub fn depend_on_table(&mut self, d: &DdlContext<'_>, table: &Arc<Table>) -> Result<()> {
+        let tree = d.catalog.partition_tree(table);
+        self.tables.extend(tree[1..].iter().map(|it| it.oid));
+        tree.iter()
+            .try_for_each(|member| self.depend_on_one(d, member))
+    }
+
+    fn depend_on_one(&mut self, d: &DdlContext<'_>, table: &Arc<Table>) -> Result<()> {
         for (_, column) in table.live_columns() {
             if let Some(sequence) = column.owned_sequence {
                 self.sequences.insert(sequence);
@@ -203,17 +213,21 @@ impl Plan {
                 self.depend_on_values(d, &sequence);
             }
         }
-        let referencing: Vec<Arc<Table>> =
-            d.catalog.referencing_tables(table.oid).cloned().collect();
-        for other in referencing {
+        let holders: Vec<ObjectId> = d.catalog.with_ancestors(table).map(|it| it.oid).collect();
+        for other in holders
+            .iter()
+            .flat_map(|oid| d.catalog.referencing_tables(*oid))
+        {
             if self.tables.contains(&other.oid) {
                 continue;
             }
             for key in &other.foreign_keys {
-                if key.referenced_table != table.oid {
+                if !holders.contains(&key.referenced_table) {
                     continue;
                 }
-                if self.foreign_keys.insert((other.oid, key.name.clone())) {
+                if self.foreign_keys.insert((other.oid, key.name.clone()))
+                    && other.original_of(key.oid).is_none()
+                {
                     let what = format!("constraint {} on table {}", key.name, other.name);
                     self.details
                         .push(format!("{what} depends on table {}", table.name));
@@ -340,6 +354,13 @@ impl Plan {
             for key in store::names_of(&Descriptor::Table((*table).clone())) {
                 store::lock_name(d.txn, &key, d.wait).await?;
                 d.txn.delete(key)?;
+            }
+            if let Some(partition) = table
+                .partition
+                .as_ref()
+                .filter(|it| !self.tables.contains(&it.parent))
+            {
+                super::partition::forget(d, partition.parent, *oid).await?;
             }
             cleanup::mark(d.txn, table.data_id)?;
             d.remove(*oid)?;

@@ -15,6 +15,15 @@ use types::{Error, Result, SqlState};
 
 /// Runs a statement and returns its command tag.
 pub async fn execute(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Result<String> {
+    let before = std::sync::Arc::clone(d.catalog);
+    let tag = run(statement, d).await?;
+    let only =
+        matches!(statement, ExtraStatement::AlterRelation { name, .. } if syntax::is_only(name));
+    Box::pin(super::partition::follow(d, &before, only)).await?;
+    Ok(tag)
+}
+
+async fn run(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Result<String> {
     let tag = match statement {
         ExtraStatement::Routine(statement) => return super::routine::execute(d, statement).await,
         ExtraStatement::Trigger(statement) => super::trigger::execute(d, statement).await?,
@@ -56,6 +65,10 @@ pub async fn execute(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Resu
             let changes = super::definition_types::bound_changes(d, changes);
             alter_table::alter_relation(d, name, *if_exists, &changes).await?;
             tag
+        }
+        ExtraStatement::CreatePartitioned { table, by, of } => {
+            Box::pin(super::partition::create(d, table, by.as_ref(), of.as_ref())).await?;
+            "CREATE TABLE"
         }
         ExtraStatement::AlterType { name, change } => {
             named_type::alter_type(d, name, change).await?

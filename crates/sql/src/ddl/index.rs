@@ -29,6 +29,11 @@ pub(super) async fn create_index(
         }
     };
     d.must_own(table.owner, "table", &table.name)?;
+    if create.concurrently && table.partitioning.is_some() {
+        let message =
+            format!("cannot create index on partitioned table \"{table_name}\" concurrently");
+        return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
     let table = d.lock_named_table(&table).await?;
     let mut changed = (*table).clone();
     let shared = Arc::clone(&table);
@@ -146,7 +151,7 @@ fn missing_column(name: &str) -> Error {
     )
 }
 
-fn index_columns(
+pub(super) fn index_columns(
     d: &DdlContext<'_>,
     table: &Arc<Table>,
     given: &[ast::IndexColumn],
@@ -229,7 +234,7 @@ fn predicate(d: &DdlContext<'_>, table: &Arc<Table>, condition: &Expr) -> Result
 }
 
 /// `table_column_…_idx`; an expression is called as a column of a query would be, or `expr`.
-fn automatic_name(d: &DdlContext<'_>, table: &Table, columns: &[IndexColumn]) -> String {
+pub(super) fn automatic_name(d: &DdlContext<'_>, table: &Table, columns: &[IndexColumn]) -> String {
     let mut names: Vec<String> = Vec::new();
     for column in columns {
         let base = match &column.key {

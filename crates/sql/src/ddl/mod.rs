@@ -53,6 +53,7 @@ mod names;
 mod namespace;
 mod new_rows;
 pub(crate) mod online;
+mod partition;
 mod rename;
 mod rewrite;
 mod role;
@@ -77,6 +78,7 @@ pub use context::DdlContext;
 pub(crate) use index::columns_needed;
 pub use index::complete_indexes;
 pub use names::quote_ident;
+pub(crate) use rows::as_key_type;
 pub use truncate::truncated_tables;
 pub(crate) use view::qualified;
 
@@ -119,10 +121,25 @@ pub fn is_ddl(statement: &Statement) -> bool {
 /// Runs one statement and returns its command tag. `CREATE TABLE AS` is
 /// [`create_table_as`], for the session has the rows.
 pub async fn execute(statement: &Statement, d: &mut DdlContext<'_>) -> Result<String> {
+    let before = std::sync::Arc::clone(d.catalog);
+    let tag = run(statement, d).await?;
+    let only = match statement {
+        Statement::AlterTable(alter) => syntax::is_only(&alter.name),
+        Statement::CreateIndex(create) => syntax::is_only(&create.table_name),
+        _ => false,
+    };
+    Box::pin(partition::follow(d, &before, only)).await?;
+    Ok(tag)
+}
+
+async fn run(statement: &Statement, d: &mut DdlContext<'_>) -> Result<String> {
     let bound = definition_types::bound(d, statement);
     let statement = bound.as_ref().unwrap_or(statement);
     let tag = match statement {
-        Statement::CreateTable(create) => create_table::create_table(d, create).await?,
+        Statement::CreateTable(create) => {
+            create_table::create_table(d, create, None).await?;
+            "CREATE TABLE"
+        }
         Statement::CreateIndex(create) => index::create_index(d, create).await?,
         Statement::CreateView(create) => view::create_view(d, create).await?,
         Statement::AlterView { .. } => return Err(Error::unsupported("ALTER VIEW AS")),

@@ -40,6 +40,11 @@ pub(super) async fn rename_column(
     for text in changed.triggers.iter_mut().flat_map(|it| &mut it.when) {
         *text = rename(text)?;
     }
+    for key in changed.partitioning.iter_mut().flat_map(|it| &mut it.keys) {
+        if let IndexKey::Expression(text, _) = key {
+            *text = rename(text)?;
+        }
+    }
     for check in &mut changed.checks {
         check.expression = rename(&check.expression)?;
     }

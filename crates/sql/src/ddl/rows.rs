@@ -381,6 +381,12 @@ pub(super) enum Rule {
 pub(super) struct Reference {
     key: ForeignKey,
     table: Arc<Table>,
+    /// One for each table that holds its rows.
+    lookups: Vec<Lookup>,
+}
+
+/// See [`lookup`].
+struct Lookup {
     codec: TableCodec,
     access: Access,
     order: Vec<(usize, usize)>,
@@ -408,13 +414,30 @@ impl Rule {
             )
         })?;
         let referenced = d.hold_table(key.referenced_table).await?;
-        let (access, order) = lookup(&referenced, key)?;
+        let mut below = Vec::from_iter(referenced.partitions());
+        while let Some(oid) = below.pop() {
+            below.extend(d.hold_table(oid).await?.partitions());
+        }
+        let mut lookups = Vec::new();
+        for leaf in d.catalog.leaves(&referenced) {
+            let referenced_columns = leaf.positions_of(&referenced, &key.referenced_columns);
+            let (access, order) = lookup(
+                &leaf,
+                &ForeignKey {
+                    referenced_columns,
+                    ..key.clone()
+                },
+            )?;
+            lookups.push(Lookup {
+                codec: TableCodec::new(leaf)?,
+                access,
+                order,
+            });
+        }
         Ok(Rule::ForeignKey(Box::new(Reference {
             key: key.clone(),
-            codec: TableCodec::new(Arc::clone(&referenced))?,
             table: referenced,
-            access,
-            order,
+            lookups,
         })))
     }
 
@@ -458,25 +481,27 @@ impl Reference {
         if nulls == key.columns.len() || (nulls > 0 && !key.match_full) {
             return Ok(());
         }
-        let found = nulls == 0 && {
-            let mut values = Vec::with_capacity(self.order.len());
-            for (from, to) in &self.order {
-                let to_type = &self.table.columns[*to].sql_type;
-                values.push(as_key_type(&row[key.columns[*from]], to_type));
-            }
+        for Lookup {
+            codec,
+            access,
+            order,
+        } in self.lookups.iter().filter(|_| nulls == 0)
+        {
             // An integer that the referenced type cannot hold is not there.
-            match values.into_iter().collect::<Option<Vec<Datum>>>() {
-                Some(values) => match self.codec.point(self.access, &values) {
-                    Some(point) => view.get(&point).await?.is_some(),
-                    None => false,
-                },
-                None => false,
+            let values = order.iter().map(|(from, to)| {
+                as_key_type(
+                    &row[key.columns[*from]],
+                    &codec.table().columns[*to].sql_type,
+                )
+            });
+            let values: Option<Vec<Datum>> = values.collect();
+            if let Some(point) = values.and_then(|values| codec.point(*access, &values))
+                && view.get(&point).await?.is_some()
+            {
+                return Ok(());
             }
-        };
-        match found {
-            true => Ok(()),
-            false => Err(missing_reference(table, &self.table, key, row)),
         }
+        Err(missing_reference(table, &self.table, key, row))
     }
 }
 
@@ -535,7 +560,7 @@ fn lookup(referenced: &Table, key: &ForeignKey) -> Result<(Access, Vec<(usize, u
 }
 
 /// An integer in the width of another integer type; other values as they are.
-fn as_key_type(value: &Datum, sql_type: &SqlType) -> Option<Datum> {
+pub(crate) fn as_key_type(value: &Datum, sql_type: &SqlType) -> Option<Datum> {
     let wide = match value {
         Datum::Int2(n) => i64::from(*n),
         Datum::Int4(n) => i64::from(*n),

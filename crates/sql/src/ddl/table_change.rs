@@ -31,6 +31,15 @@ pub(super) async fn apply(
             return change_column(d, table, position, change).await;
         }
         TableChange::Storage => return Ok(()),
+        TableChange::Attach(name, bound) => {
+            return Box::pin(super::partition::attach_named(d, table, name, bound)).await;
+        }
+        TableChange::Detach(name) => {
+            return Box::pin(super::partition::detach(d, table, name)).await;
+        }
+        TableChange::AttachIndex(_) => {
+            return Err(super::context::wrong_kind(&table.name, "an index"));
+        }
         TableChange::Deferral(name, given) => {
             alter_constraint::set_deferral(&mut changed, &ident(name), given.as_ref())?
         }

@@ -54,8 +54,16 @@ pub fn truncated_tables(d: &mut DdlContext<'_>, truncate: &ast::Truncate) -> Res
         match d.require(schema.as_deref(), &name)? {
             Relation::Table(table) if table.materialized.is_none() => {
                 d.rights().require(table.object(), Privileges::TRUNCATE)?;
-                if !tables.contains(&table.oid) {
-                    tables.push(table.oid);
+                if table.partitioning.is_some() && syntax::is_only(&target.name) {
+                    return Err(Error::new(
+                        SqlState::WRONG_OBJECT_TYPE,
+                        "cannot truncate only a partitioned table",
+                    ));
+                }
+                for member in d.catalog.partition_tree(&table) {
+                    if !tables.contains(&member.oid) {
+                        tables.push(member.oid);
+                    }
                 }
             }
             _ => return Err(wrong_kind(&name, "a table")),
@@ -75,9 +83,13 @@ fn include_referencing(
     while at < tables.len() {
         let oid = tables[at];
         at += 1;
-        let others: Vec<(ObjectId, String)> = d
+        let holders = d
             .catalog
-            .referencing_tables(oid)
+            .table(oid)
+            .into_iter()
+            .flat_map(|it| d.catalog.with_ancestors(it));
+        let others: Vec<(ObjectId, String)> = holders
+            .flat_map(|it| d.catalog.referencing_tables(it.oid))
             .map(|other| (other.oid, other.name.clone()))
             .collect();
         for (other, name) in others {

@@ -295,6 +295,11 @@ impl VisitorMut for Binder<'_, '_> {
             return ControlFlow::Continue(());
         };
 
+        if syntax::is_only(relation)
+            && matches!(&found, Relation::Table(it) if it.partitioning.is_some())
+        {
+            return ControlFlow::Break(Error::unsupported("ONLY with a partitioned table"));
+        }
         self.found.insert(found.oid());
         if let Some(schema) = self.d.catalog.schema(found.schema()) {
             *relation = ObjectName(vec![quoted(&schema.name), quoted(&name)]);

@@ -357,6 +357,7 @@ pub(super) fn plan_one(
     let mut condition = None;
     let mut needs_query = joined
         || target.is_view
+        || target.routing.is_some()
         || !left.is_empty()
         || statement
             .selection
@@ -547,7 +548,7 @@ impl Change {
                 let policy = writer.ctx.wait_policy();
                 let locked = writer.txn.lock_and_get(key, self.mode, policy).await?;
                 if let Some(value) = found(locked) {
-                    let old = plan.target.codec.decode_whole_row(&value)?;
+                    let old = plan.target.stored_row(key, &value)?;
                     if let Some(guard) = &plan.guard
                         && Box::pin(guard.stored.unmet(&old, writer.ctx, runtime))
                             .await?
@@ -576,7 +577,7 @@ impl Change {
                     let policy = writer.ctx.wait_policy();
                     let locked = writer.txn.lock_and_get(key, self.mode, policy).await?;
                     if let Some(value) = found(locked) {
-                        let old = plan.target.codec.decode_whole_row(&value)?;
+                        let old = plan.target.stored_row(key, &value)?;
                         let given = &mut result;
                         self.apply(plan, writer, runtime, key, old, None, joined, params, given)
                             .await?;

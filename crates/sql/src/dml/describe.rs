@@ -19,7 +19,11 @@ impl DmlPlan {
         let target = self.target.table.oid;
         let tables = self.set.tables();
         tables
-            .filter(move |prepared| !adds_only || prepared.table.oid == target)
+            .filter(move |prepared| {
+                !adds_only
+                    || prepared.table.oid == target
+                    || self.target.routing.is_some() && prepared.table.partition.is_some()
+            })
             .map(|prepared| &prepared.lock_key[..])
     }
 

@@ -1,6 +1,6 @@
 //! Which rows of a table the rows of a query come from.
 //!
-//! The query shows the table's primary key, or the rows' own keys where there is none.
+//! The query shows the table's primary key, or the rows' own keys where there is none or the table is partitioned.
 
 use crate::catalog::descriptor::Table;
 use crate::query::ROW_KEY;
@@ -34,7 +34,11 @@ impl RowIdentity {
                 path,
             )));
         };
-        match &table.primary_key {
+        match table
+            .primary_key
+            .as_ref()
+            .filter(|_| table.partitioning.is_none())
+        {
             Some(key) => key
                 .columns
                 .iter()
@@ -65,7 +69,11 @@ impl RowIdentity {
         let values = &row[self.columns.clone()];
         match values {
             _ if values.iter().any(Datum::is_null) => None,
-            [Datum::Bytea(key)] if !self.codec.has_primary_key() => Some(key.clone()),
+            [Datum::Bytea(key)]
+                if !self.codec.has_primary_key() || self.codec.table().partitioning.is_some() =>
+            {
+                Some(key.clone())
+            }
             values => Some(Key::from(self.codec.row_key_of(values))),
         }
     }

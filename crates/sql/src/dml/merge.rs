@@ -385,7 +385,7 @@ impl Merge {
             if let (Some(guard), Some(key)) = (&action.guard, &key)
                 && let Some(stored) = writer.txn.get(key).await?
             {
-                let stored = action.target.codec.decode_whole_row(&stored)?;
+                let stored = action.target.stored_row(key, &stored)?;
                 let _loan = writer.ctx.lend(writer.txn);
                 guard
                     .stored

@@ -26,6 +26,7 @@ mod part_rows;
 pub(crate) mod permission;
 pub mod prepared;
 mod returning;
+pub(crate) mod routing;
 mod row_locks;
 mod row_query;
 mod row_values;
@@ -241,7 +242,7 @@ impl DmlPlan {
             .await?;
         let mut writer = Writer::new(&self.set, txn, ctx);
         writer.guard = self.guard.as_ref().map(|guard| (guard, runtime));
-        if !self.target.triggers.is_empty() {
+        if !self.target.triggers.is_empty() || self.target.routing.is_some() {
             for (event, columns) in self.events() {
                 Box::pin(writer.begin_event(&self.target, event, &columns)).await?;
             }
@@ -500,6 +501,16 @@ fn target_table(planner: &Planner<'_>, name: &ast::ObjectName, event: Event) -> 
         [_, schema, relation] => (Some(schema.as_str()), relation.as_str()),
         _ => return Err(Error::syntax(format!("improper relation name: {name}"))),
     };
+    if planner
+        .virtual_tables
+        .lookup(schema.unwrap_or("pg_catalog"), relation)
+        .is_some()
+    {
+        return Err(match planner.rights().is_superuser {
+            true => Error::unsupported(format!("changing the system catalog {relation}")),
+            false => crate::access::denied(format!("permission denied for table {relation}")),
+        });
+    }
     let path = &planner.settings.search_path;
     let rights = match planner.surrounding.through_view {
         // Its name was looked up when the view was defined.
@@ -511,6 +522,9 @@ fn target_table(planner: &Planner<'_>, name: &ast::ObjectName, event: Event) -> 
             SqlState::WRONG_OBJECT_TYPE,
             format!("cannot change materialized view \"{relation}\""),
         )),
+        Relation::Table(table) if table.partitioning.is_some() && syntax::is_only(name) => {
+            Err(Error::unsupported("ONLY with a partitioned table"))
+        }
         Relation::Table(table) => Ok(table),
         Relation::View(view) if view.has_instead_of(event) => Ok(Arc::new(view.as_target())),
         Relation::View(_) => Err(Error::new(

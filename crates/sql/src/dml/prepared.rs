@@ -1,5 +1,6 @@
 //! A table made ready for writing: its expressions compiled, its keys laid out.
 
+use super::routing::{Place, Routing};
 use super::successor::Successor;
 use super::triggers::PreparedTrigger;
 use super::writer::same_values;
@@ -96,6 +97,21 @@ pub struct Outgoing {
     pub key: ForeignKey,
     pub parent: Arc<Table>,
     pub path: AccessPath,
+    /// Of a partitioned parent: the way to a leaf, and the path in each.
+    pub partitions: Option<(Routing, BTreeMap<ObjectId, AccessPath>)>,
+}
+
+impl Outgoing {
+    /// [`AccessPath::primary_point`], unless the parent is partitioned.
+    pub fn primary_point(
+        &self,
+        values: &[Datum],
+        ctx: &StatementContext,
+    ) -> Option<Result<Option<Vec<u8>>>> {
+        self.partitions
+            .is_none()
+            .then(|| self.path.primary_point(values, ctx))?
+    }
 }
 
 /// A foreign key that points to this table, with the way to the rows that have it.
@@ -124,6 +140,10 @@ pub struct Prepared {
     /// The second place of its rows, if they are on their way there.
     pub successor: Option<Successor>,
     pub triggers: Vec<PreparedTrigger>,
+    /// Of a partitioned table.
+    pub routing: Option<Routing>,
+    /// The rows that it takes as a partition.
+    pub place: Place,
     /// Its INSTEAD OF triggers do what is to be done.
     pub is_view: bool,
     /// Generated columns, checks or indexes call routines that need the session.
@@ -147,6 +167,8 @@ impl PreparedSet {
             }
             let prepared = Prepared::new(planner, &table)?;
             todo.extend(prepared.incoming.iter().map(|key| key.child.clone()));
+            let leaves = prepared.routing.iter().flat_map(Routing::leaves);
+            todo.extend(leaves.map(|leaf| leaf.table.clone()));
             set.tables.insert(table.oid, Arc::new(prepared));
         }
         Ok(set)
@@ -339,25 +361,21 @@ impl Prepared {
                     Error::internal(format!("table {} is not there", key.referenced_table))
                 })?
             };
+            let mut partitions = Routing::of(planner, &parent)?.map(|it| (it, BTreeMap::new()));
+            if let Some((routing, paths)) = &mut partitions {
+                for leaf in routing.leaves() {
+                    let columns = leaf.table.positions_of(&parent, &key.referenced_columns);
+                    paths.insert(leaf.table.oid, path_by_columns(&leaf.table, &columns)?);
+                }
+            }
             outgoing.push(Outgoing {
+                partitions,
                 path: path_by_columns(&parent, &key.referenced_columns)?,
                 parent,
                 key: key.clone(),
             });
         }
-        let mut incoming = Vec::new();
-        let children = catalog.referencing_tables(table.oid);
-        for child in children.filter(|_| !table.triggers_disabled) {
-            for key in &child.foreign_keys {
-                if key.referenced_table == table.oid {
-                    incoming.push(Incoming {
-                        key: key.clone(),
-                        child: child.clone(),
-                        path: path_by_columns(child, &key.columns)?,
-                    });
-                }
-            }
-        }
+        let incoming = incoming_keys(catalog, table)?;
         let of_indexes = indexes
             .iter()
             .flat_map(|it| it.values.iter().chain(&it.predicate));
@@ -384,6 +402,8 @@ impl Prepared {
             outgoing,
             incoming,
             successor: Successor::of(table)?,
+            routing: Routing::of(planner, table)?,
+            place: Place::of(planner, table)?,
         })
     }
 
@@ -412,7 +432,18 @@ impl Prepared {
                 return Err(super::violations::check(self, name, row, ctx));
             }
         }
-        Ok(())
+        match self.place.takes(row, ctx)? {
+            true => Ok(()),
+            false => Err(super::violations::wrong_partition(self, row, ctx)),
+        }
+    }
+
+    /// The row that is stored under a key, here or in a partition.
+    pub fn stored_row(&self, key: &[u8], value: &txn::kv::Value) -> Result<Row> {
+        match &self.routing {
+            Some(routing) => routing.holder(key)?.decode(value),
+            None => self.codec.decode_whole_row(value),
+        }
     }
 
     /// Fills a column that the statement does not give.
@@ -508,6 +539,34 @@ impl Prepared {
             !is_generated && same_values(old, new, &[position])
         })
     }
+}
+
+/// The foreign keys that refer to a table's rows, also by a table above it. Partitioned tables have no rows on either side.
+fn incoming_keys(catalog: &crate::catalog::Catalog, table: &Arc<Table>) -> Result<Vec<Incoming>> {
+    let mut incoming = Vec::new();
+    if table.triggers_disabled || table.partitioning.is_some() {
+        return Ok(incoming);
+    }
+    for referenced in catalog.with_ancestors(table) {
+        let children = catalog.referencing_tables(referenced.oid);
+        for child in children.filter(|it| it.partitioning.is_none()) {
+            for key in child
+                .foreign_keys
+                .iter()
+                .filter(|key| key.referenced_table == referenced.oid)
+            {
+                incoming.push(Incoming {
+                    key: ForeignKey {
+                        referenced_columns: table.positions_of(referenced, &key.referenced_columns),
+                        ..key.clone()
+                    },
+                    child: child.clone(),
+                    path: path_by_columns(child, &key.columns)?,
+                });
+            }
+        }
+    }
+    Ok(incoming)
 }
 
 /// The way to rows by equality of these columns, whose values are the parameters.

@@ -63,6 +63,52 @@ fn failing_row(prepared: &Prepared, row: &[Datum], ctx: &StatementContext) -> St
     format!("Failing row contains ({}).", values.join(", "))
 }
 
+/// A row that a partition does not take.
+pub fn wrong_partition(prepared: &Prepared, row: &[Datum], ctx: &StatementContext) -> Error {
+    let message = format!(
+        "new row for relation \"{}\" violates partition constraint",
+        prepared.table.name
+    );
+    let error =
+        Error::new(SqlState::CHECK_VIOLATION, message).detail(failing_row(prepared, row, ctx));
+    discreet(
+        error
+            .schema(prepared.schema_name.clone())
+            .table(&prepared.table.name),
+        prepared,
+        &prepared.live,
+        ctx,
+    )
+}
+
+/// A row of `prepared` with these keys, for which `level` has no partition.
+pub fn no_partition(
+    prepared: &Prepared,
+    level: &crate::catalog::descriptor::Table,
+    keys: &[Datum],
+    ctx: &StatementContext,
+) -> Error {
+    let names = crate::pg_catalog::partitions::key_texts(level).join(", ");
+    let values: Vec<String> = keys
+        .iter()
+        .zip(level.partition_key_types())
+        .map(|(value, sql_type)| shown(value, &sql_type, ctx))
+        .collect();
+    let message = format!("no partition of relation \"{}\" found for row", level.name);
+    let error = Error::new(SqlState::CHECK_VIOLATION, message).detail(format!(
+        "Partition key of the failing row contains ({names}) = ({}).",
+        values.join(", ")
+    ));
+    discreet(
+        error
+            .schema(prepared.schema_name.clone())
+            .table(&level.name),
+        prepared,
+        &prepared.live,
+        ctx,
+    )
+}
+
 pub fn not_null(
     prepared: &Prepared,
     position: usize,

@@ -12,6 +12,7 @@
 
 mod early;
 mod firing;
+mod partitions;
 
 pub use firing::Begun;
 
@@ -225,6 +226,9 @@ impl<'a> Writer<'a> {
             )
             .await?;
         }
+        if let Some(routing) = &prepared.routing {
+            return Box::pin(self.insert_into_leaf(prepared, routing, row)).await;
+        }
         if self.ctx.queue.is_some() {
             Box::pin(self.settle_calls(prepared, None, Some(&row))).await?;
         }
@@ -268,6 +272,7 @@ impl<'a> Writer<'a> {
             && !prepared.waits
             && self.events.is_empty()
             && prepared.successor.is_none()
+            && prepared.routing.is_none()
             && self.txn.takes_fresh()
             && self.insert_fresh(prepared, &mut rows).await?
         {
@@ -275,7 +280,8 @@ impl<'a> Writer<'a> {
         }
         for number in 0..rows.len() {
             self.ctx.pace().await?;
-            if number.is_multiple_of(INSERTS_AHEAD) && rows.len() > 1 {
+            if number.is_multiple_of(INSERTS_AHEAD) && rows.len() > 1 && prepared.routing.is_none()
+            {
                 self.lock_inserts_ahead(prepared, &rows[number..]).await?;
             }
             let row = std::mem::take(&mut rows[number]);
@@ -411,6 +417,9 @@ impl<'a> Writer<'a> {
             )
             .await?;
         }
+        if let Some(routing) = &prepared.routing {
+            return Box::pin(self.update_in_leaf(prepared, routing, key, old, new)).await;
+        }
         if self.ctx.queue.is_some() {
             Box::pin(self.settle_calls(prepared, Some((key, old)), Some(&new))).await?;
         }
@@ -464,6 +473,20 @@ impl<'a> Writer<'a> {
 
     /// Removes the row at `key`, which is locked.
     pub async fn delete(&mut self, prepared: &Prepared, key: &Key, old: Row) -> Result<()> {
+        match &prepared.routing {
+            Some(routing) => Box::pin(self.delete_from_leaf(prepared, routing, key, old)).await,
+            None => self.delete_stored(prepared, key, old, None).await,
+        }
+    }
+
+    /// `moved`: what the row becomes in another partition. To a foreign key that refers to a table above both, that is an UPDATE.
+    async fn delete_stored(
+        &mut self,
+        prepared: &Prepared,
+        key: &Key,
+        old: Row,
+        moved: Option<&Row>,
+    ) -> Result<()> {
         if self.ctx.queue.is_some() {
             Box::pin(self.settle_calls(prepared, Some((key, &old)), None)).await?;
         }
@@ -475,12 +498,14 @@ impl<'a> Writer<'a> {
             }
         }
         self.change_successor(prepared, Some(&old), None)?;
-        for number in 0..prepared.incoming.len() {
+        for (number, incoming) in prepared.incoming.iter().enumerate() {
             self.pending.push_back(Pending::Parent {
                 table: prepared.table.oid,
                 key: number,
                 old: old.clone(),
-                new: None,
+                new: moved
+                    .filter(|_| incoming.key.referenced_table != prepared.table.oid)
+                    .cloned(),
             });
         }
         if !self.events.is_empty() {
@@ -786,7 +811,7 @@ impl<'a> Writer<'a> {
             }
             return Ok(());
         }
-        let point = outgoing.path.primary_point(values, self.ctx);
+        let point = outgoing.primary_point(values, self.ctx);
         let present = match point {
             Some(point) => match point? {
                 Some(point) => {
@@ -795,7 +820,7 @@ impl<'a> Writer<'a> {
                 }
                 None => false,
             },
-            None => self.lock_match(&outgoing.path, values).await?,
+            None => self.lock_referenced(outgoing, values).await?,
         };
         if present {
             return Ok(());
@@ -910,7 +935,7 @@ impl<'a> Writer<'a> {
         let child = self.set.get(incoming.child.oid)?.clone();
         let mut keys = child.outgoing.iter();
         if let Some(outgoing) = keys.find(|outgoing| outgoing.key.oid == incoming.key.oid)
-            && self.lock_match(&outgoing.path, values).await?
+            && self.lock_referenced(outgoing, values).await?
         {
             return Ok(());
         }

@@ -22,6 +22,42 @@ pub(super) fn register(registry: &mut Registry) {
     });
 }
 
+/// The hash by which PostgreSQL chooses among hash partitions, so that the rows of its dumps are in their places here too.
+/// `None`: a value is of a type whose hash is not known here.
+pub(crate) fn partition_hash(values: &[Datum]) -> Option<u64> {
+    const SEED: u64 = 0x7A5B_2236_7996_DCFD;
+    /// From 1970 to 2000.
+    const EPOCH_DAYS: i64 = 10_957;
+    const MIXED_IN: u64 = 0x49A0_F4DD_15E5_A8E3;
+    let of_word = |word: u32| hash(&word.to_le_bytes(), SEED);
+    // Integers of all widths that are equal have one hash.
+    let of_integer = |n: i64| of_word(n as u32 ^ (if n < 0 { !n } else { n } >> 32) as u32);
+    let mut all = 0_u64;
+    for value in values {
+        let (high, low) = match value {
+            Datum::Null => continue,
+            Datum::Int2(n) => of_integer(i64::from(*n)),
+            Datum::Int4(n) => of_integer(i64::from(*n)),
+            Datum::Int8(n) => of_integer(*n),
+            // Infinite ones stay as they are; the others count from PostgreSQL's epoch.
+            Datum::Date(days @ (i32::MIN | i32::MAX)) => of_integer(i64::from(*days)),
+            Datum::Date(days) => of_integer(i64::from(*days) - EPOCH_DAYS),
+            Datum::Timestamp(micros) | Datum::TimestampTz(micros) => of_integer(match *micros {
+                i64::MIN | i64::MAX => *micros,
+                finite => finite.saturating_sub(EPOCH_DAYS * 86_400_000_000),
+            }),
+            Datum::Bool(flag) => of_word(u32::from(*flag)),
+            Datum::Text(text) => hash(text.as_bytes(), SEED),
+            Datum::Bytea(bytes) => hash(bytes, SEED),
+            Datum::Uuid(uuid) => hash(uuid.as_ref(), SEED),
+            _ => return None,
+        };
+        let own = (joined(high, low) as u64).wrapping_add(MIXED_IN);
+        all ^= own.wrapping_add(all << 54).wrapping_add(all >> 7);
+    }
+    Some(all)
+}
+
 fn joined(high: u32, low: u32) -> i64 {
     ((u64::from(high) << 32) | u64::from(low)) as i64
 }

@@ -18,13 +18,14 @@ pub mod extensions;
 mod float_math;
 mod formatting;
 pub(crate) mod forms;
-mod hashes;
+pub(crate) mod hashes;
 mod json;
 pub mod json_operators;
 mod kernels;
 mod math;
 pub mod operators;
 mod packed;
+mod partitions;
 pub mod pattern;
 mod records;
 mod regexp;
@@ -36,6 +37,7 @@ pub mod triggers;
 #[cfg(test)]
 mod truth;
 mod typed;
+mod unicode;
 
 pub(crate) use enums::ENUM_RANGE;
 
@@ -203,6 +205,8 @@ impl Registry {
         sets::register(&mut registry);
         catalog_functions::register(&mut registry);
         packed::register(&mut registry);
+        unicode::register(&mut registry);
+        partitions::register(&mut registry);
         registry
     }
 

@@ -95,6 +95,8 @@ pub fn pg_attribute(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ("atthasmissing", bool(column.missing.is_some())),
                 ("attidentity", text(identity)),
                 ("attgenerated", text(generated)),
+                ("attislocal", bool(table.partition.is_none())),
+                ("attinhcount", int4(table.partition.is_some().into())),
             ];
             more.extend(declared_type(column));
             add(

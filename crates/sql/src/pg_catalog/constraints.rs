@@ -63,14 +63,20 @@ pub fn pg_constraint(ctx: &StatementContext) -> Result<Vec<Row>> {
                        kind: char,
                        more: &[(&'static str, Datum)]|
          -> Result<()> {
+            let original = super::partitions::parent_constraint(&ctx.catalog, table, constraint);
             let mut all = vec![
                 ("oid", oid(constraint)),
+                (
+                    "conparentid",
+                    oid(original.filter(|_| kind != 'c').unwrap_or(0)),
+                ),
+                ("coninhcount", Datum::Int4(original.is_some().into())),
                 ("conname", text(name)),
                 ("connamespace", oid(table.schema)),
                 ("contype", character(kind)),
                 ("conrelid", oid(table.oid)),
                 ("convalidated", bool(true)),
-                ("conislocal", bool(true)),
+                ("conislocal", bool(original.is_none())),
                 ("connoinherit", bool(kind != 'c')),
                 ("confupdtype", character(' ')),
                 ("confdeltype", character(' ')),

@@ -136,7 +136,12 @@ pub fn index_definition(
         .schema(table.schema)
         .map(|schema| format!("{}.", quote_ident(&schema.name)))
         .unwrap_or_default();
-    let on = format!("{schema}{}", quote_ident(&table.name));
+    let only = if table.partitioning.is_some() {
+        "ONLY "
+    } else {
+        ""
+    };
+    let on = format!("{only}{schema}{}", quote_ident(&table.name));
     if let Some(key) = table.primary_key.as_ref().filter(|key| key.oid == oid) {
         return Some(format!(
             "CREATE UNIQUE INDEX {} ON {on} USING btree ({})",

@@ -143,7 +143,13 @@ pub fn pg_index(ctx: &StatementContext) -> Result<Vec<Row>> {
                     "indimmediate",
                     bool(view.index.is_none_or(|i| i.deferred_unique.is_none())),
                 ),
-                ("indisvalid", bool(view.index.is_none_or(|i| i.valid))),
+                (
+                    "indisvalid",
+                    bool(
+                        view.index.is_none_or(|i| i.valid)
+                            && ctx.catalog.is_index_complete(table, view.oid),
+                    ),
+                ),
                 ("indisready", bool(view.index.is_none_or(|i| i.valid))),
                 ("indislive", bool(true)),
                 ("indisclustered", bool(table.clustered_on == Some(view.oid))),

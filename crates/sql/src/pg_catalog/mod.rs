@@ -16,6 +16,7 @@ mod information_schema;
 pub mod keywords;
 pub mod names;
 pub mod operator_classes;
+pub mod partitions;
 pub(crate) mod policies;
 pub mod relations;
 mod roles;
@@ -98,6 +99,12 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ("pg_catalog", "pg_class", relations::pg_class),
     ("pg_catalog", "pg_attribute", attributes::pg_attribute),
     ("pg_catalog", "pg_type", user_types::pg_type),
+    ("pg_catalog", "pg_inherits", partitions::pg_inherits),
+    (
+        "pg_catalog",
+        "pg_partitioned_table",
+        partitions::pg_partitioned_table,
+    ),
     ("pg_catalog", "pg_enum", user_types::pg_enum),
     ("pg_catalog", "pg_proc", routines::pg_proc),
     ("pg_catalog", "pg_aggregate", routines::pg_aggregate),

@@ -57,15 +57,28 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("relname", text(&table.name)),
             ("relnamespace", oid(table.schema)),
             ("relowner", oid(table.owner)),
-            ("relam", oid(HEAP)),
+            (
+                "relam",
+                oid(if table.partitioning.is_some() {
+                    0
+                } else {
+                    HEAP
+                }),
+            ),
             ("relfilenode", oid(table.data_id)),
             (
                 "relkind",
-                character(if table.materialized.is_some() {
-                    'm'
-                } else {
-                    'r'
+                character(match (&table.materialized, &table.partitioning) {
+                    (Some(_), _) => 'm',
+                    (_, Some(_)) => 'p',
+                    _ => 'r',
                 }),
+            ),
+            ("relispartition", bool(table.partition.is_some())),
+            ("relhassubclass", bool(table.partitions().next().is_some())),
+            (
+                "relpartbound",
+                super::partitions::bound_definition(ctx, table).map_or(Datum::Null, |it| text(&it)),
             ),
             ("relispopulated", bool(table.is_populated())),
             ("relhasrules", bool(table.materialized.is_some())),
@@ -87,7 +100,10 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
                 bool(
                     !table.foreign_keys.is_empty()
                         || !table.triggers.is_empty()
-                        || ctx.catalog.referencing_tables(table.oid).next().is_some(),
+                        || ctx
+                            .catalog
+                            .with_ancestors(table)
+                            .any(|it| ctx.catalog.referencing_tables(it.oid).next().is_some()),
                 ),
             ),
             ("relreplident", character('d')),
@@ -105,7 +121,19 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
                     options(index.index.map_or(&[], |index| &index.tuning.options)),
                 ),
                 ("relfilenode", oid(index.oid)),
-                ("relkind", character('i')),
+                (
+                    "relkind",
+                    character(if table.partitioning.is_some() {
+                        'I'
+                    } else {
+                        'i'
+                    }),
+                ),
+                (
+                    "relispartition",
+                    bool(table.original_of(index.oid).is_some()),
+                ),
+                ("relhassubclass", bool(table.partitions().next().is_some())),
                 (
                     "relpersistence",
                     persistence(ctx, table.schema, table.unlogged),

@@ -183,6 +183,14 @@ pub fn pg_trigger(ctx: &StatementContext) -> Result<Vec<Row>> {
         out.push(&[
             ("oid", oid(it.oid)),
             ("tgrelid", oid(relation)),
+            (
+                "tgparentid",
+                oid(ctx
+                    .catalog
+                    .table(relation)
+                    .and_then(|table| table.original_of(it.oid))
+                    .unwrap_or(0)),
+            ),
             ("tgname", text(&it.name)),
             ("tgfoid", oid(it.function)),
             (

@@ -25,6 +25,10 @@ impl Binder<'_> {
             }
             return self.call(WITH_MEMBER, all);
         }
+        if types::packed::hstore::HSTORE.is(&whole.ty) {
+            return Err(Error::unsupported("assignment to a key of an hstore")
+                .hint("Use SET h = h || hstore(key, value)."));
+        }
         let element = whole
             .ty
             .element_type()

@@ -205,6 +205,20 @@ impl Binder<'_> {
             }
             E::BinaryOp { left, op, right } => self.binary(left, op, right, site),
             E::UnaryOp { op, expr } => self.unary(op, expr, site),
+            E::IsNormalized {
+                expr,
+                form,
+                negated,
+            } => {
+                let form = form.map_or_else(|| "NFC".into(), |it| it.to_string());
+                let form = E::value(ast::Value::SingleQuotedString(form));
+                let arguments = vec![self.expr(expr, site)?, self.expr(&form, site)?];
+                let holds = self.call("is_normalized", arguments)?;
+                Ok(match negated {
+                    true => Typed::new(!holds.expr, holds.ty),
+                    false => holds,
+                })
+            }
             E::IsNull(inner) => self.null_test(inner, false, site),
             E::IsNotNull(inner) => self.null_test(inner, true, site),
             E::IsTrue(inner) => self.truth_test(inner, site, Expr::IsTrue),

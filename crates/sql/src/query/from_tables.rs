@@ -109,6 +109,11 @@ impl Binder<'_> {
             self.naming_rights()
                 .relation(planner.database, &search_path, schema, relation)?;
         let factor = match found.clone() {
+            CatalogRelation::Table(table)
+                if table.partitioning.is_some() && syntax::is_only(name) =>
+            {
+                Err(Error::unsupported("ONLY with a partitioned table"))
+            }
             CatalogRelation::Table(table) => self.stored_table(&table, schema, alias, keyed),
             CatalogRelation::View(view) => self.view(&view, alias),
             CatalogRelation::Sequence(sequence) => self.sequence(&sequence, schema, alias),
@@ -238,9 +243,15 @@ impl Binder<'_> {
         let shown = alias.map_or_else(|| name.to_string(), |a| fold(&a.name));
         let qualifier = self.qualifier(&shown);
         let reference = TableReference::bare(qualifier.clone());
-        let plan = LogicalPlanBuilder::scan(reference.clone(), source, None)
-            .and_then(|b| b.build())
-            .map_err(from_datafusion)?;
+        let plan = match table.as_ref().filter(|it| it.partitioning.is_some()) {
+            Some(partitioned) => {
+                let keyed = source.schema().column_with_name(super::ROW_KEY).is_some();
+                LogicalPlanBuilder::from(self.partition_rows(partitioned, keyed)?)
+                    .alias(reference.clone())
+            }
+            None => LogicalPlanBuilder::scan(reference.clone(), source, None),
+        };
+        let plan = plan.and_then(|b| b.build()).map_err(from_datafusion)?;
         let aliases = column_aliases(alias, &shown, columns.len())?;
         let columns = columns
             .into_iter()

@@ -6,11 +6,11 @@ use types::{Error, SqlType};
 const FUNCTIONS: [(&str, &str); 6] = [
     (
         "full-text search",
-        "ts_headline  ts_rewrite ts_filter tsquery_phrase ts_stat ts_debug ts_lexize ts_parse json_to_tsvector jsonb_to_tsvector",
+        "ts_headline ts_rewrite ts_filter tsquery_phrase ts_stat ts_debug ts_lexize ts_parse json_to_tsvector jsonb_to_tsvector",
     ),
     (
         "a multirange type",
-        "multirange range_agg int4multirange int8multirange nummultirange datemultirange tsmultirange tstzmultirange",
+        "multirange range_agg range_intersect_agg  int4multirange int8multirange nummultirange datemultirange tsmultirange tstzmultirange",
     ),
     ("a geometric type", "box circle line lseg polygon"),
     ("a file on the server", "lo_import lo_export"),

@@ -90,6 +90,7 @@ mod ordering;
 mod outer_aggregates;
 pub(crate) mod output_columns;
 pub mod overload;
+mod partitions;
 mod pauses;
 pub mod permission;
 pub mod planner;

@@ -299,6 +299,18 @@ const TABLE_OID: &str = "tableoid";
 /// has no `tableoid` yet.
 fn table_oid(relation: &Relation) -> Option<Visible> {
     let first = relation.columns.first()?;
+    if let (Some(table), Expr::Column(column)) = (&relation.source, &first.value.expr)
+        && table.partitioning.is_some()
+    {
+        let leaf = Column::new(column.relation.clone(), super::partitions::LEAF);
+        return Some(Visible {
+            name: TABLE_OID.into(),
+            value: Typed::new(Expr::Column(leaf), SqlType::Oid),
+            declared_modifier: true,
+            table: 0,
+            attribute: 0,
+        });
+    }
     let (table, never_null) = match &relation.source {
         Some(table) => {
             let not_null = |column: &&Visible| {

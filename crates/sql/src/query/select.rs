@@ -103,7 +103,15 @@ impl Binder<'_> {
             windows: true,
             sets: true,
         };
-        let (mut groups, mut plan) = self.groups(&select.group_by, &mut items, &scope, plan)?;
+        let mut group_by = select.group_by.clone();
+        if let ast::GroupByExpr::Expressions(exprs, _) = &mut group_by {
+            for expr in exprs {
+                if let Some(position) = as_position(expr, select) {
+                    *expr = position;
+                }
+            }
+        }
+        let (mut groups, mut plan) = self.groups(&group_by, &mut items, &scope, plan)?;
         let mut having = match &select.having {
             Some(having) => Some(self.condition(
                 having,
@@ -119,13 +127,25 @@ impl Binder<'_> {
         };
         let mut keys = Vec::new();
         for item in order {
-            keys.push(self.sort_key(&item.expr, &items, &full, "ORDER BY")?);
+            let position = as_position(&item.expr, select);
+            keys.push(self.sort_key(
+                position.as_ref().unwrap_or(&item.expr),
+                &items,
+                &full,
+                "ORDER BY",
+            )?);
         }
         let distinct_on = match &select.distinct {
             Some(ast::Distinct::On(exprs)) => {
                 let mut on = Vec::new();
                 for expr in exprs {
-                    on.push(self.sort_key(expr, &items, &full, "DISTINCT ON")?);
+                    let position = as_position(expr, select);
+                    on.push(self.sort_key(
+                        position.as_ref().unwrap_or(expr),
+                        &items,
+                        &full,
+                        "DISTINCT ON",
+                    )?);
                 }
                 on
             }
@@ -286,6 +306,26 @@ impl Binder<'_> {
             .and_then(|b| b.build())
             .map_err(from_datafusion)
     }
+}
+
+/// The position in the select list of an expression with a subquery that is written there too. Bound twice, it would not be
+/// equal to itself, since each relation of a statement gets a name of its own.
+fn as_position(expr: &ast::Expr, select: &ast::Select) -> Option<ast::Expr> {
+    use super::binder::unnested;
+    if !crate::ddl::has_subquery(expr) {
+        return None;
+    }
+    let mut items = select.projection.iter().map_while(|item| match item {
+        ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } => {
+            Some(expr)
+        }
+        _ => None,
+    });
+    let at = items.position(|item| unnested(item) == unnested(expr))?;
+    Some(ast::Expr::value(ast::Value::Number(
+        (at + 1).to_string(),
+        false,
+    )))
 }
 
 /// Parses one query, for text that the catalog holds.

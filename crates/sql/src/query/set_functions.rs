@@ -50,6 +50,7 @@ pub(crate) fn is_set_returning(name: &str) -> bool {
             | "pg_get_keywords"
             | "aclexplode"
             | "_pg_expandarray"
+            | "pg_partition_tree"
     )
 }
 
@@ -60,6 +61,7 @@ pub(super) fn columns_of(name: &str) -> &'static [&'static str] {
         "pg_options_to_table" => &["option_name", "option_value"],
         "pg_get_keywords" => &["word", "catcode", "barelabel", "catdesc", "baredesc"],
         "_pg_expandarray" => &["x", "n"],
+        "pg_partition_tree" => &["relid", "parentrelid", "isleaf", "level"],
         "aclexplode" => &["grantor", "grantee", "privilege_type", "is_grantable"],
         _ => &[],
     }
@@ -152,9 +154,11 @@ impl Binder<'_> {
                 let array = self.set_array(name, arguments)?;
                 Ok(vec![(Some("value".to_string()), array)])
             }
-            "pg_options_to_table" | "pg_get_keywords" | "aclexplode" | "_pg_expandarray" => {
-                self.named_columns(name, &arguments)
-            }
+            "pg_options_to_table"
+            | "pg_get_keywords"
+            | "aclexplode"
+            | "_pg_expandarray"
+            | "pg_partition_tree" => self.named_columns(name, &arguments),
             _ => Ok(vec![(None, self.set_array(name, arguments)?)]),
         }
     }
@@ -238,19 +242,6 @@ impl Binder<'_> {
                 );
                 Ok(Typed::new(call.call(vec![array.expr, dimension.expr]), ty))
             }
-            // There are no partitioned tables, so nothing has ancestors.
-            ("pg_partition_ancestors", 1) => {
-                let relation = self.coerce(arguments.remove(0), &SqlType::Regclass, false)?;
-                let ty = SqlType::Array(Box::new(SqlType::Regclass));
-                let call = FunctionUdf::new(
-                    Arc::new(function("pg_partition_ancestors", 1, |_, _| {
-                        Ok(no_elements(SqlType::Regclass))
-                    })),
-                    vec![relation.ty],
-                    ty.clone(),
-                );
-                Ok(Typed::new(call.call(vec![relation.expr]), ty))
-            }
             // The others are functions of the registry that return an array.
             _ => self
                 .call(&crate::functions::sets::set_function(name), arguments)
@@ -260,10 +251,6 @@ impl Binder<'_> {
                 }),
         }
     }
-}
-
-fn no_elements(ty: SqlType) -> Datum {
-    Datum::Array(Arc::new(types::Array::from_elements(ty, Vec::new())))
 }
 
 fn series_type(types: &[SqlType]) -> Option<SqlType> {

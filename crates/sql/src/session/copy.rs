@@ -81,12 +81,20 @@ impl Session {
             ));
         }
         let policy = self.wait_policy();
-        let active = self.active_mut()?;
-        active
-            .txn
-            .lock(&table_lock_key(table.oid), LockMode::KeyShare, policy)
-            .await?;
-        self.begin_statement().await?;
+        // A table's lock keeps its list of partitions as it is.
+        let mut level = vec![table.oid];
+        while !level.is_empty() {
+            for oid in &level {
+                self.active_mut()?
+                    .txn
+                    .lock(&table_lock_key(*oid), LockMode::KeyShare, policy)
+                    .await?;
+            }
+            self.begin_statement().await?;
+            let catalog = self.catalog();
+            let locked = level.iter().filter_map(|oid| catalog.table(*oid));
+            level = locked.flat_map(|it| it.partitions()).collect();
+        }
         let catalog = self.catalog();
         let table = catalog
             .table(table.oid)

@@ -173,6 +173,12 @@ impl Session {
                 }
                 for (schema, name) in relations {
                     let relation = self.relation(schema.as_deref(), name)?;
+                    if let ("CLUSTER", Relation::Table(table)) = (*tag, &relation) {
+                        self.expr_settings
+                            .authority
+                            .rights(&self.catalog())
+                            .require(table.object(), Privileges::MAINTAIN)?;
+                    }
                     if *tag == "REINDEX" {
                         Box::pin(self.run_reindex(relation)).await?;
                     }
@@ -575,10 +581,17 @@ impl Session {
             } else {
                 self.wait_policy()
             };
-            self.active_mut()?
-                .txn
-                .lock(&table_lock_key(oid), mode, policy)
-                .await?;
+            let catalog = self.catalog();
+            for member in catalog
+                .table(oid)
+                .into_iter()
+                .flat_map(|it| catalog.partition_tree(it))
+            {
+                self.active_mut()?
+                    .txn
+                    .lock(&table_lock_key(member.oid), mode, policy)
+                    .await?;
+            }
         }
         Ok("LOCK TABLE")
     }

@@ -69,6 +69,9 @@ impl Parser<'_> {
     }
 
     fn table_action(&mut self, tag: &str) -> Result<Vec<TableChange>> {
+        if let Some(change) = self.partition_change(tag)? {
+            return Ok(vec![change]);
+        }
         if let Some(change) = self.table_change()? {
             return Ok(vec![change]);
         }

@@ -35,6 +35,12 @@ pub enum ExtraStatement {
         name: ObjectName,
         change: TypeChange,
     },
+    /// A CREATE TABLE with PARTITION BY or PARTITION OF.
+    CreatePartitioned {
+        table: Box<sqlparser::ast::CreateTable>,
+        by: Option<super::PartitionBy>,
+        of: Option<(ObjectName, super::PartitionBound)>,
+    },
     CreateComposite {
         name: ObjectName,
         attributes: Vec<ColumnDef>,

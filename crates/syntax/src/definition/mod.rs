@@ -15,6 +15,7 @@ mod foreign;
 mod grant;
 mod index;
 mod options;
+mod partition;
 mod policy;
 mod role;
 pub(crate) mod routine;
@@ -28,6 +29,7 @@ mod view;
 pub use extra::{
     AlterSequence, AttributeChange, DomainChange, ExtraStatement, RoleChange, TypeChange,
 };
+pub use partition::{PartitionBound, PartitionBy};
 pub use table::LikeClause;
 pub(crate) use table::select_into;
 pub use table_change::{ColumnChange, TableChange};

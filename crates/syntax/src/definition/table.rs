@@ -22,11 +22,17 @@ impl Parser<'_> {
         if self.at(K::Of) {
             return Err(Error::unsupported("CREATE TABLE … OF"));
         }
-        if self.at_all(&[K::Partition, K::Of]) {
-            return Err(Error::unsupported("CREATE TABLE … PARTITION OF"));
+        let mut of = None;
+        if self.eat_all(&[K::Partition, K::Of]) {
+            let parent = self.qualified_name()?;
+            table.constraints = self.partition_constraints()?;
+            of = Some((parent, self.partition_bound()?));
         }
-        let (only_names, has_columns) = (self.only_names(), self.at(Symbol::LeftParen));
-        if self.at(Symbol::LeftParen) {
+        let (only_names, has_columns) = (
+            self.only_names(),
+            of.is_some() || self.at(Symbol::LeftParen),
+        );
+        if of.is_none() && has_columns {
             match only_names {
                 true => {
                     let names = self.columns()?;
@@ -34,15 +40,15 @@ impl Parser<'_> {
                 }
                 false => self.elements(&mut table)?,
             }
-        } else if !self.at_any(&[K::As, K::With, K::Without, K::On, K::Using, K::Tablespace]) {
+        } else if !has_columns
+            && !self.at_any(&[K::As, K::With, K::Without, K::On, K::Using, K::Tablespace])
+        {
             return Err(self.unexpected());
         }
         if self.eat(K::Inherits) {
             table.inherits = Some(self.in_parens(Self::qualified_name)?);
         }
-        if self.at_all(&[K::Partition, K::By]) {
-            return Err(Error::unsupported("CREATE TABLE … PARTITION BY"));
-        }
+        let by = self.partition_by()?;
         self.access_method()?;
         table.table_options = self.with_options()?;
         if self.at(K::Without) && self.is_word(1, "oids") {
@@ -60,11 +66,17 @@ impl Parser<'_> {
             });
         }
         self.tablespace()?;
-        if (only_names || !has_columns) && self.eat(K::As) {
+        if (only_names || !has_columns) && by.is_none() && self.eat(K::As) {
             return self.rows_of_table(table);
         }
         if only_names || !has_columns {
             return Err(self.unexpected());
+        }
+        if by.is_some() || of.is_some() {
+            let table = Box::new(table);
+            return Ok(super::define_extra(
+                super::ExtraStatement::CreatePartitioned { table, by, of },
+            ));
         }
         Ok(define(ast::Statement::CreateTable(table)))
     }

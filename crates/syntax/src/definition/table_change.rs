@@ -23,6 +23,10 @@ pub enum TableChange {
     /// `ALTER CONSTRAINT`.
     Deferral(Ident, Option<ConstraintCharacteristics>),
     Logged(bool),
+    Attach(ObjectName, super::PartitionBound),
+    Detach(ObjectName),
+    /// `ALTER INDEX … ATTACH PARTITION`.
+    AttachIndex(ObjectName),
     /// `None`: SET WITHOUT CLUSTER.
     ClusterOn(Option<Ident>),
     ResetOptions(Vec<SqlOption>),

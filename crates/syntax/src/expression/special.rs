@@ -51,8 +51,8 @@ impl Parser<'_> {
             K::JsonObject | K::JsonObjectagg | K::JsonArray | K::JsonArrayagg => {
                 self.json_constructor()?
             }
-            K::Normalize
-            | K::Treat
+            K::Normalize => self.normalize()?,
+            K::Treat
             | K::Xmlconcat
             | K::Xmlelement
             | K::Xmlexists
@@ -166,6 +166,27 @@ impl Parser<'_> {
             special,
             shorthand: false,
         })
+    }
+
+    /// `NORMALIZE(text, NFKC)` becomes a call of the function behind it, which takes the form as text.
+    fn normalize(&mut self) -> Result<Expr> {
+        self.next();
+        self.expect(Symbol::LeftParen)?;
+        let text = self.expression()?;
+        let mut form = K::Nfc;
+        if self.eat(Symbol::Comma) {
+            form = self
+                .eat_any(&[K::Nfc, K::Nfd, K::Nfkc, K::Nfkd])
+                .ok_or_else(|| self.unexpected())?;
+        }
+        self.expect(Symbol::RightParen)?;
+        let form =
+            sqlparser::ast::Value::SingleQuotedString(format!("{form:?}").to_ascii_uppercase());
+        let mut call = function_of("normalize", vec![text, Expr::value(form)]);
+        if let Expr::Function(function) = &mut call {
+            function.name = vec![sqlparser::ast::Ident::with_quote('"', "normalize")].into();
+        }
+        Ok(call)
     }
 
     fn overlay(&mut self) -> Result<Expr> {

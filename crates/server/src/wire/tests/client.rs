@@ -165,6 +165,7 @@ fn shown(tag: u8, body: &[u8]) -> String {
         b't' => format!("{} parameters", body[1]),
         b'E' | b'N' => error(body),
         b'd' => lossy(body),
+        b'V' => format!("{:?}", &body[4..]),
         b'R' | b'G' | b'H' => format!("{:?}", body.first_chunk::<4>().unwrap_or(&[0; 4])),
         _ => String::new(),
     };

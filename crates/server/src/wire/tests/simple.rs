@@ -6,6 +6,50 @@ use crate::phase::Phase;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 #[tokio::test]
+async fn large_objects_are_reached_by_the_function_call_protocol() {
+    /// With binary arguments and a binary result.
+    fn call(function: u32, arguments: &[&[u8]]) -> Vec<u8> {
+        let mut body = [
+            &function.to_be_bytes()[..],
+            &[0, 1, 0, 1, 0, arguments.len() as u8],
+        ]
+        .concat();
+        for argument in arguments {
+            body.extend((argument.len() as u32).to_be_bytes());
+            body.extend(*argument);
+        }
+        frame(b'F', &[&body[..], &[0, 1]].concat())
+    }
+    let (lo_create, lo_open, lowrite, lo_get) = (715, 952, 955, 3458);
+    let (object, for_writing) = ([0, 0, 0, 7], [0, 2, 0, 0]);
+    let node = Node::new().await;
+    let mut client = node.session().await;
+    assert_eq!(
+        client.ask(&[call(lo_create, &[&object])]).await,
+        ["V [0, 0, 0, 7]", "Z I"]
+    );
+    client.ask(&[query("BEGIN")]).await;
+    assert_eq!(
+        client.ask(&[call(lo_open, &[&object, &for_writing])]).await,
+        ["V [0, 0, 0, 0]", "Z T"]
+    );
+    assert_eq!(
+        client.ask(&[call(lowrite, &[&[0; 4], &[1, 2, 3]])]).await,
+        ["V [0, 0, 0, 3]", "Z T"]
+    );
+    client.ask(&[query("COMMIT")]).await;
+    assert_eq!(
+        client.ask(&[call(lo_get, &[&object])]).await,
+        ["V [1, 2, 3]", "Z I"]
+    );
+    let closed = client.ask(&[call(lowrite, &[&[0; 4], &[4]])]).await;
+    assert_eq!(
+        closed,
+        ["E ERROR 42704 invalid large-object descriptor: 0", "Z I"]
+    );
+}
+
+#[tokio::test]
 async fn startup_tells_parameters_and_the_cancel_key() {
     let node = Node::new().await;
     let mut client = node.connect();

@@ -51,10 +51,48 @@ enum Condition {
 pub(super) struct Conflict {
     /// Unique indexes that are looked at; `None` is the primary key.
     arbiters: Vec<Option<usize>>,
+    /// The statement names none, and so means all.
+    means_all: bool,
     action: Action,
 }
 
 impl Conflict {
+    /// The indexes of a leaf that stand for the arbiters of a partitioned table.
+    fn in_leaf(
+        &self,
+        catalog: &crate::catalog::Catalog,
+        table: &Table,
+        leaf: &Arc<Table>,
+    ) -> Result<Vec<Option<usize>>> {
+        let oid_of = |table: &Table, arbiter: &Option<usize>| match arbiter {
+            None => table.primary_key.as_ref().map(|key| key.oid),
+            Some(at) => Some(&table.indexes[*at])
+                .filter(|it| it.unique && it.valid)
+                .map(|it| it.oid),
+        };
+        let original = |own: u32| {
+            let mut below = catalog
+                .with_ancestors(leaf)
+                .take_while(|it| it.oid != table.oid);
+            below.try_fold(own, |copy, partition| partition.original_of(copy))
+        };
+        let is_named = |own: u32| {
+            original(own).is_some_and(|it| {
+                self.arbiters
+                    .iter()
+                    .any(|named| oid_of(table, named) == Some(it))
+            })
+        };
+        let all = [None].into_iter().chain((0..leaf.indexes.len()).map(Some));
+        let found = all
+            .filter(|it| oid_of(leaf, it).is_some_and(|own| self.means_all || is_named(own)))
+            .collect();
+        match self.means_all {
+            true => Ok(found),
+            false => some_arbiter(found),
+        }
+    }
+
     /// Those by which rows in the way are found.
     pub(super) fn columns(&self, table: &Table) -> Result<Vec<usize>> {
         let mut columns = Vec::new();
@@ -188,7 +226,11 @@ pub(super) fn plan(
             }
         }
     };
-    Ok(Conflict { arbiters, action })
+    Ok(Conflict {
+        means_all: on.conflict_target.is_none(),
+        arbiters,
+        action,
+    })
 }
 
 /// An expression of the stored row and the proposed one that takes a query.
@@ -335,9 +377,25 @@ pub(super) async fn find(
     conflict: &Conflict,
     row: &Row,
 ) -> Result<Option<Key>> {
+    let Some(routing) = &target.routing else {
+        return find_by(target, writer, conflict, &conflict.arbiters, row).await;
+    };
+    let (leaf, prepared) = writer.leaf_for(target, routing, row)?;
+    let arbiters = conflict.in_leaf(&writer.ctx.catalog, &target.table, &leaf.table)?;
+    let row = leaf.own_row(row);
+    Box::pin(find_by(prepared, writer, conflict, &arbiters, &row)).await
+}
+
+async fn find_by(
+    target: &Prepared,
+    writer: &mut Writer<'_>,
+    conflict: &Conflict,
+    arbiters: &[Option<usize>],
+    row: &Row,
+) -> Result<Option<Key>> {
     let ctx = writer.ctx;
     let before = writer.txn.locks_asked();
-    for arbiter in &conflict.arbiters {
+    for arbiter in arbiters {
         let key = match arbiter {
             None => target.codec.row_key(row),
             Some(index) => match target.index_entry(*index, row, &[], ctx)? {
@@ -404,7 +462,7 @@ pub(super) async fn act(
             "could not serialize access due to concurrent delete",
         ));
     };
-    let old = plan.target.codec.decode_whole_row(&value)?;
+    let old = plan.target.stored_row(key, &value)?;
     // Before the statement's own condition, which must not see a row that is hidden.
     if let Some(guard) = &plan.guard {
         Box::pin(

@@ -88,7 +88,7 @@ impl Writer<'_> {
             return Ok(None);
         }
         // What is wrong with a value is said when its turn comes.
-        let point = outgoing.path.primary_point(&values, self.ctx);
+        let point = outgoing.primary_point(&values, self.ctx);
         Ok(point.and_then(|point| point.ok()?).map(Key::from))
     }
 }

@@ -38,11 +38,29 @@ impl Writer<'_> {
         event: Event,
         columns: &[usize],
     ) -> Result<()> {
+        if let Some(routing) = &prepared.routing {
+            Box::pin(self.begin_in_leaves(prepared, routing, event, columns)).await?;
+        }
+        self.begin_triggers(prepared, event, columns, false).await
+    }
+
+    /// `is_leaf`: the statement names a table above this one, whose statement triggers are the ones that fire.
+    pub(super) async fn begin_triggers(
+        &mut self,
+        prepared: &Prepared,
+        event: Event,
+        columns: &[usize],
+        is_leaf: bool,
+    ) -> Result<()> {
         let is_replica = self.ctx.is_replica();
         let concerned = prepared
             .triggers
             .iter()
             .enumerate()
+            .filter(|(_, it)| match it.trigger.for_each_row {
+                true => prepared.routing.is_none(),
+                false => !is_leaf,
+            })
             .filter(|(_, it)| it.concerns(event, columns, is_replica));
         for (number, trigger) in concerned.collect::<SmallVec<[_; 4]>>() {
             let table = prepared.table.oid;
@@ -119,6 +137,9 @@ impl Writer<'_> {
         old: Option<(&Key, &Row)>,
         new: Option<&mut Row>,
     ) -> Result<bool> {
+        if let Some(routing) = &prepared.routing {
+            return Box::pin(self.before_row_in_leaf(prepared, routing, old, new)).await;
+        }
         let event = event_of(old.is_some(), new.is_some());
         let triggers = self.row_triggers(prepared, event, false);
         if triggers.is_empty() {

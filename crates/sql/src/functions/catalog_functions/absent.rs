@@ -6,7 +6,6 @@ use super::*;
 pub(super) fn absent(to: &mut Register<'_>) {
     let null: Evaluate = |_, _| Ok(Datum::Null);
     for name in [
-        "pg_get_partkeydef",
         "pg_get_partition_constraintdef",
         "pg_get_statisticsobjdef",
         "pg_get_statisticsobjdef_columns",
@@ -24,7 +23,7 @@ pub(super) fn absent(to: &mut Register<'_>) {
         types::SqlType::TimestampTz(None),
         null,
     );
-    to.add("pg_partition_root", &[Regclass], Regclass, null);
+
     to.add("pg_get_replica_identity_index", &[Regclass], Regclass, null);
     for name in ["inet_server_addr", "inet_client_addr"] {
         to.add(name, &[], Text, null);

@@ -32,6 +32,17 @@ pub(super) fn register(d: &mut Definitions<'_>) {
         }),
     );
     d.strict(
+        "translate(citext, citext, text) text",
+        typed!(|a: Citext, from: Citext, to: &str| {
+            let from = from.0.to_lowercase();
+            let replaced = |c: char| match from.chars().position(|it| c.to_lowercase().eq([it])) {
+                Some(at) => to.chars().nth(at),
+                None => Some(c),
+            };
+            a.0.chars().filter_map(replaced).collect::<String>()
+        }),
+    );
+    d.strict(
         "split_part(citext, citext, int4) text",
         typed!(context, |a: Citext, by: Citext, n: i32| {
             let parts = ignoring_case(

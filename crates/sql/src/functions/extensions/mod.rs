@@ -11,6 +11,7 @@ mod citext;
 mod crypto;
 mod fuzzy;
 mod hstore;
+mod intarray;
 mod ltree;
 mod trigrams;
 mod unaccent;
@@ -20,7 +21,7 @@ mod uuids;
 pub const PLPGSQL: &str = "plpgsql";
 
 /// Built-in functions that an extension has too. The extension's are taken for arguments of type `citext`.
-pub const OVERLOADS: [&str; 7] = [
+pub const OVERLOADS: [&str; 8] = [
     "gen_random_uuid",
     "regexp_match",
     "regexp_replace",
@@ -28,6 +29,7 @@ pub const OVERLOADS: [&str; 7] = [
     "replace",
     "split_part",
     "strpos",
+    "translate",
 ];
 
 /// An extension that can be installed. Version and comment are PostgreSQL 18's.
@@ -82,6 +84,14 @@ pub const AVAILABLE: &[Available] = &[
         caveat: None,
         refused: "hstore_to_matrix hstore_to_json_loose hstore_to_jsonb_loose",
         register: hstore::register,
+    },
+    Available {
+        name: "intarray",
+        version: "1.5",
+        comment: "functions, operators, and index support for 1-D arrays of integers",
+        caveat: None,
+        refused: "querytree",
+        register: intarray::register,
     },
     Available {
         name: "ltree",

@@ -7,7 +7,7 @@ use crate::functions::typed::{Argument, Texts};
 use types::packed::regconfig::SearchConfig;
 use types::packed::tsquery::{Joint, TsQuery};
 use types::packed::tsvector::{self, TsVector};
-use types::{Datum, Error, Result, SqlState};
+use types::{Datum, Error, Jsonb, Result, SqlState};
 
 mod covers;
 mod matching;
@@ -21,6 +21,10 @@ pub(super) fn register(d: &mut Definitions<'_>) {
     d.strict(
         "to_tsvector(regconfig, text) tsvector",
         typed!(|config: SearchConfig, text: &str| words::vector(config, text)?),
+    );
+    d.strict(
+        "to_tsvector(regconfig, jsonb) tsvector",
+        typed!(|config: SearchConfig, document: Jsonb| words::of_strings(config, &document)?),
     );
     d.strict(
         "to_tsquery(regconfig, text) tsquery",
@@ -75,6 +79,13 @@ pub(super) fn register_stable(d: &mut Definitions<'_>) {
     d.strict(
         "to_tsvector(text) tsvector",
         typed!(context, |text: &str| words::vector(config(context)?, text)?),
+    );
+    d.strict(
+        "to_tsvector(jsonb) tsvector",
+        typed!(context, |document: Jsonb| words::of_strings(
+            config(context)?,
+            &document
+        )?),
     );
     d.strict(
         "to_tsquery(text) tsquery",

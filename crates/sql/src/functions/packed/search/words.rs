@@ -6,9 +6,9 @@
 use regex::Regex;
 use rust_stemmers::{Algorithm, Stemmer};
 use std::sync::LazyLock;
-use types::Result;
 use types::packed::regconfig::SearchConfig;
 use types::packed::tsvector::TsVector;
+use types::{Jsonb, Result};
 
 /// Longer words are not indexed, as in PostgreSQL.
 const MAX_WORD_BYTES: usize = 2046;
@@ -77,6 +77,31 @@ pub(in crate::functions) fn vector(config: SearchConfig, text: &str) -> Result<T
     for (lexeme, position) in lexemes(config, text)?.iter().zip(1..) {
         if let Some(lexeme) = lexeme {
             vector.add(lexeme, [(position, 0)]);
+        }
+    }
+    Ok(vector)
+}
+
+/// `to_tsvector` of the strings among a document's values. A position is left free between two, so that no phrase spans them.
+pub(super) fn of_strings(config: SearchConfig, document: &Jsonb) -> Result<TsVector> {
+    let (mut vector, mut position, mut left) = (TsVector::default(), 0, vec![document]);
+    while let Some(value) = left.pop() {
+        match value {
+            Jsonb::Array(items) => left.extend(items.iter().rev()),
+            Jsonb::Object(members) => left.extend(members.iter().rev().map(|(_, value)| value)),
+            Jsonb::String(text) => {
+                let words = lexemes(config, text)?;
+                for lexeme in &words {
+                    position += 1;
+                    if let Some(lexeme) = lexeme {
+                        vector.add(lexeme, [(position, 0)]);
+                    }
+                }
+                if words.iter().any(Option::is_some) {
+                    position += 1;
+                }
+            }
+            _ => {}
         }
     }
     Ok(vector)

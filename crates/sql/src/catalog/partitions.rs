@@ -1,0 +1,215 @@
+//! Partitioned tables (manual, section 5.12).
+//!
+//! A partition is a table like any other, with its own rows, indexes and shards. A partitioned table has no rows: its
+//! descriptor lists its partitions with their bounds, and they may be partitioned again. Those that are not are its *leaves*.
+//!
+//! - A query reads the leaves one after the other (`query::partitions`).
+//! - A writer finds the leaf by the row's values or by its key (`dml::routing`).
+//! - Indexes, constraints and row triggers of the partitioned table are patterns, of which each partition has a copy
+//!   (`ddl::partition`). A unique key holds the partition key, so that equal values meet in one leaf.
+//!
+//! **Invariant:** a partition has the live columns of its parent, with the same names and types, in any order.
+
+use super::Catalog;
+use super::descriptor::{IndexKey, ObjectId, Table};
+use crate::functions::hashes::partition_hash;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use types::{Datum, SqlType, key};
+
+/// A value as [`key::encode`] writes it, so that bytes compare as values do; or [`MINVALUE`] or [`MAXVALUE`].
+pub type Edge = Vec<u8>;
+/// Below all values.
+pub const MINVALUE: &[u8] = &[];
+/// Above all values.
+pub const MAXVALUE: &[u8] = &[u8::MAX];
+
+/// How a table's rows are divided.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Partitioning {
+    pub strategy: Strategy,
+    pub keys: Vec<IndexKey>,
+    /// In the order of their bounds, which do not overlap.
+    pub partitions: Vec<(Bound, ObjectId)>,
+}
+
+/// The word after PARTITION BY.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Strategy {
+    Range,
+    List,
+    Hash,
+}
+
+/// The keys of the rows that a partition takes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Bound {
+    /// From the first on, and below the second.
+    Range(Vec<Edge>, Vec<Edge>),
+    List(Vec<Edge>),
+    Hash {
+        modulus: u32,
+        remainder: u32,
+    },
+    /// Those that no other takes.
+    Default,
+}
+
+/// What a partition knows of its parent.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Partition {
+    pub parent: ObjectId,
+    /// Its indexes, checks, foreign keys and triggers that are copies, each with the parent's own.
+    pub inherited: BTreeMap<ObjectId, ObjectId>,
+}
+
+/// The edge at a value.
+pub fn edge(value: &Datum) -> Edge {
+    let mut edge = Vec::new();
+    key::encode(&mut edge, value, false, false);
+    edge
+}
+
+impl Partitioning {
+    /// The partition for the values of a row's keys.
+    pub fn choose(&self, values: &[Datum]) -> Option<ObjectId> {
+        let edges: Vec<Edge> = values.iter().map(edge).collect();
+        let all = &self.partitions;
+        let found = match self.strategy {
+            Strategy::Range if values.iter().any(Datum::is_null) => None,
+            Strategy::Range => {
+                let at = all.partition_point(
+                    |(bound, _)| matches!(bound, Bound::Range(_, to) if *to <= edges),
+                );
+                all.get(at)
+                    .filter(|(bound, _)| matches!(bound, Bound::Range(from, _) if *from <= edges))
+            }
+            Strategy::List => all.iter().find(
+                |(bound, _)| matches!(bound, Bound::List(listed) if listed.contains(&edges[0])),
+            ),
+            Strategy::Hash => {
+                let hash = partition_hash(values)?;
+                all.iter().find(|(bound, _)| matches!(bound, Bound::Hash { modulus, remainder } if hash % u64::from(*modulus) == u64::from(*remainder)))
+            }
+        };
+        found
+            .map(|(_, oid)| *oid)
+            .or_else(|| self.default_partition())
+    }
+
+    /// The partition that takes what no other does.
+    pub fn default_partition(&self) -> Option<ObjectId> {
+        let (bound, oid) = self.partitions.last()?;
+        (*bound == Bound::Default).then_some(*oid)
+    }
+}
+
+impl Bound {
+    /// Whether both take some row. Of two moduli one is a multiple of the other.
+    pub fn overlaps(&self, other: &Bound) -> bool {
+        match (self, other) {
+            (Bound::Range(from, to), Bound::Range(other_from, other_to)) => {
+                from < other_to && other_from < to
+            }
+            (Bound::List(own), Bound::List(others)) => own.iter().any(|it| others.contains(it)),
+            (
+                Bound::Hash { modulus, remainder },
+                Bound::Hash {
+                    modulus: other,
+                    remainder: rest,
+                },
+            ) => remainder % modulus.min(other) == rest % modulus.min(other),
+            _ => self == other,
+        }
+    }
+}
+
+impl Table {
+    /// The object ids of its partitions.
+    pub fn partitions(&self) -> impl Iterator<Item = ObjectId> {
+        let all = self.partitioning.iter().flat_map(|it| &it.partitions);
+        all.map(|(_, oid)| *oid)
+    }
+
+    /// The types of its partition keys.
+    pub fn partition_key_types(&self) -> Vec<SqlType> {
+        let keys = self.partitioning.iter().flat_map(|it| &it.keys);
+        keys.map(|key| match key {
+            IndexKey::Column(position) => self.columns[*position].sql_type.clone(),
+            IndexKey::Expression(_, sql_type) => sql_type.clone(),
+        })
+        .collect()
+    }
+
+    /// The parent's part of which this index, check, foreign key or trigger is a copy.
+    pub fn original_of(&self, part: ObjectId) -> Option<ObjectId> {
+        self.partition.as_ref()?.inherited.get(&part).copied()
+    }
+
+    /// Its copy of a part of its parent.
+    pub fn copy_of(&self, original: ObjectId) -> Option<ObjectId> {
+        let mut all = self.partition.as_ref()?.inherited.iter();
+        all.find(|(_, of)| **of == original).map(|(own, _)| *own)
+    }
+
+    /// Where it has a live column of a table of the same partition tree.
+    pub fn position_of(&self, relative: &Table, position: usize) -> usize {
+        let found = self.column_position(&relative.columns[position].name);
+        found.expect("a partition has the columns of its parent")
+    }
+
+    /// [`Table::position_of`] for several.
+    pub fn positions_of(&self, relative: &Table, positions: &[usize]) -> Vec<usize> {
+        positions
+            .iter()
+            .map(|at| self.position_of(relative, *at))
+            .collect()
+    }
+}
+
+impl Catalog {
+    /// A table and all partitions below it, each after its parent.
+    pub fn partition_tree(&self, table: &Arc<Table>) -> Vec<Arc<Table>> {
+        let (mut tree, mut left) = (Vec::new(), vec![Arc::clone(table)]);
+        while let Some(next) = left.pop() {
+            let below = left.len();
+            left.extend(next.partitions().filter_map(|oid| self.table(oid).cloned()));
+            left[below..].reverse();
+            tree.push(next);
+        }
+        tree
+    }
+
+    /// The tables that hold a table's rows: itself, unless it is partitioned.
+    pub fn leaves(&self, table: &Arc<Table>) -> Vec<Arc<Table>> {
+        let mut tree = self.partition_tree(table);
+        tree.retain(|it| it.partitioning.is_none());
+        tree
+    }
+
+    /// A table, its parent, and so on.
+    pub fn with_ancestors<'c>(
+        &'c self,
+        table: &'c Arc<Table>,
+    ) -> impl Iterator<Item = &'c Arc<Table>> {
+        std::iter::successors(Some(table), |it| self.table(it.partition.as_ref()?.parent))
+    }
+
+    /// A partition's parent and its bound there.
+    pub fn bound_of(&self, table: &Table) -> Option<(&Arc<Table>, &Bound)> {
+        let parent = self.table(table.partition.as_ref()?.parent)?;
+        let mut all = parent.partitioning.as_ref()?.partitions.iter();
+        all.find(|(_, oid)| *oid == table.oid)
+            .map(|(bound, _)| (parent, bound))
+    }
+
+    /// Whether all partitions below a table have a copy of one of its indexes.
+    pub fn is_index_complete(&self, table: &Table, index: ObjectId) -> bool {
+        let mut partitions = table.partitions().filter_map(|oid| self.table(oid));
+        partitions.all(|it| {
+            it.copy_of(index)
+                .is_some_and(|copy| self.is_index_complete(it, copy))
+        })
+    }
+}

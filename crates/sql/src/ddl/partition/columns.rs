@@ -1,0 +1,231 @@
+//! Changes of columns, which a partitioned table and its partitions undergo together.
+
+use super::{key_columns, lock_tree};
+use crate::catalog::descriptor::*;
+use crate::ddl::alter_table::current;
+use crate::ddl::names::ident;
+use crate::ddl::{DdlContext, add_column, table_change};
+use sqlparser::ast::{AlterColumnOperation as OfColumn, AlterTableOperation as Operation};
+use std::sync::Arc;
+use syntax::{ColumnChange, TableChange};
+use types::{Error, Result, SqlState};
+
+/// One action of ALTER TABLE on a locked table of any kind. `only`: the statement said ONLY.
+pub(in crate::ddl) async fn alter(
+    d: &mut DdlContext<'_>,
+    table: &Arc<Table>,
+    change: &TableChange,
+    only: bool,
+) -> Result<()> {
+    refuse_in_partition(d, table, change)?;
+    if table.partitioning.is_none() {
+        return table_change::apply(d, table, change).await;
+    }
+    d.jobs = None;
+    let tree = lock_tree(d, table.oid).await?;
+    tree.iter()
+        .try_for_each(|member| refuse_in_key(member, change))?;
+    let (must_recurse, may_recurse) = match change {
+        TableChange::Known(Operation::AlterColumn {
+            op: OfColumn::SetDefault { .. } | OfColumn::DropDefault,
+            ..
+        }) => (false, true),
+        TableChange::Known(Operation::AlterColumn {
+            op: OfColumn::SetNotNull,
+            ..
+        }) => (false, true),
+        TableChange::Known(Operation::AlterColumn {
+            op: OfColumn::AddGenerated { .. },
+            ..
+        }) => (false, false),
+        TableChange::Known(
+            Operation::AddColumn { .. }
+            | Operation::DropColumn { .. }
+            | Operation::RenameColumn { .. }
+            | Operation::AlterColumn { .. },
+        )
+        | TableChange::Column(
+            _,
+            ColumnChange::SetExpression(_) | ColumnChange::DropExpression { .. },
+        ) => (true, true),
+        _ => (false, false),
+    };
+    if only && must_recurse && tree.len() > 1 {
+        return Err(
+            refusal("the column must be changed in child tables too".into())
+                .hint("Do not specify the ONLY keyword."),
+        );
+    }
+    if matches!(change, TableChange::Known(Operation::DropColumn { .. })) {
+        // The partitions' defaults may take values from the parent's sequence.
+        for member in tree.iter().rev() {
+            let member = current(d, member.oid)?;
+            table_change::apply(d, &member, change).await?;
+        }
+        return Ok(());
+    }
+    table_change::apply(d, table, change).await?;
+    let changed = current(d, table.oid)?;
+    // No partition may have NULL where its parent forbids it.
+    let forbids_null = matches!(
+        change,
+        TableChange::Known(Operation::AlterColumn {
+            op: OfColumn::SetNotNull,
+            ..
+        })
+    );
+    for member in &tree[1..] {
+        let member = current(d, member.oid)?;
+        match change {
+            TableChange::Known(Operation::AddColumn { .. }) => {
+                if let Some(added) = changed.columns.get(table.columns.len()) {
+                    add(d, &member, added).await?;
+                }
+            }
+            _ if only && !forbids_null => {}
+            _ if may_recurse || switches_own_trigger(&member, change) => {
+                table_change::apply(d, &member, change).await?
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// A partition's copy of a column. Sequences stay the parent's.
+pub(in crate::ddl) fn inherited_column(column: &Column) -> Column {
+    Column {
+        identity: None,
+        owned_sequence: None,
+        missing: None,
+        comment: None,
+        ..column.clone()
+    }
+}
+
+async fn add(d: &mut DdlContext<'_>, partition: &Arc<Table>, column: &Column) -> Result<()> {
+    let mut changed = Table::clone(partition);
+    let filling = Column {
+        owned_sequence: column.owned_sequence,
+        ..inherited_column(column)
+    };
+    let position = crate::ddl::create_table::push_column(&mut changed, filling)?;
+    let mut filled =
+        Table::clone(&*add_column::fill_column(d, partition, changed, position).await?);
+    filled.columns[position].owned_sequence = None;
+    d.put_table(filled)?;
+    crate::ddl::domain::check_column(d, partition.oid, position).await
+}
+
+/// Whether it enables or disables a trigger of which the partition has a copy.
+fn switches_own_trigger(partition: &Table, change: &TableChange) -> bool {
+    let TableChange::Known(
+        Operation::DisableTrigger { name }
+        | Operation::EnableTrigger { name }
+        | Operation::EnableAlwaysTrigger { name }
+        | Operation::EnableReplicaTrigger { name },
+    ) = change
+    else {
+        return false;
+    };
+    let mut copies = partition
+        .triggers
+        .iter()
+        .filter(|it| partition.original_of(it.oid).is_some());
+    name.quote_style.is_none() && matches!(ident(name).as_str(), "all" | "user")
+        || copies.any(|it| it.name == ident(name))
+}
+
+fn refusal(message: String) -> Error {
+    Error::new(SqlState::INVALID_TABLE_DEFINITION, message)
+}
+
+pub(super) fn in_key(verb: &str, table: &Table, position: usize) -> Error {
+    refusal(format!(
+        "cannot {verb} column \"{}\" because it is part of the partition key of relation \"{}\"",
+        table.columns[position].name, table.name
+    ))
+}
+
+fn refuse_in_key(table: &Table, change: &TableChange) -> Result<()> {
+    let (verb, names) = match change {
+        TableChange::Known(Operation::DropColumn { column_names, .. }) => {
+            ("drop", &column_names[..])
+        }
+        TableChange::Known(Operation::AlterColumn {
+            column_name,
+            op: OfColumn::SetDataType { .. },
+        }) => ("alter", std::slice::from_ref(column_name)),
+        _ => return Ok(()),
+    };
+    let keys = key_columns(table)?;
+    let mut positions = names
+        .iter()
+        .filter_map(|name| table.column_position(&ident(name)));
+    positions
+        .find(|at| keys.contains(at))
+        .map_or(Ok(()), |at| Err(in_key(verb, table, at)))
+}
+
+/// What only its parent can do to a partition.
+fn refuse_in_partition(d: &DdlContext<'_>, table: &Table, change: &TableChange) -> Result<()> {
+    let Some((parent, _)) = d.catalog.bound_of(table) else {
+        return Ok(());
+    };
+    let (verb, name) = match change {
+        TableChange::Known(Operation::AddColumn { .. }) => {
+            return Err(Error::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                "cannot add column to a partition",
+            ));
+        }
+        TableChange::Known(Operation::DropColumn { column_names, .. }) => {
+            ("drop", ident(&column_names[0]))
+        }
+        TableChange::Known(Operation::RenameColumn {
+            old_column_name, ..
+        }) => ("rename", ident(old_column_name)),
+        TableChange::Known(Operation::AlterColumn {
+            column_name,
+            op: OfColumn::SetDataType { .. },
+        }) => ("alter", ident(column_name)),
+        TableChange::Column(name, ColumnChange::DropExpression { .. }) => {
+            ("drop generation expression from", ident(name))
+        }
+        TableChange::Known(Operation::AlterColumn {
+            column_name,
+            op: OfColumn::DropNotNull,
+        }) => {
+            let name = ident(column_name);
+            return match parent
+                .column_position(&name)
+                .is_some_and(|at| parent.columns[at].not_null)
+            {
+                true => Err(refusal(format!(
+                    "column \"{name}\" is marked NOT NULL in parent table"
+                ))),
+                false => Ok(()),
+            };
+        }
+        TableChange::Known(Operation::RenameConstraint { old_name, .. }) => {
+            let name = ident(old_name);
+            return match table
+                .checks
+                .iter()
+                .any(|it| it.name == name && table.original_of(it.oid).is_some())
+            {
+                true => Err(refusal(format!(
+                    "cannot rename inherited constraint \"{name}\""
+                ))),
+                false => Ok(()),
+            };
+        }
+        _ => return Ok(()),
+    };
+    match table.column_position(&name) {
+        Some(_) => Err(refusal(format!(
+            "cannot {verb} inherited column \"{name}\""
+        ))),
+        None => Ok(()),
+    }
+}
