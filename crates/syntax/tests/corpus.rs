@@ -85,6 +85,11 @@ const DIFFERENT: &[(&str, &str)] = &[
         "a string that would be printed as another one is an E string",
     ),
     ("it''''s", "the same"),
+    (
+        "NORMALIZE(note",
+        "the form is a string for the function behind it",
+    ),
+    ("ONLY events", "ONLY is a mark on the name"),
     ("LIKE ANY", "LIKE is an operator like others"),
     (
         "(VALUES (7))",

@@ -159,6 +159,10 @@ impl Binder<'_> {
             | "aclexplode"
             | "_pg_expandarray"
             | "pg_partition_tree" => self.named_columns(name, &arguments),
+            "pg_partition_ancestors" => Ok(vec![(
+                Some("relid".into()),
+                self.set_array(name, arguments)?,
+            )]),
             _ => Ok(vec![(None, self.set_array(name, arguments)?)]),
         }
     }
