@@ -187,7 +187,7 @@ fn partitioning(d: &DdlContext<'_>, table: &Arc<Table>, by: &PartitionBy) -> Res
 /// Those could be dropped or replaced under the rows that they have placed.
 fn names_what_users_made(d: &DdlContext<'_>, expr: &ast::Expr) -> bool {
     let path = &d.statement.settings.search_path;
-    let found = ast::visit_expressions(expr, |part| {
+    let found = syntax::walk::expressions(expr, |part| {
         let is_made = match part {
             ast::Expr::Function(call) => object_name(d, &call.name).is_ok_and(|(schema, name)| {
                 !d.catalog
