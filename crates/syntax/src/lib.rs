@@ -49,11 +49,12 @@ pub use definition::routine::{
 pub use definition::trigger::{CreateTrigger, TriggerChange, TriggerStatement};
 pub use definition::{AlterSequence, ExtraStatement, LikeClause, RoleChange, TypeChange};
 pub use definition::{AttributeChange, ColumnChange, DomainChange, TableChange};
+pub use definition::{PartitionBound, PartitionBy};
 pub use expression::is_variadic;
 pub use expression::{SYMMETRIC, readable};
 pub use names::folded;
 pub use parser::MAX_DEPTH;
-pub use query::{KEY_SHARE, NO_KEY_UPDATE, SHARE, UPDATE, marked_lock};
+pub use query::{KEY_SHARE, NO_KEY_UPDATE, ROWS_FROM, SHARE, UPDATE, is_only, marked_lock};
 pub use statement::{
     ChannelStatement, Discard, ExplainOptions, Isolation, SetValue, Statement, TransactionModes,
     changes_rows, is_change,

@@ -5,6 +5,7 @@
 //! disturb plans over another.
 
 use super::domains::{Domain, DomainUse};
+use super::partitions::{Partition, Partitioning};
 use super::routines::{Routine, Trigger};
 use super::sharding::Sharding;
 use crate::access::Grants;
@@ -162,6 +163,12 @@ pub struct Table {
     /// them in both.
     #[serde(default)]
     pub successor: Option<Box<Table>>,
+    /// It is partitioned, and has no rows of its own.
+    #[serde(default)]
+    pub partitioning: Option<Partitioning>,
+    /// It is a partition of another table.
+    #[serde(default)]
+    pub partition: Option<Partition>,
     /// Comments on constraints and on the primary key's index, by object id.
     #[serde(default)]
     pub part_comments: BTreeMap<ObjectId, String>,
@@ -333,6 +340,9 @@ pub struct View {
     pub version: u64,
     /// Name and type of each output column.
     pub columns: Vec<(String, SqlType)>,
+    /// The domains of columns, by position.
+    #[serde(default)]
+    pub domains: BTreeMap<usize, DomainUse>,
     /// SQL text of the query, relations qualified by their schemas.
     pub query: String,
     /// Tables and views that the query names.
@@ -392,6 +402,15 @@ impl Table {
 }
 
 impl View {
+    /// The column at a position, as if it were a table's.
+    pub fn column(&self, position: usize) -> Column {
+        let (name, sql_type) = self.columns[position].clone();
+        Column {
+            domain: self.domains.get(&position).copied(),
+            ..Column::new(name, sql_type)
+        }
+    }
+
     /// Whether a Boolean option is on.
     pub fn has_option(&self, name: &str) -> bool {
         self.options.iter().any(|(key, value)| {

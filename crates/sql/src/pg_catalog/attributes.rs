@@ -95,6 +95,8 @@ pub fn pg_attribute(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ("atthasmissing", bool(column.missing.is_some())),
                 ("attidentity", text(identity)),
                 ("attgenerated", text(generated)),
+                ("attislocal", bool(table.partition.is_none())),
+                ("attinhcount", int4(table.partition.is_some().into())),
             ];
             more.extend(declared_type(column));
             add(
@@ -127,7 +129,13 @@ pub fn pg_attribute(ctx: &StatementContext) -> Result<Vec<Row>> {
     }
     for view in ctx.catalog.plain_views(database) {
         for (at, (name, sql_type)) in view.columns.iter().enumerate() {
-            add(view.oid, at + 1, name, sql_type, &[])?;
+            add(
+                view.oid,
+                at + 1,
+                name,
+                sql_type,
+                &declared_type(&view.column(at)),
+            )?;
         }
     }
     for named in ctx.catalog.named_types(database) {

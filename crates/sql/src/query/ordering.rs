@@ -166,14 +166,7 @@ impl Binder<'_> {
             builder = builder.distinct().map_err(from_datafusion)?;
         }
         if !on.is_empty() {
-            // The ON expressions must lead the order.
-            let leading = sorts.iter().take(on.len()).all(|s| on.contains(&s.expr));
-            if !leading {
-                return Err(Error::new(
-                    SqlState::INVALID_COLUMN_REFERENCE,
-                    "SELECT DISTINCT ON expressions must match initial ORDER BY expressions",
-                ));
-            }
+            let on = in_sort_order(on, &mut sorts)?;
             let outputs: Vec<Expr> = builder
                 .schema()
                 .columns()
@@ -207,6 +200,29 @@ impl Binder<'_> {
         let plan = builder.build().map_err(from_datafusion)?;
         Ok(Bound { plan, columns })
     }
+}
+
+/// The expressions of DISTINCT ON, each once and in the order of ORDER BY, which they must lead. An ORDER BY that names only
+/// some of them gets the others.
+fn in_sort_order(on: Vec<Expr>, sorts: &mut Vec<Sort>) -> Result<Vec<Expr>> {
+    let leading = sorts.iter().take_while(|sort| on.contains(&sort.expr));
+    let mut ordered: Vec<Expr> = leading.map(|sort| sort.expr.clone()).collect();
+    for expr in on {
+        if ordered.contains(&expr) {
+            continue;
+        }
+        if sorts.len() > ordered.len() {
+            return Err(Error::new(
+                SqlState::INVALID_COLUMN_REFERENCE,
+                "SELECT DISTINCT ON expressions must match initial ORDER BY expressions",
+            ));
+        }
+        if !sorts.is_empty() {
+            sorts.push(expr.clone().sort(true, false));
+        }
+        ordered.push(expr);
+    }
+    Ok(ordered)
 }
 
 /// A position in ORDER BY or GROUP BY. `None` if the value is no integer.

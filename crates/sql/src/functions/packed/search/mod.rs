@@ -7,8 +7,9 @@ use crate::functions::typed::{Argument, Texts};
 use types::packed::regconfig::SearchConfig;
 use types::packed::tsquery::{Joint, TsQuery};
 use types::packed::tsvector::{self, TsVector};
-use types::{Datum, Error, Result, SqlState};
+use types::{Datum, Error, Jsonb, Result, SqlState};
 
+mod covers;
 mod matching;
 mod queries;
 mod rank;
@@ -20,6 +21,10 @@ pub(super) fn register(d: &mut Definitions<'_>) {
     d.strict(
         "to_tsvector(regconfig, text) tsvector",
         typed!(|config: SearchConfig, text: &str| words::vector(config, text)?),
+    );
+    d.strict(
+        "to_tsvector(regconfig, jsonb) tsvector",
+        typed!(|config: SearchConfig, document: Jsonb| words::of_strings(config, &document)?),
     );
     d.strict(
         "to_tsquery(regconfig, text) tsquery",
@@ -37,6 +42,19 @@ pub(super) fn register(d: &mut Definitions<'_>) {
         "websearch_to_tsquery(regconfig, text) tsquery",
         typed!(|config: SearchConfig, text: &str| queries::web(config, text)?),
     );
+    for signature in [
+        "ts_rank_cd(tsvector, tsquery) float4",
+        "ts_rank_cd(tsvector, tsquery, int4) float4",
+        "ts_rank_cd(float4[], tsvector, tsquery) float4",
+        "ts_rank_cd(float4[], tsvector, tsquery, int4) float4",
+    ] {
+        d.strict(signature, |_, args| {
+            let (weights, args) = rank::weights(args)?;
+            let method = Option::<i32>::read(args, 2)?.unwrap_or(0);
+            let (vector, query) = (TsVector::read(args, 0)?, TsQuery::read(args, 1)?);
+            covers::rank(weights, &vector, &query, method).map(Datum::Float4)
+        });
+    }
     for signature in [
         "ts_rank(tsvector, tsquery) float4",
         "ts_rank(tsvector, tsquery, int4) float4",
@@ -61,6 +79,13 @@ pub(in crate::functions) fn register_stable(d: &mut Definitions<'_>) {
     d.strict(
         "to_tsvector(text) tsvector",
         typed!(context, |text: &str| words::vector(config(context)?, text)?),
+    );
+    d.strict(
+        "to_tsvector(jsonb) tsvector",
+        typed!(context, |document: Jsonb| words::of_strings(
+            config(context)?,
+            &document
+        )?),
     );
     d.strict(
         "to_tsquery(text) tsquery",
