@@ -44,7 +44,7 @@ async fn rows_by(
 ) -> Result<Vec<String>> {
     let query = world.analyse(sql)?;
     let types: Vec<SqlType> = query.columns.iter().map(|c| c.sql_type.clone()).collect();
-    let set = runtime.execute(&query, &[], ctx).await?;
+    let set = runtime.execute_in_batches(&query, &[], ctx).await?;
     let RowSource::Stream(mut stream) = set.rows else {
         panic!("not streamed");
     };
@@ -270,6 +270,7 @@ proptest! {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .thread_stack_size(8 << 20)
+            .enable_time()
             .build()
             .unwrap();
         runtime.block_on(run(steps));
