@@ -26,8 +26,8 @@ const TABLES: [&str; 8] = [
     "region", "nation", "supplier", "part", "partsupp", "customer", "orders", "lineitem",
 ];
 const GENERATOR: &str = "tpchgen-cli==4.0.0";
-/// A COPY fails with 40001 if a lease moves under it.
-const COPY_ATTEMPTS: u32 = 5;
+/// Of a statement that loads.
+const LOAD_ATTEMPTS: u32 = 5;
 /// A query that takes longer counts as failed.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(600);
 /// How far two computed numbers may lie apart, relative to the larger: averages differ in their last digits.
@@ -61,29 +61,39 @@ async fn load_at(
         .into_iter()
         .partition(|sql| sql.contains("CREATE TABLE"));
     for sql in tables.iter().chain(before_rows) {
-        run(sql).await?;
+        patiently(async || run(sql).await).await?;
     }
     if !before_rows.is_empty() {
         spread::wait_for_leases(dsn).await?;
     }
     for table in TABLES {
         let file = data.join(format!("{table}.psv"));
-        let mut attempts = 1;
-        while let Err(error) = copy(tools, dsn, table, &file, "with (delimiter '|')") {
-            let lease_has_moved = format!("{error:#}").contains("could not serialize");
-            if !lease_has_moved || attempts == COPY_ATTEMPTS {
-                return Err(error.context(format!("loading {table}")));
-            }
-            attempts += 1;
-        }
+        let load = async || copy(tools, dsn, table, &file, "with (delimiter '|')");
+        let loaded = patiently(load).await;
+        loaded.map_err(|error| error.context(format!("loading {table}")))?;
     }
     for sql in indexes.iter().filter(|_| with_indexes) {
-        run(sql).await?;
+        patiently(async || run(sql).await).await?;
     }
     for table in TABLES {
-        run(&format!("ANALYZE {table}")).await?;
+        patiently(async || run(&format!("ANALYZE {table}")).await).await?;
     }
     Ok(())
+}
+
+/// Runs a statement again if a lease has moved under it (40001), or a shard was without one (57P03).
+async fn patiently(statement: impl AsyncFn() -> Result<()>) -> Result<()> {
+    for _ in 1..LOAD_ATTEMPTS {
+        let Err(error) = statement().await else {
+            return Ok(());
+        };
+        let text = format!("{error:#}");
+        if !text.contains("could not serialize") && !text.contains("has no lease holder") {
+            return Err(error);
+        }
+        eprintln!("again after: {text}");
+    }
+    statement().await
 }
 
 /// Splits a file of statements; comments are whole lines.
