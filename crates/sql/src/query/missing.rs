@@ -6,7 +6,7 @@ use types::{Error, SqlType};
 const FUNCTIONS: [(&str, &str); 6] = [
     (
         "full-text search",
-        "ts_headline ts_rewrite ts_filter tsquery_phrase ts_stat ts_debug ts_lexize ts_parse json_to_tsvector jsonb_to_tsvector",
+        " ts_rewrite ts_filter tsquery_phrase ts_stat ts_debug ts_lexize ts_parse json_to_tsvector jsonb_to_tsvector",
     ),
     (
         "a multirange type",

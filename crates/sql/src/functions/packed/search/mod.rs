@@ -10,6 +10,7 @@ use types::packed::tsvector::{self, TsVector};
 use types::{Datum, Error, Jsonb, Result, SqlState};
 
 mod covers;
+mod headline;
 mod matching;
 mod queries;
 mod rank;
@@ -26,6 +27,14 @@ pub(super) fn register(d: &mut Definitions<'_>) {
         "to_tsvector(regconfig, jsonb) tsvector",
         typed!(|config: SearchConfig, document: Jsonb| words::of_strings(config, &document)?),
     );
+    for signature in [
+        "ts_headline(regconfig, text, tsquery) text",
+        "ts_headline(regconfig, text, tsquery, text) text",
+    ] {
+        d.strict(signature, |_, args| {
+            headline_of(SearchConfig::read(args, 0)?, &args[1..])
+        });
+    }
     d.strict(
         "to_tsquery(regconfig, text) tsquery",
         typed!(|config: SearchConfig, text: &str| queries::written(config, text)?),
@@ -74,6 +83,17 @@ pub(super) fn register(d: &mut Definitions<'_>) {
     }
 }
 
+/// `args`: the document, the query, and maybe options.
+fn headline_of(config: SearchConfig, args: &[Datum]) -> Result<Datum> {
+    let options = args.get(2).and_then(Datum::as_str).unwrap_or_default();
+    text_datum(headline::headline(
+        config,
+        text(args, 0)?,
+        &TsQuery::read(args, 1)?,
+        options,
+    )?)
+}
+
 /// Those that use `default_text_search_config`.
 pub(in crate::functions) fn register_stable(d: &mut Definitions<'_>) {
     d.strict(
@@ -87,6 +107,14 @@ pub(in crate::functions) fn register_stable(d: &mut Definitions<'_>) {
             &document
         )?),
     );
+    for signature in [
+        "ts_headline(text, tsquery) text",
+        "ts_headline(text, tsquery, text) text",
+    ] {
+        d.strict(signature, |context, args| {
+            headline_of(config(context)?, args)
+        });
+    }
     d.strict(
         "to_tsquery(text) tsquery",
         typed!(context, |text: &str| queries::written(

@@ -71,6 +71,26 @@ pub(super) fn lexemes(config: SearchConfig, text: &str) -> Result<Vec<Option<Str
     Ok(all)
 }
 
+/// The bytes of each word of a text, with the parts of a hyphenated one by themselves, and those of each tag.
+pub(super) fn places(text: &str) -> (Vec<std::ops::Range<usize>>, Vec<std::ops::Range<usize>>) {
+    let (mut words, mut tags) = (Vec::new(), Vec::new());
+    for token in TOKEN.captures_iter(&text.to_ascii_lowercase()) {
+        let bytes = token.get(0).map_or(0..0, |whole| whole.range());
+        if token.name("word").is_some() {
+            let mut at = bytes.start;
+            for part in token[0].split('-') {
+                words.push(at..at + part.len());
+                at += part.len() + 1;
+            }
+        } else if token.name("markup").is_none() {
+            words.push(bytes);
+        } else if token[0].starts_with('<') {
+            tags.push(bytes);
+        }
+    }
+    (words, tags)
+}
+
 /// `to_tsvector`.
 pub(in crate::functions) fn vector(config: SearchConfig, text: &str) -> Result<TsVector> {
     let mut vector = TsVector::default();

@@ -1,0 +1,242 @@
+//! `ts_headline`: an excerpt of a document in which the words of a query are marked (manual, section 12.3.4).
+
+use super::words;
+use crate::functions::define::invalid;
+use std::collections::BTreeSet;
+use std::ops::Range;
+use types::Result;
+use types::packed::regconfig::SearchConfig;
+use types::packed::tsquery::TsQuery;
+
+struct Options<'a> {
+    min_words: usize,
+    max_words: usize,
+    short_word: usize,
+    max_fragments: usize,
+    highlight_all: bool,
+    start: &'a str,
+    stop: &'a str,
+    delimiter: &'a str,
+}
+
+struct Word {
+    bytes: Range<usize>,
+    /// The first term of the query that it matches.
+    term: Option<usize>,
+    /// An excerpt had better not begin or end with it.
+    is_weak: bool,
+}
+
+/// `options`: `name=value` pairs with commas between them.
+pub(super) fn headline(
+    config: SearchConfig,
+    text: &str,
+    query: &TsQuery,
+    options: &str,
+) -> Result<String> {
+    let options = Options::read(options)?;
+    let (places, tags) = words::places(text);
+    let mut terms = Vec::new();
+    for node in query.nodes() {
+        if let TsQuery::Term(term) = node {
+            terms.push((term.lexeme.clone(), term.prefix));
+        }
+    }
+    let mut all = Vec::with_capacity(places.len());
+    for bytes in places {
+        types::long_work::check(all.len())?;
+        let word = &text[bytes.clone()];
+        let lexeme = words::lexemes(config, word)?.into_iter().flatten().next();
+        let term = lexeme.and_then(|own| {
+            terms.iter().position(|(wanted, prefix)| {
+                own == *wanted || *prefix && own.starts_with(wanted.as_str())
+            })
+        });
+        let is_weak = term.is_none()
+            && (word.len() <= options.short_word || !word.contains(char::is_alphabetic));
+        all.push(Word {
+            bytes,
+            term,
+            is_weak,
+        });
+    }
+    let has_hits = all.iter().any(|it| it.term.is_some());
+    let is_in_fragments = options.max_fragments > 0 && has_hits && !options.highlight_all;
+    let excerpts = match (options.highlight_all, is_in_fragments) {
+        (true, _) => Vec::from_iter(Some(0..all.len())),
+        (_, true) => fragments(&all, &options),
+        _ => Vec::from_iter(Some(excerpt(&all, &options))),
+    };
+    let tags = if options.highlight_all {
+        &[][..]
+    } else {
+        &tags[..]
+    };
+    // Tags are left out of an excerpt.
+    let between = |from: usize, to: usize| {
+        let (mut kept, mut at) = (String::new(), from);
+        let first = tags.partition_point(|tag| tag.start < from);
+        for tag in tags[first..].iter().take_while(|tag| tag.end <= to) {
+            kept.push_str(&text[at..tag.start]);
+            kept.push(' ');
+            at = tag.end;
+        }
+        kept + &text[at..to]
+    };
+    let mut shown = Vec::with_capacity(excerpts.len());
+    for chosen in excerpts {
+        let mut out = String::new();
+        let mut at = match chosen.start == 0 && !is_in_fragments {
+            true => 0,
+            false => all[chosen.start].bytes.start,
+        };
+        for word in &all[chosen.clone()] {
+            let (start, stop) = word
+                .term
+                .map_or(("", ""), |_| (options.start, options.stop));
+            for part in [
+                between(at, word.bytes.start).as_str(),
+                start,
+                &text[word.bytes.clone()],
+                stop,
+            ] {
+                out.push_str(part);
+            }
+            at = word.bytes.end;
+        }
+        if chosen.end == all.len() && !is_in_fragments {
+            out.push_str(&between(at, text.len()));
+        }
+        shown.push(out);
+    }
+    Ok(shown.join(options.delimiter))
+}
+
+/// The first stretch with most terms of the query, filled up with what follows it, or else with what precedes it.
+fn excerpt(words: &[Word], options: &Options<'_>) -> Range<usize> {
+    let (mut best, mut most) = (0..0, 0);
+    for start in (0..words.len()).filter(|at| words[*at].term.is_some()) {
+        let mut seen = BTreeSet::new();
+        for (at, word) in words.iter().enumerate().skip(start).take(options.max_words) {
+            seen.extend(word.term);
+            if seen.len() > most {
+                (best, most) = (start..at + 1, seen.len());
+            }
+        }
+    }
+    let wants_more = |length: usize, last: &Word| {
+        length < options.max_words && (length < options.min_words || most > 0 && last.is_weak)
+    };
+    while best.end < words.len() && wants_more(best.len(), &words[best.end.saturating_sub(1)]) {
+        best.end += 1;
+    }
+    if best.len() < options.min_words {
+        while best.start > 0 && wants_more(best.len(), &words[best.start]) {
+            best.start -= 1;
+        }
+    }
+    best
+}
+
+/// The stretches with most words of the query, each in the middle of its surroundings, in the document's order.
+fn fragments(words: &[Word], options: &Options<'_>) -> Vec<Range<usize>> {
+    let mut groups: Vec<(usize, Range<usize>)> = Vec::new();
+    for at in (0..words.len()).filter(|at| words[*at].term.is_some()) {
+        match groups.last_mut() {
+            Some((hits, group)) if at - group.start < options.max_words => {
+                (*hits, group.end) = (*hits + 1, at + 1)
+            }
+            _ => groups.push((1, at..at + 1)),
+        }
+    }
+    groups.sort_by_key(|(hits, _)| std::cmp::Reverse(*hits));
+    let mut chosen: Vec<Range<usize>> = groups
+        .into_iter()
+        .take(options.max_fragments)
+        .map(|(_, group)| group)
+        .collect();
+    chosen.sort_by_key(|group| group.start);
+    for at in 0..chosen.len() {
+        let floor = at.checked_sub(1).map_or(0, |before| chosen[before].end);
+        let ceiling = chosen.get(at + 1).map_or(words.len(), |next| next.start);
+        let own = &mut chosen[at];
+        own.start = own
+            .start
+            .saturating_sub((options.max_words - own.len()) / 2)
+            .max(floor);
+        while words[own.start].is_weak {
+            own.start += 1;
+        }
+        own.end = ceiling.min(own.start + options.max_words);
+        while words[own.end - 1].is_weak {
+            own.end -= 1;
+        }
+    }
+    chosen
+}
+
+impl<'a> Options<'a> {
+    fn read(mut text: &'a str) -> Result<Options<'a>> {
+        let mut options = Options {
+            min_words: 15,
+            max_words: 35,
+            short_word: 3,
+            max_fragments: 0,
+            highlight_all: false,
+            start: "<b>",
+            stop: "</b>",
+            delimiter: " ... ",
+        };
+        loop {
+            text = text.trim_start_matches([',', ' ']);
+            if text.is_empty() {
+                break;
+            }
+            let malformed =
+                || types::Error::syntax(format!("invalid parameter list format: \"{text}\""));
+            let (name, rest) = text.split_once('=').ok_or_else(malformed)?;
+            let rest = rest.trim_start();
+            let (value, rest) = match rest.chars().next() {
+                Some(quote @ ('"' | '\'')) => rest[1..].split_once(quote).ok_or_else(malformed)?,
+                _ => rest.split_once([',', ' ']).unwrap_or((rest, "")),
+            };
+            options.set(name.trim(), value)?;
+            text = rest;
+        }
+        match (options.min_words, options.max_words) {
+            _ if options.highlight_all => Ok(options),
+            (least, most) if least >= most => Err(invalid("MinWords should be less than MaxWords")),
+            (0, _) => Err(invalid("MinWords should be positive")),
+            _ => Ok(options),
+        }
+    }
+
+    fn set(&mut self, name: &str, value: &'a str) -> Result<()> {
+        let number = || {
+            value
+                .parse::<u32>()
+                .map(|it| it as usize)
+                .map_err(|_| invalid(format!("{name} should be >= 0")))
+        };
+        match name.to_ascii_lowercase().as_str() {
+            "minwords" => self.min_words = number()?,
+            "maxwords" => self.max_words = number()?,
+            "shortword" => self.short_word = number()?,
+            "maxfragments" => self.max_fragments = number()?,
+            "highlightall" => {
+                self.highlight_all = ["1", "on", "true", "t", "y", "yes"]
+                    .iter()
+                    .any(|it| it.eq_ignore_ascii_case(value))
+            }
+            "startsel" => self.start = value,
+            "stopsel" => self.stop = value,
+            "fragmentdelimiter" => self.delimiter = value,
+            _ => {
+                return Err(invalid(format!(
+                    "unrecognized headline parameter: \"{name}\""
+                )));
+            }
+        }
+        Ok(())
+    }
+}
