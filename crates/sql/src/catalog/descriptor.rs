@@ -32,6 +32,10 @@ pub const INFORMATION_SCHEMA_OID: ObjectId = 13;
 pub const PRIMARY_INDEX_ID: u16 = 1;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "most are tables, and the catalog keeps each kind apart"
+)]
 pub enum Descriptor {
     Role(Role),
     Database(Database),

@@ -1,7 +1,6 @@
 //! From an analysed plan to a direct query, if it has one.
 
 use super::access::{AccessPath, OrderColumn};
-
 use super::query::{DirectQuery, RowLock, Source};
 use super::scalar::{Input, Scalar, Truth};
 use super::steps::{Aggregate, AggregateKind, SortKey, Step, can_sum};

@@ -2,7 +2,6 @@
 
 use super::access::AccessPath;
 use super::cursor::Reader;
-
 use super::scalar::{LARGE_VALUE_BYTES, is_large};
 use super::steps::{Step, limits, project, sort_tagged};
 use crate::context::{ReadView, StatementContext};
@@ -31,10 +30,13 @@ pub struct RowLock {
 }
 
 /// The rows to start from.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "one for each compiled query, and most read a table"
+)]
 pub(super) enum Source {
     /// One row of no columns: SELECT without FROM.
     OneRow,
-
     Table {
         path: AccessPath,
         /// Positions that the steps read.
@@ -151,7 +153,7 @@ impl DirectQuery {
             };
         };
         let path = &*path.for_execution(params, ctx);
-        // DataFusion computes apart from the session, but reads no other index than the primary one.
+        // DataFusion computes apart from the session, but reads no other index than the primary one by itself.
         let takes_long = self.may_take_long
             && (self.steps.iter().any(|step| step.makes_large_value(params))
                 || path

@@ -1,7 +1,6 @@
 //! Virtual tables inside plans: rows computed when the plan runs, filters left to DataFusion.
 
-use super::catalog_cache::CatalogCache;
-use super::catalog_cache::CatalogRows;
+use super::catalog_cache::{CatalogCache, CatalogRows};
 use super::columns::ColumnCache;
 use super::errors::external;
 use super::statement::Statement;

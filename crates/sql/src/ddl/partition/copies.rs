@@ -405,7 +405,7 @@ async fn copy_index(
                 d,
                 table.schema,
                 &table.name,
-                Some(&join_columns(names.into_iter())),
+                Some(&join_columns(names)),
                 "key",
                 &Default::default(),
             )

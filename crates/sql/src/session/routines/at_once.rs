@@ -1,4 +1,4 @@
-//! Steps that neither read rows nor wait, without the cost of futures: what most turns of a loop  consist of.
+//! Steps that neither read rows nor wait, without the cost of futures: what most turns of a loop consist of.
 
 use super::frame::Frame;
 use super::steps::Flow;
