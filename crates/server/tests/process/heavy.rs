@@ -45,7 +45,7 @@ const HEAVY: [(&str, &str); 11] = [
     ),
     (
         "a copy",
-        "COPY (SELECT max(x.a) FROM big x, big y, big z) TO STDOUT",
+        "COPY (SELECT sum(x.a) FROM big x, big y, big z) TO STDOUT",
     ),
     ("a sleep", "SELECT pg_sleep(3600)"),
 ];

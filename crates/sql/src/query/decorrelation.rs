@@ -7,6 +7,7 @@
 
 use super::equality::is_keyed_expr;
 use super::functions::FunctionUdf;
+use super::key_function::is_keyed_field;
 use super::nested::free_references;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::TreeNode;
@@ -32,8 +33,11 @@ pub(super) fn is_sound(plan: &LogicalPlan, usage: Use) -> bool {
     let has_lateral = || {
         plan.exists(|step| Ok(matches!(step, LogicalPlan::Subquery(it) if !free_references(&it.subquery).is_empty())))
     };
+    // The step that makes keys of the values (`equality`) would hide the columns of the conditions.
+    let needs_keys = usage == Use::In && plan.schema().fields().iter().any(|it| is_keyed_field(it));
     free_references(plan).is_empty()
-        || !super::in_order::is_volatile(plan)
+        || !needs_keys
+            && !super::in_order::is_volatile(plan)
             && matches!(has_lateral(), Ok(false))
             && is_sound_at_top(plan, usage)
 }

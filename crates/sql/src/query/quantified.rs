@@ -261,13 +261,23 @@ impl Binder<'_> {
             let common = membership_type(&value.ty, &element).ok_or_else(|| {
                 super::overload::undefined_operator(&op.to_string(), Some(&value.ty), &element)
             })?;
-            let (common, list) = match (common, &element) {
+            let is_padded = matches!(
+                (&value.ty, &element),
+                (_, SqlType::Char(_)) | (SqlType::Char(_), SqlType::Varchar(_))
+            );
+            let value = match (&value.ty, &element) {
+                (SqlType::Varchar(_), SqlType::Char(_)) => {
+                    self.coerce(value, &SqlType::BPCHAR, false)?
+                }
+                _ => value,
+            };
+            let (common, list) = match common {
                 // Elements are read as `char(n)` too, so that they lose their blanks.
-                (SqlType::Char(_) | SqlType::Text, SqlType::Char(_)) => {
+                SqlType::Char(_) | SqlType::Text if is_padded => {
                     let padded = SqlType::Array(Box::new(SqlType::BPCHAR));
                     (SqlType::Text, self.coerce(list, &padded, false)?)
                 }
-                (common, _) => (common, list),
+                common => (common, list),
             };
             let value = Typed::new(self.coerce_exactly(value, &common)?, common);
             let list_type = SqlType::Array(Box::new(value.ty.clone()));
