@@ -207,13 +207,8 @@ impl RowPlans {
             .clone()
             .filter(|kept| params.len() >= kept.plan.parameters)?;
         let scan = kept.plan.output.node.first_scan()?;
-        let is_known = |bound: &Arc<super::value::Value>| {
-            bound.reads.is_empty() && bound.subqueries.is_empty()
-        };
-        scan.bounds
-            .iter()
-            .all(is_known)
-            .then(|| scan.path.point_ahead(params, ctx))?
+        let is_known = scan.bounds.iter().all(|bound| bound.subqueries.is_empty());
+        is_known.then(|| scan.path.point_ahead(params, ctx))?
     }
 
     pub(super) fn tables(&self) -> &Tables {
