@@ -512,15 +512,21 @@ impl Parser<'_> {
             self.utility_options()?;
         }
         self.eat(K::Verbose);
+        let mut relations = Vec::new();
         if self.at_column_id() {
-            self.qualified_name()?;
-            if self.eat_any(&[K::Using, K::On]).is_some() {
+            let first = self.peek();
+            let mut table = self.qualified_name()?;
+            // The old form names the index first.
+            if self.eat(K::On) {
+                table = self.qualified_name()?;
+            } else if self.eat(K::Using) {
                 self.qualified_name()?;
             }
+            relations.push(split(&table).ok_or_else(|| self.error_at(first, "syntax error"))?);
         }
         Ok(Statement::Maintenance {
             tag: "CLUSTER",
-            relations: Vec::new(),
+            relations,
         })
     }
 
