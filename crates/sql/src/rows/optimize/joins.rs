@@ -4,6 +4,7 @@
 //! member. Of those with the same members the cheapest stays, and of each length the [`BEAM`] cheapest.
 
 use super::{Demand, filter, split};
+use crate::direct::Scalar;
 use crate::rows::cost::Estimate;
 use crate::rows::plan::{Node, Operator, Source};
 use crate::rows::planner::Planner;
@@ -88,13 +89,15 @@ impl Planner<'_> {
         let relation = &search.join.members[inner.member].relation;
         let due = search.named(&search.due(1 << outer.member, inner.member));
         let conditions = search.optional[inner.member].unwrap_or(&due);
-        let all = self.made.batch_rows.get(&relation.slots.start);
-        match all {
+        // DataFusion takes an equality out of alternatives that all have it.
+        let may_hash = |it: &Arc<Value>| match &it.scalar {
+            Scalar::Or(alternatives) => alternatives.iter().all(|it| matches!(it, Scalar::And(_))),
+            _ => it.sides(&relation.slots).is_some(),
+        };
+        match self.made.batch_rows.get(&relation.slots.start) {
             Some(rows)
                 if matches!(relation.kind, Kind::Table { .. })
-                    && conditions
-                        .iter()
-                        .all(|it| it.sides(&relation.slots).is_none()) =>
+                    && !conditions.iter().any(may_hash) =>
             {
                 outer.node.estimate.rows * rows
             }
