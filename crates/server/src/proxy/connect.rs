@@ -185,6 +185,11 @@ async fn first_answer(stream: &mut Stream<TcpStream>, startup: &[u8]) -> io::Res
         if stream.read_buf(&mut said).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
+        // Another program may have taken the port of a node that has stopped.
+        if !matches!(said[0], b'R' | b'E' | b'N' | b'v') {
+            let foreign = "the answer is not in PostgreSQL's protocol";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, foreign));
+        }
     }
     Ok(said)
 }

@@ -185,6 +185,15 @@ async fn a_node_that_refuses_is_passed_over_unseen() {
 }
 
 #[tokio::test]
+async fn another_program_at_a_nodes_address_is_passed_over() {
+    let other = scripted(b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec(), Then::Closes).await;
+    let takes = scripted(greeting(b"\0\0\0\x01aaaa"), Then::Listens).await;
+    let stage = Stage::with(&[&other, &takes]);
+    let mut client = stage.client(&startup()).await;
+    expect(&mut client, &greeting(b"\0\0\0\x01aaaa")).await;
+}
+
+#[tokio::test]
 async fn when_all_are_full_the_client_hears_a_nodes_own_words() {
     let full = scripted(error("53300"), Then::Closes).await;
     let stage = Stage::with(&[&full]);

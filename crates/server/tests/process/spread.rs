@@ -76,10 +76,11 @@ async fn a_query_outlives_a_split_a_move_and_a_node() {
     })
     .await;
 
-    // The node of the first shard, which has several slices, is killed. The query runs at another.
+    // The node of the first shard, which has several slices, is killed. The query runs at another, and not at node 1,
+    // which may not have heard yet that its drain is over.
     let first_shard = "SELECT node FROM phantom.leases ORDER BY shard LIMIT 1";
     let victim = nodes.remove(number(&operator, first_shard).await as usize - 1);
-    let client = nodes[0].connect().await;
+    let client = nodes[1].connect().await;
     column(&client, "SET phantom.executor = datafusion").await;
     read_around(&client, async || drop(victim)).await;
 }

@@ -1,7 +1,9 @@
 //! Nodes that die, hang, and come back.
 
 use super::{Nodes, Proxy, place};
-use crate::node::{Connection, DEADLINE, eventually, last_words, state};
+use crate::node::{
+    Connection, DEADLINE, Node, eventually, free_address, last_words, start_on, state,
+};
 use std::time::{Duration, Instant};
 use tokio_postgres::Client;
 
@@ -63,10 +65,12 @@ async fn a_node_that_hangs_is_noticed_and_comes_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_any_node_the_client_is_told() {
-    let mut nodes = Nodes::start(1);
-    let proxy = Proxy::of(&nodes);
+    // At a port that the nodes of other tests do not get once it is free.
+    let (folder, address) = (tempfile::tempdir().expect("a folder"), free_address());
+    let node = Node::run(start_on(folder.path(), &address), folder.path()).expect("a start");
+    let proxy = Proxy::start(&["--nodes", &address]);
     proxy.wait_for_nodes(1);
-    nodes.nodes.pop().expect("a node").stop();
+    node.stop();
     let refused = tokio::time::timeout(DEADLINE, proxy.node.try_connect()).await;
     let error = refused
         .expect("it does not wait for ever")
