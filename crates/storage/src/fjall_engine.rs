@@ -15,7 +15,7 @@
 //! page cache) and puts it into memtables; readers see it. [`FjallEngine::sync`] flushes the journal's
 //! buffer and then calls `fdatasync` on the journal file itself, outside of fjall's journal lock, so
 //! that writers go on while the disk works. `fdatasync` suffices: it also writes the file's size and
-//! block map where reading the data needs them.
+//! block map where reading the data needs them; `prefill` sees to it that this is seldom.
 //!
 //! A large sorted batch ([`Engine::write_sorted`]) passes journal and memtables by: it is written once, as a table.
 //!
@@ -43,6 +43,7 @@
 mod folder;
 mod opened;
 mod options;
+mod prefill;
 mod row_cache;
 mod scratch;
 mod snapshot;
@@ -63,6 +64,7 @@ use bytes::Bytes;
 use folder::{create, newest_journal, open_store, wait_until_closed};
 use opened::Opened;
 use parking_lot::{Mutex, RwLock};
+use prefill::Prefill;
 use row_cache::RowCache;
 use snapshot::{FjallSnapshot, NoSnapshot};
 use std::fs::File;
@@ -96,9 +98,8 @@ pub struct FjallEngine {
     opened: RwLock<Option<Arc<Opened>>>,
     space: Arc<DiskSpace>,
     row_cache: Arc<RowCache>,
-    /// Serialises writers, so that numbers rise in journal order. Holds the bytes written since the
-    /// last look at the backlog.
-    writer: Mutex<u64>,
+    /// Serialises writers, so that numbers rise in journal order.
+    writer: Mutex<Writer>,
     /// Number of the newest batch in the journal and the memtables.
     committed: AtomicU64,
     /// Serialises syncs.
@@ -108,6 +109,13 @@ pub struct FjallEngine {
     /// The failure after which nothing is known about the disk any more.
     failed: Mutex<Option<Error>>,
     _lock: FolderLock,
+}
+
+#[derive(Default)]
+struct Writer {
+    /// Written since the last look at the backlog.
+    unchecked_bytes: u64,
+    prefill: Prefill,
 }
 
 struct Syncer {
@@ -161,7 +169,7 @@ impl FjallEngine {
             store,
             opened: RwLock::new(Some(Arc::new(opened))),
             space: Arc::new(space),
-            writer: Mutex::new(0),
+            writer: Mutex::default(),
             committed: AtomicU64::new(batch),
             syncer: Mutex::new(Syncer {
                 frontier,
@@ -305,6 +313,21 @@ impl FjallEngine {
         }
     }
 
+    /// Under the writers' lock, and with fjall's buffer empty, nothing else writes the journal.
+    fn prefill_journal(&self, prefill: &mut Prefill) {
+        let Some(journal) = self.syncer.try_lock().map(|syncer| syncer.journal) else {
+            return;
+        };
+        let persist =
+            |opened: Arc<Opened>| opened.database.persist(fjall::PersistMode::Buffer).is_ok();
+        if self.space.has_reserve()
+            && self.opened().is_ok_and(persist)
+            && let Err(error) = prefill.fill(&self.store, journal)
+        {
+            tracing::trace!(%error, "the journal gets no zeros ahead");
+        }
+    }
+
     /// Waits while flushes or compactions lag behind. fjall would wait too, inside of a commit, but for
     /// ever if its background threads have ended.
     fn wait_for_backlog(&self) -> Result<()> {
@@ -424,7 +447,7 @@ impl Engine for FjallEngine {
         }
         let ops = batch.ops.iter();
         check_sizes(ops.map(|(_, key, value)| (key.len(), value.as_ref().map_or(0, Bytes::len))))?;
-        let mut unchecked_bytes = self.writer.lock();
+        let mut writer = self.writer.lock();
         self.check_usable()?;
         self.space.admit(&batch)?;
         if self.ended.load(Ordering::Relaxed) && !self.reopen()? {
@@ -433,10 +456,13 @@ impl Engine for FjallEngine {
                 self.store.display()
             )));
         }
-        *unchecked_bytes += batch.bytes();
-        if *unchecked_bytes >= self.options.backlog_check_bytes() {
-            *unchecked_bytes = 0;
+        writer.unchecked_bytes += batch.bytes();
+        if writer.unchecked_bytes >= self.options.backlog_check_bytes() {
+            writer.unchecked_bytes = 0;
             self.wait_for_backlog()?;
+        }
+        if writer.prefill.is_due(batch.bytes()) {
+            self.prefill_journal(&mut writer.prefill);
         }
         self.commit(batch)
     }
