@@ -75,6 +75,9 @@ impl PlanCache {
     }
 
     pub fn get(&self, key: PlanKey<'_>) -> Option<Arc<Prepared>> {
+        if key.text.len() > MAX_TEXT_BYTES {
+            return None;
+        }
         let plans = self.plans.read();
         let entry = plans.get(&self.hash(key))?;
         // Two keys may share a hash: then the later one has replaced the earlier.

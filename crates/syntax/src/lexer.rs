@@ -299,18 +299,19 @@ impl Lexer<'_> {
     /// From an opening quote to after the closing one, of which doubled ones are none.
     fn skip_quoted(&mut self, quote: u8, backslash_escapes: bool) -> bool {
         self.at += 1;
-        while let Some(&byte) = self.bytes.get(self.at) {
-            self.at += 1;
-            if byte == b'\\' && backslash_escapes {
-                self.at += 1;
-            } else if byte == quote {
-                if self.peek(0) != quote {
-                    return true;
-                }
-                self.at += 1;
+        let escape = if backslash_escapes { b'\\' } else { quote };
+        loop {
+            let rest = self.bytes.get(self.at..).unwrap_or_default();
+            let Some(found) = memchr::memchr2(quote, escape, rest) else {
+                self.at = self.bytes.len();
+                return false;
+            };
+            self.at += found + 1;
+            if rest[found] == quote && self.peek(0) != quote {
+                return true;
             }
+            self.at += 1;
         }
-        false
     }
 
     /// Whether another quote follows with a line's end between. It is next then.

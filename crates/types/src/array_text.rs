@@ -276,7 +276,7 @@ impl<'a> Parser<'a> {
 }
 
 /// Appends an array's text form.
-pub fn write_array(array: &Array, ctx: &FormatContext, out: &mut Vec<u8>) {
+pub fn write_array(array: &Array, element_type: &SqlType, ctx: &FormatContext, out: &mut Vec<u8>) {
     if array.dims.is_empty() {
         return out.extend_from_slice(b"{}");
     }
@@ -287,7 +287,7 @@ pub fn write_array(array: &Array, ctx: &FormatContext, out: &mut Vec<u8>) {
         out.push(b'=');
     }
     let mut elements = array.elements.iter();
-    write_level(&array.dims, &mut elements, &array.element_type, ctx, out);
+    write_level(&array.dims, &mut elements, element_type, ctx, out);
 }
 
 fn write_level<'a>(
@@ -372,7 +372,12 @@ mod tests {
     fn shown(text: &str, element_type: &SqlType) -> Result<String> {
         let ctx = FormatContext::default();
         let mut out = Vec::new();
-        write_array(&parse_array(text, element_type, &ctx)?, &ctx, &mut out);
+        write_array(
+            &parse_array(text, element_type, &ctx)?,
+            element_type,
+            &ctx,
+            &mut out,
+        );
         Ok(String::from_utf8(out).unwrap())
     }
 

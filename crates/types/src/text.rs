@@ -173,7 +173,11 @@ impl Datum {
             Datum::Record(v) => crate::record::text::write(v, ctx, out),
             Datum::Array(v) => match sql_type {
                 SqlType::Int2Vector | SqlType::OidVector => array_text::write_vector(v, ctx, out),
-                _ => array_text::write_array(v, ctx, out),
+                // An array of object ids does not know of what kind they are.
+                SqlType::Array(element) if element.is_oid() => {
+                    array_text::write_array(v, element, ctx, out)
+                }
+                _ => array_text::write_array(v, &v.element_type, ctx, out),
             },
         }
     }

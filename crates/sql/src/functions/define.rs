@@ -221,7 +221,7 @@ pub(super) fn shown(context: &StatementContext, datum: &Datum) -> String {
 }
 
 pub(super) fn format_context(context: &StatementContext) -> FormatContext {
-    crate::query::casts::format_context(&context.settings)
+    crate::query::casts::format_with_names(context)
 }
 
 pub(super) fn zone(context: &StatementContext) -> types::TimeZone {

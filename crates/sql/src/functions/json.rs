@@ -66,13 +66,19 @@ impl JsonWriter<'_> {
 
     pub fn record(&mut self, record: &types::Record, separator: &str) -> Result<()> {
         self.out.push(b'{');
-        for (at, (name, _, value)) in record.fields().enumerate() {
+        for (at, (name, sql_type, value)) in record.fields().enumerate() {
             if at > 0 {
                 self.out.extend_from_slice(separator.as_bytes());
             }
             types::json::write_string(name, &mut self.out);
             self.out.push(b':');
-            self.value(value)?;
+            match value {
+                // Only the field's type tells a `regclass` from an `oid`.
+                Datum::Oid(_) => {
+                    Jsonb::from_datum(value, sql_type, self.format)?.write_to(&mut self.out)
+                }
+                _ => self.value(value)?,
+            }
         }
         self.out.push(b'}');
         Ok(())

@@ -112,6 +112,12 @@ impl<'v> Part<'v> {
 fn step<'v>(args: &'v [Datum]) -> Result<Option<Part<'v>>> {
     match args {
         [of, Datum::Text(key)] => Part::of(of)?.member(key),
+        // As in PostgreSQL, which stores a scalar as an array of one.
+        [Datum::Jsonb(scalar), Datum::Int4(0 | -1)]
+            if !matches!(scalar, Jsonb::Array(_) | Jsonb::Object(_)) =>
+        {
+            Ok(Some(Part::Jsonb(scalar)))
+        }
         [of, Datum::Int4(index)] => Part::of(of)?.element(i64::from(*index)),
         _ => Err(wrong_arguments("->")),
     }

@@ -116,9 +116,6 @@ impl Binder<'_> {
 
     /// `document['key']` and `document[0]`; a text may be an array's position, as in a path.
     fn document_subscript(&mut self, value: Typed, index: Typed) -> Result<Typed> {
-        if index.ty.is_integer() {
-            return self.operator("->", value, index);
-        }
         let step = self.coerce(index, &SqlType::Text, false)?;
         let path = SqlType::Array(Box::new(SqlType::Text));
         let call = super::functions::FunctionUdf::new(

@@ -5,7 +5,7 @@
 //! or function call is resolved to one overload with explicit conversions around its arguments. What
 //! comes out needs no further coercion, so the direct road can compile it as it stands.
 
-use super::casts::{cast_expr, format_context};
+use super::casts::{cast_expr, format_context, is_read_by_the_clock};
 use super::coerce::{CastContext, can_cast};
 use super::outer_aggregates::MovedOut;
 use super::permission::Permission;
@@ -316,6 +316,11 @@ impl<'p> Binder<'p> {
                         return Ok(Typed::new(Expr::Literal(null_scalar(to), None), to.clone()));
                     }
                 };
+                if is_read_by_the_clock(text, to, &format_context(self.planner.settings)) {
+                    self.saw_volatility(Volatility::Stable);
+                    let expr = cast_expr(typed.expr, &SqlType::Text, to, true);
+                    return Ok(Typed::new(expr, to.clone()));
+                }
                 let (value, to) = self.read_literal(text, to, explicit)?;
                 Ok(Typed::new(literal(&value, &to)?, to))
             }

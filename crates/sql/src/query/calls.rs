@@ -8,7 +8,7 @@ use super::names::object_name;
 use super::overload::{choose, undefined_function};
 use super::scope::Typed;
 use crate::cluster::actions::Action;
-use crate::functions::{ArgType, ScalarFunction};
+use crate::functions::{ArgType, ReturnType, ScalarFunction};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
@@ -351,13 +351,27 @@ impl Binder<'_> {
     pub fn invoke(
         &mut self,
         function: &ScalarFunction,
-        types: Vec<SqlType>,
+        mut types: Vec<SqlType>,
         returns: SqlType,
         arguments: Vec<Typed>,
     ) -> Result<Typed> {
         self.saw_volatility(function.volatility);
-        for (index, argument) in arguments.iter().enumerate() {
+        let writes_text = matches!(
+            function.returns,
+            ReturnType::Exact(SqlType::Text | SqlType::Json | SqlType::Jsonb)
+        );
+        for (index, (argument, ty)) in arguments.iter().zip(&mut types).enumerate() {
             let wanted = function.arguments.get(index).or(function.arguments.last());
+            // A value does not tell a `regclass` from an `oid`, so a function that writes any type is given the name.
+            if writes_text
+                && !matches!(wanted, Some(ArgType::Exact(_)))
+                && super::object_names::are_read_for(ty)
+            {
+                *ty = match ty.is_array() {
+                    true => SqlType::array_of(SqlType::Text),
+                    false => SqlType::Text,
+                };
+            }
             if wanted == Some(&ArgType::Any)
                 && let Some(number) = self.undeclared(argument)
             {

@@ -7,6 +7,7 @@
 use super::coerce::{CastContext, numeric_shape};
 use super::domains::DomainRules;
 use super::errors::external;
+use super::object_names::CatalogNames;
 use super::statement::Statement;
 use crate::arrow_bridge::{
     array_from_datums, arrow_type, datum_at, field, scalar_value, sql_type_of_arrow,
@@ -34,6 +35,36 @@ pub fn format_context(settings: &ExprSettings) -> FormatContext {
         style: settings.style,
         ..FormatContext::default()
     }
+}
+
+/// The same with the names of objects, for values that may have a `regclass` or its like within.
+pub fn format_with_names(context: &StatementContext) -> FormatContext {
+    let names = CatalogNames {
+        catalog: Arc::clone(&context.catalog),
+        settings: Arc::clone(&context.settings),
+    };
+    FormatContext {
+        object_names: Some(Arc::new(names)),
+        ..format_context(&context.settings)
+    }
+}
+
+/// Whether a text means another value at another time, as `now` and `today` do. A plan must not keep such a value.
+pub fn is_read_by_the_clock(text: &str, to: &SqlType, format: &FormatContext) -> bool {
+    /// Another time of day, in another season.
+    const LATER_MICROS: i64 = 183 * types::interval::MICROS_PER_DAY + 1_000_000;
+    let element = to.without_array();
+    // `T` and `Z` are the only letters of a time in ISO 8601.
+    let has_word = || text.bytes().filter(u8::is_ascii_alphabetic).count() > 2;
+    if !((element.is_datetime() || holds_times(element)) && has_word()) {
+        return false;
+    }
+    let later = FormatContext {
+        now: format.now + LATER_MICROS,
+        ..format.clone()
+    };
+    let to = to.without_typmod();
+    Datum::parse_text(text, &to, format).ok() != Datum::parse_text(text, &to, &later).ok()
 }
 
 /// Whether a type's text form depends on the session's settings.
@@ -161,11 +192,10 @@ impl CastUdf {
     pub fn new(from: SqlType, to: SqlType, explicit: bool) -> Self {
         // The session's time zone and styles, the clock or the catalog take part in some conversions.
         let stable = |t: &SqlType| {
-            holds_times(t) || matches!(t, SqlType::TimestampTz(_)) || t.is_oid() || {
-                matches!(t.element_type(), Some(SqlType::TimestampTz(_)))
-            }
+            let t = t.without_array();
+            holds_times(t) || matches!(t, SqlType::TimestampTz(_)) || t.is_oid()
         };
-        let reads_clock = from.is_string() && (to.is_datetime() || stable(&to));
+        let reads_clock = from.is_string() && to.without_array().is_datetime();
         let has_style = to.is_string() && is_styled(&from);
         let volatility = if stable(&from) || stable(&to) || reads_clock || has_style {
             Volatility::Stable
@@ -339,6 +369,11 @@ pub fn cast_datum(
                 *element = cast_datum(element, &from, &to, explicit, format, context)?;
             }
             Ok(Datum::Array(Arc::new(converted)))
+        }
+        Datum::Array(_) | Datum::Record(_) if to.is_string() => {
+            let text = value.to_text(from, &format_with_names(context));
+            let text = Datum::Text(text.into());
+            types::cast::cast(text, &SqlType::Text, to, cast_context(explicit), format)
         }
         Datum::Oid(oid) if to.is_string() && *from != SqlType::Oid => {
             let text = super::object_names::show(*oid, from, &context.catalog, &context.settings);

@@ -1,6 +1,7 @@
 //! Which type may become which, and the type that several expressions share.
 
 use super::records::common_record;
+use types::packed::citext::CITEXT;
 use types::{Error, Result, SqlState, SqlType};
 
 pub use types::cast::CastContext;
@@ -92,6 +93,9 @@ pub(crate) fn comparison_type(left: &SqlType, right: &SqlType) -> Option<SqlType
         }
         (T::Char(_), T::Varchar(_) | T::Text) | (T::Varchar(_) | T::Text, T::Char(_)) => T::Text,
         _ if left.is_string() && right.is_string() => T::Text,
+        (T::Char(_) | T::Name, other) | (other, T::Char(_) | T::Name) if CITEXT.is(other) => {
+            T::Text
+        }
         _ if left.is_oid() && (right.is_oid() || right.is_integer()) => {
             if matches!(right, T::Int8) {
                 T::Int8

@@ -4,9 +4,11 @@ use super::binder::{Binder, Bound};
 use super::coerce::{CastContext, can_cast};
 use super::errors::from_datafusion;
 use super::expressions::Site;
+use super::nested::subquery_in;
 use super::scope::Scope;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Column;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::functions_window::expr_fn::{rank, row_number};
 use datafusion::logical_expr::{Expr, ExprFunctionExt, LogicalPlan, LogicalPlanBuilder, lit};
 use sqlparser::ast;
@@ -79,6 +81,14 @@ impl Binder<'_> {
                     typed.ty.bare_name()
                 ),
             ));
+        }
+        if typed
+            .expr
+            .exists(|part| Ok(subquery_in(part).is_some()))
+            .map_err(from_datafusion)?
+        {
+            return Err(Error::unsupported(format!("a subquery in {clause}"))
+                .hint("Number the rows with row_number(), and compare that with the subquery."));
         }
         let typed = self.coerce(typed, &SqlType::Int8, false)?;
         match super::binder::constant(&typed) {

@@ -17,6 +17,19 @@ pub fn are_read_for(to: &SqlType) -> bool {
     }
 }
 
+/// Names of objects as a search path shows them.
+#[derive(Debug)]
+pub struct CatalogNames {
+    pub catalog: Arc<Catalog>,
+    pub settings: Arc<ExprSettings>,
+}
+
+impl types::ObjectNames for CatalogNames {
+    fn show(&self, oid: u32, sql_type: &SqlType) -> String {
+        show(oid, sql_type, &self.catalog, &self.settings)
+    }
+}
+
 /// Reads an array's text as names.
 fn parse_array(
     text: &str,

@@ -274,9 +274,7 @@ impl Binder<'_> {
             |datum: Datum, ty: SqlType| Ok(Typed::new(super::binder::literal(&datum, &ty)?, ty));
         let digits = text.trim_start_matches('-');
         if digits.bytes().all(|b| b.is_ascii_digit()) {
-            if digits.parse::<i32>().is_ok()
-                && let Ok(v) = text.parse::<i32>()
-            {
+            if let Ok(v) = text.parse::<i32>() {
                 return make(Datum::Int4(v), SqlType::Int4);
             }
             if let Ok(v) = text.parse::<i64>() {

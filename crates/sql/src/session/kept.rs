@@ -7,6 +7,7 @@ use super::{Session, TransactionStatus};
 use crate::catalog::Catalog;
 use crate::context::{ExprSettings, ReadView, SessionContext, StatementContext};
 use crate::query::LargeValues;
+use crate::query::object_names::CatalogNames;
 use crate::rows::Executor;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -199,7 +200,8 @@ impl Session {
             style: self.expr_settings.style,
             object_names: Some(Arc::new(CatalogNames {
                 catalog: Arc::clone(&catalog),
-                settings: ExprSettings::clone(&self.expr_settings),
+                // A copy, so that the session can go on changing its own in place.
+                settings: Arc::new(ExprSettings::clone(&self.expr_settings)),
             })),
         });
         let lock_timeout = self.kept.lock_timeout;
@@ -224,18 +226,5 @@ impl Session {
         }
         Arc::make_mut(&mut self.expr_settings).transaction_micros = micros;
         Arc::make_mut(&mut self.kept.format).now = micros;
-    }
-}
-
-/// Names of objects as the session's search path shows them.
-#[derive(Debug)]
-struct CatalogNames {
-    catalog: Arc<Catalog>,
-    settings: ExprSettings,
-}
-
-impl types::ObjectNames for CatalogNames {
-    fn show(&self, oid: u32, sql_type: &types::SqlType) -> String {
-        crate::query::object_names::show(oid, sql_type, &self.catalog, &self.settings)
     }
 }

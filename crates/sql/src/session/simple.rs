@@ -5,6 +5,7 @@ use super::Session;
 use super::prepared::Prepared;
 use super::retry::Place;
 use crate::plan_cache::PlanKey;
+use crate::query::casts::is_read_by_the_clock;
 use crate::response::Response;
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -261,6 +262,12 @@ impl Session {
                     return Err(Error::internal("a number's type was not kept"));
                 }
                 Literal::Text(text) if *sql_type == SqlType::Text => Datum::Text(text.into()),
+                // The time of its transaction is not known yet.
+                Literal::Text(text)
+                    if is_read_by_the_clock(&text, sql_type, self.format_context()) =>
+                {
+                    return Err(Error::internal("a literal is read when its statement runs"));
+                }
                 Literal::Text(text) => self.read_text(&text, sql_type)?,
             });
         }

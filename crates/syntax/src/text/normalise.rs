@@ -193,6 +193,10 @@ fn number(word: &str) -> Option<(Datum, SqlType, &'static str)> {
     if let Ok(value) = word.parse::<i32>() {
         return Some((Datum::Int4(value), SqlType::Int4, "/*i4*/"));
     }
+    // After a minus these are the least values of a narrower type.
+    if matches!(word, "2147483648" | "9223372036854775808") {
+        return None;
+    }
     if let Ok(value) = word.parse::<i64>() {
         return Some((Datum::Int8(value), SqlType::Int8, "/*i8*/"));
     }

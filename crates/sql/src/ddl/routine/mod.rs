@@ -122,6 +122,12 @@ fn set_attribute(d: &DdlContext<'_>, routine: &mut Routine, option: &RoutineOpti
             .settings
             .retain(|(known, _)| name.as_ref().is_some_and(|name| name != known)),
         O::Set(name, value) => {
+            if ["role", "session_authorization"].contains(&name.to_lowercase().as_str()) {
+                return Err(
+                    Error::unsupported(format!("SET {name} in a routine's definition"))
+                        .hint("Make the routine SECURITY DEFINER, and that role its owner."),
+                );
+            }
             crate::session::settings::may_set(d.catalog, d.statement.settings.authority, name)?;
             let value = value
                 .clone()
