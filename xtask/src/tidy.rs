@@ -54,7 +54,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("syntax", &[]),
-    ("sql", &["txn", "sharding", "syntax"]),
+    ("saga", &[]),
+    ("sql", &["txn", "sharding", "syntax", "saga"]),
     // The shell builds the parts and hands them to each other, so it names their types too.
     ("server", WHOLE_NODE),
     ("sim", WHOLE_NODE),
@@ -64,6 +65,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 /// What a process around a node is put together from.
 const WHOLE_NODE: &[&str] = &[
     "sql",
+    "saga",
     "node",
     "storage",
     "txn",
