@@ -590,6 +590,12 @@ impl ShardServer for LocalShards {
         Some((*replica.descriptor()).clone())
     }
 
+    fn holds_lease(&self, likely: ShardId, key: &[u8]) -> bool {
+        let replica = self.replicas.get(likely).filter(|it| it.holds_key(key));
+        let replica = replica.or_else(|| self.replicas.holding(key, key));
+        replica.is_some_and(|replica| replica.lease().is_some())
+    }
+
     fn confirm(&self, shard: ShardId, request: ConfirmRequest) -> Answer<Timestamp> {
         let replica = ready!(self.replica(shard));
         if let Some(begun) = replica.await_lease() {

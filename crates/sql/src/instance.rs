@@ -19,6 +19,7 @@ use crate::peers::snapshots::ForeignSnapshots;
 use crate::pg_catalog::{VirtualTables, virtual_tables};
 use crate::plan_cache::PlanCache;
 use crate::query::Runtime;
+use crate::sagas::Sagas;
 use crate::session::activity::Activity;
 use crate::session::settings::Settings;
 use crate::session::shared::SessionShared;
@@ -96,6 +97,7 @@ pub struct Instance {
     pub plans: PlanCache,
     pub row_ids: Arc<RowIds>,
     pub(crate) jobs: Jobs,
+    pub(crate) sagas: Sagas,
     /// The temporary schemas of this instance's sessions.
     pub(crate) temporary_schemas: Mutex<std::collections::BTreeSet<u32>>,
     /// Set once by a node that belongs to a cluster.
@@ -167,6 +169,7 @@ impl Instance {
             plans: PlanCache::new(options.query_memory_bytes / 8),
             row_ids: Arc::new(RowIds::new(coordinator.clone())),
             jobs: Jobs::default(),
+            sagas: Sagas::default(),
             temporary_schemas: Mutex::default(),
             cluster: OnceLock::new(),
             cluster_actions: Arc::default(),
@@ -184,6 +187,7 @@ impl Instance {
         });
         instance.after_definition();
         instance.watch_jobs();
+        instance.watch_standing_jobs();
         instance.watch_temporary_schemas();
         Ok(instance)
     }

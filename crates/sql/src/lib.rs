@@ -29,6 +29,7 @@ pub mod query;
 pub mod response;
 pub mod routines;
 pub mod rows;
+mod sagas;
 pub mod session;
 pub mod statistics;
 pub mod table_codec;

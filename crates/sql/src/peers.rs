@@ -32,6 +32,9 @@ pub(crate) const CANCEL_SLICE: u8 = NOTIFIED + 3;
 /// A message: the sender's oldest snapshot ([`snapshots`]).
 const OLDEST_SNAPSHOT: u8 = NOTIFIED + 4;
 
+/// A message: sagas are due in a partition that the receiver runs ([`crate::sagas`]).
+pub(crate) const SAGAS_DUE: u8 = NOTIFIED + 8;
+
 /// A node that takes longer is left out of views.
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -144,6 +147,7 @@ impl Instance {
             Some((&NOTIFIED, _)) => self.hub.wake(),
             Some((&CANCEL_SLICE, id)) => self.slices.cancel(id),
             Some((&OLDEST_SNAPSHOT, body)) => self.hear_of_snapshot(body),
+            Some((&SAGAS_DUE, body)) => self.hear_of_due(body),
             _ => {}
         }
     }

@@ -210,6 +210,11 @@ impl Shards for Gateway {
         self.shared.router.load().route(key).holder != Some(self.shared.store)
     }
 
+    fn holds_lease(&self, key: &[u8]) -> bool {
+        let likely = self.shared.router.load().route(key).shard.id;
+        self.shared.local.holds_lease(likely, key)
+    }
+
     fn lock_rows(
         &self,
         txn: TxnId,

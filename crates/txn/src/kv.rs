@@ -357,6 +357,12 @@ pub trait Shards: Send + Sync + 'static {
         false
     }
 
+    /// Whether this node's own replica says that it holds the key's lease. Unlike [`Shards::is_elsewhere`] it is right on a node
+    /// that has made no call for long. Asks no other node.
+    fn holds_lease(&self, key: &[u8]) -> bool {
+        !self.is_elsewhere(key)
+    }
+
     /// Locks rows that a statement is about to lock one after the other, and answers them as they are now, in one exchange
     /// with the one other node that holds them. It takes them in this order, and ends before the first that would have to
     /// be waited for. Rows that are missing at the end, perhaps all, are to be locked one by one; some may be

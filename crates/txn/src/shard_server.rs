@@ -254,6 +254,11 @@ pub trait ShardServer: Send + Sync {
         None
     }
 
+    /// [`crate::kv::Shards::holds_lease`], if the store is this node's. `likely`: the shard that is believed to hold the key.
+    fn holds_lease(&self, _likely: ShardId, _key: &[u8]) -> bool {
+        false
+    }
+
     /// These are all transactions of `gateway` that may hold locks at this store. Those that are not among
     /// them, and were there at the roll call before already, have ended: their releases were lost on the
     /// way. Nothing is lost between a store and its own sessions.

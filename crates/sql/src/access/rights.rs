@@ -266,6 +266,8 @@ impl<'a> Rights<'a> {
     pub fn reads_built_in(&self, schema: &str, name: &str) -> bool {
         self.inherits(roles::READ_ALL_DATA)
             || match schema {
+                // They show each role its own rows.
+                _ if crate::sagas::views::has(schema, name) => true,
                 "phantom" => self.inherits(roles::READ_ALL_STATS),
                 _ => !CLOSED_CATALOGS.contains(&name),
             }

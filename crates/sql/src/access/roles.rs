@@ -13,6 +13,7 @@ pub const READ_ALL_STATS: ObjectId = 3375;
 const STAT_SCAN_TABLES: ObjectId = 3377;
 pub const SIGNAL_BACKEND: ObjectId = 4200;
 pub const CHECKPOINT: ObjectId = 4544;
+pub const EXECUTE_SERVER_PROGRAM: ObjectId = 4571;
 /// Its one member is the owner of the current database.
 pub const DATABASE_OWNER: ObjectId = 6171;
 pub const READ_ALL_DATA: ObjectId = 6181;
@@ -37,7 +38,7 @@ pub(crate) static PREDEFINED: LazyLock<[Arc<Role>; 13]> = LazyLock::new(|| {
         (CHECKPOINT, "pg_checkpoint"),
         (4569, "pg_read_server_files"),
         (4570, "pg_write_server_files"),
-        (4571, "pg_execute_server_program"),
+        (EXECUTE_SERVER_PROGRAM, "pg_execute_server_program"),
         (DATABASE_OWNER, "pg_database_owner"),
         (READ_ALL_DATA, "pg_read_all_data"),
         (WRITE_ALL_DATA, "pg_write_all_data"),

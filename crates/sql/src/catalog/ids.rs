@@ -12,6 +12,8 @@ use types::{Error, Result, SqlState};
 
 /// Numbers reserved at once: one write per this many objects; what a crash may skip.
 const BLOCK: u32 = 256;
+/// The same for sagas, of which thousands start in a second.
+const SAGA_BLOCK: i64 = 1000;
 /// Row ids reserved at once: one write in an instance's life, as good as always. There are 2³⁰ such blocks.
 const ROW_ID_BLOCK: i64 = 1 << 32;
 /// Above all ids that were ever made from the clock's milliseconds, as was done once.
@@ -22,6 +24,7 @@ enum Counter {
     Objects = 1,
     Data = 2,
     Rows = 3,
+    Sagas = 8,
 }
 
 /// The numbers left of a reserved block.
@@ -36,6 +39,7 @@ pub struct IdAllocator {
     coordinator: Coordinator,
     objects: tokio::sync::Mutex<Block<u32>>,
     data: tokio::sync::Mutex<Block<u32>>,
+    sagas: tokio::sync::Mutex<Block<i64>>,
 }
 
 impl IdAllocator {
@@ -44,6 +48,7 @@ impl IdAllocator {
             coordinator,
             objects: tokio::sync::Mutex::default(),
             data: tokio::sync::Mutex::default(),
+            sagas: tokio::sync::Mutex::default(),
         }
     }
 
@@ -53,6 +58,22 @@ impl IdAllocator {
 
     pub async fn data_id(&self) -> Result<u32> {
         self.take(&self.data, Counter::Data).await
+    }
+
+    /// From 1.
+    pub async fn saga_id(&self) -> Result<i64> {
+        let mut block = self.sagas.lock().await;
+        loop {
+            if let Some(id) = block.take(1) {
+                return Ok(id);
+            }
+            let reserved = advance(&self.coordinator, Counter::Sagas, |found| {
+                let next = found.map_or(1, i64::from_be_bytes);
+                let end = next + SAGA_BLOCK;
+                Ok((Block { next, end }, end.to_be_bytes()))
+            });
+            *block = Box::pin(reserved).await?;
+        }
     }
 
     async fn take(&self, block: &tokio::sync::Mutex<Block<u32>>, counter: Counter) -> Result<u32> {

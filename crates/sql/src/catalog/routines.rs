@@ -63,7 +63,7 @@ pub enum Language {
     Sql,
     /// With RETURN or BEGIN ATOMIC in the place of a string.
     StandardSql,
-    /// Built in: a function of large objects.
+    /// Built in: a function of large objects or of sagas.
     Internal,
 }
 

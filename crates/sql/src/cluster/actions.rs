@@ -10,6 +10,7 @@
 use super::SCHEMA;
 use crate::context::StatementContext;
 use crate::functions::{ScalarFunction, Volatility, signature};
+use crate::sagas;
 use std::sync::{Arc, LazyLock};
 use txn::kv::{Key, Span};
 use types::env::BoxFuture;
@@ -101,6 +102,7 @@ static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
         action("split_shard(text, variadic any) int8", |call| {
             Box::pin(super::split::split_shard(call))
         }),
+        action("spread_sagas() int8", |call| Box::pin(spread_sagas(call))),
         action("merge_shards(text) int8", |call| {
             Box::pin(super::split::merge_shards(call))
         }),
@@ -116,6 +118,20 @@ fn action(text: &'static str, run: Run) -> Action {
         full_name,
         run,
     }
+}
+
+/// Gives each partition of sagas a shard, and counts the new ones.
+async fn spread_sagas(call: Call) -> Result<Datum> {
+    let mut count = 0;
+    for partition in 0..sagas::keys::PARTITIONS {
+        let start = sagas::keys::partition(partition).start;
+        match call.cluster()?.split_at(start).await {
+            Ok(_) => count += 1,
+            Err(error) if error.state == SqlState::DUPLICATE_OBJECT => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(Datum::Int8(count))
 }
 
 fn shown(text: Result<String>) -> Result<Datum> {

@@ -59,6 +59,7 @@ mod rewrite;
 mod role;
 mod routine;
 mod rows;
+mod sagas;
 pub mod scram;
 mod sequence;
 mod set_schema;

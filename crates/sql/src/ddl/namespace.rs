@@ -203,6 +203,7 @@ pub(super) async fn drop_database(
     d.must_own(database.owner, "database", name)?;
     let database = d.lock_database(database.oid).await?;
     super::large_objects::hand_over(d, database.oid, |_| true, None).await?;
+    super::sagas::hand_over(d, database.oid, |_| true, None).await?;
     let tables: Vec<ObjectId> = d.catalog.tables(database.oid).map(|t| t.oid).collect();
     for oid in tables {
         let table = d.lock_table(oid).await?;

@@ -249,6 +249,7 @@ pub(super) async fn drop_role(d: &mut DdlContext<'_>, name: &str, if_exists: boo
     members::end_memberships(d, |membership| membership.role == oid).await?;
     let mut dependents = owned::dependents(d.catalog, oid);
     dependents.extend(super::large_objects::dependents(d, oid).await?);
+    dependents.extend(super::sagas::dependents(d, oid).await?);
     if !dependents.is_empty() {
         return Err(Error::new(
             SqlState::DEPENDENT_OBJECTS_STILL_EXIST,

@@ -30,8 +30,8 @@ const UNDO_WAIT: Duration = Duration::from_secs(2);
 /// An instance's part in jobs.
 #[derive(Default)]
 pub struct Jobs {
-    /// The jobs that this instance owns, with their tokens.
-    owned: Mutex<BTreeMap<ObjectId, u64>>,
+    /// The jobs that this instance owns, with their tokens; a standing one with 0.
+    pub(super) owned: Mutex<BTreeMap<ObjectId, u64>>,
     /// One of them has ended, or is to be canceled.
     changed: Arc<Notify>,
 }
@@ -100,7 +100,7 @@ impl Instance {
     }
 
     /// Makes this instance the owner of a job that still looks as it was seen.
-    async fn take_job(&self, seen: &Job) -> Result<Option<Job>> {
+    pub(super) async fn take_job(&self, seen: &Job) -> Result<Option<Job>> {
         let mut txn = self.coordinator.begin(Isolation::ReadCommitted, false);
         let Some(mut job) = lock(&mut txn, seen.id).await? else {
             return Ok(None);

@@ -24,10 +24,16 @@
 //! system's keys looks at all rows twice a second, which takes it no message, and takes over what has not changed for a second
 //! and a half of its own time. No clocks are compared.
 //!
+//! # Standing jobs
+//! The partitions of sagas are jobs that never end (`standing`), and beats would be writes without end. So the row of such a job
+//! lies with the rows that it works on, and the node that holds their lease takes it, in the same way and with the next token. Its steps
+//! are many at once, so they do not lock the job's row: each saga keeps the highest token that has changed it, and refuses lower ones.
+//!
 //! # What it does not do
-//! It does not spread jobs over nodes: whoever wants a job does it, and whoever takes it over.
+//! It does not spread other jobs over nodes: the node that wants one does it, and then the node that takes it over.
 
 mod keeper;
+mod standing;
 mod views;
 pub mod work;
 
@@ -128,6 +134,10 @@ impl Job {
     }
 }
 
+fn key(id: ObjectId) -> Vec<u8> {
+    standing::key(id).unwrap_or_else(|| store::job_key(id))
+}
+
 fn decode(bytes: &[u8]) -> Result<Job> {
     serde_json::from_slice(bytes)
         .map_err(|error| Error::corrupt(format!("a job cannot be read: {error}")))
@@ -137,7 +147,7 @@ fn decode(bytes: &[u8]) -> Result<Job> {
 pub fn write(txn: &mut Transaction, job: &Job) -> Result<()> {
     let json = serde_json::to_vec(job)
         .map_err(|error| Error::internal(format!("a job cannot be written: {error}")))?;
-    txn.put(store::job_key(job.id), json)
+    txn.put(key(job.id), json)
 }
 
 /// Locks a job's row and reads it. `None`: it was forgotten.
@@ -145,8 +155,7 @@ async fn lock(txn: &mut Transaction, id: ObjectId) -> Result<Option<Job>> {
     let policy = WaitPolicy::Wait {
         deadline_nanos: None,
     };
-    let key = store::job_key(id);
-    match txn.lock_and_get(&key, LockMode::Update, policy).await? {
+    match txn.lock_and_get(&key(id), LockMode::Update, policy).await? {
         LockedRow::Unchanged(Some(row)) | LockedRow::Changed(Some(row)) => decode(&row).map(Some),
         _ => Ok(None),
     }
@@ -175,7 +184,7 @@ pub async fn read(shards: &Arc<dyn Shards>, id: ObjectId) -> Result<Option<Job>>
     found.map(|(row, _)| decode(&row)).transpose()
 }
 
-/// All jobs as they are now, by id.
+/// All jobs but the standing ones as they are now, by id.
 pub async fn all(shards: &Arc<dyn Shards>) -> Result<Vec<Job>> {
     let span = store::jobs();
     let scope = [span.clone()];

@@ -44,8 +44,12 @@ pub async fn rows_of(table: &VirtualTable, ctx: &StatementContext) -> Option<Res
         ("pg_catalog", "pg_stat_progress_create_index") => progress,
         _ => return None,
     };
-    let jobs = all(&ctx.view.shards).await;
-    Some(jobs.and_then(|jobs| rows(jobs, ctx)))
+    let jobs = async {
+        let mut jobs = ctx.effects.session()?.0.standing_jobs().await?;
+        jobs.extend(all(&ctx.view.shards).await?);
+        rows(jobs, ctx)
+    };
+    Some(jobs.await)
 }
 
 fn shown(job: &Job, ctx: &StatementContext) -> Row {

@@ -12,6 +12,8 @@ pub enum Work {
     Constraint(ConstraintCheck),
     Copy(TableCopy),
     Deletion(OldEntries),
+    /// A standing job: all that becomes due in this partition of sagas (`sagas::runner`).
+    Sagas(usize),
     /// What a job is left with that cannot even be undone.
     Nothing,
 }
@@ -202,7 +204,7 @@ impl Work {
         match self {
             Work::Index(build) => build.rows.pace(taken),
             Work::Copy(copy) => copy.rows.pace(taken),
-            Work::Constraint(_) | Work::Deletion(_) | Work::Nothing => {}
+            Work::Constraint(_) | Work::Deletion(_) | Work::Sagas(_) | Work::Nothing => {}
         }
     }
 
@@ -212,7 +214,7 @@ impl Work {
             Work::Index(build) => Some(&build.rows.read),
             Work::Copy(copy) => Some(&copy.rows.read),
             Work::Constraint(check) => Some(&check.read),
-            Work::Deletion(_) | Work::Nothing => None,
+            Work::Deletion(_) | Work::Sagas(_) | Work::Nothing => None,
         }
     }
 }

@@ -47,6 +47,9 @@ impl Binder<'_> {
         let built_in = crate::large_objects::routines::named(name)
             .filter(|_| matches!(within, None | Some("pg_catalog")));
         let mut routines: Vec<_> = built_in.cloned().collect();
+        if within == Some("phantom") {
+            routines.extend(crate::sagas::routines::named(name).cloned());
+        }
         if catalog.has_routines() {
             routines.extend(self.visible_routines(written, within, name)?);
         }

@@ -86,7 +86,10 @@ impl TableProvider for VirtualData {
 
 impl VirtualData {
     async fn batch(&self, context: &StatementContext, wanted: &[usize]) -> Result<RecordBatch> {
-        let stored = crate::large_objects::rows_of(&self.table, context).await;
+        let stored = match crate::sagas::views::has(self.table.schema, self.table.name) {
+            true => Some(crate::sagas::views::rows_of(&self.table, context).await),
+            false => crate::large_objects::rows_of(&self.table, context).await,
+        };
         let rows = match (View::of(&self.table), context.effects.cluster()) {
             _ if stored.is_some() => stored.unwrap_or(Ok(Vec::new())),
             (Some(view), Some(cluster)) => cluster.rows(view).await,

@@ -36,6 +36,7 @@ pub mod prepared;
 mod retry;
 mod routines;
 mod run;
+pub(crate) mod sagas;
 mod scroll;
 pub mod settings;
 mod settings_foreign;

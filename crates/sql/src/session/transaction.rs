@@ -57,6 +57,8 @@ pub struct Active {
     pub deferrable: bool,
     /// By descriptor.
     pub(super) large_objects: Vec<Option<super::large_objects::OpenObject>>,
+    /// If it has changed sagas.
+    pub(super) sagas: Option<Box<crate::sagas::Aftermath>>,
     savepoints: Vec<Savepoint>,
 }
 
@@ -129,6 +131,7 @@ impl Active {
             constraints: None,
             deferrable: false,
             large_objects: Vec::new(),
+            sagas: None,
             savepoints: Vec::new(),
         }
     }
@@ -241,15 +244,19 @@ impl Active {
 
     /// Commits, and makes the changed catalog everybody's before the locks on its objects matter.
     pub async fn commit(mut self: Box<Self>, instance: &Instance) -> Result<()> {
-        let Some(working) = self.working.take() else {
-            return self.txn.commit().await.map(|_| ());
-        };
-        let changes: Vec<CatalogChange> = working.changes.into_values().collect();
-        let pending = instance.catalog.begin_publishing();
-        let committed = self.txn.commit().await?;
-        instance.catalog.publish(changes, committed);
-        drop(pending);
-        instance.after_definition();
+        if let Some(working) = self.working.take() {
+            let changes: Vec<CatalogChange> = working.changes.into_values().collect();
+            let pending = instance.catalog.begin_publishing();
+            let committed = self.txn.commit().await?;
+            instance.catalog.publish(changes, committed);
+            drop(pending);
+            instance.after_definition();
+        } else {
+            self.txn.commit().await?;
+        }
+        if let Some(aftermath) = &self.sagas {
+            instance.after_sagas(aftermath);
+        }
         Ok(())
     }
 

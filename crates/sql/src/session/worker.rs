@@ -92,7 +92,7 @@ pub(crate) async fn work(weak: &Weak<Instance>, mut job: Job, canceled: &CancelT
 }
 
 /// Whether it may go better next time.
-fn passes(error: &Error) -> bool {
+pub(crate) fn passes(error: &Error) -> bool {
     let class = &error.state.0[..2];
     error.state == SqlState::LOCK_NOT_AVAILABLE
         || error.state == SqlState::SNAPSHOT_TOO_OLD
@@ -107,7 +107,7 @@ fn lacks_room(error: &Error) -> bool {
 }
 
 impl Session {
-    pub(super) fn of_job(instance: &Arc<Instance>, database: ObjectId) -> Session {
+    pub(crate) fn of_job(instance: &Arc<Instance>, database: ObjectId) -> Session {
         let catalog = instance.catalog.current();
         let name = catalog
             .database(database)
@@ -150,7 +150,7 @@ impl Session {
             Work::Index(build) => Some(self.owner_of(build.table).await?),
             Work::Constraint(check) => Some(self.owner_of(check.table).await?),
             Work::Copy(copy) => Some(self.owner_of(copy.table).await?),
-            Work::Deletion(_) | Work::Nothing => None,
+            Work::Deletion(_) | Work::Sagas(_) | Work::Nothing => None,
         };
         let _acting = owner.map(|owner| self.act_as(Actor::Role(owner)));
         if self.with_ddl_waiting(self.short_wait(), step).await? {

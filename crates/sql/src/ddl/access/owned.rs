@@ -113,6 +113,7 @@ pub(super) async fn reassign(d: &mut DdlContext<'_>, names: &[Ident], to: &Ident
     for oid in find(d, |object| roles.contains(&object.owner)) {
         d.change_owner(oid, to).await?;
     }
+    crate::ddl::sagas::hand_over(d, d.database, |owner| roles.contains(&owner), Some(to)).await?;
     crate::ddl::large_objects::hand_over(d, d.database, |owner| roles.contains(&owner), Some(to))
         .await
 }
@@ -128,6 +129,7 @@ pub(super) async fn drop_owned(
         forget_in_objects(d, *role).await?;
         forget_in_roles(d, *role).await?;
     }
+    crate::ddl::sagas::hand_over(d, d.database, |owner| roles.contains(&owner), None).await?;
     crate::ddl::large_objects::hand_over(d, d.database, |owner| roles.contains(&owner), None)
         .await?;
     let before = Arc::clone(d.catalog);

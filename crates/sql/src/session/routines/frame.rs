@@ -84,6 +84,9 @@ impl Frame<'_> {
     ) -> Deep<'_, Result<Datum>> {
         Deep::new(async move {
             if callee.routine.language == Language::Internal {
+                if crate::sagas::routines::has(&callee.routine) {
+                    return Box::pin(session.saga_call(&callee, &arguments)).await;
+                }
                 return Box::pin(session.large_object_call(&callee.routine.name, &arguments)).await;
             }
             let entered = Entered::new(session, &callee, firing.is_some())?;
