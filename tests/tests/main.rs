@@ -16,6 +16,7 @@ mod locks;
 mod queues;
 mod retries;
 mod row_locks;
+mod sagas;
 mod sessions;
 mod shaken;
 mod slt;

@@ -5,7 +5,8 @@
 //! is behind the feature `sim`: without it this task calls cargo for a release build with it, and all other
 //! tasks stay small.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+use std::process::Command;
 
 #[cfg(feature = "sim")]
 mod many;
@@ -16,6 +17,7 @@ mod worlds;
 #[command(after_help = "Examples:\n  cargo xtask sim --seeds 1000\n  \
     cargo xtask sim --world cluster --first 4711 --seeds 1\n  \
     cargo xtask sim --seeds 100000 --minutes 60 --nodes 5\n  \
+    cargo xtask sim --world sagas --seeds 3000\n  \
     cargo xtask sim --prove --seeds 600")]
 pub struct Args {
     /// How many seeds to run.
@@ -24,7 +26,7 @@ pub struct Args {
     /// The first seed; the others follow it.
     #[arg(long, default_value_t = 1)]
     first: u64,
-    /// Run only this world: one-node or cluster.
+    /// Run only this world: one-node, cluster, or sagas, which runs only when it is named.
     #[arg(long)]
     world: Option<World>,
     /// Nodes of the cluster.
@@ -51,6 +53,7 @@ pub struct Args {
 pub enum World {
     OneNode,
     Cluster,
+    Sagas,
 }
 
 impl World {
@@ -58,16 +61,41 @@ impl World {
         match self {
             World::OneNode => "one-node",
             World::Cluster => "cluster",
+            World::Sagas => "sagas",
         }
     }
 }
 
-#[cfg(not(feature = "sim"))]
 pub fn run(args: Args) -> Result<bool> {
-    use anyhow::Context;
+    match args.world {
+        Some(World::Sagas) => sagas(&args),
+        _ => run_here(args),
+    }
+}
 
-    let mut cargo =
-        std::process::Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+fn cargo() -> Command {
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.current_dir(crate::peer::workspace_folder());
+    cargo
+}
+
+/// This world needs SQL, so it is a test of the crate `tests`.
+fn sagas(args: &Args) -> Result<bool> {
+    let test = match args.prove {
+        true => "sagas::sweep::steps_without_their_fence_are_found",
+        false => "sagas::sweep::every_saga_ends_with_each_effect_once",
+    };
+    let seeds = format!("{}..{}", args.first, args.first.saturating_add(args.seeds));
+    let mut cargo = cargo();
+    cargo.args(["test", "--release", "--package", "tests", "--test", "main"]);
+    cargo.args(["--", "--exact", test, "--nocapture"]);
+    let status = cargo.env("SAGA_SEEDS", seeds).status();
+    Ok(status.context("cannot run cargo")?.success())
+}
+
+#[cfg(not(feature = "sim"))]
+fn run_here(args: Args) -> Result<bool> {
+    let mut cargo = cargo();
     cargo.args([
         "run",
         "--release",
@@ -97,15 +125,11 @@ pub fn run(args: Args) -> Result<bool> {
     if let Some(world) = args.world {
         cargo.args(["--world", world.name()]);
     }
-    let status = cargo
-        .current_dir(crate::peer::workspace_folder())
-        .status()
-        .context("cannot run cargo")?;
-    Ok(status.success())
+    Ok(cargo.status().context("cannot run cargo")?.success())
 }
 
 #[cfg(feature = "sim")]
-pub fn run(args: Args) -> Result<bool> {
+fn run_here(args: Args) -> Result<bool> {
     if args.prove {
         return Ok(worlds::prove(&args));
     }

@@ -31,5 +31,6 @@ pub mod proxy;
 pub mod rpc;
 pub mod shell;
 pub mod start;
+mod step_client;
 pub mod tls;
 pub mod wire;

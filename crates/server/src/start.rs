@@ -337,6 +337,7 @@ async fn open(
                     .cluster
                     .set(ClusterViews::new(&node.store, &node.directory));
                 let _ = instance.cluster_actions.set(Actions::new(&node.store));
+                instance.send_http_with(Arc::new(crate::step_client::StepClient::default()));
                 node.attach(&instance);
                 return Ok((node, instance));
             }

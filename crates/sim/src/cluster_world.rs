@@ -32,6 +32,7 @@ use watch::Watch;
 
 mod client;
 mod faults;
+pub mod guest;
 mod history;
 mod host;
 mod minimise;
@@ -169,15 +170,7 @@ impl std::error::Error for Violation {}
 /// Runs the world of this seed.
 pub fn run(seed: u64, options: &Options) -> Result<Report, Violation> {
     let mut world = World::new(seed, options);
-    match world.play() {
-        Ok(report) => Ok(report),
-        Err(what) => Err(Violation {
-            seed,
-            at_nanos: world.executor.machines().now_nanos(),
-            what,
-            faults: std::mem::take(&mut world.struck),
-        }),
-    }
+    world.play().map_err(|what| world.violation(what))
 }
 
 /// Rounds and logs so short that much happens in little time.
@@ -312,12 +305,7 @@ impl World {
                 ..manners
             });
         }
-        self.began_nanos = self.now();
-        for (at, _) in &mut self.faults {
-            *at += self.began_nanos;
-        }
-        self.run_until(self.began_nanos + self.fault_nanos)?;
-        self.end_faults();
+        self.suffer_faults()?;
         let healed = self.now();
         self.await_progress()?;
         let recovery_nanos = self.now() - healed;
@@ -327,6 +315,26 @@ impl World {
         self.read_everything(manners)?;
         let map = self.check_map()?;
         self.report(recovery_nanos, map)
+    }
+
+    /// From now until all faults have ended.
+    fn suffer_faults(&mut self) -> Result<(), String> {
+        self.began_nanos = self.now();
+        for (at, _) in &mut self.faults {
+            *at += self.began_nanos;
+        }
+        self.run_until(self.began_nanos + self.fault_nanos)?;
+        self.end_faults();
+        Ok(())
+    }
+
+    fn violation(&mut self, what: String) -> Violation {
+        Violation {
+            seed: self.seed,
+            at_nanos: self.now(),
+            what,
+            faults: std::mem::take(&mut self.struck),
+        }
     }
 
     fn now(&self) -> u64 {

@@ -19,7 +19,7 @@
 //! - [`faulty_engine`]: disks that die, fill up, hang and rot.
 //! - [`checker`]: what must be true of histories, Raft groups, leases and shard maps; of real clusters, too.
 //!
-//! Worlds: [`one_node`], [`cluster_world`]. What is missing: SQL.
+//! Worlds: [`one_node`], [`cluster_world`]. SQL runs in the second as a [`cluster_world::guest`] (`tests/tests/sagas`).
 
 pub mod checker;
 pub mod cluster_world;

@@ -19,6 +19,7 @@ pub fn once(world: World, seed: u64, args: &Args, twice: bool) -> Result<Outcome
         let run = AssertUnwindSafe(|| match world {
             World::OneNode => one(seed, args),
             World::Cluster => cluster(seed, args),
+            World::Sagas => unreachable!("a test binary runs this world"),
         });
         catch_unwind(run).unwrap_or_else(|_| Err(format!("seed {seed}: it panicked")))
     };
@@ -41,7 +42,7 @@ fn command(world: World, seed: u64, args: &Args) -> String {
     let mut command = format!("cargo xtask sim --world {name} --first {seed} --seeds 1");
     match (world, args.steps) {
         (World::OneNode, Some(steps)) => command += &format!(" --steps {steps}"),
-        (World::OneNode, None) => {}
+        (World::OneNode, None) | (World::Sagas, _) => {}
         (World::Cluster, _) => command += &format!(" --nodes {}", args.nodes),
     }
     // Also where only the second of two runs failed.

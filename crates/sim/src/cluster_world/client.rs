@@ -31,6 +31,8 @@ pub(super) struct Gateway {
 #[derive(Default)]
 pub(super) struct Board {
     pub(super) gateways: BTreeMap<NodeId, Gateway>,
+    /// It runs on every node that serves.
+    pub(super) guest: Option<Arc<dyn super::guest::Guest>>,
     pub(super) history: History,
     /// The accounts are open.
     pub(super) opened: bool,

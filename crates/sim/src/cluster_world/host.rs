@@ -1,6 +1,7 @@
 //! One machine of the cluster: its disk, and the process on it, if one runs.
 
 use super::client::{Board, Gateway};
+use super::guest::Seat;
 use super::strike::After;
 use super::{LOOK_NANOS, World, operator};
 use crate::checker::lease;
@@ -18,8 +19,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use storage::{Engine, Keyspace, SimDisk};
 use types::env::{BoxFuture, Doubt, Env, Peer, Transport};
@@ -453,7 +454,9 @@ impl Process {
             ..NodeFacts::default()
         };
         directory.publish(facts);
+        let guest_ears = Arc::default();
         let ears = Ears {
+            guest: Arc::clone(&guest_ears),
             store: store.peer(),
             directory,
         };
@@ -469,6 +472,16 @@ impl Process {
             env: self.env.clone(),
             store: Arc::clone(&store),
         };
+        let guest = self.board.lock().guest.clone();
+        if let Some(guest) = guest {
+            guest.start(Seat {
+                env: self.env.clone(),
+                store: Arc::clone(&store),
+                coordinator: gateway.coordinator.clone(),
+                transport: self.transport.clone(),
+                ears: guest_ears,
+            });
+        }
         self.board.lock().gateways.insert(self.node, gateway);
         Ok(store)
     }
@@ -507,18 +520,29 @@ impl Process {
 struct Ears {
     store: Arc<dyn Peer>,
     directory: Arc<GossipDirectory>,
+    guest: Arc<OnceLock<Arc<dyn Peer>>>,
+}
+
+impl Ears {
+    fn addressee(&self, frame: &[u8]) -> &dyn Peer {
+        let guest = self
+            .guest
+            .get()
+            .filter(|_| Part::of(frame) == Some(Part::Sessions));
+        &**guest.unwrap_or(&self.store)
+    }
 }
 
 impl Peer for Ears {
     fn message(&self, from: StoreId, message: Bytes) {
         match Part::of(&message) {
             Some(Part::Gossip) => self.directory.message(from, &message.slice(1..)),
-            _ => self.store.message(from, message),
+            _ => self.addressee(&message).message(from, message),
         }
     }
 
     fn call(&self, from: Option<StoreId>, request: Bytes) -> BoxFuture<Bytes> {
-        self.store.call(from, request)
+        self.addressee(&request).call(from, request)
     }
 
     fn connected(&self, peer: StoreId, connected: bool) {

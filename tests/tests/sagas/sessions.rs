@@ -1,0 +1,113 @@
+//! Sagas beside other sessions of one node.
+
+use crate::gateways::Client;
+use sql::instance::{Instance, InstanceOptions, StartupParams};
+use std::sync::Arc;
+use txn::kv::{ReadScope, ScanRequest, Span};
+use types::key;
+
+async fn open() -> (Arc<node::Store>, Arc<Instance>, Client) {
+    let store = node::testing::memory_store().expect("a store");
+    let options = InstanceOptions::default();
+    let coordinator = store.coordinator(options.transaction_limits());
+    let instance = Instance::open(coordinator, node::testing::real_env(), options);
+    let instance = instance.await.expect("an instance");
+    let client = Client::new(&instance, "phantom").await.expect("a session");
+    (store, instance, client)
+}
+
+/// All rows that sagas keep, of whatever kind.
+async fn stored_rows(instance: &Instance) -> usize {
+    let shards = instance.coordinator.shards();
+    let [start, end] = [8, 7].map(|it| {
+        key::table_prefix(key::FIRST_SEPARATE_TABLE_ID - it)
+            .to_vec()
+            .into()
+    });
+    let page = shards.scan(ScanRequest {
+        span: Span { start, end },
+        at: shards
+            .read_timestamp(ReadScope::All)
+            .await
+            .expect("a snapshot"),
+        reverse: false,
+        limit: 1000,
+        limit_bytes: 1 << 20,
+    });
+    page.await.expect("rows").rows.len()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn steps_that_hang_hold_up_no_other_saga_and_end_when_canceled() {
+    let (store, instance, mut client) = open().await;
+    client
+        .ok(r#"CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0);
+               SELECT phantom.define_saga('hangs', '{"steps": [{"name": "a", "sql": "UPDATE t SET n = n + 1 WHERE id = 1", "timeout": "1h"}]}');
+               SELECT phantom.define_saga('quick', '{"steps": [{"name": "a", "sql": "SELECT 1"}]}')"#)
+        .await;
+    let mut blocker = Client::new(&instance, "phantom").await.expect("a session");
+    blocker.ok("BEGIN; SELECT * FROM t FOR UPDATE").await;
+    client
+        .ok("SELECT phantom.start_saga('hangs') FROM generate_series(1, 300)")
+        .await;
+    assert_eq!(
+        client.ok("SELECT phantom.start_saga('quick')").await,
+        ["301"]
+    );
+    assert_eq!(client.ok("SELECT phantom.await_saga(301)").await, ["done"]);
+    client
+        .ok("SELECT phantom.cancel_saga(id) FROM generate_series(1, 200) id")
+        .await;
+    blocker.ok("COMMIT").await;
+    let ends = "SELECT phantom.await_saga(id), count(*) FROM generate_series(1, 300) id GROUP BY 1 ORDER BY 1";
+    assert_eq!(client.ok(ends).await, ["compensated|200", "done|100"]);
+    assert_eq!(client.ok("SELECT n FROM t").await, ["100"]);
+    store.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn workers_are_told_and_never_get_the_same_step() {
+    let (store, instance, mut first) = open().await;
+    let mut second = Client::new(&instance, "phantom").await.expect("a session");
+    second.ok("LISTEN phantom_steps").await;
+    first
+        .ok(r#"SELECT phantom.define_saga('job', '{"steps": [{"name": "a", "sql": "SELECT 1"}, {"name": "b", "worker": "mail"}]}');
+               SELECT phantom.start_saga('job')"#)
+        .await;
+    let inbox = Arc::clone(second.session.inbox().expect("it listens"));
+    std::future::poll_fn(|cx| inbox.poll(cx))
+        .await
+        .expect("none is lost");
+    assert_eq!(&*inbox.take()[0].1.payload, "mail");
+    let claim = "SELECT claim FROM phantom.claim_step('mail')";
+    // The runner's transaction has let go of the saga by the time that its notification comes.
+    assert_eq!(first.ok(&format!("BEGIN; {claim}")).await, ["1.1.1"]);
+    assert!(second.ok(claim).await.is_empty());
+    first.ok("ROLLBACK").await;
+    assert_eq!(second.ok(claim).await, ["1.1.1"]);
+    store.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dropped_database_leaves_only_the_jobs_of_the_partitions() {
+    let (store, instance, mut client) = open().await;
+    client.ok("CREATE DATABASE other").await;
+    assert_eq!(stored_rows(&instance).await, 0);
+    let parameters = StartupParams {
+        user: "phantom".into(),
+        database: "other".into(),
+        ..StartupParams::default()
+    };
+    let session = instance.connect(parameters).await.expect("a session");
+    let mut other = Client { session };
+    other
+        .ok(r#"SELECT phantom.define_saga('s', '{"steps": [{"name": "a", "worker": "q"}, {"name": "b", "sleep": "1h", "after": []}]}');
+               SELECT phantom.start_saga('s', key => 'k'), phantom.schedule('n', '@yearly', 'SELECT 1')"#)
+        .await;
+    assert_eq!(client.ok("SELECT count(*) FROM phantom.sagas").await, ["0"]);
+    assert_eq!(client.fails("SELECT phantom.cancel_saga(1)").await, "42704");
+    drop(other);
+    client.ok("DROP DATABASE other").await;
+    assert_eq!(stored_rows(&instance).await, 8);
+    store.shutdown().await;
+}

@@ -1,0 +1,279 @@
+//! A shop in the simulated cluster: on every node a customer, a worker and a courier's server, none of them reliable.
+//!
+//! ```text
+//!   debit ──┬─► pay (a worker) ─┬─► pack (a saga: sleep, SQL) ─► approved (a signal) ─► credit
+//!           └─► book (HTTP) ────┘
+//! ```
+//! Each SQL step and compensation appends a word to its order's trail, so one that is lost, doubled or out of order shows there.
+
+use super::node::{Members, Node};
+use super::verdict;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use saga::http::{self, Request, Response};
+use sim::cluster_world::guest::{Guest, Seat};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use types::env::{BoxFuture, Env};
+use types::{SqlState, key};
+
+pub const MONEY: i64 = 400;
+
+const SETUP: &str = r#"
+    CREATE TABLE accounts (id int PRIMARY KEY, balance int CHECK (balance >= 0));
+    CREATE TABLE orders (id int PRIMARY KEY, trail text);
+    CREATE TABLE ticks (saga bigint PRIMARY KEY, times int);
+    INSERT INTO accounts VALUES (0, 100), (1, 100), (2, 100), (3, 100);
+    SELECT phantom.define_saga('packing', $json$ {"steps": [
+      {"name": "find", "sleep": "30ms"},
+      {"name": "pack", "sql": "UPDATE orders SET trail = trail || ' pack' WHERE id = ($1->>'order')::int",
+       "undo": "UPDATE orders SET trail = trail || ' unpack' WHERE id = ($1->>'order')::int"}]} $json$);
+    SELECT phantom.define_saga('order', $json$ {"steps": [
+      {"name": "debit", "sql": "UPDATE accounts SET balance = balance - ($1->>'price')::int WHERE id = ($1->>'from')::int; UPDATE orders SET trail = trail || 'debit' WHERE id = ($1->>'order')::int",
+       "undo": "UPDATE accounts SET balance = balance + ($1->>'price')::int WHERE id = ($1->>'from')::int; UPDATE orders SET trail = trail || ' refund' WHERE id = ($1->>'order')::int"},
+      {"name": "pay", "worker": "bank", "timeout": "1s", "retry": {"attempts": 2, "delay": "50ms"},
+       "undo": {"worker": "bank", "timeout": "1s", "retry": {"attempts": 2, "delay": "50ms"}}},
+      {"name": "book", "http": "http://courier/book", "after": ["debit"], "timeout": "1s", "retry": {"attempts": 2, "delay": "50ms"},
+       "undo": {"http": "http://courier/unbook", "timeout": "1s", "retry": {"attempts": 2, "delay": "50ms"}}},
+      {"name": "pack", "saga": "packing", "after": ["pay", "book"],
+       "undo": "UPDATE orders SET trail = trail || ' unpack' WHERE id = ($1->>'order')::int"},
+      {"name": "approval", "signal": "approved", "timeout": "1s"},
+      {"name": "credit", "sql": "UPDATE orders SET trail = trail || ' credit' WHERE id = ($1->>'order')::int; UPDATE accounts SET balance = balance + ($1->>'price')::int / ($1->>'divisor')::int WHERE id = ($1->>'to')::int"}
+    ]} $json$);
+    SELECT phantom.schedule('tick', '* * * * * *', 'INSERT INTO ticks VALUES ($3, 1) ON CONFLICT (saga) DO UPDATE SET times = ticks.times + 1')"#;
+
+/// See the module.
+#[derive(Default)]
+pub struct Shop {
+    pub has_broken_fence: bool,
+    pub members: Members,
+    pub notes: Mutex<Notes>,
+}
+
+/// What the world outside of the database knows.
+#[derive(Default)]
+pub struct Notes {
+    is_set_up: bool,
+    is_closing: bool,
+    orders: u64,
+    /// The orders whose start was acknowledged, with their sagas.
+    pub started: BTreeMap<u64, String>,
+    /// The sagas whose cancellation was.
+    pub canceled: BTreeSet<String>,
+    /// The idempotency keys under which an effect was made, by saga, step, and whether it is the compensation.
+    pub effects: BTreeMap<(String, &'static str, bool), BTreeSet<String>>,
+    pub counts: BTreeMap<&'static str, u64>,
+    /// What is waited for, or the last error.
+    pub state: String,
+    pub verdict: Option<Result<(), String>>,
+}
+
+impl Guest for Shop {
+    fn start(self: Arc<Self>, seat: Seat) {
+        let spawn = Arc::clone(&seat.env.spawn);
+        let life = async move {
+            let node = Node::open(seat, Arc::clone(&self.members)).await;
+            if self.has_broken_fence {
+                node.instance.break_saga_fence();
+            }
+            let courier = Courier(Arc::clone(&self), node.env.clone());
+            node.instance.send_http_with(Arc::new(courier));
+            self.set_up(&node).await;
+            node.spawn(Arc::clone(&self).work(node.clone()));
+            self.buy(&node).await;
+            verdict::reach(&self, &node).await;
+        };
+        spawn.spawn("shop", Box::pin(life));
+    }
+
+    fn wind_down(&self) {
+        self.notes.lock().is_closing = true;
+    }
+
+    fn verdict(&self) -> Option<Result<(), String>> {
+        self.notes.lock().verdict.clone()
+    }
+
+    fn describe(&self) -> String {
+        self.notes.lock().state.clone()
+    }
+}
+
+impl Notes {
+    pub fn count(&mut self, what: &'static str) {
+        *self.counts.entry(what).or_default() += 1;
+    }
+
+    pub fn fail(&mut self, what: String) {
+        self.verdict = Some(Err(what));
+    }
+}
+
+impl Shop {
+    /// An error that no fault explains is a violation.
+    pub fn checked<T>(&self, result: types::Result<T>) -> Option<T> {
+        let error = result
+            .as_ref()
+            .err()
+            .map(|error| (error, &error.state.as_str()[..2]));
+        match error {
+            Some((error, "08" | "40" | "53" | "57" | "58")) => {
+                self.notes.lock().state = error.to_string();
+            }
+            Some((error, _)) => self
+                .notes
+                .lock()
+                .fail(format!("a client is told: {error:?}")),
+            None => {}
+        }
+        result.ok()
+    }
+
+    async fn set_up(&self, node: &Node) {
+        while !self.notes.lock().is_set_up {
+            let is_done = match node.run(&mut None, SETUP).await {
+                Err(error) if error.state == SqlState::DUPLICATE_TABLE => true,
+                result => self.checked(result).is_some(),
+            };
+            self.notes.lock().is_set_up |= is_done;
+        }
+    }
+
+    /// Orders, approves and cancels until the shop closes. Now and then a partition gets a shard of its own, or loses it.
+    async fn buy(&self, node: &Node) {
+        let mut session = None;
+        while !self.notes.lock().is_closing {
+            node.sleep(node.below(1500)).await;
+            if node.below(8) == 0 {
+                split_or_merge(node);
+            }
+            let order = {
+                let mut notes = self.notes.lock();
+                // Sometimes an order is sent again.
+                notes.orders += u64::from(node.below(6) > 0);
+                notes.orders
+            };
+            let (from, to, price) = (node.below(4), node.below(4), node.below(60));
+            let divisor = node.below(6).min(1);
+            let input = format!(
+                r#"{{"order": {order}, "from": {from}, "to": {to}, "price": {price}, "divisor": {divisor}}}"#
+            );
+            let start = format!(
+                "INSERT INTO orders VALUES ({order}, '') ON CONFLICT DO NOTHING; SELECT phantom.start_saga('order', '{input}', '{order}')"
+            );
+            let Some(mut rows) = self.checked(node.run(&mut session, &start).await) else {
+                continue;
+            };
+            let id = rows.remove(0);
+            let before = self.notes.lock().started.insert(order, id.clone());
+            if before.is_some_and(|before| before != id) {
+                self.notes
+                    .lock()
+                    .fail(format!("order {order} has two sagas"));
+            }
+            let cancels = node.below(5) == 0;
+            let sql = match cancels {
+                true => format!("SELECT phantom.cancel_saga({id})"),
+                false => format!("SELECT phantom.signal_saga({id}, 'approved')"),
+            };
+            node.sleep(node.below(100)).await;
+            let answer = self.checked(node.run(&mut session, &sql).await);
+            if cancels && answer.is_some_and(|rows| rows == ["t"]) {
+                self.notes.lock().canceled.insert(id);
+            }
+        }
+    }
+
+    /// A worker that refuses some steps, and is too slow for others.
+    async fn work(self: Arc<Self>, node: Node) {
+        const CLAIM: &str =
+            "SELECT claim, saga_id, undo, idempotency_key FROM phantom.claim_step('bank')";
+        let mut session = None;
+        loop {
+            let rows = self.checked(node.run(&mut session, CLAIM).await);
+            let Some(row) = rows.unwrap_or_default().pop() else {
+                node.sleep(400).await;
+                continue;
+            };
+            let [claim, id, undo, key] = row.split('|').collect::<Vec<_>>()[..] else {
+                panic!("{row}");
+            };
+            let chance = node.below(8);
+            let report = match chance {
+                0 => format!("SELECT phantom.fail_step('{claim}', 'refused')"),
+                _ => format!("SELECT phantom.complete_step('{claim}')"),
+            };
+            if chance > 0 {
+                self.note_effect(id, "pay", undo == "t", key);
+            }
+            node.sleep(if chance == 1 { 1500 } else { 10 }).await;
+            let answer = self.checked(node.run(&mut session, &report).await);
+            if answer.is_some_and(|rows| rows == ["f"]) {
+                self.notes
+                    .lock()
+                    .count("reports of workers that came too late");
+            }
+        }
+    }
+
+    fn note_effect(&self, id: &str, step: &'static str, is_undo: bool, key: &str) {
+        let mut notes = self.notes.lock();
+        let keys = notes.effects.entry((id.into(), step, is_undo)).or_default();
+        if !keys.insert(key.into()) {
+            notes.count("outside effects that were asked for again");
+        }
+    }
+}
+
+/// As `phantom.spread_sagas` does, one partition at a time.
+fn split_or_merge(node: &Node) {
+    let border = key::index_prefix(
+        key::FIRST_SEPARATE_TABLE_ID - 8,
+        16 + 3 * node.below(3) as u16,
+    );
+    let (store, at, splits) = (
+        Arc::clone(&node.store),
+        Bytes::copy_from_slice(&border),
+        node.below(4) > 0,
+    );
+    // A fault may keep either from being done.
+    node.spawn(async move {
+        match splits {
+            true => drop(store.split_at(at, "a test").await),
+            false => drop(store.merge_at(at, "a test").await),
+        }
+    });
+}
+
+/// A server that refuses some requests, and loses the answers of others.
+struct Courier(Arc<Shop>, Env);
+
+impl http::Client for Courier {
+    fn send(&self, request: Request) -> BoxFuture<Result<Response, String>> {
+        let (shop, chance) = (Arc::clone(&self.0), self.1.rng.next_u64() % 10);
+        let millis = if chance == 2 { 2000 } else { 20 * chance };
+        let pause = self.1.clock.sleep(std::time::Duration::from_millis(millis));
+        Box::pin(async move {
+            let body = request.body.expect("POST has a body");
+            let id = body
+                .split("\"id\":")
+                .nth(1)
+                .and_then(|it| it.split(',').next());
+            let is_undo = request.endpoint.url.ends_with("unbook");
+            if chance > 0 {
+                shop.note_effect(
+                    id.expect("an id"),
+                    "book",
+                    is_undo,
+                    &request.idempotency_key,
+                );
+            }
+            pause.await;
+            let (status, body) = (
+                [429, 503].get(chance as usize).copied().unwrap_or(200),
+                Vec::new(),
+            );
+            Ok(Response { status, body })
+        })
+    }
+}
