@@ -12,6 +12,7 @@ mod ddl;
 mod pgbench;
 mod plan;
 mod result;
+mod sagas;
 mod shop;
 mod tpch;
 
@@ -40,6 +41,8 @@ pub enum Against {
     Cluster(cluster::Args),
     /// Commits that write 2 and 8 shards beside those that write one.
     Commits(commits::Args),
+    /// Sagas beside Procrastinate over PostgreSQL; what sleeping ones cost.
+    Sagas(sagas::Args),
     /// TPC-H on one node and on three, beside PostgreSQL and DuckDB.
     Tpch(tpch::nodes::Args),
 }
@@ -88,6 +91,7 @@ pub async fn run(against: Against) -> Result<bool> {
         Against::Postgres(args) => beside_postgres(args).await,
         Against::Cluster(args) => cluster::run(args).await,
         Against::Commits(args) => commits::run(args).await,
+        Against::Sagas(args) => sagas::run(args).await,
         Against::Tpch(args) => tpch::nodes::run(args).await,
     }
 }

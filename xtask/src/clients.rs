@@ -22,7 +22,7 @@ use serde::Deserialize;
 
 use crate::peer::{Target, TargetArgs, within, workspace_folder};
 use crate::report;
-use scratch::Scratch;
+pub use scratch::Scratch;
 
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  cargo xtask clients --keep\n  \
@@ -50,6 +50,7 @@ enum Driver {
     Sqlalchemy,
     Django,
     Drizzle,
+    SagaWorker,
     Programs,
     Tools,
 }
@@ -65,6 +66,7 @@ impl Driver {
             Driver::Sqlalchemy => "SQLAlchemy with Alembic",
             Driver::Django => "Django",
             Driver::Drizzle => "Drizzle",
+            Driver::SagaWorker => "a worker of sagas",
             Driver::Programs => "programs",
             Driver::Tools => "tools",
         }
@@ -73,9 +75,11 @@ impl Driver {
     /// The package that the tour needs and that is not installed.
     fn missing(self) -> Option<&'static str> {
         let (program, arguments, package): (_, &[&str], _) = match self {
-            Driver::Psycopg | Driver::Asyncpg | Driver::Sqlalchemy | Driver::Django => {
-                ("python3", &["-m", "venv", "--help"], "python3-venv")
-            }
+            Driver::Psycopg
+            | Driver::Asyncpg
+            | Driver::Sqlalchemy
+            | Driver::Django
+            | Driver::SagaWorker => ("python3", &["-m", "venv", "--help"], "python3-venv"),
             Driver::Activerecord => (
                 "ruby",
                 &["-W0", "-ractive_record", "-rpg", "-e0"],
@@ -171,6 +175,11 @@ async fn tour(driver: Driver, scratch: &Scratch, dsn: &str) -> Result<Vec<Step>>
         Driver::Asyncpg => {
             let mut command = within(SCRIPT_LIMIT, scratch.python_with_drivers()?);
             command.arg(scripts.join("asyncpg_tour.py")).arg(dsn);
+            script_steps(command)
+        }
+        Driver::SagaWorker => {
+            let mut command = within(SCRIPT_LIMIT, scratch.python_with_drivers()?);
+            command.arg("-B").arg(scripts.join("saga_tour.py")).arg(dsn);
             script_steps(command)
         }
         Driver::Activerecord => {

@@ -44,6 +44,9 @@ pub enum Command {
     /// See how a cluster stands
     #[command(subcommand)]
     Cluster(ClusterCommand),
+    /// See sagas and their stories; retry or cancel one
+    #[command(subcommand)]
+    Saga(SagaCommand),
     /// Print the version
     Version,
 }
@@ -285,6 +288,63 @@ pub enum ClusterCommand {
         #[arg(long)]
         check: bool,
     },
+}
+
+#[derive(Clone, Debug, Subcommand)]
+#[command(after_help = "Examples:
+  phantomdb saga ls --state stuck
+  phantomdb saga show 17                  its steps on a timeline, and what became of each
+  phantomdb saga retry 17                 after the reason of a failure is gone
+  phantomdb saga cancel 17 --reason 'the customer has called'
+  phantomdb saga skip 17 --reason 'refunded by hand'
+
+Sagas belong to a database: name it in --url. Their owner may do all of this, too.
+Exit codes: 0 it is done; 1 it was refused, or no node answers; 2 wrong arguments.")]
+pub enum SagaCommand {
+    /// List the newest sagas, and count all by state
+    Ls {
+        #[command(flatten)]
+        reach: Reach,
+        /// Only those of this definition
+        #[arg(long)]
+        name: Option<String>,
+        /// Only those in this state
+        #[arg(long, value_parser = ["running", "compensating", "done", "compensated", "stuck"])]
+        state: Option<String>,
+        /// How many to list
+        #[arg(long, value_name = "COUNT", default_value_t = 20)]
+        limit: u32,
+    },
+    /// Tell one saga's story, with a timeline of its steps
+    Show(SagaId),
+    /// Try a stuck compensation again, or end a pause between attempts
+    Retry(SagaId),
+    /// Stop a running saga and undo its steps
+    Cancel {
+        #[command(flatten)]
+        saga: SagaId,
+        /// For its story
+        #[arg(long, value_name = "TEXT")]
+        reason: Option<String>,
+    },
+    /// Give up a compensation that is stuck or keeps failing, and go on with the others
+    Skip {
+        #[command(flatten)]
+        saga: SagaId,
+        /// For its story
+        #[arg(long, value_name = "TEXT")]
+        reason: Option<String>,
+    },
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct SagaId {
+    #[command(flatten)]
+    pub reach: Reach,
+
+    /// The saga's id
+    #[arg(value_name = "ID")]
+    pub id: i64,
 }
 
 /// The folder of `phantomdb cert` if none is given.

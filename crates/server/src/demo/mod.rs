@@ -146,8 +146,9 @@ async fn stop_on_signal(processes: Processes) {
 
 /// What a person is told before the first prompt.
 fn introduction(url: &str, nodes: &[DemoNode], kept: bool) -> String {
-    let mut text =
-        String::from("\nA web shop is loaded: customers, products, orders, order_items.\n");
+    let mut text = String::from(
+        "\nA web shop is loaded: customers, products, orders, order_items, wallets, and the saga checkout.\n",
+    );
     let mut say = |line: String| {
         text.push_str(&line);
         text.push('\n');
@@ -209,6 +210,8 @@ async fn load(url: &str) -> Result<(), tokio_postgres::Error> {
         shop::order_items,
     )
     .await?;
+    bar.set_message("defining the checkout");
+    client.batch_execute(shop::CHECKOUT).await?;
     bar.finish_and_clear();
     Ok(())
 }

@@ -53,6 +53,9 @@ pub const SCHEMA: &[&str] = &[
     "CREATE INDEX order_items_product_id ON order_items (product_id)",
 ];
 
+/// Wallets and a saga, once the rows are there.
+pub const CHECKOUT: &str = include_str!("checkout.sql");
+
 pub const SAMPLE_QUERIES: &[&str] = &[
     "SELECT c.country, count(*) AS orders, sum(o.total) AS revenue
   FROM orders o JOIN customers c ON c.id = o.customer_id
@@ -64,6 +67,8 @@ pub const SAMPLE_QUERIES: &[&str] = &[
   FROM orders
  WHERE details->'shipping'->>'method' = 'express' AND total > 2000
  ORDER BY total DESC LIMIT 5;",
+    r#"SELECT phantom.start_saga('checkout', '{"customer": 1, "product": 7, "quantity": 4}');
+SELECT step, undo, story FROM phantom.saga_steps ORDER BY started;"#,
 ];
 
 const FIRST_NAMES: &[&str] = &[

@@ -71,6 +71,13 @@ impl Client {
         }
     }
 
+    /// All rows of a query that must not run twice.
+    pub async fn query_once(&self, sql: &str) -> Result<Rows, String> {
+        let connection = self.open.as_ref().ok_or("no node answers")?;
+        let rows = connection.query(sql).await;
+        rows.map_err(|error| report::error_text(&error, sql))
+    }
+
     async fn reconnect(&self) -> Option<Connection> {
         if let Ok(connection) = Connection::open(self.config.clone()).await {
             return Some(connection);

@@ -153,7 +153,7 @@ fn push(page: &mut String, title: &str, header: &[&str], rows: &Rows) {
     let _ = write!(page, "\n{title}\n{table}\n");
 }
 
-fn table(header: &[&str]) -> Table {
+pub fn table(header: &[&str]) -> Table {
     let mut table = Table::new();
     table.load_preset(presets::UTF8_FULL_CONDENSED);
     table.set_content_arrangement(ContentArrangement::Dynamic);

@@ -1,4 +1,4 @@
-//! `phantomdb node` and `phantomdb cluster`: what an operator sees of a cluster and does to it, from a terminal.
+//! `phantomdb node`, `cluster` and `saga`: what an operator sees of a cluster and does to it, from a terminal.
 //!
 //! All of it is SQL on any node: the views and functions of schema `phantom` (`client` reaches a node, and
 //! another when that one goes away). `picture` reads the cluster, `draw` prints it, `wait` follows a node that
@@ -7,7 +7,11 @@
 mod client;
 mod draw;
 mod picture;
+mod sagas;
+mod timeline;
 mod wait;
+
+pub use sagas::saga;
 
 use crate::cli::{ClusterCommand, NodeAction, NodeCommand, Reach};
 use client::Client;

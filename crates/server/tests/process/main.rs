@@ -24,5 +24,6 @@ mod operate;
 mod proxy;
 mod refusals;
 mod repair;
+mod sagas;
 mod sessions;
 mod spread;

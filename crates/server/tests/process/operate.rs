@@ -16,14 +16,14 @@ fn operate(node: &Node, words: &[&str]) -> Output {
     output.expect("the program runs")
 }
 
-fn done(node: &Node, words: &[&str]) -> String {
+pub fn done(node: &Node, words: &[&str]) -> String {
     let output = operate(node, words);
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{words:?}: {output:?}");
     said
 }
 
-fn refused(node: &Node, words: &[&str]) -> String {
+pub fn refused(node: &Node, words: &[&str]) -> String {
     let output = operate(node, words);
     assert_eq!(output.status.code(), Some(1), "{words:?}: {output:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
