@@ -54,7 +54,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("syntax", &[]),
-    ("sql", &["txn", "sharding", "syntax"]),
+    ("logical", &[]),
+    ("sql", &["txn", "sharding", "syntax", "logical"]),
     // The shell builds the parts and hands them to each other, so it names their types too.
     ("server", WHOLE_NODE),
     ("sim", WHOLE_NODE),

@@ -7,9 +7,13 @@
 //! A sweep goes through `history` in small steps with pauses, so that it takes a few percent of a core
 //! and the disk's time at most. Between sweeps the task sleeps, a minute at least; if nothing was
 //! committed since the last sweep began there is nothing to find, and it sleeps on.
+//!
+//! The threshold of the last sweep that removed something is on the disk, so that a change stream is not served from what is left
+//! of the history after a restart with a longer `gc_ttl`.
 
 use crate::inbox::Ended;
 use crate::registry::Registry;
+use bytes::Bytes;
 use futures::future::{Either, select};
 use shard::{LocalShards, Metrics};
 use std::pin::pin;
@@ -17,6 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::gc::Sweep;
+use storage::{Engine, Keyspace};
 use tokio::sync::watch;
 use types::{Result, SqlState, Timestamp};
 
@@ -27,17 +32,28 @@ const STEP_PAUSE: Duration = Duration::from_millis(20);
 /// Between two sweeps, at least; also a sixteenth of `gc_ttl`, if that is longer.
 const SWEEP_PAUSE: Duration = Duration::from_secs(60);
 
+const SWEPT_KEY: &[u8] = b"sswept";
+
+/// The highest threshold up to which this store has removed history.
+pub(crate) fn swept(engine: &dyn Engine) -> storage::Result<Timestamp> {
+    let Some(record) = engine.get(Keyspace::Raft, SWEPT_KEY)? else {
+        return Ok(Timestamp::ZERO);
+    };
+    let damaged = |_| storage::Error::Corrupt("the record of the last sweep is damaged".to_owned());
+    let bytes = record[..].try_into().map_err(damaged)?;
+    Ok(Timestamp(u64::from_be_bytes(bytes)))
+}
+
 pub(crate) struct Collector {
     pub(crate) registry: Arc<Registry>,
     pub(crate) shards: Arc<LocalShards>,
-    pub(crate) gc_ttl: Duration,
     pub(crate) metrics: Arc<Metrics>,
 }
 
 impl Collector {
     /// Until `ended` says that the store has stopped.
     pub(crate) async fn run(&self, mut ended: watch::Receiver<Ended>) {
-        let pause = SWEEP_PAUSE.max(self.gc_ttl / 16);
+        let pause = SWEEP_PAUSE.max(self.shards.gc_ttl / 16);
         let mut swept = Timestamp::ZERO;
         loop {
             {
@@ -47,6 +63,8 @@ impl Collector {
                     return;
                 }
             }
+            // The snapshots of an idle shard move on, too: they are positions from which its changes are asked for.
+            self.shards.settle(self.shards.time.peek());
             let registry = &self.registry;
             let shared = &registry.replicas.shared;
             let newest = Timestamp(shared.newest_commit.load(Ordering::SeqCst));
@@ -71,8 +89,16 @@ impl Collector {
     pub(crate) async fn sweep(&self, ended: &watch::Receiver<Ended>) -> Result<Timestamp> {
         let threshold = self.raise_threshold();
         let mut sweep = Sweep::default();
+        let mut is_recorded = false;
         loop {
-            let step = sweep.step(&*self.shards.engine, threshold, STEP_ENTRIES)?;
+            let mut step = sweep.step(&*self.shards.engine, threshold, STEP_ENTRIES)?;
+            let removes = !step.batch.is_empty() || !step.tombstones.is_empty();
+            if removes && !std::mem::replace(&mut is_recorded, true) {
+                let before = self.shards.swept.fetch_max(threshold.0, Ordering::SeqCst);
+                let record = Bytes::copy_from_slice(&before.max(threshold.0).to_be_bytes());
+                step.batch
+                    .put(Keyspace::Raft, Bytes::from_static(SWEPT_KEY), record);
+            }
             if !step.batch.is_empty() {
                 match self.shards.engine.write(step.batch) {
                     // A full disk cannot take deletions either; the next sweep tries again.
@@ -96,7 +122,7 @@ impl Collector {
 
     fn raise_threshold(&self) -> Timestamp {
         let now_millis = u64::try_from(self.shards.clock.wall_micros() / 1000).unwrap_or(0);
-        let ttl_millis = u64::try_from(self.gc_ttl.as_millis()).unwrap_or(u64::MAX);
+        let ttl_millis = u64::try_from(self.shards.gc_ttl.as_millis()).unwrap_or(u64::MAX);
         let old = Timestamp::from_millis(now_millis.saturating_sub(ttl_millis));
         // The bound first, then the snapshots: who opens one later reads at or above the bound.
         let safe = self.shards.settle(old.min(self.shards.time.peek()));

@@ -231,6 +231,8 @@ impl Store {
             clock: Arc::clone(&env.clock),
             time: Arc::clone(&time),
             gc_threshold: Arc::default(),
+            swept: Arc::new(crate::gc::swept(&*engine)?.0.into()),
+            gc_ttl: options.gc_ttl,
             read_leases: options.read_leases,
             skip_promises: options.broken_skip_promises,
         });
@@ -247,7 +249,6 @@ impl Store {
         let collector = Arc::new(Collector {
             registry: Arc::clone(&registry),
             shards: Arc::clone(&shards),
-            gc_ttl: options.gc_ttl,
             metrics,
         });
         let gateway = open_gateway(&env, &shards, &transport, &options);

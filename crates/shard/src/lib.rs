@@ -26,6 +26,7 @@ mod replicas;
 pub mod sizes;
 mod store_loop;
 mod table_changes;
+mod written_keys;
 
 pub use command::{
     Absorb, Clear, Command, Commit, CommitName, Outcome, Prepare, ReadLease, Replaced, Resolve,

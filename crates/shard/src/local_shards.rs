@@ -6,6 +6,7 @@
 
 mod committing;
 mod deciding;
+mod history;
 mod large;
 
 use crate::lock_manager::LockManager;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use storage::{Engine, mvcc};
+use txn::history::{HistoryPage, HistoryRequest};
 use txn::kv::{
     Changes, CommitRequest, Committed, Key, LockMode, ScanPage, ScanRequest, Span, TxnId, Value,
     Visitor, WaitPolicy,
@@ -48,6 +50,10 @@ pub struct LocalShards {
     pub time: Arc<NodeClock>,
     /// Reads below it are refused: their history may be gone.
     pub gc_threshold: Arc<AtomicU64>,
+    /// The highest threshold of any sweep of this store, also before it was started last.
+    pub swept: Arc<AtomicU64>,
+    /// How long history is kept at least.
+    pub gc_ttl: Duration,
     pub read_leases: read_leases::Options,
     /// A known bug, to prove that the simulator finds it: a lock that stands now is said to stand for ever.
     pub skip_promises: bool,
@@ -478,6 +484,10 @@ impl ShardServer for LocalShards {
             Some(error) => Err(error.into()),
             None => self.replicas.checked(&replica, resume),
         })
+    }
+
+    fn history(&self, shard: ShardId, request: HistoryRequest) -> Answer<HistoryPage> {
+        self.read_history(shard, request)
     }
 
     fn changes(&self, shard: ShardId, span: &Span, after: Timestamp, upto: Timestamp) -> Changes {

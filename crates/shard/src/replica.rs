@@ -33,6 +33,7 @@ use crate::recent::RecentCommits;
 use crate::sizes::Size;
 use crate::store_loop::{Proposal, StoreLoop};
 use crate::table_changes::TableChanges;
+use crate::written_keys::WrittenKeys;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use errors::{no_quorum, refused, shutting_down};
 use futures::channel::oneshot;
@@ -130,6 +131,7 @@ struct State {
     lease: Option<LeaseId>,
     sequencer: Sequencer<Committer>,
     table_changes: TableChanges,
+    written: WrittenKeys,
     /// Of the commits in the sequencer, the newest that writes the catalog.
     catalog_at: Timestamp,
     /// Commits of earlier leases whose fate is not known yet, by timestamp.
@@ -254,6 +256,7 @@ impl Replica {
                 lease: None,
                 sequencer: Sequencer::new(Timestamp::ZERO),
                 table_changes: TableChanges::new(Timestamp::ZERO),
+                written: WrittenKeys::default(),
                 catalog_at: Timestamp::ZERO,
                 orphans: BTreeMap::new(),
                 readers: BTreeMap::new(),
@@ -377,6 +380,7 @@ impl Replica {
     /// Moves all later commits above `at`. Up to the answer no commit is in flight here.
     pub fn settle(&self, at: Timestamp) -> Timestamp {
         let mut state = self.state.lock();
+        state.written.expire(at);
         if state.lease.is_none() {
             return Timestamp::MAX;
         }
@@ -525,6 +529,9 @@ impl Replica {
         state
             .table_changes
             .note(writes.iter().map(|(key, _)| key), at);
+        state
+            .written
+            .note_keys(writes.iter().map(|(key, _)| key), at);
         let command = Command::Commit(Commit {
             name: self.has_peers().then_some(CommitName(request.txn.0)),
             commit_ts: at,

@@ -82,6 +82,8 @@ pub struct StartupParams {
     /// Other run-time parameters.
     pub options: Vec<(String, String)>,
     pub client_addr: Option<std::net::SocketAddr>,
+    /// `replication=database`: the session takes the commands of [`crate::session::replication`] beside SQL.
+    pub replicates: bool,
 }
 
 pub struct Instance {
@@ -250,6 +252,11 @@ impl Instance {
             return Err(denied(format!("permission denied for database \"{name}\""))
                 .detail("User does not have CONNECT privilege."));
         }
+        if params.replicates && !rights.has_attribute(|role| role.replication) {
+            return Err(denied(
+                "must be superuser or replication role to start walsender",
+            ));
+        }
         let identity = Identity {
             pid: self.new_pid(),
             secret: self.env.rng.next_u64() as i32,
@@ -265,7 +272,9 @@ impl Instance {
             shared: Arc::clone(&shared),
         };
         self.admit(role, identity.pid, entry)?;
-        Ok(Session::new(Arc::clone(self), shared, identity))
+        let mut session = Session::new(Arc::clone(self), shared, identity);
+        session.replicates = params.replicates;
+        Ok(session)
     }
 
     fn admit(&self, role: &Role, pid: i32, entry: SessionEntry) -> Result<()> {

@@ -31,6 +31,7 @@ pub mod routines;
 pub mod rows;
 pub mod session;
 pub mod statistics;
+pub mod streams;
 pub mod table_codec;
 pub mod waiting;
 

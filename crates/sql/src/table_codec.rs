@@ -650,6 +650,7 @@ mod tests {
             partitioning: None,
             partition: None,
             part_comments: Default::default(),
+            streamed: Default::default(),
         }
     }
 

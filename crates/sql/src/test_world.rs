@@ -167,6 +167,7 @@ impl World {
             partitioning: None,
             partition: None,
             part_comments: Default::default(),
+            streamed: Default::default(),
         };
         change(&mut table);
         Arc::make_mut(&mut self.catalog).put(Descriptor::Table(table));

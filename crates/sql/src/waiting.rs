@@ -113,6 +113,20 @@ impl StatementContext {
             .ok_or_else(|| Error::internal("an answer that is no number"))
     }
 
+    /// The same for the whole value of a volatile function, of any type.
+    pub fn answer_value(
+        &self,
+        name: &str,
+        start: impl FnOnce() -> MaybeReady<Result<Datum>>,
+    ) -> Result<Datum> {
+        let Some(calls) = &self.calls else {
+            return Err(Error::unsupported(format!("{name}() in this place")));
+        };
+        let mut row = calls.row.lock();
+        let asked = (row.site, Call::Value, String::new());
+        row.answer(asked, start)
+    }
+
     /// Within [`settled`]: several rows are evaluated, and will be again afterwards, when routines get the same answers.
     pub fn remember_calls(&self) {
         if let Some(calls) = &self.calls {

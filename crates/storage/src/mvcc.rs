@@ -54,6 +54,7 @@
 //! threshold find too little; refusing them is the caller's work.
 
 mod apply;
+mod changes;
 mod codec;
 mod scan;
 mod span;
@@ -61,6 +62,7 @@ mod span;
 mod tests;
 
 pub use apply::{Applier, apply, apply_sorted, put_first_versions};
+pub use changes::{Change, ChangeReader, Resume};
 pub use codec::MAX_KEY_BYTES;
 pub use scan::{Page, Row, Rows, scan, visit};
 pub use span::{intent_key, is_damaged, replica_ranges, span_ranges};

@@ -43,6 +43,7 @@ pub use change::{MARK, OVERRIDING_SYSTEM, OVERRIDING_USER, WITH_ELEMENT, current
 pub use copy::{CopyDirection, CopyKind, CopyOptions, CopySource, CopyStatement};
 pub use cursor::{FetchCount, FetchStatement};
 pub use definition::access;
+pub use definition::publication;
 pub use definition::routine::{
     CreateRoutine, Parameter, RoutineName, RoutineOption, RoutineStatement,
 };

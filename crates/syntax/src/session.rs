@@ -200,8 +200,8 @@ impl Parser<'_> {
             });
         }
         if self.eat(K::Transaction) {
-            if self.at(K::Snapshot) {
-                return Err(Error::unsupported("SET TRANSACTION SNAPSHOT"));
+            if self.eat(K::Snapshot) {
+                return self.string().map(Statement::SetSnapshot);
             }
             return Ok(Statement::SetTransaction {
                 modes: self.modes()?,

@@ -70,6 +70,8 @@ pub enum Statement {
         modes: TransactionModes,
         session: bool,
     },
+    /// SET TRANSACTION SNAPSHOT.
+    SetSnapshot(String),
     SetConstraints {
         /// With the schema if given. Empty: all.
         names: Vec<(Option<String>, String)>,

@@ -47,6 +47,7 @@ mod staging;
 mod tests;
 mod touched;
 
+use crate::history::{HistoryPage, HistoryRequest};
 use crate::kv::{
     Changes, CommitRequest, Committed, Key, Location, LockMode, Opened, Opening, ReadScope,
     ScanPage, ScanRequest, Shards, Span, Staged, TxnId, Value, Version, Visitor, WaitPolicy,
@@ -186,6 +187,10 @@ impl Shards for Gateway {
 
     fn changes(&self, span: &Span, after: Timestamp, upto: Timestamp) -> Changes {
         self.shared.changes(span, after, upto)
+    }
+
+    fn history(&self, request: &HistoryRequest) -> MaybeReady<Result<HistoryPage>> {
+        MaybeReady::pending(Arc::clone(&self.shared).history(request.clone()))
     }
 
     fn locate(&self, span: &Span, at: Timestamp) -> Location {

@@ -4,6 +4,7 @@
 //! process, where most answers are ready at once, or another one. Every call therefore names its keys
 //! and returns a [`MaybeReady`]. Several gateways may stand over the same shards.
 
+use crate::history::{HistoryPage, HistoryRequest};
 use crate::overlay::Overlay;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -324,6 +325,14 @@ pub trait Shards: Send + Sync + 'static {
     /// means that both see the same rows there, now and later.
     fn changes(&self, _span: &Span, _after: Timestamp, _upto: Timestamp) -> Changes {
         Changes::Unknown
+    }
+
+    /// One page of what commits have done to keys, with their values before and after. As a read at the request's `upto` it waits
+    /// for commits in flight, and stays true. 72000 if the history since `after` is not kept any more.
+    ///
+    /// Asked again and again up to the present, it takes time in proportion to the changes; else to the keys of the spans.
+    fn history(&self, _request: &HistoryRequest) -> MaybeReady<Result<HistoryPage>> {
+        MaybeReady::ready(Err(types::Error::internal("these shards keep no history")))
     }
 
     /// Where the first shard of a span is believed to be, for a read at `at`. Asks no other node.

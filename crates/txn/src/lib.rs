@@ -16,6 +16,7 @@ mod dead_head;
 mod deadlock;
 mod fresh;
 pub mod gateway;
+pub mod history;
 pub mod key_names;
 pub mod kv;
 pub mod lock_table;
@@ -31,6 +32,7 @@ mod savepoint;
 pub mod sequencer;
 pub mod shard_server;
 mod snapshots;
+mod sorter;
 mod spill;
 pub mod testing;
 mod transaction;
@@ -47,6 +49,7 @@ pub use part::{Part, PartOptions, Unpacked};
 pub use savepoint::SavepointId;
 pub use sequencer::{Footprint, Sequencer};
 pub use snapshots::ActiveSnapshots;
+pub use sorter::Sorter;
 pub use transaction::{LockedRow, SnapshotGuard, Suspended, Transaction};
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! the network for every other store. The gateway ([`crate::kv::Shards`]) picks the one to ask and follows what
 //! a [`Refusal`] teaches.
 
+use crate::history::{HistoryPage, HistoryRequest};
 use crate::kv::{
     Changes, CommitRequest, Committed, Key, LockMode, Opened, ScanPage, ScanRequest, Span, TxnId,
     Value, Version, Visitor, WaitPolicy,
@@ -186,6 +187,12 @@ pub trait ShardServer: Send + Sync {
         _upto: Timestamp,
     ) -> Changes {
         Changes::Unknown
+    }
+
+    /// See [`crate::kv::Shards::history`]; the spans lie within the shard.
+    fn history(&self, _shard: ShardId, _request: HistoryRequest) -> Answer<HistoryPage> {
+        let error = types::Error::internal("this store keeps no history");
+        MaybeReady::ready(Err(Failure::Failed(error)))
     }
 
     /// Dropping a pending future leaves the queue.

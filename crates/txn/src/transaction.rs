@@ -182,6 +182,22 @@ impl Transaction {
         }
     }
 
+    /// Gives a transaction that has had no statement the snapshot at which it reads to its end (25001 else). The caller sees
+    /// to it that the history is still there.
+    pub fn begin_at(&mut self, at: Timestamp) -> Result<()> {
+        assert_ne!(self.isolation, Isolation::ReadCommitted);
+        if self.has_begun() {
+            return Err(Error::new(
+                SqlState::ACTIVE_SQL_TRANSACTION,
+                "SET TRANSACTION SNAPSHOT must be called before any query",
+            ));
+        }
+        // As a statement of its own: the next one is not the first, whose snapshot could be raised.
+        self.statements = self.statements.saturating_add(1);
+        self.begin_choice();
+        self.end_choice(ReadScope::All, Ok(at)).map(drop)
+    }
+
     /// Raises the snapshot to now so that the current statement can be run again, with what it wrote
     /// undone by the caller (a savepoint). `false` if earlier statements are bound to the snapshot:
     /// then the error must surface.

@@ -16,6 +16,7 @@ pub mod bits;
 pub mod citext;
 pub mod hstore;
 pub mod inet;
+pub mod lsn;
 pub mod ltree;
 pub mod macaddr;
 pub mod money;
@@ -35,6 +36,7 @@ pub static KINDS: &[&Kind] = &[
     &hstore::HSTORE,
     &inet::CIDR,
     &inet::INET,
+    &lsn::PG_LSN,
     &ltree::LTREE,
     &macaddr::MACADDR,
     &money::MONEY,
@@ -329,6 +331,7 @@ mod tests {
             "ltree" => &["", "a", "a.b", "a-b"],
             "macaddr" => &["08:00:2b:01:02:03"],
             "money" => &["-$1.00", "$1,000.50"],
+            "pg_lsn" => &["0/0", "F/FFFFFFFF", "16/B374D848"],
             "point" => &["(1.5,-2)"],
             "daterange" => &["empty", "[2026-01-01,infinity)"],
             "int4range" | "int8range" => &["empty", "(,1)", "[-1,2)", "[-1,)"],

@@ -297,6 +297,11 @@ impl Output {
         self.copy_response(b'H', format);
     }
 
+    pub fn copy_both_response(&mut self) {
+        let (binary, columns) = (false, 0);
+        self.copy_response(b'W', CopyFormat { binary, columns });
+    }
+
     fn copy_response(&mut self, tag: u8, format: CopyFormat) {
         self.begin(tag);
         self.bytes.push(u8::from(format.binary));

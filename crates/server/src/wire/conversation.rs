@@ -77,9 +77,9 @@ pub struct Conversation<'a, S> {
     /// Stops the statement that runs.
     pub(super) cancel: CancelToken,
     server: &'a WireServer,
-    interruption: Interruption,
+    pub(super) interruption: Interruption,
     /// Canceled when another session ends this one.
-    end: CancelToken,
+    pub(super) end: CancelToken,
     /// As the session found it: any change since is worth a look.
     phase: watch::Receiver<Phase>,
     /// An extended message failed: nothing is done until Sync.
@@ -148,7 +148,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
     }
 
     /// Whether the node's phase ends this session now: a node that drains waits for the end of a transaction.
-    fn must_end(&self) -> bool {
+    pub(super) fn must_end(&self) -> bool {
         let phase = *self.phase.borrow();
         match phase {
             // Whoever told the phase is gone: the node is.
@@ -292,6 +292,9 @@ impl<'a, S: Transport> Conversation<'a, S> {
 
     async fn answer(&mut self, message: FrontendMessage<'_>) -> Result<(), Failure> {
         match message {
+            FrontendMessage::Query(sql) if self.session.is_replication_command(sql) => {
+                Box::pin(self.replicate(sql)).await
+            }
             FrontendMessage::Query(sql) => self.simple_query(sql).await,
             FrontendMessage::Parse {
                 name,
@@ -397,7 +400,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
     }
 
     /// Tells that the next query may come.
-    fn ready(&mut self) {
+    pub(super) fn ready(&mut self) {
         self.session.note_idle();
         self.say_notices();
         self.say_notifications();
@@ -499,7 +502,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
 
     /// Sends a statement's answer but for its completion: the command tag, if there is one.
     /// `formats` as Bind gave them; `None` in the simple protocol, which describes its rows.
-    async fn respond(
+    pub(super) async fn respond(
         &mut self,
         response: Response,
         formats: Option<&[i16]>,

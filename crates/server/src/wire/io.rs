@@ -47,6 +47,21 @@ impl<S: Transport> Io<S> {
         Ok(())
     }
 
+    /// Sends what is awaited and reads, both at once, until there is new input or the last of it has left. May be given up at any time.
+    pub async fn exchange(&mut self) -> Result<(), Gone> {
+        let sends = !self.output.is_empty();
+        poll_fn(|cx| {
+            self.poll_awaited(cx);
+            if sends && self.output.is_empty() {
+                self.output.clear();
+                return Poll::Ready(Ok(()));
+            }
+            let filled = std::task::ready!(pin!(self.input.fill(&mut self.stream)).poll(cx));
+            Poll::Ready(matches!(filled, Ok(true)).then_some(()).ok_or(Gone))
+        })
+        .await
+    }
+
     /// Sends what waits, within a bound, and closes.
     pub async fn close(&mut self) {
         let last_words = async {

@@ -50,3 +50,9 @@ pub const LONG_MESSAGE_BYTES: usize = 4 << 10;
 
 /// Rows sent between two looks at who else wants the processor: a millisecond of formatting them.
 pub const ROWS_PER_PAUSE: usize = 1024;
+
+/// Between two keepalives of a change stream: so late at most an idle client hears how far the stream has come.
+pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A stream's client that has been silent for so long is asked for its position.
+pub const REPLY_INTERVAL: Duration = Duration::from_secs(5);

@@ -11,7 +11,7 @@
 //! - `recode` converts text for clients that do not speak UTF-8.
 //! - [`backend`] writes messages straight into the write buffer, [`rows`] the DataRows.
 //! - [`startup`], [`scram`] and [`connection`] lead to a session; `conversation` and `copy`
-//!   talk about statements, and hear of `interruption`s while they wait.
+//!   talk about statements, and hear of `interruption`s while they wait. `replication` sends change streams.
 //!
 //! The loop is generic over its transport, so tests run it over a pipe in memory.
 //!
@@ -19,7 +19,7 @@
 //! conversation goes on; a frame that has no end is 08P01 and the connection closes.
 //! Invariant: the write buffer never holds part of a message outside of an encoder.
 //!
-//! Not spoken: protocol 2, GSSAPI encryption, the function call message, replication.
+//! Not spoken: protocol 2, GSSAPI encryption, the function call message, physical replication.
 
 pub mod backend;
 pub mod connection;
@@ -31,6 +31,7 @@ mod interruption;
 pub mod io;
 pub mod limits;
 mod recode;
+mod replication;
 pub mod rows;
 pub mod scram;
 mod server;

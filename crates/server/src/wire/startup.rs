@@ -174,11 +174,14 @@ fn startup(packet: &Bytes, output: &mut Output) -> Result<StartupParams> {
             "database" => parameters.database = value.to_string(),
             "application_name" => parameters.application_name = value.to_string(),
             "options" => parameters.options.extend(command_line_options(value)?),
-            "replication" => {
-                if !matches!(value, "false" | "off" | "no" | "0") {
-                    return Err(Error::unsupported("the replication protocol"));
+            "replication" => match value {
+                "database" => parameters.replicates = true,
+                "false" | "off" | "no" | "0" => {}
+                _ => {
+                    return Err(Error::unsupported("physical replication")
+                        .hint("Connect with replication=database for logical replication."));
                 }
-            }
+            },
             name if name.starts_with("_pq_.") => unknown_extensions.push(name.to_string()),
             name => parameters
                 .options

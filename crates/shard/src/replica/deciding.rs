@@ -230,6 +230,7 @@ impl Replica {
     fn note_commit(&self, state: &mut State, footprint: txn::Footprint, at: Timestamp) {
         self.newest.fetch_max(at.0, Ordering::Relaxed);
         if state.lease.is_some() {
+            state.written.note_footprint(&footprint, at);
             state.sequencer.note(at, footprint);
             // It may be noted a tick later, behind another commit at the same timestamp.
             self.shared.time.observe(state.sequencer.last());

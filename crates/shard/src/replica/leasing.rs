@@ -61,6 +61,7 @@ impl Replica {
         state.lease = Some(lease);
         state.sequencer = Sequencer::new(start);
         state.table_changes = TableChanges::new(start);
+        state.written = Default::default();
         state.catalog_at = Timestamp::ZERO;
         state.offers = Offers::default();
         self.newest.store(start.0, Ordering::Relaxed);

@@ -273,6 +273,7 @@ impl Replica {
         self.recent.lock().miss(floor);
         let newest = state.sequencer.last();
         state.table_changes.forget(newest);
+        state.written = Default::default();
         for outcome in outcomes {
             state.prepared.remember(outcome);
         }

@@ -1,12 +1,30 @@
-//! Scans that do not walk over the same deleted rows again and again.
+//! Scans that do not walk over the same deleted or unchanged rows again and again.
 
 use super::Replica;
+use std::sync::atomic::Ordering;
 use storage::{Engine, mvcc};
 use txn::DeadHead;
+use txn::history::common_parts;
 use txn::kv::{Key, ScanRequest, Span};
-use types::key;
+use types::{Timestamp, key};
 
 impl Replica {
+    /// The parts of `spans` that commits above the first timestamp and not above the second may have written, once none of them is
+    /// in flight. `None`: not known here.
+    pub fn written_between(
+        &self,
+        time: (Timestamp, Timestamp),
+        spans: &[Span],
+    ) -> Option<Vec<Span>> {
+        let now = self.shared.time.peek();
+        let mut state = self.state.lock();
+        // Only a lease holder hears of each write.
+        state.lease.filter(|_| time.1 <= self.lease_end())?;
+        let newest = Timestamp(self.newest.load(Ordering::Relaxed));
+        let written = state.written.between(time, newest, now)?;
+        Some(written.flat_map(|it| common_parts(it, spans)).collect())
+    }
+
     /// A page of rows, once no commit at or below its snapshot is in flight. See [`DeadHead`].
     pub fn scan(&self, engine: &dyn Engine, request: &ScanRequest) -> storage::Result<mvcc::Page> {
         let ScanRequest {

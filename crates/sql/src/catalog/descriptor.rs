@@ -95,6 +95,8 @@ pub struct Database {
     pub template: bool,
     #[serde(default)]
     pub extensions: super::extensions::Extensions,
+    #[serde(default)]
+    pub publications: Vec<super::publications::Publication>,
     /// Copies of the shards of its tables; `None`: as the cluster says.
     #[serde(default)]
     pub replication_factor: Option<u8>,
@@ -176,6 +178,8 @@ pub struct Table {
     /// Comments on constraints and on the primary key's index, by object id.
     #[serde(default)]
     pub part_comments: BTreeMap<ObjectId, String>,
+    #[serde(default)]
+    pub streamed: super::publications::Streamed,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

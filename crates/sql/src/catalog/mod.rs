@@ -10,6 +10,7 @@ pub mod extensions;
 pub mod ids;
 pub(crate) mod named_types;
 pub mod partitions;
+pub mod publications;
 mod relation_names;
 pub mod routines;
 pub mod row_types;

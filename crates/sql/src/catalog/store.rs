@@ -15,6 +15,7 @@
 //! | 11 | a temporary schema's object id | empty: written again and again while its session lives |
 //! | 20 | lane | the newest notifications there: [`crate::notify`] |
 //! | 21 | part, data id | [`crate::statistics`] |
+//! | 40 | name | a replication slot as JSON: [`crate::streams`] |
 //!
 //! A name row is what keeps two transactions from making the same name: whoever creates, renames or
 //! drops an object locks its name row first and reads the newest version under the lock. In the same
@@ -46,6 +47,7 @@ const JOBS: u32 = 7;
 const TEMPORARY_SCHEMAS: u32 = 11;
 pub(crate) const NOTIFICATIONS: u32 = 20;
 pub(crate) const STATISTICS: u32 = 21;
+pub(crate) const SLOTS: u32 = 40;
 
 /// Rows in one page when the catalog is read; bounds the memory of a page, not of the catalog.
 const PAGE_ROWS: usize = 1000;
@@ -172,7 +174,7 @@ pub fn delete(txn: &mut Transaction, oid: ObjectId) -> Result<()> {
     txn.delete(descriptor_key(oid))
 }
 
-fn decode(bytes: &[u8]) -> Result<Descriptor> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<Descriptor> {
     let unreadable = |error| Error::corrupt(format!("descriptor cannot be read: {error}"));
     let mut descriptor = serde_json::from_slice(bytes).map_err(unreadable)?;
     if let Descriptor::Schema(schema) = &mut descriptor
@@ -306,7 +308,7 @@ pub async fn changes(
 }
 
 /// The object whose descriptor's key this is.
-fn described(row_key: &[u8]) -> Result<ObjectId> {
+pub(crate) fn described(row_key: &[u8]) -> Result<ObjectId> {
     let id = key::split_index_prefix(row_key).and_then(|(_, _, rest)| rest.try_into().ok());
     id.map(ObjectId::from_be_bytes)
         .ok_or_else(|| Error::corrupt("a descriptor's key is not readable"))
@@ -392,6 +394,7 @@ fn built_in() -> Vec<Descriptor> {
             comment: Some(comment.into()),
             template,
             extensions: Default::default(),
+            publications: Vec::new(),
             replication_factor: None,
         })
     };

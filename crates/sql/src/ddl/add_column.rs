@@ -109,7 +109,7 @@ pub(super) async fn fill_column(
     }
     let new = d.put_table(changed)?;
     rewrite::rewrite(d, old, &new, &BTreeMap::from([(position, value)])).await?;
-    Ok(new)
+    super::alter_table::current(d, new.oid)
 }
 
 fn contains_nulls(table: &Table, column: &str) -> Error {

@@ -291,7 +291,9 @@ pub(super) async fn apply(
                 _ => Ok(()),
             }
         }
-        AlterTableOperation::ReplicaIdentity { .. } => Ok(()),
+        AlterTableOperation::ReplicaIdentity { identity } => {
+            super::publication::set_identity(d, &table, identity)
+        }
         AlterTableOperation::DisableTrigger { name } => {
             super::trigger::switch(d, &table, name, Enabled::Never)
         }

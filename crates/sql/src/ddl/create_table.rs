@@ -185,6 +185,7 @@ async fn begin(d: &mut DdlContext<'_>, create: &ast::CreateTable) -> Result<Opti
         partitioning: None,
         partition: None,
         part_comments: Default::default(),
+        streamed: Default::default(),
     }))
 }
 

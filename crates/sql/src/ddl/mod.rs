@@ -54,6 +54,7 @@ mod namespace;
 mod new_rows;
 pub(crate) mod online;
 mod partition;
+mod publication;
 mod rename;
 mod rewrite;
 mod role;

@@ -160,6 +160,7 @@ pub(super) async fn make_database(
         comment: None,
         template: false,
         extensions: Default::default(),
+        publications: Vec::new(),
         replication_factor: None,
     }))?;
     let schema = d.ids.object_id().await?;

@@ -5,6 +5,7 @@ use super::analysis::RowExpression;
 use super::new_rows::NewRows;
 use super::rows::{Rows, build_index, key_text};
 use crate::catalog::descriptor::*;
+use crate::catalog::publications::{Rewritten, RowsDigest};
 use crate::context::StatementContext;
 use crate::functions::session::next_value;
 use crate::table_codec::TableCodec;
@@ -32,6 +33,7 @@ pub(super) async fn rewrite(
     let codec = TableCodec::new(Arc::clone(new))?;
     let mut rows = Rows::open(d, old).await?;
     let ctx = d.row_context();
+    let mut digest = RowsDigest::default();
     loop {
         let page = rows.next(d.statement).await?;
         if page.is_empty() {
@@ -60,7 +62,10 @@ pub(super) async fn rewrite(
                 codec.row_id_key(d.statement.row_ids.take(1).await?)
             };
             moved.add(&key, codec.has_primary_key(), |out| {
-                codec.layout().encode(&row, out)
+                let start = out.len();
+                codec.layout().encode(&row, out)?;
+                digest.add(&key, &out[start..]);
+                Ok(())
             })?;
             new_rows.push(row);
         }
@@ -79,7 +84,32 @@ pub(super) async fn rewrite(
             build_index(d, new, at).await?;
         }
     }
+    note_rewrite(d, old, digest).await?;
     super::cleanup::mark(d.txn, old.data_id)
+}
+
+/// Tells change streams that the table's new rows are its old ones.
+async fn note_rewrite(d: &mut DdlContext<'_>, old: &Arc<Table>, digest: RowsDigest) -> Result<()> {
+    let id = d.txn.id().0;
+    let (by, mut from) = ((id >> 64) as u64 ^ id as u64, old.data_id);
+    // Streams do not see the places between two rewrites of one transaction.
+    if let Some(earlier) = old.streamed.rewritten
+        && (earlier.by, earlier.into) == (by, old.data_id)
+    {
+        let (view, codec) = (d.newest_view().await?, TableCodec::new(Arc::clone(old))?);
+        if crate::streams::digest(&view, &codec).await? == earlier.digest {
+            from = earlier.from;
+        }
+    }
+    let mut table = (*super::alter_table::current(d, old.oid)?).clone();
+    let into = table.data_id;
+    table.streamed.rewritten = Some(Rewritten {
+        from,
+        into,
+        digest,
+        by,
+    });
+    d.put(Descriptor::Table(table))
 }
 
 /// A row in the new layout.

@@ -139,7 +139,7 @@ pub(super) fn key_text(key: &Datum, format: &FormatContext) -> Result<String> {
     }
 }
 
-pub(super) fn to_jsonb(value: &Datum, format: &FormatContext) -> Result<Jsonb> {
+pub(crate) fn to_jsonb(value: &Datum, format: &FormatContext) -> Result<Jsonb> {
     Jsonb::from_datum(value, &type_of_datum(value), format)
 }
 

@@ -31,6 +31,7 @@ mod records;
 mod regexp;
 pub(crate) mod session;
 pub mod sets;
+pub(crate) mod streams;
 mod strings;
 mod text_format;
 pub mod triggers;
@@ -40,6 +41,7 @@ mod typed;
 mod unicode;
 
 pub(crate) use enums::ENUM_RANGE;
+pub(crate) use json::to_jsonb;
 
 use crate::context::StatementContext;
 use datafusion::arrow::array::ArrayRef;
@@ -208,6 +210,7 @@ impl Registry {
         packed::register(&mut registry);
         unicode::register(&mut registry);
         partitions::register(&mut registry);
+        streams::register(&mut registry);
         registry
     }
 
@@ -236,6 +239,7 @@ pub(crate) fn needs_gateway(name: &str) -> bool {
         session::register(&mut registry);
         sets::register(&mut registry);
         catalog_functions::register(&mut registry);
+        streams::register(&mut registry);
         packed::search::register_stable(&mut define::Definitions::new(
             &mut registry,
             Volatility::Stable,

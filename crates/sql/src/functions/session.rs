@@ -64,6 +64,10 @@ const WAITING: &[&str] = &[
     "pg_indexes_size",
     "pg_total_relation_size",
     "pg_database_size",
+    "set phantom.changes",
+    "pg_create_logical_replication_slot",
+    "pg_drop_replication_slot",
+    "pg_replication_slot_advance",
 ];
 
 impl ScalarFunction {

@@ -153,6 +153,13 @@ pub fn pg_index(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ("indisready", bool(view.index.is_none_or(|i| i.valid))),
                 ("indislive", bool(true)),
                 ("indisclustered", bool(table.clustered_on == Some(view.oid))),
+                (
+                    "indisreplident",
+                    bool(
+                        table.streamed.identity
+                            == crate::catalog::publications::ReplicaIdentity::Index(view.oid),
+                    ),
+                ),
                 ("indkey", int2_vector(keys)),
                 ("indcollation", oid_vector(collations)),
                 ("indclass", oid_vector(classes)),

@@ -30,6 +30,7 @@ mod user_types;
 pub mod value;
 
 use crate::context::StatementContext;
+use crate::streams::views as streams;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use types::{Result, Row, SqlType};
@@ -133,6 +134,22 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
         roles::pg_db_role_setting,
     ),
     ("pg_catalog", "pg_default_acl", grants::pg_default_acl),
+    ("pg_catalog", "pg_publication", streams::pg_publication),
+    (
+        "pg_catalog",
+        "pg_publication_namespace",
+        streams::pg_publication_namespace,
+    ),
+    (
+        "pg_catalog",
+        "pg_publication_rel",
+        streams::pg_publication_rel,
+    ),
+    (
+        "pg_catalog",
+        "pg_publication_tables",
+        streams::pg_publication_tables,
+    ),
     ("pg_catalog", "pg_policy", policies::pg_policy),
     ("pg_catalog", "pg_policies", policies::pg_policies),
     ("information_schema", "enabled_roles", roles::enabled_roles),

@@ -106,7 +106,10 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
                             .any(|it| ctx.catalog.referencing_tables(it.oid).next().is_some()),
                 ),
             ),
-            ("relreplident", character('d')),
+            (
+                "relreplident",
+                character(table.streamed.identity.letter().into()),
+            ),
             ("reloptions", options(&table.shown_options())),
         ])?;
         for index in indexes(table) {

@@ -315,6 +315,10 @@ impl Binder<'_> {
 
     /// A function of the registry.
     pub fn call(&mut self, name: &str, arguments: Vec<Typed>) -> Result<Typed> {
+        if let Some(calls) = self.planner.surrounding.calls {
+            calls.lock().shares_snapshot |=
+                crate::functions::streams::OF_ALL_SHARDS.contains(&name);
+        }
         let registry = self.planner.registry.clone();
         let types: Vec<SqlType> = arguments.iter().map(|a| a.ty.clone()).collect();
         let overloads = registry.overloads(name);

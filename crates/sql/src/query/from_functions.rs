@@ -177,6 +177,9 @@ impl Binder<'_> {
         if let Some(found) = self.routine_in_from(function, arguments, alias, site)? {
             return Ok(found);
         }
+        if super::names::object_name(function) == ["phantom", "changes"] {
+            return self.built_in_columns("phantom.changes", arguments, alias, site);
+        }
         match self.extension_call(function, arguments, site)? {
             Some((value, is_set)) => Ok((vec![(None, value)], is_set)),
             None => self.built_in_columns(

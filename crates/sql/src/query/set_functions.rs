@@ -46,6 +46,8 @@ pub(crate) fn is_set_returning(name: &str) -> bool {
             | "jsonb_populate_recordset"
             | "jsonb_path_query"
             | "pg_listening_channels"
+            | "pg_get_publication_tables"
+            | "phantom.changes"
             | "pg_options_to_table"
             | "pg_get_keywords"
             | "aclexplode"

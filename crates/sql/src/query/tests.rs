@@ -85,6 +85,7 @@ impl World {
             comment: None,
             template: false,
             extensions: Default::default(),
+            publications: Vec::new(),
             replication_factor: None,
         }));
         catalog.put(Descriptor::Schema(Schema {

@@ -86,7 +86,9 @@ impl TableProvider for VirtualData {
 
 impl VirtualData {
     async fn batch(&self, context: &StatementContext, wanted: &[usize]) -> Result<RecordBatch> {
+        let slots = crate::streams::views::rows_of(&self.table, context).await;
         let stored = crate::large_objects::rows_of(&self.table, context).await;
+        let stored = stored.or(slots);
         let rows = match (View::of(&self.table), context.effects.cluster()) {
             _ if stored.is_some() => stored.unwrap_or(Ok(Vec::new())),
             (Some(view), Some(cluster)) => cluster.rows(view).await,

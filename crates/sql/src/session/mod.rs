@@ -33,6 +33,7 @@ mod materialized;
 mod modes;
 mod portals;
 pub mod prepared;
+pub mod replication;
 mod retry;
 mod routines;
 mod run;
@@ -99,6 +100,8 @@ pub struct Session {
     jobs: Vec<Job>,
     kept: Kept,
     routines: routines::Routines,
+    /// The client has asked for `replication=database`.
+    pub(crate) replicates: bool,
 }
 
 impl Session {
@@ -159,6 +162,7 @@ impl Session {
             jobs: Vec::new(),
             kept: Kept::new(context),
             routines: Default::default(),
+            replicates: false,
         };
         session.refresh_settings();
         session
@@ -278,6 +282,7 @@ impl Drop for Session {
         self.shared.advisory.end_transaction();
         self.shared.advisory.unlock_all();
         self.keep_channels(&[]);
+        crate::streams::slots::Slots::end_session(&self.instance, &self.shared, self.pid);
         self.instance.forget(self.pid);
     }
 }

@@ -124,7 +124,11 @@ const FIXED: &[Definition] = &[
     reported("server_version", Kind::Fixed, "15.0"),
     silent("server_version_num", Kind::Fixed, "150000"),
     silent("superuser_reserved_connections", Kind::Fixed, "0"),
-    silent("wal_level", Kind::Fixed, "replica"),
+    silent("wal_level", Kind::Fixed, "logical"),
+    silent("max_replication_slots", Kind::Fixed, "256"),
+    silent("max_wal_senders", Kind::Fixed, "256"),
+    // `pg_recvlogical` asks for it, and makes its files alike.
+    silent("data_directory_mode", Kind::Fixed, "0700"),
 ];
 
 /// Those that clients send and that change nothing here: their one sensible value is what this

@@ -38,6 +38,8 @@ pub struct SessionShared {
     /// Those that it listens to.
     pub(super) channels: Mutex<Vec<Arc<str>>>,
     pub(super) channel_requests: Pending,
+    /// It may hold replication slots.
+    pub(crate) uses_slots: AtomicBool,
     /// Warnings of functions, until the session takes them.
     warnings: Mutex<Vec<Error>>,
     has_warnings: AtomicBool,
@@ -73,6 +75,7 @@ impl SessionShared {
             )),
             activity: Mutex::default(),
             survey: Mutex::default(),
+            uses_slots: AtomicBool::new(false),
             warnings: Mutex::default(),
             trigger_depth: Default::default(),
             used_batches: AtomicBool::new(false),

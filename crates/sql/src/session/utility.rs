@@ -97,6 +97,7 @@ impl Session {
             Statement::SetTransaction { modes, session } => {
                 self.run_set_transaction(*modes, *session)?
             }
+            Statement::SetSnapshot(name) => Box::pin(self.run_set_snapshot(name)).await?,
             Statement::SetConstraints { names, deferred } => {
                 self.run_set_constraints(names, *deferred).await?
             }

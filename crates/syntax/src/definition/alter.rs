@@ -29,6 +29,7 @@ impl Parser<'_> {
             K::Schema => Self::alter_schema,
             K::Role | K::User | K::Group => Self::alter_role,
             K::Policy => Self::alter_policy,
+            K::Publication => Self::alter_publication,
             K::Database => Self::alter_database,
             K::Type => Self::alter_type,
             K::Domain => Self::alter_domain,

@@ -32,7 +32,7 @@ const KINDS: &[(&str, Verbs)] = &[
         "procedural language",
         REPLACE | CREATE | ALTER | DROP | COMMENT,
     ),
-    ("publication", CREATE | ALTER | DROP | COMMENT),
+    ("publication", COMMENT),
     ("rule", REPLACE | CREATE | ALTER | DROP | COMMENT),
     ("server", CREATE | ALTER | DROP | COMMENT),
     ("statistics", CREATE | ALTER | DROP | COMMENT),

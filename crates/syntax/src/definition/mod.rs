@@ -17,6 +17,7 @@ mod index;
 mod options;
 mod partition;
 mod policy;
+pub mod publication;
 mod role;
 pub(crate) mod routine;
 mod sequence;
@@ -86,6 +87,7 @@ impl Parser<'_> {
                 self.create_index(unique)
             }
             K::Policy => self.create_policy(),
+            K::Publication => self.create_publication(),
             K::Schema => {
                 self.next();
                 self.create_schema()

@@ -4,6 +4,7 @@
 //! has no row yet: then the next shard is asked at once.
 
 use super::asking::{Asked, Shared, Target};
+use crate::history::{HistoryPage, HistoryRequest};
 use crate::kv::{Changes, Key, Location, ScanPage, ScanRequest, Span, Visitor};
 use crate::shard_server::{Answer, Failure, ShardServer};
 use sharding::ShardDescriptor;
@@ -85,6 +86,28 @@ impl Shared {
             Err(Failure::Failed(error)) => Some(Err(error)),
             Err(Failure::Refused(_) | Failure::Unreachable(_)) => None,
         }
+    }
+
+    /// A page of the shard in which the first span begins.
+    pub(super) async fn history(self: Arc<Self>, request: HistoryRequest) -> Result<HistoryPage> {
+        let Some(first) = request.spans.first() else {
+            return Ok(HistoryPage::default());
+        };
+        let target = Target::At(first.start.clone());
+        let ask = move |server: &dyn ShardServer, asked: &Asked| -> Answer<HistoryPage> {
+            let (part, goes_on) = match &asked.shard.end {
+                Some(border) => request.below(border),
+                None => (request.clone(), false),
+            };
+            let border = asked.shard.end.clone().filter(|_| goes_on);
+            let beyond = border.map(|border| (border, request.upto));
+            server.history(asked.shard.id, part).map(move |page| {
+                let mut page = page?;
+                page.resume = page.resume.or(beyond);
+                Ok(page)
+            })
+        };
+        self.ask(target, None, ask).await
     }
 
     pub(super) fn locate(&self, span: &Span, at: Timestamp) -> Location {

@@ -4,6 +4,7 @@ use super::REQUEST_BYTES;
 use super::wire::{
     Notice, Patience, Request, Response, decode_answer, encode_notice, encode_request,
 };
+use crate::history::{HistoryPage, HistoryRequest};
 use crate::kv::{
     CommitRequest, Committed, Key, LockMode, ScanPage, ScanRequest, TxnId, Value, WaitPolicy,
 };
@@ -216,6 +217,14 @@ impl ShardServer for RemoteShards {
         let request = Request::NewestVersion { shard, key };
         self.ask(&request, |response| match response {
             Response::Newest(at) => Some(at),
+            _ => None,
+        })
+    }
+
+    fn history(&self, shard: ShardId, request: HistoryRequest) -> Answer<HistoryPage> {
+        let request = Request::History { shard, request };
+        self.ask(&request, |response| match response {
+            Response::History(page) => Some(page),
             _ => None,
         })
     }

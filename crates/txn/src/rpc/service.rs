@@ -181,6 +181,9 @@ impl Service {
             Request::NewestVersion { shard, key } => {
                 respond(shards.newest_version(shard, &key), Response::Newest)
             }
+            Request::History { shard, request } => {
+                respond(shards.history(shard, request), Response::History)
+            }
             Request::Scan { shard, request } => {
                 let request = ScanRequest {
                     limit: request.limit.min(PAGE_ROWS),

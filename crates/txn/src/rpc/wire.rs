@@ -17,6 +17,7 @@
 mod answer;
 mod failure;
 mod fields;
+mod history;
 mod request;
 #[cfg(test)]
 mod tests;

@@ -28,7 +28,7 @@ const DROP_ORDER: [&str; 9] = [
 
 /// Lines for the detail of DROP ROLE's refusal.
 pub(in crate::ddl) fn dependents(catalog: &Catalog, role: ObjectId) -> Vec<String> {
-    let mut lines = Vec::new();
+    let mut lines: Vec<String> = crate::ddl::publication::owned_by(catalog, role).collect();
     for object in catalog.objects() {
         let Object { noun, name, .. } = object;
         if object.owner == role {
@@ -113,6 +113,7 @@ pub(super) async fn reassign(d: &mut DdlContext<'_>, names: &[Ident], to: &Ident
     for oid in find(d, |object| roles.contains(&object.owner)) {
         d.change_owner(oid, to).await?;
     }
+    crate::ddl::publication::hand_over(d, &roles, Some(to)).await?;
     crate::ddl::large_objects::hand_over(d, d.database, |owner| roles.contains(&owner), Some(to))
         .await
 }
@@ -130,6 +131,7 @@ pub(super) async fn drop_owned(
     }
     crate::ddl::large_objects::hand_over(d, d.database, |owner| roles.contains(&owner), None)
         .await?;
+    crate::ddl::publication::hand_over(d, &roles, None).await?;
     let before = Arc::clone(d.catalog);
     let notices = d.notices.len();
     for noun in DROP_ORDER {

@@ -24,7 +24,6 @@ pub(super) fn absent(to: &mut Register<'_>) {
         null,
     );
 
-    to.add("pg_get_replica_identity_index", &[Regclass], Regclass, null);
     for name in ["inet_server_addr", "inet_client_addr"] {
         to.add(name, &[], Text, null);
     }

@@ -46,11 +46,6 @@ pub(super) fn session(to: &mut Register<'_>) {
     to.add("pg_is_in_recovery", &[], Bool, |_, _| {
         Ok(Datum::Bool(false))
     });
-    // The place in time of the statement's snapshot: it grows as a place in a log does.
-    to.add("pg_current_wal_lsn", &[], Text, |ctx, _| {
-        let at = ctx.view.at.0;
-        Ok(text(&format!("{:X}/{:X}", at >> 32, at as u32)))
-    });
     to.add("pg_is_wal_replay_paused", &[], Bool, |_, _| {
         Ok(Datum::Bool(false))
     });

@@ -2,7 +2,9 @@
 
 use super::failure::{failure, put_failure};
 use super::fields::*;
+use super::history;
 use super::request::{lease, mode, put_lease, put_mode};
+use crate::history::HistoryPage;
 use crate::kv::{Committed, Opened, ScanPage, Value, Version};
 use crate::lock_table::{Queue, Ticket, Waiting};
 use crate::shard_server::{Failure, Fate, Granted, LockedRows, OpenAnswer};
@@ -23,6 +25,7 @@ const DONE: u8 = 8;
 const OPENED: u8 = 9;
 const LOCKED_ROWS: u8 = 10;
 const WAITS: u8 = 11;
+const HISTORY: u8 = 12;
 
 /// Bytes that a row of a page takes at least: two lengths and a timestamp.
 const LEAST_ROW: usize = 10;
@@ -43,6 +46,7 @@ pub enum Response {
     Version(Option<(Value, Timestamp)>),
     Newest(Option<Timestamp>),
     Page(ScanPage),
+    History(HistoryPage),
     Granted(Granted),
     Fate(Fate),
     Committed(Committed),
@@ -122,6 +126,10 @@ fn put_response(out: &mut Vec<u8>, response: &Response) {
             out.push(PAGE);
             put_page(out, page);
         }
+        Response::History(page) => {
+            out.push(HISTORY);
+            history::put_page(out, page);
+        }
         Response::Granted(granted) => {
             out.push(GRANTED);
             out.push(u8::from(granted.granted));
@@ -173,6 +181,7 @@ fn response(reader: &mut Reader) -> Option<Response> {
         })?),
         NEWEST => Response::Newest(option(reader, timestamp)?),
         PAGE => Response::Page(page(reader)?),
+        HISTORY => Response::History(history::page(reader)?),
         GRANTED => Response::Granted(Granted {
             granted: flag(reader)?,
             lease: lease(reader)?,

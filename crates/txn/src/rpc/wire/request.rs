@@ -1,6 +1,8 @@
 //! What is asked.
 
 use super::fields::*;
+use super::history;
+use crate::history::HistoryRequest;
 use crate::kv::{
     CommitRequest, Key, LockMode, Participants, ScanRequest, Span, Staged, TxnId, Value, WaitPolicy,
 };
@@ -28,6 +30,7 @@ const LOCK_FRESH: u8 = 0x35;
 const CONFIRM: u8 = 0x36;
 const COMMIT: u8 = 0x37;
 const ROLL_CALL: u8 = 0x38;
+const HISTORY: u8 = 0x39;
 const STAGE: u8 = 0x2e;
 const COMMIT_STAGED: u8 = 0x2d;
 const OPEN: u8 = 0x3b;
@@ -93,6 +96,10 @@ pub enum Request {
     Scan {
         shard: ShardId,
         request: ScanRequest,
+    },
+    History {
+        shard: ShardId,
+        request: HistoryRequest,
     },
     Lock {
         /// Names this request among those of its gateway: see [`Notice::Leave`].
@@ -212,6 +219,7 @@ fn kind(request: &Request) -> u8 {
         Request::Get { .. } => GET,
         Request::NewestVersion { .. } => NEWEST_VERSION,
         Request::Scan { .. } => SCAN,
+        Request::History { .. } => HISTORY,
         Request::Lock { .. } => LOCK,
         Request::LockFresh { .. } => LOCK_FRESH,
         Request::Confirm { .. } => CONFIRM,
@@ -261,6 +269,10 @@ fn put_request(out: &mut Vec<u8>, request: &Request) {
         Request::NewestVersion { shard, key } => {
             put_varint(out, shard.0);
             put_bytes(out, key);
+        }
+        Request::History { shard, request } => {
+            put_varint(out, shard.0);
+            history::put_request(out, request);
         }
         Request::Scan { shard, request } => {
             put_varint(out, shard.0);
@@ -397,6 +409,10 @@ fn read_request(reader: &mut Reader, kind: u8) -> Option<Request> {
         NEWEST_VERSION => Request::NewestVersion {
             shard: shard(reader)?,
             key: reader.bytes()?,
+        },
+        HISTORY => Request::History {
+            shard: shard(reader)?,
+            request: history::request(reader)?,
         },
         SCAN => Request::Scan {
             shard: shard(reader)?,

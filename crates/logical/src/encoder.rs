@@ -1,0 +1,179 @@
+//! Transactions as messages, in the format that a stream has chosen.
+
+use crate::{Format, Messages, pgoutput, position, test_decoding};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use types::packed::lsn::Lsn;
+use types::{Datum, FormatContext, SqlType, Timestamp};
+
+/// Relations that are remembered as described to the client. Beyond that all are described again.
+const DESCRIBED_RELATIONS: usize = 16_384;
+
+/// A table as a stream shows it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Relation {
+    pub oid: u32,
+    pub schema: String,
+    pub name: String,
+    /// With its schema, and with quotes where SQL needs them.
+    pub quoted_name: String,
+    /// As `pg_class.relreplident`. With `f` all columns are keys.
+    pub identity: u8,
+    pub columns: Vec<Column>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Column {
+    pub name: String,
+    pub quoted_name: String,
+    /// Of its values.
+    pub sql_type: SqlType,
+    /// Of the type that it was declared with, which may be a domain.
+    pub type_oid: u32,
+    /// What that type is called, unless it is built in.
+    pub user_type: Option<UserType>,
+    /// It is a part of the replica identity.
+    pub is_key: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct UserType {
+    /// Empty for `pg_catalog`.
+    pub schema: String,
+    pub name: String,
+}
+
+/// What is said of one row; values are in the order of [`Relation::columns`].
+#[derive(Clone, Copy)]
+pub(crate) enum RowChange<'r> {
+    Insert(&'r [Datum]),
+    /// The old row only where the client needs it.
+    Update(Option<&'r [Datum]>, &'r [Datum]),
+    Delete(&'r [Datum]),
+}
+
+/// Writes the messages of one stream. A transaction begins with its first change, so none is empty.
+pub struct Encoder {
+    format: Format,
+    style: Arc<FormatContext>,
+    described: BTreeMap<u32, Arc<Relation>>,
+    /// The transaction that has begun, and how many changes it has had.
+    open: Option<(Timestamp, u64)>,
+    /// Unix microseconds: the time of sending that messages name.
+    pub now_micros: i64,
+    pub messages: Messages,
+}
+
+impl Encoder {
+    /// `style`: how values are written as text.
+    pub fn new(format: Format, style: Arc<FormatContext>) -> Encoder {
+        Encoder {
+            format,
+            style,
+            described: BTreeMap::new(),
+            open: None,
+            now_micros: 0,
+            messages: Messages::default(),
+        }
+    }
+
+    /// The commit at `at` has made one row of another; one of them may be missing.
+    pub fn row(
+        &mut self,
+        at: Timestamp,
+        relation: &Arc<Relation>,
+        old: Option<&[Datum]>,
+        new: Option<&[Datum]>,
+    ) {
+        let change = match (old, new) {
+            (None, Some(new)) => RowChange::Insert(new),
+            (Some(old), None) => RowChange::Delete(old),
+            (Some(old), Some(new)) => {
+                let mut columns = relation.columns.iter().zip(old.iter().zip(new));
+                let has_moved = columns.any(|(column, (old, new))| column.is_key && old != new);
+                RowChange::Update((relation.identity == b'f' || has_moved).then_some(old), new)
+            }
+            (None, None) => return,
+        };
+        let position = self.next_change(at);
+        self.describe(relation);
+        let out = self.messages.data(position, self.now_micros);
+        match self.format {
+            Format::Pgoutput { binary, .. } => {
+                pgoutput::row(out, relation, change, binary, &self.style);
+            }
+            Format::TestDecoding { .. } => test_decoding::row(out, relation, change, &self.style),
+        }
+    }
+
+    /// The commit at `at` has emptied these tables.
+    pub fn truncate(&mut self, at: Timestamp, relations: &[Arc<Relation>]) {
+        let position = self.next_change(at);
+        relations.iter().for_each(|it| self.describe(it));
+        let out = self.messages.data(position, self.now_micros);
+        match self.format {
+            Format::Pgoutput { .. } => pgoutput::truncate(out, relations),
+            Format::TestDecoding { .. } => test_decoding::truncate(out, relations),
+        }
+    }
+
+    /// Ends the transaction that has begun. `false`: none has.
+    pub fn commit(&mut self) -> bool {
+        let Some((at, _)) = self.open.take() else {
+            return false;
+        };
+        let out = self.messages.data(position::after(at), self.now_micros);
+        match self.format {
+            Format::Pgoutput { .. } => pgoutput::commit(out, at),
+            Format::TestDecoding {
+                with_ids,
+                with_time,
+            } => test_decoding::commit(out, at, with_ids, with_time.then_some(&*self.style)),
+        }
+        true
+    }
+
+    fn next_change(&mut self, at: Timestamp) -> Lsn {
+        if self.open.is_none() {
+            let out = self.messages.data(position::begin(at), self.now_micros);
+            match self.format {
+                Format::Pgoutput { .. } => pgoutput::begin(out, at),
+                Format::TestDecoding { with_ids, .. } => test_decoding::begin(out, at, with_ids),
+            }
+        }
+        let (begun, changes) = self.open.get_or_insert((at, 0));
+        assert_eq!(*begun, at, "the transaction before has not ended");
+        *changes += 1;
+        position::change(at, *changes - 1)
+    }
+
+    /// Tells the client of a table's columns, unless it knows them.
+    fn describe(&mut self, relation: &Arc<Relation>) {
+        let known = self.described.get(&relation.oid);
+        if matches!(self.format, Format::TestDecoding { .. })
+            || known.is_some_and(|known| Arc::ptr_eq(known, relation))
+        {
+            return;
+        }
+        if self.described.len() >= DESCRIBED_RELATIONS {
+            self.described.clear();
+        }
+        let known = self.described.insert(relation.oid, Arc::clone(relation));
+        if known.as_ref() == Some(relation) {
+            return;
+        }
+        // As in PostgreSQL, these messages have no position.
+        for column in &relation.columns {
+            if let Some(user_type) = &column.user_type {
+                let out = self.messages.data(Lsn(0), self.now_micros);
+                pgoutput::user_type(out, column.type_oid, user_type);
+            }
+        }
+        pgoutput::relation(self.messages.data(Lsn(0), self.now_micros), relation);
+    }
+}
+
+/// When a commit was, in Unix microseconds.
+pub(crate) fn commit_micros(at: Timestamp) -> i64 {
+    at.millis() as i64 * 1000
+}

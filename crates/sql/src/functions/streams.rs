@@ -1,0 +1,169 @@
+//! Functions of change streams: positions, slots, publications (PostgreSQL's manual, sections 9.27.3 and 9.27.6).
+
+use super::define::{Definitions, boolean, int8, invalid, oid, text};
+use super::{Registry, Volatility};
+use crate::context::StatementContext;
+use crate::pg_catalog::relations::database;
+use crate::pg_catalog::value::{self, array};
+use crate::streams::slots::Slots;
+use crate::streams::{changes, views};
+use logical::{CreateSlot, SnapshotUse, position};
+use types::packed::Value;
+use types::packed::lsn::{Lsn, PG_LSN};
+use types::{CompositeType, Datum, Error, MaybeReady, Numeric, Result, SqlState, SqlType};
+
+/// The functions that tell of all commits up to the statement's snapshot, which therefore is taken of all shards.
+pub(crate) const OF_ALL_SHARDS: [&str; 4] = [
+    "set phantom.changes",
+    "pg_current_wal_lsn",
+    "pg_current_wal_flush_lsn",
+    "pg_current_wal_insert_lsn",
+];
+
+pub(super) fn register(registry: &mut Registry) {
+    positions(&mut Definitions::new(registry, Volatility::Immutable));
+    of_catalog(&mut Definitions::new(registry, Volatility::Stable));
+    let d = &mut Definitions::new(registry, Volatility::Volatile);
+    let changes = SqlType::array_of(SqlType::Composite(changes::COLUMNS.clone()));
+    for signature in [
+        "set phantom.changes(regclass, pg_lsn) text",
+        "set phantom.changes(regclass, pg_lsn, int8) text",
+    ] {
+        d.returning(signature, changes.clone(), read_changes);
+    }
+    for signature in [
+        "pg_create_logical_replication_slot(name, name) text",
+        "pg_create_logical_replication_slot(name, name, bool) text",
+        "pg_create_logical_replication_slot(name, name, bool, bool) text",
+    ] {
+        d.returning(signature, SqlType::Composite(slot_at("lsn")), create_slot);
+    }
+    d.returning(
+        "pg_replication_slot_advance(name, pg_lsn) text",
+        SqlType::Composite(slot_at("end_lsn")),
+        |ctx, args| {
+            let (slots, name) = (slots(ctx)?, text(args, 0)?.to_string());
+            let to = position::passed(lsn(args, 1)?);
+            wait(ctx, "pg_replication_slot_advance", async move {
+                let at = slots.advance(&name, to).await?;
+                let values = vec![value::text(&name), position::after(at).pack()];
+                Ok(slot_at("end_lsn").record(values))
+            })
+        },
+    );
+    d.strict("pg_drop_replication_slot(name) void", |ctx, args| {
+        let (slots, name) = (slots(ctx)?, text(args, 0)?.to_string());
+        wait(ctx, "pg_drop_replication_slot", async move {
+            slots.remove(&name, false).await.map(|()| Datum::Null)
+        })
+    });
+}
+
+fn positions(d: &mut Definitions<'_>) {
+    for signature in [
+        "op -(pg_lsn, pg_lsn) numeric",
+        "pg_wal_lsn_diff(pg_lsn, pg_lsn) numeric",
+    ] {
+        d.strict(signature, |_, args| {
+            let difference = i128::from(lsn(args, 0)?.0) - i128::from(lsn(args, 1)?.0);
+            Ok(Datum::Numeric(Numeric::parse_sql(&difference.to_string())?))
+        });
+    }
+}
+
+fn of_catalog(d: &mut Definitions<'_>) {
+    for signature in [
+        "pg_current_wal_lsn() pg_lsn",
+        "pg_current_wal_flush_lsn() pg_lsn",
+        "pg_current_wal_insert_lsn() pg_lsn",
+    ] {
+        d.strict(signature, |ctx, _| Ok(position::after(ctx.view.at).pack()));
+    }
+    d.strict(
+        "pg_get_replica_identity_index(regclass) regclass",
+        |ctx, args| {
+            let index = ctx.catalog.table(oid(args, 0)?);
+            let index = index.and_then(|table| table.identity_index());
+            Ok(index.map_or(Datum::Null, |(oid, _)| Datum::Oid(oid)))
+        },
+    );
+    d.returning(
+        "set pg_get_publication_tables(text) text",
+        SqlType::array_of(SqlType::Composite(published())),
+        |ctx, args| {
+            let (catalog, database, columns) = (&ctx.catalog, database(ctx), published());
+            let publication = catalog.publication(database, text(args, 0)?)?;
+            let tables = views::published_tables(catalog, database, publication).into_iter();
+            let rows =
+                tables.map(|it| columns.record(vec![Datum::Oid(it.oid), Datum::Null, Datum::Null]));
+            Ok(array(SqlType::Composite(published()), rows.collect()))
+        },
+    );
+}
+
+fn read_changes(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
+    let limit = match args.get(2) {
+        Some(_) => usize::try_from(int8(args, 2)?)
+            .map_err(|_| invalid("the number of changes must not be negative"))?,
+        None => usize::MAX,
+    };
+    let mut own = ctx.clone();
+    // The call is kept there while it waits.
+    own.calls = None;
+    let read = changes::read(own, oid(args, 0)?, lsn(args, 1)?, limit);
+    wait(ctx, "phantom.changes", read)
+}
+
+fn create_slot(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
+    let flag = |at: usize| args.get(at).map_or(Ok(false), |_| boolean(args, at));
+    if flag(3)? {
+        return Err(Error::unsupported("decoding of two-phase commits"));
+    }
+    let create = CreateSlot {
+        name: text(args, 0)?.to_string(),
+        plugin: text(args, 1)?.to_string(),
+        temporary: flag(2)?,
+        snapshot: SnapshotUse::Nothing,
+    };
+    let slots = slots(ctx)?;
+    wait(ctx, "pg_create_logical_replication_slot", async move {
+        let at = slots.create(&create).await?;
+        let values = vec![value::text(&create.name), position::after(at).pack()];
+        Ok(slot_at("lsn").record(values))
+    })
+}
+
+fn wait(
+    ctx: &StatementContext,
+    name: &str,
+    work: impl Future<Output = Result<Datum>> + Send + 'static,
+) -> Result<Datum> {
+    ctx.answer_value(name, || MaybeReady::pending(work))
+}
+
+fn slots(ctx: &StatementContext) -> Result<Slots> {
+    let (instance, session) = ctx.effects.session()?;
+    Slots::of(instance, &session, ctx.settings.backend_pid, &ctx.rights())
+}
+
+fn lsn(args: &[Datum], index: usize) -> Result<Lsn> {
+    let missing = || Error::new(SqlState::INTERNAL_ERROR, "a position is missing");
+    Lsn::unpack(args.get(index).ok_or_else(missing)?)
+}
+
+/// A slot's name and a position.
+fn slot_at(position: &str) -> CompositeType {
+    CompositeType::anonymous(vec![
+        ("slot_name".into(), SqlType::Name),
+        (position.into(), PG_LSN.sql_type()),
+    ])
+}
+
+/// The columns of `pg_get_publication_tables`. There are no column lists and row filters.
+fn published() -> CompositeType {
+    CompositeType::anonymous(vec![
+        ("relid".into(), SqlType::Oid),
+        ("attrs".into(), SqlType::Int2Vector),
+        ("qual".into(), SqlType::Text),
+    ])
+}

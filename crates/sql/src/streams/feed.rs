@@ -1,0 +1,265 @@
+//! Goes through time with a catalog of its own, and tells what commits have done to the followed tables.
+//!
+//! What a definition at D means for a table:
+//!
+//! | the table | its old rows are read up to | its new rows from | |
+//! | --- | --- | --- | --- |
+//! | is followed from now on | | D | |
+//! | is dropped, or not followed any more | D | | |
+//! | has the same data id | before D | D | |
+//! | was rewritten, and not changed after that | D | after D | |
+//! | has another data id in any other way | before D | D | it is told as emptied at D |
+
+use super::definitions::{Defined, Definitions};
+use super::source::{Selection, Source, Sources};
+use super::window::{Event, Outline, Stretch, Window};
+use crate::catalog::descriptor::{ObjectId, Table};
+use crate::catalog::{Catalog, store};
+use crate::context::ReadView;
+use crate::instance::Instance;
+use logical::position;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use txn::kv::Span;
+use types::{Error, Result, SqlState, Timestamp};
+
+/// Earlier definitions of tables that one window holds in memory; it ends early when it has so many.
+const WINDOW_STRETCHES: usize = 4096;
+
+/// See the module. After an error it is of no use.
+pub struct Feed {
+    instance: Arc<Instance>,
+    database: ObjectId,
+    selection: Selection,
+    /// Commits up to here are told, or in the window.
+    read: Timestamp,
+    /// As of `read`.
+    catalog: Catalog,
+    sources: Sources,
+    window: Option<Window>,
+}
+
+/// An outline in the making.
+struct Draft {
+    outline: Outline,
+    /// Where the open stretch of each table begins, unless that is with the window.
+    begun: BTreeMap<ObjectId, Timestamp>,
+    after: Timestamp,
+}
+
+impl Draft {
+    fn end(&mut self, source: &Arc<Source>, upto: Timestamp) {
+        let after = self.begun.remove(&source.table().oid).unwrap_or(self.after);
+        if after < upto {
+            let source = Arc::clone(source);
+            self.outline.stretches.push(Stretch {
+                source,
+                after,
+                upto,
+            });
+        }
+    }
+}
+
+impl Feed {
+    /// Of the commits above `after`; 72000 if that is older than the history.
+    ///
+    /// But for [`Selection::Table`] a slot must stand at or below `after`: it keeps the rows of tables that were emptied or rewritten.
+    pub async fn open(
+        instance: Arc<Instance>,
+        database: ObjectId,
+        selection: Selection,
+        after: Timestamp,
+    ) -> Result<Feed> {
+        super::slots::require_history(instance.coordinator.shards(), after).await?;
+        let catalog = store::load(&view(&instance, after)).await?;
+        Ok(Feed {
+            sources: selection.sources(&catalog, database, &Sources::new())?,
+            instance,
+            database,
+            selection,
+            read: after,
+            catalog,
+            window: None,
+        })
+    }
+
+    /// The keys of the tables that it follows now.
+    pub fn spans(&self) -> Vec<Span> {
+        let sources = self.sources.values();
+        sources.map(|source| source.codec.whole_span()).collect()
+    }
+
+    /// The next events; `None` once all commits up to `upto` are told.
+    pub async fn next(&mut self, upto: Timestamp) -> Result<Option<Vec<Event>>> {
+        let mut window = match self.window.take() {
+            Some(window) => window,
+            None if upto <= self.read => return Ok(None),
+            None => self.read_window(upto).await?,
+        };
+        let Some(events) = window.next_page()? else {
+            return Ok(Some(vec![Event::Passed(window.upto)]));
+        };
+        self.window = Some(window);
+        Ok(Some(events))
+    }
+
+    async fn read_window(&mut self, mut upto: Timestamp) -> Result<Window> {
+        let mut draft = Draft {
+            outline: Outline::default(),
+            begun: BTreeMap::new(),
+            after: self.read,
+        };
+        let coordinator = &self.instance.coordinator;
+        let mut definitions = Definitions::read(coordinator, self.read, upto).await?;
+        while let Some(defined) = definitions.next_commit()? {
+            let at = defined.at;
+            self.follow(defined, &mut draft).await?;
+            if draft.outline.stretches.len() >= WINDOW_STRETCHES {
+                upto = at;
+                break;
+            }
+            self.instance.env.spawn.make_way().await;
+        }
+        for source in self.sources.values() {
+            draft.end(source, upto);
+        }
+        if matches!(self.selection, Selection::Table(_)) {
+            require_rows(&draft.outline, &self.instance.catalog.current())?;
+        }
+        self.read = upto;
+        Window::read(&self.instance, draft.outline, upto).await
+    }
+
+    /// Takes in one commit's definitions.
+    async fn follow(&mut self, defined: Defined, draft: &mut Draft) -> Result<()> {
+        let at = defined.at;
+        for change in defined.changes {
+            change.apply(&mut self.catalog);
+        }
+        let next = (self.selection).sources(&self.catalog, self.database, &self.sources)?;
+        let before = std::mem::replace(&mut self.sources, next);
+        let is_one_table = matches!(self.selection, Selection::Table(_));
+        for (_, old) in before.iter().filter(|it| !self.sources.contains_key(it.0)) {
+            if is_one_table {
+                return Err(partitions_changed(old.table(), at));
+            }
+            draft.end(old, at);
+        }
+        let mut emptied = Vec::new();
+        for (oid, new) in &self.sources {
+            let mut border = at.prev();
+            match before.get(oid) {
+                Some(old) if Arc::ptr_eq(old, new) => continue,
+                Some(old) => {
+                    if old.table().data_id != new.table().data_id {
+                        match self.has_same_rows(old.table(), new, at).await? {
+                            true => border = at,
+                            false => emptied.push(Arc::clone(new)),
+                        }
+                    }
+                    draft.end(old, border);
+                }
+                None if is_one_table && !defined.created.contains(oid) => {
+                    return Err(partitions_changed(new.table(), at));
+                }
+                None => {}
+            }
+            draft.begun.insert(*oid, border);
+        }
+        let told = self.told_as_emptied(&emptied, at)?;
+        if !told.is_empty() {
+            draft.outline.truncates.insert(at, told);
+        }
+        Ok(())
+    }
+
+    /// Whether a table's new place has at `at` what its old one has.
+    async fn has_same_rows(&self, old: &Table, new: &Source, at: Timestamp) -> Result<bool> {
+        let data_id = new.table().data_id;
+        // A job has copied the rows while writers changed both places, and its last step writes none.
+        if (old.successor.as_ref()).is_some_and(|next| next.data_id == data_id) {
+            return Ok(true);
+        }
+        match new.table().streamed.rewritten {
+            Some(it) if (it.from, it.into) == (old.data_id, data_id) => {
+                Ok(super::digest(&view(&self.instance, at), &new.codec).await? == it.digest)
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// One source for each relation that is empty. As in PostgreSQL, a partitioned table is not told of single partitions.
+    fn told_as_emptied(&self, emptied: &[Arc<Source>], at: Timestamp) -> Result<Vec<Arc<Source>>> {
+        let mut told: Vec<Arc<Source>> = Vec::new();
+        for source in emptied {
+            let is_alike = |other: &&Arc<Source>| other.relation.oid == source.relation.oid;
+            let table = source.table();
+            let is_whole = source.relation.oid == table.oid
+                || emptied.iter().filter(is_alike).count()
+                    == self.sources.values().filter(is_alike).count();
+            if source.actions.truncate && is_whole {
+                if !told.iter().any(|other| is_alike(&other)) {
+                    told.push(Arc::clone(source));
+                }
+            } else if (table.streamed.rewritten).is_some_and(|it| it.into == table.data_id) {
+                return Err(Error::unsupported(format!(
+                    "streaming table \"{}\" through a transaction that has rewritten and changed it, without publishing its TRUNCATE,",
+                    table.name
+                ))
+                .hint(format!(
+                    "Copy the table again, and advance the slot to {}.",
+                    position::after(at)
+                )));
+            }
+        }
+        Ok(told)
+    }
+}
+
+fn view(instance: &Instance, at: Timestamp) -> ReadView {
+    ReadView {
+        shards: Arc::clone(instance.coordinator.shards()),
+        at,
+        overlay: None,
+        reads: None,
+        guard: None,
+    }
+}
+
+/// Without a slot, the versions under a data id that was given up may be deleted already.
+fn require_rows(outline: &Outline, newest: &Catalog) -> Result<()> {
+    let gone = outline.stretches.iter().filter(|stretch| {
+        let table = stretch.source.table();
+        let now = newest.table(table.oid);
+        now.is_none_or(|now| now.data_id != table.data_id)
+    });
+    let Some(last) = gone.max_by_key(|stretch| stretch.upto) else {
+        return Ok(());
+    };
+    Err(Error::new(
+        SqlState::SNAPSHOT_TOO_OLD,
+        format!(
+            "table \"{}\" was truncated or rewritten, and its earlier changes are not kept",
+            last.source.table().name
+        ),
+    )
+    .hint(format!(
+        "Changes since {} can be read. A replication slot keeps earlier ones, too.",
+        position::after(last.upto)
+    )))
+}
+
+fn partitions_changed(partition: &Table, at: Timestamp) -> Error {
+    Error::new(
+        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        format!(
+            "partition \"{}\" was attached, detached or dropped, which changes no rows",
+            partition.name
+        ),
+    )
+    .hint(format!(
+        "Read the table again. Changes since {} can be read.",
+        position::after(at)
+    ))
+}

@@ -1,0 +1,174 @@
+//! The changes of the followed tables between two timestamps: read by key, given by time.
+//!
+//! Within one commit, tables are emptied first; then rows are deleted, updated and inserted. So a unique value that went from a
+//! deleted row to a new one is free when it is needed. Older tables come first, and last for deletions: mostly they are the
+//! ones that foreign keys refer to.
+
+use super::source::Source;
+use crate::instance::Instance;
+use crate::table_codec::Access;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use txn::Sorter;
+use txn::history::{HistoryRequest, KeyChange};
+use txn::kv::{Span, Value};
+use types::{Result, Timestamp, key};
+
+/// Spans in one question to the shards.
+const REQUEST_SPANS: usize = 4096;
+
+/// Kinds of changes in their order.
+const TRUNCATE: u8 = 0;
+const DELETE: u8 = 1;
+const UPDATE: u8 = 2;
+const INSERT: u8 = 3;
+
+/// What a stream tells.
+pub enum Event {
+    /// A row as it is stored, before and after; one of them may be missing.
+    Row {
+        at: Timestamp,
+        source: Arc<Source>,
+        before: Option<Value>,
+        after: Option<Value>,
+    },
+    Truncate {
+        at: Timestamp,
+        sources: Vec<Arc<Source>>,
+    },
+    /// All commits up to here have been told.
+    Passed(Timestamp),
+}
+
+/// The time in which the rows of a table are read under one definition: above `after` and not above `upto`.
+pub(super) struct Stretch {
+    pub source: Arc<Source>,
+    pub after: Timestamp,
+    pub upto: Timestamp,
+}
+
+/// What is to be read for a window.
+#[derive(Default)]
+pub(super) struct Outline {
+    /// Those of one table follow each other in time.
+    pub stretches: Vec<Stretch>,
+    pub truncates: BTreeMap<Timestamp, Vec<Arc<Source>>>,
+}
+
+/// Keys of the sorter: timestamp · kind · table · a counter. Values: stretch · length of the old row · old row · new row.
+pub(super) struct Window {
+    pub upto: Timestamp,
+    outline: Outline,
+    sorted: Sorter,
+    count: u64,
+}
+
+impl Window {
+    pub async fn read(instance: &Instance, outline: Outline, upto: Timestamp) -> Result<Window> {
+        let mut window = Window {
+            upto,
+            outline,
+            sorted: Sorter::new(&instance.coordinator),
+            count: 0,
+        };
+        for at in window.outline.truncates.keys() {
+            let key = [&at.0.to_be_bytes()[..], &[TRUNCATE]].concat();
+            window.sorted.push(key, Vec::new())?;
+        }
+        let mut by_data_id: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
+        for (number, stretch) in window.outline.stretches.iter().enumerate() {
+            let data_id = stretch.source.table().data_id;
+            by_data_id.entry(data_id).or_default().push(number);
+        }
+        for mut request in window.requests(&by_data_id) {
+            loop {
+                let page = instance.coordinator.shards().history(&request).await?;
+                for change in page.changes {
+                    window.add(change, &by_data_id)?;
+                }
+                let Some(resume) = page.resume else { break };
+                request.resume(resume);
+                instance.env.spawn.make_way().await;
+            }
+        }
+        Ok(window)
+    }
+
+    /// The next changes; `None` at the end.
+    pub fn next_page(&mut self) -> Result<Option<Vec<Event>>> {
+        let Some(page) = self.sorted.next_page()? else {
+            return Ok(None);
+        };
+        let events = page.into_iter().map(|(key, value)| {
+            let (at, kind) = (timestamp_of(&key), key[8]);
+            if kind == TRUNCATE {
+                let sources = self.outline.truncates.remove(&at).unwrap_or_default();
+                return Event::Truncate { at, sources };
+            }
+            let number = |at: usize| {
+                let bytes = value[at..].first_chunk().expect("it was written here");
+                u32::from_be_bytes(*bytes) as usize
+            };
+            let border = 8 + number(4);
+            Event::Row {
+                at,
+                source: Arc::clone(&self.outline.stretches[number(0)].source),
+                before: (kind != INSERT).then(|| value.slice(8..border)),
+                after: (kind != DELETE).then(|| value.slice(border..)),
+            }
+        });
+        Ok(Some(events.collect()))
+    }
+
+    /// The rows under a data id are read once, under however many definitions. Most are wanted for the same time.
+    fn requests(&self, by_data_id: &BTreeMap<u32, Vec<usize>>) -> Vec<HistoryRequest> {
+        let mut by_time: BTreeMap<(Timestamp, Timestamp), Vec<Span>> = BTreeMap::new();
+        for numbers in by_data_id.values() {
+            let [first, last] =
+                [0, numbers.len() - 1].map(|at| &self.outline.stretches[numbers[at]]);
+            let spans = by_time.entry((first.after, last.upto)).or_default();
+            spans.extend(first.source.codec.spans(Access::Primary));
+        }
+        let requests = by_time.iter().flat_map(|((after, upto), spans)| {
+            let chunks = spans.chunks(REQUEST_SPANS);
+            chunks.map(|spans| HistoryRequest::new(spans.to_vec(), *after, *upto))
+        });
+        requests.collect()
+    }
+
+    fn add(&mut self, change: KeyChange, by_data_id: &BTreeMap<u32, Vec<usize>>) -> Result<()> {
+        let stretches = &self.outline.stretches;
+        let numbers = key::split_index_prefix(&change.key).and_then(|(id, ..)| by_data_id.get(&id));
+        let numbers = numbers.map_or(&[][..], Vec::as_slice);
+        let place = numbers.partition_point(|it| stretches[*it].upto < change.at);
+        // Between two stretches the table was not followed.
+        let found = numbers.get(place).copied();
+        let Some(number) = found.filter(|it| stretches[*it].after < change.at) else {
+            return Ok(());
+        };
+        let source = &stretches[number].source;
+        let (oid, actions) = (source.table().oid, source.actions);
+        let (kind, rank, is_wanted) = match (&change.before, &change.after) {
+            (_, None) => (DELETE, !oid, actions.delete),
+            (Some(_), _) => (UPDATE, oid, actions.update),
+            (None, _) => (INSERT, oid, actions.insert),
+        };
+        if !is_wanted {
+            return Ok(());
+        }
+        self.count += 1;
+        let (at, count) = (change.at.0.to_be_bytes(), self.count.to_be_bytes());
+        let [before, after] = [change.before, change.after].map(Option::unwrap_or_default);
+        let [number, length] = [number, before.len()].map(|it| (it as u32).to_be_bytes());
+        self.sorted.push(
+            [&at[..], &[kind], &rank.to_be_bytes(), &count].concat(),
+            [&number[..], &length, &before, &after].concat(),
+        )
+    }
+}
+
+/// What the keys of sorters begin with.
+pub(super) fn timestamp_of(key: &[u8]) -> Timestamp {
+    let bytes = key.first_chunk().expect("it was written here");
+    Timestamp(u64::from_be_bytes(*bytes))
+}
