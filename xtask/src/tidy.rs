@@ -55,7 +55,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("syntax", &[]),
     ("saga", &[]),
-    ("sql", &["txn", "sharding", "syntax", "saga"]),
+    ("logical", &[]),
+    ("sql", &["txn", "sharding", "syntax", "saga", "logical"]),
     // The shell builds the parts and hands them to each other, so it names their types too.
     ("server", WHOLE_NODE),
     ("sim", WHOLE_NODE),

@@ -32,6 +32,7 @@ pub mod rows;
 mod sagas;
 pub mod session;
 pub mod statistics;
+pub mod streams;
 pub mod table_codec;
 pub mod waiting;
 

@@ -28,7 +28,7 @@ const DROP_ORDER: [&str; 9] = [
 
 /// Lines for the detail of DROP ROLE's refusal.
 pub(in crate::ddl) fn dependents(catalog: &Catalog, role: ObjectId) -> Vec<String> {
-    let mut lines = Vec::new();
+    let mut lines: Vec<String> = crate::ddl::publication::owned_by(catalog, role).collect();
     for object in catalog.objects() {
         let Object { noun, name, .. } = object;
         if object.owner == role {
@@ -114,6 +114,7 @@ pub(super) async fn reassign(d: &mut DdlContext<'_>, names: &[Ident], to: &Ident
         d.change_owner(oid, to).await?;
     }
     crate::ddl::sagas::hand_over(d, d.database, |owner| roles.contains(&owner), Some(to)).await?;
+    crate::ddl::publication::hand_over(d, &roles, Some(to)).await?;
     crate::ddl::large_objects::hand_over(d, d.database, |owner| roles.contains(&owner), Some(to))
         .await
 }
@@ -132,6 +133,7 @@ pub(super) async fn drop_owned(
     crate::ddl::sagas::hand_over(d, d.database, |owner| roles.contains(&owner), None).await?;
     crate::ddl::large_objects::hand_over(d, d.database, |owner| roles.contains(&owner), None)
         .await?;
+    crate::ddl::publication::hand_over(d, &roles, None).await?;
     let before = Arc::clone(d.catalog);
     let notices = d.notices.len();
     for noun in DROP_ORDER {
