@@ -176,7 +176,8 @@ impl Shop {
                 true => format!("SELECT phantom.cancel_saga({id})"),
                 false => format!("SELECT phantom.signal_saga({id}, 'approved')"),
             };
-            node.sleep(node.below(100)).await;
+            // Often while its first step runs.
+            node.sleep(node.below(2) * node.below(200)).await;
             let answer = self.checked(node.run(&mut session, &sql).await);
             if cancels && answer.is_some_and(|rows| rows == ["t"]) {
                 self.notes.lock().canceled.insert(id);

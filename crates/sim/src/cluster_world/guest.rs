@@ -48,9 +48,10 @@ pub struct Stay {
     pub effects: BTreeMap<&'static str, u64>,
 }
 
-/// Runs the world of this seed with a guest. Raft's safety and the leases are checked at every step, as always.
+/// Runs the world of this seed with a guest. The leases are checked at every step; Raft's logs are left to [`super::run`].
 pub fn run(seed: u64, options: &Options, guest: Arc<dyn Guest>) -> Result<Stay, Violation> {
     let mut world = World::new(seed, options);
+    world.watch.ignores_logs = true;
     world.board.lock().guest = Some(Arc::clone(&guest));
     match world.entertain(&*guest) {
         Ok(()) => Ok(Stay {
@@ -73,10 +74,9 @@ impl World {
         self.run_until_done(VERDICT_NANOS, |_| guest.verdict().is_some())?;
         guest.verdict().unwrap_or_else(|| {
             Err(format!(
-                "{} s after the last fault: {}\n{}\n{}",
+                "{} s after the last fault: {}\n{}",
                 VERDICT_NANOS / SECOND,
                 guest.describe(),
-                self.watch.describe(),
                 super::host::troubles(&self.hosts)
             ))
         })

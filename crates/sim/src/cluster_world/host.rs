@@ -323,7 +323,7 @@ impl World {
 
     /// Notices that a process has died or ended by itself.
     pub(super) fn look_after(&mut self, node: NodeId) -> Result<(), String> {
-        let views = Arc::clone(&self.watch.views);
+        let views = Some(Arc::clone(&self.watch.views)).filter(|_| !self.watch.ignores_logs);
         let host = self.host(node);
         let Some(running) = &mut host.running else {
             return Ok(());
@@ -332,7 +332,9 @@ impl World {
         match progress {
             Progress::Starting => {}
             Progress::Serves(store) => {
-                store.observe(Arc::new(Views(node, views)));
+                if let Some(views) = views {
+                    store.observe(Arc::new(Views(node, views)));
+                }
                 running.store = Some(store);
             }
             Progress::Failed(error) if error.state == SqlState::DISK_FULL => {

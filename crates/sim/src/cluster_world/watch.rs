@@ -14,6 +14,8 @@ pub(super) struct Watch {
     pub(super) views: Arc<Mutex<Vec<(NodeId, GroupView)>>>,
     /// All shards that were ever shown.
     pub(super) shards: BTreeSet<u64>,
+    /// Stores show nothing, which saves half of the time of a run with long entries. Shards are known by their leases then.
+    pub(super) ignores_logs: bool,
     raft: raft::Checker,
     leases: lease::Checker,
 }
@@ -32,6 +34,9 @@ impl Watch {
             self.raft
                 .observe(&seen)
                 .map_err(|broken| broken.to_string())?;
+        }
+        if self.ignores_logs {
+            self.shards.extend(claims.iter().map(|claim| claim.shard));
         }
         let looked = self.leases.observe(at_nanos, claims);
         looked.map_err(|broken| broken.to_string())

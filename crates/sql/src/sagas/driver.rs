@@ -3,9 +3,7 @@
 //! A driver decides nothing by what it remembers: each task is a transaction that locks the saga's row and asks the state machine
 //! again. So after any error it only has to read the row anew.
 
-use super::keys::{self, Item};
-use super::ledger::Stored;
-use super::registry::Version;
+use super::keys::Item;
 use super::runner::Seat;
 use super::tasks::{Tasks, passes};
 use crate::cancel::CancelToken;
@@ -78,8 +76,7 @@ async fn fire(seat: &Seat, database: ObjectId, name: &str) -> Result<()> {
 }
 
 async fn read(seat: &Seat, database: ObjectId, id: i64) -> Seen {
-    let row: Option<Stored> = seat.instance.newest_row(&keys::saga(database, id)).await?;
-    let mut saga = row.map(|row| row.saga);
+    let mut saga = seat.instance.read_saga(database, id).await?;
     Ok(saga.take_if(|saga| saga.adopt(seat.partition.token)))
 }
 
@@ -88,7 +85,7 @@ async fn drive_saga(seat: &Seat, database: ObjectId, id: i64) -> Result<()> {
         return Ok(());
     };
     let (name, version) = (&saga.origin.name, saga.origin.definition_id);
-    let version: Arc<Version> = seat.instance.saga_version(database, name, version).await?;
+    let version = seat.instance.saga_version(database, name, version).await?;
     let mut driver = Driver {
         tasks: Tasks {
             seat,

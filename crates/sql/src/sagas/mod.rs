@@ -33,18 +33,21 @@ pub(crate) use ledger::Ledger;
 pub(crate) use registry::dependents;
 
 use crate::catalog::descriptor::ObjectId;
+use crate::catalog::store::span_of;
 use crate::instance::Instance;
 use keys::PARTITIONS;
+use ledger::Stored;
 use metrics::{Counter, Gauge, counter, describe_counter, describe_gauge, gauge};
 use parking_lot::Mutex;
 use registry::Version;
 use runner::Alarm;
-use saga::State;
+use saga::{Saga, State};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use txn::kv::ReadScope;
 use types::{Datum, Error, Jsonb, Result, Timestamp};
 
 /// The states that are counted when a saga gets there.
@@ -136,6 +139,19 @@ impl Instance {
         {
             alarm.set(i64::from_be_bytes(due));
         }
+    }
+
+    /// A saga as a new snapshot has it. Later snapshots hold all that its steps have written, which [`Instance::newest_row`] does
+    /// not promise: that may see a commit before it is acknowledged.
+    async fn read_saga(&self, database: ObjectId, id: i64) -> Result<Option<Saga>> {
+        let (shards, row) = (
+            self.coordinator.shards(),
+            [span_of(&keys::saga(database, id))],
+        );
+        let at = shards.read_timestamp(ReadScope::Spans(&row)).await?;
+        let found = shards.get(&row[0].start, at).await?;
+        let stored = found.map(|(row, _)| decode::<Stored>(&row)).transpose()?;
+        Ok(stored.map(|it| it.saga))
     }
 
     /// The newest committed value of a row, without a lock or a snapshot.

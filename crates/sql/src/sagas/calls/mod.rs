@@ -201,10 +201,8 @@ impl Call<'_> {
         let clock = &instance.env.clock;
         let began_nanos = clock.monotonic_nanos();
         loop {
-            let Stored { saga, .. } = instance
-                .newest_row(&key)
-                .await?
-                .ok_or_else(|| no_saga(id))?;
+            let saga = instance.read_saga(self.ledger.database, id).await?;
+            let saga = saga.ok_or_else(|| no_saga(id))?;
             let registration = self.registration(&saga.origin.name).await?;
             if !registration.shows(&self.ctx.rights(), &saga) {
                 registration.require(&self.ctx.rights(), Privilege::See)?;
