@@ -30,7 +30,9 @@ pub struct Column {
     pub sql_type: SqlType,
     /// Of the type that it was declared with, which may be a domain.
     pub type_oid: u32,
-    /// What that type is called, unless it is built in.
+    /// That type as SQL names it.
+    pub type_name: String,
+    /// Where the type of its values is found, unless the declared one is built in.
     pub user_type: Option<UserType>,
     /// It is a part of the replica identity.
     pub is_key: bool,

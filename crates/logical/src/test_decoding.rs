@@ -1,6 +1,6 @@
 //! The lines of the plugin `test_decoding` (PostgreSQL's manual, appendix F), which `pg_recvlogical` asks for by default.
 
-use crate::encoder::{Relation, RowChange, commit_micros};
+use crate::encoder::{Column, Relation, RowChange, commit_micros};
 use crate::position;
 use std::sync::Arc;
 use types::{Datum, FormatContext, SqlType, Timestamp};
@@ -45,11 +45,17 @@ pub(crate) fn row(
         }
         for (column, value) in relation.columns.iter().zip(values) {
             if !is_old || column.is_key && !value.is_null() {
-                let type_name = column.sql_type.bare_name();
-                let literal = literal(value, &column.sql_type, style);
+                let literal = literal(value, column, style);
                 put(
                     out,
-                    &[" ", &column.quoted_name, "[", &type_name, "]:", &literal],
+                    &[
+                        " ",
+                        &column.quoted_name,
+                        "[",
+                        &column.type_name,
+                        "]:",
+                        &literal,
+                    ],
                 );
             }
         }
@@ -64,15 +70,18 @@ pub(crate) fn truncate(out: &mut Vec<u8>, relations: &[Arc<Relation>]) {
     );
 }
 
-fn literal(value: &Datum, sql_type: &SqlType, style: &FormatContext) -> String {
+fn literal(value: &Datum, column: &Column, style: &FormatContext) -> String {
+    let sql_type = &column.sql_type;
+    let quoted = || format!("'{}'", value.to_text(sql_type, style).replace('\'', "''"));
     match value {
         Datum::Null => "null".into(),
+        _ if column.user_type.is_some() => quoted(),
         Datum::Bool(value) => value.to_string(),
         _ if sql_type.is_numeric() || *sql_type == SqlType::Oid => value.to_text(sql_type, style),
         Datum::Packed(packed) if packed.kind.category == 'V' => {
             format!("B'{}'", value.to_text(sql_type, style))
         }
-        _ => format!("'{}'", value.to_text(sql_type, style).replace('\'', "''")),
+        _ => quoted(),
     }
 }
 

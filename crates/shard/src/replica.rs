@@ -33,7 +33,7 @@ use crate::recent::RecentCommits;
 use crate::sizes::Size;
 use crate::store_loop::{Proposal, StoreLoop};
 use crate::table_changes::TableChanges;
-use crate::written_keys::WrittenKeys;
+use crate::written_keys::{NotingShards, WrittenKeys};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use errors::{no_quorum, refused, shutting_down};
 use futures::channel::oneshot;
@@ -81,6 +81,7 @@ pub struct Shared {
     pub promises: Promises,
     /// Tables whose rows are gone.
     pub cleared: Cleared,
+    noting: NotingShards,
     /// By how much clocks may differ, in milliseconds.
     pub offset_millis: u64,
 }
@@ -107,6 +108,7 @@ impl Shared {
             read_lease_snapshots: AtomicU64::new(0),
             promises: Promises::default(),
             cleared: Cleared::default(),
+            noting: NotingShards::default(),
             offset_millis,
         }
     }

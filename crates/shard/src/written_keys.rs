@@ -7,28 +7,37 @@
 //! is complete up to a timestamp only once a read at that timestamp would not have to wait.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use txn::Footprint;
 use txn::kv::{Key, Span};
 use types::Timestamp;
 
 /// Memory of one shard's notes, in bytes: some 70,000 keys.
 const MAX_BYTES: usize = 8 << 20;
+/// The same of a store. Its shards that have notes get equal parts.
+const STORE_BYTES: usize = 64 << 20;
 /// What a note takes beside its keys, in bytes.
 const NOTE_BYTES: usize = 96;
-/// How long notes are kept, and how long after the last question new ones are made.
-const KEPT_MILLIS: u64 = 30_000;
+/// How long notes are kept, and how long after the last question new ones are made. A stream that takes longer to scan its tables
+/// would never find notes.
+const KEPT_MILLIS: u64 = 600_000;
 
 /// See the module.
 #[derive(Default)]
 pub struct WrittenKeys(Option<Box<Notes>>);
 
+/// Counts the shards of a store that have notes: each holds a copy.
+#[derive(Clone, Default)]
+pub struct NotingShards(Arc<()>);
+
 struct Notes {
     /// All commits above it are noted.
     since: Timestamp,
-    /// The end of the latest time that was asked about, by the lease holder's clock.
+    /// When the last question came.
     asked_at: Timestamp,
     commits: BTreeMap<Timestamp, Vec<Span>>,
     bytes: usize,
+    shards: NotingShards,
 }
 
 impl WrittenKeys {
@@ -58,6 +67,7 @@ impl WrittenKeys {
         (after, upto): (Timestamp, Timestamp),
         newest: Timestamp,
         now: Timestamp,
+        shards: &NotingShards,
     ) -> Option<impl Iterator<Item = &Span>> {
         let notes = self.0.get_or_insert_with(|| {
             Box::new(Notes {
@@ -65,6 +75,7 @@ impl WrittenKeys {
                 asked_at: now,
                 commits: BTreeMap::new(),
                 bytes: 0,
+                shards: shards.clone(),
             })
         });
         notes.asked_at = now;
@@ -92,8 +103,9 @@ impl WrittenKeys {
             notes.bytes += bytes(&span);
             spans.push(span);
         }
+        let most_bytes = MAX_BYTES.min(STORE_BYTES / Arc::strong_count(&notes.shards.0));
         while let Some(oldest) = notes.commits.first_entry()
-            && (notes.bytes > MAX_BYTES || oldest.key().plus_millis(KEPT_MILLIS) < at)
+            && (notes.bytes > most_bytes || oldest.key().plus_millis(KEPT_MILLIS) < at)
         {
             notes.since = notes.since.max(*oldest.key());
             notes.bytes -= oldest.remove().iter().map(bytes).sum::<usize>();
@@ -118,7 +130,8 @@ mod tests {
     }
 
     fn ask(written: &mut WrittenKeys, after: u64, upto: u64) -> Option<Vec<Key>> {
-        let spans = written.between((at(after), at(upto)), at(upto), at(upto))?;
+        let shards = NotingShards::default();
+        let spans = written.between((at(after), at(upto)), at(upto), at(upto), &shards)?;
         Some(spans.map(|span| span.start.clone()).collect())
     }
 

@@ -28,7 +28,7 @@ impl Sorter {
         }
     }
 
-    /// Keys differ from each other, and do not begin with the byte 0xff.
+    /// It takes the place of an earlier pair with that key. No key begins with the byte 0xff.
     pub fn push(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<()> {
         assert_ne!(key.first(), Some(&0xff));
         self.buffer.put(key, value)

@@ -26,3 +26,4 @@ mod refusals;
 mod repair;
 mod sessions;
 mod spread;
+mod streams;

@@ -36,6 +36,9 @@ impl LocalShards {
         if let Err(error) = self.keeps_history(request.after) {
             return MaybeReady::ready(Err(error.into()));
         }
+        if request.after >= request.upto {
+            return MaybeReady::ready(Ok(HistoryPage::default()));
+        }
         let (shards, asked) = (self.clone(), request.clone());
         let read = move |replica: &Replica, engine: &dyn Engine| page(replica, engine, &request);
         let answer = self.read_at(replica, asked.upto, keys, holds, read);

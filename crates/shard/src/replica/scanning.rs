@@ -21,7 +21,9 @@ impl Replica {
         // Only a lease holder hears of each write.
         state.lease.filter(|_| time.1 <= self.lease_end())?;
         let newest = Timestamp(self.newest.load(Ordering::Relaxed));
-        let written = state.written.between(time, newest, now)?;
+        let written = state
+            .written
+            .between(time, newest, now, &self.shared.noting)?;
         Some(written.flat_map(|it| common_parts(it, spans)).collect())
     }
 

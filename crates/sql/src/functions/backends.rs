@@ -56,9 +56,11 @@ pub(super) fn register(registry: &mut Registry) {
     d.strict("set pg_listening_channels() text[]", |context, _| {
         Ok(text_array(context.effects.channels().into_iter().map(Some)))
     });
-    d.strict("txid_current() int8", |context, _| {
-        Ok(Datum::Int8(context.effects.transaction_number()))
-    });
+    for signature in ["txid_current() int8", "pg_current_xact_id() int8"] {
+        d.strict(signature, |context, _| {
+            Ok(Datum::Int8(context.effects.transaction_number()))
+        });
+    }
 }
 
 fn survey(context: &StatementContext, function: &str) -> Result<Arc<Survey>> {

@@ -79,6 +79,13 @@ fn of_catalog(d: &mut Definitions<'_>) {
     ] {
         d.strict(signature, |ctx, _| Ok(position::after(ctx.view.at).pack()));
     }
+    // Those of a standby, which no node is.
+    for signature in [
+        "pg_last_wal_receive_lsn() pg_lsn",
+        "pg_last_wal_replay_lsn() pg_lsn",
+    ] {
+        d.strict(signature, |_, _| Ok(Datum::Null));
+    }
     d.strict(
         "pg_get_replica_identity_index(regclass) regclass",
         |ctx, args| {

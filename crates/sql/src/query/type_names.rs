@@ -144,6 +144,8 @@ fn sql_type_with(data_type: &ast::DataType, find: Find<'_>) -> Result<SqlType> {
                     SqlState::UNDEFINED_OBJECT,
                     format!("type \"{}\" does not exist", parts.join(".")),
                 )),
+                // What `pg_current_xact_id()` gives here.
+                None if text == "xid8" && modifiers.is_empty() => Ok(SqlType::Int8),
                 None => SqlType::from_name(&text, &modifiers),
             };
             or_found(built_in, schema, &text)?

@@ -27,6 +27,7 @@ mod feed;
 mod sender;
 pub(crate) mod slots;
 mod source;
+mod swaps;
 pub(crate) mod views;
 mod window;
 

@@ -1,5 +1,6 @@
 //! Which tables a stream follows, and how it reads their rows.
 
+use super::swaps::UniqueColumns;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Column, FIRST_USER_OBJECT_ID, ObjectId, Table};
 use crate::catalog::publications::Actions;
@@ -28,6 +29,8 @@ pub struct Source {
     /// What clients are told of it, or of the partitioned table as which it is shown.
     pub relation: Arc<Relation>,
     pub actions: Actions,
+    /// Empty unless its updates may be told as deletions and insertions: see [`super::swaps`].
+    pub(super) uniques: Vec<UniqueColumns>,
     shown: Arc<Table>,
     /// Where its rows have the relation's columns.
     positions: Vec<usize>,
@@ -55,7 +58,7 @@ impl Selection {
         database: ObjectId,
         before: &Sources,
     ) -> Result<Sources> {
-        let with_generated = !matches!(self, Selection::Publications(_));
+        let is_published = matches!(self, Selection::Publications(_));
         let mut sources = Sources::new();
         for (leaf, shown, actions) in self.tables(catalog, database) {
             let kept = before.get(&leaf.oid).filter(|it| {
@@ -69,12 +72,16 @@ impl Selection {
                 continue;
             }
             let columns = shown.live_columns();
-            let columns = columns.filter(|(_, it)| with_generated || it.generated.is_none());
+            let columns = columns.filter(|(_, it)| !is_published || it.generated.is_none());
             let columns: Vec<usize> = columns.map(|(position, _)| position).collect();
             let source = Source {
                 relation: Arc::new(relation(catalog, &shown, &columns)),
                 positions: leaf.positions_of(&shown, &columns),
                 codec: TableCodec::new(Arc::clone(&leaf))?,
+                uniques: match is_published && actions.delete && actions.insert {
+                    true => UniqueColumns::of(&leaf)?,
+                    false => Vec::new(),
+                },
                 actions,
                 shown,
             };
@@ -121,6 +128,14 @@ fn relation(catalog: &Catalog, table: &Table, positions: &[usize]) -> Relation {
             quoted_name: quote_ident(&column.name).to_string(),
             sql_type: column.sql_type.clone(),
             type_oid: column.type_oid(),
+            type_name: match column
+                .domain
+                .and_then(|it| Some((catalog.named_type(it.oid)?, it.array)))
+            {
+                Some((domain, false)) => quote_ident(&domain.name).to_string(),
+                Some((domain, true)) => format!("{}[]", quote_ident(&domain.name)),
+                None => column.sql_type.bare_name(),
+            },
             user_type: user_type(catalog, table.database, column),
             is_key: keys.as_ref().is_none_or(|keys| keys.contains(position)),
         }

@@ -5,6 +5,7 @@
 //! ones that foreign keys refer to.
 
 use super::source::Source;
+use super::swaps::Swaps;
 use crate::instance::Instance;
 use crate::table_codec::Access;
 use std::collections::BTreeMap;
@@ -17,6 +18,8 @@ use types::{Result, Timestamp, key};
 /// Spans in one question to the shards.
 const REQUEST_SPANS: usize = 4096;
 
+/// Where the key of a change has its kind.
+const KIND_AT: usize = 8;
 /// Kinds of changes in their order.
 const TRUNCATE: u8 = 0;
 const DELETE: u8 = 1;
@@ -80,17 +83,19 @@ impl Window {
             let data_id = stretch.source.table().data_id;
             by_data_id.entry(data_id).or_default().push(number);
         }
+        let mut swaps = Swaps::new(&instance.coordinator);
         for mut request in window.requests(&by_data_id) {
             loop {
                 let page = instance.coordinator.shards().history(&request).await?;
                 for change in page.changes {
-                    window.add(change, &by_data_id)?;
+                    window.add(change, &by_data_id, &mut swaps)?;
                 }
                 let Some(resume) = page.resume else { break };
                 request.resume(resume);
                 instance.env.spawn.make_way().await;
             }
         }
+        swaps.find(|key, record| window.take_apart(key, record))?;
         Ok(window)
     }
 
@@ -99,8 +104,10 @@ impl Window {
         let Some(page) = self.sorted.next_page()? else {
             return Ok(None);
         };
-        let events = page.into_iter().map(|(key, value)| {
-            let (at, kind) = (timestamp_of(&key), key[8]);
+        let page = page.into_iter();
+        let page = page.filter(|(key, value)| key[KIND_AT] != UPDATE || !value.is_empty());
+        let events = page.map(|(key, value)| {
+            let (at, kind) = (timestamp_of(&key), key[KIND_AT]);
             if kind == TRUNCATE {
                 let sources = self.outline.truncates.remove(&at).unwrap_or_default();
                 return Event::Truncate { at, sources };
@@ -136,7 +143,22 @@ impl Window {
         requests.collect()
     }
 
-    fn add(&mut self, change: KeyChange, by_data_id: &BTreeMap<u32, Vec<usize>>) -> Result<()> {
+    /// Puts a deletion and an insertion in the place of an update, which is left empty.
+    fn take_apart(&mut self, key: &[u8], record: &[u8]) -> Result<()> {
+        for (kind, record) in [(DELETE, record), (UPDATE, &[][..]), (INSERT, record)] {
+            let mut key = key.to_vec();
+            key[KIND_AT] = kind;
+            self.sorted.push(key, record.to_vec())?;
+        }
+        Ok(())
+    }
+
+    fn add(
+        &mut self,
+        change: KeyChange,
+        by_data_id: &BTreeMap<u32, Vec<usize>>,
+        swaps: &mut Swaps,
+    ) -> Result<()> {
         let stretches = &self.outline.stretches;
         let numbers = key::split_index_prefix(&change.key).and_then(|(id, ..)| by_data_id.get(&id));
         let numbers = numbers.map_or(&[][..], Vec::as_slice);
@@ -160,10 +182,17 @@ impl Window {
         let (at, count) = (change.at.0.to_be_bytes(), self.count.to_be_bytes());
         let [before, after] = [change.before, change.after].map(Option::unwrap_or_default);
         let [number, length] = [number, before.len()].map(|it| (it as u32).to_be_bytes());
-        self.sorted.push(
-            [&at[..], &[kind], &rank.to_be_bytes(), &count].concat(),
-            [&number[..], &length, &before, &after].concat(),
-        )
+        let key = [&at[..], &[kind], &rank.to_be_bytes(), &count].concat();
+        let record = [&number[..], &length, &before, &after].concat();
+        if kind == UPDATE {
+            swaps.note(
+                (&key, &record),
+                &source.codec,
+                &source.uniques,
+                [&before, &after],
+            )?;
+        }
+        self.sorted.push(key, record)
     }
 }
 

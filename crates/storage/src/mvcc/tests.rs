@@ -73,7 +73,35 @@ fn bytes(writes: &[(Vec<u8>, Option<Vec<u8>>)]) -> Vec<(Bytes, Option<Bytes>)> {
         .collect()
 }
 
+/// The changes above `after`, in pages of all sizes.
+fn check_changes(disk: &SimDisk, model: &Model, after: u64, upto: u64) {
+    let mut expected: Vec<Change> = Vec::new();
+    for (key, versions) in &model.0 {
+        let within = versions
+            .iter()
+            .filter(|(at, _)| (after + 1..=upto).contains(at));
+        for (at, value) in within.rev() {
+            let before = model.get(key, at - 1).map(|(value, _)| value.into());
+            let value = value.clone().map(Bytes::from);
+            expected.push((key.clone().into(), Timestamp(*at), before, value));
+        }
+    }
+    let (snapshot, end) = (disk.snapshot(), Bytes::from_static(&[0xff; 8]));
+    for (keys, bytes) in [(1, 1000), (1000, 1), (1000, usize::MAX)] {
+        let (mut found, mut next) = (Vec::new(), Some((Bytes::new(), Timestamp(upto))));
+        while let Some((start, first_upto)) = next {
+            let time = (Timestamp(after), Timestamp(upto));
+            let mut reader = ChangeReader::new(&*snapshot, time, keys, bytes);
+            next = reader.read(&start, &end, first_upto).unwrap();
+            found.extend(reader.changes);
+        }
+        assert_eq!(found, expected, "above {after} up to {upto}");
+    }
+}
+
 fn check_reads(disk: &SimDisk, model: &Model, at: u64) {
+    check_changes(disk, model, at, at + 4);
+    check_changes(disk, model, at, at + 1000);
     let snapshot = disk.snapshot();
     let mut expected = Vec::new();
     for key in model.0.keys() {

@@ -1,6 +1,7 @@
 //! What is encoded comes back as it was, and no bytes whatever make a panic.
 
 use super::*;
+use crate::history::{HistoryPage, HistoryRequest, KeyChange};
 use crate::kv::{
     CommitRequest, Committed, LockMode, Opened, Participants, ScanPage, ScanRequest, Span, TxnId,
     Version,
@@ -104,6 +105,14 @@ fn request() -> impl Strategy<Value = Request> {
             at
         }),
         (shard(), bytes()).prop_map(|(shard, key)| Request::NewestVersion { shard, key }),
+        (shard(), bytes(), timestamp()).prop_map(|(shard, end, upto)| {
+            let spans = vec![Span {
+                start: Bytes::new(),
+                end,
+            }];
+            let request = HistoryRequest::new(spans, Timestamp::ZERO, upto);
+            Request::History { shard, request }
+        }),
         (shard(), scan()).prop_map(|(shard, request)| Request::Scan { shard, request }),
         (any::<u64>(), shard(), txn(), bytes(), mode(), patience()).prop_map(
             |(call, shard, txn, key, mode, patience)| Request::Lock {
@@ -316,6 +325,22 @@ fn response() -> impl Strategy<Value = Response> {
         timestamp().prop_map(Response::Timestamp),
         option::of((bytes(), timestamp())).prop_map(Response::Version),
         option::of(timestamp()).prop_map(Response::Newest),
+        (
+            bytes(),
+            timestamp(),
+            option::of(bytes()),
+            option::of(bytes())
+        )
+            .prop_map(|(key, at, before, after)| {
+                let resume = before.clone().map(|key| (key, at));
+                let changes = vec![KeyChange {
+                    key,
+                    at,
+                    before,
+                    after,
+                }];
+                Response::History(HistoryPage { changes, resume })
+            }),
         (
             vec((bytes(), bytes(), timestamp()), 0..4),
             option::of(bytes())
