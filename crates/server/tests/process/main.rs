@@ -27,3 +27,4 @@ mod repair;
 mod sagas;
 mod sessions;
 mod spread;
+mod streams;
