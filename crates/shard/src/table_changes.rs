@@ -108,7 +108,13 @@ impl TableChanges {
     /// A scan has found only deleted rows there.
     pub fn note_head(&mut self, head: DeadHead) {
         if self.heads.len() >= DEAD_HEADS {
-            self.heads.clear();
+            // The one that was used longest ago: a reader that begins at ever new keys must not push out the queues.
+            let oldest = self
+                .heads
+                .iter()
+                .min_by_key(|(start, head)| (head.at, *start));
+            let oldest = oldest.map(|(start, _)| start.clone());
+            oldest.map(|start| self.heads.remove(&start));
         }
         // To have its table watched.
         self.between(&head.span, head.at, head.at);
