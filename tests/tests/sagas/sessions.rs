@@ -3,20 +3,28 @@
 use crate::gateways::Client;
 use sql::instance::{Instance, InstanceOptions, StartupParams};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
 use txn::kv::{ReadScope, ScanRequest, Span};
+use types::Timestamp;
+use types::env::{BoxFuture, Clock, Env};
 use types::key;
 
 async fn open() -> (Arc<node::Store>, Arc<Instance>, Client) {
+    open_in(node::testing::real_env()).await
+}
+
+async fn open_in(env: Env) -> (Arc<node::Store>, Arc<Instance>, Client) {
     let store = node::testing::memory_store().expect("a store");
     let options = InstanceOptions::default();
     let coordinator = store.coordinator(options.transaction_limits());
-    let instance = Instance::open(coordinator, node::testing::real_env(), options);
+    let instance = Instance::open(coordinator, env, options);
     let instance = instance.await.expect("an instance");
     let client = Client::new(&instance, "phantom").await.expect("a session");
     (store, instance, client)
 }
 
-/// All rows that sagas keep, of whatever kind.
+/// All rows that sagas keep, but the job and the floor of each partition, whose keys are the shortest.
 async fn stored_rows(instance: &Instance) -> usize {
     let shards = instance.coordinator.shards();
     let [start, end] = [8, 7].map(|it| {
@@ -34,7 +42,10 @@ async fn stored_rows(instance: &Instance) -> usize {
         limit: 1000,
         limit_bytes: 1 << 20,
     });
-    page.await.expect("rows").rows.len()
+    let rows = page.await.expect("rows").rows;
+    rows.iter()
+        .filter(|(key, ..)| key.len() > key::INDEX_PREFIX_LEN + 1)
+        .count()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -89,10 +100,9 @@ async fn workers_are_told_and_never_get_the_same_step() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dropped_database_leaves_only_the_jobs_of_the_partitions() {
+async fn a_dropped_database_leaves_nothing() {
     let (store, instance, mut client) = open().await;
     client.ok("CREATE DATABASE other").await;
-    assert_eq!(stored_rows(&instance).await, 0);
     let parameters = StartupParams {
         user: "phantom".into(),
         database: "other".into(),
@@ -106,8 +116,74 @@ async fn a_dropped_database_leaves_only_the_jobs_of_the_partitions() {
         .await;
     assert_eq!(client.ok("SELECT count(*) FROM phantom.sagas").await, ["0"]);
     assert_eq!(client.fails("SELECT phantom.cancel_saga(1)").await, "42704");
+    assert_eq!(stored_rows(&instance).await, 10);
     drop(other);
     client.ok("DROP DATABASE other").await;
-    assert_eq!(stored_rows(&instance).await, 8);
+    assert_eq!(stored_rows(&instance).await, 0);
+    store.shutdown().await;
+}
+
+/// A clock that stands until it is set. Sleeping takes real time.
+struct SetClock {
+    micros: AtomicI64,
+    real: Arc<dyn Clock>,
+}
+
+impl Clock for SetClock {
+    fn wall_micros(&self) -> i64 {
+        self.micros.load(Ordering::SeqCst)
+    }
+
+    fn monotonic_nanos(&self) -> u64 {
+        self.wall_micros() as u64 * 1000
+    }
+
+    fn sleep(&self, duration: Duration) -> BoxFuture<()> {
+        self.real.sleep(duration)
+    }
+}
+
+/// Or else its saga would be lost if the alarm were.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transaction_that_commits_an_hour_late_lowers_the_floor() {
+    const BEGUN: i64 = 1 << 40;
+    let mut env = node::testing::real_env();
+    let clock = Arc::new(SetClock {
+        micros: AtomicI64::new(BEGUN),
+        real: env.clock,
+    });
+    env.clock = clock.clone();
+    let (store, instance, mut client) = open_in(env).await;
+    let floor = async || {
+        let partition = key::index_prefix(key::FIRST_SEPARATE_TABLE_ID - 8, 16 + 1);
+        let row = instance
+            .coordinator
+            .shards()
+            .get(&[&partition[..], &[3]].concat(), Timestamp::MAX);
+        let row = row.await.expect("a read");
+        row.map_or(0, |(row, _)| {
+            String::from_utf8_lossy(&row)
+                .parse::<i64>()
+                .expect("a time")
+        })
+    };
+    client
+        .ok(r#"SELECT phantom.define_saga('s', '{"steps": [{"name": "a", "sql": "SELECT 1"}]}')"#)
+        .await;
+    client
+        .ok("BEGIN ISOLATION LEVEL SERIALIZABLE; SELECT phantom.start_saga('s')")
+        .await;
+    clock.micros.fetch_add(3_600_000_000, Ordering::SeqCst);
+    let raised = async {
+        while floor().await <= BEGUN {
+            clock.sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), raised)
+        .await
+        .expect("a sweep raises it");
+    client.ok("COMMIT").await;
+    assert_eq!(floor().await, BEGUN);
+    assert_eq!(client.ok("SELECT phantom.await_saga(1)").await, ["done"]);
     store.shutdown().await;
 }

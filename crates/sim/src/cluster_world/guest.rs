@@ -4,7 +4,7 @@
 //!   start ──► the guest runs on every node ──► faults strike ──► all faults end ──► the guest gives its verdict
 //! ```
 
-use super::{Options, SECOND, Violation, World};
+use super::{Fault, Options, SECOND, Violation, World};
 use node::Store;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -52,6 +52,17 @@ pub struct Stay {
 pub fn run(seed: u64, options: &Options, guest: Arc<dyn Guest>) -> Result<Stay, Violation> {
     let mut world = World::new(seed, options);
     world.watch.ignores_logs = true;
+    for (_, fault) in &mut world.faults {
+        // Copies of disks try who a node is, which no guest can tell. A node that comes back from the dead tries the guest.
+        if let Fault::Clone { node, age_nanos }
+        | Fault::OldDisk {
+            node, age_nanos, ..
+        } = *fault
+        {
+            let nanos = SECOND + age_nanos;
+            *fault = Fault::Stop { node, nanos };
+        }
+    }
     world.board.lock().guest = Some(Arc::clone(&guest));
     match world.entertain(&*guest) {
         Ok(()) => Ok(Stay {

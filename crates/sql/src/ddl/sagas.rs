@@ -16,16 +16,18 @@ pub(super) async fn hand_over(
     let Ok((instance, _)) = d.statement.effects.session() else {
         return Ok(());
     };
+    // No alarm is set: a saga whose child is dropped goes on at its runner's next look.
+    let mut aftermath = Aftermath::default();
     let mut ledger = Ledger {
         instance: &instance,
         txn: d.txn,
         database,
         policy: d.wait,
-        // A saga whose child is dropped goes on at its runner's next look.
-        aftermath: &mut Aftermath::default(),
+        aftermath: &mut aftermath,
         notifications: None,
     };
-    Box::pin(ledger.hand_over(d.statement, fits, heir)).await
+    Box::pin(ledger.hand_over(d.statement, fits, heir)).await?;
+    aftermath.lower_floors(&instance, d.txn, true).await
 }
 
 /// Lines for the detail of DROP ROLE's refusal.

@@ -11,6 +11,7 @@
 //! | 16 + partition | 0 | the partition's [`crate::jobs::Job`] |
 //! | 16 + partition | 1, due time, [`Item`] | one byte if it is due by every clock, else none |
 //! | 16 + partition | 2, database, id | a saga |
+//! | 16 + partition | 3 | the [`super::floor`] of the entries by due time |
 
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::store::span_of;
@@ -31,6 +32,7 @@ const FIRST_PARTITION: u16 = 16;
 const JOB: u8 = 0;
 const DUE: u8 = 1;
 const SAGAS: u8 = 2;
+const FLOOR: u8 = 3;
 
 /// What can be due, with its database.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,6 +83,10 @@ pub(crate) fn partition(partition: usize) -> Span {
 /// The row of a partition's job.
 pub(crate) fn job(partition: usize) -> Vec<u8> {
     in_partition(partition, &[&[JOB]])
+}
+
+pub(super) fn floor(partition: usize) -> Vec<u8> {
+    in_partition(partition, &[&[FLOOR]])
 }
 
 /// Where a partition's entries of this due time begin.

@@ -20,6 +20,7 @@
 
 pub(crate) mod calls;
 mod driver;
+mod floor;
 pub(crate) mod keys;
 mod ledger;
 mod registry;
@@ -45,7 +46,7 @@ use saga::{Saga, State};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
 use txn::kv::ReadScope;
 use types::{Datum, Error, Jsonb, Result, Timestamp};
@@ -56,6 +57,8 @@ const ENDS: [State; 3] = [State::Done, State::Compensated, State::Stuck];
 /// An instance's part in sagas.
 pub(crate) struct Sagas {
     alarms: [Arc<Alarm>; PARTITIONS],
+    /// Of the partitions that this instance has run, as it saw them last.
+    floors: [AtomicI64; PARTITIONS],
     /// By their ids, which are never given twice, so an entry is never out of date.
     versions: Mutex<BTreeMap<ObjectId, Arc<Version>>>,
     http: OnceLock<Arc<dyn saga::http::Client>>,
@@ -86,6 +89,7 @@ impl Default for Sagas {
         );
         Sagas {
             alarms: Default::default(),
+            floors: Default::default(),
             versions: Mutex::default(),
             http: OnceLock::new(),
             is_fence_broken: AtomicBool::new(false),

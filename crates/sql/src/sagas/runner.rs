@@ -7,15 +7,15 @@
 //! | a commit has set the [`Alarm`] | its earliest entry |
 //! | an entry that it has seen becomes due, or there is room for one that had to wait | that entry |
 //! | twice a second, for alarms that were lost | a little before the last such look |
-//! | when it begins, and now and then | the first key |
+//! | when it begins, and now and then: a *sweep* | the [`floor`] |
 //!
 //! So it seldom walks over the deleted entries of past work, and never over those of sagas that sleep.
 //!
 //! Many drivers run at once, so that their commits share syncs. One that takes long stops counting among them, and so holds up no other.
 
-use super::driver;
 use super::keys::{self, Item};
 use super::ledger::SCAN_BYTES;
+use super::{driver, floor};
 use crate::instance::Instance;
 use crate::jobs::Job;
 use crate::session::sagas::StepSession;
@@ -35,7 +35,7 @@ pub(super) const AHEAD_MICROS: i64 = 1_500_000;
 const POLL_NANOS: u64 = 500_000_000;
 /// How much older than its commit an entry may be and still be found by a poll.
 const OVERLAP_MICROS: i64 = 2_000_000;
-/// Between two looks from the first key: at least so long, and so many times what the last one took.
+/// Between two sweeps: at least so long, and so many times what the last one took.
 const SWEEP_NANOS: u64 = 5_000_000_000;
 const SWEEP_FACTOR: u64 = 200;
 const MAX_SWEEP_NANOS: u64 = 60_000_000_000;
@@ -100,7 +100,7 @@ struct Runner {
     /// The earliest entry that was seen and was not due.
     next_due: Option<i64>,
     /// The wall clock at the last poll.
-    polled_micros: i64,
+    polled_micros: Option<i64>,
     poll_nanos: u64,
     sweep_nanos: u64,
     /// When there was a driver last.
@@ -124,7 +124,7 @@ pub(crate) async fn run(weak: &Weak<Instance>, job: &Job, number: usize) {
         }),
         from: None,
         next_due: None,
-        polled_micros: 0,
+        polled_micros: None,
         poll_nanos: 0,
         sweep_nanos: 0,
         busy_nanos: 0,
@@ -149,16 +149,13 @@ impl Runner {
             self.look_from(due);
         }
         if began_nanos >= self.poll_nanos {
-            self.look_from(self.polled_micros.min(now) - OVERLAP_MICROS);
-            (self.polled_micros, self.poll_nanos) = (now, began_nanos + POLL_NANOS);
+            self.look_from(self.polled_micros.unwrap_or(now).min(now) - OVERLAP_MICROS);
+            (self.polled_micros, self.poll_nanos) = (Some(now), began_nanos + POLL_NANOS);
             self.drop_idle_sessions(began_nanos);
         }
         if self.partition.drivers.lock().makes_room(began_nanos) {
             let sweeps = began_nanos >= self.sweep_nanos;
-            if sweeps {
-                self.look_from(0);
-            }
-            if let Err(error) = self.look(instance).await {
+            if let Err(error) = self.look(instance, sweeps).await {
                 tracing::debug!("due sagas are looked for later: {error}");
                 return Duration::from_nanos(FRESH_NANOS);
             }
@@ -183,7 +180,10 @@ impl Runner {
     }
 
     /// Starts drivers for the entries from `self.from` on, as far as they are due and there is room.
-    async fn look(&mut self, instance: &Arc<Instance>) -> Result<()> {
+    async fn look(&mut self, instance: &Arc<Instance>, sweeps: bool) -> Result<()> {
+        if sweeps {
+            self.look_from(floor::raise(instance, self.number).await?);
+        }
         let (shards, clock) = (instance.coordinator.shards(), &instance.env.clock);
         let end = keys::due_from(self.number, clock.wall_micros() + AHEAD_MICROS);
         while let Some(start) = self.from.clone().filter(|from| *from < end) {

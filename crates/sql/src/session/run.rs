@@ -441,7 +441,9 @@ impl Session {
     }
 
     pub(super) async fn commit_active(&mut self) -> Result<()> {
-        let has_work = !self.active_mut()?.deferred.is_empty() || self.temporary.is_some();
+        let active = self.active_mut()?;
+        let has_work =
+            !active.deferred.is_empty() || active.sagas.is_some() || self.temporary.is_some();
         if has_work && let Err(error) = self.before_commit().await {
             self.abort();
             return Err(error);
@@ -460,7 +462,7 @@ impl Session {
             if self.temporary.is_some() {
                 self.temporary_on_commit().await?;
             }
-            Ok(())
+            self.sagas_on_commit().await
         })
     }
 

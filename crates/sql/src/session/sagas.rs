@@ -4,7 +4,7 @@ use super::prepared::Prepared;
 use super::retry::Place;
 use super::settings::Settings;
 use super::shared::SessionShared;
-use super::transaction::BlockState;
+use super::transaction::{Active, BlockState};
 use super::{Identity, Session, run};
 use crate::access::Authority;
 use crate::cancel::CancelToken;
@@ -188,6 +188,20 @@ impl Session {
             aftermath: active.sagas.get_or_insert_default(),
             notifications: Some(&self.shared.channel_requests),
         })
+    }
+
+    /// The last that a transaction does.
+    pub(super) async fn sagas_on_commit(&mut self) -> Result<()> {
+        let Some(Active {
+            txn,
+            sagas: Some(aftermath),
+            ..
+        }) = self.active.as_deref_mut()
+        else {
+            return Ok(());
+        };
+        let is_slow = txn.is_large();
+        aftermath.lower_floors(&self.instance, txn, is_slow).await
     }
 
     /// For a session without a client. In a block, no procedure can commit.
