@@ -39,3 +39,5 @@ INSERT INTO app.child (parent, x, y) VALUES (100, 1, 2), (101, 3, 4);
 INSERT INTO quick VALUES ('a', ''), ('b', NULL);
 INSERT INTO "Mixed Case" VALUES (1, 'select');
 SELECT setval('app.numbers', 50);
+ALTER TABLE app.child REPLICA IDENTITY FULL;
+CREATE PUBLICATION some_tables FOR TABLE "Mixed Case", TABLES IN SCHEMA app WITH (publish = 'insert, truncate');

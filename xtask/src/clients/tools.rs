@@ -1,4 +1,4 @@
-//! Tools that read definitions: pg_dump in two versions, pgcli, drizzle-kit and JDBC.
+//! Tools that read definitions: pg_dump in two versions, pgcli, drizzle-kit and JDBC. And pg_recvlogical.
 //!
 //! They look at a database with the demo's tables and every kind of object (`definitions.sql`). A dump must come
 //! back into the same server, and give the same dump again there; and it must come back into PostgreSQL.
@@ -86,6 +86,10 @@ pub async fn run(dsn: &str, scratch: &Scratch) -> Result<Vec<Step>> {
     } else {
         println!("  JDBC is not installed (libpostgresql-jdbc-java): skipped");
     }
+    let mut follow = within(TOOL_LIMIT, "bash");
+    follow.arg(scripts.join("recvlogical.sh"));
+    follow.arg(SYSTEM_POSTGRES).arg(&url);
+    steps.extend(script_steps(follow)?);
     steps.push(step("clean up", tools.drop_all()));
     Ok(steps)
 }

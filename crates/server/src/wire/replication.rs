@@ -6,7 +6,7 @@
 use crate::compute;
 use crate::wire::conversation::{Conversation, End, Failure};
 use crate::wire::frontend::{self, FrontendMessage};
-use crate::wire::limits::{KEEPALIVE_INTERVAL, REPLY_INTERVAL};
+use crate::wire::limits::{FLUSH_BYTES, KEEPALIVE_INTERVAL, REPLY_INTERVAL};
 use crate::wire::stream::Transport;
 use sql::session::replication::Replicated;
 use sql::streams::{ChangeStream, Messages};
@@ -49,11 +49,11 @@ impl<S: Transport> Conversation<'_, S> {
         let reply_interval = timeout.map_or(REPLY_INTERVAL, |it| REPLY_INTERVAL.min(it / 2));
         let mut ticks = tokio::time::interval(KEEPALIVE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut heard = Instant::now();
+        let (mut heard, mut has_asked) = (Instant::now(), false);
         loop {
             let fatal = |error| Failure::End(End::Fatal(error));
             while let Some(frame) = self.io.input.next_frame().map_err(fatal)? {
-                heard = Instant::now();
+                (heard, has_asked) = (Instant::now(), false);
                 match frontend::decode(&frame).map_err(fatal)? {
                     FrontendMessage::CopyData(data) => {
                         if stream.hear(&data).map_err(fatal)? && self.io.output.is_empty() {
@@ -89,14 +89,18 @@ impl<S: Transport> Conversation<'_, S> {
                             "terminating walsender process due to replication timeout",
                         )));
                     }
-                    if is_sent {
-                        self.say(&stream.keepalive(heard.elapsed() > reply_interval));
+                    // A client that is behind is asked too, once.
+                    let asks = heard.elapsed() > reply_interval;
+                    if is_sent || asks && !has_asked {
+                        self.say(&stream.keepalive(asks));
+                        has_asked = asks;
                     }
+                    compute::go_home().await;
                 }
                 piece = stream.next(), if is_sent => {
                     let piece = piece?;
                     self.say(&piece);
-                    match piece.bytes() >= crate::wire::limits::FLUSH_BYTES {
+                    match piece.bytes() >= FLUSH_BYTES {
                         true => compute::make_way().await,
                         false => compute::go_home().await,
                     }

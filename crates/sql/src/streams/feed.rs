@@ -203,10 +203,16 @@ impl Feed {
                     told.push(Arc::clone(source));
                 }
             } else if (table.streamed.rewritten).is_some_and(|it| it.into == table.data_id) {
-                return Err(Error::unsupported(format!(
-                    "streaming table \"{}\" through a transaction that has rewritten and changed it, without publishing its TRUNCATE,",
-                    table.name
-                ))
+                return Err(Error::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    format!(
+                        "table \"{}\" was rewritten and changed in one transaction",
+                        table.name
+                    ),
+                )
+                .detail(
+                    "That is sent as a TRUNCATE and all rows, and its TRUNCATE is not published.",
+                )
                 .hint(format!(
                     "Copy the table again, and advance the slot to {}.",
                     position::after(at)

@@ -257,18 +257,16 @@ impl Producer {
     }
 
     /// A stream without its database or one of its publications would be silent for ever.
-    fn require_definitions(&self) -> impl Future<Output = Result<()>> + Send + '_ {
+    async fn require_definitions(&self) -> Result<()> {
         let (instance, database) = (&self.slots.instance, self.slots.database);
         let names = &self.publications;
-        async move {
-            instance.catch_up().await?;
-            let catalog = instance.catalog.current();
-            if catalog.database(database).is_none() {
-                let message = "the database of the stream was dropped";
-                return Err(Error::new(SqlState::INVALID_CATALOG_NAME, message));
-            }
-            (names.iter()).try_for_each(|name| catalog.publication(database, name).map(drop))
+        instance.catch_up().await?;
+        let catalog = instance.catalog.current();
+        if catalog.database(database).is_none() {
+            let message = "the database of the stream was dropped";
+            return Err(Error::new(SqlState::INVALID_CATALOG_NAME, message));
         }
+        (names.iter()).try_for_each(|name| catalog.publication(database, name).map(drop))
     }
 
     async fn save(&mut self) -> Result<()> {

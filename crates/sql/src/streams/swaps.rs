@@ -8,6 +8,7 @@ use crate::catalog::descriptor::{IndexKey, Table};
 use crate::table_codec::TableCodec;
 use txn::kv::{Key, Value};
 use txn::{Coordinator, Sorter};
+use types::env::Env;
 use types::{Datum, Result};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -87,9 +88,17 @@ impl Swaps {
     }
 
     /// Shows the key and the record of each update that has to be taken apart, perhaps more than once.
-    pub fn find(mut self, mut show: impl FnMut(&[u8], &Value) -> Result<()>) -> Result<()> {
+    pub async fn find(
+        mut self,
+        env: &Env,
+        mut show: impl FnMut(&[u8], &Value) -> Result<()>,
+    ) -> Result<()> {
         let mut taken = Key::new();
+        let mut is_first = true;
         while let Some(page) = self.0.next_page()? {
+            if !std::mem::take(&mut is_first) {
+                env.spawn.make_way().await;
+            }
             for (key, record) in page {
                 let (name, update) = key.split_at(NAME_BYTES);
                 if record.is_empty() {

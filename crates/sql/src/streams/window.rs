@@ -95,7 +95,9 @@ impl Window {
                 instance.env.spawn.make_way().await;
             }
         }
-        swaps.find(|key, record| window.take_apart(key, record))?;
+        swaps
+            .find(&instance.env, |key, record| window.take_apart(key, record))
+            .await?;
         Ok(window)
     }
 
