@@ -3,7 +3,7 @@
 //! Messages are given in *pieces* that end with a transaction, unless that is large. Behind each stands a keepalive that asks for a
 //! reply: `pg_recvlogical` goes on from the position that it last reported, so it writes nothing twice after it has lost its node.
 
-use super::slots::Slots;
+use super::slots::{Slots, require_history};
 use super::{Event, Feed, Selection, present};
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -144,6 +144,8 @@ impl Producer {
         style: Arc<FormatContext>,
     ) -> Result<Producer> {
         let instance = Arc::clone(&slots.instance);
+        // Also where the client names a later position: a slot that is lost has not kept the rows of truncated tables.
+        require_history(instance.coordinator.shards(), saved).await?;
         let after = saved.max(position::passed(start.position));
         let mut now = present(&instance, ReadScope::All).await?;
         if after > now.plus_millis(AHEAD_MILLIS) {

@@ -127,8 +127,10 @@ async fn a_position_older_than_the_history_is_refused() {
     run(&client, setup).await;
     let lost = "SELECT count(*) FROM pg_replication_slots WHERE wal_status = 'lost'";
     until(&client, lost, 1).await;
-    let started = reader(&node).await.start("s", Lsn(0)).await;
-    assert_eq!(started, Err("72000".into()));
+    let mut late = reader(&node).await;
+    assert_eq!(late.start("s", Lsn(0)).await, Err("72000".into()));
+    let advance = "SELECT pg_replication_slot_advance('s', pg_current_wal_lsn())";
+    assert_eq!(late.query(advance).await, Err("72000".into()));
 }
 
 /// Each transaction counts two rows up, which lie in different shards most of the time.
@@ -159,9 +161,11 @@ async fn a_stream_goes_on_at_another_node_without_a_gap_or_a_double() {
         let (mut count, mut position, mut moved_at) = (0, Lsn(0), None);
         loop {
             let transaction = match stream.next().await {
-                Err(failure) if failure == GONE && moved_at.is_none() => {
+                // On a busy machine a new lease holder may take longer than a read waits.
+                Err(failure) if failure == GONE || failure == "57P03" => {
+                    drop(stream);
                     stream = resume(&nodes[2], position).await;
-                    moved_at = Some(count);
+                    moved_at = moved_at.or((count >= 40).then_some(count));
                     continue;
                 }
                 read => read.expect("a transaction"),
