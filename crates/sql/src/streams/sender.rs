@@ -3,7 +3,7 @@
 //! Messages are given in *pieces* that end with a transaction, unless that is large. Behind each stands a keepalive that asks for a
 //! reply: `pg_recvlogical` goes on from the position that it last reported, so it writes nothing twice after it has lost its node.
 
-use super::slots::Slots;
+use super::slots::{Slots, require_history};
 use super::{Event, Feed, Selection, present};
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -144,6 +144,8 @@ impl Producer {
         style: Arc<FormatContext>,
     ) -> Result<Producer> {
         let instance = Arc::clone(&slots.instance);
+        // Also where the client names a later position: a slot that is lost has not kept the rows of truncated tables.
+        require_history(instance.coordinator.shards(), saved).await?;
         let after = saved.max(position::passed(start.position));
         let mut now = present(&instance, ReadScope::All).await?;
         if after > now.plus_millis(AHEAD_MILLIS) {
@@ -257,18 +259,16 @@ impl Producer {
     }
 
     /// A stream without its database or one of its publications would be silent for ever.
-    fn require_definitions(&self) -> impl Future<Output = Result<()>> + Send + '_ {
+    async fn require_definitions(&self) -> Result<()> {
         let (instance, database) = (&self.slots.instance, self.slots.database);
         let names = &self.publications;
-        async move {
-            instance.catch_up().await?;
-            let catalog = instance.catalog.current();
-            if catalog.database(database).is_none() {
-                let message = "the database of the stream was dropped";
-                return Err(Error::new(SqlState::INVALID_CATALOG_NAME, message));
-            }
-            (names.iter()).try_for_each(|name| catalog.publication(database, name).map(drop))
+        instance.catch_up().await?;
+        let catalog = instance.catalog.current();
+        if catalog.database(database).is_none() {
+            let message = "the database of the stream was dropped";
+            return Err(Error::new(SqlState::INVALID_CATALOG_NAME, message));
         }
+        (names.iter()).try_for_each(|name| catalog.publication(database, name).map(drop))
     }
 
     async fn save(&mut self) -> Result<()> {
