@@ -266,3 +266,13 @@ async fn a_shard_is_split_at_a_row_or_in_the_middle_of_a_table() {
     assert!(notes.take().is_empty());
     world.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_partition_of_sagas_is_given_a_shard() {
+    let (world, notes) = world().await;
+    let mut client = world.client(0).await;
+    assert_eq!(client.ok("SELECT phantom.spread_sagas()").await, ["8"]);
+    let borders = (16..24).map(|index| format!("split index {index} at "));
+    assert_eq!(notes.take(), borders.collect::<Vec<_>>());
+    world.end().await;
+}

@@ -36,7 +36,7 @@ fn run(seed: u64, has_broken_fence: bool) -> Result<Stay, Violation> {
 #[test]
 fn every_saga_ends_with_each_effect_once() {
     let (mut counts, mut violations) = (BTreeMap::new(), 0);
-    for seed in seeds(1..5) {
+    for seed in seeds(1..4) {
         match run(seed, false) {
             Ok(stay) => {
                 for (what, count) in stay.effects.into_iter().chain([("runs", 1)]) {

@@ -49,7 +49,10 @@ impl Binder<'_> {
         self.acts = Some(action);
         let function: Arc<dyn AsyncScalarUDFImpl> = Arc::new(ActionUdf {
             action,
-            signature: Signature::any(bound.len(), Volatility::Volatile),
+            signature: match bound.len() {
+                0 => Signature::nullary(Volatility::Volatile),
+                count => Signature::any(count, Volatility::Volatile),
+            },
             argument_types,
             returns: returns.clone(),
         });
