@@ -12,6 +12,7 @@
 //! Invariant: everything that waits, does so through [`types::env::Env`], so the simulator runs this
 //! same code in virtual time.
 
+mod deposed;
 pub mod gc;
 pub mod health;
 mod identity;

@@ -167,6 +167,8 @@ pub(crate) struct Member {
     pub(crate) confirmed: u64,
     /// The last term whose leader was heard to lead no more.
     resigned: u64,
+    /// The store of the last leader that was known.
+    pub(crate) last_leader: Option<StoreId>,
     /// Where replicas are that the descriptor does not know (yet).
     homes: BTreeMap<ReplicaId, StoreId>,
     /// When to stand for election, or to look whether answers are missing; monotonic nanoseconds.
@@ -210,6 +212,7 @@ impl Member {
             readers: Granted::default(),
             ground: None,
             born_led: None,
+            last_leader: None,
             confirmed: 0,
             resigned: 0,
             homes: BTreeMap::new(),

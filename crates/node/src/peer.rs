@@ -74,6 +74,7 @@ impl StorePeer {
             }
         }
         if !received.liveness.is_empty() {
+            registry.deposed.heard(from);
             registry.inbox.deliver_liveness(received.liveness);
         }
         if !received.messages.is_empty() {
@@ -133,6 +134,7 @@ impl Peer for StorePeer {
     fn connected(&self, peer: StoreId, connected: bool) {
         let breaks = self.kv.connected(peer, connected);
         if connected {
+            self.registry.deposed.heard(peer);
             self.manager.gateway.connected(peer);
         } else {
             self.registry.health.lost(peer);

@@ -1,5 +1,6 @@
 //! What the loops and services of a store share.
 
+use crate::deposed::Deposed;
 use crate::health::Health;
 use crate::inbox::{Ended, Inbox, Request};
 use crate::lives::Lives;
@@ -16,6 +17,7 @@ pub(crate) struct Registry {
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) health: Health,
     pub(crate) lives: Lives,
+    pub(crate) deposed: Arc<Deposed>,
     pub(crate) observer: OnceLock<Arc<dyn Observer>>,
 }
 
@@ -37,6 +39,7 @@ impl Registry {
             inbox,
             health: Health::new(offset_millis),
             lives: Lives::default(),
+            deposed: Arc::default(),
             observer: OnceLock::new(),
         }
     }

@@ -251,7 +251,11 @@ impl Store {
             shards: Arc::clone(&shards),
             metrics,
         });
-        let gateway = open_gateway(&env, &shards, &transport, &options);
+        let impatient: Arc<dyn Transport> = Arc::new(crate::deposed::Impatient {
+            transport: Arc::clone(&transport),
+            deposed: Arc::clone(&registry.deposed),
+        });
+        let gateway = open_gateway(&env, &shards, &impatient, &options);
         env.spawn.spawn(
             "unfinished",
             Box::pin(unfinished::run(

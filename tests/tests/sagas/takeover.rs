@@ -1,4 +1,4 @@
-//! How long sagas stand still when the machine that runs them dies.
+//! How long sagas stand still when the machine that runs them dies or hangs.
 
 use super::node::{Members, Node, simulate};
 use parking_lot::Mutex;
@@ -73,16 +73,22 @@ impl Guest for Relay {
 
 #[test]
 fn a_saga_goes_on_within_two_seconds_of_its_owners_death() {
-    for seed in 1..4 {
+    for seed in 1..5 {
         let crash = Fault::Crash {
             node: NodeId(1),
             machine: true,
             away_nanos: 60_000 * MILLI,
             moves: false,
         };
+        // It closes no connection.
+        let hang = Fault::Stop {
+            node: NodeId(1),
+            nanos: 60_000 * MILLI,
+        };
+        let fault = if seed % 2 == 1 { crash } else { hang };
         let options = Options {
             fault_nanos: 4000 * MILLI,
-            faults: Some(vec![(1000 * MILLI + seed * 70 * MILLI, crash)]),
+            faults: Some(vec![(1000 * MILLI + seed * 70 * MILLI, fault)]),
             ..Options::default()
         };
         let relay = Arc::new(Relay::default());

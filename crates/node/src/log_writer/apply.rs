@@ -241,7 +241,15 @@ impl LogWriter {
             let clock = &self.clock;
             let (liveness, ends) = (&self.liveness, &mut self.lease_ends);
             let proposed = member.update_lease(liveness, ends, clock);
-            member.replica.set_leader(member.leader_store());
+            let leader = member.leader_store();
+            member.replica.set_leader(leader);
+            if let Some(leader) = leader
+                && let Some(before) = member.last_leader.replace(leader)
+                && ![leader, self.store].contains(&before)
+                && self.liveness.supports(before).is_none()
+            {
+                self.registry.deposed.add(before);
+            }
             member.replica.set_peers(!member.is_alone());
             let outline = member.outline();
             if member.outline_reported != Some(outline) {
