@@ -10,7 +10,8 @@ use crate::query::{KeptRows, LargeValues};
 use crate::session::listed::{ListedCursor, ListedStatement};
 use crate::waiting::Calls;
 use bytes::Bytes;
-use std::collections::BTreeSet;
+use futures::stream::BoxStream;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
 use txn::kv::{Key, ScanPage, ScanRequest, Shards, Span, Value};
 use types::long_work::Many;
@@ -94,6 +95,30 @@ impl ReadView {
             show(value)?;
         }
         Ok(page.resume)
+    }
+
+    /// All rows of the spans, in pages of about a millisecond's work.
+    pub fn pages(
+        self,
+        spans: impl IntoIterator<Item = Span>,
+    ) -> BoxStream<'static, Result<ScanPage>> {
+        const PAGE_ROWS: usize = 1000;
+        const PAGE_BYTES: usize = 1 << 20;
+        let state = (self, VecDeque::from_iter(spans));
+        Box::pin(futures::stream::try_unfold(
+            state,
+            |(view, mut spans)| async move {
+                let Some(span) = spans.pop_front() else {
+                    return Ok(None);
+                };
+                let end = span.end.clone();
+                let page = view.scan(span, false, PAGE_ROWS, PAGE_BYTES).await?;
+                if let Some(start) = page.resume.clone() {
+                    spans.push_front(Span { start, end });
+                }
+                Ok(Some((page, (view, spans))))
+            },
+        ))
     }
 
     /// One page of committed rows with own writes merged in. Follow `resume` for the next.

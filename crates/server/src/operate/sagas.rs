@@ -101,6 +101,11 @@ async fn show(client: &mut Client, id: i64) -> Result<String, String> {
          date_trunc('second', started)), story, input FROM phantom.show_saga({id})"
     );
     let saga = client.query(&saga).await?;
+    if saga.is_empty() {
+        return Err(format!(
+            "saga {id} does not exist in this database, or this role may not see it"
+        ));
+    }
     let steps = format!(
         "SELECT CASE WHEN s.undo THEN 'undo ' ELSE '' END || s.step, s.state, s.story, extract(epoch FROM s.started - g.started), \
          extract(epoch FROM coalesce(s.ended, g.ended, now()) - g.started) \

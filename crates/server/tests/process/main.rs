@@ -11,6 +11,7 @@
 mod cluster;
 mod corruption;
 mod deadlocks;
+mod dumps;
 mod full_disk;
 mod heavy;
 mod identity;

@@ -181,6 +181,13 @@ async fn alter(
                 let theirs = d.rights().of(owner);
                 theirs.require_on(d.database, Privileges::CREATE)?;
             }
+            if publication.all_tables && !d.rights().of(owner).is_superuser {
+                let name = &publication.name;
+                return Err(crate::access::denied(format!(
+                    "permission denied to change owner of publication \"{name}\""
+                ))
+                .hint("The owner of a FOR ALL TABLES publication must be a superuser."));
+            }
             publication.owner = owner;
         }
         _ if publication.all_tables => {

@@ -151,11 +151,27 @@ impl Tasks<'_> {
         let seen = async {
             let output = step.run(sql, &parameters, stop).await?;
             let mut ledger = step.session.ledger()?;
+            let key = super::keys::saga(self.database, self.id);
+            let own_change = ledger
+                .txn
+                .overlay()
+                .map(|own| own.get(&key))
+                .transpose()?
+                .flatten();
             let mut open = self.fenced(&mut ledger).await?;
             let is_taken = match &mut open {
                 Some(open) => ledger.apply(open, Event::Succeeded(attempt, output))?,
                 None => false,
             };
+            // What ended the attempt is rolled back with it, so it would begin again for ever.
+            if !is_taken && own_change.is_some() {
+                let message =
+                    "a step cannot cancel or drop its own saga; it may raise an error instead";
+                return Err(Error::new(
+                    SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                    message,
+                ));
+            }
             if is_taken || instance.sagas.is_fence_broken.load(Ordering::Relaxed) {
                 step.session.commit_block().await?;
             }

@@ -14,9 +14,9 @@ use crate::copy::encode::Encoder;
 use crate::dml::TableWriter;
 use crate::query::{KeptRows, LargeValues};
 use crate::response::{CopyFormat, CopyPiece, Response, RowChunk, RowSet, RowSource};
-use crate::table_codec::table_lock_key;
+use crate::table_codec::{Access, TableCodec, table_lock_key};
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
 use sqlparser::ast;
 use std::sync::Arc;
 use syntax::{CopyDirection, CopyKind, CopySource, CopyStatement, Statement};
@@ -284,8 +284,12 @@ impl Session {
     }
 
     async fn copy_out(&mut self, copy: &CopyStatement) -> Result<Response> {
-        let query = match &copy.source {
-            CopySource::Query(query) => query.clone(),
+        let encoding = self.copy_encoding(&copy.options)?;
+        let set = match &copy.source {
+            CopySource::Query(query) => {
+                let prepared = self.plan_plain_query(query)?;
+                self.run_plain_query(prepared).await?
+            }
             CopySource::Table {
                 schema,
                 table,
@@ -301,11 +305,12 @@ impl Session {
                     Some(schema) => format!("{}.{}", quote(schema), quote(&table.name)),
                     None => quote(&table.name),
                 };
-                syntax::query(&format!("SELECT {} FROM {from}", names.join(", ")))?
+                // To plan it checks the privileges.
+                let query = syntax::query(&format!("SELECT {} FROM {from}", names.join(", ")))?;
+                let prepared = self.plan_plain_query(&query)?;
+                self.table_rows(prepared, table.oid).await?
             }
         };
-        let encoding = self.copy_encoding(&copy.options)?;
-        let set = self.run_plain_query(&query).await?;
         let names = set
             .columns
             .iter()
@@ -328,10 +333,55 @@ impl Session {
         Ok(Response::CopyOut { format, data })
     }
 
-    async fn run_plain_query(&mut self, query: &ast::Query) -> Result<RowSet> {
+    /// The rows of a query of some columns of a table, as they are stored. A dump must hold every value, and DataFusion's batches
+    /// have no room for an array's dimensions and bounds, or for NaN in a `numeric(p, s)`.
+    async fn table_rows(&mut self, prepared: Arc<Prepared>, oid: ObjectId) -> Result<RowSet> {
+        let (prepared, _) = Box::pin(self.begin_planned(prepared, &[])).await?;
+        let ctx = self.statement_context(true)?;
+        let stored = prepared.catalog().table(oid).zip(prepared.columns.clone());
+        let stored = stored.filter(|(table, _)| {
+            table.partitioning.is_none()
+                && !ctx.rights().is_restricted(table)
+                && prepared.tables().iter().any(|(read, _)| *read == oid)
+        });
+        let Some((table, columns)) = stored else {
+            return self.run_plain_query(prepared).await;
+        };
+        let names: Vec<String> = columns.iter().map(|column| column.name.clone()).collect();
+        let places = copy_columns(table, &names)?;
+        let codec = Arc::new(TableCodec::new(Arc::clone(table))?);
+        let spans = codec.spans(Access::Primary);
+        spans.iter().for_each(|span| ctx.view.note_read(span));
+        self.note_reads(&ctx)?;
+        let (session, places) = (ctx.session, Arc::new(places));
+        let chunks = ctx.view.pages(spans).and_then(move |page| {
+            let (session, codec, places) = (
+                Arc::clone(&session),
+                Arc::clone(&codec),
+                Arc::clone(&places),
+            );
+            async move {
+                if page.resume.is_some() {
+                    session.pause().await?;
+                }
+                let rows = page
+                    .rows
+                    .iter()
+                    .map(|(_, row, _)| codec.decode_row(row, &places));
+                Ok(RowChunk::Rows(rows.collect::<Result<_>>()?))
+            }
+        });
+        let rows = RowSource::Stream(chunks.boxed());
+        Ok(RowSet { columns, rows })
+    }
+
+    fn plan_plain_query(&mut self, query: &ast::Query) -> Result<Arc<Prepared>> {
         let text: Arc<str> = query.to_string().into();
         let statement = Statement::Query(Box::new(query.clone()));
-        let prepared: Arc<Prepared> = Arc::new(self.plan(text, statement, Vec::new())?);
+        Ok(Arc::new(self.plan(text, statement, Vec::new())?))
+    }
+
+    async fn run_plain_query(&mut self, prepared: Arc<Prepared>) -> Result<RowSet> {
         match Box::pin(self.run_query(prepared, &[])).await? {
             Response::Rows { set, .. } => Ok(set),
             _ => Err(Error::internal("a query gave no rows")),

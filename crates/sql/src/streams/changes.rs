@@ -6,7 +6,8 @@ use crate::catalog::descriptor::ObjectId;
 use crate::context::StatementContext;
 use crate::functions::to_jsonb;
 use crate::pg_catalog::value::{array, text};
-use crate::query::casts::format_context;
+use crate::query::casts::format_with_names;
+use crate::query::object_names;
 use logical::position;
 use std::sync::{Arc, LazyLock};
 use types::packed::Value;
@@ -46,7 +47,7 @@ pub(crate) async fn read(
     let mut answer = Answer {
         rows: Vec::new(),
         bytes: 0,
-        style: format_context(&ctx.settings),
+        style: format_with_names(&ctx),
     };
     if after < upto {
         let (instance, _) = ctx.effects.session()?;
@@ -73,9 +74,10 @@ fn may_read(ctx: &StatementContext, oid: ObjectId) -> Result<ObjectId> {
     let table = ctx.catalog.table(oid);
     let table = table.filter(|it| it.materialized.is_none() && it.database == database);
     let table = table.ok_or_else(|| {
+        let name = object_names::show(oid, &SqlType::Regclass, &ctx.catalog, &ctx.settings);
         Error::new(
             SqlState::WRONG_OBJECT_TYPE,
-            format!("the relation with OID {oid} is not a table"),
+            format!("\"{name}\" is not a table"),
         )
     })?;
     if crate::pg_catalog::relations::is_of_other_session(ctx, table.schema) {

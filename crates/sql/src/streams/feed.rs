@@ -8,14 +8,15 @@
 //! | is dropped, or not followed any more | D | | |
 //! | has the same data id | before D | D | |
 //! | was rewritten, and not changed after that | D | after D | |
+//! | was rewritten and changed, and a subscriber could not be told to truncate it | before D | D | its old rows are told as deleted at D |
 //! | has another data id in any other way | before D | D | it is told as emptied at D |
 
 use super::definitions::{Defined, Definitions};
 use super::source::{Selection, Source, Sources};
+use super::view;
 use super::window::{Event, Outline, Stretch, Window};
 use crate::catalog::descriptor::{ObjectId, Table};
 use crate::catalog::{Catalog, store};
-use crate::context::ReadView;
 use crate::instance::Instance;
 use logical::position;
 use std::collections::BTreeMap;
@@ -114,7 +115,18 @@ impl Feed {
         let mut definitions = Definitions::read(coordinator, self.read, upto).await?;
         while let Some(defined) = definitions.next_commit()? {
             let at = defined.at;
-            self.follow(defined, &mut draft).await?;
+            match self.follow(defined, &mut draft).await {
+                // What was committed before it is told first. The next window meets the error again.
+                Err(error)
+                    if error.state == SqlState::FEATURE_NOT_SUPPORTED && self.read < at.prev() =>
+                {
+                    let (instance, selection) =
+                        (Arc::clone(&self.instance), self.selection.clone());
+                    *self = Feed::open(instance, self.database, selection, self.read).await?;
+                    return Box::pin(self.read_window(at.prev())).await;
+                }
+                followed => followed?,
+            }
             if draft.outline.stretches.len() >= WINDOW_STRETCHES {
                 upto = at;
                 break;
@@ -152,13 +164,18 @@ impl Feed {
             match before.get(oid) {
                 Some(old) if Arc::ptr_eq(old, new) => continue,
                 Some(old) => {
+                    let mut is_deleted = false;
                     if old.table().data_id != new.table().data_id {
                         match self.has_same_rows(old.table(), new, at).await? {
                             true => border = at,
+                            false if self.is_told_row_by_row(new) => is_deleted = true,
                             false => emptied.push(Arc::clone(new)),
                         }
                     }
                     draft.end(old, border);
+                    if is_deleted {
+                        draft.outline.delete_all(old, at);
+                    }
                 }
                 None if is_one_table && !defined.created.contains(oid) => {
                     return Err(partitions_changed(new.table(), at));
@@ -189,6 +206,23 @@ impl Feed {
         }
     }
 
+    /// Whether a rewritten table's old rows are told as deleted: a subscriber truncates no table that a foreign key refers to,
+    /// and none of a partitioned table's partitions by itself.
+    fn is_told_row_by_row(&self, source: &Source) -> bool {
+        let (table, actions) = (source.table(), source.actions);
+        let can_truncate = actions.truncate
+            && source.relation.oid == table.oid
+            && self
+                .catalog
+                .with_ancestors(table)
+                .all(|it| self.catalog.referencing_tables(it.oid).next().is_none());
+        matches!(self.selection, Selection::Publications(_))
+            && (table.streamed.rewritten).is_some_and(|it| it.into == table.data_id)
+            && actions.delete
+            && actions.insert
+            && !can_truncate
+    }
+
     /// One source for each relation that is empty. As in PostgreSQL, a partitioned table is not told of single partitions.
     fn told_as_emptied(&self, emptied: &[Arc<Source>], at: Timestamp) -> Result<Vec<Arc<Source>>> {
         let mut told: Vec<Arc<Source>> = Vec::new();
@@ -211,7 +245,7 @@ impl Feed {
                     ),
                 )
                 .detail(
-                    "That is sent as a TRUNCATE and all rows, and its TRUNCATE is not published.",
+                    "That is sent as a TRUNCATE or as deletions, and then all rows; the publication has neither.",
                 )
                 .hint(format!(
                     "Copy the table again, and advance the slot to {}.",
@@ -220,16 +254,6 @@ impl Feed {
             }
         }
         Ok(told)
-    }
-}
-
-fn view(instance: &Instance, at: Timestamp) -> ReadView {
-    ReadView {
-        shards: Arc::clone(instance.coordinator.shards()),
-        at,
-        overlay: None,
-        reads: None,
-        guard: None,
     }
 }
 

@@ -41,14 +41,13 @@ use crate::catalog::publications::RowsDigest;
 use crate::context::ReadView;
 use crate::instance::Instance;
 use crate::table_codec::{Access, TableCodec};
+use futures::TryStreamExt;
+use std::sync::Arc;
 use txn::ReadScope;
 use types::{Result, Timestamp};
 
 /// How far the end of an idle stream stays behind the clock: more than clocks differ.
 const IDLE_LAG_MILLIS: u64 = 1000;
-
-const DIGEST_PAGE_ROWS: usize = 1000;
-const DIGEST_PAGE_BYTES: usize = 1 << 20;
 
 /// A timestamp that holds all commits acknowledged in the scope. It moves on without commits too, so that the position of an idle
 /// stream does not grow older than the history.
@@ -59,20 +58,24 @@ pub async fn present(instance: &Instance, scope: ReadScope<'_>) -> Result<Timest
     Ok(newest.max(lately))
 }
 
+/// What was committed up to `at`.
+fn view(instance: &Instance, at: Timestamp) -> ReadView {
+    ReadView {
+        shards: Arc::clone(instance.coordinator.shards()),
+        at,
+        overlay: None,
+        reads: None,
+        guard: None,
+    }
+}
+
 /// Of all rows that a view has of a table.
 pub(crate) async fn digest(view: &ReadView, codec: &TableCodec) -> Result<RowsDigest> {
     let mut digest = RowsDigest::default();
-    for mut span in codec.spans(Access::Primary) {
-        loop {
-            let page = view.scan(span.clone(), false, DIGEST_PAGE_ROWS, DIGEST_PAGE_BYTES);
-            let page = page.await?;
-            for (key, value, _) in &page.rows {
-                digest.add(key, value);
-            }
-            match page.resume {
-                Some(resume) => span.start = resume,
-                None => break,
-            }
+    let mut pages = view.clone().pages(codec.spans(Access::Primary));
+    while let Some(page) = pages.try_next().await? {
+        for (key, value, _) in &page.rows {
+            digest.add(key, value);
         }
     }
     Ok(digest)

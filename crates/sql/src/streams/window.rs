@@ -8,6 +8,7 @@ use super::source::Source;
 use super::swaps::Swaps;
 use crate::instance::Instance;
 use crate::table_codec::Access;
+use futures::TryStreamExt;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use txn::Sorter;
@@ -56,6 +57,20 @@ pub(super) struct Outline {
     /// Those of one table follow each other in time.
     pub stretches: Vec<Stretch>,
     pub truncates: BTreeMap<Timestamp, Vec<Arc<Source>>>,
+    /// Stretches whose rows are all deleted by the commit at that timestamp.
+    deletions: Vec<(usize, Timestamp)>,
+}
+
+impl Outline {
+    /// The commit at `at` has given up all rows that the table had under this definition.
+    pub fn delete_all(&mut self, source: &Arc<Source>, at: Timestamp) {
+        self.deletions.push((self.stretches.len(), at));
+        self.stretches.push(Stretch {
+            source: Arc::clone(source),
+            after: at.prev(),
+            upto: at.prev(),
+        });
+    }
 }
 
 /// Keys of the sorter: timestamp · kind · table · a counter. Values: stretch · length of the old row · old row · new row.
@@ -92,6 +107,29 @@ impl Window {
                 }
                 let Some(resume) = page.resume else { break };
                 request.resume(resume);
+                instance.env.spawn.make_way().await;
+            }
+        }
+        for (number, at) in std::mem::take(&mut window.outline.deletions) {
+            let spans = window.outline.stretches[number]
+                .source
+                .codec
+                .spans(Access::Primary);
+            let mut pages = super::view(instance, at.prev()).pages(spans);
+            while let Some(page) = pages.try_next().await? {
+                for (key, row, _) in page.rows {
+                    let (before, after) = (Some(row), None);
+                    window.add_to(
+                        number,
+                        KeyChange {
+                            key,
+                            at,
+                            before,
+                            after,
+                        },
+                        &mut swaps,
+                    )?;
+                }
                 instance.env.spawn.make_way().await;
             }
         }
@@ -167,10 +205,15 @@ impl Window {
         let place = numbers.partition_point(|it| stretches[*it].upto < change.at);
         // Between two stretches the table was not followed.
         let found = numbers.get(place).copied();
-        let Some(number) = found.filter(|it| stretches[*it].after < change.at) else {
-            return Ok(());
-        };
-        let source = &stretches[number].source;
+        match found.filter(|it| stretches[*it].after < change.at) {
+            Some(number) => self.add_to(number, change, swaps),
+            None => Ok(()),
+        }
+    }
+
+    /// `number`: of the change's stretch.
+    fn add_to(&mut self, number: usize, change: KeyChange, swaps: &mut Swaps) -> Result<()> {
+        let source = &self.outline.stretches[number].source;
         let (oid, actions) = (source.table().oid, source.actions);
         let (kind, rank, is_wanted) = match (&change.before, &change.after) {
             (_, None) => (DELETE, !oid, actions.delete),

@@ -66,6 +66,12 @@ async fn a_slot_has_what_its_snapshot_has_not_whatever_is_defined_meanwhile() {
             "TRUNCATE t; INSERT INTO t VALUES (3)",
             &["t T", "t I 3,,7,0"],
         ),
+        // A subscriber could not truncate it now.
+        ("CREATE TABLE child (t int8 REFERENCES t)", &[]),
+        (
+            "ALTER TABLE t ALTER r TYPE int8; UPDATE t SET r = 2",
+            &["t D 3,,7,0", "t I 3,,7,2"],
+        ),
         ("ALTER PUBLICATION p SET TABLE other", &[]),
         ("DELETE FROM t; DELETE FROM other", &["other D 1"]),
         ("ALTER PUBLICATION p SET (publish = 'insert')", &[]),
