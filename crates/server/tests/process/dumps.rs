@@ -8,12 +8,15 @@ async fn every_value_of_a_large_table_is_dumped_as_it_is_stored() {
     let folder = tempfile::tempdir().expect("a folder");
     let node = Node::start(folder.path());
     let client = node.connect().await;
-    let table = "CREATE TABLE t (id int PRIMARY KEY, grid int[], price numeric(5, 2));
-        INSERT INTO t VALUES (1, '{{1,2},{3,4}}', 'NaN');
-        INSERT INTO t VALUES (2, '[0:1]={5,6}', 1);
-        INSERT INTO t SELECT g, '{7}', 2 FROM generate_series(3, 12000) g;
-        BEGIN; DELETE FROM t WHERE id = 3";
-    client.batch_execute(table).await.expect("a table");
+    for statements in [
+        "CREATE TABLE t (id int PRIMARY KEY, grid int[], price numeric(5, 2));
+         INSERT INTO t VALUES (1, '{{1,2},{3,4}}', 0), (2, '[0:1]={5,6}', 1);
+         INSERT INTO t SELECT g, '{7}', 2 FROM generate_series(3, 12000) g",
+        "UPDATE t SET price = 'NaN' WHERE id = 1",
+        "BEGIN; DELETE FROM t WHERE id = 3",
+    ] {
+        client.batch_execute(statements).await.expect(statements);
+    }
     let data = client.copy_out("COPY t TO STDOUT").await.expect("a dump");
     let data: Vec<_> = data.try_collect().await.expect("all rows");
     let dump = String::from_utf8(data.concat()).expect("text");

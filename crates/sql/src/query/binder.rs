@@ -322,6 +322,15 @@ impl<'p> Binder<'p> {
                     return Ok(Typed::new(expr, to.clone()));
                 }
                 let (value, to) = self.read_literal(text, to, explicit)?;
+                // A plan's constant has one dimension that begins at 1; the executors of rows can read any array.
+                if let (Datum::Array(array), SqlType::Array(_)) = (&value, &to)
+                    && (array.dims.len() > 1 || array.dims.iter().any(|dim| dim.lower_bound != 1))
+                {
+                    return Ok(Typed::new(
+                        cast_expr(typed.expr, &SqlType::Text, &to, true),
+                        to,
+                    ));
+                }
                 Ok(Typed::new(literal(&value, &to)?, to))
             }
             // A column of unknown type, from a subquery's literal.
