@@ -60,10 +60,9 @@ fn must_be_known(findings: &[(String, String)], known: &[(&str, &str)]) {
 const DIFFERENT: &[(&str, &str)] = &[
     ("extract('epoch'", "a field in quotes is the same field"),
     (
-        "days => 3",
+        " => ",
         "the name of an argument is a name, not an expression",
     ),
-    ("dayz => 3", "the same"),
     ("add(1, ", "the same"),
     (".*)", "a whole row as an argument is an expression"),
     ("(LIKE post)", "LIKE stands among the columns"),

@@ -211,6 +211,7 @@ impl Registry {
         unicode::register(&mut registry);
         partitions::register(&mut registry);
         streams::register(&mut registry);
+        streams::register_differences(&mut registry);
         registry
     }
 

@@ -21,7 +21,6 @@ pub(crate) const OF_ALL_SHARDS: [&str; 4] = [
 ];
 
 pub(super) fn register(registry: &mut Registry) {
-    positions(&mut Definitions::new(registry, Volatility::Immutable));
     of_catalog(&mut Definitions::new(registry, Volatility::Stable));
     let d = &mut Definitions::new(registry, Volatility::Volatile);
     let changes = SqlType::array_of(SqlType::Composite(changes::COLUMNS.clone()));
@@ -59,7 +58,9 @@ pub(super) fn register(registry: &mut Registry) {
     });
 }
 
-fn positions(d: &mut Definitions<'_>) {
+/// Apart from the others, which only the gateway calls: that goes by name, and would hold for every subtraction.
+pub(super) fn register_differences(registry: &mut Registry) {
+    let d = &mut Definitions::new(registry, Volatility::Immutable);
     for signature in [
         "op -(pg_lsn, pg_lsn) numeric",
         "pg_wal_lsn_diff(pg_lsn, pg_lsn) numeric",
