@@ -20,6 +20,8 @@
 //! An outcome is kept until all shards have applied it. Who asks for a transaction that is not known here is told that it is
 //! aborted, and that is remembered, too: a prepare that comes later is refused.
 //!
+//! A split gives both halves the whole table. A half in which a transaction has no keys forgets it ([`Prepared::strangers`]).
+//!
 //! All replicas keep this table, as they apply the log, so that a new lease holder has it at once.
 
 mod parts;
@@ -28,6 +30,7 @@ pub use parts::Parts;
 
 use crate::command::{CommitName, Outcome, Prepare};
 use futures::channel::oneshot;
+use sharding::ShardDescriptor;
 use std::collections::BTreeMap;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
@@ -40,6 +43,11 @@ const SINGLE_KEYS: usize = 1024;
 
 /// The first and the last key that a transaction writes in each of its shards.
 pub type Shards = Arc<[(Key, Key)]>;
+
+/// Whether a shard has keys from the first to the last of these.
+pub fn touches((first, last): &(Key, Key), shard: &ShardDescriptor) -> bool {
+    *last >= shard.start && shard.end.as_ref().is_none_or(|end| first < end)
+}
 
 /// A transaction whose outcome is not applied here.
 pub struct Open {
@@ -218,7 +226,31 @@ impl Prepared {
     pub fn forget(&mut self, names: &[CommitName]) {
         for name in names {
             self.outcomes.remove(name);
+            // One of the strangers. Its readers look again, and learn of the split.
+            if self.open.get(name).is_some_and(|open| open.is_applied)
+                && let Some(open) = self.remove(*name)
+            {
+                open.wake();
+            }
         }
+    }
+
+    /// The transactions that came with a split, and have all their keys in the other half. Their outcomes are told by key, so never
+    /// here: they are to be forgotten. Of those that have ended, only the ones decided before `long_ago`; a merge may bring their keys back.
+    pub fn strangers(&mut self, shard: &ShardDescriptor, long_ago: Timestamp) -> Vec<CommitName> {
+        let is_elsewhere =
+            |shards: &Shards| !shards.is_empty() && !shards.iter().any(|ends| touches(ends, shard));
+        let mut names = Vec::new();
+        for (name, open) in &mut self.open {
+            if open.is_applied && !open.is_decided && is_elsewhere(&open.shards) {
+                open.is_decided = true;
+                names.push(*name);
+            }
+        }
+        let ended = self.outcomes.values();
+        let ended = ended.filter(|it| it.decided_at < long_ago && is_elsewhere(&it.shards));
+        names.extend(ended.map(|outcome| outcome.name));
+        names
     }
 
     pub fn outcomes(&self) -> impl Iterator<Item = &Outcome> {

@@ -53,6 +53,14 @@ fn every_saga_ends_with_each_effect_once() {
     assert_eq!(violations, 0);
 }
 
+/// A shard was split while a reader waited there for a commit over shards, whose keys all went to the other half.
+#[test]
+fn seeds_that_once_failed() {
+    for seed in [2394, 2579] {
+        run(seed, false).unwrap_or_else(|violation| panic!("{violation}"));
+    }
+}
+
 #[test]
 fn a_seed_gives_the_same_run_twice() {
     assert_eq!(run(5, false), run(5, false));

@@ -9,7 +9,7 @@
 use super::errors::shutting_down;
 use super::{Body, Replica, Request, Shared, State};
 use crate::command::{Command, CommitName, Outcome, Prepare};
-use crate::prepared::{Known, Open};
+use crate::prepared::{Known, Open, touches};
 use crate::store_loop::Proposal;
 use futures::channel::oneshot;
 use std::sync::atomic::Ordering;
@@ -255,7 +255,9 @@ impl Replica {
     }
 
     pub fn outcomes_forgotten(&self, names: &[CommitName]) {
-        self.state.lock().prepared.forget(names);
+        let mut state = self.state.lock();
+        state.prepared.forget(names);
+        self.note_prepared(&state);
     }
 
     /// See [`txn::shard_server::ShardServer::advance`].
@@ -436,6 +438,9 @@ impl Replica {
         let refused = outcomes.filter(|it| it.shards.is_empty() && it.decided_at < long_ago);
         forgotten.extend(refused.map(|outcome| outcome.name));
         forgotten.retain(|name| matches!(state.prepared.known(*name), Known::Ended(_)));
+        if !state.is_changing() {
+            forgotten.extend(state.prepared.strangers(&self.descriptor(), long_ago));
+        }
         // Once for each share that it had here.
         forgotten.sort_unstable();
         forgotten.dedup();
@@ -542,9 +547,7 @@ fn ends_of(
     descriptor: &sharding::ShardDescriptor,
 ) -> (txn::kv::Key, txn::kv::Key) {
     let ends = prepare.shards.iter();
-    let here = ends.filter(|(first, last)| {
-        *last >= descriptor.start && descriptor.end.as_ref().is_none_or(|end| first < end)
-    });
+    let here = ends.filter(|ends| touches(ends, descriptor));
     let first = here.clone().map(|(first, _)| first).min();
     let last = here.map(|(_, last)| last).max();
     first.cloned().zip(last.cloned()).unwrap_or_default()
