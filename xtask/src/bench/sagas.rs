@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
 use super::REST;
+use super::result::median;
 use crate::clients::Scratch;
 use crate::idle::rss_mib;
 use crate::peer::{
@@ -72,8 +73,12 @@ pub async fn run(args: Args) -> Result<bool> {
     bar.finish_and_clear();
     postgres.stop()?;
     phantom.stop()?;
-    let [theirs, ours] =
-        samples.map(|samples| [0, 1].map(|at| median(samples.iter().map(|sample| sample[at]))));
+    let [theirs, ours] = samples.map(|samples| {
+        [0, 1].map(|at| {
+            let values: Vec<f64> = samples.iter().map(|sample| sample[at]).collect();
+            median(&values).unwrap_or(f64::NAN)
+        })
+    });
     let ratios = [ours[0] / theirs[0], theirs[1] / ours[1]];
     let mut table = report::table(&["", "PostgreSQL + Procrastinate", "PhantomDB", "ratio"]);
     for (at, name) in ["sagas a second", "one alone, ms"].into_iter().enumerate() {
@@ -103,12 +108,6 @@ fn round(python: &Path, side: &str, dsn: &str, sagas: u32) -> Result<[f64; 2]> {
     let text = String::from_utf8(output.stdout)?;
     let (rate, millis) = text.trim().split_once(' ').context("two figures")?;
     Ok([rate.parse()?, millis.parse()?])
-}
-
-fn median(values: impl Iterator<Item = f64>) -> f64 {
-    let mut values: Vec<f64> = values.collect();
-    values.sort_by(f64::total_cmp);
-    values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
 /// The whole node's CPU in percent of a core, and the bytes by which it has grown for each saga.
