@@ -9,6 +9,7 @@
 //! Rows that share a shard share its copies: a shard gets the highest factor that any table in it asks for, and
 //! never less than the cluster's own. Only a shard that lies within one table follows that table alone.
 
+use crate::region_rule::RegionRule;
 use crate::shard_map::ShardDescriptor;
 use crate::strategy::Placement;
 use bytes::Bytes;
@@ -26,6 +27,7 @@ const SPLIT_AT: u64 = 2;
 const SEPARATE: u64 = 3;
 const PLACEMENT: u64 = 4;
 const FACTOR: u64 = 5;
+const REGIONS: u64 = 6;
 
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,6 +41,8 @@ pub struct TableRule {
     pub placement: Placement,
     /// Copies of each of its shards; `None`: as many as the cluster has of others.
     pub replication_factor: Option<u8>,
+    /// `None`: its database has no regions.
+    pub regions: Option<RegionRule>,
 }
 
 impl TableRule {
@@ -70,6 +74,9 @@ impl TableRule {
         if let Some(factor) = self.replication_factor {
             put_number_field(&mut out, FACTOR, factor.into());
         }
+        if let Some(regions) = &self.regions {
+            put_field(&mut out, REGIONS, &regions.encode());
+        }
         out
     }
 
@@ -93,6 +100,7 @@ impl TableRule {
                     }
                 }
                 FACTOR => rule.replication_factor = Some(value.rest_as_number()?.try_into().ok()?),
+                REGIONS => rule.regions = Some(RegionRule::decode(value.take(value.left())?)?),
                 _ => {}
             }
         }
@@ -320,6 +328,7 @@ mod tests {
                     false => Placement::Balanced,
                 },
                 replication_factor,
+                regions: None,
             },
         )
     }

@@ -13,6 +13,12 @@ pub const MAX_TIER_BYTES: usize = 64;
 pub struct Locality(pub Vec<(String, String)>);
 
 impl Locality {
+    /// The value of its tier `region`.
+    pub fn region(&self) -> Option<&str> {
+        let tier = self.0.iter().find(|(key, _)| key == "region");
+        tier.map(|(_, region)| region.as_str())
+    }
+
     /// How far apart two places are: 0 the same, 1 nothing in common. Tiers count until the first that
     /// differs, because two zones of one name in two regions are not near.
     pub fn distance(&self, other: &Locality) -> f64 {

@@ -158,6 +158,7 @@ impl Table {
         let of_database = || catalog.database(self.database)?.replication_factor;
         let strategy = self.bucket_strategy()?;
         Ok(TableRule {
+            regions: None,
             buckets: self.sharding.buckets(),
             split_at: self.split_keys()?,
             separate: self.replication_factor.is_some(),
