@@ -3,7 +3,12 @@
 //! A shard's *home* is the region of its lease. Every other region of the database has a replica of it, for reads near the reader.
 
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use types::codec::{Reader, put_field, put_number_field};
+use types::{Error, Locality, SqlState};
+
+/// The fewest zones or regions of which one can be lost while a majority of the voters stays.
+const FEWEST_PLACES: usize = 3;
 
 const REGION: u64 = 1;
 const PRIMARY: u64 = 2;
@@ -33,6 +38,56 @@ pub struct RegionRule {
 }
 
 impl RegionRule {
+    /// Says why nodes at these places cannot do what the rule asks: 22023 if no nodes could, 55000 if others could.
+    ///
+    /// Only homes need zones to lose: the primary region, and those of `bucket_homes`. A node that names no zone counts
+    /// as a zone of its own.
+    pub fn check(&self, nodes: &[Locality]) -> Result<(), Error> {
+        self.check_itself()?;
+        let nodes_of = |region: &str| -> Vec<&Locality> {
+            let there = nodes.iter().filter(|node| node.region() == Some(region));
+            there.collect()
+        };
+        if let Some(empty) = self.regions.iter().find(|it| nodes_of(it).is_empty()) {
+            let known: BTreeSet<&str> = nodes.iter().filter_map(Locality::region).collect();
+            let detail = match Vec::from_iter(known).join(", ") {
+                known if known.is_empty() => "No node of the cluster names a region.".to_owned(),
+                known => format!("The cluster has nodes in: {known}."),
+            };
+            return Err(too_few(format!("region \"{empty}\" has no node"))
+                .detail(detail)
+                .hint(format!("Start a node with --locality region={empty}.")));
+        }
+        match self.survive {
+            Survive::Region => Ok(()),
+            Survive::Zone => self
+                .homes()
+                .try_for_each(|home| check_zones(home, &nodes_of(home))),
+        }
+    }
+
+    fn check_itself(&self) -> Result<(), Error> {
+        let invalid = |why: String| Error::new(SqlState::INVALID_PARAMETER_VALUE, why);
+        if let Some(home) = self.homes().find(|home| !self.regions.contains(home)) {
+            return Err(
+                invalid(format!("region \"{home}\" is not a region of the database"))
+                    .hint("Add it to phantom.regions."),
+            );
+        }
+        let count = BTreeSet::from_iter(&self.regions).len();
+        if self.survive == Survive::Region && count < FEWEST_PLACES {
+            let regions = counted(count, "region");
+            return Err(invalid(format!("{regions} can't survive the loss of one"))
+                .detail("A majority of each shard's voters must lie outside of any one region.")
+                .hint("Name at least 3 regions, or set phantom.survive = 'zone'."));
+        }
+        Ok(())
+    }
+
+    fn homes(&self) -> impl Iterator<Item = &String> {
+        [&self.primary].into_iter().chain(&self.bucket_homes)
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for region in &self.regions {
@@ -62,5 +117,80 @@ impl RegionRule {
             }
         }
         Some(rule)
+    }
+}
+
+fn check_zones(home: &str, nodes: &[&Locality]) -> Result<(), Error> {
+    let named: BTreeSet<&str> = nodes.iter().filter_map(|node| node.zone()).collect();
+    let zones = named.len() + nodes.iter().filter(|node| node.zone().is_none()).count();
+    let has = match (nodes.len(), zones) {
+        (nodes, _) if nodes < FEWEST_PLACES => counted(nodes, "node"),
+        (_, zones) if zones < FEWEST_PLACES => counted(zones, "zone"),
+        _ => return Ok(()),
+    };
+    Err(too_few(format!(
+        "region \"{home}\" has {has}, and {FEWEST_PLACES} are needed to survive the loss of a zone"
+    ))
+    .hint(format!(
+        "Start nodes in other zones with --locality region={home},zone=..., \
+         or set phantom.survive = 'region', for which one node in each of 3 regions is enough."
+    )))
+}
+
+fn too_few(why: String) -> Error {
+    Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, why)
+}
+
+fn counted(count: usize, what: &str) -> String {
+    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Nodes are written `region` or `region/zone`.
+    fn complaint(regions: &str, homes: &str, survive: Survive, nodes: &str) -> String {
+        let words = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
+        let rule = RegionRule {
+            regions: words(regions),
+            primary: words(homes).remove(0),
+            survive,
+            bucket_homes: words(homes).split_off(1),
+        };
+        let place = |node: &str| format!("region={}", node.replace('/', ",zone=")).parse();
+        let nodes: Result<Vec<Locality>, _> = nodes.split(' ').map(place).collect();
+        let checked = rule.check(&nodes.expect("localities"));
+        checked.map_or_else(|error| error.message.clone(), |()| String::new())
+    }
+
+    #[test]
+    fn a_region_can_be_lost_of_three_that_have_a_node() {
+        let of = |regions, nodes| complaint(regions, "eu", Survive::Region, nodes);
+        assert_eq!(of("eu us asia", "eu us asia"), "");
+        assert_eq!(
+            of("eu us", "eu us asia"),
+            "2 regions can't survive the loss of one"
+        );
+        assert_eq!(of("eu us asia", "eu eu asia"), "region \"us\" has no node");
+        assert_eq!(
+            of("us asia", "eu us asia"),
+            "region \"eu\" is not a region of the database"
+        );
+    }
+
+    #[test]
+    fn a_zone_can_be_lost_of_three_in_each_home() {
+        let of = |homes, nodes| complaint("eu us", homes, Survive::Zone, nodes);
+        assert_eq!(of("eu", "eu/a eu/b eu/c us"), "");
+        assert_eq!(of("eu", "eu eu eu us"), "");
+        assert_eq!(
+            of("eu eu us", "eu eu eu us"),
+            "region \"us\" has 1 node, and 3 are needed to survive the loss of a zone"
+        );
+        assert_eq!(
+            of("eu", "eu/a eu/a eu/b us"),
+            "region \"eu\" has 2 zones, and 3 are needed to survive the loss of a zone"
+        );
     }
 }

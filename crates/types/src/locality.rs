@@ -15,8 +15,17 @@ pub struct Locality(pub Vec<(String, String)>);
 impl Locality {
     /// The value of its tier `region`.
     pub fn region(&self) -> Option<&str> {
-        let tier = self.0.iter().find(|(key, _)| key == "region");
-        tier.map(|(_, region)| region.as_str())
+        self.tier("region")
+    }
+
+    /// The value of its tier `zone`.
+    pub fn zone(&self) -> Option<&str> {
+        self.tier("zone")
+    }
+
+    fn tier(&self, name: &str) -> Option<&str> {
+        let tier = self.0.iter().find(|(key, _)| key == name);
+        tier.map(|(_, value)| value.as_str())
     }
 
     /// How far apart two places are: 0 the same, 1 nothing in common. Tiers count until the first that
