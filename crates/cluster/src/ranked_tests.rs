@@ -29,7 +29,7 @@ fn view(zones: &[u8], shards: u16) -> ClusterView {
         bytes: 0,
         replication_factor: None,
         ranked_by: Some(Bytes::copy_from_slice(&bucket_prefix(1 << 31, bucket))),
-        changing: false,
+        ..ShardView::default()
     });
     ClusterView {
         stores: stores.collect(),

@@ -8,6 +8,8 @@
 //! | reason          | when                                                     | move                       |
 //! | --------------- | -------------------------------------------------------- | -------------------------- |
 //! | lease           | its holder drains, is slow, has a wrong clock or is gone from the members    | lease to another replica   |
+//! | lease           | it is not in the shard's home region, and a voter there is fit | lease to that replica |
+//! | survive, near reads | its replicas do not lie as its tables ask (`regional.rs`) | add a learner, change the voters, remove a learner |
 //! | repair          | a shard has fewer good replicas than it should            | add one; the shard with the fewest first |
 //! | damaged         | a replica is damaged, and there is no other store for a new one | remove it, so that it is copied again |
 //! | remove          | more replicas than it should, or one that is no good while enough others are | remove one |
@@ -15,6 +17,8 @@
 //! | spread          | another store would put the replicas farther apart        | move one                   |
 //! | balance         | one store has clearly more replicas than another          | move one                   |
 //! | lease balance   | one store has clearly more leases than another            | lease to another replica   |
+//!
+//! Shards whose tables name regions are repaired and placed by `regional.rs` alone, and balanced within each region.
 //!
 //! **It never makes things worse.** A replica is removed only while the good ones that stay are enough
 //! for the replication factor, so a move adds before it removes; a damaged one also if those that stay have
@@ -25,6 +29,9 @@
 //! raises the spread, and the counts are not balanced at the cost of spread: so a view that does not
 //! change from outside comes to rest. The property test runs it there.
 
+mod regions;
+
+pub use crate::moves::Move;
 use crate::ranked::Places;
 use crate::view::{ClusterView, ShardView, StoreState, StoreView, Unfit};
 use sharding::ShardId;
@@ -56,66 +63,6 @@ impl Default for Policy {
     }
 }
 
-/// One step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Move {
-    AddReplica {
-        shard: ShardId,
-        to: StoreId,
-    },
-    RemoveReplica {
-        shard: ShardId,
-        from: StoreId,
-    },
-    /// Adds, then removes, as one joint change of the members.
-    MoveReplica {
-        shard: ShardId,
-        from: StoreId,
-        to: StoreId,
-    },
-    TransferLease {
-        shard: ShardId,
-        to: StoreId,
-    },
-}
-
-impl ShardView {
-    /// A move of it is under way. It counts as done, or the next plan would share out once more what this one does.
-    pub fn undergoes(&mut self, step: Move) {
-        self.changing = true;
-        match step {
-            Move::AddReplica { to, .. } => self.gains(to),
-            Move::RemoveReplica { from, .. } => self.loses(from),
-            Move::MoveReplica { from, to, .. } => {
-                self.gains(to);
-                self.loses(from);
-            }
-            Move::TransferLease { to, .. } => self.lease = Some(to),
-        }
-    }
-
-    fn gains(&mut self, to: StoreId) {
-        if !self.replicas.contains(&to) {
-            self.replicas.push(to);
-        }
-    }
-
-    fn loses(&mut self, from: StoreId) {
-        self.replicas.retain(|store| *store != from);
-    }
-}
-
-impl Move {
-    pub fn shard(&self) -> ShardId {
-        match self {
-            Move::AddReplica { shard, .. }
-            | Move::RemoveReplica { shard, .. }
-            | Move::MoveReplica { shard, .. }
-            | Move::TransferLease { shard, .. } => *shard,
-        }
-    }
-}
-
 /// A step and why it is made, as `phantom.moves` shows it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Planned {
@@ -127,12 +74,15 @@ pub struct Planned {
 pub fn plan_moves(view: &ClusterView, policy: &Policy) -> Vec<Planned> {
     let mut plan = Plan::new(view, policy);
     plan.leases_to_give_up();
+    plan.leases_home();
     plan.repairs();
+    plan.regions();
     plan.damaged();
     plan.removals();
     plan.ranked();
     plan.spread();
     plan.balance();
+    plan.balance_in_regions();
     plan.lease_balance();
     plan.moves
 }
@@ -165,8 +115,8 @@ impl<'a> Plan<'a> {
         let mut leases: BTreeMap<StoreId, usize> =
             none(|store| store.state.may_lead() && store.unfit.is_none());
         for shard in &view.shards {
-            for store in &shard.replicas {
-                replicas.entry(*store).and_modify(|count| *count += 1);
+            for store in shard.stores() {
+                replicas.entry(store).and_modify(|count| *count += 1);
             }
             if let Some(store) = shard.lease {
                 leases.entry(store).and_modify(|count| *count += 1);
@@ -205,6 +155,13 @@ impl<'a> Plan<'a> {
             .collect()
     }
 
+    /// Those of them that no rule places in regions.
+    fn anywhere(&self) -> Vec<&'a ShardView> {
+        let mut shards = self.untouched();
+        shards.retain(|shard| shard.goal.is_none() && shard.learners.is_empty());
+        shards
+    }
+
     fn step(&mut self, step: Move, bytes: u64, reason: String) {
         if self.is_full() {
             return;
@@ -214,8 +171,9 @@ impl<'a> Plan<'a> {
             self.bytes.entry(to).and_modify(|used| *used += bytes);
         };
         match step {
-            Move::AddReplica { to, .. } => add(to),
-            Move::MoveReplica { from, to, .. } => {
+            Move::AddReplica { to, .. } | Move::AddLearner { to, .. } => add(to),
+            Move::SetVoters { .. } => {}
+            Move::MoveReplica { from, to, .. } | Move::Replace { from, to, .. } => {
                 add(to);
                 self.replicas.entry(from).and_modify(|count| *count -= 1);
             }
@@ -230,13 +188,11 @@ impl<'a> Plan<'a> {
         self.moves.push(Planned { step, reason });
     }
 
-    fn is_good(&self, shard: &ShardView, store: StoreId) -> bool {
-        self.view.state(store).holds_replicas() && !shard.damaged.contains(&store)
-    }
-
     fn good(&self, shard: &ShardView) -> Vec<StoreId> {
         let stores = shard.replicas.iter().copied();
-        stores.filter(|store| self.is_good(shard, *store)).collect()
+        stores
+            .filter(|store| self.view.is_good(shard, *store))
+            .collect()
     }
 
     fn count(&self, store: StoreId) -> usize {
@@ -249,7 +205,7 @@ impl<'a> Plan<'a> {
             let used = self.bytes.get(&store.id).copied().unwrap_or(0) + shard.bytes;
             store.state.takes_replicas()
                 && store.unfit.is_none()
-                && !shard.replicas.contains(&store.id)
+                && !shard.is_on(store.id)
                 && used as f64 <= store.disk_bytes as f64 * self.policy.most_full
         };
         let stores = self.view.stores.values().filter(can_take);
@@ -274,8 +230,10 @@ impl<'a> Plan<'a> {
     fn lease_target(&self, shard: &ShardView) -> Option<StoreId> {
         let mut able = shard.replicas.clone();
         able.retain(|store| self.leases.contains_key(store) && !shard.damaged.contains(store));
-        able.into_iter()
-            .min_by_key(|store| (self.leases.get(store).copied(), *store))
+        able.into_iter().min_by_key(|store| {
+            let is_away = !self.is_home(shard, *store);
+            (is_away, self.leases.get(store).copied(), *store)
+        })
     }
 
     fn leases_to_give_up(&mut self) {
@@ -306,7 +264,7 @@ impl<'a> Plan<'a> {
 
     fn repairs(&mut self) {
         let mut short: Vec<(usize, &ShardView)> = self
-            .untouched()
+            .anywhere()
             .into_iter()
             .map(|shard| (self.good(shard).len(), shard))
             .filter(|(good, shard)| *good < self.factor(shard))
@@ -344,7 +302,8 @@ impl<'a> Plan<'a> {
             let good = self.good(shard).into_iter();
             let live = good.filter(|store| self.view.state(*store) == StoreState::Live);
             let spared = live.count() * 2 > stay;
-            if spared && self.good(shard).len() < self.factor(shard) {
+            let is_short = shard.goal.is_some() || self.good(shard).len() < self.factor(shard);
+            if spared && is_short {
                 let reason = format!("damaged: the replica on store {from} is to be copied again");
                 let shard = shard.id;
                 self.step(Move::RemoveReplica { shard, from }, 0, reason);
@@ -353,7 +312,7 @@ impl<'a> Plan<'a> {
     }
 
     fn removals(&mut self) {
-        for shard in self.untouched() {
+        for shard in self.anywhere() {
             if self.is_full() {
                 return;
             }
@@ -361,18 +320,11 @@ impl<'a> Plan<'a> {
             let bad = shard
                 .replicas
                 .iter()
-                .find(|store| !self.is_good(shard, **store));
+                .find(|store| !self.view.is_good(shard, **store));
             let (from, reason) = if good.len() >= self.factor(shard)
                 && let Some(bad) = bad
             {
-                let reason = match shard.damaged.contains(bad) {
-                    true => format!("remove: the replica on store {bad} is damaged"),
-                    false => {
-                        let state = format!("{:?}", self.view.state(*bad)).to_lowercase();
-                        format!("remove: store {bad} is {state}")
-                    }
-                };
-                (*bad, reason)
+                (*bad, format!("remove: {}", self.view.trouble(shard, *bad)))
             } else if good.len() > self.factor(shard) {
                 let without = |store: &StoreId| -> Vec<StoreId> {
                     good.iter()
@@ -411,7 +363,7 @@ impl<'a> Plan<'a> {
 
     /// Complete shards without bad replicas, whose replicas may be moved for the better.
     fn settled(&self) -> Vec<&'a ShardView> {
-        let mut shards = self.untouched();
+        let mut shards = self.anywhere();
         shards.retain(|shard| {
             let whole = shard.replicas.len() == self.factor(shard);
             whole && self.good(shard).len() == shard.replicas.len()
@@ -538,8 +490,7 @@ impl<'a> Plan<'a> {
                 }
             }
             if let Some((_, from, to)) = best {
-                let (many, few) = (self.count(from), self.count(to));
-                let reason = format!("balance: {many} replicas on store {from}, {few} on {to}");
+                let reason = self.imbalance(from, to);
                 let step = Move::MoveReplica {
                     shard: shard.id,
                     from,
@@ -548,6 +499,11 @@ impl<'a> Plan<'a> {
                 self.step(step, shard.bytes, reason);
             }
         }
+    }
+
+    fn imbalance(&self, from: StoreId, to: StoreId) -> String {
+        let (many, few) = (self.count(from), self.count(to));
+        format!("balance: {many} replicas on store {from}, {few} on {to}")
     }
 
     fn lease_balance(&mut self) {

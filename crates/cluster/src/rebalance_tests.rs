@@ -20,12 +20,9 @@ fn shard(id: u64, replicas: &[u64]) -> ShardView {
     ShardView {
         id: ShardId(id),
         replicas: replicas.iter().copied().map(StoreId).collect(),
-        damaged: Vec::new(),
         lease: replicas.first().copied().map(StoreId),
         bytes: 1 << 20,
-        replication_factor: None,
-        ranked_by: None,
-        changing: false,
+        ..ShardView::default()
     }
 }
 
@@ -78,6 +75,7 @@ fn apply(view: &mut ClusterView, moves: &[Planned], policy: &Policy) {
                 assert!(shard.replicas.contains(&to));
                 shard.lease = Some(to);
             }
+            _ => panic!("{planned:?} is for shards whose tables name regions"),
         }
         let good_after = good_of(view, &view.shards[place]);
         assert!(
@@ -118,7 +116,7 @@ fn moves_under_way_count_as_done() {
         for planned in &under_way {
             let shard = seen.shards.iter_mut();
             let shard = shard.filter(|shard| shard.id == planned.step.shard());
-            shard.for_each(|shard| shard.undergoes(planned.step));
+            shard.for_each(|shard| shard.undergoes(&planned.step));
         }
         under_way.extend(plan_moves(&seen, &policy));
         let Some(ended) = under_way.pop_front() else {

@@ -1,7 +1,7 @@
 //! Stores and shards as the cluster manager knows them.
 
 use bytes::Bytes;
-use sharding::ShardId;
+use sharding::{RegionGoal, ShardId};
 use std::collections::BTreeMap;
 use types::{Locality, StoreId};
 
@@ -56,12 +56,14 @@ pub struct StoreView {
     pub unfit: Option<Unfit>,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct ShardView {
     pub id: ShardId,
     /// Stores of the voting replicas.
     pub replicas: Vec<StoreId>,
-    /// Those of them whose copies are damaged: they vote, and cannot be read.
+    /// Stores of the replicas that last and do not vote.
+    pub learners: Vec<StoreId>,
+    /// Those of both whose copies are damaged: they cannot be read, and voters still vote.
     pub damaged: Vec<StoreId>,
     /// The store that holds its lease, if any does.
     pub lease: Option<StoreId>,
@@ -70,8 +72,21 @@ pub struct ShardView {
     pub replication_factor: Option<usize>,
     /// By this key it ranks the stores for its replicas; `None`: any will do.
     pub ranked_by: Option<Bytes>,
+    /// What its tables ask about regions; `None`: nothing.
+    pub goal: Option<RegionGoal>,
     /// Changes of its members are under way: nothing else is planned for it.
     pub changing: bool,
+}
+
+impl ShardView {
+    /// Of voters and learners.
+    pub fn stores(&self) -> impl Iterator<Item = StoreId> {
+        self.replicas.iter().chain(&self.learners).copied()
+    }
+
+    pub fn is_on(&self, store: StoreId) -> bool {
+        self.stores().any(|other| other == store)
+    }
 }
 
 /// See the module.
@@ -87,6 +102,25 @@ impl ClusterView {
         self.stores
             .get(&store)
             .map_or(StoreState::Dead, |store| store.state)
+    }
+
+    /// It is live, and nothing speaks against giving it leases and replicas.
+    pub(crate) fn is_fit(&self, store: StoreId) -> bool {
+        let store = self.stores.get(&store);
+        store.is_some_and(|store| store.state.may_lead() && store.unfit.is_none())
+    }
+
+    /// Whether the shard's replica there counts as a copy.
+    pub(crate) fn is_good(&self, shard: &ShardView, store: StoreId) -> bool {
+        self.state(store).holds_replicas() && !shard.damaged.contains(&store)
+    }
+
+    /// What is wrong with the shard's replica there, in words.
+    pub(crate) fn trouble(&self, shard: &ShardView, store: StoreId) -> String {
+        match shard.damaged.contains(&store) {
+            true => format!("the replica on store {store} is damaged"),
+            false => format!("store {store} is {:?}", self.state(store)).to_lowercase(),
+        }
     }
 
     /// Sum of the distances between all pairs of these stores.

@@ -331,6 +331,42 @@ fn a_leader_awaits_that_followers_know_what_is_committed() {
     assert_eq!(world.awaited(), []);
 }
 
+#[test]
+fn a_leader_that_is_demoted_tells_its_followers_until_another_leads() {
+    let mut world = World::new();
+    let campaign = |world: &mut World, id| {
+        let group = world.host(id).group.as_mut().expect("runs");
+        group.campaign().expect("campaigns");
+        world.turn_all();
+    };
+    let was_demoted =
+        |world: &mut World| world.host(1).group.as_ref().is_some_and(Group::was_demoted);
+    campaign(&mut world, 1);
+    world.deliver_all();
+    let leader = world.leader().expect("it leads");
+    let demotion = leader.propose_membership(&[Change::AddLearner(ReplicaId(1))], b"");
+    assert!(demotion.is_some());
+    world.deliver_all();
+    assert!(world.leader().is_none() && was_demoted(&mut world));
+
+    campaign(&mut world, 1);
+    let asks = world.flying.iter().map(|(to, (frame, _))| {
+        let message = wire::decode(frame.clone()).expect("our own frame");
+        (to.0, wire::kind(&message))
+    });
+    let vote = wire::Kind::Vote { invited: false };
+    assert_eq!(
+        BTreeMap::from_iter(asks),
+        BTreeMap::from([(2, vote), (3, vote)])
+    );
+    world.deliver_all();
+    assert!(world.leader().is_none());
+
+    campaign(&mut world, 2);
+    world.deliver_all();
+    assert!(world.leader().is_some() && !was_demoted(&mut world));
+}
+
 #[derive(Clone, Debug)]
 enum Step {
     Deliver(usize),

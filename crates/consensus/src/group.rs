@@ -150,12 +150,34 @@ impl Group {
         })
     }
 
-    /// Stands for election. Alone it wins, with the next `persisted`. Who has no vote does nothing.
+    /// Stands for election. Alone it wins, with the next `persisted`. A replica without a vote does nothing, unless
+    /// it [`Group::was_demoted`].
     pub fn campaign(&mut self) -> Result<()> {
+        if self.was_demoted() {
+            self.resign();
+        }
         if !self.node.raft.promotable() {
             return Ok(());
         }
         self.node.campaign().map_err(broken)
+    }
+
+    /// Whether this replica became a learner while it led, and knows of no successor. It can be elected with the entry that
+    /// demotes it in its log.
+    pub fn was_demoted(&self) -> bool {
+        self.leader() == Some(self.id) && self.membership().learners.contains(&self.id)
+    }
+
+    /// Followers wait for a leader as long as its store lives, unless it asks for votes. So it asks, with an empty log, to which
+    /// no vote is given.
+    fn resign(&mut self) {
+        for voter in self.membership().voters.clone() {
+            let mut message = Message::default();
+            message.set_msg_type(MessageType::MsgRequestPreVote);
+            (message.from, message.to) = (self.id.0, voter.0);
+            message.term = self.term() + 1;
+            self.node.raft.msgs.push(message);
+        }
     }
 
     /// Leads the present term without an election. Only for a group that was born with this replica as the leader

@@ -47,6 +47,11 @@ pub mod record;
 #[cfg(test)]
 mod tests;
 
+/// Round trips below this many milliseconds are those of one site, and count as none.
+const NEAR_MILLIS: u64 = 15;
+/// A round trip that is longer than those before counts for such a part: it was more likely held up than the way has changed.
+const SLOWER_PART: u64 = 32;
+
 /// Counts the times that a store's support was lost or its process began anew.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Epoch(pub u64);
@@ -152,6 +157,8 @@ pub struct Liveness {
     born: Epoch,
     /// When the next heartbeat to each wanted peer is due.
     due: BTreeMap<StoreId, Timestamp>,
+    /// To each peer that has answered, about the shortest of late: milliseconds.
+    round_trips: BTreeMap<StoreId, u64>,
     /// Nothing is withdrawn before.
     grace_until: Timestamp,
 }
@@ -170,6 +177,7 @@ impl Liveness {
             durable: last,
             received: BTreeMap::new(),
             due: BTreeMap::new(),
+            round_trips: BTreeMap::new(),
             grace_until: plus_millis(now, options.grace_millis),
         }
     }
@@ -195,7 +203,7 @@ impl Liveness {
         if !due.is_empty() {
             let expiry = plus_millis(now, self.options.support_millis);
             self.state.requested = self.state.requested.max(expiry);
-            let next = plus_millis(now, self.options.heartbeat_millis);
+            let next = plus_millis(now, self.heartbeat_millis());
             for to in due {
                 self.due.insert(to, next);
                 effects.messages.push(Message {
@@ -210,6 +218,30 @@ impl Liveness {
             }
         }
         self.finish(effects)
+    }
+
+    /// An answer from far away has used up a part of the support that it brings, so the next is asked for earlier.
+    fn heartbeat_millis(&self) -> u64 {
+        let peers = self.round_trips.keys();
+        let farthest = peers.map(|peer| self.round_trip_millis(*peer)).max();
+        let usual = self.options.heartbeat_millis;
+        usual - farthest.unwrap_or(0).min(usual / 2)
+    }
+
+    /// How long a heartbeat to `peer` and its answer take; 0 if it is near, or has never answered.
+    pub fn round_trip_millis(&self, peer: StoreId) -> u64 {
+        let known = self.round_trips.get(&peer).copied();
+        known.filter(|millis| *millis >= NEAR_MILLIS).unwrap_or(0)
+    }
+
+    /// The expiry that a reply promises tells when its heartbeat was sent.
+    fn note_round_trip(&mut self, now: Timestamp, reply: &Message) {
+        let support = self.options.support_millis;
+        let took = (now.millis() + support).saturating_sub(reply.support.expiry.millis());
+        if took < support {
+            let known = self.round_trips.entry(reply.from).or_insert(took);
+            *known = took.min(*known + took.saturating_sub(*known).div_ceil(SLOWER_PART));
+        }
     }
 
     /// When to call [`Liveness::tick`] next.
@@ -264,6 +296,7 @@ impl Liveness {
         if epoch < self.state.epoch || !self.due.contains_key(&reply.from) {
             return;
         }
+        self.note_round_trip(now, &reply);
         let latest = plus_millis(now, self.options.offset_millis);
         let promise = self.received.entry(reply.from).or_default();
         if promise.epoch != epoch {

@@ -7,6 +7,7 @@
 
 mod moves;
 mod reading;
+mod regions;
 mod replaced;
 mod unfit;
 
@@ -35,6 +36,8 @@ pub(crate) struct Node {
 pub(crate) struct Cluster {
     network: Arc<MemoryNetwork>,
     options: Options,
+    /// Of the nodes, by their names from 1 on; the others have none.
+    localities: Vec<String>,
     pub(crate) nodes: Vec<Node>,
 }
 
@@ -61,7 +64,13 @@ impl Cluster {
     }
 
     pub(crate) async fn start_with(size: u64, options: Options) -> Cluster {
+        Self::start_at(vec![String::new(); size as usize], options).await
+    }
+
+    async fn start_at(localities: Vec<String>, options: Options) -> Cluster {
+        let size = localities.len();
         let mut cluster = Cluster {
+            localities,
             network: MemoryNetwork::new(),
             options,
             nodes: Vec::new(),
@@ -72,12 +81,20 @@ impl Cluster {
         cluster
     }
 
+    fn addresses(&self, name: StoreId) -> Addresses {
+        let locality = self.localities.get(name.0 as usize - 1);
+        Addresses {
+            locality: locality.cloned().unwrap_or_default(),
+            ..addresses(&format!("n{name}"))
+        }
+    }
+
     pub(crate) async fn add(&mut self) {
         let disk = SimDisk::new();
         let name = StoreId(self.nodes.len() as u64 + 1);
         if name != StoreId(1) {
             let transport = self.network.transport(name);
-            let own = addresses(&format!("n{name}"));
+            let own = self.addresses(name);
             let joined = join(&*transport, &real_env(), &["n1".to_owned()], &own, &|_| {}).await;
             let identity = joined.expect("n1 lets it in");
             assert_eq!(identity.store, name);
@@ -102,7 +119,7 @@ impl Cluster {
             .find_cluster(&["n1".to_owned(), "n2".to_owned()])
             .await
             .expect("a sound disk");
-        tokio::spawn(store.take_part(addresses(&address)));
+        tokio::spawn(store.take_part(self.addresses(name)));
         let coordinator = store.coordinator(Limits::default());
         Node {
             disk,

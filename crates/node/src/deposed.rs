@@ -6,7 +6,8 @@
 //! broken, and the gateway goes on to the other replicas. The store's next heartbeat, or a new connection, ends that.
 //!
 //! Silence alone is not enough: a store that is only busy, and that cannot be replaced, would fail calls that it is about to answer.
-//! A node that shares no shard with the lost one sees no election, and waits for the connection's end.
+//! A node that shares no shard with the lost one sees no election, and waits for the connection's end, which comes sooner
+//! between regions.
 
 use bytes::Bytes;
 use futures::future::{Either, select};

@@ -4,6 +4,7 @@
 //! - `wire`: what nodes ask each other about it.
 //! - `shards`: their names and rows, and how one is split.
 //! - `merges`: how two become one.
+//! - `gathering`: how they come to lie on the same stores for that.
 //! - `borders`: which two do so by themselves.
 //! - `sizes`: which are too large.
 //! - `service`: the answers, on every node.
@@ -18,6 +19,7 @@
 mod borders;
 mod consistency;
 mod events;
+mod gathering;
 mod joining;
 mod merges;
 mod operator;
@@ -35,7 +37,7 @@ pub use crate::report::ReplicaReport;
 pub use joining::{JoinError, join};
 pub use merges::Merge;
 pub use shards::Split;
-pub use status::ClusterState;
+pub use status::{ClusterState, Placing};
 pub use system::{Addresses, EventRow, MoveRow, NodeRow};
 pub use wire::Report;
 #[cfg(test)]
@@ -120,6 +122,8 @@ pub(crate) struct Manager {
     splitting: AtomicBool,
     /// Shards that are being moved by this manager.
     moving: Mutex<BTreeMap<ShardId, Move>>,
+    /// Shards that are brought to the stores of a neighbour for a merge: no plan moves them back.
+    merging: Mutex<BTreeSet<ShardId>>,
     /// Up to which generation the rows of shards are written, while this store is in charge; `None` until read.
     noted: Mutex<Option<BTreeMap<ShardId, u64>>>,
     /// The number of the last move; `None` until it was read.
@@ -171,6 +175,7 @@ impl Manager {
             registered: AtomicBool::new(false),
             met: Mutex::default(),
             moving: Mutex::default(),
+            merging: Mutex::default(),
             noted: Mutex::default(),
             last_move: Mutex::new(None),
             events: Mutex::default(),

@@ -299,7 +299,9 @@ impl Member {
     /// Whether this shard can be frozen now. An error: not now.
     pub(crate) fn check_freeze(&self) -> Result<()> {
         let voters = self.group.membership().voters.len();
-        if self.group.is_changing_members() || voters < self.record.descriptor.replicas.len() {
+        let replicas = self.record.descriptor.replicas.iter();
+        let meant_to_vote = replicas.filter(|replica| !replica.learner).count();
+        if self.group.is_changing_members() || voters < meant_to_vote {
             return Err(not_merged(self.replica.shard, "its members are changing"));
         }
         if self.is_splitting() {
@@ -368,13 +370,31 @@ impl Member {
 
     /// Whether this replica should lead, because nobody else does whom its store supports.
     pub(crate) fn should_campaign(&self, me: StoreId, liveness: &Liveness) -> bool {
-        if self.group.is_leader()
-            || self.record.presence != Presence::Whole
-            || !self.group.membership().voters.contains(&self.record.id)
-        {
-            return false;
+        if self.group.was_demoted() {
+            return true;
         }
-        !self.is_bound(me, liveness)
+        // An outgoing voter, too: while the members are joint, its log may be the only one that can win.
+        let membership = self.group.membership();
+        let mut voters = membership.voters.iter().chain(&membership.outgoing);
+        !self.group.is_leader()
+            && self.record.presence == Presence::Whole
+            && voters.any(|id| *id == self.record.id)
+            && !self.is_bound(me, liveness)
+    }
+
+    /// How long a round trip to the farthest of the voters takes that can succeed the last leader, and how many of them
+    /// stand for election before this one.
+    pub(crate) fn turn_to_stand(&self, me: StoreId, liveness: &Liveness) -> (Duration, u32) {
+        let voters = self.group.membership().voters.iter();
+        let stores = voters.filter_map(|id| self.home(*id));
+        let others = stores.filter(|store| {
+            *store != me && Some(*store) != self.last_leader && liveness.supports(*store).is_some()
+        });
+        let (millis, before) = others.fold((0, 0), |(millis, before), store| {
+            let millis = liveness.round_trip_millis(store).max(millis);
+            (millis, before + u32::from(store < me))
+        });
+        (Duration::from_millis(millis), before)
     }
 
     /// What a committed entry asks for, and proposals that it has taken the place of.
@@ -559,7 +579,7 @@ impl Member {
     }
 
     /// Whether commits of this leader do not wait for the follower there: others who are quicker make a majority with
-    /// it. Holders of read leases are all waited for.
+    /// it, or it is a learner. Holders of read leases are all waited for.
     pub(crate) fn can_do_without(&self, store: StoreId, prompt: &Prompt) -> bool {
         let membership = self.group.membership();
         let voters = &membership.voters;
@@ -572,7 +592,9 @@ impl Member {
         }
         let stores: SmallVec<[StoreId; 5]> =
             voters.iter().filter_map(|id| self.home(*id)).collect();
-        stores.contains(&store) && prompt.come_before(store, &stores, voters.len() / 2)
+        let replica = self.record.descriptor.replica_on(store);
+        replica.is_some_and(|replica| replica.learner)
+            || (stores.contains(&store) && prompt.come_before(store, &stores, voters.len() / 2))
     }
 
     /// The stores of other voters that cannot be reached.

@@ -12,6 +12,9 @@
 //! would be joint for a moment, and the outgoing ones would have to agree to its end: among them the one that has
 //! just gone, and without it perhaps too few.
 //!
+//! Where the voters must lie so that a region can be lost, no step between two sets of them is good enough. So these change
+//! jointly, and a voter that is to go becomes a learner in that step: it stays to agree to the end, and is removed afterwards.
+//!
 //! One move of a shard at a time. The leader's reports say that one is under way: a cluster manager that has just taken
 //! over did not order it, and would take the learner for one that was left behind.
 //!
@@ -41,6 +44,8 @@ const LEASE_PATIENCE: Duration = Duration::from_secs(3);
 const TRIES: u32 = 10;
 /// Entries that a learner may lack when it becomes a voter: what it gets with the next messages.
 const CAUGHT_UP_ENTRIES: u64 = 64;
+/// Or it lacks only what was committed in this time: far away, more entries than that are always on their way.
+const CAUGHT_UP_TIME: Duration = Duration::from_millis(400);
 
 /// See the module.
 pub(crate) struct Mover {
@@ -83,16 +88,104 @@ impl Mover {
     ) -> Result<()> {
         let _claim = self.claim(shard)?;
         self.check_plan(shard, planned, from).await?;
+        self.retry(|| self.try_to_add(shard, to, from)).await
+    }
+
+    /// Gives the shard a lasting learner on `to`, and waits until that has the log. `planned`: as of an addition.
+    pub(crate) async fn add_lasting(
+        &self,
+        shard: ShardId,
+        planned: u64,
+        to: StoreId,
+    ) -> Result<()> {
+        let _claim = self.claim(shard)?;
+        self.check_plan(shard, planned, None).await?;
+        self.retry(|| self.try_to_add_lasting(shard, to)).await
+    }
+
+    /// Makes voters of the replicas on these stores, and lasting learners of all others.
+    pub(crate) async fn set_voters(
+        &self,
+        shard: ShardId,
+        planned: u64,
+        voters: &[StoreId],
+    ) -> Result<()> {
+        let _claim = self.claim(shard)?;
+        self.check_plan(shard, planned, None).await?;
+        self.retry(|| self.try_to_set_voters(shard, voters)).await
+    }
+
+    /// Gives the place and the role of the replica on `from` to a new one on `to`.
+    pub(crate) async fn replace(
+        &self,
+        shard: ShardId,
+        planned: u64,
+        from: StoreId,
+        to: StoreId,
+    ) -> Result<()> {
+        let _claim = self.claim(shard)?;
+        self.check_plan(shard, planned, Some(from)).await?;
+        let seen = self.inspect(shard).await?;
+        let replicas = seen.descriptor.replicas.iter();
+        let voters = replicas.filter(|it| seen.membership.voters.contains(&ReplicaId(it.id)));
+        let voters: Vec<StoreId> = voters
+            .map(|it| if it.store == from { to } else { it.store })
+            .collect();
+        self.retry(|| self.try_to_add_lasting(shard, to)).await?;
+        self.retry(|| self.try_to_set_voters(shard, &voters))
+            .await?;
+        self.retry(|| self.take_away(shard, from)).await
+    }
+
+    async fn retry<F: Future<Output = Result<()>>>(&self, step: impl Fn() -> F) -> Result<()> {
         let mut tries = 0;
         loop {
             tries += 1;
-            match self.try_to_add(shard, to, from).await {
-                // The shard was split meanwhile; what is done is found.
+            match step().await {
+                // The shard was split meanwhile, or read leases have to end; what is done is found.
                 Err(error) if error.is_retryable() && tries < TRIES => {
-                    self.clock.sleep(POLL).await;
+                    self.clock.sleep(POLL * tries).await;
                 }
                 result => return result,
             }
+        }
+    }
+
+    async fn try_to_add_lasting(&self, shard: ShardId, to: StoreId) -> Result<()> {
+        let seen = self.inspect(shard).await?;
+        let replica = match seen.descriptor.replica_on(to) {
+            Some(replica) => replica,
+            None => self.add_learner(shard, to, true, &seen).await?,
+        };
+        self.until_caught_up(shard, ReplicaId(replica.id), PATIENCE)
+            .await
+    }
+
+    async fn try_to_set_voters(&self, shard: ShardId, voters: &[StoreId]) -> Result<()> {
+        let seen = self.inspect(shard).await?;
+        let mut descriptor = seen.descriptor;
+        if let Some(store) = voters
+            .iter()
+            .find(|it| descriptor.replica_on(**it).is_none())
+        {
+            return Err(not_now(format!("store {store} has no replica")));
+        }
+        let mut changes = Vec::new();
+        for replica in &mut descriptor.replicas {
+            let id = ReplicaId(replica.id);
+            replica.learner = !voters.contains(&replica.store);
+            match (seen.membership.voters.contains(&id), replica.learner) {
+                (true, true) => changes.push(Change::AddLearner(id)),
+                (false, false) => {
+                    self.until_caught_up(shard, id, PATIENCE).await?;
+                    changes.push(Change::AddVoter(id));
+                }
+                _ => {}
+            }
+        }
+        match changes.is_empty() {
+            true => Ok(()),
+            false => self.change(shard, changes, descriptor).await,
         }
     }
 
@@ -101,12 +194,16 @@ impl Mover {
         let replica = match seen.descriptor.replica_on(to) {
             // Left by an earlier attempt.
             Some(replica) => replica,
-            None => self.add_learner(shard, to, &seen).await?,
+            None => self.add_learner(shard, to, false, &seen).await?,
         };
         let id = ReplicaId(replica.id);
-        self.until_caught_up(shard, id).await?;
-        let seen = self.inspect(shard).await?;
+        self.until_caught_up(shard, id, PATIENCE).await?;
+        let mut seen = self.inspect(shard).await?;
         if !seen.membership.voters.contains(&id) {
+            let replicas = seen.descriptor.replicas.iter_mut();
+            replicas
+                .filter(|it| it.id == id.0)
+                .for_each(|it| it.learner = false);
             let voter = Change::AddVoter(id);
             self.change(shard, vec![voter], seen.descriptor).await?;
         }
@@ -141,11 +238,18 @@ impl Mover {
         Ok(())
     }
 
-    async fn add_learner(&self, shard: ShardId, to: StoreId, seen: &Inspection) -> Result<Replica> {
+    async fn add_learner(
+        &self,
+        shard: ShardId,
+        to: StoreId,
+        lasts: bool,
+        seen: &Inspection,
+    ) -> Result<Replica> {
         let mut descriptor = seen.descriptor.clone();
         let replica = Replica {
             store: to,
             id: descriptor.next_replica,
+            learner: lasts,
         };
         descriptor.next_replica += 1;
         descriptor.replicas.push(replica);
@@ -158,7 +262,7 @@ impl Mover {
     pub(crate) async fn remove(&self, shard: ShardId, planned: u64, from: StoreId) -> Result<()> {
         let _claim = self.claim(shard)?;
         self.check_plan(shard, planned, Some(from)).await?;
-        self.take_away(shard, from).await
+        self.retry(|| self.take_away(shard, from)).await
     }
 
     async fn take_away(&self, shard: ShardId, from: StoreId) -> Result<()> {
@@ -186,6 +290,16 @@ impl Mover {
             true => Err(not_now("a large transaction is under way".to_owned())),
             false => Ok(()),
         }
+    }
+
+    /// The shard serves nothing from the start of a handover until the next leader has all of the log. So none begins to a
+    /// replica that is far behind or has not answered this leader, as one in a region that is cut off.
+    pub(crate) async fn until_able_to_lead(&self, shard: ShardId, to: StoreId) -> Result<()> {
+        let seen = self.inspect(shard).await?;
+        let replica = seen.descriptor.replica_on(to);
+        let replica = replica.ok_or_else(|| not_now(format!("store {to} has no replica")))?;
+        self.until_caught_up(shard, ReplicaId(replica.id), LEASE_PATIENCE)
+            .await
     }
 
     /// Hands the lease to the replica on `to`, and waits until it leads.
@@ -226,32 +340,44 @@ impl Mover {
             if seen.descriptor.generation >= generation && !seen.membership.is_joint() {
                 return Ok(());
             }
-            self.pause(&mut waited, "its members change").await?;
+            self.pause(&mut waited, PATIENCE, "its members change")
+                .await?;
         }
     }
 
-    async fn until_caught_up(&self, shard: ShardId, id: ReplicaId) -> Result<()> {
+    async fn until_caught_up(
+        &self,
+        shard: ShardId,
+        id: ReplicaId,
+        patience: Duration,
+    ) -> Result<()> {
         let mut waited = Duration::ZERO;
         let mut best = 0;
+        // What was committed, and until when it is enough to have that.
+        let (mut mark, mut mark_until) = (0, 0);
         loop {
             let seen = self.inspect(shard).await?;
+            let now = self.clock.monotonic_nanos();
+            if now >= mark_until {
+                (mark, mark_until) = (seen.committed, now + CAUGHT_UP_TIME.as_nanos() as u64);
+            }
             let Some(matched) = seen.matched.get(&id).copied() else {
                 return Err(not_now("the new one was removed meanwhile".to_owned()));
             };
-            if matched > 0 && matched + CAUGHT_UP_ENTRIES >= seen.committed {
+            if matched > 0 && matched + CAUGHT_UP_ENTRIES >= mark {
                 return Ok(());
             }
             if matched > best {
                 best = matched;
                 waited = Duration::ZERO;
             }
-            self.pause(&mut waited, "its new replica has the log")
+            self.pause(&mut waited, patience, "its replica has the log")
                 .await?;
         }
     }
 
-    async fn pause(&self, waited: &mut Duration, what: &str) -> Result<()> {
-        if *waited >= PATIENCE {
+    async fn pause(&self, waited: &mut Duration, patience: Duration, what: &str) -> Result<()> {
+        if *waited >= patience {
             return Err(not_now(format!("it took too long until {what}")));
         }
         self.clock.sleep(POLL).await;

@@ -122,10 +122,7 @@ mod tests {
     #[test]
     fn records_come_back_in_the_order_of_shards() {
         let disk = SimDisk::new();
-        let whole = ShardMap::single(Replica {
-            store: StoreId(7),
-            id: 3,
-        });
+        let whole = ShardMap::single(Replica::voter(StoreId(7), 3));
         let record = |shard, presence| ReplicaRecord {
             id: ReplicaId(3),
             presence,

@@ -114,7 +114,7 @@ pub struct Store {
     pub(crate) shards: Arc<LocalShards>,
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) peer: Arc<StorePeer>,
-    manager: Arc<Manager>,
+    pub(crate) manager: Arc<Manager>,
     collector: Arc<Collector>,
     scrub_paused: Arc<AtomicBool>,
     pub(crate) env: Env,
@@ -606,10 +606,7 @@ fn open_gateway(
 /// A new cluster: one store, and on it the one replica of the one shard.
 fn found(engine: &dyn Engine, env: &Env) -> Result<()> {
     let identity = Identity::found(&*env.rng);
-    let map = ShardMap::single(Replica {
-        store: identity.store,
-        id: FIRST_REPLICA.0,
-    });
+    let map = ShardMap::single(Replica::voter(identity.store, FIRST_REPLICA.0));
     let mut batch = WriteBatch::default();
     identity.put(&mut batch);
     for shard in map.shards() {

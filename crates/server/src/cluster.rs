@@ -182,7 +182,9 @@ pub async fn open(
         Some(folder) => Some(crate::rpc::RpcTls::load(folder)?),
         None => None,
     };
-    let setup = Setup::new(me.subscribe(), tls, settings.max_clock_offset, env.clone());
+    let mut setup = Setup::new(me.subscribe(), tls, settings.max_clock_offset, env.clone());
+    setup.region = settings.locality.region().map(str::to_owned);
+    setup.limits.far_delay = settings.simulated_region_delay;
     let mut stray = setup.stray.subscribe();
     let transport = RpcTransport::new(setup);
     let ears = Arc::new(Ears::default());

@@ -120,6 +120,10 @@ fn shards(state: &ClusterState) -> Vec<Row> {
     let rows = leaders.map(|(store, leader)| {
         let shard = &leader.descriptor;
         let stores = shard.replicas.iter().map(|r| r.store.to_string());
+        let learners = shard.replicas.iter().filter(|r| r.learner);
+        let learners = learners.map(|r| r.store.to_string());
+        let placing = state.placing(store, leader);
+        let placing = placing.as_ref();
         vec![
             number(shard.id.0),
             text(&hex(&shard.start)),
@@ -134,7 +138,13 @@ fn shards(state: &ClusterState) -> Vec<Row> {
                 false => Datum::Null,
             },
             leader.bytes.map_or(Datum::Null, number),
-            number(state.wanted_replicas(shard) as u64),
+            number(placing.map_or_else(|| state.wanted_replicas(shard), |it| it.voters) as u64),
+            text(&learners.collect::<Vec<_>>().join(",")),
+            placing.map_or(Datum::Null, |it| text(&it.goal.home)),
+            placing.map_or(Datum::Null, |it| text(it.goal.survive.name())),
+            placing
+                .and_then(|it| it.missing.as_deref())
+                .map_or(Datum::Null, text),
         ]
     });
     rows.collect()

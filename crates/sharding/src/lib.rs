@@ -8,7 +8,7 @@ pub mod strategy;
 pub mod table_rule;
 
 pub use load_balancer::{LoadBalancer, Policy};
-pub use region_rule::{RegionRule, Survive};
+pub use region_rule::{RegionGoal, RegionRule, Survive};
 pub use router::{Route, Router};
 pub use shard_map::{InvalidMap, Replica, ShardDescriptor, ShardId, ShardMap};
 pub use strategy::{Placement, ShardingStrategy};

@@ -5,6 +5,7 @@
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use types::codec::{Reader, put_field, put_number_field};
+use types::key::{bucket_prefix, table_prefix};
 use types::{Error, Locality, SqlState};
 
 /// The fewest zones or regions of which one can be lost while a majority of the voters stays.
@@ -23,6 +24,27 @@ pub enum Survive {
     Zone,
     /// No region has half of the voters, so a write waits for a second region.
     Region,
+}
+
+impl Survive {
+    /// As `phantom.survive` says it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Survive::Zone => "zone",
+            Survive::Region => "region",
+        }
+    }
+}
+
+/// What holds for one shard. Keys with different goals do not share one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RegionGoal {
+    pub home: String,
+    pub survive: Survive,
+    /// Each has a replica, and no other has a voter. Sorted.
+    pub regions: Vec<String>,
+    /// So has every other region that has nodes: all gateways read the system shard.
+    pub everywhere: bool,
 }
 
 /// See the module. Regions are named as in the tier `region` of nodes' localities.
@@ -86,6 +108,31 @@ impl RegionRule {
 
     fn homes(&self) -> impl Iterator<Item = &String> {
         [&self.primary].into_iter().chain(&self.bucket_homes)
+    }
+
+    pub(crate) fn goal(&self, home: &str) -> RegionGoal {
+        let mut regions = self.regions.clone();
+        regions.sort_unstable();
+        RegionGoal {
+            home: home.to_owned(),
+            survive: self.survive,
+            regions,
+            everywhere: false,
+        }
+    }
+
+    /// The home of a table's keys, each from a key on, in order.
+    pub(crate) fn homes_by_key(&self, table: u32) -> Vec<(Bytes, &str)> {
+        let start = |bucket: u16| match bucket {
+            0 => Bytes::copy_from_slice(&table_prefix(table)),
+            _ => Bytes::copy_from_slice(&bucket_prefix(table, bucket)),
+        };
+        // What follows the last bucket are the indexes beside the buckets.
+        let homes = self.bucket_homes.iter().chain([&self.primary]);
+        let homes = (0..=u16::MAX).zip(homes);
+        homes
+            .map(|(bucket, home)| (start(bucket), &**home))
+            .collect()
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {

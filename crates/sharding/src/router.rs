@@ -261,10 +261,7 @@ mod tests {
     use bytes::Bytes;
 
     fn replicas(stores: [u64; 3]) -> Vec<Replica> {
-        let replica = |store| Replica {
-            store: StoreId(store),
-            id: store,
-        };
+        let replica = |store| Replica::voter(StoreId(store), store);
         stores.into_iter().map(replica).collect()
     }
 

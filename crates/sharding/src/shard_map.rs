@@ -27,7 +27,20 @@ pub struct Replica {
     pub store: StoreId,
     /// The replica's name in the Raft group.
     pub id: u64,
+    /// It is there to be read and has no vote. A replica on its way to a vote is not marked so.
+    pub learner: bool,
 }
+
+impl Replica {
+    pub fn voter(store: StoreId, id: u64) -> Self {
+        let learner = false;
+        Replica { store, id, learner }
+    }
+}
+
+/// Added to the count of a descriptor's replicas if each is followed by its role. Without learners a descriptor is
+/// written as it was before there were any.
+const WITH_ROLES: u64 = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardDescriptor {
@@ -48,10 +61,13 @@ impl ShardDescriptor {
         put_varint(out, self.id.0);
         put_bytes(out, &self.start);
         put_optional_bytes(out, self.end.as_deref());
-        put_varint(out, self.replicas.len() as u64);
+        let with_roles = self.replicas.iter().any(|replica| replica.learner);
+        let mark = if with_roles { WITH_ROLES } else { 0 };
+        put_varint(out, self.replicas.len() as u64 | mark);
         for replica in &self.replicas {
             put_varint(out, replica.store.0);
             put_varint(out, replica.id);
+            out.extend(with_roles.then_some(u8::from(replica.learner)));
         }
         put_varint(out, self.next_replica);
         put_varint(out, self.generation);
@@ -67,9 +83,10 @@ impl ShardDescriptor {
             Some(Replica {
                 store: StoreId(reader.varint()?),
                 id: reader.varint()?,
+                learner: count & WITH_ROLES != 0 && reader.u8()? != 0,
             })
         };
-        let replicas = (0..count)
+        let replicas = (0..count & !WITH_ROLES)
             .map(|_| replica(reader))
             .collect::<Option<Vec<_>>>()?;
         Some(ShardDescriptor {
@@ -122,10 +139,14 @@ impl ShardDescriptor {
     }
 
     /// The shard that this one and the one to its right become. `None`: they do not touch, or do not lie on
-    /// the same stores.
+    /// the same stores in the same roles.
     pub fn merge(&self, right: &ShardDescriptor) -> Option<ShardDescriptor> {
         let stores = |shard: &ShardDescriptor| {
-            let mut stores: Vec<StoreId> = shard.replicas.iter().map(|r| r.store).collect();
+            let mut stores: Vec<_> = shard
+                .replicas
+                .iter()
+                .map(|r| (r.store, r.learner))
+                .collect();
             stores.sort_unstable();
             stores
         };
@@ -352,10 +373,7 @@ mod tests {
 
     #[test]
     fn a_stale_map_learns_of_splits_and_merges() {
-        let one = ShardMap::single(Replica {
-            store: StoreId(1),
-            id: 1,
-        });
+        let one = ShardMap::single(Replica::voter(StoreId(1), 1));
         let all = one.shards()[0].clone();
         let (left, right) = all
             .split(Bytes::from_static(b"m"), ShardId(2))
@@ -396,6 +414,28 @@ mod tests {
         map.learn(std::slice::from_ref(&merged))
             .expect("the keys are covered");
         assert_eq!(map.shards(), [merged]);
+    }
+
+    #[test]
+    fn learners_are_written_down_and_old_descriptors_are_read() {
+        let old = [7, 1, b'a', 0, 2, 4, 1, 5, 2, 3, 9];
+        let read = |bytes: &[u8]| ShardDescriptor::read(&mut Reader::new(bytes.to_vec().into()));
+        let written = |shard: &ShardDescriptor| {
+            let mut out = Vec::new();
+            shard.put(&mut out);
+            out
+        };
+        let mut shard = read(&old).expect("a descriptor");
+        assert_eq!(shard.replicas[1], Replica::voter(StoreId(5), 2));
+        assert_eq!(written(&shard), old);
+        shard.replicas[1].learner = true;
+        assert_eq!(read(&written(&shard)).as_ref(), Some(&shard));
+
+        let at = Bytes::from_static(b"m");
+        let (left, mut right) = shard.split(at, ShardId(8)).expect("m is inside");
+        assert!(left.merge(&right).is_some());
+        right.replicas[1].learner = false;
+        assert_eq!(left.merge(&right), None);
     }
 
     #[test]

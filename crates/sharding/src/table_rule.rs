@@ -8,8 +8,11 @@
 //!
 //! Rows that share a shard share its copies: a shard gets the highest factor that any table in it asks for, and
 //! never less than the cluster's own. Only a shard that lies within one table follows that table alone.
+//!
+//! Keys share a shard only if they have the same [`RegionGoal`], so the regional tables of a database lie together and commit in one
+//! phase. A table without regions asks for no border: it lies where its neighbours do.
 
-use crate::region_rule::RegionRule;
+use crate::region_rule::{RegionGoal, RegionRule};
 use crate::shard_map::ShardDescriptor;
 use crate::strategy::Placement;
 use bytes::Bytes;
@@ -136,6 +139,11 @@ pub struct ShardRule {
 }
 
 impl ShardRule {
+    /// The most copies that a table in it asks for.
+    pub fn asked_factor(&self) -> Option<usize> {
+        self.factor.map(usize::from)
+    }
+
     /// How many copies the shard is to have in a cluster that keeps `default` of what asks for nothing.
     pub fn replication_factor(&self, default: usize) -> usize {
         match self.factor {
@@ -162,8 +170,52 @@ impl TableRules {
     ) -> Vec<Bytes> {
         let begun: BTreeSet<&Bytes> = shards.into_iter().map(|shard| &shard.start).collect();
         let wanted = self.0.iter().flat_map(|(id, rule)| rule.wanted_splits(*id));
+        let wanted = wanted.chain(self.region_borders());
         let missing: BTreeSet<Bytes> = wanted.filter(|key| !begun.contains(key)).collect();
         missing.into_iter().collect()
+    }
+
+    /// The rules that name regions, from this table on.
+    pub fn regions(&self, first: u32) -> impl Iterator<Item = (u32, &RegionRule)> {
+        let rules = self.0.range(first..);
+        rules.filter_map(|(id, rule)| Some((*id, rule.regions.as_ref()?)))
+    }
+
+    /// Keys whose goal is another than that of the keys before them. The first one parts them from the system shard.
+    fn region_borders(&self) -> Vec<Bytes> {
+        let mut before = None;
+        let mut borders = Vec::new();
+        for (table, rule) in self.regions(0) {
+            for (start, home) in rule.homes_by_key(table) {
+                let goal = Some(rule.goal(home));
+                if goal != before {
+                    borders.push(start);
+                    before = goal;
+                }
+            }
+        }
+        borders
+    }
+
+    /// Where the shard of these keys is to lie; of one that is yet to be split, where its first part is.
+    ///
+    /// No table can be used without the system shard, so that one follows the first of the rules that survive most.
+    pub fn goal_of_shard(&self, start: &[u8], end: Option<&[u8]>) -> Option<RegionGoal> {
+        if start.is_empty() {
+            let rules = self.regions(0).map(|(_, rule)| rule);
+            let rule = rules.min_by_key(|rule| std::cmp::Reverse(rule.survive))?;
+            return Some(RegionGoal {
+                everywhere: true,
+                ..rule.goal(&rule.primary)
+            });
+        }
+        let (table, rule) = self.regions(table_at(start)).next()?;
+        if end.is_some_and(|end| end <= table_prefix(table).as_slice()) {
+            return None;
+        }
+        let homes = rule.homes_by_key(table);
+        let begun = homes.partition_point(|(from, _)| &from[..] <= start);
+        Some(rule.goal(homes[begun.saturating_sub(1)].1))
     }
 
     /// What holds for the shard of these keys; no end: to the last key.
@@ -204,6 +256,7 @@ fn table_at(start: &[u8]) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::region_rule::Survive;
     use crate::shard_map::ShardId;
     use proptest::prelude::*;
 
@@ -313,6 +366,49 @@ mod tests {
         assert_eq!(of(&bucket(3), &table_prefix(501)), Placement::Ranked);
         assert_eq!(of(&table_prefix(499), &bucket(1)), Placement::Balanced);
         assert_eq!(of(&bucket(3), &table_prefix(502)), Placement::Balanced);
+    }
+
+    fn regional(primary: &str, survive: Survive, bucket_homes: &[&str]) -> TableRule {
+        TableRule {
+            buckets: bucket_homes.len() as u16,
+            regions: Some(RegionRule {
+                regions: ["eu", "us", "asia"].map(str::to_owned).into(),
+                primary: primary.to_owned(),
+                survive,
+                bucket_homes: bucket_homes.iter().map(|it| (*it).to_owned()).collect(),
+            }),
+            ..TableRule::default()
+        }
+    }
+
+    #[test]
+    fn a_shard_begins_where_the_goal_changes_and_nowhere_else() {
+        let rules = rules(&[
+            (500, regional("eu", Survive::Zone, &[])),
+            (501, regional("eu", Survive::Zone, &[])),
+            (504, regional("eu", Survive::Zone, &[])),
+            (505, regional("us", Survive::Region, &[])),
+            (506, regional("us", Survive::Region, &["eu", "asia"])),
+        ]);
+        let starts = split_all(&rules);
+        let goals = starts.iter().enumerate().map(|(at, start)| {
+            let goal = rules.goal_of_shard(start, starts.get(at + 1).map(|end| &end[..]));
+            let goal = goal.map(|it| format!("{} {}", it.home, it.survive.name()));
+            (start.to_vec(), goal.unwrap_or_default())
+        });
+        let expected: [(&[u8], &str); 7] = [
+            (&[], "us region"),
+            (&table_prefix(500), "eu zone"),
+            (&table_prefix(505), "us region"),
+            (&table_prefix(506), "eu region"),
+            (&bucket_prefix(506, 1), "asia region"),
+            (&bucket_prefix(506, 2), "us region"),
+            (&table_prefix(507), ""),
+        ];
+        let expected = expected.map(|(start, goal)| (start.to_vec(), goal.to_owned()));
+        assert_eq!(goals.collect::<Vec<_>>(), expected);
+        let before = rules.goal_of_shard(&table_prefix(400), Some(&table_prefix(500)));
+        assert_eq!(before, None);
     }
 
     fn any_rule() -> impl Strategy<Value = TableRule> {

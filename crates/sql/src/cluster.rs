@@ -91,6 +91,10 @@ impl View {
                 ("lease_holder", Int8),
                 ("bytes", Int8),
                 ("wanted_replicas", Int8),
+                ("learners", Text),
+                ("home", Text),
+                ("survives", Text),
+                ("missing", Text),
             ],
             View::Replicas => vec![
                 ("shard", Int8),

@@ -106,7 +106,12 @@ impl LogWriter {
         let Some(target) = member.record.descriptor.replica_on(to) else {
             return;
         };
-        if !member.group.is_leader() || to == self.store {
+        let votes = member
+            .group
+            .membership()
+            .voters
+            .contains(&ReplicaId(target.id));
+        if !member.group.is_leader() || to == self.store || !votes {
             return;
         }
         // From now on nothing is read or committed here in this term, whatever becomes of it. What is in flight
@@ -148,7 +153,8 @@ impl LogWriter {
                 format!("shard {} is being merged, or its leader is new", shard.0),
             ));
         }
-        if changes.contains(&Change::Remove(member.record.id)) {
+        let own = member.record.id;
+        if changes.contains(&Change::Remove(own)) || changes.contains(&Change::AddLearner(own)) {
             // See `mover.rs`.
             return Err(refused("its leader goes last"));
         }
@@ -434,10 +440,7 @@ mod tests {
 
     #[test]
     fn a_copy_that_passes_over_a_split_is_no_news_of_the_keys_that_went() {
-        let replica = Replica {
-            store: StoreId(1),
-            id: 1,
-        };
+        let replica = Replica::voter(StoreId(1), 1);
         let before = ShardMap::single(replica).shards()[0].clone();
         let (left, _) = before
             .split(Bytes::from_static(b"m"), ShardId(2))

@@ -60,11 +60,8 @@ impl LogWriter {
             if member.is_alone() {
                 Some((WakeFor::Election, Duration::ZERO))
             } else {
-                let most = match member.attempts {
-                    0 => STAGGER,
-                    n => RETRY.saturating_mul(1 << n.min(8)).min(RETRY_MOST),
-                };
-                let least = most / 2 * u32::from(member.attempts > 0);
+                let (round_trip, before) = member.turn_to_stand(self.store, &self.liveness);
+                let (least, most) = election_wait(member.attempts, round_trip, before);
                 let spread = (most - least).as_nanos() as u64;
                 // Whoever is fit and can be reached stands first.
                 let others = member.record.descriptor.replicas.iter();
@@ -165,5 +162,23 @@ impl LogWriter {
 
     pub(super) fn forget_wake(&mut self, shard: ShardId) {
         self.set_wake(shard, None);
+    }
+}
+
+/// Between which times a replica stands for election that has done so `attempts` times in vain, and has `before` others
+/// ahead of it.
+///
+/// Far apart, chance does not keep two candidates from splitting the votes: they stand one after the other, and each has the
+/// time that it takes to be elected and to say so, two and a half round trips.
+fn election_wait(attempts: u32, round_trip: Duration, before: u32) -> (Duration, Duration) {
+    let election = round_trip * 5 / 2;
+    let turn = election * before;
+    match attempts {
+        0 => (turn, turn + STAGGER),
+        n => {
+            let most = RETRY.saturating_mul(1 << n.min(8)).min(RETRY_MOST);
+            let least = (most / 2).max(election + turn);
+            (least, most.max(least + election))
+        }
     }
 }

@@ -105,13 +105,12 @@ impl Manager {
             at,
             index: seen.applied,
         };
-        let voters = seen.descriptor.replicas.iter();
-        let voters = voters.filter(|r| {
+        let lasting = seen.descriptor.replicas.iter().filter(|r| {
             let id = consensus::ReplicaId(r.id);
-            seen.membership.voters.contains(&id)
+            r.learner || seen.membership.voters.contains(&id)
         });
-        let asked = voters.map(|voter| async move {
-            Some((voter.store, voter.id, self.ask_sum(voter.store, sum).await?))
+        let asked = lasting.map(|copy| async move {
+            Some((copy.store, copy.id, self.ask_sum(copy.store, sum).await?))
         });
         let sums: Vec<(StoreId, u64, u64)> = join_all(asked).await.into_iter().flatten().collect();
         let mut counts: BTreeMap<u64, usize> = BTreeMap::new();

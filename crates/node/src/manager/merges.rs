@@ -9,15 +9,15 @@
 //! holder finds its shard frozen for long, and gives it up by itself: [`Manager::thaw_abandoned`].
 
 use super::Manager;
+use super::gathering::{Gathering, Held};
 use super::shards::{PATIENCE, PAUSE, is_passing, no_manager};
 use super::system::MoveRow;
 use super::wire::{Call, Reply};
 use crate::inbox::Inspection;
 use bytes::Bytes;
-use cluster::rebalance::Move;
 use futures::future::BoxFuture;
 use shard::replica::{Frozen, not_merged};
-use sharding::{Route, ShardDescriptor, ShardId};
+use sharding::{ShardDescriptor, ShardId};
 use std::sync::Arc;
 use std::time::Duration;
 use txn::shard_server::{Failure, Refusal};
@@ -94,12 +94,24 @@ impl Manager {
         if at.is_empty() {
             return Err(needed("All shards begin somewhere."));
         }
-        if self.rows.rules().await?.missing_splits([]).contains(at) {
+        let rules = self.rows.rules().await?;
+        if rules.missing_splits([]).contains(at) {
             return Err(needed("A table asks for shards of its own."));
         }
+        let left = router.route_before(at).shard;
+        let has_goal = |shard: &ShardDescriptor| {
+            rules
+                .goal_of_shard(&shard.start, shard.end.as_deref())
+                .is_some()
+        };
+        let way = match (has_goal(left), has_goal(right)) {
+            (false, false) => Gathering::Plain,
+            (true, _) => Gathering::AtLeft,
+            (false, true) => Gathering::AtRight,
+        };
         let mut row = MoveRow {
             number: self.next_move().await?,
-            shard: router.route_before(at).shard.id.0,
+            shard: left.id.0,
             what: format!("take in shard {}", right.id.0),
             reason: why.to_owned(),
             state: "running".to_owned(),
@@ -107,7 +119,9 @@ impl Manager {
             ended: None,
         };
         self.rows.put_move(&row).await?;
-        let result = self.merge(at).await;
+        let held = Held::new(self, [left.id, right.id]);
+        let result = self.merge(at, way).await;
+        drop(held);
         row.state = match &result {
             Ok(_) => "done".to_owned(),
             Err(error) => error.to_string(),
@@ -140,11 +154,11 @@ impl Manager {
         self.put_rows(std::slice::from_ref(merged), &absorbed).await
     }
 
-    async fn merge(&self, at: &Bytes) -> Result<ShardDescriptor> {
+    async fn merge(&self, at: &Bytes, way: Gathering) -> Result<ShardDescriptor> {
         let deadline = self.deadline();
         let mut last = no_manager();
         loop {
-            match self.try_to_merge(at).await {
+            match self.try_to_merge(at, way).await {
                 Ok(merged) => return Ok(merged),
                 Err(Failure::Failed(error)) if !is_passing(&error) => return Err(error),
                 Err(Failure::Failed(error)) => last = error,
@@ -157,14 +171,14 @@ impl Manager {
         }
     }
 
-    async fn try_to_merge(&self, at: &Bytes) -> Asked<ShardDescriptor> {
+    async fn try_to_merge(&self, at: &Bytes, way: Gathering) -> Asked<ShardDescriptor> {
         let router = self.gateway.router();
         let (left, right) = (router.route_before(at), router.route(at));
         if right.shard.start != *at {
             return Ok(right.shard.clone());
         }
         if left.shard.merge(right.shard).is_none() {
-            return Err(self.gather(left.shard, &right).await);
+            return Err(self.gather(&left, &right, way).await);
         }
         let (shard, generation) = (left.shard.id, left.shard.generation);
         let freeze = Call::Freeze {
@@ -191,61 +205,6 @@ impl Manager {
                 Err(other.err().unwrap_or(Failure::Unreachable(true)))
             }
         }
-    }
-
-    /// Brings a replica of the right shard to where the left one has one, in the place of one that is elsewhere. Afterwards it is
-    /// to be tried again.
-    async fn gather(&self, left: &ShardDescriptor, right: &Route<'_>) -> Failure {
-        let shard = right.shard.id;
-        let stores = |of: &ShardDescriptor| -> Vec<StoreId> {
-            of.replicas.iter().map(|replica| replica.store).collect()
-        };
-        let (wanted, present) = (stores(left), stores(right.shard));
-        let to = wanted
-            .iter()
-            .find(|store| !present.contains(store))
-            .copied();
-        let from = present
-            .iter()
-            .find(|store| !wanted.contains(store))
-            .copied();
-        let stays = present.iter().find(|store| Some(**store) != from).copied();
-        let Some(leader) = right.holder else {
-            return Failure::Unreachable(false);
-        };
-        let step = match (from, to) {
-            (Some(from), _) if from == leader => match stays.or(to) {
-                // Whoever leads does not leave.
-                Some(to) if stays.is_some() => Move::TransferLease { shard, to },
-                Some(to) => Move::AddReplica { shard, to },
-                None => return not_merged(shard, "it has nowhere to go").into(),
-            },
-            (Some(from), Some(to)) => Move::MoveReplica { shard, from, to },
-            (Some(from), None) => Move::RemoveReplica { shard, from },
-            (None, Some(to)) => Move::AddReplica { shard, to },
-            (None, None) => return not_merged(shard, "its neighbour has changed").into(),
-        };
-        if self.moving.lock().contains_key(&shard) {
-            return not_merged(shard, "its replicas are being moved").into();
-        }
-        self.moving.lock().insert(shard, step);
-        let moved = self
-            .have_carried_out(leader, step, right.shard.generation)
-            .await;
-        self.moving.lock().remove(&shard);
-        // Where they are now.
-        self.gateway.learn(&self.ask_for_map().await);
-        match (&moved, step) {
-            (Ok(()), Move::TransferLease { to, .. }) => self.gateway.router().believe(shard, to),
-            (Ok(()), _) => {}
-            // Perhaps somebody else leads it.
-            (Err(_), _) => self.gateway.router().doubt(shard, leader),
-        }
-        let why = moved.err();
-        let why = why
-            .as_deref()
-            .unwrap_or("its neighbour's replicas are on other stores");
-        not_merged(shard, why).into()
     }
 
     /// Asks the store that is believed to lead a shard, and learns from its refusal.

@@ -11,7 +11,7 @@ use super::{Manager, ReplicaReport};
 use membership::service::{Intent, State};
 use sharding::{ShardDescriptor, ShardMap};
 use std::collections::{BTreeMap, BTreeSet};
-use types::{Error, Result, SqlState, StoreId};
+use types::{Error, Locality, Result, SqlState, StoreId};
 
 impl Manager {
     /// Says what the cluster wants of a node; the manager sees to it. `None`: there is no such node. 55000 with all
@@ -84,7 +84,9 @@ impl Preflight<'_> {
         }
         match wanted {
             Intent::Drain => self.check_drain(),
-            Intent::Decommission => self.check_decommission(),
+            Intent::Decommission => self
+                .check_decommission()
+                .and_then(|()| self.check_regions()),
             Intent::Serve | Intent::Gone => Ok(()),
         }
     }
@@ -163,6 +165,30 @@ impl Preflight<'_> {
             .hint(
                 "Add a node first (phantomdb start --join ...), start one again, or cancel the draining of another.",
             ))
+    }
+
+    /// Refuses if a rule about regions is satisfied with this node and not without it.
+    fn check_regions(&self) -> Result<()> {
+        let nodes = self.state.nodes.iter().map(|(row, _)| row);
+        let (own, others): (Vec<&NodeRow>, Vec<&NodeRow>) = nodes
+            .filter(|row| row.store == self.node || self.keeps(row.store))
+            .partition(|row| row.store == self.node);
+        let without: Vec<Locality> = others.into_iter().map(NodeRow::locality).collect();
+        let with: Vec<Locality> = own
+            .into_iter()
+            .map(NodeRow::locality)
+            .chain(without.clone())
+            .collect();
+        let rules = self.state.rules.regions(0).map(|(_, rule)| rule);
+        let mut satisfied = rules.filter(|rule| rule.check(&with).is_ok());
+        match satisfied.find_map(|rule| rule.check(&without).err()) {
+            None => Ok(()),
+            Some(error) => Err(
+                refusal(format!("node {} cannot be decommissioned", self.node))
+                    .detail(format!("Without it, {}.", error.message))
+                    .hint("Add a node in its region first, or change the regions of the database."),
+            ),
+        }
     }
 
     fn describe_lost(&self, shard: &ShardDescriptor) -> String {

@@ -12,7 +12,7 @@ use membership::service::{Intent, State};
 use shard::seconds;
 use sharding::TableRules;
 use sharding::shard_map::FIRST_SHARD;
-use sharding::{ShardId, ShardMap};
+use sharding::{Replica, ShardId, ShardMap};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ const REFRESH_ROUNDS: u32 = 5;
 /// How stores stand, as they say.
 pub(super) type Reports = BTreeMap<StoreId, Arc<Report>>;
 /// Replicas that say that they are damaged.
-type Damaged = BTreeSet<(ShardId, u64)>;
+pub(super) type Damaged = BTreeSet<(ShardId, u64)>;
 /// The moves that are under way.
 type Moving = BTreeMap<ShardId, Move>;
 /// The replica that leads each shard, and the store it is on.
@@ -116,10 +116,17 @@ impl Manager {
         // What ends while the stores are asked counts as under way: not all answers tell of it.
         let mut moving = self.moving.lock().clone();
         let (reports, news) = self.hear(&nodes).await;
-        moving.extend(self.moving.lock().iter());
+        moving.extend(self.moving.lock().clone());
         let states = self.judge(&nodes, &reports);
         self.write_events().await;
-        let stores = self.stores(&nodes, &reports, &states);
+        let stores = nodes.iter().filter_map(|node| {
+            let report = reports.get(&node.store).map(|report| &**report);
+            Some((
+                node.store,
+                store_view(node, *states.get(&node.store)?, report)?,
+            ))
+        });
+        let stores = stores.collect();
         let factor = self.factor(&stores).await?;
         let settled = Settled {
             factor,
@@ -137,16 +144,15 @@ impl Manager {
         self.note_drained(&nodes, &holders.map(|(store, _)| *store).collect());
         self.note_conditions(reports.iter().map(|(store, report)| (*store, &**report)));
         self.write_events().await;
-        let mut view = view(&settled.stores, &leaders, &damaged(&reports), &moving);
+        let damaged = damaged(reports.values().map(|report| &**report));
+        let mut view = view(&settled.stores, &leaders, &damaged, &moving);
         let live = view.stores.values();
         let live = live.filter(|store| store.state.takes_replicas()).count();
         for shard in &mut view.shards {
             if let Some((_, leader)) = leaders.get(&shard.id) {
-                let rules = &settled.rules;
-                shard.replication_factor =
-                    rules::factor(rules, &leader.descriptor, shard, factor, live);
-                shard.ranked_by = rules::ranked_by(rules, &leader.descriptor);
+                rules::apply(&settled.rules, &leader.descriptor, shard, factor, live);
             }
+            shard.changing |= self.merging.lock().contains(&shard.id);
         }
         let policy = Policy {
             replication_factor: factor,
@@ -160,7 +166,7 @@ impl Manager {
         }
         none &= !self.follow_rules(&settled.rules, &leaders);
         none &= !self.dismiss_strays(&leaders, &reports);
-        moving.extend(self.moving.lock().iter());
+        moving.extend(self.moving.lock().clone());
         for planned in left_over(&leaders, &moving) {
             none = false;
             self.start(planned, &leaders).await?;
@@ -243,40 +249,6 @@ impl Manager {
         members.states().collect()
     }
 
-    fn stores(
-        &self,
-        nodes: &[NodeRow],
-        reports: &Reports,
-        states: &BTreeMap<StoreId, State>,
-    ) -> BTreeMap<StoreId, StoreView> {
-        let stores = nodes.iter().filter_map(|node| {
-            let state = match states.get(&node.store)? {
-                State::Live => StoreState::Live,
-                State::Joining | State::Suspect => StoreState::Suspect,
-                State::Dead => StoreState::Dead,
-                State::Draining => StoreState::Draining,
-                State::Decommissioning => StoreState::Decommissioning,
-                State::Decommissioned => return None,
-            };
-            let report = reports.get(&node.store);
-            let view = StoreView {
-                id: node.store,
-                state,
-                // What a newer program may say and this one does not understand, counts as nowhere.
-                locality: node.addresses.locality.parse().unwrap_or_default(),
-                disk_bytes: u64::MAX,
-                used_bytes: report.map_or(0, |report| report.used_bytes / USED_UNIT * USED_UNIT),
-                unfit: match report.map(|report| report.health.fitness) {
-                    Some(Fitness::Slow) => Some(Unfit::Slow),
-                    Some(Fitness::ClockOff) => Some(Unfit::ClockOff),
-                    Some(Fitness::Fit) | None => None,
-                },
-            };
-            Some((node.store, view))
-        });
-        stores.collect()
-    }
-
     /// It grows by itself once there are as many nodes, and is never lowered because some are missing.
     async fn factor(&self, stores: &BTreeMap<StoreId, StoreView>) -> Result<usize> {
         let reached = self.rows.replication_factor().await?;
@@ -299,7 +271,7 @@ impl Manager {
         let mut row = MoveRow {
             number: self.next_move().await?,
             shard: shard.0,
-            what: describe(&planned.step),
+            what: planned.step.to_string(),
             reason: planned.reason,
             state: "running".to_owned(),
             begun: self.time.now(),
@@ -312,7 +284,7 @@ impl Manager {
             "a move begins"
         );
         self.rows.put_move(&row).await?;
-        self.moving.lock().insert(shard, planned.step);
+        self.moving.lock().insert(shard, planned.step.clone());
         let manager = Arc::clone(self);
         let task = async move {
             let result = manager
@@ -411,6 +383,36 @@ impl Manager {
     }
 }
 
+/// `None`: it has left.
+pub(super) fn store_view(
+    node: &NodeRow,
+    state: State,
+    report: Option<&Report>,
+) -> Option<StoreView> {
+    let state = match state {
+        // A manager that has taken over from a region that is cut off must not hand leases back there.
+        State::Live if report.is_none() => StoreState::Suspect,
+        State::Live => StoreState::Live,
+        State::Joining | State::Suspect => StoreState::Suspect,
+        State::Dead => StoreState::Dead,
+        State::Draining => StoreState::Draining,
+        State::Decommissioning => StoreState::Decommissioning,
+        State::Decommissioned => return None,
+    };
+    Some(StoreView {
+        id: node.store,
+        state,
+        locality: node.locality(),
+        disk_bytes: u64::MAX,
+        used_bytes: report.map_or(0, |report| report.used_bytes / USED_UNIT * USED_UNIT),
+        unfit: match report.map(|report| report.health.fitness) {
+            Some(Fitness::Slow) => Some(Unfit::Slow),
+            Some(Fitness::ClockOff) => Some(Unfit::ClockOff),
+            Some(Fitness::Fit) | None => None,
+        },
+    })
+}
+
 /// Replicas that do not vote although nobody is about to make them: of moves that were broken off.
 fn left_over(leaders: &Leaders<'_>, moving: &Moving) -> Vec<Planned> {
     let quiet = leaders.values().filter(|(_, leader)| {
@@ -419,7 +421,7 @@ fn left_over(leaders: &Leaders<'_>, moving: &Moving) -> Vec<Planned> {
     let left = quiet.flat_map(|(_, leader)| {
         let learners = leader.descriptor.replicas.iter();
         learners
-            .filter(|replica| !leader.voters.contains(&replica.id))
+            .filter(|replica| !replica.learner && !leader.voters.contains(&replica.id))
             .map(|replica| Planned {
                 step: Move::RemoveReplica {
                     shard: leader.descriptor.id,
@@ -438,36 +440,34 @@ fn view(
     moving: &Moving,
 ) -> ClusterView {
     let shards = leaders.values().map(|(store, leader)| {
-        let voters = &leader.voters;
-        let replicas = leader.descriptor.replicas.iter();
-        let mut shard = ShardView {
-            id: leader.descriptor.id,
-            replicas: replicas
-                .filter(|replica| voters.contains(&replica.id))
-                .map(|replica| replica.store)
-                .collect(),
-            damaged: leader
-                .descriptor
-                .replicas
-                .iter()
-                .filter(|replica| damaged.contains(&(leader.descriptor.id, replica.id)))
-                .map(|replica| replica.store)
-                .collect(),
-            // Also while support is late: it goes last, and nobody tells when support is back.
-            lease: Some(*store),
-            bytes: 0,
-            replication_factor: None,
-            ranked_by: None,
-            changing: leader.changing,
-        };
+        let mut shard = shard_view(*store, leader, damaged);
         if let Some(step) = moving.get(&shard.id) {
-            shard.undergoes(*step);
+            shard.undergoes(step);
         }
         shard
     });
     ClusterView {
         stores: stores.clone(),
         shards: shards.collect(),
+    }
+}
+
+/// A shard as the replica on `store` sees it, which leads it. Without what its tables ask.
+pub(super) fn shard_view(store: StoreId, leader: &ReplicaReport, damaged: &Damaged) -> ShardView {
+    let id = leader.descriptor.id;
+    let stores = |keep: &dyn Fn(&Replica) -> bool| {
+        let replicas = leader.descriptor.replicas.iter();
+        replicas.filter(|it| keep(it)).map(|it| it.store).collect()
+    };
+    ShardView {
+        id,
+        replicas: stores(&|replica| leader.voters.contains(&replica.id)),
+        learners: stores(&|replica| replica.learner),
+        damaged: stores(&|replica| damaged.contains(&(id, replica.id))),
+        // Also while support is late: it goes last, and nobody tells when support is back.
+        lease: Some(store),
+        changing: leader.changing,
+        ..ShardView::default()
     }
 }
 
@@ -510,21 +510,10 @@ fn displaced(nodes: &[NodeRow], answers: impl Fn(StoreId) -> bool) -> Vec<StoreI
 }
 
 /// All replicas that say so of themselves.
-fn damaged(reports: &Reports) -> Damaged {
-    let replicas = reports.values().flat_map(|report| &report.replicas);
+pub(super) fn damaged<'a>(reports: impl Iterator<Item = &'a Report>) -> Damaged {
+    let replicas = reports.flat_map(|report| &report.replicas);
     replicas
         .filter(|replica| replica.damaged)
         .map(|replica| (replica.descriptor.id, replica.replica))
         .collect()
-}
-
-fn describe(step: &Move) -> String {
-    match step {
-        Move::AddReplica { to, .. } => format!("add a replica on store {to}"),
-        Move::RemoveReplica { from, .. } => format!("remove the replica on store {from}"),
-        Move::MoveReplica { from, to, .. } => {
-            format!("move the replica on store {from} to store {to}")
-        }
-        Move::TransferLease { to, .. } => format!("hand the lease to store {to}"),
-    }
 }

@@ -1,4 +1,4 @@
-//! What tables ask of their shards: where shards begin, and how many copies they have.
+//! What tables ask of their shards: where shards begin, how many copies they have, and in which regions.
 //!
 //! The rules are rows that SQL writes with the definitions ([`sharding::table_rule`]). Each round reads them and makes
 //! what is missing, so whatever was broken off is done by the next one.
@@ -49,9 +49,27 @@ impl Manager {
     }
 }
 
+/// Tells the planner what a shard's tables ask. `default` and `live`: see [`factor`].
+pub(super) fn apply(
+    rules: &TableRules,
+    descriptor: &ShardDescriptor,
+    shard: &mut ShardView,
+    default: usize,
+    live: usize,
+) {
+    let (start, end) = (&descriptor.start, descriptor.end.as_deref());
+    shard.goal = rules.goal_of_shard(start, end);
+    if shard.goal.is_some() {
+        shard.replication_factor = rules.of_shard(start, end).asked_factor();
+    } else {
+        shard.replication_factor = factor(rules, descriptor, shard, default, live);
+        shard.ranked_by = ranked_by(rules, descriptor);
+    }
+}
+
 /// How many copies a shard is to have now, in a cluster that keeps `default` of what asks for nothing and has so many
 /// live stores. `None`: the shard asks for nothing.
-pub(super) fn factor(
+fn factor(
     rules: &TableRules,
     descriptor: &ShardDescriptor,
     shard: &ShardView,
@@ -75,7 +93,7 @@ pub(super) fn factor(
 
 /// By which key a shard ranks the stores: the first of its bucket, so that its parts stay together when it is split.
 /// `None`: it does not.
-pub(super) fn ranked_by(rules: &TableRules, descriptor: &ShardDescriptor) -> Option<Bytes> {
+fn ranked_by(rules: &TableRules, descriptor: &ShardDescriptor) -> Option<Bytes> {
     let rule = rules.of_shard(&descriptor.start, descriptor.end.as_deref());
     if rule.placement != Placement::Ranked {
         return None;
@@ -114,12 +132,7 @@ mod tests {
         let shard = ShardView {
             id: ShardId(7),
             replicas: (1..=replicas).map(StoreId).collect(),
-            damaged: Vec::new(),
-            lease: Some(StoreId(1)),
-            bytes: 0,
-            replication_factor: None,
-            ranked_by: None,
-            changing: false,
+            ..ShardView::default()
         };
         factor(&rules, &descriptor, &shard, 3, live)
     }

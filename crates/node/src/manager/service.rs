@@ -178,7 +178,11 @@ impl Manager {
             Move::MoveReplica { shard, from, to } => {
                 mover.add(shard, generation, to, Some(from)).await
             }
+            Move::AddLearner { shard, to } => mover.add_lasting(shard, generation, to).await,
+            Move::SetVoters { shard, voters } => mover.set_voters(shard, generation, &voters).await,
+            Move::Replace { shard, from, to } => mover.replace(shard, generation, from, to).await,
             Move::TransferLease { shard, to } => {
+                mover.until_able_to_lead(shard, to).await?;
                 if !self.is_draining() {
                     mover.spare_large_transactions(shard).await?;
                 }

@@ -1,10 +1,13 @@
 //! The cluster as a person wants to see it, from any node.
 
-use super::Manager;
+use super::rounds::{Damaged, damaged, shard_view, store_view};
 use super::system::{MoveRow, NodeRow};
 use super::wire::Report;
+use super::{Manager, ReplicaReport, rules};
+use bytes::Bytes;
+use cluster::{ClusterView, regional};
 use membership::service::{Intent, State};
-use sharding::{ShardDescriptor, TableRules};
+use sharding::{RegionGoal, ShardDescriptor, TableRules};
 use std::collections::BTreeMap;
 use types::{Result, StoreId};
 
@@ -19,7 +22,22 @@ pub struct ClusterState {
     pub manager: Option<StoreId>,
     /// Copies of each shard that asks for nothing.
     factor: usize,
-    rules: TableRules,
+    pub(super) rules: TableRules,
+    /// The stores as the planner sees them, without shards.
+    stores: ClusterView,
+    damaged: Damaged,
+    /// Keys at which rules want shards to begin, in order.
+    borders: Vec<Bytes>,
+}
+
+/// How far a shard is from what its tables ask about regions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Placing {
+    pub goal: RegionGoal,
+    /// How many voters it is to have.
+    pub voters: usize,
+    /// In words; `None`: it has arrived.
+    pub missing: Option<String>,
 }
 
 impl ClusterState {
@@ -28,6 +46,24 @@ impl ClusterState {
     pub fn wanted_replicas(&self, shard: &ShardDescriptor) -> usize {
         let rule = self.rules.of_shard(&shard.start, shard.end.as_deref());
         rule.replication_factor(self.factor)
+    }
+
+    /// Of the shard that the replica on `store` leads. `None`: its tables name no regions.
+    pub fn placing(&self, store: StoreId, leader: &ReplicaReport) -> Option<Placing> {
+        let descriptor = &leader.descriptor;
+        let mut shard = shard_view(store, leader, &self.damaged);
+        let live = self.reports.len();
+        rules::apply(&self.rules, descriptor, &mut shard, self.factor, live);
+        let next = self.borders.partition_point(|at| *at <= descriptor.start);
+        let missing = match self.borders.get(next) {
+            Some(at) if descriptor.holds(at) => Some("it is yet to be split".to_owned()),
+            _ => regional::missing(&self.stores, &shard),
+        };
+        Some(Placing {
+            voters: regional::wanted_voters(&self.stores, &shard)?,
+            goal: shard.goal?,
+            missing,
+        })
     }
 }
 
@@ -65,13 +101,28 @@ impl Manager {
             let state = state(&node);
             (node, state)
         });
+        let nodes: Vec<(NodeRow, State)> = nodes.collect();
+        let stores = nodes.iter().filter_map(|(node, state)| {
+            Some((
+                node.store,
+                store_view(node, *state, reports.get(&node.store))?,
+            ))
+        });
+        let stores = ClusterView {
+            stores: stores.collect(),
+            shards: Vec::new(),
+        };
+        let rules = self.rows.rules().await?;
         Ok(ClusterState {
-            nodes: nodes.collect(),
+            nodes,
+            stores,
+            damaged: damaged(reports.values()),
+            borders: rules.missing_splits([]),
             reports,
             manager,
             moves: self.rows.moves().await?,
             factor: self.rows.replication_factor().await?,
-            rules: self.rows.rules().await?,
+            rules,
         })
     }
 }

@@ -120,6 +120,11 @@ pub(crate) fn intent_of(number: u8) -> Option<Intent> {
 }
 
 impl NodeRow {
+    /// What a newer program may say and this one does not understand, counts as nowhere.
+    pub fn locality(&self) -> types::Locality {
+        self.addresses.locality.parse().unwrap_or_default()
+    }
+
     pub(crate) fn put(&self, out: &mut Vec<u8>) {
         put_varint(out, self.store.0);
         out.push(intent_number(self.intent));

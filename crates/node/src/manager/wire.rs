@@ -165,11 +165,20 @@ impl Call {
                     Move::RemoveReplica { shard, from } => (1, shard, Some(from), None),
                     Move::MoveReplica { shard, from, to } => (2, shard, Some(from), Some(to)),
                     Move::TransferLease { shard, to } => (3, shard, None, Some(to)),
+                    Move::AddLearner { shard, to } => (4, shard, None, Some(to)),
+                    Move::SetVoters { shard, .. } => (5, shard, None, None),
+                    Move::Replace { shard, from, to } => (6, shard, Some(from), Some(to)),
                 };
                 out.push(kind);
                 put_varint(&mut out, shard.0);
                 put_varint(&mut out, from.map_or(0, |store| store.0));
                 put_varint(&mut out, to.map_or(0, |store| store.0));
+                if let Move::SetVoters { voters, .. } = step {
+                    put_varint(&mut out, voters.len() as u64);
+                    voters
+                        .iter()
+                        .for_each(|store| put_varint(&mut out, store.0));
+                }
                 put_varint(&mut out, *generation);
             }
             Call::Map => out.push(MAP),
@@ -276,6 +285,12 @@ impl Call {
                     1 => Move::RemoveReplica { shard, from },
                     2 => Move::MoveReplica { shard, from, to },
                     3 => Move::TransferLease { shard, to },
+                    4 => Move::AddLearner { shard, to },
+                    5 => Move::SetVoters {
+                        shard,
+                        voters: many(&mut reader, |reader| reader.varint().map(StoreId))?,
+                    },
+                    6 => Move::Replace { shard, from, to },
                     _ => return None,
                 };
                 let generation = reader.varint()?;
@@ -586,10 +601,7 @@ mod tests {
     use sharding::{Replica, ShardMap};
 
     fn descriptor() -> ShardDescriptor {
-        let replica = Replica {
-            store: StoreId(3),
-            id: 9,
-        };
+        let replica = Replica::voter(StoreId(3), 9);
         ShardMap::single(replica).shards()[0].clone()
     }
 
@@ -636,6 +648,12 @@ mod tests {
             moved(Move::RemoveReplica { shard, from }),
             moved(Move::MoveReplica { shard, from, to }),
             moved(Move::TransferLease { shard, to }),
+            moved(Move::AddLearner { shard, to }),
+            moved(Move::SetVoters {
+                shard,
+                voters: vec![to, from],
+            }),
+            moved(Move::Replace { shard, from, to }),
             Call::Split {
                 at: Bytes::from_static(b"m"),
                 why: "asked for".to_owned(),

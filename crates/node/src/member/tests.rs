@@ -31,10 +31,7 @@ fn three() -> [Node; 3] {
 impl Node {
     fn new(name: u64) -> Node {
         let store = StoreId(name);
-        let place = |name| Place {
-            store: StoreId(name),
-            id: name,
-        };
+        let place = |name| Place::voter(StoreId(name), name);
         let mut descriptor = ShardMap::single(place(1)).shards()[0].clone();
         descriptor.replicas = [1, 2, 3].map(place).to_vec();
         descriptor.next_replica = 4;

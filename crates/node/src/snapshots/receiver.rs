@@ -244,12 +244,7 @@ mod tests {
         let engine: Arc<dyn Engine> = Arc::new(disk.clone());
         let snapshots = Snapshots::new(engine, env, Arc::new(NoTransport), &registry);
         let receiver = Receiver::new(snapshots);
-        let descriptor = ShardMap::single(Replica {
-            store: StoreId(1),
-            id: 1,
-        })
-        .shards()[0]
-            .clone();
+        let descriptor = ShardMap::single(Replica::voter(StoreId(1), 1)).shards()[0].clone();
         let offer = |copy| Call::Offer {
             copy,
             replica: ReplicaId(3),

@@ -168,10 +168,7 @@ mod tests {
                 end,
                 replicas: replicas
                     .into_iter()
-                    .map(|(store, id)| Replica {
-                        store: StoreId(store),
-                        id,
-                    })
+                    .map(|(store, id)| Replica::voter(StoreId(store), id))
                     .collect(),
                 next_replica,
                 generation,

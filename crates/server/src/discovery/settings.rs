@@ -27,6 +27,8 @@ const MIN_UNTIL_DEAD: Duration = Duration::from_secs(2);
 const DEFAULT_UNAVAILABLE_AFTER: Period = Period(txn::gateway::PATIENCE);
 /// An election may take as long.
 const MIN_UNAVAILABLE_AFTER: Duration = Duration::from_secs(1);
+/// Once around the earth.
+const MAX_REGION_DELAY: Duration = Duration::from_millis(300);
 
 /// Of `phantomdb start`.
 #[derive(Clone, Debug, Default, Args)]
@@ -80,6 +82,10 @@ pub struct ClusterArgs {
     /// How far apart the clocks of two nodes may be; the same on all nodes [default: 500ms]
     #[arg(long, value_name = "TIME", env = "PHANTOMDB_MAX_CLOCK_OFFSET")]
     pub max_clock_offset: Option<Period>,
+
+    /// To try regions out on one machine: round trips to nodes of other regions take this much longer
+    #[arg(long, value_name = "TIME")]
+    pub simulate_region_delay: Option<Period>,
 }
 
 /// The same of the file.
@@ -112,6 +118,8 @@ pub struct ClusterSettings {
     pub max_clock_offset: Duration,
     pub time_until_dead: Duration,
     pub unavailable_after: Duration,
+    /// Of a round trip.
+    pub simulated_region_delay: Duration,
 }
 
 impl ClusterSettings {
@@ -132,6 +140,11 @@ impl ClusterSettings {
         if unavailable_after < MIN_UNAVAILABLE_AFTER {
             return Err("unavailable-after must be at least 1s".to_owned());
         }
+        let delay = args.simulate_region_delay;
+        let simulated_region_delay = delay.map_or(Duration::ZERO, |delay| delay.0);
+        if simulated_region_delay > MAX_REGION_DELAY {
+            return Err("simulate-region-delay must be at most 300ms".to_owned());
+        }
         let join = match args.join.is_empty() {
             true => file.join.map(|list| list.0).unwrap_or_default(),
             false => args.join.clone(),
@@ -141,6 +154,7 @@ impl ClusterSettings {
         }
         let name = args.cluster_name.clone().or(file.cluster_name);
         Ok(ClusterSettings {
+            simulated_region_delay,
             join,
             lan: args.discover.or(file.discover) == Some(Discover::Lan),
             cluster_name: name.map_or_else(|| DEFAULT_CLUSTER_NAME.to_owned(), |name| name.0),

@@ -110,8 +110,9 @@ const SHARDS: &str = "WITH counted AS (SELECT shard, count(*) AS copies FROM pha
                       WHERE role = 'voter' AND n.state NOT IN ('dead', 'suspect') GROUP BY shard), \
                       most AS (SELECT max(copies) AS copies FROM counted) \
                       SELECT count(*), count(*) FILTER (WHERE l.shard IS NULL), max(most.copies), \
-                      count(*) FILTER (WHERE c.copies < most.copies) \
-                      FROM counted c CROSS JOIN most LEFT JOIN phantom.leases l ON l.shard = c.shard";
+                      count(*) FILTER (WHERE c.copies < least(most.copies, s.wanted_replicas)) \
+                      FROM counted c CROSS JOIN most LEFT JOIN phantom.leases l ON l.shard = c.shard \
+                      LEFT JOIN phantom.shards s ON s.id = c.shard";
 
 pub async fn cluster(client: &mut Client) -> Result<Cluster, String> {
     let shards = client.query(SHARDS).await?;

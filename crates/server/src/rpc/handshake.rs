@@ -76,6 +76,8 @@ pub struct Agreed {
     /// Bytes that came behind the handshake.
     pub input: BytesMut,
     pub peer: Hello,
+    /// Both sides name a region, and not the same.
+    pub is_far: bool,
 }
 
 /// Connects to `address` as `me` for one call.
@@ -110,8 +112,9 @@ async fn dial_as(
         tune(&tcp);
         let mut talk = Talk::dial(tcp, setup.tls.as_ref()).await?;
         let before = setup.env.clock.wall_micros();
-        talk.send(Kind::Hello, &hello(me, purpose, before).encode())
-            .await?;
+        let mut greeting = hello(me, purpose, before).encode().to_vec();
+        put_region(&mut greeting, setup);
+        talk.send(Kind::Hello, &greeting).await?;
         let welcome = talk.receive(Kind::Welcome).await?;
         let after = setup.env.clock.wall_micros();
         let judged = Hello::decode_front(welcome, &me.address).and_then(|(theirs, rest)| {
@@ -120,13 +123,14 @@ async fn dial_as(
                 judge_store(expected, &theirs, address)?;
             }
             judge_clock(theirs.wall_micros, before, after, setup.max_clock_offset)?;
-            let proof = match extra(rest) {
+            let mut rest = codec::Reader::new(rest);
+            let proof = match rest.bytes() {
                 Some(challenge) => Some(prove(challenge)?),
                 None => None,
             };
-            Ok((theirs, proof))
+            Ok((theirs, proof, is_far(setup, rest.bytes())))
         });
-        let (peer, proof) = match judged {
+        let (peer, proof, is_far) = match judged {
             Ok(judged) => judged,
             Err(refusal) => return Err(talk.refuse(refusal).await),
         };
@@ -135,7 +139,7 @@ async fn dial_as(
             put_extra(&mut ready, &proof);
         }
         talk.send(Kind::Ready, &ready).await?;
-        Ok(talk.agreed(peer))
+        Ok(talk.agreed(peer, is_far))
     };
     within(setup, dialled).await
 }
@@ -162,6 +166,7 @@ pub async fn within<T>(
 pub struct Knock {
     talk: Talk,
     pub peer: Hello,
+    is_far: bool,
 }
 
 impl Knock {
@@ -174,13 +179,13 @@ impl Knock {
         tune(&tcp);
         let mut talk = Talk::accept(tcp, setup.tls.as_ref()).await?;
         let hello = talk.receive(Kind::Hello).await?;
-        let judged = Hello::decode(hello, &me.address).and_then(|theirs| {
+        let judged = Hello::decode_front(hello, &me.address).and_then(|(theirs, rest)| {
             note_stray(setup, me, &theirs);
             judge(me, Version::own(), &theirs)?;
-            Ok(theirs)
+            Ok((theirs, is_far(setup, extra(rest))))
         });
         match judged {
-            Ok(peer) => Ok(Knock { talk, peer }),
+            Ok((peer, is_far)) => Ok(Knock { talk, peer, is_far }),
             Err(refusal) => Err(talk.refuse(refusal).await),
         }
     }
@@ -198,6 +203,7 @@ impl Knock {
         let mut welcome = hello(me, self.peer.purpose, before).encode().to_vec();
         if let Some(from) = from {
             put_extra(&mut welcome, &core.challenge(from));
+            put_region(&mut welcome, setup);
         }
         self.talk.send(Kind::Welcome, &welcome).await?;
         let mut ready = self.talk.receive(Kind::Ready).await?;
@@ -211,7 +217,7 @@ impl Knock {
             None => Ok(()),
         });
         match judged {
-            Ok(()) => Ok(self.talk.agreed(self.peer)),
+            Ok(()) => Ok(self.talk.agreed(self.peer, self.is_far)),
             Err(refusal) => Err(self.talk.refuse(refusal).await),
         }
     }
@@ -244,6 +250,17 @@ fn put_extra(out: &mut Vec<u8>, extra: &[u8]) {
 /// `None`: of an older version.
 fn extra(rest: Bytes) -> Option<Bytes> {
     codec::Reader::new(rest).bytes()
+}
+
+fn put_region(out: &mut Vec<u8>, setup: &Setup) {
+    if let Some(region) = &setup.region {
+        put_extra(out, region.as_bytes());
+    }
+}
+
+fn is_far(setup: &Setup, theirs: Option<Bytes>) -> bool {
+    let both = setup.region.as_ref().zip(theirs);
+    both.is_some_and(|(own, theirs)| own.as_bytes() != theirs)
 }
 
 fn hello(me: &Identity, purpose: Purpose, wall_micros: i64) -> Hello {
@@ -377,12 +394,13 @@ impl Talk {
         HandshakeError::Broken(error)
     }
 
-    fn agreed(self, peer: Hello) -> Agreed {
+    fn agreed(self, peer: Hello, is_far: bool) -> Agreed {
         Agreed {
             stream: self.stream,
             codec: self.codec,
             input: self.input,
             peer,
+            is_far,
         }
     }
 }

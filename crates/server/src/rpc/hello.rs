@@ -150,12 +150,7 @@ impl Hello {
         out.freeze()
     }
 
-    /// Reads a Hello of `at`'s opposite. Later versions may append fields.
-    pub fn decode(body: Bytes, at: &str) -> Result<Hello, Refusal> {
-        Self::decode_front(body, at).map(|(hello, _)| hello)
-    }
-
-    /// The same, and what comes behind it.
+    /// Reads a Hello of `at`'s opposite. The rest is what comes behind it: later versions may append fields.
     pub fn decode_front(mut body: Bytes, at: &str) -> Result<(Hello, Bytes), Refusal> {
         let malformed = |_| Refusal::Malformed;
         let mut magic = [0; MAGIC.len()];
@@ -255,6 +250,10 @@ pub fn judge_clock(theirs: i64, before: i64, after: i64, most: Duration) -> Resu
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn decode(body: Bytes, at: &str) -> Result<Hello, Refusal> {
+        Hello::decode_front(body, at).map(|(hello, _)| hello)
+    }
     use proptest::prelude::*;
 
     fn hello(cluster: Option<u128>, store: Option<u64>) -> Hello {
@@ -282,12 +281,9 @@ mod tests {
             },
         ] {
             let mut bytes = hello.encode().to_vec();
-            assert_eq!(
-                Hello::decode(bytes.clone().into(), "here"),
-                Ok(hello.clone())
-            );
+            assert_eq!(decode(bytes.clone().into(), "here"), Ok(hello.clone()));
             bytes.extend_from_slice(b"of a later version");
-            assert_eq!(Hello::decode(bytes.into(), "here"), Ok(hello));
+            assert_eq!(decode(bytes.into(), "here"), Ok(hello));
         }
     }
 
@@ -295,14 +291,14 @@ mod tests {
     fn a_newer_protocol_is_told_apart_from_nonsense() {
         let mut bytes = hello(None, None).encode().to_vec();
         bytes[4] = 9;
-        let refused = Hello::decode(bytes.clone().into(), "db2:1").expect_err("version 9");
+        let refused = decode(bytes.clone().into(), "db2:1").expect_err("version 9");
         assert!(matches!(refused, Refusal::Protocol { theirs: 9, .. }));
         assert!(refused.to_string().contains("db2:1"), "{refused}");
         bytes[0] = b'X';
-        assert_eq!(Hello::decode(bytes.into(), ""), Err(Refusal::Malformed));
+        assert_eq!(decode(bytes.into(), ""), Err(Refusal::Malformed));
         // A store belongs to a cluster.
         let lost = hello(None, Some(1)).encode();
-        assert_eq!(Hello::decode(lost, ""), Err(Refusal::Malformed));
+        assert_eq!(decode(lost, ""), Err(Refusal::Malformed));
     }
 
     #[test]
@@ -356,11 +352,11 @@ mod tests {
     proptest! {
         #[test]
         fn any_bytes_are_read_without_a_panic(bytes: Vec<u8>, cut in 0..80_usize) {
-            let _ = Hello::decode(bytes.into(), "");
+            let _ = decode(bytes.into(), "");
             let mut good = hello(Some(1), Some(1)).encode();
             good.truncate(cut);
             let whole = cut >= hello(Some(1), Some(1)).encode().len();
-            prop_assert_eq!(Hello::decode(good, "").is_ok(), whole);
+            prop_assert_eq!(decode(good, "").is_ok(), whole);
         }
     }
 }

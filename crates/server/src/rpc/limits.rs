@@ -77,6 +77,29 @@ pub struct Limits {
     pub ping_every: Duration,
     /// A connection that was silent for this long is dead. Longer than any pause of a healthy process.
     pub silence: Duration,
+    /// The same two between regions. A region that is cut off closes no connection, and gateways that have no replica of a
+    /// shard see no election: they stop waiting for it, and its locks are released, only when the connection ends.
+    pub far_ping_every: Duration,
+    pub far_silence: Duration,
+    /// Added to each round trip between regions, to try them out on one machine.
+    pub far_delay: Duration,
+}
+
+impl Limits {
+    /// Those of one connection. `is_far`: it leads to another region.
+    pub fn of_connection(&self, is_far: bool) -> Limits {
+        match is_far {
+            true => Limits {
+                ping_every: self.far_ping_every,
+                silence: self.far_silence,
+                ..*self
+            },
+            false => Limits {
+                far_delay: Duration::ZERO,
+                ..*self
+            },
+        }
+    }
 }
 
 impl Default for Limits {
@@ -90,6 +113,10 @@ impl Default for Limits {
             backoff_longest: Duration::from_secs(1),
             ping_every: Duration::from_secs(1),
             silence: Duration::from_secs(5),
+            far_ping_every: Duration::from_millis(200),
+            // As long as support lasts: by then the peer's leases are taken over.
+            far_silence: Duration::from_secs(1),
+            far_delay: Duration::ZERO,
         }
     }
 }

@@ -7,7 +7,8 @@
 //!     └── failed ─────────────────▲                                  └───┴─► dialling
 //! ```
 //!
-//! While dialling, the outbox takes things in already; while waiting, it takes nothing.
+//! While dialling, the outbox takes things in already; while waiting, it takes nothing. For a peer in another region it
+//! takes nothing until the connection stands again: a call would wait for the whole handshake of a region that is cut off.
 
 use crate::rpc::Setup;
 use crate::rpc::calls::Calls;
@@ -21,6 +22,7 @@ use crate::rpc::pump::Pump;
 use crate::rpc::quiet::Quiet;
 use bytes::Bytes;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use types::StoreId;
@@ -34,6 +36,8 @@ pub struct Link {
     meter: Arc<Meter>,
     target: watch::Sender<Target>,
     complaints: Quiet,
+    /// The last connection led to another region.
+    was_far: AtomicBool,
 }
 
 /// Where the peer is.
@@ -64,6 +68,7 @@ impl Link {
                 signs: 0,
             }),
             complaints: Quiet::default(),
+            was_far: AtomicBool::new(false),
         }
     }
 
@@ -123,7 +128,9 @@ impl Link {
         loop {
             let address = target.borrow_and_update().address.clone();
             let identity = me.borrow_and_update().clone();
-            self.outbox.open();
+            if !self.was_far.load(Ordering::Relaxed) {
+                self.outbox.open();
+            }
             let end = tokio::select! {
                 biased;
                 end = outdated(&mut target, &address, &mut me) => end,
@@ -164,6 +171,9 @@ impl Link {
             Err(error) => return End::Failed(error),
         };
         tracing::info!(peer = %self.peer, address, "connected to a node");
+        if self.was_far.swap(agreed.is_far, Ordering::Relaxed) {
+            self.outbox.open();
+        }
         self.complaints.forget();
         self.meter.connections.increment(1);
         presence.there(self.peer, true);
@@ -208,8 +218,10 @@ pub async fn carry_calls(
         stream,
         codec,
         input,
+        is_far,
         ..
     } = agreed;
+    let limits = &limits.of_connection(is_far);
     let pump = Pump::new(stream, codec, input, outbox, meter, limits, true);
     pump.run(|frame| {
         use crate::rpc::frame::Kind::{Answer, Failed, TurnedAway};

@@ -23,7 +23,8 @@
 //!   over reconnects: a peer ends the connection of before first, and then lets the new one in.
 //! - A call that fails as [`Unsent`](types::env::CallError::Unsent) was not carried out.
 //! - `connected` is told in the order of the changes. It is true while both connections of a pair stand.
-//! - A connection on which nothing is heard for [`limits::Limits::silence`] is dead, and its calls fail.
+//! - A connection on which nothing is heard for [`limits::Limits::silence`] is dead, and its calls fail. Between regions
+//!   that is [`limits::Limits::far_silence`], and further calls fail at once until there is a new connection.
 //! - Bytes that are no frames, frames that are too long and damaged ones close their connection, and nothing else.
 //!
 //! # Large bodies
@@ -55,6 +56,7 @@
 //! Not here: which addresses there are (discovery), compression, new certificates without a restart.
 
 mod calls;
+mod delay;
 pub mod frame;
 pub mod handshake;
 pub mod hello;
@@ -93,6 +95,8 @@ pub struct Setup {
     pub tls: Option<RpcTls>,
     /// How far the clock of another node may be off.
     pub max_clock_offset: Duration,
+    /// Of this node, if it names one.
+    pub region: Option<String>,
     pub env: Env,
     pub limits: Limits,
     /// The last member of another cluster that looked for one of its peers here.
@@ -119,6 +123,7 @@ impl Setup {
             me,
             tls,
             max_clock_offset,
+            region: None,
             env,
             limits: Limits::default(),
             stray: watch::Sender::new(None),

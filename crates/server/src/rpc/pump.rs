@@ -1,5 +1,6 @@
 //! Moves frames between a socket and their owner, as one task for both directions.
 
+use crate::rpc::delay::Delay;
 use crate::rpc::frame::{Codec, Frame, Kind, MAX_FRAME_BYTES};
 use crate::rpc::limits::{KEPT_BUFFER_BYTES, Limits, READ_BYTES};
 use crate::rpc::metrics::Meter;
@@ -25,6 +26,7 @@ pub struct Pump<'a, S> {
     pieces: Pieces,
     /// Encoded, not yet written.
     output: BytesMut,
+    delay: Option<Delay>,
     unflushed: bool,
     /// Others had their turn since something was queued: see [`Pump::fill`].
     waited: bool,
@@ -62,6 +64,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Pump<'a, S> {
             input,
             pieces: Pieces::default(),
             output: BytesMut::new(),
+            delay: Delay::new(limits.far_delay / 2),
             unflushed: false,
             waited: false,
             batch: Vec::new(),
@@ -112,7 +115,12 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Pump<'a, S> {
     /// Ready if something was written: there may be more.
     fn write(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), String>> {
         if self.output.is_empty() {
-            self.fill(cx)?;
+            if !self.delay.as_ref().is_some_and(Delay::is_full) {
+                self.fill(cx)?;
+            }
+            if let Some(delay) = &mut self.delay {
+                delay.exchange(&mut self.output, cx);
+            }
         }
         if self.output.is_empty() {
             if self.unflushed {

@@ -128,6 +128,7 @@ impl RpcServer {
             codec,
             input,
             peer,
+            is_far,
         } = agreed;
         let store = peer.identity.store;
         let setup = &self.transport.setup;
@@ -138,7 +139,8 @@ impl RpcServer {
             outbox: Arc::clone(&outbox),
             calls: Arc::default(),
         };
-        let pump = Pump::new(stream, codec, input, &outbox, &meter, &setup.limits, false);
+        let limits = setup.limits.of_connection(is_far);
+        let pump = Pump::new(stream, codec, input, &outbox, &meter, &limits, false);
         let why = pump
             .run(|Frame { kind, id, body, .. }| {
                 match (kind, store) {

@@ -38,10 +38,7 @@ mod tests {
 
     #[test]
     fn shards_touch_and_do_not_overlap() {
-        let replica = Replica {
-            store: StoreId(1),
-            id: 1,
-        };
+        let replica = Replica::voter(StoreId(1), 1);
         let whole = ShardMap::single(replica).lookup(b"").clone();
         let (left, right) = whole.split("m".into(), ShardId(2)).unwrap();
         // One replica has not heard of the split.

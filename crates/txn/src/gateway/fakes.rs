@@ -171,10 +171,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) fn new(stores: u64) -> Arc<Self> {
-        let replica = |store| Replica {
-            store: StoreId(store),
-            id: store,
-        };
+        let replica = |store| Replica::voter(StoreId(store), store);
         let one = ShardMap::single(replica(1)).shards()[0].clone();
         let shard = ShardDescriptor {
             replicas: (1..=stores).map(replica).collect(),

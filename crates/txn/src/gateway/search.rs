@@ -118,10 +118,7 @@ mod tests {
     use sharding::{Replica, Router, ShardDescriptor, ShardId, ShardMap};
 
     fn router() -> Router {
-        let replica = |store| Replica {
-            store: StoreId(store),
-            id: store,
-        };
+        let replica = |store| Replica::voter(StoreId(store), store);
         let one = ShardMap::single(replica(1)).shards()[0].clone();
         let shard = ShardDescriptor {
             replicas: [1, 2, 3].map(replica).to_vec(),

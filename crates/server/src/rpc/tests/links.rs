@@ -261,6 +261,62 @@ async fn a_peer_that_falls_silent_is_given_up() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_region_that_falls_silent_is_given_up_sooner_and_calls_do_not_wait_for_its_return() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_addr().expect("an address").to_string();
+    let limits = Limits {
+        far_ping_every: Duration::from_millis(10),
+        far_silence: Duration::from_millis(100),
+        silence: NEVER,
+        handshake: NEVER,
+        ..Limits::default()
+    };
+    let region = Some("eu");
+    let one = TestNode::start(Like {
+        limits,
+        region,
+        ..store(1)
+    })
+    .await;
+    one.learn(2, &address);
+    let (me, mut setup) = one_store_setup(2, &address);
+    setup.region = Some("us".to_owned());
+    let (tcp, _) = soon("a socket", listener.accept()).await.expect("a socket");
+    let knock = soon("a handshake", Knock::hear(&setup, &me, tcp)).await;
+    let knock = knock.unwrap_or_else(|error| panic!("{error}"));
+    let welcome = soon("consent", knock.welcome(&setup, &me, &super::Anybody)).await;
+    let _unread = welcome.unwrap_or_else(|error| panic!("{error}"));
+    assert!(one.call(2, "anybody").await.is_err());
+    let _unanswered = soon("it dials again", listener.accept()).await;
+    let why = unsent(one.call(2, "anybody").await);
+    assert!(why.contains("silent"), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_calls_between_regions_are_delayed() {
+    let at = |id, region, far_delay| Like {
+        region: Some(region),
+        limits: Limits {
+            far_delay,
+            far_silence: NEVER,
+            ..Limits::default()
+        },
+        ..store(id)
+    };
+    let (one, _two) = pair(at(1, "eu", NEVER), at(2, "eu", NEVER)).await;
+    assert_eq!(one.call(2, "near").await.expect("an answer"), "near");
+
+    let delay = Duration::from_millis(60);
+    let (one, _two) = pair(at(1, "eu", delay), at(2, "us", delay)).await;
+    let began = std::time::Instant::now();
+    assert_eq!(one.call(2, "far").await.expect("an answer"), "far");
+    assert!(began.elapsed() >= delay);
+    // More than may be on its way at once.
+    let large = Bytes::from(vec![7; 6 << 20]);
+    assert_eq!(one.call(2, large.clone()).await.expect("an answer"), large);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_idle_connection_stays() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address").to_string();

@@ -120,6 +120,7 @@ struct Like {
     tls: Option<RpcTls>,
     clock_shift: Duration,
     limits: Limits,
+    region: Option<&'static str>,
 }
 
 fn store(id: u64) -> Like {
@@ -129,6 +130,7 @@ fn store(id: u64) -> Like {
         tls: None,
         clock_shift: Duration::ZERO,
         limits: Limits::default(),
+        region: None,
     }
 }
 
@@ -163,6 +165,7 @@ impl TestNode {
         env.clock = Arc::new(ShiftedClock(env.clock, AtomicI64::new(shift)));
         let mut setup = Setup::new(me.subscribe(), like.tls, Duration::from_millis(500), env);
         setup.limits = like.limits;
+        setup.region = like.region.map(str::to_owned);
         let transport = RpcTransport::new(setup);
         let (sender, events) = mpsc::unbounded_channel();
         let core = Arc::new(Core {

@@ -302,7 +302,7 @@ prop_compose! {
             id,
             start,
             end,
-            replicas: replicas.map(|(store, id)| Replica { store: StoreId(store), id }).collect(),
+            replicas: replicas.map(|(store, id)| Replica::voter(StoreId(store), id)).collect(),
             next_replica,
             generation,
         }
