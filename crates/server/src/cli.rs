@@ -171,11 +171,16 @@ pub struct StartArgs {
   phantomdb demo
   phantomdb demo --keep
   echo 'SELECT count(*) FROM orders;' | phantomdb demo
-  phantomdb demo --nodes 1")]
+  phantomdb demo --nodes 1
+  phantomdb demo --regions 3")]
 pub struct DemoArgs {
     /// Number of nodes, each a process; with three, any one of them may die
     #[arg(long, value_name = "N", default_value_t = 3)]
     pub nodes: u32,
+
+    /// Three regions of three nodes each, 40 ms apart; any one region may die
+    #[arg(long, value_name = "3", conflicts_with = "nodes")]
+    pub regions: Option<usize>,
 
     /// Leave the folder in place on exit
     #[arg(long)]

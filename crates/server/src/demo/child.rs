@@ -22,7 +22,8 @@ pub struct DemoChild {
 
 impl DemoChild {
     /// Starts `phantomdb` with these arguments, and waits until it says where clients connect.
-    pub async fn start(arguments: &[&str]) -> Result<DemoChild, String> {
+    pub async fn start(arguments: &[impl AsRef<str>]) -> Result<DemoChild, String> {
+        let arguments: &[&str] = &Vec::from_iter(arguments.iter().map(AsRef::as_ref));
         let mut child =
             spawn(arguments).map_err(|error: io::Error| format!("cannot start: {error}"))?;
         let Some(stdout) = child.stdout.take() else {
@@ -51,12 +52,18 @@ impl DemoChild {
         self.child.id()
     }
 
+    /// `kill -9`.
+    pub async fn kill(&mut self) {
+        // It fails for a process that has ended already.
+        let _ = self.child.kill().await;
+    }
+
     pub async fn stop(&mut self) {
         // It ends with its standard input.
         drop(self.child.stdin.take());
         let stopped = tokio::time::timeout(STOP_TIMEOUT, self.child.wait()).await;
         if stopped.is_err() {
-            let _ = self.child.kill().await;
+            self.kill().await;
         }
     }
 }

@@ -3,6 +3,7 @@
 
 mod child;
 mod node;
+mod regions;
 mod shop;
 
 use crate::cli::DemoArgs;
@@ -13,6 +14,7 @@ use futures::future::join_all;
 use futures::{SinkExt, pin_mut};
 use indicatif::{ProgressBar, ProgressStyle};
 use node::DemoNode;
+use regions::{REGIONS, RegionCommands, ZONES};
 use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -45,6 +47,9 @@ pub fn run(args: &DemoArgs) -> Result<ExitCode, String> {
     if !(1..=MOST_NODES).contains(&args.nodes) {
         return Err(format!("--nodes must be 1 to {MOST_NODES}"));
     }
+    if args.regions.is_some_and(|count| count != REGIONS.len()) {
+        return Err("--regions must be 3: fewer cannot survive the loss of one, and more a laptop would not run well".to_owned());
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
@@ -58,21 +63,27 @@ pub fn run(args: &DemoArgs) -> Result<ExitCode, String> {
 }
 
 async fn start(args: &DemoArgs, processes: &Processes) -> Result<(), String> {
-    for _ in 0..args.nodes {
+    let in_zones = |region| ZONES.map(|zone| Some((region, zone)));
+    let places = match args.regions {
+        Some(_) => REGIONS.into_iter().flat_map(in_zones).collect(),
+        None => vec![None; args.nodes as usize],
+    };
+    for place in places {
         let first = processes
             .lock()
             .await
             .nodes
             .first()
             .map(|node| node.rpc.clone());
-        let mut node = DemoNode::start(first.as_deref()).await?;
+        let mut node = DemoNode::start(first.as_deref(), place).await?;
         if args.keep {
             node.keep_folder();
         }
         processes.lock().await.nodes.push(node);
     }
     let mut started = processes.lock().await;
-    if started.nodes.len() > 1 {
+    // With regions it matters which node a client speaks to.
+    if started.nodes.len() > 1 && args.regions.is_none() {
         let nodes: Vec<&str> = started.nodes.iter().map(|node| &node.rpc[..]).collect();
         let (join, listen) = (nodes.join(","), free(PROXY_ADDR)?);
         let arguments = [
@@ -101,15 +112,31 @@ fn run_with(runtime: &Runtime, args: &DemoArgs, processes: &Processes) -> Result
         .clone();
     let introduction = introduction(&url, &started.nodes, args.keep);
     drop(started);
-    runtime
-        .block_on(load(&loading))
+    let bar = ProgressBar::new(u64::from(
+        shop::CUSTOMERS + shop::PRODUCTS + shop::ORDERS + shop::ORDERS,
+    ));
+    let client = runtime
+        .block_on(load(&loading, &bar, args.regions.is_some()))
         .map_err(|error| format!("loading the sample database failed: {}", chain(&error)))?;
+    if args.regions.is_some() {
+        runtime.block_on(regions::until_placed(&client))?;
+    }
+    drop(client);
+    bar.finish_and_clear();
 
     let interactive = std::io::stdin().is_terminal();
     if interactive {
         println!("{introduction}");
     }
     let mut shell = Shell::connect(&url).map_err(|error| error.0)?;
+    if args.regions.is_some() {
+        shell.show_times();
+        shell.extend(Box::new(RegionCommands {
+            runtime: runtime.handle().clone(),
+            processes: Arc::clone(processes),
+            region: REGIONS[0],
+        }));
+    }
     if interactive {
         shell.interact();
         Ok(ExitCode::SUCCESS)
@@ -155,7 +182,17 @@ fn introduction(url: &str, nodes: &[DemoNode], kept: bool) -> String {
     };
     say(format!("  psql, drivers:  {url}"));
     say(format!("  another shell:  phantomdb sql {url}"));
-    if nodes.len() > 1 {
+    let has_regions = nodes.iter().any(|node| node.region.is_some());
+    if has_regions {
+        say(format!(
+            "That is a node in {}. Regions are {} apart, and any one of them may die:",
+            REGIONS[0],
+            regions::ROUND_TRIP
+        ));
+        for (region, nodes) in REGIONS.iter().zip(nodes.chunks(ZONES.len())) {
+            say(format!("  {region:15} {}", nodes[0].process.url));
+        }
+    } else if nodes.len() > 1 {
         say("That is a proxy; behind it are".to_string());
         for (place, node) in nodes.iter().enumerate() {
             let pid = node.process.pid().unwrap_or_default();
@@ -172,9 +209,9 @@ fn introduction(url: &str, nodes: &[DemoNode], kept: bool) -> String {
     for folder in nodes.iter().filter(|_| kept).filter_map(DemoNode::folder) {
         say(format!("  kept on exit:   {}", folder.display()));
     }
-    say("\nTry:\n".to_string());
-    for query in shop::SAMPLE_QUERIES {
-        say(format!("{query}\n"));
+    match has_regions {
+        true => say(format!("\n{}", regions::TOUR)),
+        false => say(format!("\nTry:\n\n{}\n", shop::SAMPLE_QUERIES.join("\n\n"))),
     }
     say("\\? for help, \\q to leave. Leaving stops the nodes and removes their data.".to_string());
     text
@@ -183,15 +220,16 @@ fn introduction(url: &str, nodes: &[DemoNode], kept: bool) -> String {
 /// Ids whose rows are loaded by one COPY: its transaction's memory is what the node grows by.
 const COPY_IDS: u32 = 2500;
 
-async fn load(url: &str) -> Result<(), tokio_postgres::Error> {
+async fn load(
+    url: &str,
+    bar: &ProgressBar,
+    over_regions: bool,
+) -> Result<Client, tokio_postgres::Error> {
     let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
     tokio::spawn(async move {
         // An error shows in the statement that meets it.
         let _ = connection.await;
     });
-    let bar = ProgressBar::new(u64::from(
-        shop::CUSTOMERS + shop::PRODUCTS + shop::ORDERS + shop::ORDERS,
-    ));
     if let Ok(style) = ProgressStyle::with_template("{msg:24} {wide_bar} {percent:>3} %") {
         bar.set_style(style);
     }
@@ -199,21 +237,17 @@ async fn load(url: &str) -> Result<(), tokio_postgres::Error> {
     for statement in shop::SCHEMA {
         client.batch_execute(statement).await?;
     }
-    copy(&client, &bar, "customers", shop::CUSTOMERS, shop::customer).await?;
-    copy(&client, &bar, "products", shop::PRODUCTS, shop::product).await?;
-    copy(&client, &bar, "orders", shop::ORDERS, shop::order).await?;
-    copy(
-        &client,
-        &bar,
-        "order_items",
-        shop::ORDERS,
-        shop::order_items,
-    )
-    .await?;
+    copy(&client, bar, "customers", shop::CUSTOMERS, shop::customer).await?;
+    copy(&client, bar, "products", shop::PRODUCTS, shop::product).await?;
+    copy(&client, bar, "orders", shop::ORDERS, shop::order).await?;
+    copy(&client, bar, "order_items", shop::ORDERS, shop::order_items).await?;
     bar.set_message("defining the checkout");
     client.batch_execute(shop::CHECKOUT).await?;
-    bar.finish_and_clear();
-    Ok(())
+    for statement in regions::SCHEMA.iter().filter(|_| over_regions) {
+        bar.set_message("placing it in regions");
+        client.batch_execute(statement).await?;
+    }
+    Ok(client)
 }
 
 async fn copy(

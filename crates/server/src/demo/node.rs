@@ -1,6 +1,7 @@
 //! A node of the demo, in a temporary folder.
 
 use super::child::{DemoChild, free};
+use super::regions::ROUND_TRIP;
 use std::path::Path;
 use tempfile::TempDir;
 
@@ -14,11 +15,16 @@ pub struct DemoNode {
     folder: Option<TempDir>,
     /// Where other nodes reach it.
     pub rpc: String,
+    pub region: Option<&'static str>,
+    arguments: Vec<String>,
 }
 
 impl DemoNode {
-    /// The first node, or one that joins the node at `join`.
-    pub async fn start(join: Option<&str>) -> Result<DemoNode, String> {
+    /// The first node, or one that joins the node at `join`. `place`: its region and zone, if the demo has regions.
+    pub async fn start(
+        join: Option<&str>,
+        place: Option<(&'static str, &str)>,
+    ) -> Result<DemoNode, String> {
         let folder = tempfile::Builder::new()
             .prefix("phantomdb-demo-")
             .tempdir()
@@ -28,11 +34,34 @@ impl DemoNode {
         let mut arguments = vec!["start", "--data", &data];
         arguments.extend(["--sql-addr", &sql, "--rpc-addr", &rpc, "--http-addr", &http]);
         arguments.extend(join.into_iter().flat_map(|join| ["--join", join]));
+        let locality = place.map(|(region, zone)| format!("region={region},zone={region}-{zone}"));
+        if let Some(locality) = &locality {
+            arguments.extend([
+                "--locality",
+                locality,
+                "--simulate-region-delay",
+                ROUND_TRIP,
+            ]);
+        }
+        let arguments: Vec<String> = arguments.into_iter().map(str::to_owned).collect();
         Ok(DemoNode {
             process: DemoChild::start(&arguments).await?,
             folder: Some(folder),
             rpc,
+            region: place.map(|(region, _)| region),
+            arguments,
         })
+    }
+
+    /// As far as the demo knows: it was not killed from here.
+    pub fn is_running(&self) -> bool {
+        self.process.pid().is_some()
+    }
+
+    /// On the same folder and addresses.
+    pub async fn restart(&mut self) -> Result<(), String> {
+        self.process = DemoChild::start(&self.arguments).await?;
+        Ok(())
     }
 
     pub fn folder(&self) -> Option<&Path> {

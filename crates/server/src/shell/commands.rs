@@ -35,12 +35,17 @@ pub const HELP: &str = "\
 
 Statements end with a semicolon and may span lines. Tab completes, Ctrl-C cancels.";
 
-pub fn parse(line: &str) -> Result<Command, String> {
+/// A command's name, and what follows it.
+pub fn split(line: &str) -> (&str, &str) {
     let line = line.trim().trim_end_matches(';').trim_end();
-    let (name, rest) = match line.split_once(char::is_whitespace) {
+    match line.split_once(char::is_whitespace) {
         Some((name, rest)) => (name, rest.trim()),
         None => (line, ""),
-    };
+    }
+}
+
+pub fn parse(line: &str) -> Result<Command, String> {
+    let (name, rest) = split(line);
     let argument = (!rest.is_empty()).then(|| rest.to_string());
     // A plus asks psql for more detail, which there is none of here.
     Ok(match name.trim_end_matches('+') {

@@ -48,6 +48,18 @@ pub struct Shell {
     format: Format,
     timing: bool,
     names: Names,
+    extension: Option<Box<dyn Extension>>,
+}
+
+/// Further backslash commands, of the program that opens the shell.
+pub trait Extension {
+    /// Lines for `\?`.
+    fn help(&self) -> &'static str;
+
+    fn knows(&self, command: &str) -> bool;
+
+    /// May give the URL of another node, to which the shell then connects.
+    fn run(&mut self, command: &str, argument: &str) -> Result<Option<String>, String>;
 }
 
 /// `phantomdb sql`.
@@ -88,7 +100,17 @@ impl Shell {
             format: Format::Auto,
             timing: false,
             names: Names::default(),
+            extension: None,
         })
+    }
+
+    pub fn extend(&mut self, extension: Box<dyn Extension>) {
+        self.extension = Some(extension);
+    }
+
+    /// As `\timing on`.
+    pub fn show_times(&mut self) {
+        self.timing = true;
     }
 
     /// For tasks beside the shell.
@@ -109,6 +131,13 @@ impl Shell {
             }
         }
         ExitCode::SUCCESS
+    }
+
+    fn help(&self) {
+        println!("{}", commands::HELP);
+        if let Some(extension) = &self.extension {
+            println!("\n  {}", extension.help());
+        }
     }
 
     fn greet(&self) {
@@ -159,7 +188,7 @@ impl Shell {
         match input.trim() {
             "exit" | "quit" => return script::Flow::Quit,
             "help" => {
-                println!("{}", commands::HELP);
+                self.help();
                 return script::Flow::Continue;
             }
             "\\e" => return self.edit(editor),
@@ -265,6 +294,13 @@ impl Shell {
     }
 
     fn command(&mut self, line: &str) -> Result<script::Flow, ShellError> {
+        let (name, argument) = commands::split(line);
+        if let Some(extension) = self.extension.as_mut().filter(|it| it.knows(name)) {
+            if let Some(url) = extension.run(name, argument)? {
+                self.connection = open(&self.runtime, Connection::config(&url)?)?;
+            }
+            return Ok(script::Flow::Continue);
+        }
         match commands::parse(line)? {
             Command::Describe(None) => self.show(&catalog::relations("rvS", None))?,
             Command::Describe(Some(name)) => self.describe(&name)?,
@@ -284,7 +320,7 @@ impl Shell {
             Command::Include(path) => return self.run_source(&Source::File(path.into())),
             Command::Edit => self.run_text(&script::edit_text()?).map(drop)?,
             Command::Echo(text) => println!("{text}"),
-            Command::Help => println!("{}", commands::HELP),
+            Command::Help => self.help(),
             Command::Quit => return Ok(script::Flow::Quit),
         }
         Ok(script::Flow::Continue)
