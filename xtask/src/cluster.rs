@@ -17,6 +17,7 @@
 //! Nodes must be started from the main thread: the kernel ends them with the thread that started them.
 
 pub mod clock;
+mod delay;
 pub mod disk;
 pub mod gaps;
 pub mod http;

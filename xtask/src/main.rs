@@ -22,6 +22,7 @@ mod idle;
 mod isolation;
 mod peer;
 mod progress;
+mod regions;
 mod report;
 mod rolling;
 mod scale;
@@ -47,6 +48,7 @@ use clap::{Parser, Subcommand};
         cargo xtask chaos --minutes 10\n  \
         cargo xtask failover --rounds 30\n  \
         cargo xtask gateways --kills 100\n  \
+        cargo xtask regions\n  \
         cargo xtask rolling\n  \
         cargo xtask drain\n  \
         cargo xtask scale\n  \
@@ -74,6 +76,8 @@ enum Task {
     Failover(failover::Args),
     /// Kill gateways in the middle of commits over several shards.
     Gateways(gateways::Args),
+    /// Time statements in three regions that are far apart, and cut regions off under load.
+    Regions(regions::Args),
     /// Restart every node in turn under load.
     Rolling(rolling::Args),
     /// Split a table into many shards, and measure what they cost when idle and at a restart.
@@ -141,6 +145,7 @@ async fn perform(task: Task) -> anyhow::Result<bool> {
         Task::Chaos(args) => chaos::run(args).await,
         Task::Failover(args) => failover::run(args).await,
         Task::Gateways(args) => gateways::run(args).await,
+        Task::Regions(args) => regions::run(args).await,
         Task::Rolling(args) => rolling::run(args).await,
         Task::Drain(args) => drain::run(args).await,
         Task::Scale(args) => scale::run(args).await,

@@ -2,17 +2,17 @@
 //!
 //! Packets between nodes are dropped by nftables where they arrive. Clients and the proxy stand on the bridge
 //! itself and are never cut off: they see what a node does when it has lost its peers. A slow link is a token
-//! bucket (`tc … tbf`); delay is `delay.py` (many kernels lack `netem`), which takes the routes between the nodes
+//! bucket (`tc … tbf`); delay is [`Delay`] (many kernels lack `netem`), which takes the routes between the nodes
 //! over while it runs.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 
-use crate::peer::{Place, quietly, runs, tied_to_this_task, workspace_folder};
+use super::delay::{DEVICE, Delay};
+use crate::peer::{Place, quietly, runs};
 
 /// All names begin with this and the process id of the task, in at most 15 characters (Linux, IFNAMSIZ).
 const PREFIX: &str = "phx";
@@ -32,7 +32,7 @@ pub struct Namespaces {
     subnet: String,
     /// The numbers of the nodes, which are also the last numbers of their addresses.
     members: Vec<usize>,
-    delay: Option<Child>,
+    delay: Option<Delay>,
 }
 
 impl Namespaces {
@@ -105,10 +105,15 @@ impl Namespaces {
 
     /// Cuts every link between the two groups, in both directions.
     pub fn part(&self, one: &[usize], other: &[usize]) -> Result<()> {
-        for a in one {
-            for b in other {
-                self.block(*a, *b)?;
-                self.block(*b, *a)?;
+        // One call for all rules of a node, so that the links go at nearly the same time.
+        for (senders, receivers) in [(one, other), (other, one)] {
+            let senders: Vec<String> = senders.iter().map(|from| self.address(*from)).collect();
+            let rule = format!(
+                "add rule inet phantom in ip saddr {{ {} }} drop",
+                senders.join(", ")
+            );
+            for to in receivers.iter().filter(|_| !senders.is_empty()) {
+                self.nft(*to, &rule)?;
             }
         }
         Ok(())
@@ -150,47 +155,51 @@ impl Namespaces {
     /// Packets between nodes arrive this much later, or up to `jitter_millis` more. The first call decides until
     /// [`Namespaces::heal`].
     pub fn delay(&mut self, millis: u32, jitter_millis: u32) -> Result<()> {
+        let [least, jitter] = [millis, jitter_millis].map(|it| Duration::from_millis(it.into()));
+        self.delay_between(least, jitter, |_, _| true)
+    }
+
+    /// The same between those nodes only that `are_apart`.
+    pub fn delay_between(
+        &mut self,
+        least: Duration,
+        jitter: Duration,
+        are_apart: impl Fn(usize, usize) -> bool,
+    ) -> Result<()> {
         if self.delay.is_some() {
             return Ok(());
         }
-        let mut command = tied_to_this_task(Path::new("/usr/bin/env"), "KILL");
-        command
-            .arg("python3")
-            .arg(workspace_folder().join("xtask/cluster/delay.py"));
-        command.args([millis.to_string(), jitter_millis.to_string()]);
+        let members = self.members.iter();
+        let members =
+            members.map(|member| Ok((self.name(*member), self.address(*member).parse()?)));
+        self.delay = Some(Delay::start(
+            &members.collect::<Result<Vec<_>>>()?,
+            least,
+            jitter,
+        )?);
         for member in &self.members {
-            command.arg(format!("{}={}", self.name(*member), self.address(*member)));
-        }
-        let mut child = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .spawn()?;
-        let output = child.stdout.take().context("delay.py has no output")?;
-        self.delay = Some(child);
-        let mut line = String::new();
-        BufReader::new(output).read_line(&mut line)?;
-        if line.trim() != "up" {
-            bail!("delay.py did not start: {line}");
-        }
-        for member in &self.members {
-            let name = self.name(*member);
-            ip(&["-n", &name, "link", "set", "slow0", "up"])?;
-            for peer in self.peers(*member) {
+            let (name, source) = (self.name(*member), self.address(*member));
+            for peer in self.peers(*member).filter(|peer| are_apart(*member, *peer)) {
                 let route = format!("{}/32", self.address(peer));
-                let source = self.address(*member);
                 ip(&[
-                    "-n", &name, "route", "replace", &route, "dev", "slow0", "src", &source,
+                    "-n", &name, "route", "replace", &route, "dev", DEVICE, "src", &source,
                 ])?;
             }
         }
         Ok(())
     }
 
+    /// No packets are dropped any more; delays stay.
+    pub fn unblock(&self) -> Result<()> {
+        let mut members = self.members.iter();
+        members.try_for_each(|member| self.nft(*member, "flush chain inet phantom in"))
+    }
+
     /// Ends all faults.
     pub fn heal(&mut self) -> Result<()> {
-        self.end_delay();
+        self.delay = None;
+        self.unblock()?;
         for member in &self.members {
-            self.nft(*member, "flush chain inet phantom in")?;
             // There is nothing to delete on a link that is not slow.
             let _ = quietly(
                 Command::new("tc")
@@ -199,14 +208,6 @@ impl Namespaces {
             );
         }
         Ok(())
-    }
-
-    /// The devices of the delay, and with them the routes, vanish with its process.
-    fn end_delay(&mut self) {
-        if let Some(mut child) = self.delay.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
     }
 
     fn peers(&self, of: usize) -> impl Iterator<Item = usize> {
@@ -232,7 +233,7 @@ impl Namespaces {
 
 impl Drop for Namespaces {
     fn drop(&mut self) {
-        self.end_delay();
+        self.delay = None;
         for member in &self.members {
             // The pair of devices that leads into a namespace goes with it.
             let _ = ip(&["netns", "del", &self.name(*member)]);

@@ -1,0 +1,189 @@
+//! What single statements take at each gateway, beside the round trips between regions that they cannot do without.
+
+use std::time::Instant;
+
+use anyhow::{Result, anyhow, ensure};
+
+use super::{Args, DATABASES, Database, REGIONS, ZONES, execute, region_of};
+use crate::cluster::Cluster;
+use crate::peer::{Session, describe};
+use crate::report;
+
+/// Runs before those that count: the statement is planned, and the gateway learns where to ask.
+const WARM_UP: usize = 3;
+
+const SCHEMA: &[&str] = &[
+    "CREATE TABLE regional (id int PRIMARY KEY, n int NOT NULL)",
+    "CREATE TABLE everywhere (id int PRIMARY KEY, n int NOT NULL) WITH (locality = 'global')",
+    "CREATE TABLE by_row (id int PRIMARY KEY, n int NOT NULL) WITH (locality = 'regional by row')",
+    "CREATE TABLE by_uuid (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), n int NOT NULL) \
+     WITH (locality = 'regional by row')",
+    "INSERT INTO regional SELECT id, 0 FROM generate_series(0, 9) id",
+    "INSERT INTO everywhere SELECT id, 0 FROM generate_series(0, 9) id",
+];
+
+/// Of a row that is not read meanwhile.
+const BESIDE: &str = "UPDATE everywhere SET n = n + 1 WHERE id = 9";
+
+/// A statement that finds or writes one row. `$1` is the number of the gateway's region, which is also the key of a row there.
+struct Case {
+    name: &'static str,
+    /// What the session runs first.
+    setting: &'static str,
+    sql: &'static str,
+    /// [`BESIDE`] runs all the time in the primary region.
+    disturbed: bool,
+    /// From how many round trips away the primary region is, and how many a commit takes.
+    least: fn(u32, u32) -> u32,
+}
+
+const READ_REGIONAL: &str = "SELECT n FROM regional WHERE id = $1";
+const READ_GLOBAL: &str = "SELECT n FROM everywhere WHERE id = $1";
+
+const CASES: &[Case] = &[
+    case("regional: read", READ_REGIONAL, |away, _| away),
+    case(
+        "regional: update",
+        "UPDATE regional SET n = n + 1 WHERE id = $1",
+        |away, commit| away + commit,
+    ),
+    case(
+        "by row: read",
+        "SELECT n FROM by_row WHERE id = $1",
+        |_, _| 0,
+    ),
+    case(
+        "by row: update",
+        "UPDATE by_row SET n = n + 1 WHERE id = $1",
+        |_, commit| commit,
+    ),
+    case(
+        "by row: insert, random key",
+        "INSERT INTO by_uuid (n) VALUES ($1)",
+        |_, commit| commit,
+    ),
+    case(
+        "by row: read of another region",
+        "SELECT n FROM by_row WHERE id = ($1 + 1) % 3",
+        |_, _| 1,
+    ),
+    case("global: read", READ_GLOBAL, |_, _| 0),
+    Case {
+        disturbed: true,
+        ..case("global: read beside writes", READ_GLOBAL, |_, _| 0)
+    },
+    // All regions must hear of it.
+    case(
+        "global: update",
+        "UPDATE everywhere SET n = n + 1 WHERE id = $1",
+        |away, commit| (away + commit).max(1),
+    ),
+    Case {
+        setting: "SET phantom.read_from = 'nearest'",
+        ..case("regional: read, nearest", READ_REGIONAL, |_, _| 0)
+    },
+    Case {
+        setting: "SET phantom.as_of = '-5s'",
+        ..case("regional: read, as of -5s", READ_REGIONAL, |_, _| 0)
+    },
+];
+
+const fn case(name: &'static str, sql: &'static str, least: fn(u32, u32) -> u32) -> Case {
+    Case {
+        name,
+        setting: "",
+        sql,
+        disturbed: false,
+        least,
+    }
+}
+
+/// Makes the tables, with a row of `by_row` in each region.
+pub(super) async fn create(cluster: &Cluster, database: Database) -> Result<()> {
+    let session = database.connect(cluster, 1).await?;
+    for statement in SCHEMA {
+        execute(&session, statement).await?;
+    }
+    for (id, region) in REGIONS.iter().enumerate() {
+        let row =
+            format!("INSERT INTO by_row (id, n, phantom_region) VALUES ({id}, 0, '{region}')");
+        execute(&session, &row).await?;
+    }
+    Ok(())
+}
+
+/// Prints a table.
+pub(super) async fn measure(cluster: &Cluster, args: &Args) -> Result<()> {
+    let mut header = vec!["survives", "statement"];
+    header.extend(REGIONS.iter().flat_map(|region| [*region, "least"]));
+    let mut table = report::table(&header);
+    for database in DATABASES {
+        for case in CASES {
+            let mut medians = Vec::new();
+            for node in cluster.numbers() {
+                medians.push(median_micros(cluster, database, node, case, args.samples).await?);
+            }
+            let mut row = vec![database.survives().to_owned(), case.name.to_owned()];
+            for (region, medians) in medians.chunks(ZONES).enumerate() {
+                let millis = |share| report::percentile(medians, share) as f64 / 1000.0;
+                let trips = (case.least)(u32::from(region > 0), database.survives_region.into());
+                row.push(format!("{:.1} to {:.1}", millis(0.0), millis(1.0)));
+                row.push((trips * args.round_trip_ms).to_string());
+            }
+            table.add_row(row);
+        }
+    }
+    println!(
+        "Milliseconds, medians at the quickest and the slowest of each region's three gateways; away from a shard's home \
+         at least one of them has no replica.\n\"least\" is what the distances alone take, at {} ms a round trip.\n\n{table}\n",
+        args.round_trip_ms
+    );
+    Ok(())
+}
+
+async fn median_micros(
+    cluster: &Cluster,
+    database: Database,
+    node: usize,
+    case: &Case,
+    samples: usize,
+) -> Result<u64> {
+    let session = database.connect(cluster, node).await?;
+    execute(&session, case.setting).await?;
+    if !case.disturbed {
+        return time(&session, node, case, |count| count >= samples).await;
+    }
+    // Reads go on until so many writes have passed, so that they meet every phase of one.
+    let writer = database.connect(cluster, 1).await?;
+    let writes = tokio::spawn(async move {
+        for _ in 0..samples {
+            execute(&writer, BESIDE).await?;
+        }
+        anyhow::Ok(())
+    });
+    let median = time(&session, node, case, |count| {
+        count >= samples && writes.is_finished()
+    })
+    .await;
+    writes.await??;
+    median
+}
+
+async fn time(
+    session: &Session,
+    node: usize,
+    case: &Case,
+    is_enough: impl Fn(usize) -> bool,
+) -> Result<u64> {
+    let failed = |error| anyhow!("node {node}: {}: {}", describe(&error), case.sql);
+    let statement = session.prepare(case.sql).await.map_err(failed)?;
+    let key = region_of(node) as i32;
+    let mut micros = Vec::new();
+    while micros.len() <= WARM_UP || !is_enough(micros.len() - WARM_UP) {
+        let began = Instant::now();
+        let rows = session.execute(&statement, &[&key]).await.map_err(failed)?;
+        micros.push(began.elapsed().as_micros() as u64);
+        ensure!(rows == 1, "node {node}: {rows} rows: {}", case.sql);
+    }
+    Ok(report::percentile(&micros[WARM_UP..], 0.5))
+}
