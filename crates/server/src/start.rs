@@ -320,6 +320,7 @@ async fn open(
         transaction_memory_bytes: config.transaction_memory_bytes(),
         parallelism: std::thread::available_parallelism().map_or(1, usize::from),
         max_connections: config.max_connections,
+        region: config.cluster.locality.region().map(Arc::from),
     };
     let coordinator = node.store.coordinator(options.transaction_limits());
     let mut told = false;

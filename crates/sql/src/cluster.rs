@@ -11,7 +11,7 @@ pub use actions::ClusterActions;
 use crate::context::StatementContext;
 use crate::pg_catalog::VirtualTable;
 use types::env::BoxFuture;
-use types::{Result, Row, SqlType};
+use types::{Datum, Locality, Result, Row, SqlType};
 
 const SCHEMA: &str = "phantom";
 /// Object ids of the views, in their order.
@@ -126,6 +126,26 @@ impl View {
         let mut all = Self::ALL.into_iter();
         all.find(|view| table.schema == SCHEMA && table.name == view.name())
     }
+}
+
+/// Where the nodes stand that are to stay in the cluster, whether they answer now or not.
+pub(crate) async fn localities(ctx: &StatementContext) -> Result<Vec<Locality>> {
+    let Some(cluster) = ctx.effects.cluster() else {
+        return Ok(Vec::new());
+    };
+    let columns = View::Nodes.columns();
+    let staying = |row: &Row| {
+        let text = |name: &str| match &row[columns.iter().position(|it| it.0 == name)?] {
+            Datum::Text(text) => Some(&**text),
+            _ => None,
+        };
+        match text("wanted")? {
+            "serve" | "drain" => text("locality")?.parse().ok(),
+            _ => None,
+        }
+    };
+    let nodes = cluster.rows(View::Nodes).await?;
+    Ok(nodes.iter().filter_map(staying).collect())
 }
 
 /// The views as tables. A node that knows of no cluster shows them empty.

@@ -174,6 +174,8 @@ pub struct ExprSettings {
     pub application_name: Arc<str>,
     pub backend_pid: i32,
     pub executor: crate::rows::Executor,
+    /// Where the gateway stands.
+    pub region: Option<Arc<str>>,
     /// Unix microseconds: `now()` and `statement_timestamp()`.
     pub transaction_micros: i64,
     pub statement_micros: i64,

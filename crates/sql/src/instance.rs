@@ -48,6 +48,8 @@ pub struct InstanceOptions {
     pub parallelism: usize,
     /// What `SHOW max_connections` answers; the host sees to it.
     pub max_connections: usize,
+    /// The tier `region` of the node's locality.
+    pub region: Option<Arc<str>>,
 }
 
 impl Default for InstanceOptions {
@@ -58,6 +60,7 @@ impl Default for InstanceOptions {
             transaction_memory_bytes: 3 << 29,
             parallelism: 2,
             max_connections: 100,
+            region: None,
         }
     }
 }
@@ -98,6 +101,8 @@ pub struct Instance {
     pub ids: IdAllocator,
     pub plans: PlanCache,
     pub row_ids: Arc<RowIds>,
+    /// Where the node stands.
+    pub region: Option<Arc<str>>,
     pub(crate) jobs: Jobs,
     pub(crate) sagas: Sagas,
     /// The temporary schemas of this instance's sessions.
@@ -170,6 +175,7 @@ impl Instance {
             ids: IdAllocator::new(coordinator.clone()),
             plans: PlanCache::new(options.query_memory_bytes / 8),
             row_ids: Arc::new(RowIds::new(coordinator.clone())),
+            region: options.region,
             jobs: Jobs::default(),
             sagas: Sagas::default(),
             temporary_schemas: Mutex::default(),

@@ -13,17 +13,20 @@
 //! In a table whose rows are put in buckets (see [`sharding::strategy`]) all of them begin with data id · 0 ·
 //! bucket instead of data id, and "the row key's part" is bucket · 1 · primary key columns. An index entry has
 //! the bucket of its row, but for a unique index that does not have all columns that decide the bucket: its entries are keyed as
-//! if there were no buckets. A scan without the columns that decide the bucket reads one span for each.
+//! if there were no buckets. A scan without the columns that decide the bucket reads one span for each. For tables that are regional by row
+//! see `regions`.
 //!
 //! `char(n)` goes into keys without its trailing blanks, because it compares without them.
 
 mod buckets;
 mod lock_names;
+mod regions;
 
 use crate::catalog::descriptor::{Index, IndexColumn, IndexKey, ObjectId, PRIMARY_INDEX_ID, Table};
 use buckets::{Buckets, Prefix};
 use bytes::Bytes;
 pub use lock_names::{Locked, lock_name};
+pub use regions::Places;
 use smallvec::{SmallVec, smallvec};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -45,12 +48,30 @@ const ROW_CAPACITY: usize = 128;
 /// First byte of an encoded column that is a value: see [`types::key`].
 const VALUE_TAG: u8 = 0x01;
 
-/// The key whose lock stands for the whole table: `KeyShare` to write rows, `Update` for DDL.
+/// The key in the system shard whose lock stands for the whole table: `KeyShare` to write rows, `Update` for DDL. Writers of a table
+/// with regions lock another: see [`writer_lock_key`].
 pub fn table_lock_key(table: ObjectId) -> Vec<u8> {
     let mut out = Vec::with_capacity(key::INDEX_PREFIX_LEN + 4);
     out.extend_from_slice(&key::index_prefix(TABLE_LOCK_DATA_ID, 0));
     out.extend_from_slice(&table.to_be_bytes());
     out
+}
+
+/// The key that a writer at a gateway in `region` locks in `KeyShare`. For a table with regions it lies with the rows, so the
+/// answer says nothing of definitions, and it changes with the table's data id and locality: the writer must then bring its
+/// catalog up to now, and see whether the key is still the same.
+pub fn writer_lock_key(table: &Table, region: Option<&str>) -> Vec<u8> {
+    match table.locality {
+        Some(_) => key::regional_lock_key(table.data_id, table.near_bucket(region), table.oid),
+        None => table_lock_key(table.oid),
+    }
+}
+
+/// The keys that keep all writers out, beside [`table_lock_key`]. They are locked after that one, by the newest descriptor.
+pub fn regional_lock_keys(table: &Table) -> impl Iterator<Item = Vec<u8>> {
+    let regions = table.bucket_regions().len().max(1) as u16;
+    let buckets = table.locality.iter().flat_map(move |_| 0..regions);
+    buckets.map(|bucket| key::regional_lock_key(table.data_id, bucket, table.oid))
 }
 
 /// The key of an advisory lock: of a bigint, or of two integers, in a database. `None`: one is NULL.
@@ -321,11 +342,12 @@ impl TableCodec {
         }
     }
 
-    /// The key of the row with these primary key values, in key order.
+    /// The key of the row with these primary key values, in key order. If they do not say its region, that comes after them.
     pub fn row_key_of(&self, values: &[Datum]) -> Vec<u8> {
         let mut out = Vec::with_capacity(KEY_CAPACITY);
         self.put_row_prefix(&mut out, |position| {
-            self.value_in(Access::Primary, values, position)
+            let region = values.get(self.primary.len());
+            self.value_in(Access::Primary, values, position).or(region)
         });
         for (column, value) in self.primary.iter().zip(values) {
             column.encode(&mut out, value);
@@ -334,9 +356,9 @@ impl TableCodec {
     }
 
     /// The key of a row of a table without primary key.
-    pub fn row_id_key(&self, row_id: i64) -> Vec<u8> {
+    pub fn row_id_key(&self, row: &[Datum], row_id: i64) -> Vec<u8> {
         let mut out = Vec::with_capacity(KEY_CAPACITY);
-        out.extend_from_slice(&self.row_prefix);
+        self.put_row_prefix(&mut out, |position| row.get(position));
         key::encode(&mut out, &Datum::Int8(row_id), false, false);
         out
     }
@@ -529,8 +551,15 @@ impl TableCodec {
     }
 
     /// The one key of full equality: a row's, or a unique index entry's. `None` if the values do not
-    /// name one entry.
+    /// name one entry, or if that has several [`TableCodec::places`].
     pub fn point(&self, access: Access, values: &[Datum]) -> Option<Vec<u8>> {
+        match self.is_scattered(access) {
+            true => None,
+            false => self.any_place(access, values),
+        }
+    }
+
+    fn any_place(&self, access: Access, values: &[Datum]) -> Option<Vec<u8>> {
         match access {
             Access::Primary => {
                 let full = !self.primary.is_empty() && values.len() == self.primary.len();
@@ -640,6 +669,7 @@ mod tests {
             options: Vec::new(),
             sharding: Default::default(),
             replication_factor: None,
+            locality: None,
             unlogged: false,
             on_commit: None,
             materialized: None,

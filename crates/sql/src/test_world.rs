@@ -87,6 +87,7 @@ impl World {
             virtual_tables: virtual_tables(),
             runtime: Runtime::new(256 << 20, 64 << 20, 1).unwrap(),
             settings: Arc::new(ExprSettings {
+                region: None,
                 executor: Default::default(),
                 time_zone: "UTC".into(),
                 style: Default::default(),
@@ -157,6 +158,7 @@ impl World {
             options: Vec::new(),
             sharding: Default::default(),
             replication_factor: None,
+            locality: None,
             unlogged: false,
             on_commit: None,
             materialized: None,

@@ -196,7 +196,7 @@ impl Entry {
 
     /// Of those who wait before a place in the queue, how many count for who stands there. See the module.
     fn ahead(key: &[u8], place: usize, upgrade: bool) -> usize {
-        match upgrade || key::is_user_key(key) {
+        match upgrade || key::is_row_lock(key) {
             true => 0,
             false => place,
         }
@@ -368,6 +368,8 @@ impl LockTable {
     fn entry(&mut self, key: &[u8]) -> (Key, &mut Entry) {
         let (shared, spanning) = match self.keys.get_key_value(key) {
             Some((shared, _)) => (Arc::clone(shared), Box::default()),
+            // A span may reach over a table's key, from one bucket to the next.
+            None if !key::is_row_lock(key) => (Arc::from(key), Box::default()),
             None => (Arc::from(key), self.spanning(key, key).collect()),
         };
         let new = || Entry {
@@ -583,14 +585,14 @@ impl LockTable {
                 set_mode(entry, txn, mode);
                 return Ok(true);
             }
-        } else if key::is_user_key(key) {
+        } else if key::is_row_lock(key) {
             let blocks =
                 |(other, held): Lock| !other.is_relative_of(txn) && held.conflicts_with(mode);
             if self.spanning(key, key).any(blocks) {
                 return Ok(false);
             }
         }
-        if key::is_user_key(key)
+        if key::is_row_lock(key)
             && let Some(spans) = self.escalate(txn, 1)
         {
             spans.add(key, key, mode);

@@ -365,7 +365,7 @@ impl Transaction {
     fn note_lock(&mut self, key: &[u8], held: Option<LockMode>) {
         match self.locks.get_mut(key) {
             Some(note) => *note = held,
-            None if !self.notes_rows && types::key::is_user_key(key) => {}
+            None if !self.notes_rows && types::key::is_row_lock(key) => {}
             None => {
                 let key = Key::copy_from_slice(key);
                 self.lock_log.push(key.clone());

@@ -122,6 +122,28 @@ pub fn is_user_key(key: &[u8]) -> bool {
     key >= &table_prefix(FIRST_USER_TABLE_ID)[..]
 }
 
+/// The key in a table's own span whose lock stands for the whole table, for the writers of one region. It lies before the rows
+/// of the bucket, or of a table without buckets; nothing is stored under it.
+pub fn regional_lock_key(table_id: u32, bucket: u16, object_id: u32) -> Vec<u8> {
+    let prefix = bucket_index_prefix(table_id, bucket, BUCKETS_INDEX_ID);
+    [&prefix[..], &object_id.to_be_bytes()].concat()
+}
+
+/// The object id in a [`regional_lock_key`]; `None` for other keys.
+pub fn regionally_locked(key: &[u8]) -> Option<u32> {
+    match *key {
+        [_, _, _, _, 0, 0, _, _, 0, 0, a, b, c, d] if is_user_key(key) => {
+            Some(u32::from_be_bytes([a, b, c, d]))
+        }
+        _ => None,
+    }
+}
+
+/// Whether its lock is that of a row or an index entry, and not of a table or of something of the system's.
+pub fn is_row_lock(key: &[u8]) -> bool {
+    is_user_key(key) && regionally_locked(key).is_none()
+}
+
 /// The key of the row that says that the rows under a data id are to be deleted.
 pub fn dropped_span_key(data_id: u32) -> Vec<u8> {
     let mut key = index_prefix(DROPPED_TABLE_ID, SYSTEM_INDEX_ID).to_vec();

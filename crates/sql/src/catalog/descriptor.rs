@@ -5,6 +5,7 @@
 //! disturb plans over another.
 
 use super::domains::{Domain, DomainUse};
+use super::locality::{Regions, TableLocality};
 use super::partitions::{Partition, Partitioning};
 use super::routines::{Routine, Trigger};
 use super::sharding::Sharding;
@@ -100,6 +101,8 @@ pub struct Database {
     /// Copies of the shards of its tables; `None`: as the cluster says.
     #[serde(default)]
     pub replication_factor: Option<u8>,
+    #[serde(default)]
+    pub regions: Regions,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -148,6 +151,9 @@ pub struct Table {
     /// Copies of its shards; `None`: as the database says.
     #[serde(default)]
     pub replication_factor: Option<u8>,
+    /// `None`: its database has no regions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub locality: Option<Box<TableLocality>>,
     /// UNLOGGED, as given; such tables are as durable as others.
     #[serde(default)]
     pub unlogged: bool,

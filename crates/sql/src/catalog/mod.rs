@@ -8,6 +8,7 @@ pub mod descriptor;
 pub mod domains;
 pub mod extensions;
 pub mod ids;
+pub mod locality;
 pub(crate) mod named_types;
 pub mod partitions;
 pub mod publications;

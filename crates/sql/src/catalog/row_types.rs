@@ -4,6 +4,7 @@
 
 use super::descriptor::{Column, NamedType, ObjectId, Table, View};
 use super::{Catalog, Relation};
+use std::borrow::Cow;
 use std::sync::Arc;
 use types::{CompositeType, SqlType};
 
@@ -33,10 +34,14 @@ pub(crate) fn of_columns(
 }
 
 impl Table {
-    /// The type of its rows, without dropped columns.
+    /// The type of its rows, without dropped columns and the hidden one.
     pub fn row_type(&self) -> CompositeType {
         let oid = row_type_oid(self.oid);
-        of_columns(oid, oid + DERIVED_ID_STEP, &self.name, &self.columns)
+        let mut columns = Cow::from(&self.columns);
+        if let Some(hidden) = self.hidden_column() {
+            columns.to_mut()[hidden].dropped = true;
+        }
+        of_columns(oid, oid + DERIVED_ID_STEP, &self.name, &columns)
     }
 }
 

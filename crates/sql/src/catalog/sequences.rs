@@ -11,6 +11,9 @@
 //!                       └── served from memory ─┘
 //! ```
 //!
+//! In a database with regions the state row may be far away. There each write reserves twice as many as the one before, up to
+//! [`MAX_FAR_AHEAD`].
+//!
 //! `CACHE n` is remembered and shown but reserves nothing of its own: values are given in order to all
 //! sessions.
 
@@ -25,6 +28,9 @@ use types::{Error, MaybeReady, Result, SqlState};
 
 /// Values reserved by one durable write; PostgreSQL's `SEQ_LOG_VALS`.
 pub const LOG_AHEAD: u32 = 32;
+
+/// The most that a gateway reserves ahead in a database with regions: at thousands of rows a second, one far commit in seconds.
+pub const MAX_FAR_AHEAD: u32 = 8192;
 
 /// Values that one write reserves for a statement of many rows: it takes a few milliseconds, this many rows
 /// take longer. What a statement that fails leaves of them is skipped after a crash.
@@ -122,6 +128,8 @@ struct State {
     left: u32,
     /// How many reservations in a row were for several rows.
     streak: usize,
+    /// How many values the last one took beyond those for its rows.
+    ahead: u32,
 }
 
 #[derive(Debug)]
@@ -163,12 +171,20 @@ impl Sequences {
         }
     }
 
-    /// The next value. If none is reserved, one write reserves `rows` values and those ahead of them.
-    pub fn nextval(&self, sequence: &Arc<Sequence>, rows: usize) -> MaybeReady<Result<i64>> {
+    /// The next value. If none is reserved, one write reserves `rows` values and those ahead of them. `has_regions`: whether the
+    /// sequence's database has any.
+    pub fn nextval(
+        &self,
+        sequence: &Arc<Sequence>,
+        rows: usize,
+        has_regions: impl FnOnce() -> bool,
+    ) -> MaybeReady<Result<i64>> {
         let entry = self.entry(sequence);
         if let Some(value) = entry.take(sequence) {
             return MaybeReady::ready(Ok(value));
         }
+        let key = sequence_key(sequence.oid, sequence.generation);
+        let is_far = has_regions() && self.coordinator.shards().is_elsewhere(&key);
         let this = self.clone();
         let sequence = Arc::clone(sequence);
         MaybeReady::pending(async move {
@@ -176,7 +192,7 @@ impl Sequences {
             if let Some(value) = entry.take(&sequence) {
                 return Ok(value);
             }
-            this.reserve(&entry, &sequence, rows).await
+            this.reserve(&entry, &sequence, rows, is_far).await
         })
     }
 
@@ -273,6 +289,7 @@ impl Sequences {
                         durable: None,
                         left: 0,
                         streak: 0,
+                        ahead: 0,
                     }),
                     writing: tokio::sync::Mutex::new(()),
                 })
@@ -297,7 +314,13 @@ impl Sequences {
     }
 
     /// Reserves the next values durably and gives the first of them.
-    async fn reserve(&self, entry: &Entry, sequence: &Sequence, rows: usize) -> Result<i64> {
+    async fn reserve(
+        &self,
+        entry: &Entry,
+        sequence: &Sequence,
+        rows: usize,
+        is_far: bool,
+    ) -> Result<i64> {
         let (mut txn, durable) = self.locked(sequence).await?;
         let (from, streak) = {
             let state = entry.state.lock();
@@ -313,7 +336,11 @@ impl Sequences {
         let mut end = first;
         let mut left = 0;
         let statements = (streak / WRITES_PER_STATEMENT).clamp(1, MAX_STATEMENTS_RESERVED);
-        let ahead = LOG_AHEAD
+        let spare = match is_far {
+            true => (2 * entry.state.lock().ahead).clamp(LOG_AHEAD, MAX_FAR_AHEAD),
+            false => LOG_AHEAD,
+        };
+        let ahead = spare
             + rows
                 .saturating_mul(statements)
                 .saturating_sub(1)
@@ -336,6 +363,7 @@ impl Sequences {
         state.durable = Some(end);
         state.left = left;
         state.streak = streak;
+        state.ahead = spare;
         Ok(first.last)
     }
 }

@@ -6,6 +6,8 @@
 
 use super::Catalog;
 use super::descriptor::{Index, IndexKey, PRIMARY_INDEX_ID, Table};
+use super::locality::{LOCALITY, REGION_COLUMN};
+use crate::ddl::quote_ident;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sharding::strategy::{Consistent, Directory, Hash};
@@ -33,6 +35,12 @@ pub enum Sharding {
         column: usize,
         groups: Vec<ShardGroup>,
     },
+    /// Regional by row, by a column that need not be in any key.
+    Regions {
+        column: usize,
+        /// The region of each bucket. The bucket of a region that was taken away is empty, and waits for the next new one.
+        homes: Vec<Option<String>>,
+    },
 }
 
 /// Values that belong together.
@@ -58,6 +66,7 @@ impl Sharding {
             Sharding::Hash { .. } => "hash",
             Sharding::Consistent { .. } => "consistent",
             Sharding::Directory { .. } => "directory",
+            Sharding::Regions { .. } => "region",
         }
     }
 
@@ -66,7 +75,9 @@ impl Sharding {
         match self {
             Sharding::Range { .. } => &[],
             Sharding::Hash { columns, .. } | Sharding::Consistent { columns, .. } => columns,
-            Sharding::Directory { column, .. } => std::slice::from_ref(column),
+            Sharding::Directory { column, .. } | Sharding::Regions { column, .. } => {
+                std::slice::from_ref(column)
+            }
         }
     }
 
@@ -76,6 +87,7 @@ impl Sharding {
             Sharding::Range { .. } => 0,
             Sharding::Hash { buckets, .. } | Sharding::Consistent { buckets, .. } => *buckets,
             Sharding::Directory { groups, .. } => groups.len() as u16 + 1,
+            Sharding::Regions { homes, .. } => homes.len() as u16,
         }
     }
 
@@ -109,13 +121,22 @@ impl Table {
                 })?;
                 Some(Box::new(directory))
             }
+            Sharding::Regions { column, homes } => {
+                let encoded = |home: &Option<String>| {
+                    let encoded = home.as_ref().map(|home| self.key_value(*column, home));
+                    encoded.transpose()
+                };
+                let homes = homes.iter().map(encoded).collect::<Result<_>>()?;
+                Some(Box::new(ByRegion(homes)))
+            }
         })
     }
 
     /// Whether an index lies beside the buckets, not in them: a unique one whose columns do not decide a row's bucket, so that
-    /// equal keys meet all the same.
+    /// equal keys meet all the same. In a table that is regional by row only those of deferrable constraints do; the others are
+    /// scattered (`table_codec::regions`).
     pub fn is_beside_buckets(&self, index: &Index) -> bool {
-        let is_unique = index.unique || index.deferred_unique.is_some();
+        let is_unique = index.unique && !self.is_by_row() || index.deferred_unique.is_some();
         let holds = |column: &usize| {
             let mut keys = index.columns.iter().map(|column| &column.key);
             keys.any(|key| *key == IndexKey::Column(*column))
@@ -158,10 +179,10 @@ impl Table {
         let of_database = || catalog.database(self.database)?.replication_factor;
         let strategy = self.bucket_strategy()?;
         Ok(TableRule {
-            regions: None,
+            regions: self.region_rule(),
             buckets: self.sharding.buckets(),
             split_at: self.split_keys()?,
-            separate: self.replication_factor.is_some(),
+            separate: self.replication_factor.is_some() || self.has_own_locality(),
             placement: strategy
                 .map(|strategy| strategy.placement())
                 .unwrap_or_default(),
@@ -173,7 +194,10 @@ impl Table {
     pub fn shown_options(&self) -> Vec<(String, String)> {
         let mut shown = self.options.clone();
         let mut show = |name: &str, value: String| shown.push((name.to_owned(), value));
-        if !self.sharding.is_default() {
+        if let Some(kind) = self.locality_kind().filter(|_| self.has_own_locality()) {
+            show(LOCALITY, kind.to_string());
+        }
+        if !self.sharding.is_default() && !self.is_by_row() {
             show("sharding", self.sharding.name().to_owned());
         }
         match &self.sharding {
@@ -182,11 +206,14 @@ impl Table {
             Sharding::Hash { buckets, .. } | Sharding::Consistent { buckets, .. } => {
                 show("shards", buckets.to_string());
             }
-            Sharding::Directory { .. } => {}
+            Sharding::Regions { column, .. } if self.hidden_column().is_none() => {
+                show(REGION_COLUMN, quote_ident(&self.columns[*column].name));
+            }
+            Sharding::Directory { .. } | Sharding::Regions { .. } => {}
         }
         let columns = self.sharding.columns();
         let primary = self.primary_key.as_ref().map(|key| &key.columns[..]);
-        if !columns.is_empty() && Some(columns) != primary {
+        if !columns.is_empty() && Some(columns) != primary && !self.is_by_row() {
             let names = columns.iter().map(|at| self.columns[*at].name.as_str());
             show("shard_by", names.collect::<Vec<_>>().join(","));
         }
@@ -202,6 +229,26 @@ impl Table {
             show("replication_factor", factor.to_string());
         }
         shown
+    }
+}
+
+/// The encoded region of each bucket. A value that is no region is in no row, so any bucket will do to look for it.
+#[derive(Debug)]
+struct ByRegion(Vec<Option<Vec<u8>>>);
+
+impl ShardingStrategy for ByRegion {
+    fn name(&self) -> &'static str {
+        "region"
+    }
+
+    fn buckets(&self) -> u16 {
+        self.0.len() as u16
+    }
+
+    fn bucket_of(&self, columns: &[u8]) -> u16 {
+        let mut homes = self.0.iter();
+        let found = homes.position(|home| home.as_deref() == Some(columns));
+        found.unwrap_or(0) as u16
     }
 }
 

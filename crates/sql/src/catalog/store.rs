@@ -396,6 +396,7 @@ fn built_in() -> Vec<Descriptor> {
             extensions: Default::default(),
             publications: Vec::new(),
             replication_factor: None,
+            regions: Default::default(),
         })
     };
     let public = |oid, database| {

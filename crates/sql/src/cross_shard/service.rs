@@ -133,6 +133,7 @@ impl Instance {
             },
             // No function of a fragment looks at the names or the role, which has no rights.
             settings: Arc::new(ExprSettings {
+                region: None,
                 time_zone: settings.time_zone.into(),
                 style: settings.style,
                 user: "".into(),

@@ -15,7 +15,7 @@ use super::drop_column::drop_column;
 use super::names::{ident, no_column, object_name, simple_name};
 use super::rename::{rename_column, rename_view_column};
 use super::table_change;
-use super::{index, namespace, online, rewrite, rows, sharding};
+use super::{index, locality, namespace, online, rewrite, rows, sharding};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
 use crate::catalog::routines::Enabled;
@@ -282,8 +282,11 @@ pub(super) async fn apply(
             d.put_table(changed).map(|_| ())
         }
         AlterTableOperation::SetOptionsParens { options } => {
-            let options = table_options(&CreateTableOptions::With(options.clone()))?;
-            let mut changed = (*table).clone();
+            let mut options = table_options(&CreateTableOptions::With(options.clone()))?;
+            if let Some(request) = locality::Request::take(&mut options)? {
+                Box::pin(locality::change(d, &table, &request)).await?;
+            }
+            let mut changed = (*current(d, oid)?).clone();
             let spread = sharding::change(&mut changed, &options)?;
             let table = d.put_table(changed)?;
             match spread {

@@ -14,7 +14,7 @@ use crate::jobs::Job;
 use crate::pg_catalog::relations::schema_name;
 use crate::query::type_names;
 use crate::response::Notice;
-use crate::table_codec::table_lock_key;
+use crate::table_codec::{regional_lock_keys, table_lock_key};
 use sharding::table_rule::rule_key;
 use sqlparser::ast::DataType;
 use std::collections::BTreeMap;
@@ -187,7 +187,9 @@ impl DdlContext<'_> {
     /// A new data id for a table's rows: behind all others if they are to have shards of their own.
     pub(super) async fn data_id_for(&self, table: &Table) -> Result<u32> {
         let id = self.ids.data_id().await?;
-        let separate = !table.sharding.is_default() || table.replication_factor.is_some();
+        let separate = !table.sharding.is_default()
+            || table.replication_factor.is_some()
+            || table.locality.is_some();
         Ok(match separate {
             true => id | FIRST_SEPARATE_TABLE_ID,
             false => id,
@@ -285,7 +287,11 @@ impl DdlContext<'_> {
             .lock(&table_lock_key(oid), LockMode::Update, self.wait)
             .await?;
         self.refresh(oid, LockMode::Update).await?;
-        self.catalog.table(oid).cloned().ok_or_else(|| gone(oid))
+        let table = self.catalog.table(oid).cloned().ok_or_else(|| gone(oid))?;
+        for key in regional_lock_keys(&table) {
+            self.txn.lock(&key, LockMode::Update, self.wait).await?;
+        }
+        Ok(table)
     }
 
     /// The same for a table that the statement names. While its lock was waited for, the name may have passed

@@ -3,7 +3,7 @@
 use super::DdlContext;
 use super::constraints::{self, Pending};
 use super::names::{INVALID_OBJECT_DEFINITION, ident, object_name};
-use super::{like, sequence, sharding};
+use super::{like, locality, sequence, sharding};
 use crate::catalog::descriptor::*;
 use crate::catalog::sharding::Sharding;
 use crate::catalog::store::{self, NameKind};
@@ -50,6 +50,7 @@ pub(super) async fn create_table(
         let mut column = add_column(d, &mut table, definition, &mut pending).await?;
         todo.append(&mut column);
     }
+    locality::add_hidden_column(&mut table)?;
     settle_defaults(d, &mut table, &mut pending)?;
     todo.extend(create.constraints.iter().cloned().map(Todo::Table));
     // Keys first, for a foreign key may refer to the table itself.
@@ -60,7 +61,7 @@ pub(super) async fn create_table(
     }
     check_generated(d, &table)?;
     like::set_comments(&mut table, after.column_comments);
-    settle_shards(d, &mut table).await?;
+    settle_shards(d, &mut table, parent).await?;
     d.put(Descriptor::Table(table))?;
     for index in &after.indexes {
         super::index::create_index(d, index).await?;
@@ -105,7 +106,7 @@ pub(super) async fn create_table_as(
         )?;
     }
     let oid = table.oid;
-    settle_shards(d, &mut table).await?;
+    settle_shards(d, &mut table, None).await?;
     d.put(Descriptor::Table(table))?;
     Ok(Some(oid))
 }
@@ -175,6 +176,7 @@ async fn begin(d: &mut DdlContext<'_>, create: &ast::CreateTable) -> Result<Opti
         options,
         sharding: Sharding::default(),
         replication_factor: None,
+        locality: None,
         unlogged: create.transient,
         on_commit: super::temporary::on_commit(create, &schema)?,
         materialized: None,
@@ -190,9 +192,14 @@ async fn begin(d: &mut DdlContext<'_>, create: &ast::CreateTable) -> Result<Opti
 }
 
 /// Where the rows of a table that is otherwise complete will lie.
-async fn settle_shards(d: &mut DdlContext<'_>, table: &mut Table) -> Result<()> {
+async fn settle_shards(
+    d: &mut DdlContext<'_>,
+    table: &mut Table,
+    parent: Option<&Table>,
+) -> Result<()> {
     sharding::take_options(table)?;
     d.hold_database().await?;
+    locality::settle(d, table, parent).await?;
     table.data_id = d.data_id_for(table).await?;
     Ok(())
 }

@@ -6,7 +6,7 @@ use super::names::{ident, object_name};
 use super::role::{change_role, make_role};
 use super::sequence::{CreateSequence, create_sequence};
 use super::set_schema::set_schema;
-use super::{alter_table, comment, named_type, namespace, sharding};
+use super::{alter_table, comment, named_type, namespace, regions, sharding};
 use crate::catalog::descriptor::*;
 use crate::catalog::store::NameKind;
 use sqlparser::ast::{Ident, ObjectName, Owner};
@@ -155,7 +155,7 @@ fn must_be_kind(d: &DdlContext<'_>, name: &ObjectName, tag: &str) -> Result<()> 
     }
 }
 
-async fn alter_database(
+pub(super) async fn alter_database(
     d: &mut DdlContext<'_>,
     name: &str,
     rename: Option<&Ident>,
@@ -183,17 +183,25 @@ async fn alter_database(
     if let Some(owner) = owner {
         database.owner = namespace::role_of(d, &Owner::Ident(owner.clone()))?;
     }
+    let before = database.regions.clone();
     for (option, value) in options {
+        if regions::is_parameter(option) {
+            regions::assign(&mut database.regions, option, value)?;
+            continue;
+        }
         if option != sharding::REPLICATION_FACTOR {
             return Err(Error::new(
                 SqlState::INVALID_PARAMETER_VALUE,
                 format!("unrecognized parameter \"{option}\""),
             )
-            .hint("A database has the parameter replication_factor."));
+            .hint("A database has the parameters replication_factor, phantom.regions, phantom.primary_region and phantom.survive."));
         }
         database.replication_factor = sharding::replication_factor(value)?;
     }
-    d.put(Descriptor::Database(database))?;
+    d.put(Descriptor::Database(database.clone()))?;
+    if database.regions != before {
+        Box::pin(regions::follow(d, &database)).await?;
+    }
     if !options.is_empty() {
         // Its tables ask for the same, but for those that have a factor of their own.
         let tables: Vec<ObjectId> = d.catalog.tables(oid).map(|table| table.oid).collect();

@@ -57,7 +57,7 @@ pub(super) fn expand(
             .require_on(source.oid(), crate::access::Privileges::SELECT)?;
         match source {
             Relation::Table(table) => {
-                for (_, column) in table.live_columns() {
+                for (_, column) in table.shown_columns() {
                     texts.push(column_text(d, column, including)?);
                     if let Some(comment) = column.comment.as_ref().filter(|_| including.comments) {
                         let comment = (column.name.clone(), comment.clone());

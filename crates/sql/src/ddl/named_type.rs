@@ -329,7 +329,19 @@ fn relabel_table(
                 value(text, &table.columns[*column].sql_type)?;
             }
         }
-        Sharding::Hash { .. } | Sharding::Consistent { .. } => {}
+        Sharding::Regions { column, homes }
+            if table.columns[*column].sql_type.contains(renamed.oid())
+                && homes.iter().flatten().any(|home| home == old) =>
+        {
+            return Err(Error::new(
+                SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+                format!(
+                    "cannot rename value \"{old}\" because it is a region of table \"{}\"",
+                    table.name
+                ),
+            ));
+        }
+        Sharding::Hash { .. } | Sharding::Consistent { .. } | Sharding::Regions { .. } => {}
     }
     Ok(changed)
 }

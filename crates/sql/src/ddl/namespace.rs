@@ -162,6 +162,7 @@ pub(super) async fn make_database(
         extensions: Default::default(),
         publications: Vec::new(),
         replication_factor: None,
+        regions: Default::default(),
     }))?;
     let schema = d.ids.object_id().await?;
     d.claim_name(NameKind::Schema, oid, "public", schema)

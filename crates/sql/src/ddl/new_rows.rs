@@ -5,6 +5,7 @@
 //! writes: nobody is asked, and nothing is locked. That is what lets a node that does not hold the lease rewrite a table
 //! as fast as one that does.
 
+use crate::table_codec::{Access, TableCodec};
 use txn::{FreshBuilder, Transaction};
 use types::Result;
 
@@ -40,9 +41,16 @@ impl NewRows {
         Ok(())
     }
 
-    /// Buffers them all, or says which is the first with a unique key that is taken.
-    pub fn put(self, txn: &mut Transaction) -> Result<Option<usize>> {
-        if let Some(rows) = self.rows.clone().finish()
+    /// Buffers them all, or says which is the first with a unique key that is taken, in whichever bucket.
+    pub fn put(
+        self,
+        txn: &mut Transaction,
+        codec: &TableCodec,
+        access: Access,
+    ) -> Result<Option<usize>> {
+        let is_scattered = codec.is_scattered(access);
+        if !is_scattered
+            && let Some(rows) = self.rows.clone().finish()
             && txn.put_own(rows)?
         {
             return Ok(None);
@@ -51,6 +59,13 @@ impl NewRows {
             let key = self.rows.key(number);
             if unique && txn.has_written(key)? {
                 return Ok(Some(number));
+            }
+            if unique && is_scattered {
+                for other in &codec.places_like(key)[1..] {
+                    if txn.has_written(other)? {
+                        return Ok(Some(number));
+                    }
+                }
             }
             txn.put(key.to_vec(), self.rows.value(number).to_vec())?;
         }

@@ -8,7 +8,7 @@ use crate::catalog::descriptor::*;
 use crate::catalog::publications::{Rewritten, RowsDigest};
 use crate::context::StatementContext;
 use crate::functions::session::next_value;
-use crate::table_codec::TableCodec;
+use crate::table_codec::{Access, TableCodec};
 use crate::waiting::settled;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,9 +57,9 @@ pub(super) async fn rewrite(
                 codec.row_key(&row)
             } else if old.primary_key.is_none() {
                 // The hidden row id stays.
-                codec.row_key_of_suffix(codec.row_suffix(old_key))
+                codec.with_row_id_of(&row, old_key)
             } else {
-                codec.row_id_key(d.statement.row_ids.take(1).await?)
+                codec.row_id_key(&row, d.statement.row_ids.take(1).await?)
             };
             moved.add(&key, codec.has_primary_key(), |out| {
                 let start = out.len();
@@ -69,7 +69,7 @@ pub(super) async fn rewrite(
             })?;
             new_rows.push(row);
         }
-        if let Some(number) = moved.put(d.txn)?
+        if let Some(number) = moved.put(d.txn, &codec, Access::Primary)?
             && let Some(primary) = &new.primary_key
         {
             return Err(duplicate_primary(new, primary, &new_rows[number]));
@@ -145,6 +145,7 @@ async fn new_row(
             .column(&column.name));
         }
     }
+    new.check_region(&row)?;
     Ok(row)
 }
 

@@ -6,7 +6,7 @@
 use super::access::{members, owned};
 use super::context::DdlContext;
 use super::names::ident;
-use super::{namespace, scram};
+use super::{extra, namespace, regions, scram};
 use crate::access::denied;
 use crate::access::roles::{self, Membership, StoredSetting};
 use crate::catalog::descriptor::*;
@@ -268,6 +268,20 @@ pub(super) async fn store_setting(
     database: Option<&Ident>,
     change: &SettingChange,
 ) -> Result<()> {
+    let parameter = match change {
+        SettingChange::Set { name, value } => Some((name, value.as_str())),
+        SettingChange::Reset(name) => Some((name, regions::DEFAULT)),
+        SettingChange::ResetAll => None,
+    };
+    if let Some((name, value)) = parameter.filter(|it| regions::is_parameter(it.0)) {
+        let (None, Some(database)) = (role, database) else {
+            let message = format!("parameter \"{name}\" cannot be set for a role");
+            return Err(Error::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message)
+                .hint("Use ALTER DATABASE."));
+        };
+        let options = [(name.clone(), value.to_owned())];
+        return extra::alter_database(d, &ident(database), None, None, &options).await;
+    }
     let role = role.map(|name| d.role_named(name)).transpose()?;
     let find = |name: String| {
         d.catalog

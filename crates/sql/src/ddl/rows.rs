@@ -80,6 +80,18 @@ pub(super) async fn is_empty(d: &DdlContext<'_>, table: &Arc<Table>) -> Result<b
     Ok(true)
 }
 
+/// Whether a bucket of a locked table has no row.
+pub(super) async fn is_bucket_empty(
+    d: &DdlContext<'_>,
+    table: &Table,
+    bucket: u16,
+) -> Result<bool> {
+    let rows = types::key::bucket_index_prefix(table.data_id, bucket, PRIMARY_INDEX_ID);
+    let view = d.newest_view().await?;
+    let page = view.scan(span_of(&rows), false, 1, PAGE_BYTES).await?;
+    Ok(page.rows.is_empty())
+}
+
 /// Whether a locked table has so many rows that a job looks at them: those of one page take milliseconds.
 pub(super) async fn is_large(d: &DdlContext<'_>, table: &Arc<Table>) -> Result<bool> {
     let spans = TableCodec::new(Arc::clone(table))?.spans(Access::Primary);
@@ -197,7 +209,7 @@ pub(super) async fn build_index(
             })?;
             indexed.push(values);
         }
-        if let Some(number) = entries.put(d.txn)? {
+        if let Some(number) = entries.put(d.txn, &codec, Access::Secondary(at))? {
             return Err(duplicate(table, index, &indexed[number])?);
         }
         page = rows.next(d.statement).await?;
@@ -495,10 +507,11 @@ impl Reference {
                 )
             });
             let values: Option<Vec<Datum>> = values.collect();
-            if let Some(point) = values.and_then(|values| codec.point(*access, &values))
-                && view.get(&point).await?.is_some()
-            {
-                return Ok(());
+            let places = values.and_then(|values| codec.places(*access, &values, 0));
+            for place in places.unwrap_or_default() {
+                if view.get(&place).await?.is_some() {
+                    return Ok(());
+                }
             }
         }
         Err(missing_reference(table, &self.table, key, row))

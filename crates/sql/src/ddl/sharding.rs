@@ -112,6 +112,9 @@ pub(super) fn change(table: &mut Table, options: &[(String, String)]) -> Result<
     if spread.is_empty() {
         return Ok(None);
     }
+    if table.is_by_row() {
+        return Err(super::locality::sharded_by_row());
+    }
     // What is not said stays, if it goes with the strategy.
     let another = spread.iter().any(|(name, _)| name == SHARDING);
     for (name, value) in table.shown_options() {
@@ -162,18 +165,9 @@ fn shard_columns(table: &Table, by: Option<&str>) -> Result<Vec<usize>> {
     };
     let mut columns = Vec::new();
     for name in by.split(',') {
-        let name = name.trim();
-        let name = match name.strip_prefix('"').and_then(|n| n.strip_suffix('"')) {
-            Some(quoted) => quoted.to_owned(),
-            None => name.to_lowercase(),
-        };
-        let position = table.column_position(&name).ok_or_else(|| {
-            Error::new(
-                SqlState::UNDEFINED_COLUMN,
-                format!("column \"{name}\" named in \"{SHARD_BY}\" does not exist"),
-            )
-        })?;
+        let position = named_column(table, name, SHARD_BY)?;
         if columns.contains(&position) {
+            let name = &table.columns[position].name;
             return Err(invalid(format!(
                 "column \"{name}\" is twice in \"{SHARD_BY}\""
             )));
@@ -181,6 +175,21 @@ fn shard_columns(table: &Table, by: Option<&str>) -> Result<Vec<usize>> {
         columns.push(position);
     }
     Ok(columns)
+}
+
+/// The position of a column that the value of an option names.
+pub(super) fn named_column(table: &Table, name: &str, option: &str) -> Result<usize> {
+    let name = name.trim();
+    let name = match name.strip_prefix('"').and_then(|n| n.strip_suffix('"')) {
+        Some(quoted) => quoted.replace("\"\"", "\""),
+        None => name.to_lowercase(),
+    };
+    table.column_position(&name).ok_or_else(|| {
+        Error::new(
+            SqlState::UNDEFINED_COLUMN,
+            format!("column \"{name}\" named in \"{option}\" does not exist"),
+        )
+    })
 }
 
 fn directory(table: &Table, by: Option<&str>, groups: Option<&str>) -> Result<Sharding> {
@@ -246,6 +255,9 @@ fn texts(array: &Value) -> Option<Vec<String>> {
 pub(super) fn check(table: &Table) -> Result<()> {
     if table.sharding.is_default() {
         return Ok(());
+    }
+    if let Some(column) = table.region_column() {
+        return super::locality::check(table, column);
     }
     let strategy = table.sharding.name();
     let Some(primary) = &table.primary_key else {

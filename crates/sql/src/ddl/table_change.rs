@@ -4,8 +4,11 @@ use super::create_table::{check_collation, check_generated, table_options};
 use super::names::{ident, no_column, object_name};
 use super::rewrite::{self, NewValue};
 use super::view::quoted_ident;
-use super::{DdlContext, alter_column, alter_constraint, alter_sequence, alter_table, rows};
+use super::{
+    DdlContext, alter_column, alter_constraint, alter_sequence, alter_table, locality, rows,
+};
 use crate::catalog::descriptor::*;
+use crate::catalog::locality::LOCALITY;
 use crate::catalog::{Relation, table_index_names};
 use crate::pg_catalog::relations::schema_name;
 use sqlparser::ast::{AlterTableOperation, CreateTableOptions, Expr, GeneratedAs};
@@ -70,7 +73,12 @@ pub(super) async fn apply(
             changed.clustered_on = Some(oid);
         }
         TableChange::ResetOptions(options) => {
-            for (name, _) in table_options(&CreateTableOptions::With(options.clone()))? {
+            let options = table_options(&CreateTableOptions::With(options.clone()))?;
+            if options.iter().any(|(name, _)| name == LOCALITY) {
+                Box::pin(locality::change(d, table, &locality::Request::reset())).await?;
+                changed = (*alter_table::current(d, table.oid)?).clone();
+            }
+            for (name, _) in options {
                 changed.options.retain(|(own, _)| *own != name);
                 if changed.shown_options().iter().any(|(own, _)| *own == name) {
                     return Err(Error::unsupported(format!("RESET ({name})")).hint("Use SET."));

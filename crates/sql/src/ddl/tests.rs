@@ -108,6 +108,7 @@ impl World {
         // A second start changes nothing.
         store::bootstrap(&coordinator).await.unwrap();
         let settings = ExprSettings {
+            region: None,
             executor: Default::default(),
             time_zone: "UTC".into(),
             style: Default::default(),
@@ -536,24 +537,24 @@ async fn sequences_count_and_restart() {
     let s = of(&catalog);
     let sequences = Sequences::new(w.coordinator.clone());
     for expected in [5, 7, 9] {
-        assert_eq!(sequences.nextval(&s, 1).await, Ok(expected));
+        assert_eq!(sequences.nextval(&s, 1, || false).await, Ok(expected));
     }
     assert_eq!(sequences.state(&s).await, Ok((9, true)));
     // After a crash at most the reserved values are skipped.
     let after_crash = Sequences::new(w.coordinator.clone());
-    let next = after_crash.nextval(&s, 1).await.unwrap();
+    let next = after_crash.nextval(&s, 1, || false).await.unwrap();
     assert!(
         next > 9 && next <= 9 + 2 * i64::from(LOG_AHEAD) + 2,
         "{next}"
     );
     assert_eq!(after_crash.setval(&s, 100, true).await, Ok(100));
-    assert_eq!(after_crash.nextval(&s, 1).await, Ok(102));
+    assert_eq!(after_crash.nextval(&s, 1, || false).await, Ok(102));
     w.ok("alter sequence s restart with 7 maxvalue 8").await;
     let s = of(&w.shared.current());
-    assert_eq!(after_crash.nextval(&s, 1).await, Ok(7));
+    assert_eq!(after_crash.nextval(&s, 1, || false).await, Ok(7));
     assert_eq!(
         after_crash
-            .nextval(&s, 1)
+            .nextval(&s, 1, || false)
             .await
             .map_err(|error| error.message),
         Err("nextval: reached maximum value of sequence \"s\" (8)".into())

@@ -385,7 +385,7 @@ impl Binder<'_, '_> {
         match self.d.resolve(schema.as_deref(), &name)? {
             Relation::Table(table) => Some(
                 table
-                    .live_columns()
+                    .shown_columns()
                     .map(|(_, column)| quoted_ident(&column.name))
                     .collect(),
             ),

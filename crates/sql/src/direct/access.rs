@@ -238,7 +238,10 @@ impl AccessPath {
         let Locator::Range { equal, .. } = &self.locator else {
             return None;
         };
-        if self.access != Access::Primary || !self.is_point() {
+        if self.access != Access::Primary
+            || !self.is_point()
+            || self.codec.is_scattered(self.access)
+        {
             return None;
         }
         let values = match evaluate_equal(self.codec.key_columns(self.access), equal, params, ctx) {
@@ -268,6 +271,32 @@ impl AccessPath {
         ctx: &StatementContext,
         rows: Option<usize>,
     ) -> Result<Cursor> {
+        let mut cursor = self.open_all(params, ctx, rows)?;
+        if let Some(bucket) = self.named_bucket(params, ctx) {
+            cursor.keep_within(&self.codec.bucket_span(bucket));
+        }
+        Ok(cursor)
+    }
+
+    /// The one entry that has these values, if they name one.
+    fn target(&self, values: &[Datum], ctx: &StatementContext) -> Option<Target> {
+        if !self.codec.is_scattered(self.access) {
+            return self.codec.point(self.access, values).map(Target::Key);
+        }
+        let near = self
+            .codec
+            .table()
+            .near_bucket(ctx.settings.region.as_deref());
+        let places = self.codec.places(self.access, values, near)?;
+        Some(Target::OneOf(places.into_vec()))
+    }
+
+    fn open_all(
+        &self,
+        params: &[Datum],
+        ctx: &StatementContext,
+        rows: Option<usize>,
+    ) -> Result<Cursor> {
         let mut cursor = Cursor::new(self.codec.clone(), self.access, self.reverse, rows);
         let columns = self.codec.key_columns(self.access);
         match &self.locator {
@@ -292,8 +321,8 @@ impl AccessPath {
                 }
                 for value in wanted {
                     values.push(value);
-                    match self.codec.point(self.access, &values) {
-                        Some(key) => cursor.push(Target::Key(key)),
+                    match self.target(&values, ctx) {
+                        Some(target) => cursor.push(target),
                         None => {
                             let all = Bound::Unbounded;
                             cursor.push_spans(self.codec.ranges(self.access, &values, all, all));
@@ -312,9 +341,9 @@ impl AccessPath {
                 };
                 if lower.is_empty()
                     && upper.is_empty()
-                    && let Some(key) = self.codec.point(self.access, &values)
+                    && let Some(target) = self.target(&values, ctx)
                 {
-                    cursor.push(Target::Key(key));
+                    cursor.push(target);
                     return Ok(cursor);
                 }
                 let mut low = Bound::Unbounded;

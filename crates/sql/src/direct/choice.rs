@@ -265,7 +265,7 @@ fn comparison_on(term: &Scalar) -> Option<(usize, Comparison, &Scalar)> {
     None
 }
 
-fn equality_on(term: &Scalar, column: usize) -> Option<&Scalar> {
+pub(super) fn equality_on(term: &Scalar, column: usize) -> Option<&Scalar> {
     match term {
         Scalar::Is {
             truth: Truth::Null,

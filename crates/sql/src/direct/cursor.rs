@@ -3,6 +3,7 @@
 use super::merge::Merge;
 use crate::context::ReadView;
 use crate::table_codec::{Access, Spans, TableCodec};
+use futures::future::try_join_all;
 use smallvec::smallvec;
 use std::collections::VecDeque;
 use std::iter::once;
@@ -47,9 +48,18 @@ impl Reader<'_> {
 
 pub(crate) enum Target {
     Key(Vec<u8>),
+    /// The places of a scattered key, the nearest first. The others are read only if that one is empty.
+    OneOf(Vec<Vec<u8>>),
     Span(Span),
     /// Of several buckets, in the order of what stands behind the bucket.
     Merged(Spans),
+}
+
+fn span_of_key(key: Vec<u8>) -> Span {
+    Span {
+        end: [&key[..], &[0]].concat().into(),
+        start: key.into(),
+    }
 }
 
 /// What is left of a span after a page that ended at `resume`.
@@ -120,6 +130,22 @@ impl Cursor {
         self.points.extend(spans.map(Target::Span));
     }
 
+    /// Leaves out what is not in one bucket.
+    pub(super) fn keep_within(&mut self, bucket: &Span) {
+        let is_inside = |key: &[u8]| key.starts_with(&bucket.start);
+        let points = std::mem::take(&mut self.points).into_iter();
+        let kept = points.filter_map(|target| match target {
+            Target::Key(key) => is_inside(&key).then_some(Target::Key(key)),
+            Target::OneOf(keys) => keys.into_iter().find(|key| is_inside(key)).map(Target::Key),
+            Target::Span(span) => is_inside(&span.start).then_some(Target::Span(span)),
+            Target::Merged(spans) => {
+                let mut spans = spans.into_iter();
+                spans.find(|span| is_inside(&span.start)).map(Target::Span)
+            }
+        });
+        self.points = kept.collect();
+    }
+
     /// Of a new cursor: its span, if that is all it reads.
     pub(super) fn only_span(&mut self) -> Option<&mut Span> {
         match self.points.make_contiguous() {
@@ -185,6 +211,11 @@ impl Cursor {
                 Some(Target::Merged(spans)) => {
                     self.merge = Some(Merge::new(spans, self.reverse, self.page_rows));
                 }
+                Some(Target::OneOf(places)) => {
+                    self.page = Box::pin(self.get_scattered(places, reader))
+                        .await?
+                        .into_iter();
+                }
                 Some(Target::Key(key)) => {
                     let answer = reader.get(&key);
                     if matches!(answer, MaybeReady::Pending(_)) && !self.points.is_empty() {
@@ -224,14 +255,8 @@ impl Cursor {
         merging.chain(self.points.into_iter().flat_map(|target| match target {
             Target::Span(span) => smallvec![span],
             Target::Merged(spans) => spans,
-            Target::Key(key) => {
-                let mut end = key.clone();
-                end.push(0);
-                smallvec![Span {
-                    start: key.into(),
-                    end: end.into(),
-                }]
-            }
+            Target::Key(key) => smallvec![span_of_key(key)],
+            Target::OneOf(keys) => keys.into_iter().map(span_of_key).collect(),
         }))
     }
 
@@ -252,7 +277,7 @@ impl Cursor {
         keys
     }
 
-    /// Waits for the answer for `key`, and asks for `more` meanwhile. Each time it is twice as many, while they fit into a page.
+    /// Waits for the answer for `key`, and asks for `more` meanwhile.
     async fn get_with(
         &mut self,
         key: Vec<u8>,
@@ -263,13 +288,56 @@ impl Cursor {
         let answers: Vec<_> = once(answer)
             .chain(more.iter().map(|key| reader.get(key)))
             .collect();
-        let values = futures::future::try_join_all(answers).await?;
-        let widest = values.iter().flatten().map(Value::len).fold(1, usize::max);
-        self.ahead = (2 * self.ahead + 1).min(MAX_AHEAD).min(PAGE_BYTES / widest);
+        let values = try_join_all(answers).await?;
+        self.widen(&values);
         let pairs = once(key).chain(more).zip(values);
         Ok(pairs
             .filter_map(|(key, value)| Some((key.into(), value?)))
             .collect())
+    }
+
+    /// The entries of a scattered key and of some that follow it: from the nearest bucket, and then from the others those that are missing.
+    async fn get_scattered(
+        &mut self,
+        first: Vec<Vec<u8>>,
+        reader: &mut Reader<'_>,
+    ) -> Result<Vec<(Key, Value, types::Timestamp)>> {
+        let mut all = vec![first];
+        while all.len() <= self.ahead
+            && let Some(Target::OneOf(places)) =
+                (self.points).pop_front_if(|it| matches!(it, Target::OneOf(_)))
+        {
+            all.push(places);
+        }
+        let near: Vec<_> = all.iter().map(|places| reader.get(&places[0])).collect();
+        let near = try_join_all(near).await?;
+        let mut answers = Vec::new();
+        let mut keys = Vec::new();
+        for (places, found) in all.into_iter().zip(near) {
+            let mut places = places.into_iter();
+            let nearest = places.next();
+            if found.is_some() {
+                answers.push(MaybeReady::ready(Ok(found)));
+                keys.extend(nearest);
+                continue;
+            }
+            for place in places {
+                answers.push(reader.get(&place));
+                keys.push(place);
+            }
+        }
+        let values = try_join_all(answers).await?;
+        self.widen(&values);
+        let found = keys.into_iter().zip(values);
+        let found =
+            found.filter_map(|(key, value)| Some((key.into(), value?, types::Timestamp::ZERO)));
+        Ok(found.collect())
+    }
+
+    /// Each time twice as many keys go together, while their values fit into a page.
+    fn widen(&mut self, values: &[Option<Value>]) {
+        let widest = values.iter().flatten().map(Value::len).fold(1, usize::max);
+        self.ahead = (2 * self.ahead + 1).min(MAX_AHEAD).min(PAGE_BYTES / widest);
     }
 
     async fn row_of(

@@ -22,6 +22,7 @@ mod merge;
 mod physical;
 pub mod query;
 mod queue;
+pub mod regions;
 pub mod scalar;
 mod scalar_compile;
 mod scalar_eval;

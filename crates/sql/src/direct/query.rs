@@ -77,7 +77,12 @@ impl DirectQuery {
         };
         let is_plain_range =
             path.access == Access::Primary && path.residual.is_none() && !self.may_leave;
-        path.is_point() || is_plain_range || path.merged || self.waits || !self.repeatable
+        path.is_point()
+            || is_plain_range
+            || path.merged
+            || path.names_region()
+            || self.waits
+            || !self.repeatable
     }
 
     /// The key of the one row that it reads, and how it locks that. `None`: there is no such key, or none can be made of
@@ -87,6 +92,12 @@ impl DirectQuery {
         params: &[Datum],
         ctx: &StatementContext,
     ) -> Option<(Vec<u8>, Option<LockMode>)> {
+        let (path, lock) = self.path_and_lock()?;
+        Some((path.point_ahead(params, ctx)?, lock))
+    }
+
+    /// The way to its rows, and how it locks them. `None`: it reads no table, or does not wait for its locks.
+    pub fn path_and_lock(&self) -> Option<(&AccessPath, Option<LockMode>)> {
         let Source::Table { path, .. } = &self.source else {
             return None;
         };
@@ -94,8 +105,7 @@ impl DirectQuery {
         if !self.lock.as_ref().is_none_or(waits) {
             return None;
         }
-        let mode = self.lock.as_ref().map(|lock| lock.mode);
-        Some((path.point_ahead(params, ctx)?, mode))
+        Some((path, self.lock.as_ref().map(|lock| lock.mode)))
     }
 
     /// Runs at a snapshot. `None`: more rows than this road is for; run the plan by DataFusion.

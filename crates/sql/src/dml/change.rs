@@ -69,7 +69,7 @@ pub struct Change {
     pub(super) find: Find,
     /// Empty: the rows are deleted.
     sets: Vec<(usize, SetValue)>,
-    row_values: Vec<RowValues>,
+    pub(super) row_values: Vec<RowValues>,
     each: Option<EachRow>,
     /// For what it may do to a row.
     mode: LockMode,
@@ -606,8 +606,10 @@ impl Change {
         };
         let path = &*path.for_execution(params, ctx);
         if ctx.parts.is_none()
-            && let Some(key) = path.primary_point(params, ctx)
+            && let Some(key) = path.near_primary_point(params, ctx)
         {
+            // What is not in this region may be in another.
+            let is_only_place = !path.codec.is_scattered(path.access);
             let Some(key) = key? else {
                 return Ok(());
             };
@@ -619,15 +621,17 @@ impl Change {
                         return Err(error);
                     }
                     writer.txn.let_go(&key);
-                    return Ok(());
+                    LockedRow::Unchanged(None)
                 }
                 locked => locked?,
             };
             // If another transaction has it, what the snapshot shows says whether it is to be waited for.
-            if locked != LockedRow::Skipped {
-                let Some(value) = found(locked) else {
-                    return Ok(());
-                };
+            let is_skipped = locked == LockedRow::Skipped;
+            let value = found(locked);
+            if value.is_none() && !is_skipped && is_only_place {
+                return Ok(());
+            }
+            if let Some(value) = value {
                 let old = plan.target.codec.decode_whole_row(&value)?;
                 if let Some(residual) = &path.residual
                     && !residual.holds(&old, params, ctx)?

@@ -15,7 +15,8 @@ impl DmlPlan {
     /// The keys that are locked in KeyShare while rows are written: those of the target and, if rows that
     /// others refer to may change, of the tables that refer to it.
     pub fn lock_keys(&self) -> impl Iterator<Item = &[u8]> {
-        let adds_only = matches!(&self.work, Work::Insert(insert) if !insert.updates());
+        let adds_only = matches!(&self.work, Work::Insert(insert) if !insert.updates())
+            || self.has_regions() && self.keeps_referenced();
         let target = self.target.table.oid;
         let tables = self.set.tables();
         tables
@@ -27,33 +28,58 @@ impl DmlPlan {
             .map(|prepared| &prepared.lock_key[..])
     }
 
+    /// Its target has rows of its own, which lie in regions.
+    fn has_regions(&self) -> bool {
+        self.target.table.locality.is_some() && self.target.routing.is_none()
+    }
+
+    /// It deletes no rows, and changes nothing that others refer to.
+    fn keeps_referenced(&self) -> bool {
+        self.events().iter().all(|(event, columns)| match event {
+            Event::Insert => true,
+            Event::Update => !self.target.may_change_referenced(columns),
+            _ => false,
+        })
+    }
+
+    /// The way to the rows that it changes, and how it locks them first.
+    pub fn path_and_lock(&self) -> Option<(&crate::direct::AccessPath, Option<LockMode>)> {
+        let Work::Change(change) = &self.work else {
+            return None;
+        };
+        Some((self.path()?, Some(change.first_mode())))
+    }
+
     /// The key of the one row that it changes, and how it locks that. `None`: that is not known before it runs.
     pub fn point(
         &self,
         params: &[Datum],
         ctx: &StatementContext,
     ) -> Option<(Vec<u8>, Option<LockMode>)> {
-        let Work::Change(change) = &self.work else {
-            return None;
-        };
-        let Find::Direct { path, .. } = &change.find else {
-            return None;
-        };
-        Some((path.point_ahead(params, ctx)?, Some(change.first_mode())))
+        let (path, lock) = self.path_and_lock()?;
+        Some((path.point_ahead(params, ctx)?, lock))
     }
 
     /// Whether it reads nothing at its snapshot but the rows that it finds to change. Unique keys are read under their locks.
+    /// Foreign keys take a snapshot of their own at the statement's end, which for a table with regions is worth relying on.
     pub fn reads_no_other_rows(&self) -> bool {
         let table = &self.target.table;
         let is_plain = match &self.work {
-            Work::Insert(insert) => insert.is_plain(),
-            Work::Change(change) => matches!(change.find, Find::Direct { .. }),
+            Work::Insert(insert) => {
+                insert.is_plain() && (self.has_regions() || !insert.has_conflict_clause())
+            }
+            Work::Change(change) => {
+                matches!(change.find, Find::Direct { .. }) && change.row_values.is_empty()
+            }
             Work::Merge(_) => false,
         };
+        let is_alone = || {
+            self.tables.iter().all(|(oid, _)| *oid == table.oid)
+                && self.set.tables().count() == 1
+                && table.foreign_keys.is_empty()
+        };
         is_plain
-            && self.tables.iter().all(|(oid, _)| *oid == table.oid)
-            && self.set.tables().count() == 1
-            && table.foreign_keys.is_empty()
+            && (self.has_regions() || is_alone())
             && self.view_checks.is_none()
             && self
                 .guard

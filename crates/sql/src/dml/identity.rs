@@ -1,11 +1,11 @@
 //! Which rows of a table the rows of a query come from.
 //!
-//! The query shows the table's primary key, or the rows' own keys where there is none or the table is partitioned.
+//! The query shows the table's primary key and region column, or the rows' own keys where there is none or the table is partitioned.
 
 use crate::catalog::descriptor::Table;
 use crate::query::ROW_KEY;
 use crate::query::permission::Mark;
-use crate::table_codec::TableCodec;
+use crate::table_codec::{Access, TableCodec};
 use sqlparser::ast;
 use std::sync::Arc;
 use txn::kv::Key;
@@ -39,10 +39,11 @@ impl RowIdentity {
             .as_ref()
             .filter(|_| table.partitioning.is_none())
         {
-            Some(key) => key
-                .columns
-                .iter()
-                .for_each(|position| show(&table.columns[*position].name)),
+            Some(key) => {
+                let region = table.region_column().filter(|it| !key.columns.contains(it));
+                let columns = key.columns.iter().chain(&region);
+                columns.for_each(|position| show(&table.columns[*position].name));
+            }
             None => {
                 Mark::Keys.put_on(relation);
                 show(ROW_KEY);
@@ -58,6 +59,14 @@ impl RowIdentity {
     pub fn begin_at(&mut self, first: usize) -> usize {
         self.columns = first..first + self.columns.len();
         self.columns.end
+    }
+
+    /// The other keys under which the row at `key` is found if it has moved to another region.
+    pub fn other_places(&self, key: &[u8]) -> Vec<Vec<u8>> {
+        match self.codec.is_scattered(Access::Primary) {
+            true => self.codec.places_like(key)[1..].to_vec(),
+            false => Vec::new(),
+        }
     }
 
     pub fn columns(&self) -> std::ops::Range<usize> {

@@ -3,7 +3,7 @@
 mod conflict;
 mod xmax;
 
-use super::prepared::{Assigned, PreparedSet, assigned, remaining_cast, type_mismatch};
+use super::prepared::{Assigned, Prepared, PreparedSet, assigned, remaining_cast, type_mismatch};
 use super::returning::Returning;
 use super::writer::Writer;
 use super::{
@@ -62,13 +62,30 @@ pub struct Insert {
 }
 
 impl Insert {
-    /// Rows of VALUES without subqueries, and no ON CONFLICT.
+    /// Rows of VALUES without subqueries, also in ON CONFLICT.
     pub(super) fn is_plain(&self) -> bool {
         let Source::Values(rows) = &self.source else {
             return false;
         };
         let mut values = rows.iter().flatten();
-        self.conflict.is_none() && !values.any(|value| matches!(value, Given::Query(_)))
+        let takes_queries = self.conflict.as_ref().is_some_and(Conflict::takes_queries);
+        !takes_queries && !values.any(|value| matches!(value, Given::Query(_)))
+    }
+
+    pub(super) fn has_conflict_clause(&self) -> bool {
+        self.conflict.is_some()
+    }
+
+    /// Whether the column at a position gets its default in all rows.
+    fn is_defaulted(&self, position: usize) -> bool {
+        let place = self.columns.iter().position(|it| *it == position);
+        match (place, &self.source) {
+            (None, _) => true,
+            (Some(at), Source::Values(rows)) => {
+                rows.iter().all(|row| matches!(row[at], Given::Default))
+            }
+            (Some(_), Source::Query { .. }) => false,
+        }
     }
 
     /// The columns that ON CONFLICT DO UPDATE sets.
@@ -119,7 +136,7 @@ pub fn plan(
     }
     let explicit = !columns.is_empty();
     if !explicit {
-        columns = target.live.clone();
+        columns = target.shown.clone();
     }
     let conflict = match &insert.on {
         None => None,
@@ -140,7 +157,7 @@ pub fn plan(
         Some(query) => match values_of(query) {
             Some(rows) => {
                 let width = rows.first().map_or(0, |row| row.len());
-                check_width(&mut columns, width, explicit)?;
+                check_width(&mut columns, width, explicit, &target)?;
                 let to = Destination {
                     table: &table,
                     columns: &columns,
@@ -152,7 +169,7 @@ pub fn plan(
                 declare_selected(query, &table, &columns, declared);
                 let mut analyzed = planner.query(query, declared)?;
                 analyzed.takes_turns = crate::query::in_order::can_take_turns(&analyzed.plan);
-                check_width(&mut columns, analyzed.columns.len(), explicit)?;
+                check_width(&mut columns, analyzed.columns.len(), explicit, &target)?;
                 let to = Destination {
                     table: &table,
                     columns: &columns,
@@ -261,7 +278,16 @@ fn declare_selected(
     }
 }
 
-fn check_width(columns: &mut Vec<usize>, width: usize, explicit: bool) -> Result<()> {
+fn check_width(
+    columns: &mut Vec<usize>,
+    width: usize,
+    explicit: bool,
+    target: &Prepared,
+) -> Result<()> {
+    // A dump gives the hidden column, too.
+    if !explicit && width == target.live.len() {
+        columns.clone_from(&target.live);
+    }
     if width > columns.len() {
         return Err(Error::syntax(
             "INSERT has more expressions than target columns",
@@ -450,8 +476,12 @@ impl Insert {
         // `RETURNING currval(…)` is about the row before it, and routines see the rows before theirs.
         let alone = writer.ctx.queue.is_some()
             || plan.returned.as_ref().is_some_and(Returning::is_volatile);
+        let is_by_row = plan.target.table.is_by_row();
+        if is_by_row {
+            writer.note_defaults(&plan.target, |position| self.is_defaulted(position));
+        }
         let mut written = Written {
-            at_once: match !alone && writer.txn.is_far(&first, LockMode::Exclusive) {
+            at_once: match !alone && (is_by_row || writer.txn.is_far(&first, LockMode::Exclusive)) {
                 true => ROWS_AT_ONCE,
                 false => 1,
             },

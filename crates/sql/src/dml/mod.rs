@@ -396,6 +396,7 @@ impl TableWriter {
         let mut writer = Writer::new(&self.set, txn, ctx);
         writer.events = std::mem::take(&mut self.events);
         writer.begin_event(&self.target, Event::Insert, &[]).await?;
+        writer.note_defaults(&self.target, |position| !columns.contains(&position));
         let width = self.target.table.columns.len();
         let rows = if columns.iter().copied().eq(0..width) {
             rows

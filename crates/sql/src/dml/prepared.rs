@@ -14,7 +14,7 @@ use crate::query::apart::value_apart;
 use crate::query::casts::CastUdf;
 use crate::query::coerce::CastContext;
 use crate::query::planner::Planner;
-use crate::table_codec::{IndexEntryKey, TableCodec, table_lock_key};
+use crate::table_codec::{Access, IndexEntryKey, TableCodec, writer_lock_key};
 use crate::waiting::settled;
 use datafusion::common::DFSchema;
 use sqlparser::ast;
@@ -83,6 +83,8 @@ pub enum ColumnDefault {
     Value(Assigned),
     /// The next value of an identity column's sequence.
     Sequence(ObjectId),
+    /// The gateway's region, for the region column.
+    Region(Datum),
 }
 
 pub struct PreparedIndex {
@@ -128,6 +130,8 @@ pub struct Prepared {
     pub lock_key: Vec<u8>,
     /// Positions of live columns.
     pub live: Vec<usize>,
+    /// Those that are in its row type.
+    pub shown: Vec<usize>,
     /// By position.
     pub defaults: Vec<ColumnDefault>,
     generated: Vec<(usize, Assigned)>,
@@ -315,6 +319,9 @@ impl Prepared {
                 let value = assigned(planner, &expr, column, &empty, &[], &mut declared)?;
                 defaults[position] =
                     ColumnDefault::Value(needs_no_query(value, "DEFAULT expression")?);
+            } else if table.region_column() == Some(position) {
+                let region = planner.settings.region.as_deref();
+                defaults[position] = ColumnDefault::Region(table.region_value(position, region)?);
             }
         }
         let mut over = |text: &str, what: &str| -> Result<Scalar> {
@@ -389,10 +396,14 @@ impl Prepared {
             schema_name: catalog
                 .schema(table.schema)
                 .map_or_else(String::new, |schema| schema.name.clone()),
-            lock_key: table_lock_key(table.oid),
+            lock_key: writer_lock_key(table, planner.settings.region.as_deref()),
             table: table.clone(),
             codec,
             live,
+            shown: table
+                .shown_columns()
+                .map(|(position, _)| position)
+                .collect(),
             defaults,
             generated,
             domains,
@@ -426,6 +437,7 @@ impl Prepared {
                 return Err(super::violations::not_null(self, *position, row, ctx));
             }
         }
+        self.table.check_region(row)?;
         for (name, condition) in &self.checks {
             // NULL passes a check.
             if condition.eval_ref(row, &[], ctx)?.as_ref() == &Datum::Bool(false) {
@@ -450,6 +462,7 @@ impl Prepared {
     pub async fn default_value(&self, position: usize, ctx: &StatementContext) -> Result<Datum> {
         match &self.defaults[position] {
             ColumnDefault::Null => Ok(Datum::Null),
+            ColumnDefault::Region(region) => Ok(region.clone()),
             ColumnDefault::Value(value) => value.value(&[], &[], ctx).await,
             ColumnDefault::Sequence(sequence) => {
                 let value = settled(ctx, |ctx| next_value(ctx, *sequence)).await?;
@@ -501,6 +514,39 @@ impl Prepared {
         Ok(values.map(|values| self.codec.index_key(index, &values, row_key)))
     }
 
+    /// The key of a whole row in a key order, if no other row may have it.
+    pub fn unique_key(
+        &self,
+        access: Access,
+        row: &[Datum],
+        ctx: &StatementContext,
+    ) -> Result<Option<Vec<u8>>> {
+        let Access::Secondary(index) = access else {
+            return Ok(self
+                .codec
+                .has_primary_key()
+                .then(|| self.codec.row_key(row)));
+        };
+        // The entry of a unique value does not hold the row's key. Its values say its bucket, unless a region does.
+        let prefix = self
+            .table
+            .is_by_row()
+            .then(|| self.codec.row_prefix_of(row));
+        let entry = self.index_entry(index, row, prefix.as_ref().map_or(&[], |it| it), ctx)?;
+        Ok(entry.filter(|entry| entry.unique).map(|entry| entry.key))
+    }
+
+    /// Whether new values in these columns may change what other rows refer to.
+    pub fn may_change_referenced(&self, changed: &[usize]) -> bool {
+        let mut referenced = self
+            .incoming
+            .iter()
+            .flat_map(|it| &it.key.referenced_columns);
+        !self.triggers.is_empty()
+            || referenced
+                .any(|at| changed.contains(at) || self.table.columns[*at].generated.is_some())
+    }
+
     /// How strongly a row is locked whose columns at `changed` get new values.
     pub fn lock_mode(&self, changed: &[usize]) -> LockMode {
         let mut mode = LockMode::NoKeyUpdate;
@@ -516,7 +562,8 @@ impl Prepared {
     /// a predicate or over expressions have none.
     fn key_columns(&self) -> impl Iterator<Item = (usize, LockMode)> + '_ {
         let primary = self.table.primary_key.iter().flat_map(|key| &key.columns);
-        // Another primary key is another place.
+        // Another primary key is another place, and so is another region.
+        let primary = primary.chain(self.table.sharding.columns());
         let primary = primary.map(|position| (*position, LockMode::Exclusive));
         let unique = self.table.indexes.iter().filter(|index| {
             let mut columns = index.columns.iter();

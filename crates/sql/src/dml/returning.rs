@@ -179,7 +179,7 @@ impl Returning {
         declared: &mut Vec<Option<SqlType>>,
     ) -> Result<bool> {
         let quoted = |name: &str| ast::Ident::with_quote('"', name);
-        let columns = planner.columns_of(from, declared)?;
+        let columns = planner.columns_of(from, true, declared)?;
         let columns: Vec<_> = columns
             .iter()
             .map(|(relation, name)| {

@@ -24,7 +24,7 @@ use crate::query::planner::{AnalyzedQuery, LockStrength, LockWait, Planner};
 use crate::query::{Runtime, names};
 use crate::response::{ResultColumn, RowSource};
 use crate::rows::Outcome;
-use crate::table_codec::{TableCodec, table_lock_key};
+use crate::table_codec::TableCodec;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::LogicalPlan;
@@ -91,8 +91,7 @@ impl RowLocks {
                 Way::Traced(Arc::new(traced))
             }
         };
-        let tables = analyzed.tables.iter();
-        let lock_keys = tables.map(|(oid, _)| table_lock_key(*oid)).collect();
+        let lock_keys = analyzed.lock_keys(planner.catalog, planner.settings.region.as_deref());
         Ok(RowLocks {
             analyzed,
             lock_keys,
@@ -423,9 +422,25 @@ impl Run {
                 }
                 LockedRow::Unchanged(Some(_)) => {}
                 LockedRow::Changed(Some(_)) => locked = Locked::Changed,
-                LockedRow::Skipped | LockedRow::Unchanged(None) | LockedRow::Changed(None) => {
+                LockedRow::Changed(None) => {
+                    // As PostgreSQL does for a row that has moved to another partition.
+                    for place in source.identity.other_places(&key) {
+                        if ctx
+                            .view
+                            .shards
+                            .get(&place, types::Timestamp::MAX)
+                            .await?
+                            .is_some()
+                        {
+                            return Err(Error::new(
+                                SqlState::SERIALIZATION_FAILURE,
+                                "tuple to be locked was already moved to another region due to concurrent update",
+                            ));
+                        }
+                    }
                     return Ok(Locked::Gone);
                 }
+                LockedRow::Skipped | LockedRow::Unchanged(None) => return Ok(Locked::Gone),
             }
         }
         Ok(locked)

@@ -9,8 +9,8 @@ use super::returning::select;
 use crate::catalog::descriptor::Table;
 use crate::context::StatementContext;
 use crate::ddl::quote_ident;
-use crate::query::Runtime;
 use crate::query::planner::{AnalyzedQuery, Planner};
+use crate::query::{HIDDEN, Runtime};
 use sqlparser::ast;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
@@ -77,7 +77,11 @@ impl RowQuery {
             for (position, column) in table.live_columns() {
                 places.push(offset + position);
                 types.push(Some(column.sql_type.clone()));
-                columns.push(format!("${} AS {}", types.len(), quote_ident(&column.name)));
+                let name = match table.hidden_column() == Some(position) {
+                    true => format!("\"{HIDDEN}{}\"", column.name),
+                    false => quote_ident(&column.name),
+                };
+                columns.push(format!("${} AS {name}", types.len()));
             }
             let columns = columns.join(", ");
             relations.push(format!("(SELECT {columns}) AS {}", quote_ident(alias)));

@@ -13,8 +13,10 @@
 mod early;
 mod firing;
 mod partitions;
+mod regions;
 
 pub use firing::Begun;
+use regions::Origin;
 
 use super::permission::Guard;
 use super::prepared::{Incoming, Prepared, PreparedSet};
@@ -108,6 +110,7 @@ pub struct Writer<'a> {
     pub events: Vec<Begun>,
     /// Tells whether routines have run statements of their own since it began.
     statement: u32,
+    claims: regions::Claims,
 }
 
 fn values_at(row: &[Datum], positions: &[usize]) -> Vec<Datum> {
@@ -140,6 +143,7 @@ impl<'a> Writer<'a> {
             unsettled: 0,
             memory: None,
             deferred: Vec::new(),
+            claims: Default::default(),
         }
     }
 
@@ -173,7 +177,24 @@ impl<'a> Writer<'a> {
         Ok(stored)
     }
 
-    async fn is_taken(&mut self, key: &[u8]) -> Result<bool> {
+    /// Whether a row has this key of a unique key order, in whichever region. If none has, it is locked for insertion.
+    async fn is_taken(
+        &mut self,
+        prepared: &Prepared,
+        access: Access,
+        key: &[u8],
+        origin: Origin,
+    ) -> Result<bool> {
+        match prepared.table.is_by_row() && origin != Origin::Kept {
+            true => {
+                Box::pin(self.is_taken_anywhere(prepared, access, key, origin == Origin::Inserted))
+                    .await
+            }
+            false => self.is_taken_here(key).await,
+        }
+    }
+
+    async fn is_taken_here(&mut self, key: &[u8]) -> Result<bool> {
         match self.stored_or_locked(key).await {
             Ok(stored) => Ok(stored.is_some()),
             Err(error) => self.is_there_now(key, error).await,
@@ -235,18 +256,24 @@ impl<'a> Writer<'a> {
         prepared.complete(&mut row, self.ctx)?;
         let key = if prepared.codec.has_primary_key() {
             let key = prepared.codec.row_key(&row);
-            if self.is_taken(&key).await? {
+            if self
+                .is_taken(prepared, Access::Primary, &key, Origin::Inserted)
+                .await?
+            {
                 return Err(self.duplicate_primary_key(prepared, &row));
             }
             key
         } else {
-            prepared.codec.row_id_key(self.ctx.row_ids.take(1).await?)
+            prepared
+                .codec
+                .row_id_key(&row, self.ctx.row_ids.take(1).await?)
         };
         let key = Key::from(key);
         let value = prepared.codec.encode_row(&row)?;
         self.txn.put(key.clone(), value)?;
         for index in 0..prepared.indexes.len() {
-            self.insert_entry(prepared, index, &row, &key).await?;
+            self.insert_entry(prepared, index, &row, &key, Origin::Inserted)
+                .await?;
         }
         self.change_successor(prepared, None, Some(&row))?;
         self.queue_children(prepared, None, &row, &key);
@@ -273,6 +300,7 @@ impl<'a> Writer<'a> {
             && self.events.is_empty()
             && prepared.successor.is_none()
             && prepared.routing.is_none()
+            && !self.must_claim_any(prepared)
             && self.txn.takes_fresh()
             && self.insert_fresh(prepared, &mut rows).await?
         {
@@ -280,7 +308,13 @@ impl<'a> Writer<'a> {
         }
         for number in 0..rows.len() {
             self.ctx.pace().await?;
-            if number.is_multiple_of(INSERTS_AHEAD) && rows.len() > 1 && prepared.routing.is_none()
+            if prepared.table.is_by_row() {
+                if number.is_multiple_of(regions::CLAIMS_AHEAD) && rows.len() > 1 {
+                    Box::pin(self.claim_ahead(prepared, &rows[number..])).await?;
+                }
+            } else if number.is_multiple_of(INSERTS_AHEAD)
+                && rows.len() > 1
+                && prepared.routing.is_none()
             {
                 self.lock_inserts_ahead(prepared, &rows[number..]).await?;
             }
@@ -346,7 +380,7 @@ impl<'a> Writer<'a> {
             for (row, number) in rows.iter().zip(0..) {
                 let key = match first_id {
                     None => prepared.codec.row_key(row),
-                    Some(first) => prepared.codec.row_id_key(first + number),
+                    Some(first) => prepared.codec.row_id_key(row, first + number),
                 };
                 self.queue_children(prepared, None, row, &key.into());
             }
@@ -371,7 +405,7 @@ impl<'a> Writer<'a> {
             match first_id {
                 None => codec.put_row_key(row, batch.bytes()),
                 Some(first) => {
-                    let key = codec.row_id_key(first + number);
+                    let key = codec.row_id_key(row, first + number);
                     batch.bytes().extend_from_slice(&key);
                 }
             }
@@ -424,15 +458,22 @@ impl<'a> Writer<'a> {
             Box::pin(self.settle_calls(prepared, Some((key, old)), Some(&new))).await?;
         }
         prepared.complete(&mut new, self.ctx)?;
-        let mut new_key = key.clone();
-        if let Some(primary) = &prepared.table.primary_key
-            && !same_values(old, &new, &primary.columns)
-        {
-            new_key = prepared.codec.row_key(&new).into();
-        }
+        let (table, codec) = (&prepared.table, &prepared.codec);
+        let primary = table.primary_key.as_ref();
+        let keeps_key = primary.is_none_or(|primary| same_values(old, &new, &primary.columns));
+        let keeps_region = (table.region_column()).is_none_or(|at| same_values(old, &new, &[at]));
+        let new_key: Key = match primary {
+            _ if keeps_key && keeps_region => key.clone(),
+            Some(_) => codec.row_key(&new).into(),
+            None => codec.with_row_id_of(&new, key).into(),
+        };
         let moved = new_key != *key;
         if moved {
-            if self.is_taken(&new_key).await? {
+            let origin = Origin::of_update(keeps_key);
+            if self
+                .is_taken(prepared, Access::Primary, &new_key, origin)
+                .await?
+            {
                 return Err(self.duplicate_primary_key(prepared, &new));
             }
             self.txn.delete(key.clone())?;
@@ -445,11 +486,16 @@ impl<'a> Writer<'a> {
             if !moved && before == after {
                 continue;
             }
+            let was_own = table.indexes[index].valid
+                && before.as_ref().zip(after.as_ref()).is_some_and(|(a, b)| {
+                    codec.behind_prefix(&a.key) == codec.behind_prefix(&b.key)
+                });
             if let Some(before) = before {
                 self.delete_entry(prepared, index, before, key).await?;
             }
             if after.is_some() {
-                self.insert_entry(prepared, index, &new, &new_key).await?;
+                self.insert_entry(prepared, index, &new, &new_key, Origin::of_update(was_own))
+                    .await?;
             }
         }
         self.change_successor(prepared, Some(old), Some(&new))?;
@@ -568,12 +614,14 @@ impl<'a> Writer<'a> {
         index: usize,
         row: &Row,
         key: &Key,
+        origin: Origin,
     ) -> Result<()> {
         let Some(values) = prepared.index_values(index, row, self.ctx)? else {
             return Ok(());
         };
         let entry = prepared.codec.index_key(index, &values, key);
-        if entry.unique && self.is_taken(&entry.key).await? {
+        let access = Access::Secondary(index);
+        if entry.unique && self.is_taken(prepared, access, &entry.key, origin).await? {
             return Err(violations::unique(prepared, Some(index), &values, self.ctx));
         }
         if self
@@ -690,6 +738,9 @@ impl<'a> Writer<'a> {
         if self.ctx.is_replica() {
             self.pending
                 .retain(|it| matches!(it, Pending::Trigger { .. }));
+        }
+        if self.set.tables().any(|it| it.table.locality.is_some()) {
+            Box::pin(self.settle_near()).await?;
         }
         if self
             .pending
@@ -912,8 +963,21 @@ impl<'a> Writer<'a> {
             | ReferentialAction::SetNull
             | ReferentialAction::SetDefault => {
                 let child = self.set.get(incoming.child.oid)?.clone();
-                self.act_on_children(&child, incoming, action, &values, new.as_ref(), children)
-                    .await?;
+                let mut children = children;
+                // A row that has gone may only have got another primary key, or another region.
+                for pass in 0..=MAX_RESTARTS {
+                    let new = new.as_ref();
+                    let acted =
+                        self.act_on_children(&child, incoming, action, &values, new, children);
+                    if !acted.await? {
+                        break;
+                    }
+                    if pass == MAX_RESTARTS {
+                        return Err(regions::moved_too_often());
+                    }
+                    self.see_newest().await?;
+                    children = self.children(incoming, &values).await?;
+                }
                 // The default may be the very key that has gone.
                 if action == ReferentialAction::SetDefault
                     && !self.children(incoming, &values).await?.is_empty()
@@ -988,6 +1052,7 @@ impl<'a> Writer<'a> {
         })
     }
 
+    /// Returns whether one was gone when its lock was granted.
     async fn act_on_children(
         &mut self,
         child: &Arc<Prepared>,
@@ -996,7 +1061,8 @@ impl<'a> Writer<'a> {
         values: &[Datum],
         new_parent: Option<&Row>,
         keys: Vec<Key>,
-    ) -> Result<()> {
+    ) -> Result<bool> {
+        let mut is_gone = false;
         let _actor = self.ctx.call_as(Actor::Role(child.table.owner));
         let deletes = action == ReferentialAction::Cascade && new_parent.is_none();
         let mode = match deletes {
@@ -1014,7 +1080,9 @@ impl<'a> Writer<'a> {
         for key in keys {
             self.ctx.pace().await?;
             let policy = self.ctx.wait_policy();
-            let Some(value) = found(self.txn.lock_row(&key, mode, policy).await?) else {
+            let locked = self.txn.lock_row(&key, mode, policy).await?;
+            is_gone |= locked == LockedRow::Changed(None);
+            let Some(value) = found(locked) else {
                 continue;
             };
             if !crate::direct::query::matches(&incoming.path, &value, values, self.ctx)? {
@@ -1047,6 +1115,6 @@ impl<'a> Writer<'a> {
                 self.update(child, &key, &old, new).await?;
             }
         }
-        Ok(())
+        Ok(is_gone)
     }
 }

@@ -54,6 +54,7 @@ pub(super) fn context() -> StatementContext {
             guard: None,
         },
         settings: Arc::new(ExprSettings {
+            region: None,
             executor: Default::default(),
             time_zone: "Europe/Berlin".into(),
             style: Default::default(),

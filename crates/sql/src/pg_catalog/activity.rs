@@ -130,9 +130,16 @@ fn pg_locks(ctx: &StatementContext, survey: &Survey) -> Result<Vec<Row>> {
     let transaction =
         |holder: u128| vec![("transactionid", oid((holder >> 64) as u32 ^ holder as u32))];
     let mut waited_for = BTreeSet::new();
-    for lock in &survey.locks {
+    // A table with regions has several keys. Its lock is shown once, and as granted only when all of them are.
+    let mut tables = BTreeSet::new();
+    let (waiting, granted): (Vec<_>, Vec<_>) =
+        survey.locks.iter().partition(|it| it.blockers.is_some());
+    for lock in waiting.into_iter().chain(granted) {
         let (modes, values) = match (Locked::of(&lock.key), lock.blockers.as_deref()) {
             (Some(Locked::Table(table)), _) => {
+                if !tables.insert((lock.holder, table, lock.exclusive)) {
+                    continue;
+                }
                 let database = ctx
                     .catalog
                     .table(table)

@@ -198,7 +198,7 @@ pub fn columns(ctx: &StatementContext) -> Result<Vec<Row>> {
 
     for table in shown_tables(ctx) {
         let schema = schema_name(&ctx.catalog, table.schema);
-        for (position, column) in table.live_columns() {
+        for (position, column) in table.shown_columns() {
             let mut more = vec![
                 ("is_nullable", yes_no(!column.not_null)),
                 ("is_updatable", yes_no(true)),

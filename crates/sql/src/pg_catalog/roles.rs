@@ -12,8 +12,12 @@ const HIDDEN_PASSWORD: &str = "********";
 /// `name=value`, or NULL if there are none.
 fn settings(ctx: &StatementContext, role: Option<ObjectId>, database: Option<ObjectId>) -> Datum {
     let stored = ctx.catalog.stored_settings(role, database);
-    let all: Vec<Datum> = stored
-        .map(|it| text(&format!("{}={}", it.name, it.value)))
+    let of_database = database.filter(|_| role.is_none());
+    let of_database = of_database.and_then(|oid| ctx.catalog.database(oid));
+    let regions = of_database.iter().flat_map(|it| it.regions.parameters());
+    let all: Vec<Datum> = regions
+        .map(|(name, value)| text(&format!("{name}={value}")))
+        .chain(stored.map(|it| text(&format!("{}={}", it.name, it.value))))
         .collect();
     if all.is_empty() {
         Datum::Null
@@ -137,7 +141,11 @@ pub fn pg_auth_members(ctx: &StatementContext) -> Result<Vec<Row>> {
 pub fn pg_db_role_setting(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_db_role_setting")?;
     let stored = ctx.catalog.roles().flat_map(|role| &role.settings);
-    let places: std::collections::BTreeSet<_> = stored.map(|it| (it.role, it.database)).collect();
+    let mut places: std::collections::BTreeSet<_> =
+        stored.map(|it| (it.role, it.database)).collect();
+    let databases = ctx.catalog.databases();
+    let with_regions = databases.filter(|it| !it.regions.parameters().is_empty());
+    places.extend(with_regions.map(|it| (None, Some(it.oid))));
     for (role, database) in places {
         if database.is_none_or(|oid| ctx.catalog.database(oid).is_some()) {
             out.push(&[

@@ -1,4 +1,4 @@
-//! `phantom.databases`, `phantom.tables` and `phantom.buckets`: what definitions say about shards.
+//! `phantom.databases`, `phantom.regions`, `phantom.tables` and `phantom.buckets`: what definitions say about shards.
 //!
 //! Keys are shown as `phantom.shards` shows them, so that a bucket's shards are found by comparing them. As in
 //! `pg_catalog`, the tables are those of the database that asks.
@@ -18,7 +18,7 @@ const FIRST_OID: u32 = 13_950;
 
 /// The views as tables.
 pub(super) fn tables() -> impl Iterator<Item = VirtualTable> {
-    use SqlType::{Int8, Oid, Text};
+    use SqlType::{Bool, Int8, Oid, Text};
     let view = |at: u32, name, columns, rows| VirtualTable {
         oid: FIRST_OID + at,
         schema: SCHEMA,
@@ -37,6 +37,13 @@ pub(super) fn tables() -> impl Iterator<Item = VirtualTable> {
         ("replication_factor", Int8),
         ("start_key", Text),
         ("end_key", Text),
+        ("locality", Text),
+    ];
+    let of_regions = vec![
+        ("database", Text),
+        ("region", Text),
+        ("is_primary", Bool),
+        ("survive", Text),
     ];
     let of_buckets = vec![
         ("table_id", Oid),
@@ -49,6 +56,7 @@ pub(super) fn tables() -> impl Iterator<Item = VirtualTable> {
         view(0, "databases", of_databases, databases),
         view(1, "tables", of_tables, all_tables),
         view(2, "buckets", of_buckets, buckets),
+        view(3, "regions", of_regions, regions),
     ]
     .into_iter()
 }
@@ -63,6 +71,21 @@ fn databases(ctx: &StatementContext) -> Result<Vec<Row>> {
     let row =
         databases.map(|database| vec![text(&database.name), factor(database.replication_factor)]);
     Ok(row.collect())
+}
+
+fn regions(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let rows = ctx.catalog.databases().flat_map(|database| {
+        let regions = &database.regions;
+        regions.names.iter().map(|name| {
+            vec![
+                text(&database.name),
+                text(name),
+                Datum::Bool(regions.primary() == Some(name)),
+                text(regions.survives()),
+            ]
+        })
+    });
+    Ok(rows.collect())
 }
 
 fn all_tables(ctx: &StatementContext) -> Result<Vec<Row>> {
@@ -87,6 +110,7 @@ fn all_tables(ctx: &StatementContext) -> Result<Vec<Row>> {
             factor(table.replication_factor.or_else(of_database)),
             start,
             end,
+            (table.locality_kind()).map_or(Datum::Null, |kind| text(&kind.to_string())),
         ]
     });
     Ok(rows.collect())
@@ -101,6 +125,10 @@ fn buckets(ctx: &StatementContext) -> Result<Vec<Row>> {
                     None => text("others"),
                     Some(at) => text(&groups[usize::from(at)].name),
                 },
+                Sharding::Regions { homes, .. } => {
+                    let home = homes[usize::from(bucket)].as_deref();
+                    home.map_or(Datum::Null, text)
+                }
                 _ => Datum::Null,
             };
             let (start, end) = span(table, bucket, count - 1);

@@ -174,8 +174,12 @@ impl Binder<'_> {
             }
             ast::JoinConstraint::Natural => {
                 let mut shared = Vec::new();
-                for visible in &left_names.visible {
-                    let both = right.names.visible.iter().any(|v| v.name == visible.name);
+                for visible in left_names.visible.iter().filter(|v| !v.hidden) {
+                    let both = right
+                        .names
+                        .visible
+                        .iter()
+                        .any(|v| v.name == visible.name && !v.hidden);
                     if both && !shared.contains(&visible.name) {
                         shared.push(visible.name.clone());
                     }
@@ -289,6 +293,7 @@ impl Binder<'_> {
                         declared_modifier: l.declared_modifier && r.declared_modifier,
                         table: 0,
                         attribute: 0,
+                        hidden: l.hidden && r.hidden,
                     }
                 }
                 _ => Visible {

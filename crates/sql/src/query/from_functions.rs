@@ -137,6 +137,7 @@ impl Binder<'_> {
                     Column::new(Some(relation.clone()), internal(i))
                 };
                 Visible {
+                    hidden: false,
                     name: aliases.get(i).cloned().unwrap_or(name),
                     value: Typed::new(Expr::Column(column), ty),
                     declared_modifier: false,

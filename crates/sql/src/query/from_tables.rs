@@ -8,7 +8,7 @@ use super::output_columns::rename;
 use super::output_columns::unqualified;
 use super::permission::Mark;
 use super::provider::TableData;
-use super::scope::{Relation, Scope, Typed, Visible};
+use super::scope::{HIDDEN, Relation, Scope, Typed, Visible};
 use super::select::parse_query;
 use super::sequence_table::{self, SequenceRow};
 use super::virtual_table::VirtualData;
@@ -253,14 +253,22 @@ impl Binder<'_> {
             None => LogicalPlanBuilder::scan(reference.clone(), source, None),
         };
         let plan = plan.and_then(|b| b.build()).map_err(from_datafusion)?;
-        let aliases = column_aliases(alias, &shown, columns.len())?;
+        let hidden = table.as_ref().and_then(|it| it.hidden_column());
+        let is_hidden = |attribute: i16| hidden.is_some_and(|at| at + 1 == attribute as usize);
+        let count = columns.iter().filter(|it| !is_hidden(it.3)).count();
+        let mut aliases = column_aliases(alias, &shown, count)?.into_iter();
         let columns = columns
             .into_iter()
-            .enumerate()
-            .map(|(i, (name, ty, oid, attribute))| {
+            .map(|(name, ty, oid, attribute)| {
                 let column = Column::new(Some(reference.clone()), &name);
+                let hidden = is_hidden(attribute);
                 Visible {
-                    name: aliases.get(i).cloned().unwrap_or(name),
+                    name: if hidden {
+                        name
+                    } else {
+                        aliases.next().unwrap_or(name)
+                    },
+                    hidden,
                     value: Typed::new(Expr::Column(column), ty),
                     declared_modifier: true,
                     table: oid,
@@ -345,7 +353,12 @@ impl Binder<'_> {
             .into_iter()
             .enumerate()
             .map(|(i, column)| Visible {
-                name: aliases.get(i).cloned().unwrap_or(column.name),
+                hidden: column.name.starts_with(HIDDEN),
+                name: match (aliases.get(i), column.name.strip_prefix(HIDDEN)) {
+                    (Some(alias), _) => alias.clone(),
+                    (None, Some(name)) => name.to_owned(),
+                    (None, None) => column.name,
+                },
                 value: Typed::new(
                     Expr::Column(Column::new(Some(reference.clone()), column.internal)),
                     column.ty,

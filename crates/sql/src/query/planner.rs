@@ -3,7 +3,7 @@
 use super::binder::Binder;
 use super::coerce::CastContext;
 use super::returned::Surrounding;
-use super::scope::Scope;
+use super::scope::{HIDDEN, Scope};
 use crate::arrow_bridge::scalar_value;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{ObjectId, Table};
@@ -12,6 +12,7 @@ use crate::functions::{Registry, Volatility};
 use crate::pg_catalog::VirtualTables;
 use crate::response::ResultColumn;
 use crate::rows::RowPlans;
+use crate::table_codec::{table_lock_key, writer_lock_key};
 use datafusion::common::DFSchema;
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan};
@@ -52,6 +53,15 @@ pub struct AnalyzedQuery {
 }
 
 impl AnalyzedQuery {
+    /// The keys of its tables and views that a gateway in `region` locks before it locks their rows.
+    pub fn lock_keys(&self, catalog: &Catalog, region: Option<&str>) -> Vec<Vec<u8>> {
+        let key = |(oid, _): &(ObjectId, u64)| match catalog.table(*oid) {
+            Some(table) => writer_lock_key(table, region),
+            None => table_lock_key(*oid),
+        };
+        self.tables.iter().map(key).collect()
+    }
+
     /// Its rows whose columns, by number, have these values. NULL is equal to NULL.
     pub fn with_values<'v>(
         &self,
@@ -164,16 +174,22 @@ impl<'a> Planner<'a> {
         super::type_names::in_catalog(data_type, self.catalog, self.database, path)
     }
 
-    /// The columns that FROM items bring: the name of each one's relation, and its own.
+    /// The columns that FROM items bring: the name of each one's relation, and its own. `with_hidden`: also those that no `*`
+    /// stands for.
     pub fn columns_of(
         &self,
         from: &[ast::TableWithJoins],
+        with_hidden: bool,
         declared: &[Option<SqlType>],
     ) -> Result<Vec<(String, String)>> {
         let mut binder = Binder::new(self, declared.to_vec());
         let (_, scope) = binder.surrounded(|binder| binder.from(from, None))?;
         let columns = scope.relations.iter().flat_map(|relation| {
-            let names = relation.columns.iter().map(|column| column.name.clone());
+            let columns = relation
+                .columns
+                .iter()
+                .filter(|it| with_hidden || !it.hidden);
+            let names = columns.map(|column| column.name.clone());
             names.map(move |name| (relation.alias.clone(), name))
         });
         let all: Vec<_> = columns.collect();
@@ -216,7 +232,18 @@ impl<'a> Planner<'a> {
 
     /// The columns of a table as a plan's schema: live columns, qualified by `alias`.
     pub fn table_schema(table: &Table, alias: &str) -> Result<DFSchema> {
-        let schema = super::provider::arrow_schema(table);
+        let mut schema = super::provider::arrow_schema(table);
+        if let Some(hidden) = table.hidden_column() {
+            let mut fields = schema.fields.to_vec();
+            for field in fields
+                .iter_mut()
+                .filter(|it| *it.name() == table.columns[hidden].name)
+            {
+                let metadata = Arc::make_mut(field).metadata_mut();
+                metadata.insert(HIDDEN.to_owned(), String::new());
+            }
+            schema.fields = fields.into();
+        }
         DFSchema::try_from_qualified_schema(alias, &schema).map_err(super::errors::from_datafusion)
     }
 }

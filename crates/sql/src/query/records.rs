@@ -303,7 +303,7 @@ pub(super) fn template(row_type: &CompositeType) -> Result<Typed> {
 }
 
 fn fields_of(relation: Relation) -> Fields {
-    let columns = relation.columns.into_iter();
+    let columns = relation.columns.into_iter().filter(|it| !it.hidden);
     columns.map(|column| (column.name, column.value)).collect()
 }
 

@@ -44,7 +44,12 @@ pub(crate) struct Visible {
     /// Table object id and attribute number when it is a stored column; else zeros.
     pub table: u32,
     pub attribute: i16,
+    /// It is in no `*`, whole row or NATURAL join.
+    pub hidden: bool,
 }
+
+/// Before the name of a derived table's column that is to be hidden, and in the metadata of such a field. No client can write it.
+pub(crate) const HIDDEN: &str = "\u{1}hidden ";
 
 /// One item of a FROM clause.
 #[derive(Clone, Debug)]
@@ -58,6 +63,13 @@ pub(crate) struct Relation {
     /// A function that returns scalars: its name alone means its one column.
     pub scalar: bool,
     pub row: WholeRow,
+}
+
+impl Relation {
+    /// What its `*` stands for.
+    pub fn shown(&self) -> impl Iterator<Item = &Visible> {
+        self.columns.iter().filter(|column| !column.hidden)
+    }
 }
 
 /// What a relation's row needs beside its columns to be one value.
@@ -136,6 +148,7 @@ impl<'p> Scope<'p> {
                 declared_modifier: true,
                 table: 0,
                 attribute: 0,
+                hidden: field.metadata().contains_key(HIDDEN),
             };
             if let Some(qualifier) = qualifier {
                 let alias = qualifier.table().to_string();
@@ -288,6 +301,7 @@ fn row_key(relation: &Relation) -> Option<Visible> {
         declared_modifier: true,
         table: 0,
         attribute: 0,
+        hidden: false,
     })
 }
 
@@ -309,6 +323,7 @@ fn table_oid(relation: &Relation) -> Option<Visible> {
             declared_modifier: true,
             table: 0,
             attribute: 0,
+            hidden: false,
         });
     }
     let (table, never_null) = match &relation.source {
@@ -332,6 +347,7 @@ fn table_oid(relation: &Relation) -> Option<Visible> {
         declared_modifier: true,
         table: 0,
         attribute: 0,
+        hidden: false,
     })
 }
 

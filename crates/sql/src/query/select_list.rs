@@ -61,7 +61,7 @@ impl Binder<'_> {
                             "SELECT * with no tables specified is not valid",
                         ));
                     }
-                    items.extend(scope.visible.iter().map(item_of));
+                    items.extend(scope.visible.iter().filter(|it| !it.hidden).map(item_of));
                 }
                 ast::SelectItem::QualifiedWildcard(kind, options) => {
                     refuse_wildcard_options(options)?;
@@ -69,7 +69,7 @@ impl Binder<'_> {
                         return Err(Error::unsupported(format!("the select item {item}")));
                     };
                     let found = super::records::starred(name, &site)?;
-                    items.extend(found.columns.iter().map(item_of));
+                    items.extend(found.shown().map(item_of));
                 }
                 other => return Err(Error::unsupported(format!("the select item {other}"))),
             }

@@ -87,6 +87,7 @@ impl World {
             extensions: Default::default(),
             publications: Vec::new(),
             replication_factor: None,
+            regions: Default::default(),
         }));
         catalog.put(Descriptor::Schema(Schema {
             oid: PUBLIC,
@@ -146,6 +147,7 @@ impl World {
             catalog: Arc::new(catalog),
             registry: Arc::new(registry),
             settings: Arc::new(ExprSettings {
+                region: None,
                 executor: crate::rows::Executor::DataFusion,
                 time_zone: "UTC".into(),
                 style: Default::default(),

@@ -14,13 +14,12 @@ use crate::copy::encode::Encoder;
 use crate::dml::TableWriter;
 use crate::query::{KeptRows, LargeValues};
 use crate::response::{CopyFormat, CopyPiece, Response, RowChunk, RowSet, RowSource};
-use crate::table_codec::{Access, TableCodec, table_lock_key};
+use crate::table_codec::{Access, TableCodec};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use sqlparser::ast;
 use std::sync::Arc;
 use syntax::{CopyDirection, CopyKind, CopySource, CopyStatement, Statement};
-use txn::kv::LockMode;
 use types::text::FormatContext;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
@@ -85,10 +84,7 @@ impl Session {
         let mut level = vec![table.oid];
         while !level.is_empty() {
             for oid in &level {
-                self.active_mut()?
-                    .txn
-                    .lock(&table_lock_key(*oid), LockMode::KeyShare, policy)
-                    .await?;
+                self.lock_as_writer(*oid, policy).await?;
             }
             self.begin_statement().await?;
             let catalog = self.catalog();
@@ -264,7 +260,9 @@ impl Session {
         let catalog = self.catalog();
         let table = catalog.table(table).cloned().ok_or_else(|| vanished("?"))?;
         let mut writer = self.table_writer(&table)?;
-        let places: Vec<usize> = table.live_columns().map(|(place, _)| place).collect();
+        // A hidden column that the set does not have comes last.
+        let given = table.live_columns().take(set.columns.len());
+        let places: Vec<usize> = given.map(|(place, _)| place).collect();
         self.begin_statement().await?;
         let mut ctx = self.statement_context(false)?;
         let mut rows = crate::response::RowCursor::new(set);
@@ -440,7 +438,7 @@ fn no_copy() -> Error {
 fn copy_columns(table: &Table, names: &[String]) -> Result<Vec<usize>> {
     if names.is_empty() {
         let plain = table
-            .live_columns()
+            .shown_columns()
             .filter(|(_, column)| column.generated.is_none());
         return Ok(plain.map(|(place, _)| place).collect());
     }

@@ -33,6 +33,7 @@ mod materialized;
 mod modes;
 mod portals;
 pub mod prepared;
+mod regions;
 pub mod replication;
 mod retry;
 mod routines;
@@ -113,6 +114,7 @@ impl Session {
     ) -> Self {
         let expr_settings = ExprSettings {
             executor: Default::default(),
+            region: instance.region.clone(),
             time_zone: "UTC".into(),
             style: Default::default(),
             user: Arc::clone(&identity.user),

@@ -13,7 +13,7 @@ use crate::query::routine_calls::ProcedureCall;
 use crate::query::{AnalyzedQuery, Planner};
 use crate::response::ResultColumn;
 use crate::routines::PlannedCalls;
-use crate::table_codec::{prefix_span, table_lock_key};
+use crate::table_codec::{Locked, prefix_span};
 use sqlparser::ast;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -37,6 +37,8 @@ pub struct Prepared {
     space: u64,
     /// The keys of its tables.
     spans: Box<[Span]>,
+    /// One of them is regional by row.
+    pub(super) is_by_row: bool,
     /// A materialized view among them that has no data. It may be planned with, and not read.
     unpopulated: Option<Box<str>>,
     /// What its tree and its plan take ([`Session::parse_counted`]).
@@ -92,19 +94,18 @@ impl Prepared {
             Plan::With(plan) => plan.lock_keys().collect(),
             _ => Vec::new(),
         };
-        self.tables()
-            .into_iter()
-            .map(|(oid, _)| oid)
-            .filter(|oid| keys.contains(&&table_lock_key(*oid)[..]))
-            .collect()
+        let tables = keys.into_iter().filter_map(|key| match Locked::of(key)? {
+            Locked::Table(oid) => Some(oid),
+            Locked::Advisory { .. } => None,
+        });
+        tables.collect()
     }
 
     /// The lock keys of the tables of a query that locks rows.
-    pub fn tables_with_locked_rows(&self) -> Vec<Vec<u8>> {
+    pub fn tables_with_locked_rows(&self, region: Option<&str>) -> Vec<Vec<u8>> {
         match &self.plan {
             Plan::Query { analyzed, .. } if !analyzed.locking.is_empty() => {
-                let tables = analyzed.tables.iter();
-                tables.map(|(oid, _)| table_lock_key(*oid)).collect()
+                analyzed.lock_keys(&self.catalog, region)
             }
             _ => Vec::new(),
         }
@@ -249,6 +250,7 @@ impl Session {
             catalog,
             space: self.plan_space,
             spans: Box::default(),
+            is_by_row: false,
             unpopulated: None,
             is_small: false.into(),
             memory: KeptRows::default(),
@@ -256,6 +258,7 @@ impl Session {
         let tables = prepared.tables().into_iter();
         // A view among them has no keys; its tables are among them, too.
         let tables = tables.filter_map(|(oid, _)| prepared.catalog.table(oid));
+        prepared.is_by_row = tables.clone().any(|table| table.is_by_row());
         let unpopulated = tables.clone().find(|table| !table.is_populated());
         prepared.unpopulated = unpopulated.map(|table| table.name.as_str().into());
         let spans = tables.map(|table| prefix_span(&key::table_prefix(table.data_id)));

@@ -238,29 +238,26 @@ impl Session {
             };
             // Definitions wait for writers: once the lock is held, the catalog cannot change
             // under the plan, but it may have before.
-            let policy = self.wait_policy();
-            if attempt == 0 {
-                let row = self.point_of(&prepared, &params);
-                let narrow = self.narrow_scope(&prepared, row.as_ref());
-                let scope =
-                    ReadScope::Spans(narrow.as_ref().map_or(prepared.spans(), |spans| &spans[..]));
-                let row = row.as_ref().map(PointKey::point);
-                let txn = &mut self.active_mut()?.txn;
-                txn.begin_with(&lock_keys, policy, scope, row).await?;
-                self.catch_up().await?;
-            } else {
-                let txn = &mut self.active_mut()?.txn;
-                for key in lock_keys {
-                    txn.lock(key, LockMode::KeyShare, policy).await?;
-                }
-                match txn.is_scoped() {
+            if attempt > 0 {
+                Box::pin(self.lock_again(&lock_keys)).await?;
+                match self.active_mut()?.txn.is_scoped() {
                     // The plan may be another one by now, and its tables, too.
                     true => {
                         self.restart_statement().await?;
                     }
                     false => self.catch_up().await?,
                 }
+            } else if !(prepared.is_by_row
+                && Box::pin(self.begin_near(&prepared, &params, &lock_keys)).await?)
+            {
+                let row = self.point_of(&prepared, &params);
+                let narrow = self.narrow_scope(&prepared, row.as_ref());
+                let scope =
+                    ReadScope::Spans(narrow.as_ref().map_or(prepared.spans(), |spans| &spans[..]));
+                let row = row.as_ref().map(PointKey::point);
+                self.begin_with(&lock_keys, scope, row).await?;
             }
+            drop(lock_keys);
             if !(self.is_current(&prepared) || self.stays(&prepared, attempt))
                 || !self.fits_snapshot(&prepared).await?
             {
@@ -322,27 +319,37 @@ impl Session {
         params: &'p [Datum],
     ) -> Result<(Arc<Prepared>, Cow<'p, [Datum]>)> {
         let mut params = Cow::Borrowed(params);
-        let row = self.point_of(&prepared, &params);
         // Rows are locked in a table that nobody else has locked as a whole, as PostgreSQL's ROW SHARE has it.
-        let tables = prepared.tables_with_locked_rows();
-        if row.is_some() || !tables.is_empty() {
-            let policy = self.wait_policy();
-            let only_row = row.as_ref().filter(|_| prepared.is_direct());
-            let row_span = only_row.map(|row| [row.span()]);
-            let scope = row_span.as_ref().map_or(prepared.spans(), |span| &span[..]);
-            let tables: SmallVec<[&[u8]; 4]> = tables.iter().map(|key| &key[..]).collect();
-            let txn = &mut self.active_mut()?.txn;
-            let row = row.as_ref().map(PointKey::point);
-            txn.begin_with(&tables, policy, ReadScope::Spans(scope), row)
-                .await?;
-            self.catch_up().await?;
-        } else {
-            self.begin_in(ReadScope::Spans(prepared.spans())).await?;
+        let mut locked = prepared.tables_with_locked_rows(self.expr_settings.region.as_deref());
+        let tables: SmallVec<[&[u8]; 4]> = locked.iter().map(|key| &key[..]).collect();
+        if !(prepared.is_by_row && Box::pin(self.begin_near(&prepared, &params, &tables)).await?) {
+            let row = self.point_of(&prepared, &params);
+            if row.is_some() || !tables.is_empty() {
+                let only_row = row.as_ref().filter(|_| prepared.is_direct());
+                let row_span = only_row.map(|row| [row.span()]);
+                let scope = row_span.as_ref().map_or(prepared.spans(), |span| &span[..]);
+                let row = row.as_ref().map(PointKey::point);
+                self.begin_with(&tables, ReadScope::Spans(scope), row)
+                    .await?;
+            } else {
+                self.begin_in(ReadScope::Spans(prepared.spans())).await?;
+            }
         }
+        drop(tables);
         for attempt in 0..MAX_REPLANS {
             let begun_for = Arc::clone(&prepared);
             if !self.stays(&prepared, attempt) {
                 (prepared, params) = self.current_with(prepared, params).await?;
+            }
+            if !Arc::ptr_eq(&begun_for, &prepared) {
+                let keys = prepared.tables_with_locked_rows(self.expr_settings.region.as_deref());
+                if keys != locked {
+                    locked = keys;
+                    let tables: Vec<&[u8]> = locked.iter().map(|key| &key[..]).collect();
+                    Box::pin(self.lock_again(&tables)).await?;
+                    self.restart_statement().await?;
+                    continue;
+                }
             }
             if !Arc::ptr_eq(&begun_for, &prepared) && self.active_mut()?.txn.is_scoped() {
                 // Another plan, and perhaps other tables than the snapshot is for.
@@ -549,7 +556,8 @@ impl Session {
             return None;
         };
         let shards = self.instance.coordinator.shards();
-        let helps = row.is_some() || plan.is_insert() && shards.asks_for_points(table);
+        let helps = row.is_some()
+            || plan.is_insert() && (prepared.is_by_row || shards.asks_for_points(table));
         (helps && !prepared.calls.shares_snapshot && plan.reads_no_other_rows())
             .then(|| row.map(PointKey::span).into_iter().collect())
     }
@@ -588,7 +596,7 @@ impl Session {
     }
 
     /// Brings the catalog up to what the shards' answers have told of.
-    async fn catch_up(&mut self) -> Result<()> {
+    pub(super) async fn catch_up(&mut self) -> Result<()> {
         self.instance.catch_up().await?;
         if let Some(active) = &mut self.active
             && let Some(working) = &mut active.working
@@ -687,7 +695,7 @@ impl Session {
     }
 }
 
-fn changed_too_often() -> Error {
+pub(super) fn changed_too_often() -> Error {
     Error::new(
         SqlState::SERIALIZATION_FAILURE,
         "the tables of this statement are being changed too often",

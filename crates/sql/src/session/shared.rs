@@ -155,7 +155,11 @@ impl SessionEffects for Effects {
     fn nextval(&self, sequence: ObjectId, rows: usize) -> MaybeReady<Result<i64>> {
         let next = self.shared.instance().and_then(|instance| {
             let descriptor = self.catalog.sequence(sequence).ok_or_else(no_sequence)?;
-            Ok(instance.sequences.nextval(descriptor, rows))
+            let has_regions = || {
+                let database = self.catalog.database(descriptor.database);
+                database.is_some_and(|it| !it.regions.names.is_empty())
+            };
+            Ok(instance.sequences.nextval(descriptor, rows, has_regions))
         });
         next.unwrap_or_else(|error| MaybeReady::ready(Err(error)))
     }

@@ -11,12 +11,11 @@ use crate::catalog::descriptor::Index;
 use crate::ddl::{self, DdlContext};
 use crate::query::type_names::from_text;
 use crate::response::{Notice, Response, ResultColumn, RowSet, RowSource, RowsTag};
-use crate::table_codec::table_lock_key;
 use sqlparser::ast;
 use std::sync::Arc;
 use std::time::Duration;
 use syntax::{Discard, SetValue, Statement, TransactionModes};
-use txn::kv::{LockMode, WaitPolicy};
+use txn::kv::WaitPolicy;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
 /// How long a table's lock is waited for at a time, if writers are not to notice, and how long they go first then.
@@ -557,11 +556,6 @@ impl Session {
         no_wait: bool,
     ) -> Result<&'static str> {
         self.block("LOCK TABLE")?;
-        let mode = if exclusive {
-            LockMode::Update
-        } else {
-            LockMode::KeyShare
-        };
         for (schema, name) in relations {
             let oid = match self.relation(schema.as_deref(), name)? {
                 Relation::Table(table) => table.oid,
@@ -588,10 +582,10 @@ impl Session {
                 .into_iter()
                 .flat_map(|it| catalog.partition_tree(it))
             {
-                self.active_mut()?
-                    .txn
-                    .lock(&table_lock_key(member.oid), mode, policy)
-                    .await?;
+                match exclusive {
+                    true => self.lock_out_writers(member.oid, policy).await?,
+                    false => self.lock_as_writer(member.oid, policy).await?,
+                }
             }
         }
         Ok("LOCK TABLE")

@@ -174,7 +174,8 @@ impl Window {
             let [first, last] =
                 [0, numbers.len() - 1].map(|at| &self.outline.stretches[numbers[at]]);
             let spans = by_time.entry((first.after, last.upto)).or_default();
-            spans.extend(first.source.codec.spans(Access::Primary));
+            // It has the most buckets: a region may have been added.
+            spans.extend(last.source.codec.spans(Access::Primary));
         }
         let requests = by_time.iter().flat_map(|((after, upto), spans)| {
             let chunks = spans.chunks(REQUEST_SPANS);

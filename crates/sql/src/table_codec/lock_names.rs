@@ -31,7 +31,7 @@ impl Locked {
             (TABLE_LOCK_DATA_ID, _, table) => {
                 Some(Locked::Table(u32::from_be_bytes(table.try_into().ok()?)))
             }
-            _ => None,
+            _ => key::regionally_locked(key).map(Locked::Table),
         }
     }
 }

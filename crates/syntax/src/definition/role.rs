@@ -216,6 +216,15 @@ impl Parser<'_> {
         }
     }
 
+    /// `name` or `prefix.name`.
+    fn parameter_name(&mut self) -> Result<String> {
+        let first = folded(&self.label()?);
+        match self.eat(Symbol::Dot) {
+            true => Ok(format!("{first}.{}", folded(&self.label()?))),
+            false => Ok(first),
+        }
+    }
+
     /// After ALTER DATABASE.
     pub(super) fn alter_database(&mut self) -> Result<Statement> {
         let name = self.column_id()?;
@@ -227,10 +236,13 @@ impl Parser<'_> {
         } else if self.at(K::Set) && self.is(1, Symbol::LeftParen) {
             self.next();
             options = self.in_parens(|p| {
-                let name = folded(&p.label()?);
+                let name = p.parameter_name()?;
                 p.expect(Symbol::Equal)?;
                 Ok((name, p.option_name()?.value))
             })?;
+        } else if self.at(K::Reset) && self.is(1, Symbol::LeftParen) {
+            self.next();
+            options = self.in_parens(|p| Ok((p.parameter_name()?, "default".to_owned())))?;
         } else if self.at_any(&[K::Set, K::Reset]) && !self.is(1, K::Tablespace) {
             return self.stored_setting(None, Some(name), "ALTER DATABASE");
         } else {

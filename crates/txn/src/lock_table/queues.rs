@@ -43,11 +43,11 @@ pub struct ListedLock {
 }
 
 impl LockTable {
-    /// All waits; `with_held`: and the locks on the system's keys, for which all keys are looked at.
+    /// All waits; `with_held`: and the locks on tables and on the system's keys, for which all keys are looked at.
     pub fn listed(&self, with_held: bool) -> Vec<ListedLock> {
         let mut keys: BTreeSet<&Key> = self.waits.values().map(|(_, key)| key).collect();
         if with_held {
-            keys.extend(self.keys.keys().filter(|key| !types::key::is_user_key(key)));
+            keys.extend(self.keys.keys().filter(|key| !types::key::is_row_lock(key)));
         }
         let mut listed = Vec::new();
         for (key, entry) in keys

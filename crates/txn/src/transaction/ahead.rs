@@ -225,6 +225,25 @@ impl Transaction {
         Some((key.clone(), known.version.value.clone()))
     }
 
+    /// Whether [`Transaction::get`] would find the row. One that came locked with the snapshot is not asked for again.
+    pub async fn sees(&mut self, key: &[u8]) -> Result<bool> {
+        let snapshot = self.read_timestamp()?;
+        match self.known.get(key, Some(LockMode::Share)) {
+            Some(known) if known.at <= Some(snapshot) && !self.buffer.writes().may_hold(key) => {
+                Ok(known.value.is_some())
+            }
+            _ => Ok(self.get(key).await?.is_some()),
+        }
+    }
+
+    /// Takes another snapshot for a statement that has done nothing yet, and is to read more than its scope.
+    pub async fn widen_scope(&mut self, scope: ReadScope<'_>) -> Result<()> {
+        if self.scoped {
+            self.take_snapshot(scope).await?;
+        }
+        Ok(())
+    }
+
     /// Whether it takes an exchange with another node to lock and read the row.
     pub fn is_far(&self, key: &[u8], mode: LockMode) -> bool {
         self.is_open(key, mode) && self.shared.shards.is_elsewhere(key)
@@ -277,7 +296,8 @@ impl Transaction {
         Ok(())
     }
 
-    fn holds(&self, key: &[u8], mode: LockMode) -> bool {
+    /// Whether the lock is known to be held, without asking.
+    pub fn holds(&self, key: &[u8], mode: LockMode) -> bool {
         let held = self.locks.get(key).copied().flatten();
         held.is_some_and(|held| held >= mode)
     }

@@ -10,14 +10,14 @@
 //! Any other definition of the table makes the successor obsolete (`DdlContext::put_table`): then the job begins again.
 
 use super::super::DdlContext;
-use super::super::cleanup;
 use super::super::rows::IndexExpressions;
+use super::super::{cleanup, locality};
 use super::bulk;
 use super::index::place_of;
 use super::reading::hold;
 use crate::catalog::descriptor::{Descriptor, IndexKey, PrimaryKey, Table};
 use crate::dml::Successor;
-use crate::jobs::work::{BuildPhase, Change, IndexBuild, LockedRead, TableCopy, Work};
+use crate::jobs::work::{Change, LockedRead, TableCopy, Work};
 use crate::table_codec::TableCodec;
 use std::sync::Arc;
 use types::{Error, Result, SqlState};
@@ -44,6 +44,7 @@ fn changed(table: &Table, change: &Change) -> Result<Table> {
                 columns,
             });
         }
+        Change::Sharding(_) if table.is_by_row() => return Err(locality::sharded_by_row()),
         Change::Sharding(sharding) => next.sharding = sharding.clone(),
     }
     for column in &mut next.columns {
@@ -129,14 +130,7 @@ async fn build_index_first(d: &mut DdlContext<'_>, copy: &TableCopy) -> Result<W
     };
     let table = d.lock_table(copy.table).await?;
     d.put_table((*table).clone())?;
-    Ok(Work::Index(IndexBuild {
-        table: copy.table,
-        index,
-        concurrently: false,
-        primary_key: Some(constraint),
-        phase: BuildPhase::Entries,
-        rows: LockedRead::default(),
-    }))
+    Ok(super::index_for_key(copy.table, index, constraint))
 }
 
 /// Has writers change the rows in both places from now on.

@@ -7,7 +7,7 @@ use super::super::rows::{self, IndexExpressions, duplicate};
 use super::reading::{STEP_ROWS, hold, left_of, try_lock};
 use crate::catalog::descriptor::{IndexKey, ObjectId, Table};
 use crate::jobs::work::{BuildPhase, Change, IndexBuild, OldEntries, StoredKey, TableCopy, Work};
-use crate::table_codec::{TableCodec, prefix_span};
+use crate::table_codec::{Access, TableCodec, prefix_span};
 use std::sync::Arc;
 use txn::kv::{Key, LockMode};
 use types::{Datum, Error, Result, SqlState, key};
@@ -77,6 +77,7 @@ async fn add_entries(
     let codec = TableCodec::new(Arc::clone(table))?;
     let index = &table.indexes[at];
     let expressions = IndexExpressions::new(d, table, index)?;
+    let is_scattered = codec.is_scattered(Access::Secondary(at));
     let progress = &mut build.rows;
     // The first step takes locks, and may meet writers before any work is in vain. A primary key has
     // had its quick way.
@@ -85,6 +86,7 @@ async fn add_entries(
         && progress.locking_steps == 0
         && progress.late.is_empty()
         && build.primary_key.is_none()
+        && !is_scattered
     {
         super::bulk::add_entries(d, &codec, at, &expressions, progress).await?;
         return Ok(progress.is_over());
@@ -105,7 +107,7 @@ async fn add_entries(
     }
     let mut new = NewRows::with_capacity(entries.len());
     let mut indexed = Vec::with_capacity(entries.len());
-    for (number, (key, entry, values)) in entries.iter().enumerate() {
+    'entries: for (number, (key, entry, values)) in entries.iter().enumerate() {
         let suffix = codec.row_suffix(key);
         if entry.unique {
             let next = entries[number..]
@@ -123,13 +125,29 @@ async fn add_entries(
                 Some(None) => {}
             }
         }
+        if entry.unique && is_scattered {
+            for other in codec.places_like(&entry.key).iter().skip(1) {
+                // The same bucket is asked for the next entries, too.
+                let next = entries[number..].iter().filter(|it| it.1.unique);
+                let prefix = &other[..key::BUCKET_PREFIX_LEN];
+                let next = next.map(|it| [prefix, &it.1.key[prefix.len()..]].concat().into());
+                match try_lock(d, next, LockMode::Exclusive).await? {
+                    None => {
+                        build.rows.put_off(key, other);
+                        continue 'entries;
+                    }
+                    Some(Some(_)) => return Err(duplicate(table, index, values)?),
+                    Some(None) => {}
+                }
+            }
+        }
         new.add(&entry.key, entry.unique, |out| {
             out.extend_from_slice(suffix);
             Ok(())
         })?;
         indexed.push(values);
     }
-    match new.put(d.txn)? {
+    match new.put(d.txn, &codec, Access::Secondary(at))? {
         Some(number) => Err(duplicate(table, index, indexed[number])?),
         None => Ok(false),
     }

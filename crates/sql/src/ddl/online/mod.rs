@@ -115,12 +115,28 @@ async fn add_primary_key(d: &mut DdlContext<'_>, old: &Table, mut changed: Table
         comment: None,
     });
     let table = d.put_table(changed)?;
-    let change = Change::PrimaryKey {
-        index: key.oid,
-        constraint: key.constraint_oid,
+    let (index, constraint) = (key.oid, key.constraint_oid);
+    let work = match table.is_by_row() {
+        // The quick way would not see equal keys in two regions.
+        true => index_for_key(table.oid, index, constraint),
+        false => Work::Copy(TableCopy::new(
+            table.oid,
+            Change::PrimaryKey { index, constraint },
+        )),
     };
-    let copy = TableCopy::new(table.oid, change);
-    begin(d, format!("ALTER TABLE {}", table.name), Work::Copy(copy)).await
+    begin(d, format!("ALTER TABLE {}", table.name), work).await
+}
+
+/// The build of the unique index that is to become a primary key.
+fn index_for_key(table: ObjectId, index: ObjectId, constraint: ObjectId) -> Work {
+    Work::Index(IndexBuild {
+        table,
+        index,
+        concurrently: false,
+        primary_key: Some(constraint),
+        phase: BuildPhase::Entries,
+        rows: LockedRead::default(),
+    })
 }
 
 /// Has the rows of a table looked at by a job. `added`: the constraint is new, and goes if they do not meet it.

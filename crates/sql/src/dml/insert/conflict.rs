@@ -14,6 +14,7 @@ use crate::query::casts::CastUdf;
 use crate::query::coerce::CastContext;
 use crate::query::names;
 use crate::query::planner::Planner;
+use crate::table_codec::Access;
 use datafusion::common::Column;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::utils::split_conjunction_owned;
@@ -114,6 +115,17 @@ impl Conflict {
             }
             Action::Nothing => None,
         }
+    }
+
+    pub(super) fn takes_queries(&self) -> bool {
+        let Action::Update {
+            sets, condition, ..
+        } = &self.action
+        else {
+            return false;
+        };
+        matches!(condition, Some(Condition::Query(_)))
+            || sets.iter().any(|it| matches!(it.1, Replacement::Query(..)))
     }
 
     /// Whether it may change the row in the way.
@@ -396,14 +408,19 @@ async fn find_by(
     let ctx = writer.ctx;
     let before = writer.txn.locks_asked();
     for arbiter in arbiters {
-        let key = match arbiter {
-            None => target.codec.row_key(row),
-            Some(index) => match target.index_entry(*index, row, &[], ctx)? {
-                Some(entry) if entry.unique => entry.key,
-                _ => continue,
-            },
+        let access = arbiter.map_or(Access::Primary, Access::Secondary);
+        let Some(mut key) = target.unique_key(access, row, ctx)? else {
+            continue;
         };
         let there = match conflict.updates() {
+            _ if writer.must_claim(target, access) => {
+                let mode = conflict.updates().then_some(LockMode::NoKeyUpdate);
+                let stored = Box::pin(writer.stored_or_claimed(target, &key, mode)).await?;
+                stored.map(|(place, value)| {
+                    key = place;
+                    value
+                })
+            }
             true => {
                 let (mode, policy) = (LockMode::NoKeyUpdate, ctx.wait_policy());
                 found(writer.txn.lock_and_get(&key, mode, policy).await?)
@@ -411,6 +428,7 @@ async fn find_by(
             false => writer.stored_or_locked(&key).await?,
         };
         if let Some(value) = there {
+            writer.forget_claims();
             if !conflict.updates() {
                 // Nothing is inserted, so others may have the keys that are free.
                 writer.txn.unlock_since(before);

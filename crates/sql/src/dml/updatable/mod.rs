@@ -259,7 +259,7 @@ impl Through<'_> {
                 SelectItem::ExprWithAlias { expr, alias } => vec![(expr, alias)],
                 SelectItem::Wildcard(_) => own
                     .clone()
-                    .chain(self.planner.columns_of(from, self.declared)?)
+                    .chain(self.planner.columns_of(from, false, self.declared)?)
                     .map(named)
                     .collect(),
                 SelectItem::QualifiedWildcard(
@@ -267,9 +267,9 @@ impl Through<'_> {
                     _,
                 ) => {
                     let wanted = object_name(&name).pop().unwrap_or_default();
-                    let all = own
-                        .clone()
-                        .chain(self.planner.columns_of(from, self.declared)?);
+                    let all =
+                        own.clone()
+                            .chain(self.planner.columns_of(from, false, self.declared)?);
                     let found: Vec<_> = all
                         .filter(|(relation, _)| *relation == wanted)
                         .map(named)

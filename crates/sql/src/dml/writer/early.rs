@@ -73,7 +73,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// The row that a check wants to be there, if it is referred to by its primary key.
+    /// The row that a check wants to be there, if it is referred to by its primary key. Of several places, the nearest.
     pub(super) fn parent_key(&self, check: &Pending) -> Result<Option<Key>> {
         let Pending::Child { table, key, at } = check else {
             return Ok(None);
@@ -88,7 +88,8 @@ impl Writer<'_> {
             return Ok(None);
         }
         // What is wrong with a value is said when its turn comes.
-        let point = outgoing.primary_point(&values, self.ctx);
+        let point = outgoing.path.near_primary_point(&values, self.ctx);
+        let point = point.filter(|_| outgoing.partitions.is_none());
         Ok(point.and_then(|point| point.ok()?).map(Key::from))
     }
 }

@@ -163,7 +163,7 @@ impl Writer<'_> {
         if let (Some(new), [Datum::Record(record), _]) = (new, rows) {
             let before = old.is_some().then(|| new.clone());
             for (position, value) in prepared
-                .live
+                .shown
                 .iter()
                 .zip(Arc::unwrap_or_clone(record).values)
             {
@@ -322,7 +322,7 @@ fn records(prepared: &Prepared, old: Option<&Row>, new: Option<&Row>) -> Trigger
     let record = |row: &Row| {
         prepared.triggers[0].row_type.record(
             prepared
-                .live
+                .shown
                 .iter()
                 .map(|position| row[*position].clone())
                 .collect(),

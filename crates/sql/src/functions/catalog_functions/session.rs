@@ -8,6 +8,12 @@ pub(super) fn session(to: &mut Register<'_>) {
     for name in ["current_database", "current_catalog"] {
         to.add(name, &[], Name, |ctx, _| Ok(text(&ctx.settings.database)));
     }
+    to.add("gateway_region", &[], Text, |ctx, _| {
+        let own = ctx.settings.region.as_deref();
+        let database = ctx.catalog.database(ctx.settings.authority.database);
+        let nearest = database.and_then(|it| it.regions.nearest(own));
+        Ok(nearest.or(own).map_or(Datum::Null, text))
+    });
     for name in ["current_user", "current_role", "user"] {
         to.add(name, &[], Name, |ctx, _| Ok(text(&ctx.settings.user)));
     }

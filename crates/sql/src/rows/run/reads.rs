@@ -13,7 +13,7 @@ use crate::query::KeptRows;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, TryFutureExt, TryStreamExt};
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use std::sync::Arc;
 use txn::kv::{Key, ScanPage, ScanRequest, Span, Value};
 use types::{MaybeReady, Result};
@@ -37,6 +37,8 @@ pub struct Reads {
     values: FxHashMap<Vec<u8>, Option<Value>>,
     pages: FxHashMap<PageName, Arc<ScanPage>>,
     waiting: Vec<BoxFuture<'static, Result<Found>>>,
+    /// Keys of [`Reads::get_answered`] among what is waiting.
+    unanswered: FxHashSet<Vec<u8>>,
     most_so_far: usize,
     memory: Option<KeptRows>,
     pub exchanges: usize,
@@ -58,6 +60,7 @@ impl Reads {
     /// Sends what is waiting, and keeps the answers.
     pub async fn exchange(&mut self, ctx: &StatementContext) -> Flow {
         self.exchanges += 1;
+        self.unanswered.clear();
         self.most_so_far = self.most_so_far.max(self.waiting.len());
         let mut answers: FuturesUnordered<_> = self.waiting.drain(..).collect();
         while let Some(found) = answers.try_next().await? {
@@ -99,6 +102,20 @@ impl Reads {
                 self.wait_for(later.map_ok(|value| Found::Value(key, value)).boxed())
             }
         }
+    }
+
+    /// The same for a read whose finding nothing leads to others. `None`: it is waited for.
+    pub(super) fn get_answered(
+        &mut self,
+        view: &ReadView,
+        key: &[u8],
+    ) -> Flow<Option<Option<Value>>> {
+        let waiting = self.waiting.len();
+        let value = self.get(view, key)?;
+        if self.waiting.len() > waiting {
+            self.unanswered.insert(key.to_vec());
+        }
+        Ok((!self.unanswered.contains(key)).then_some(value))
     }
 
     pub(super) fn page(&mut self, view: &ReadView, name: &PageName) -> Flow<Arc<ScanPage>> {

@@ -25,6 +25,7 @@ impl<'e> Execution<'e> {
             .into_targets()
             .try_for_each(|target| match target {
                 Target::Key(key) => self.point(node, scan, key, consumer),
+                Target::OneOf(places) => self.one_of(node, scan, places, consumer),
                 Target::Span(span) => self.span(node, scan, span, consumer),
                 Target::Merged(_) => unreachable!("no path of this executor merges buckets"),
             })
@@ -47,6 +48,25 @@ impl<'e> Execution<'e> {
         });
         self.states[node.id] = State::Found(key, value);
         flow
+    }
+
+    /// The other regions are asked once the nearest is known not to have the key.
+    fn one_of(
+        &mut self,
+        node: &Node,
+        scan: &Scan,
+        places: Vec<Vec<u8>>,
+        consumer: Consumer<'_, 'e>,
+    ) -> Flow {
+        self.spend(cost::GET)?;
+        match self.reads.get_answered(&self.ctx.view, &places[0])? {
+            None => Ok(()),
+            Some(Some(value)) => self.entry(node, scan, &places[0], &value, consumer),
+            Some(None) => {
+                let mut others = places.into_iter().skip(1);
+                others.try_for_each(|key| self.point(node, scan, key, consumer))
+            }
+        }
     }
 
     fn get(&mut self, key: &[u8]) -> Flow<Option<txn::kv::Value>> {
