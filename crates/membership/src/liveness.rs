@@ -181,6 +181,11 @@ impl Liveness {
         }
     }
 
+    /// Changes [`Options::support_millis`] for the heartbeats to come.
+    pub fn ask_ahead(&mut self, support_millis: u64) {
+        self.options.support_millis = support_millis;
+    }
+
     /// To be called when [`Liveness::next_wake`] has come: heartbeats that are due, and support to be
     /// withdrawn.
     pub fn tick(&mut self, now: Timestamp) -> Effects {

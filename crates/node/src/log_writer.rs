@@ -70,6 +70,7 @@ use shard::{Command, Metrics, Proposal, Replica, provisional};
 use sharding::ShardId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::gc::{Tombstone, remove_tombstones};
 use storage::{Engine, WriteBatch};
@@ -77,6 +78,10 @@ use survey::Revisions;
 use txn::node_clock::NodeClock;
 use types::env::{Env, Transport};
 use types::{Error, Result, SqlState, StoreId, Timestamp};
+
+/// In a cluster over regions support is asked for so much farther ahead. A standing lease ends with its shard's lease, and has to
+/// outlast its way to another region and the next renewal.
+const SPREAD_SUPPORT_MILLIS: u64 = 500;
 
 /// Messages for replicas that are not there yet, kept for one turn: those of a split of a busy store's shards.
 const EARLY_MESSAGES: usize = 256;
@@ -152,6 +157,8 @@ pub(crate) struct WriterOptions {
     pub(crate) offset_millis: u64,
     /// How long read leases live, in milliseconds.
     pub(crate) read_lease_millis: u64,
+    /// How far ahead support is asked for within one region.
+    pub(crate) support_millis: u64,
     /// Commits whose fate is not known for so long are answered as of unknown outcome.
     pub(crate) patience: Duration,
     /// A known bug, to prove that the simulator finds it.
@@ -371,6 +378,9 @@ impl LogWriter {
         }
         let mut effects = self.liveness.step(now, messages);
         if due {
+            let is_spread = self.registry.is_spread.load(Ordering::Relaxed);
+            let more = if is_spread { SPREAD_SUPPORT_MILLIS } else { 0 };
+            self.liveness.ask_ahead(self.options.support_millis + more);
             // After the messages: what they extend is not withdrawn.
             let ticked = self.liveness.tick(self.clock.now());
             effects.messages.extend(ticked.messages);

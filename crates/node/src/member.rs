@@ -39,6 +39,8 @@ pub(crate) enum WakeFor {
     Handover,
     /// Entries wait for holders of read leases.
     Readers,
+    /// A handover waits for the end of standing leases.
+    StandingLeases,
 }
 
 /// What a committed entry asks for.
@@ -184,6 +186,8 @@ pub(crate) struct Member {
     pub(crate) handovers: usize,
     /// Not again before this time: monotonic nanoseconds.
     pub(crate) hand_over_after: u64,
+    /// Who is to have the lease once no standing lease is held.
+    pub(crate) transfer_to: Option<StoreId>,
 }
 
 /// Of a replica, what the cluster manager plans by: it is told when this changes.
@@ -223,6 +227,7 @@ impl Member {
             outline_reported: None,
             handovers: 0,
             hand_over_after: 0,
+            transfer_to: None,
         }
     }
 
@@ -344,6 +349,8 @@ impl Member {
             return false;
         }
         match wire::kind(message) {
+            // The next leader would not know of them.
+            wire::Kind::Vote { .. } if self.replica.has_standing_leases() => false,
             wire::Kind::Vote { invited: true } => true,
             wire::Kind::Vote { invited: false } => match self.leader_store() {
                 Some(leader) if leader == me && self.group.is_leader() => {

@@ -7,6 +7,7 @@ use crate::lives::Lives;
 use crate::observe::Observer;
 use shard::{LockManager, Metrics, Proposal, Replicas, Shared, StoreLoop};
 use sharding::ShardId;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use txn::node_clock::NodeClock;
 use types::{Error, StoreId};
@@ -18,6 +19,8 @@ pub(crate) struct Registry {
     pub(crate) health: Health,
     pub(crate) lives: Lives,
     pub(crate) deposed: Arc<Deposed>,
+    /// There are nodes in other regions.
+    pub(crate) is_spread: AtomicBool,
     pub(crate) observer: OnceLock<Arc<dyn Observer>>,
 }
 
@@ -40,6 +43,7 @@ impl Registry {
             health: Health::new(offset_millis),
             lives: Lives::default(),
             deposed: Arc::default(),
+            is_spread: AtomicBool::new(false),
             observer: OnceLock::new(),
         }
     }

@@ -33,7 +33,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use storage::{Engine, WriteBatch};
 use tokio::sync::{broadcast, watch};
-use txn::gateway::{Gateway, PATIENCE};
+use txn::gateway::{Connect, Gateway, PATIENCE};
 use txn::kv::Span;
 use txn::node_clock::NodeClock;
 use txn::rpc::RemoteShards;
@@ -82,6 +82,8 @@ pub struct Options {
     pub broken_trust_copies: bool,
     /// A known bug, commits that may arrive any time after their locks elsewhere were confirmed, to prove that the simulator finds it.
     pub broken_skip_promises: bool,
+    /// A known bug, announcements that their receivers acknowledge and forget, to prove that the simulator finds it.
+    pub broken_skip_announcements: bool,
 }
 
 impl Default for Options {
@@ -103,6 +105,7 @@ impl Default for Options {
             broken_skip_offset: false,
             broken_trust_copies: false,
             broken_skip_promises: false,
+            broken_skip_announcements: false,
         }
     }
 }
@@ -216,6 +219,7 @@ impl Store {
                     false => offset_millis,
                 },
                 read_lease_millis: options.read_leases.life.as_millis() as u64,
+                support_millis: options.liveness.support_millis,
                 skip_sync: options.broken_skip_sync,
                 skip_readers: options.broken_skip_readers,
             },
@@ -223,6 +227,11 @@ impl Store {
         })?;
         recover(&mut writer)?;
 
+        let impatient: Arc<dyn Transport> = Arc::new(crate::deposed::Impatient {
+            transport: Arc::clone(&transport),
+            deposed: Arc::clone(&registry.deposed),
+        });
+        let swept = crate::gc::swept(&*engine)?;
         let shards = Arc::new(LocalShards {
             engine: Arc::clone(&engine),
             store: identity.store,
@@ -230,11 +239,16 @@ impl Store {
             locks,
             clock: Arc::clone(&env.clock),
             time: Arc::clone(&time),
-            gc_threshold: Arc::default(),
-            swept: Arc::new(crate::gc::swept(&*engine)?.0.into()),
+            gc_threshold: Arc::new(swept.0.into()),
+            swept: Arc::new(swept.0.into()),
             gc_ttl: options.gc_ttl,
             read_leases: options.read_leases,
+            peers: Arc::new(shard::Peers {
+                connect: connect(&env, &time, &impatient),
+                env: env.clone(),
+            }),
             skip_promises: options.broken_skip_promises,
+            skip_announcements: options.broken_skip_announcements,
         });
         let scrub_paused = Arc::new(AtomicBool::new(false));
         let scrub = Scrub {
@@ -250,10 +264,6 @@ impl Store {
             registry: Arc::clone(&registry),
             shards: Arc::clone(&shards),
             metrics,
-        });
-        let impatient: Arc<dyn Transport> = Arc::new(crate::deposed::Impatient {
-            transport: Arc::clone(&transport),
-            deposed: Arc::clone(&registry.deposed),
         });
         let gateway = open_gateway(&env, &shards, &impatient, &options);
         env.spawn.spawn(
@@ -343,6 +353,12 @@ impl Store {
     pub fn read_lease_snapshots(&self) -> u64 {
         let shared = &self.shards.replicas.shared;
         shared.read_lease_snapshots.load(Ordering::Relaxed)
+    }
+
+    /// The same by standing leases.
+    pub fn standing_lease_snapshots(&self) -> u64 {
+        let shared = &self.shards.replicas.shared;
+        shared.standing_snapshots.load(Ordering::Relaxed)
     }
 
     pub fn identity(&self) -> Identity {
@@ -574,19 +590,7 @@ fn open_gateway(
         .iter()
         .map(|replica| (*replica.descriptor()).clone());
     let map = ShardMap::new(descriptors.collect()).unwrap_or_else(|_| ShardMap::unknown());
-    let connect = {
-        let (transport, time) = (Arc::clone(transport), Arc::clone(&shards.time));
-        let clock = Arc::clone(&env.clock);
-        Box::new(move |to: StoreId| {
-            let remote = RemoteShards::new(
-                Arc::clone(&transport),
-                to,
-                Arc::clone(&time),
-                Arc::clone(&clock),
-            );
-            Arc::new(remote) as Arc<dyn ShardServer>
-        })
-    };
+    let connect = connect(env, &shards.time, transport);
     let local = Arc::clone(shards) as Arc<dyn ShardServer>;
     let time = Arc::clone(&shards.time);
     Arc::new(
@@ -601,6 +605,15 @@ fn open_gateway(
         )
         .with_parts(options.parts),
     )
+}
+
+fn connect(env: &Env, time: &Arc<NodeClock>, transport: &Arc<dyn Transport>) -> Connect {
+    let (transport, time) = (Arc::clone(transport), Arc::clone(time));
+    let clock = Arc::clone(&env.clock);
+    Box::new(move |to: StoreId| {
+        let (transport, time) = (Arc::clone(&transport), Arc::clone(&time));
+        Arc::new(RemoteShards::new(transport, to, time, Arc::clone(&clock)))
+    })
 }
 
 /// A new cluster: one store, and on it the one replica of the one shard.

@@ -4,6 +4,7 @@
 //! - [`Replica`]: a shard's lease, the sequencer of its commits, and the transactions that wait for them.
 //! - [`Command`]: what an entry of a shard's log says.
 //! - [`read_leases`]: how stores without the lease answer what is newest.
+//! - [`standing`]: how replicas in other regions answer reads.
 //! - [`provisional`]: writes that are in the log and count for nothing yet.
 //! - [`prepared`]: transactions that write other shards, too, and wait for their outcome.
 //!
@@ -24,6 +25,7 @@ mod recent;
 pub mod replica;
 mod replicas;
 pub mod sizes;
+pub mod standing;
 mod store_loop;
 mod table_changes;
 mod written_keys;
@@ -33,7 +35,7 @@ pub use command::{
     Split, StagedPart,
 };
 pub use lease_end::LeaseEnd;
-pub use local_shards::LocalShards;
+pub use local_shards::{LocalShards, Peers};
 pub use lock_manager::LockManager;
 pub use metrics::{Metrics, seconds};
 pub use replica::{Replica, Shared};

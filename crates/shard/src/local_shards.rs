@@ -8,6 +8,9 @@ mod committing;
 mod deciding;
 mod history;
 mod large;
+mod nearby;
+
+pub use nearby::Peers;
 
 use crate::lock_manager::LockManager;
 use crate::read_leases;
@@ -25,6 +28,7 @@ use txn::kv::{
     Changes, CommitRequest, Committed, Key, LockMode, ScanPage, ScanRequest, Span, TxnId, Value,
     Visitor, WaitPolicy,
 };
+use txn::near::{Announcement, Closing, FollowRequest, NearRequest};
 use txn::node_clock::NodeClock;
 use txn::shard_server::{
     Answer, ConfirmRequest, Failure, Fate, Granted, LeaseId, Refusal, SentCommit, ShardServer,
@@ -55,8 +59,11 @@ pub struct LocalShards {
     /// How long history is kept at least.
     pub gc_ttl: Duration,
     pub read_leases: read_leases::Options,
+    pub peers: Arc<Peers>,
     /// A known bug, to prove that the simulator finds it: a lock that stands now is said to stand for ever.
     pub skip_promises: bool,
+    /// Another one: announcements are acknowledged and forgotten.
+    pub skip_announcements: bool,
 }
 
 /// Ready with what failed, or the value.
@@ -350,6 +357,46 @@ impl ShardServer for LocalShards {
         }
     }
 
+    fn check_kept(&self, at: Timestamp) -> Result<()> {
+        let now = self.time.peek();
+        if at.millis() > now.millis() {
+            return Err(Error::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                "cannot read as of a time in the future",
+            ));
+        }
+        let kept = u64::try_from(self.gc_ttl.as_millis()).unwrap_or(u64::MAX);
+        if at.millis() < now.millis().saturating_sub(kept) {
+            return Err(Error::new(SqlState::SNAPSHOT_TOO_OLD, "snapshot too old")
+                .detail(format!("History is kept for {} seconds.", kept / 1000))
+                .hint("Read as of a later time, or start the nodes with a longer --gc-ttl."));
+        }
+        Ok(())
+    }
+
+    fn near_timestamp(&self, shard: ShardId, request: NearRequest) -> Answer<Timestamp> {
+        self.answer_nearby(ready!(self.replica(shard)), request)
+    }
+
+    fn follow(&self, shard: ShardId, follower: StoreId, request: FollowRequest) -> Answer<Closing> {
+        MaybeReady::ready(ready!(self.replica(shard)).close_for(follower, &request))
+    }
+
+    fn announce(&self, announcement: Announcement) -> Answer<()> {
+        if self.skip_announcements {
+            return MaybeReady::ready(Ok(()));
+        }
+        let mut announced = self.replicas.shared.announced.lock();
+        MaybeReady::ready(match announced.add(announcement, self.time.peek()) {
+            true => Ok(()),
+            false => Err(holder_is_unknown()),
+        })
+    }
+
+    fn sequenced(&self, name: u64, at: Timestamp) {
+        self.replicas.shared.announced.lock().sequenced(name, at);
+    }
+
     fn get(&self, shard: ShardId, key: &[u8], at: Timestamp) -> Answer<Option<(Value, Timestamp)>> {
         let replica = ready!(self.replica(shard));
         if at == Timestamp::MAX {
@@ -367,7 +414,8 @@ impl ShardServer for LocalShards {
             return MaybeReady::ready(newest);
         }
         if !answers(&replica, at) {
-            return MaybeReady::ready(Err(replica.not_holder()));
+            let get = |engine: &dyn Engine| mvcc::get(engine, key, at);
+            return MaybeReady::ready(self.read_standing(&replica, (key, None), at, get));
         }
         // First up to where nothing new comes, then what is open below it.
         if at <= replica.settled_at() && replica.await_outcome(key, None, at).is_none() {
@@ -414,8 +462,17 @@ impl ShardServer for LocalShards {
         if request.span.start >= request.span.end {
             return MaybeReady::ready(Ok(ScanPage::default()));
         }
-        let replica = ready!(self.holder(shard, request.at));
+        let replica = ready!(self.replica(shard));
         let span = request.span.clone();
+        if !answers(&replica, request.at) {
+            let keys = (&span.start[..], Some(&span.end[..]));
+            let scan = |engine: &dyn Engine| replica.scan(engine, &request);
+            let page = self.read_standing(&replica, keys, request.at, scan);
+            return MaybeReady::ready(page.map(|page| ScanPage {
+                rows: page.rows,
+                resume: page.resume,
+            }));
+        }
         let holds = move |replica: &Replica| replica.holds_span(&span.start, &span.end);
         if !holds(&replica) {
             return MaybeReady::ready(Err(self.mismatch(&replica)));
@@ -659,6 +716,7 @@ impl ShardServer for LocalShards {
                 not_after: request.not_after,
                 reads_promised: request.reads_promised,
                 participants: request.participants,
+                receipts: None,
             };
             self.submit_to_heir(shard, request, locked_under)
         });

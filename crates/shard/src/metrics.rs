@@ -18,6 +18,9 @@ pub struct Metrics {
     pub validation_failures: Counter,
     /// Snapshots of shards whose lease is elsewhere.
     pub read_lease_snapshots: Counter,
+    pub standing_lease_snapshots: Counter,
+    /// Of commits, to holders of standing leases.
+    pub announcements: Counter,
     pub locks_waiting: Gauge,
     pub lock_waits: Counter,
     pub deadlocks: Counter,
@@ -49,6 +52,8 @@ impl Metrics {
             log_bytes: gauge!("phantomdb_log_bytes"),
             validation_failures: counter!("phantomdb_serialization_failures_total"),
             read_lease_snapshots: counter!("phantomdb_read_lease_snapshots_total"),
+            standing_lease_snapshots: counter!("phantomdb_standing_lease_snapshots_total"),
+            announcements: counter!("phantomdb_announcements_total"),
             locks_waiting: gauge!("phantomdb_locks_waiting"),
             lock_waits: counter!("phantomdb_lock_waits_total"),
             deadlocks: counter!("phantomdb_deadlocks_total"),

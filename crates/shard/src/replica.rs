@@ -6,6 +6,8 @@
 
 mod deciding;
 mod errors;
+mod following;
+mod granting;
 #[cfg(test)]
 mod lapse_tests;
 mod leasing;
@@ -31,20 +33,24 @@ use crate::promises::Promises;
 use crate::read_leases::Demand;
 use crate::recent::RecentCommits;
 use crate::sizes::Size;
+use crate::standing::{Announced, Grants, Receipts};
 use crate::store_loop::{Proposal, StoreLoop};
 use crate::table_changes::TableChanges;
 use crate::written_keys::{NotingShards, WrittenKeys};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use errors::{no_quorum, refused, shutting_down};
+use following::Following;
 use futures::channel::oneshot;
 use merging::{Absorbing, Freezing, merged_meanwhile};
 use parking_lot::{Mutex, RwLock};
 use reading::{Holding, Offers};
 use sharding::{ShardDescriptor, ShardId};
+use smallvec::SmallVec;
 use splitting::Splitting;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use tokio::sync::Notify;
 use txn::conflict::Other;
 use txn::kv::{Changes, Committed, Key, Participants, Span, Staged, TxnId, Value};
 use txn::node_clock::NodeClock;
@@ -77,6 +83,13 @@ pub struct Shared {
     pub syncs: AtomicU64,
     /// Snapshots given so far of shards whose lease is elsewhere.
     pub read_lease_snapshots: AtomicU64,
+    /// The same by standing leases.
+    pub standing_snapshots: AtomicU64,
+    /// The standing leases that other stores hold, and whether there ever was one.
+    pub(crate) grants: Mutex<Grants>,
+    has_granted: AtomicBool,
+    /// What other stores are about to commit into keys that this one holds standing leases on.
+    pub(crate) announced: Mutex<Announced>,
     /// What transactions over several shards have read here.
     pub promises: Promises,
     /// Tables whose rows are gone.
@@ -101,6 +114,10 @@ impl Shared {
             store_loop,
             locks,
             metrics,
+            standing_snapshots: AtomicU64::new(0),
+            grants: Mutex::new(Grants::new(offset_millis)),
+            has_granted: AtomicBool::new(false),
+            announced: Mutex::new(Announced::new(time.peek(), offset_millis)),
             time,
             newest_commit: AtomicU64::new(0),
             gateways: Mutex::default(),
@@ -149,6 +166,8 @@ struct State {
     waiting: Vec<oneshot::Sender<()>>,
     closed: Option<Closed>,
     offers: Offers,
+    /// No standing lease is granted up to here.
+    withheld_until: Timestamp,
     /// The lease was interrupted in this term, and until when it is waited for that it is confirmed.
     lapsed: Option<(LeaseId, Timestamp)>,
     /// Who waits for parts of large commits to be applied.
@@ -200,6 +219,13 @@ pub struct Replica {
     /// See [`Replica::closed_at`].
     closed_at: AtomicU64,
     holding: ArcSwapOption<Holding>,
+    /// See [`Replica::written_up_to`].
+    written_index: AtomicU64,
+    following: Mutex<Following>,
+    /// The lease holder was asked for a closed timestamp, or its answer counts by now.
+    pub(crate) closed_rose: Notify,
+    /// A client waits for that.
+    pub(crate) hurry: Notify,
     /// Some transaction is prepared here: reads have to look whether it writes their keys.
     has_prepared: AtomicBool,
     /// The highest timestamp of a transaction over several shards that may be acknowledged.
@@ -212,7 +238,10 @@ pub struct Replica {
 
 /// How a SERIALIZABLE transaction stands before it has asked the disk.
 pub enum Submit {
-    Queued(Reply),
+    /// With the timestamp that it was given.
+    Queued(Reply, Timestamp),
+    /// These stores hold standing leases on its keys, and not all of them have been told.
+    Unannounced(SmallVec<[StoreId; 4]>, Request),
     /// Its snapshot is older than what is remembered here: the disk must be asked about commits up
     /// to this timestamp, then submit again.
     AskDisk(Timestamp, Request),
@@ -247,6 +276,8 @@ pub struct Request {
     pub not_after: Timestamp,
     pub reads_promised: bool,
     pub participants: Option<Participants>,
+    /// If it was announced.
+    pub receipts: Option<Arc<Mutex<Receipts>>>,
 }
 
 impl Replica {
@@ -269,6 +300,7 @@ impl Replica {
                 waiting: Vec::new(),
                 closed: None,
                 offers: Offers::default(),
+                withheld_until: Timestamp::ZERO,
                 lapsed: None,
                 parts: BTreeMap::new(),
                 parts_at_once: 2,
@@ -288,6 +320,10 @@ impl Replica {
             recent: Mutex::default(),
             closed_at: AtomicU64::new(0),
             holding: ArcSwapOption::empty(),
+            written_index: AtomicU64::new(0),
+            following: Mutex::default(),
+            closed_rose: Notify::new(),
+            hurry: Notify::new(),
             has_prepared: AtomicBool::new(false),
             decided: AtomicU64::new(0),
             promised: AtomicU64::new(0),
@@ -475,6 +511,7 @@ impl Replica {
                 false => Ok(Submit::Promised(request)),
             };
         }
+        let holders = self.holders_of(&mut state, &request);
         let at = state.timestamp_for(&request, &self.shared, now);
         if at > self.lease_end() {
             // Whoever has no locks here may as well ask elsewhere.
@@ -486,6 +523,9 @@ impl Replica {
         }
         if at > request.not_after {
             return Err(Failure::Refused(Refusal::Late));
+        }
+        if !holders.is_empty() && !request.is_announced(&holders, at) {
+            return Ok(Submit::Unannounced(holders, request));
         }
         let mut catalog_before = Timestamp::ZERO;
         if writes_catalog {
@@ -514,7 +554,7 @@ impl Replica {
             open.catalog_before = catalog_before;
             open.reply = Some(reply);
             self.prepare(&mut state, lease, prepare, participants.begun, open)?;
-            return Ok(Submit::Queued(answer));
+            return Ok(Submit::Queued(answer, at));
         }
         let committer = Committer {
             txn: request.txn,
@@ -547,7 +587,7 @@ impl Replica {
             lease,
             command,
         });
-        Ok(Submit::Queued(answer))
+        Ok(Submit::Queued(answer, at))
     }
 
     /// These commits are durable and applied: acknowledges in timestamp order.

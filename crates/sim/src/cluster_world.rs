@@ -37,6 +37,7 @@ mod history;
 mod host;
 mod minimise;
 mod operator;
+mod regions;
 #[cfg(test)]
 mod rounds;
 mod session;
@@ -73,6 +74,8 @@ pub struct Options {
     pub faults: Option<Vec<(u64, Fault)>>,
     /// Clients that do nothing but transfer money, so that they meet all the time; beside the others.
     pub payers: u64,
+    /// The nodes lie in three regions, in turn.
+    pub regions: bool,
     /// What is wrong with the program on purpose.
     pub bug: Bug,
 }
@@ -90,15 +93,18 @@ pub enum Bug {
     SkipReaders,
     /// A copy of a node's disk counts as the node.
     TrustCopies,
+    /// Replicas in other regions go on answering for keys that are being written.
+    SkipAnnouncements,
 }
 
 impl Bug {
     /// Those that are bugs.
-    pub const ALL: [Bug; 4] = [
+    pub const ALL: [Bug; 5] = [
         Bug::SkipSync,
         Bug::SkipOffset,
         Bug::SkipReaders,
         Bug::TrustCopies,
+        Bug::SkipAnnouncements,
     ];
 }
 
@@ -109,6 +115,7 @@ impl Default for Options {
             fault_nanos: 12 * SECOND,
             faults: None,
             payers: 0,
+            regions: false,
             bug: Bug::None,
         }
     }
@@ -180,6 +187,7 @@ fn store_options(dice: &mut Dice, nodes: u32, bug: Bug) -> node::Options {
         broken_skip_offset: bug == Bug::SkipOffset,
         broken_skip_readers: bug == Bug::SkipReaders,
         broken_trust_copies: bug == Bug::TrustCopies,
+        broken_skip_announcements: bug == Bug::SkipAnnouncements,
         ..node::Options::default()
     };
     options.manager.round = Duration::from_millis(200);
@@ -202,6 +210,7 @@ fn store_options(dice: &mut Dice, nodes: u32, bug: Bug) -> node::Options {
 pub fn prove(bug: Bug, seeds: Range<u64>, options: &Options) -> Option<Violation> {
     let options = Options {
         bug,
+        regions: options.regions || bug == Bug::SkipAnnouncements,
         ..options.clone()
     };
     // A node that meets what cannot be may panic.
@@ -256,7 +265,7 @@ impl World {
             .collect();
         let names = (1..).map(NodeId).zip(&hosts);
         let names = names.map(|(node, host)| (node, host.address.clone()));
-        World {
+        let mut world = World {
             seed,
             executor,
             network,
@@ -277,7 +286,12 @@ impl World {
             steps: 0,
             next_id: 0,
             dice,
+        };
+        if options.regions {
+            world.board.lock().has_regions = true;
+            world.spread_out();
         }
+        world
     }
 
     fn play(&mut self) -> Result<Report, String> {
@@ -545,7 +559,8 @@ impl World {
         let machines = self.executor.machines();
         Client::start_reader(self.clients, board, machines, self.dice.fork(), manners);
         let ended = |world: &mut World| world.board.lock().ended == 1;
-        match self.run_until_done(LIVENESS_NANOS, ended)? {
+        let sightings = self.board.lock().history.sightings.len() as u64;
+        match self.run_until_done(LIVENESS_NANOS + sightings * SECOND, ended)? {
             true => Ok(()),
             false => Err("what was written cannot be read".to_owned()),
         }
@@ -609,6 +624,12 @@ impl World {
         let stores = board.gateways.values();
         let by_read_lease = stores.map(|gateway| gateway.store.read_lease_snapshots());
         effects.insert("snapshots by read lease", by_read_lease.sum());
+        if board.has_regions {
+            let stores = board.gateways.values();
+            let standing = stores.map(|gateway| gateway.store.standing_lease_snapshots());
+            effects.insert("snapshots by standing lease", standing.sum());
+            effects.insert("snapshots read again", board.history.sightings_checked);
+        }
         effects.insert("messages that arrived out of order", stats.messages_late);
         Ok(Report {
             seed: self.seed,

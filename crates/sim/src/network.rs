@@ -106,6 +106,8 @@ struct State {
     cuts: BTreeSet<(NodeId, NodeId)>,
     /// Directions that are slower than others: their own latencies.
     slow: BTreeMap<(NodeId, NodeId), Range<u64>>,
+    /// What the way itself adds to a direction's latency, in nanoseconds.
+    distances: BTreeMap<(NodeId, NodeId), u64>,
     /// Directions on which messages arrive late, and twice.
     unruly: BTreeSet<(NodeId, NodeId)>,
     events: BTreeMap<(u64, u64), Event>,
@@ -160,6 +162,7 @@ impl Network {
                 connections: BTreeMap::new(),
                 cuts: BTreeSet::new(),
                 slow: BTreeMap::new(),
+                distances: BTreeMap::new(),
                 unruly: BTreeSet::new(),
                 events: BTreeMap::new(),
                 waker: None,
@@ -251,7 +254,7 @@ impl State {
     fn latency(&mut self, from: NodeId, to: NodeId) -> u64 {
         let slow = self.slow.get(&(from, to)).cloned();
         let range = slow.unwrap_or_else(|| self.options.latency_nanos.clone());
-        self.draw(&range)
+        self.draw(&range) + self.distances.get(&(from, to)).unwrap_or(&0)
     }
 
     fn notice(&mut self) -> u64 {

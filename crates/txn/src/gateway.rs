@@ -34,6 +34,7 @@ pub(crate) mod fakes;
 mod locks;
 #[cfg(test)]
 mod model_tests;
+mod nearby;
 mod opening;
 #[cfg(test)]
 mod opening_tests;
@@ -57,8 +58,10 @@ use crate::shard_server::ShardServer;
 use crate::{Overlay, PartOptions};
 use asking::Shared;
 pub use asking::{Connect, MapSource};
+pub use nearby::NEAREST_LAG;
 pub use search::PATIENCE;
 use sharding::{Route, Router, ShardDescriptor, ShardMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use types::env::Env;
@@ -143,6 +146,11 @@ impl Gateway {
         let _ = self.shared.map_source.set(source);
     }
 
+    /// These stores are in other regions than this one: their leases are not asked for what a nearer replica can answer.
+    pub fn set_far_stores(&self, far: BTreeSet<StoreId>) {
+        self.shared.geography.set_far(far);
+    }
+
     /// The map and the lease holders as they are believed to be now.
     pub fn router(&self) -> Arc<Router> {
         self.shared.router.load_full()
@@ -152,6 +160,22 @@ impl Gateway {
 impl Shards for Gateway {
     fn read_timestamp(&self, scope: ReadScope<'_>) -> MaybeReady<Result<Timestamp>> {
         self.shared.read_timestamp(scope)
+    }
+
+    fn closed_timestamp(
+        &self,
+        scope: ReadScope<'_>,
+        at_least: Timestamp,
+    ) -> MaybeReady<Result<Timestamp>> {
+        self.shared.closed_timestamp(scope, at_least)
+    }
+
+    fn check_kept(&self, at: Timestamp) -> Result<()> {
+        self.shared.local.check_kept(at)
+    }
+
+    fn set_global(&self, table: &Span, is_global: bool) {
+        self.shared.geography.set_global(table, is_global);
     }
 
     fn asks_for_points(&self, span: &Span) -> bool {

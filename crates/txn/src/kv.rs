@@ -22,6 +22,21 @@ pub struct Span {
     pub end: Key,
 }
 
+impl Span {
+    /// Of this key alone.
+    pub fn of_key(key: &[u8]) -> Span {
+        let end: Key = [key, b"\0"].concat().into();
+        Span {
+            start: end.slice(..key.len()),
+            end,
+        }
+    }
+
+    pub fn holds_span(&self, other: &Span) -> bool {
+        self.start <= other.start && other.end <= self.end
+    }
+}
+
 /// Whose commits a snapshot must hold: see [`Shards::read_timestamp`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadScope<'a> {
@@ -29,6 +44,18 @@ pub enum ReadScope<'a> {
     All,
     /// Those that wrote into these spans, or into the catalog. No span: the catalog alone.
     Spans(&'a [Span]),
+}
+
+impl ReadScope<'_> {
+    /// All keys that the system keeps for itself, not only the catalog's.
+    pub fn system() -> ReadScope<'static> {
+        static END: [u8; 4] = key::FIRST_USER_TABLE_ID.to_be_bytes();
+        static SYSTEM: [Span; 1] = [Span {
+            start: Key::new(),
+            end: Key::from_static(&END),
+        }];
+        ReadScope::Spans(&SYSTEM)
+    }
 }
 
 /// Is shown a row's key and value: see [`Shards::visit`].
@@ -278,6 +305,25 @@ pub trait Shards: Send + Sync + 'static {
     /// A timestamp whose snapshot holds every commit that was acknowledged before this call and wrote
     /// into the scope.
     fn read_timestamp(&self, scope: ReadScope<'_>) -> MaybeReady<Result<Timestamp>>;
+
+    /// A timestamp of a moment ago, and `at_least` at least, as of which the nearest replicas of the scope answer without
+    /// their lease holders, if they have one. Afterwards [`Shards::catalog_changed`] tells of all definitions up to there.
+    fn closed_timestamp(
+        &self,
+        scope: ReadScope<'_>,
+        at_least: Timestamp,
+    ) -> MaybeReady<Result<Timestamp>> {
+        let newest = self.read_timestamp(scope);
+        newest.map(move |at| Ok(at?.max(at_least)))
+    }
+
+    /// An error if a snapshot at this moment is in the future (22023), or older than the history that all stores keep (72000).
+    fn check_kept(&self, _at: Timestamp) -> Result<()> {
+        Ok(())
+    }
+
+    /// Whether the table with these keys is global: read in the gateway's region, at the cost of its writers. No answer depends on it.
+    fn set_global(&self, _table: &Span, _is_global: bool) {}
 
     /// Whether it helps to say which one key of the span a statement is about, as far as is known here:
     /// because the span lies in several shards, or on another node.

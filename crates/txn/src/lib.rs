@@ -21,6 +21,7 @@ pub mod key_names;
 pub mod kv;
 pub mod lock_table;
 mod merge;
+pub mod near;
 mod newest;
 pub mod node_clock;
 mod overlay;
@@ -50,7 +51,7 @@ pub use savepoint::SavepointId;
 pub use sequencer::{Footprint, Sequencer};
 pub use snapshots::ActiveSnapshots;
 pub use sorter::Sorter;
-pub use transaction::{LockedRow, SnapshotGuard, Suspended, Transaction};
+pub use transaction::{LockedRow, ReadTime, SnapshotGuard, Suspended, Transaction};
 
 #[cfg(test)]
 mod transaction_tests;

@@ -10,6 +10,7 @@ use crate::kv::{
     Value, Version, Visitor, WaitPolicy,
 };
 use crate::lock_table::{Queue, Waiting};
+use crate::near::{Announcement, Closing, FollowRequest, NearRequest};
 use crate::part::Part;
 use sharding::{ShardDescriptor, ShardId};
 use std::sync::Arc;
@@ -158,6 +159,30 @@ pub trait ShardServer: Send + Sync {
 
     /// Sessions of another store have asked here for a snapshot of these shards.
     fn asked_by(&self, _gateway: StoreId, _shards: &[(ShardId, u64)]) {}
+
+    /// [`crate::kv::Shards::check_kept`], if the store is this node's.
+    fn check_kept(&self, _at: Timestamp) -> types::Result<()> {
+        Ok(())
+    }
+
+    /// Asked of a replica without the lease. It follows its lease holder for a while from now on.
+    fn near_timestamp(&self, _shard: ShardId, _request: NearRequest) -> Answer<Timestamp> {
+        not_here()
+    }
+
+    /// Asked of the lease holder by such a replica.
+    fn follow(&self, _shard: ShardId, _from: StoreId, _request: FollowRequest) -> Answer<Closing> {
+        not_here()
+    }
+
+    /// Once it is answered, the store serves the keys only as of closed timestamps, and the asker's clock is above all that it has
+    /// served.
+    fn announce(&self, _announcement: Announcement) -> Answer<()> {
+        not_here()
+    }
+
+    /// The commit of an announcement has been given this timestamp.
+    fn sequenced(&self, _name: u64, _at: Timestamp) {}
 
     fn get(&self, shard: ShardId, key: &[u8], at: Timestamp) -> Answer<Option<(Value, Timestamp)>>;
 
@@ -317,4 +342,9 @@ pub trait ShardServer: Send + Sync {
 
     /// All shards have applied the outcome: nobody will ask for it any more.
     fn forget(&self, shard: ShardId, txn: TxnId);
+}
+
+fn not_here<T>() -> Answer<T> {
+    let refusal = Refusal::NotLeaseHolder { hint: None };
+    MaybeReady::ready(Err(Failure::Refused(refusal)))
 }

@@ -69,12 +69,25 @@ enum State {
     Ended,
 }
 
+/// Which snapshots a transaction takes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ReadTime {
+    /// Those that hold every commit acknowledged before.
+    #[default]
+    Newest,
+    /// See [`crate::kv::Shards::closed_timestamp`].
+    Closed { at_least: Timestamp },
+    /// This one, which is not in the future. The transaction cannot write meanwhile.
+    At(Timestamp),
+}
+
 /// See the module.
 pub struct Transaction {
     shared: Arc<Shared>,
     id: TxnId,
     isolation: Isolation,
     read_only: bool,
+    read_time: ReadTime,
     state: State,
     /// Of the current statement; `None` before the first.
     snapshot: Option<Timestamp>,
@@ -119,6 +132,7 @@ impl Transaction {
             id,
             isolation,
             read_only,
+            read_time: ReadTime::Newest,
             state: State::Active,
             snapshot: None,
             scoped: false,
@@ -153,6 +167,20 @@ impl Transaction {
         self.read_only
     }
 
+    /// It is not read-only, and not reading as of a moment that was chosen for it.
+    pub fn may_write(&self) -> bool {
+        !self.read_only && !matches!(self.read_time, ReadTime::At(_))
+    }
+
+    pub fn read_time(&self) -> ReadTime {
+        self.read_time
+    }
+
+    /// For the snapshots that are taken from now on.
+    pub fn set_read_time(&mut self, time: ReadTime) {
+        self.read_time = time;
+    }
+
     /// `SET TRANSACTION READ ONLY | READ WRITE`.
     pub fn set_read_only(&mut self, read_only: bool) {
         self.read_only = read_only;
@@ -175,10 +203,28 @@ impl Transaction {
     pub async fn begin_statement(&mut self, scope: ReadScope<'_>) -> Result<Timestamp> {
         self.statements = self.statements.saturating_add(1);
         self.locks_before_statement = self.lock_log.len();
+        if let ReadTime::At(at) = self.read_time {
+            self.check_moment(at)?;
+        }
         match (self.isolation, self.snapshot) {
             (Isolation::ReadCommitted, _) => self.take_snapshot(scope).await,
             (_, Some(at)) => Ok(at),
             (_, None) => self.take_snapshot(ReadScope::All).await,
+        }
+    }
+
+    fn check_moment(&self, at: Timestamp) -> Result<()> {
+        let is_same = self.snapshot == Some(at);
+        let is_fixed = self.isolation != Isolation::ReadCommitted && self.has_begun() && !is_same;
+        if is_fixed || self.has_writes() {
+            return Err(Error::new(
+                SqlState::ACTIVE_SQL_TRANSACTION,
+                "phantom.as_of must be set before any query",
+            ));
+        }
+        match is_same {
+            true => Ok(()),
+            false => self.shared.shards.check_kept(at),
         }
     }
 
@@ -202,6 +248,9 @@ impl Transaction {
     /// undone by the caller (a savepoint). `false` if earlier statements are bound to the snapshot:
     /// then the error must surface.
     pub async fn restart_statement(&mut self) -> Result<bool> {
+        if let ReadTime::At(_) = self.read_time {
+            return Ok(false);
+        }
         if self.isolation != Isolation::ReadCommitted {
             if self.statements > 1 {
                 return Ok(false);
@@ -593,7 +642,7 @@ impl Transaction {
     }
 
     fn write(&mut self, key: Key, value: Option<Value>) -> Result<()> {
-        if self.read_only {
+        if !self.may_write() {
             return Err(read_only());
         }
         self.pay_write(cost(&key, value.as_deref()))?;
@@ -644,7 +693,20 @@ impl Transaction {
     /// Dropped while it waits, or refused: the snapshot stays what it was.
     async fn take_snapshot(&mut self, scope: ReadScope<'_>) -> Result<Timestamp> {
         self.begin_choice();
-        let taken = self.shared.shards.read_timestamp(scope).await;
+        let shards = &self.shared.shards;
+        let (scope, taken) = match self.read_time {
+            ReadTime::Newest => (scope, shards.read_timestamp(scope).await),
+            // The plan's catalog must not be newer.
+            ReadTime::Closed { at_least } => {
+                let at_least = at_least.max(shards.catalog_changed());
+                let closed = shards.closed_timestamp(scope, at_least);
+                (ReadScope::All, closed.await)
+            }
+            ReadTime::At(at) => {
+                let closed = shards.closed_timestamp(scope, at);
+                (ReadScope::All, closed.await.map(|_| at))
+            }
+        };
         self.end_choice(scope, taken)
     }
 

@@ -203,6 +203,7 @@ impl LogWriter {
                 let newest = &self.registry.replicas.shared.newest_commit;
                 newest.fetch_max(member.commit_ts.0, Ordering::SeqCst);
                 member.group.applied(record);
+                member.replica.written_up_to(record.position().index);
                 if let Some((_, Effect::Clear(clear))) = member.committed.front()
                     && member.record.presence == Presence::Whole
                 {
@@ -251,6 +252,10 @@ impl LogWriter {
                 self.registry.deposed.add(before);
             }
             member.replica.set_peers(!member.is_alone());
+            let applied = member.group.log().applied().position.index;
+            let whole = (member.record.presence == Presence::Whole).then_some(applied);
+            member.replica.written_up_to(applied);
+            member.replica.applied_up_to(whole, member.commit_ts);
             let outline = member.outline();
             if member.outline_reported != Some(outline) {
                 member.outline_reported = Some(outline);
@@ -260,6 +265,7 @@ impl LogWriter {
                 // The next turn goes on; the driver asks `is_busy`.
                 self.touched.insert(shard);
             }
+            self.resume_transfer(shard);
             self.hand_over(shard);
             self.plan_wake(shard);
         }

@@ -51,7 +51,7 @@ impl LogWriter {
             })
             .collect();
         able.sort_by_key(|id| std::cmp::Reverse(member.group.matched(*id)));
-        if able.is_empty() {
+        if able.is_empty() || member.replica.ends_standing_leases() {
             return;
         }
         let to = able[member.handovers % able.len()];

@@ -99,6 +99,17 @@ impl LogWriter {
         Ok(())
     }
 
+    /// A transfer that has waited for the end of standing leases.
+    pub(super) fn resume_transfer(&mut self, shard: ShardId) {
+        let member = self.members.get_mut(&shard);
+        if let Some(member) = member.filter(|it| it.transfer_to.is_some())
+            && !member.replica.has_standing_leases()
+            && let Some(to) = member.transfer_to.take()
+        {
+            self.transfer(shard, to);
+        }
+    }
+
     fn transfer(&mut self, shard: ShardId, to: StoreId) {
         let Some(member) = self.members.get_mut(&shard) else {
             return;
@@ -109,6 +120,11 @@ impl LogWriter {
         if !member.group.is_leader() || to == self.store {
             return;
         }
+        self.touched.insert(shard);
+        if member.replica.ends_standing_leases() {
+            member.transfer_to = Some(to);
+            return;
+        }
         // From now on nothing is read or committed here in this term, whatever becomes of it. What is in flight
         // is finished by the successor.
         if let Some(ground) = &mut member.ground {
@@ -116,7 +132,6 @@ impl LogWriter {
         }
         member.replica.revoke();
         member.group.transfer_leader(ReplicaId(target.id));
-        self.touched.insert(shard);
     }
 
     fn change_members(
@@ -161,7 +176,8 @@ impl LogWriter {
             // A voter that is nowhere would count for the majority for good, and never answer.
             return Err(refused("members and places of replicas would differ"));
         }
-        if member.ends_read_leases(now, READERS_PAUSE_MILLIS) {
+        let is_standing = member.replica.ends_standing_leases();
+        if member.ends_read_leases(now, READERS_PAUSE_MILLIS) || is_standing {
             self.touched.insert(shard);
             return Err(Error::new(
                 SqlState::SERIALIZATION_FAILURE,

@@ -27,6 +27,8 @@ const TRANSFER_PATIENCE: Duration = Duration::from_secs(1);
 const UNFIT_PATIENCE: Duration = Duration::from_secs(2);
 /// How often a leader looks whether those who wait for commits in flight wait in vain.
 const WAITING_LOOK: Duration = Duration::from_secs(1);
+/// How often a leader that is to hand over looks whether the standing leases that it has granted are over.
+const STANDING_LOOK: Duration = Duration::from_millis(50);
 
 impl LogWriter {
     /// How long nothing is to be done without work. `None`: for ever.
@@ -56,6 +58,8 @@ impl LogWriter {
             return;
         };
         let connected = &self.connected;
+        let should_not_lead =
+            self.fitness != Fitness::Fit || member.record.presence == Presence::Damaged;
         let wait = if member.should_campaign(self.store, &self.liveness) {
             if member.is_alone() {
                 Some((WakeFor::Election, Duration::ZERO))
@@ -82,6 +86,10 @@ impl LogWriter {
             member.attempts = 0;
             if let Some(wait) = member.waits_for_readers(self.clock.peek()) {
                 Some((WakeFor::Readers, wait.min(ANSWER_PATIENCE)))
+            } else if (member.transfer_to.is_some() || should_not_lead)
+                && member.replica.has_standing_leases()
+            {
+                Some((WakeFor::StandingLeases, STANDING_LOOK))
             } else if member.group.is_transferring() {
                 Some((WakeFor::Transfer, TRANSFER_PATIENCE))
             } else if let Some(awaited) = member.awaited(|store| connected.contains(&store)) {
@@ -145,6 +153,10 @@ impl LogWriter {
             let committed = |at| member.is_committed(at);
             member.replica.give_up_orphans(before, committed, missing);
             if member.should_campaign(self.store, &self.liveness) {
+                if member.replica.has_standing_leases() {
+                    // To stand would free the others to elect a store that does not know of them.
+                    continue;
+                }
                 member.attempts += 1;
                 // It fails only for a replica that has no vote.
                 let _ = member.group.campaign();

@@ -16,6 +16,7 @@ use sharding::{ShardId, ShardMap};
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use types::{Result, StoreId};
 
@@ -91,6 +92,7 @@ impl Manager {
 
     /// Learns the addresses of other nodes, and remembers them for the next start.
     pub(super) fn meet(&self, nodes: &[NodeRow]) {
+        self.note_regions(nodes);
         let others: BTreeMap<StoreId, String> = nodes
             .iter()
             .filter(|node| node.store != self.identity.store && node.intent != Intent::Gone)
@@ -106,6 +108,24 @@ impl Manager {
         if let Err(error) = super::joining::remember_peers(&*self.shards.engine, &others) {
             tracing::warn!(%error, "the addresses of the other nodes cannot be noted");
         }
+    }
+
+    /// Tells the gateway which nodes are in other regions than this one.
+    fn note_regions(&self, nodes: &[NodeRow]) {
+        let region = |node: &NodeRow| {
+            let locality: types::Locality = node.addresses.locality.parse().ok()?;
+            locality.region().map(str::to_owned)
+        };
+        let own = nodes.iter().find(|node| node.store == self.identity.store);
+        let Some(own) = own.and_then(region) else {
+            return;
+        };
+        let present = nodes.iter().filter(|node| node.intent != Intent::Gone);
+        let far = present.filter(|node| region(node).is_some_and(|region| region != own));
+        let far: BTreeSet<StoreId> = far.map(|node| node.store).collect();
+        let is_spread = &self.registry.is_spread;
+        is_spread.store(!far.is_empty(), Ordering::Relaxed);
+        self.gateway.set_far_stores(far);
     }
 
     async fn round(self: &Arc<Self>) -> Result<()> {

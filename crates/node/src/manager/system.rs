@@ -34,9 +34,6 @@ const NEXT_SHARD: u16 = 6;
 const EVENTS: u16 = 7;
 const BORDERS: u16 = 8;
 
-/// These rows lie in the catalog's shard, which every scope holds.
-const SYSTEM: ReadScope<'static> = ReadScope::Spans(&[]);
-
 const VERSION: u8 = 1;
 /// How often a transaction on these rows is tried again that was refused for others' sake.
 const ATTEMPTS: usize = 20;
@@ -325,7 +322,7 @@ impl SystemRows {
     /// How many copies each shard has had at least, so how many it shall have. Never lowered by itself.
     pub(crate) async fn replication_factor(&self) -> Result<usize> {
         let mut txn = self.coordinator.begin(Isolation::ReadCommitted, true);
-        txn.begin_statement(SYSTEM).await?;
+        txn.begin_statement(ReadScope::system()).await?;
         match txn.get(&key(FACTOR, None)).await? {
             Some(bytes) => {
                 let factor = Reader::new(bytes).varint().ok_or_else(damaged)?;
@@ -387,7 +384,7 @@ impl SystemRows {
         shards: &[ShardDescriptor],
         absorbed: &[ShardId],
     ) -> Result<()> {
-        txn.begin_statement(SYSTEM).await?;
+        txn.begin_statement(ReadScope::system()).await?;
         for shard in shards {
             let key = key(SHARDS, Some(shard.id.0));
             let before = match txn.lock_and_get(&key, LockMode::Update, WAIT).await? {
@@ -480,7 +477,7 @@ impl SystemRows {
     /// What tables ask of their shards.
     pub(crate) async fn rules(&self) -> Result<TableRules> {
         let mut txn = self.coordinator.begin(Isolation::ReadCommitted, true);
-        txn.begin_statement(SYSTEM).await?;
+        txn.begin_statement(ReadScope::system()).await?;
         let (start, end) = rules_span();
         let mut span = Span { start, end };
         let mut rules = TableRules::default();
@@ -508,7 +505,7 @@ impl SystemRows {
         read: fn(&mut Reader) -> Option<T>,
     ) -> Result<Vec<T>> {
         let mut txn = self.coordinator.begin(Isolation::ReadCommitted, true);
-        txn.begin_statement(SYSTEM).await?;
+        txn.begin_statement(ReadScope::system()).await?;
         let mut span = Span {
             start,
             end: key(index + 1, None),
@@ -552,7 +549,7 @@ impl SystemRows {
         number: Option<u64>,
         decide: &impl Fn(Option<Bytes>) -> Result<(T, Option<Vec<u8>>, Option<NodeRow>)>,
     ) -> Result<T> {
-        txn.begin_statement(SYSTEM).await?;
+        txn.begin_statement(ReadScope::system()).await?;
         let key = key(index, number);
         let before = txn.lock_and_get(&key, LockMode::Update, WAIT).await?;
         let before = match before {
@@ -575,7 +572,7 @@ impl SystemRows {
 }
 
 async fn try_write(txn: &mut Transaction, key: &Bytes, row: Option<Vec<u8>>) -> Result<()> {
-    txn.begin_statement(SYSTEM).await?;
+    txn.begin_statement(ReadScope::system()).await?;
     txn.lock(key, LockMode::Update, WAIT).await?;
     match row {
         Some(row) => txn.put(key.clone(), row)?,

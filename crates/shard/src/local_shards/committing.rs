@@ -103,10 +103,20 @@ impl LocalShards {
         let mut checked = request.read_at;
         for _ in 0..VALIDATION_ATTEMPTS {
             let now = self.clock.monotonic_nanos();
+            let receipts = request.receipts.clone();
             let submitted =
                 replica.submit(request, locked_under, checked, || self.time.now(), now)?;
             match submitted {
-                Submit::Queued(reply) => return Ok(Ok(Submitted::Queued(reply))),
+                Submit::Queued(reply, at) => {
+                    if let Some(receipts) = receipts {
+                        self.tell_sequenced(&receipts.lock(), at);
+                    }
+                    return Ok(Ok(Submitted::Queued(reply)));
+                }
+                Submit::Unannounced(holders, mut same) => {
+                    let told = self.announce_to(&holders, &mut same);
+                    return Ok(Ok(Submitted::Wait(told, same)));
+                }
                 Submit::Wait(wait, same) => {
                     return Ok(Ok(Submitted::Wait(Box::pin(wait.map(drop)), same)));
                 }

@@ -67,6 +67,7 @@ fn commit(replica: &Replica, at: u64) -> Result<Submit, Failure> {
         body: Body::Whole(vec![(Key::from_static(b"key"), None)]),
         not_after: Timestamp::MAX,
         reads_promised: false,
+        receipts: None,
         participants: None,
     };
     replica.submit(request, Some(HELD), millis(1000), || millis(at), 0)
@@ -81,7 +82,7 @@ fn locks_stand_when_the_lease_is_confirmed_in_its_term() {
     replica.grant(CONFIRMED, millis(1700), LeaseEnd::default());
     assert!(matches!(commit(&replica, 1800), Ok(Submit::Late(_))));
     replica.extend(LeaseEnd::new(millis(4000)));
-    assert!(matches!(commit(&replica, 1900), Ok(Submit::Queued(_))));
+    assert!(matches!(commit(&replica, 1900), Ok(Submit::Queued(..))));
 }
 
 #[test]

@@ -125,6 +125,9 @@ impl Replica {
         if is_promised || is_used() {
             return Err(not_merged(self.shard, "transactions have locks in it").into());
         }
+        if self.withhold_standing_leases(&mut state) {
+            return Err(not_merged(self.shard, "it is read in other regions").into());
+        }
         state.frozen = Some(Freezing {
             generation,
             since_nanos: now_nanos,

@@ -116,7 +116,7 @@ impl Replica {
         );
         self.shared.time.observe(lease.at);
         self.shared.time.catalog_changes_at(lease.catalog);
-        self.closed_at.store(lease.at.0, Ordering::SeqCst);
+        self.closed_at.fetch_max(lease.at.0, Ordering::SeqCst);
         if !holds {
             return;
         }
@@ -181,6 +181,6 @@ impl Replica {
     /// What is here is about to go, or worth nothing.
     pub(super) fn stop_reading(&self) {
         self.holding.store(None);
-        self.closed_at.store(0, Ordering::SeqCst);
+        self.stop_following();
     }
 }

@@ -23,6 +23,7 @@ fn prepared_at(replica: &Replica, now: u64) -> Timestamp {
         body: Body::Whole(vec![(key.clone(), None)]),
         not_after: Timestamp::MAX,
         reads_promised: false,
+        receipts: None,
         participants: Some(Participants {
             spans: [(key.clone(), key)].into(),
             begun: millis(1100),
@@ -30,7 +31,7 @@ fn prepared_at(replica: &Replica, now: u64) -> Timestamp {
     };
     replica.shared.time.observe(millis(now));
     let submitted = replica.submit(request, None, millis(1000), || millis(now), 0);
-    assert!(matches!(submitted, Ok(Submit::Queued(_))));
+    assert!(matches!(submitted, Ok(Submit::Queued(..))));
     match replica.state.lock().prepared.known(CommitName(1)) {
         Known::Open { at, .. } => at,
         other => panic!("{other:?}"),

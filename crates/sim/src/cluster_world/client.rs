@@ -34,6 +34,7 @@ pub(super) struct Board {
     /// It runs on every node that serves.
     pub(super) guest: Option<Arc<dyn super::guest::Guest>>,
     pub(super) history: History,
+    pub(super) has_regions: bool,
     /// The accounts are open.
     pub(super) opened: bool,
     /// Members that somebody removes, or has removed.
@@ -132,6 +133,7 @@ impl Client {
                 client.gateway = Some(gateway);
                 client.read_everything().await;
             }
+            client.check_sightings().await;
             client.board.lock().ended += 1;
         };
         env.spawn.spawn("reader", Box::pin(read));

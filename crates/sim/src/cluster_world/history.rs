@@ -22,6 +22,8 @@ pub(super) struct History {
     pub(super) increments: Vec<counter::Increment>,
     pub(super) counter_reads: Vec<counter::Read>,
     pub(super) appends: Vec<append::Transaction>,
+    pub(super) sightings: Vec<super::regions::Sighting>,
+    pub(super) sightings_checked: u64,
     pub(super) told: Told,
     /// An answer that no client may get.
     pub(super) unexpected: Option<String>,

@@ -3,7 +3,7 @@
 use super::client::{Board, Gateway};
 use super::guest::Seat;
 use super::strike::After;
-use super::{LOOK_NANOS, World, operator};
+use super::{LOOK_NANOS, World, operator, regions};
 use crate::checker::lease;
 use crate::executor::NodeId;
 use crate::faulty_engine::{FaultyEngine, Plan};
@@ -160,8 +160,13 @@ impl World {
     ) -> Process {
         let machines = self.executor.machines().clone();
         let engine = FaultyEngine::new(disk, Plan::default());
+        let locality = match self.board.lock().has_regions {
+            true => format!("region={}", regions::NAMES[regions::region_of(node)]),
+            false => String::new(),
+        };
         Process {
             node,
+            locality,
             engine: Arc::new(engine.on(machines.clone(), node)),
             env: machines.env(node),
             transport: self.network.start(node, &address),
@@ -420,6 +425,7 @@ struct Process {
     env: Env,
     transport: Arc<SimTransport>,
     address: String,
+    locality: String,
     /// Where nodes are to be found, this one among them.
     targets: Names,
     founds: bool,
@@ -432,6 +438,7 @@ impl Process {
     async fn start(self) -> types::Result<Arc<Store>> {
         let addresses = Addresses {
             rpc: self.address.clone(),
+            locality: self.locality.clone(),
             ..Addresses::default()
         };
         if Store::identity_in(&*self.engine)?.is_none() && !self.founds {
@@ -469,6 +476,7 @@ impl Process {
             taking_part.await;
         });
         self.env.spawn.spawn("taking-part", stays);
+        regions::make_tables_global(&*store.shards());
         let gateway = Gateway {
             coordinator: store.coordinator(limits),
             env: self.env.clone(),

@@ -49,7 +49,7 @@ impl Session {
     }
 
     /// Sometimes holds what it holds for a while, so that others have to wait.
-    async fn dawdle(&mut self) {
+    pub(super) async fn dawdle(&mut self) {
         if self.dice.percent(20) {
             let nanos = self.dice.below(20_000_000);
             self.clock.sleep(Duration::from_nanos(nanos)).await;
@@ -177,7 +177,7 @@ impl Session {
 
     pub(super) async fn members(&mut self) -> Result<BTreeSet<u64>> {
         let mut txn = self.begin(true).await?;
-        let rows = self.scan(&mut txn, "member/", "member0").await?;
+        let rows = self.scan(&mut txn, table("member")).await?;
         Ok(rows.into_iter().map(|(_, value)| value as u64).collect())
     }
 
@@ -211,7 +211,7 @@ impl Session {
 
     pub(super) async fn balances(&mut self) -> Result<BTreeMap<u64, i64>> {
         let mut txn = self.begin_at(Isolation::RepeatableRead, true).await?;
-        let rows = self.scan(&mut txn, "account/", "account0").await?;
+        let rows = self.scan(&mut txn, table("account")).await?;
         let number = |key: &[u8]| {
             let text = String::from_utf8_lossy(key);
             text.trim_start_matches("account/")
@@ -275,16 +275,11 @@ impl Session {
     }
 
     /// All rows of a span, page by page, of one snapshot.
-    async fn scan(
+    pub(super) async fn scan(
         &mut self,
         txn: &mut Transaction,
-        start: &'static str,
-        end: &'static str,
+        mut span: Span,
     ) -> Result<Vec<(Bytes, i64)>> {
-        let mut span = Span {
-            start: start.into(),
-            end: end.into(),
-        };
         let limit = 1 + self.dice.below(30) as usize;
         let mut rows = Vec::new();
         loop {
@@ -302,7 +297,14 @@ impl Session {
     }
 }
 
-fn register_key(key: u64) -> String {
+pub(super) fn table(name: &str) -> Span {
+    Span {
+        start: format!("{name}/").into(),
+        end: format!("{name}0").into(),
+    }
+}
+
+pub(super) fn register_key(key: u64) -> String {
     format!("register/{key}")
 }
 

@@ -392,3 +392,39 @@ fn a_shard_that_is_split_while_the_cluster_is_made_gets_all_its_replicas() {
         }
     }
 }
+
+fn over_regions(nodes: u32) -> Options {
+    Options {
+        nodes,
+        regions: true,
+        ..Options::default()
+    }
+}
+
+#[test]
+fn three_regions_read_nearby_through_all_faults() {
+    let seeds = std::env::var("REGION_SEEDS").ok();
+    let seeds = seeds.as_deref().and_then(|it| it.split_once(".."));
+    let seeds = seeds.map_or(0..6, |(a, b)| a.parse().unwrap()..b.parse().unwrap());
+    let (mut standing, mut again) = (0, 0);
+    for seed in seeds {
+        match run(seed, &over_regions(3)) {
+            Ok(report) => {
+                standing += report.effects["snapshots by standing lease"];
+                again += report.effects["snapshots read again"];
+            }
+            Err(violation) => println!("{violation}"),
+        }
+    }
+    println!("{standing} {again}");
+    assert!(standing > 50 && again > 200, "{standing} {again}");
+}
+
+#[test]
+fn replicas_that_forget_announcements_are_found() {
+    let found = prove(Bug::SkipAnnouncements, 1..40, &Options::default());
+    let found = found.expect("a read that is too old");
+    if let Err(violation) = run(found.seed, &over_regions(3)) {
+        panic!("{found}\n{violation}");
+    }
+}

@@ -7,12 +7,16 @@ use crate::checker::register::{Action, Operation};
 use crate::checker::{Outcome, append, bank, counter, set};
 
 /// Registers: few, so that clients meet.
-const REGISTERS: u64 = 4;
+pub(super) const REGISTERS: u64 = 4;
 
 impl Client {
     pub(super) async fn operate(&mut self) {
         if self.manners.pays {
             return self.transfer().await;
+        }
+        let has_regions = self.board.lock().has_regions;
+        if has_regions && self.dice.percent(60) {
+            return self.read_nearby().await;
         }
         if self.dice.percent(self.manners.reads_percent) {
             return self.read_register().await;
@@ -52,7 +56,7 @@ impl Client {
         }
     }
 
-    fn note_register(&mut self, key: u64, begin: u64, outcome: Outcome, action: Action) {
+    pub(super) fn note_register(&mut self, key: u64, begin: u64, outcome: Outcome, action: Action) {
         if outcome != Outcome::Refused {
             let interval = interval(begin, self.now(), outcome);
             let operation = Operation {

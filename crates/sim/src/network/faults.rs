@@ -81,6 +81,11 @@ impl Network {
         self.lock().slow.insert((from, to), latency_nanos);
     }
 
+    /// The way from one node to another takes so many nanoseconds more, for good.
+    pub fn set_distance(&self, from: NodeId, to: NodeId, nanos: u64) {
+        self.lock().distances.insert((from, to), nanos);
+    }
+
     /// The direction is as quick as by default.
     pub fn speed_up(&self, from: NodeId, to: NodeId) {
         self.lock().slow.remove(&(from, to));

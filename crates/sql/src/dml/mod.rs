@@ -207,7 +207,7 @@ impl DmlPlan {
         runtime: &Runtime,
         params: &[Datum],
     ) -> Result<DmlResult> {
-        if txn.is_read_only() {
+        if !txn.may_write() {
             return Err(Error::new(
                 SqlState::READ_ONLY_SQL_TRANSACTION,
                 format!("cannot execute {} in a read-only transaction", self.command),

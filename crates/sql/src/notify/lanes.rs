@@ -79,7 +79,7 @@ pub(super) async fn read(
     shards: &Arc<dyn Shards>,
     after: Timestamp,
 ) -> Result<(Timestamp, Vec<Batch>)> {
-    let upto = shards.read_timestamp(ReadScope::Spans(&[])).await?;
+    let upto = shards.read_timestamp(ReadScope::system()).await?;
     let reader = Reader {
         shards: &**shards,
         after,

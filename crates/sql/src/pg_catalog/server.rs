@@ -101,9 +101,12 @@ pub fn pg_settings(ctx: &StatementContext) -> Result<Vec<Row>> {
                 let words = words.iter().map(|word| text(word)).collect();
                 ("enum", None, array(SqlType::Text, words))
             }
-            Kind::Text | Kind::TimeZone | Kind::DateStyle | Kind::Encoding | Kind::Fixed => {
-                ("string", None, Datum::Null)
-            }
+            Kind::Text
+            | Kind::PastTime
+            | Kind::TimeZone
+            | Kind::DateStyle
+            | Kind::Encoding
+            | Kind::Fixed => ("string", None, Datum::Null),
         };
         let context = if matches!(definition.kind, Kind::Fixed) {
             "internal"

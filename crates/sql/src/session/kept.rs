@@ -2,6 +2,7 @@
 //! read and written. Statements look at it several times each; it is made anew only when what it was
 //! made from has changed, which a version number tells.
 
+use super::read_time::Past;
 use super::shared::Effects;
 use super::{Session, TransactionStatus};
 use crate::catalog::Catalog;
@@ -36,6 +37,7 @@ pub(super) struct Kept {
     idle_in_transaction_timeout: Option<Duration>,
     pub default_isolation: Isolation,
     pub default_read_only: bool,
+    pub past: Past,
     /// `standard_conforming_strings` is off, as in old dumps.
     pub backslash_escapes: bool,
 }
@@ -60,6 +62,7 @@ impl Kept {
             idle_in_transaction_timeout: None,
             default_isolation: Isolation::default(),
             default_read_only: false,
+            past: Past::default(),
             backslash_escapes: false,
         }
     }
@@ -164,6 +167,7 @@ impl Session {
         kept.default_isolation = settings.default_isolation();
         kept.backslash_escapes = !settings.flag("standard_conforming_strings");
         kept.default_read_only = settings.flag("default_transaction_read_only");
+        kept.past = Past::of(&settings);
         drop(settings);
         self.plan_space = self.instance.plans.space(&self.expr_settings);
         self.make_context();

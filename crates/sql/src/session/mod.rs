@@ -33,6 +33,7 @@ mod materialized;
 mod modes;
 mod portals;
 pub mod prepared;
+mod read_time;
 pub mod replication;
 mod retry;
 mod routines;
@@ -100,6 +101,8 @@ pub struct Session {
     /// What it has left to jobs, and waits for.
     jobs: Vec<Job>,
     kept: Kept,
+    /// The newest timestamp at which it has read or committed.
+    seen: types::Timestamp,
     routines: routines::Routines,
     /// The client has asked for `replication=database`.
     pub(crate) replicates: bool,
@@ -163,6 +166,7 @@ impl Session {
             jobs: Vec::new(),
             kept: Kept::new(context),
             routines: Default::default(),
+            seen: types::Timestamp::ZERO,
             replicates: false,
         };
         session.refresh_settings();

@@ -126,6 +126,14 @@ impl Prepared {
         .hint("Use the REFRESH MATERIALIZED VIEW command."))
     }
 
+    /// It is a query that locks nothing and calls nothing that may write.
+    pub(super) fn only_reads(&self) -> bool {
+        let Plan::Query { analyzed, .. } = &self.plan else {
+            return false;
+        };
+        analyzed.locking.is_empty() && !analyzed.has_effects && !self.calls.needs_session
+    }
+
     /// Runs without DataFusion.
     pub fn is_direct(&self) -> bool {
         match &self.plan {
@@ -162,7 +170,11 @@ impl Session {
         statement: Statement,
         declared: Vec<Option<SqlType>>,
     ) -> Result<Prepared> {
-        if run::is_planned(&statement) || run::looks_names_up(&statement) && text.contains('$') {
+        if let Statement::Query(_) = statement {
+            self.see_definitions_for_query().await?;
+        } else if run::is_planned(&statement)
+            || run::looks_names_up(&statement) && text.contains('$')
+        {
             self.see_definitions().await?;
         }
         self.plan(text, statement, declared)

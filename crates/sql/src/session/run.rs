@@ -19,6 +19,7 @@ use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::sync::Arc;
 use syntax::Statement;
+use txn::ReadTime;
 use txn::kv::{Key, LockMode, Point, ReadScope, Span, WaitPolicy};
 use types::{Datum, Error, Result, SqlState, Timestamp};
 
@@ -145,6 +146,7 @@ impl Session {
             return Box::pin(self.run_change(prepared, params)).await;
         }
         self.ensure_active();
+        self.choose_read_time_of(&prepared);
         let (prepared, params) = self.begin_planned(prepared, params).await?;
         let params = &params[..];
         let Plan::Query { analyzed, direct } = &prepared.plan else {
@@ -392,13 +394,7 @@ impl Session {
             let mut valid = table.indexes.iter().filter(|index| index.valid);
             let same = same_rows && valid.all(|index| known(index.id));
             if before.version != table.version && !same {
-                return Err(Error::new(
-                    SqlState::SERIALIZATION_FAILURE,
-                    format!(
-                        "could not serialize access due to concurrent definition of table \"{}\"",
-                        table.name
-                    ),
-                ));
+                return Err(self.defined_since(&table.name));
             }
         }
         prepared.check_populated().map(|()| true)
@@ -409,6 +405,8 @@ impl Session {
         if self.active.is_none() {
             self.begin(BlockState::Implicit);
         }
+        self.refresh_settings();
+        self.choose_read_time();
     }
 
     pub(super) fn begin(&mut self, state: BlockState) {
@@ -458,6 +456,7 @@ impl Session {
     #[inline(never)]
     fn before_commit(&mut self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
+            self.active_mut()?.txn.set_read_time(ReadTime::Newest);
             self.deferred_checks().await?;
             if self.temporary.is_some() {
                 self.temporary_on_commit().await?;
@@ -493,7 +492,8 @@ impl Session {
         };
         let result = active.commit(&self.instance).await;
         self.after_transaction(result.is_ok());
-        result
+        self.seen = self.seen.max(result?);
+        Ok(())
     }
 
     /// Deferred triggers may defer more.
@@ -588,7 +588,7 @@ impl Session {
     }
 
     /// Brings the catalog up to what the shards' answers have told of.
-    async fn catch_up(&mut self) -> Result<()> {
+    pub(super) async fn catch_up(&mut self) -> Result<()> {
         self.instance.catch_up().await?;
         if let Some(active) = &mut self.active
             && let Some(working) = &mut active.working
@@ -664,15 +664,19 @@ impl Session {
 
     pub(super) fn is_read_only(&self) -> bool {
         let active = self.active.as_ref();
-        active.is_some_and(|active| active.txn.is_read_only())
+        active.is_some_and(|active| !active.txn.may_write())
     }
 
     pub(super) fn refuse_if_read_only(&self, command: &str) -> Result<()> {
         if self.is_read_only() {
-            return Err(Error::new(
+            let error = Error::new(
                 SqlState::READ_ONLY_SQL_TRANSACTION,
                 format!("cannot execute {command} in a read-only transaction"),
-            ));
+            );
+            return Err(match self.kept.past.has_moment() {
+                true => error.hint("The session reads the past. Use RESET phantom.as_of to write."),
+                false => error,
+            });
         }
         Ok(())
     }

@@ -326,6 +326,12 @@ impl Settings {
 
     /// The value as it is stored, or why it can't be.
     fn checked(&self, definition: &Definition, value: &str) -> Result<String> {
+        if definition.kind == Kind::PastTime && !value.is_empty() {
+            let hint = "Give a negative interval such as '-5s', or a timestamp.";
+            let time = super::read_time::AsOf::parse(value, self);
+            let time = time.ok_or_else(|| invalid(definition, value).hint(hint))?;
+            return Ok(time.shown(value));
+        }
         if definition.kind != Kind::DateStyle {
             return checked(definition, value);
         }
@@ -381,7 +387,7 @@ fn invalid(definition: &Definition, value: &str) -> Error {
 fn checked(definition: &Definition, value: &str) -> Result<String> {
     let trimmed = value.trim();
     match definition.kind {
-        Kind::DateStyle | Kind::Text => Ok(value.to_string()),
+        Kind::DateStyle | Kind::PastTime | Kind::Text => Ok(value.to_string()),
         Kind::Encoding => match Encoding::named(value)? {
             Some(encoding) => Ok(encoding.name.to_string()),
             None => Err(invalid(definition, value)),

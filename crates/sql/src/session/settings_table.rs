@@ -14,6 +14,8 @@ pub enum Kind {
     Enum(&'static [&'static str]),
     TimeZone,
     DateStyle,
+    /// A negative interval or a timestamp; empty: none.
+    PastTime,
     /// Of the client.
     Encoding,
     /// One of these words, of which only the default is supported.
@@ -76,6 +78,13 @@ const EFFECTIVE: &[Definition] = &[
         "phantom.spread",
         Kind::Enum(&["auto", "always", "off"]),
         "auto",
+    ),
+    silent("phantom.as_of", Kind::PastTime, ""),
+    silent("phantom.max_staleness", Kind::Milliseconds, "10000"),
+    silent(
+        "phantom.read_from",
+        Kind::Enum(&["lease_holder", "nearest"]),
+        "lease_holder",
     ),
     silent("client_min_messages", MESSAGE_LEVELS, "notice"),
     silent(

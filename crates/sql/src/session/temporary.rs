@@ -112,7 +112,7 @@ impl Session {
             return Ok(());
         };
         self.ensure_active();
-        let read_only = self.is_read_only();
+        let read_only = self.active_mut()?.txn.is_read_only();
         self.active_mut()?.txn.set_read_only(false);
         let done = self
             .with_ddl(async |d: &mut DdlContext<'_>| temporary::discard(d, oid).await)
@@ -150,7 +150,7 @@ impl Instance {
         let mut others = Vec::new();
         if judges || !own.is_empty() {
             let mut txn = self.coordinator.begin(Isolation::ReadCommitted, false);
-            let at = txn.begin_statement(ReadScope::Spans(&[])).await?;
+            let at = txn.begin_statement(ReadScope::system()).await?;
             for (oid, beat) in store::temporary_schemas(shards, at).await? {
                 if own.contains(&oid) {
                     txn.put(store::temporary_key(oid), Vec::new())?;

@@ -19,7 +19,7 @@ use crate::instance::Instance;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use txn::{SavepointId, Transaction};
-use types::{Error, Result, SqlState};
+use types::{Error, Result, SqlState, Timestamp};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BlockState {
@@ -243,21 +243,22 @@ impl Active {
     }
 
     /// Commits, and makes the changed catalog everybody's before the locks on its objects matter.
-    pub async fn commit(mut self: Box<Self>, instance: &Instance) -> Result<()> {
-        if let Some(working) = self.working.take() {
+    pub async fn commit(mut self: Box<Self>, instance: &Instance) -> Result<Timestamp> {
+        let at = if let Some(working) = self.working.take() {
             let changes: Vec<CatalogChange> = working.changes.into_values().collect();
             let pending = instance.catalog.begin_publishing();
             let committed = self.txn.commit().await?;
             instance.catalog.publish(changes, committed);
             drop(pending);
             instance.after_definition();
+            committed.at
         } else {
-            self.txn.commit().await?;
-        }
+            self.txn.commit().await?.at
+        };
         if let Some(aftermath) = &self.sagas {
             instance.after_sagas(aftermath);
         }
-        Ok(())
+        Ok(at)
     }
 
     fn find(&self, name: &str) -> Result<usize> {

@@ -66,7 +66,7 @@ impl Slot {
 
 /// As they are now, also those that are left over.
 pub(crate) async fn all(shards: &Arc<dyn Shards>) -> Result<Vec<Slot>> {
-    let at = shards.read_timestamp(ReadScope::Spans(&[])).await?;
+    let at = shards.read_timestamp(ReadScope::system()).await?;
     let mut slots = Vec::new();
     let span = span_of(&key::table_prefix(SLOTS));
     for_each_row(shards, span, at, |_, value, _| {

@@ -1,5 +1,6 @@
 //! Finding the lease holder of a key, and following what refusals teach.
 
+use super::nearby::Geography;
 use super::roll_call::Debts;
 use super::search::{Next, Search};
 use super::touched::Touched;
@@ -40,6 +41,7 @@ pub(super) struct Shared {
     map_read: AtomicU64,
     connect: Connect,
     peers: RwLock<BTreeMap<StoreId, Arc<dyn ShardServer>>>,
+    pub(super) geography: Geography,
     pub(super) touched: Touched,
     pub(super) debts: Debts,
     /// Of the large transactions that are committed here and not known to be resolved.
@@ -107,6 +109,7 @@ impl Shared {
             map_read: AtomicU64::new(0),
             connect,
             peers: RwLock::default(),
+            geography: Geography::default(),
             touched: Touched::default(),
             unresolved_parts: AtomicU64::new(0),
             debts: Debts::default(),

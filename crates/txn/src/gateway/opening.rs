@@ -32,15 +32,36 @@ impl Shared {
     ) -> MaybeReady<Result<Option<(Value, Timestamp)>>> {
         let router = self.router.load();
         let route = router.route(key);
-        let elsewhere = route.holder != Some(self.store);
-        if elsewhere
-            && self.answers_here(&route, at)
-            && let MaybeReady::Ready(Some(Ok(found))) = self.local.get(route.shard.id, key, at)
-        {
-            return MaybeReady::ready(Ok(found));
+        let near = match route.holder != Some(self.store) && at < Timestamp::MAX {
+            true => self.near_reader(&route, at),
+            false => None,
+        };
+        let get = |server: &dyn ShardServer| server.get(route.shard.id, key, at);
+        match near.map(|store| self.ask_near(store, get)) {
+            Some(MaybeReady::Ready(Some(Ok(found)))) => MaybeReady::ready(Ok(found)),
+            Some(MaybeReady::Pending(answer)) => {
+                let (shared, key) = (Arc::clone(self), Key::copy_from_slice(key));
+                MaybeReady::pending(async move {
+                    if let Ok(found) = answer.await {
+                        return Ok(found);
+                    }
+                    let router = shared.router.load_full();
+                    let found = shared.get_at_holder(&router.route(&key), &key, at);
+                    found.await
+                })
+            }
+            _ => self.get_at_holder(&route, key, at),
         }
+    }
+
+    fn get_at_holder(
+        self: &Arc<Self>,
+        route: &Route<'_>,
+        key: &[u8],
+        at: Timestamp,
+    ) -> MaybeReady<Result<Option<(Value, Timestamp)>>> {
         self.ask_route(
-            &route,
+            route,
             key,
             |server, shard| server.get(shard, key, at),
             move |key| {
@@ -89,6 +110,10 @@ impl Shared {
         let snapshot = match opening.scope {
             Some(scope) => {
                 let mut routes = routes_in(&router, scope);
+                let is_global = |route: &Route<'_>| self.global_reads(route, scope).is_some();
+                if only_reads && is_global(&first) {
+                    return None;
+                }
                 // The catalog last: asking may use up the one question that renews its read lease.
                 if only_reads && routes.iter().rev().all(|route| self.reads_here(route)) {
                     return None;
@@ -123,7 +148,13 @@ impl Shared {
             self.note_asked(opening.txn, *touch);
         }
         let answer = self.server(store).open(&request, opening.policy)?;
-        let catalog = is_catalog_apart.then(|| self.read_timestamp(ReadScope::Spans(&[])));
+        let catalog = is_catalog_apart.then(|| self.least_timestamp(ReadScope::Spans(&[])).0);
+        // A row that is read at the store's timestamp may be another one at the catalog's, beside the rows that are read then.
+        let is_one_of_many = opening.point.is_some_and(|point| {
+            let is_all = |span: &Span| *span == Span::of_key(point.key);
+            let is_alone = matches!(opening.scope, Some(ReadScope::Spans([span])) if is_all(span));
+            is_catalog_apart && point.lock.is_none() && !is_alone
+        });
         let scope = opening.scope.map(Scope::of);
         let policy = opening.policy;
         let shared = Arc::clone(self);
@@ -133,8 +164,9 @@ impl Shared {
                 futures::join!(opened, futures::future::OptionFuture::from(catalog));
             match opened? {
                 Some(mut opened) => {
-                    if let Some(catalog) = catalog {
-                        opened.at = opened.at.max(catalog?);
+                    if let Some(later) = catalog.transpose()?.filter(|at| *at > opened.at) {
+                        opened.at = later;
+                        opened.point.take_if(|_| is_one_of_many);
                     }
                     Ok(opened)
                 }

@@ -19,11 +19,12 @@ impl Shared {
         while request.span.start < request.span.end {
             let router = self.router.load();
             let route = target(&request).route(&router);
-            if !self.answers_here(&route, request.at) {
+            let Some(store) = self.near_reader(&route, request.at) else {
                 break;
-            }
+            };
+            let is_holder = route.holder == Some(store);
             let (part, border) = cut(&request, route.shard);
-            match self.local.scan(route.shard.id, part) {
+            match self.ask_near(store, |server| server.scan(route.shard.id, part)) {
                 MaybeReady::Ready(Some(Ok(page))) => {
                     if let Some(page) = finish(page, border, &mut request) {
                         return MaybeReady::ready(Ok(page));
@@ -31,6 +32,10 @@ impl Shared {
                 }
                 MaybeReady::Ready(Some(Err(Failure::Failed(error)))) => {
                     return MaybeReady::ready(Err(error));
+                }
+                answer if !is_holder => {
+                    let scan = Arc::clone(self).scan_nearby(request, answer, border);
+                    return MaybeReady::pending(scan);
                 }
                 answer => {
                     let asked = Asked::new(self.store, &route);
@@ -44,6 +49,22 @@ impl Shared {
             return MaybeReady::ready(Ok(ScanPage::default()));
         }
         MaybeReady::pending(Arc::clone(self).scan_slowly(request, None))
+    }
+
+    /// Goes on from the answer of a replica without the lease.
+    async fn scan_nearby(
+        self: Arc<Self>,
+        mut request: ScanRequest,
+        answer: Answer<ScanPage>,
+        border: Option<Key>,
+    ) -> Result<ScanPage> {
+        let Ok(page) = answer.await else {
+            return self.scan_slowly(request, None).await;
+        };
+        match finish(page, border, &mut request) {
+            Some(page) => Ok(page),
+            None => self.scan(request).await,
+        }
     }
 
     async fn scan_slowly(
@@ -116,7 +137,7 @@ impl Shared {
         Location {
             end: within(span, route.shard).end,
             holder: route.holder.filter(|holder| *holder != self.store),
-            is_near: self.answers_here(&route, at),
+            is_near: self.answers_here(&route, at) || self.reads_nearby(&route, span, at),
         }
     }
 
@@ -159,7 +180,7 @@ fn clone(request: &ScanRequest, span: Span) -> ScanRequest {
     }
 }
 
-fn within(span: &Span, shard: &ShardDescriptor) -> Span {
+pub(super) fn within(span: &Span, shard: &ShardDescriptor) -> Span {
     let end = match &shard.end {
         Some(end) if *end < span.end => end,
         _ => &span.end,

@@ -13,6 +13,8 @@
 //! So a snapshot is fixed in a shard from the first read on; until then a commit that nothing connects with
 //! the asker may still slip below it, and is then seen as if it had been before.
 //!
+//! For global tables and the catalog, a replica in this region answers in place of a lease holder in another one (`nearby.rs`).
+//!
 //! Each shard is named with the generation in which this node knows it. If a part of its keys went to another
 //! shard since, the answer would say nothing about that part, so it is refused instead, and the newer
 //! shards are asked.
@@ -35,9 +37,64 @@ impl Shared {
         self: &Arc<Self>,
         scope: ReadScope<'_>,
     ) -> MaybeReady<Result<Timestamp>> {
+        let (least, is_standing) = self.least_timestamp(scope);
+        if !is_standing {
+            return least;
+        }
+        // The last commit may be older than the history that is kept.
+        let node = Arc::clone(&self.node);
+        least.map(move |least| least.map(|_| node.now()))
+    }
+
+    /// The same, but standing leases answer with their newest commit, so that the snapshot may be one that a read lease
+    /// vouches for. `true`: only they are asked.
+    pub(super) fn least_timestamp(
+        self: &Arc<Self>,
+        scope: ReadScope<'_>,
+    ) -> (MaybeReady<Result<Timestamp>>, bool) {
         let router = self.router.load();
-        let routes = routes_in(&router, scope);
-        let named = named(&routes);
+        let mut routes = routes_in(&router, scope);
+        if !self.geography.is_spread() {
+            return (self.ask_holders(&routes), false);
+        }
+        let (mut newest, mut near) = (Timestamp::ZERO, Vec::new());
+        routes.retain(|route| {
+            let Some((store, request)) = self.global_reads(route, scope) else {
+                return true;
+            };
+            let shard = route.shard.id;
+            match self.ask_near(store, |server| server.near_timestamp(shard, request)) {
+                MaybeReady::Ready(Some(Ok(at))) => newest = newest.max(at),
+                MaybeReady::Ready(_) => return true,
+                answer => {
+                    let shards = vec![Asked::new(store, route)];
+                    near.push(Group { shards, answer });
+                }
+            }
+            false
+        });
+        let is_standing = routes.is_empty();
+        let holders = match is_standing {
+            true => MaybeReady::ready(Ok(newest)),
+            false => self.ask_holders(&routes),
+        };
+        let answers = match near.is_empty() {
+            true => holders,
+            false => {
+                let near = Arc::clone(self).ask_stores(near);
+                MaybeReady::pending(async move {
+                    let (near, holders) = futures::try_join!(near, holders)?;
+                    Ok(near.max(holders))
+                })
+            }
+        };
+        let node = Arc::clone(&self.node);
+        let least = answers.map(move |at| Ok(at?.max(newest).max(node.catalog_changed())));
+        (least, is_standing)
+    }
+
+    fn ask_holders(self: &Arc<Self>, routes: &[Route<'_>]) -> MaybeReady<Result<Timestamp>> {
+        let named = named(routes);
         let answerers: Few<Answerer> = routes.iter().map(|route| self.answerer(route)).collect();
         let is_here = |it: &Answerer| {
             matches!(it, Answerer::ReadLease) || *it == Answerer::Holder(Some(self.store))
@@ -47,7 +104,7 @@ impl Shared {
             .all(|it| is_here(it) && *it == answerers[0])
         {
             return MaybeReady::pending(
-                Arc::clone(self).ask_stores(groups(self, &routes, &answerers)),
+                Arc::clone(self).ask_stores(groups(self, routes, &answerers)),
             );
         }
         match self.local.read_timestamp(&named) {

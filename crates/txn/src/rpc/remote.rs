@@ -9,6 +9,7 @@ use crate::kv::{
     CommitRequest, Committed, Key, LockMode, ScanPage, ScanRequest, TxnId, Value, WaitPolicy,
 };
 use crate::lock_table::Queue;
+use crate::near::{Announcement, Closing, FollowRequest, NearRequest};
 use crate::node_clock::NodeClock;
 use crate::part::Part;
 use crate::shard_server::{
@@ -143,6 +144,13 @@ fn done(response: Response) -> Option<()> {
     }
 }
 
+fn timestamp(response: Response) -> Option<Timestamp> {
+    match response {
+        Response::Timestamp(at) => Some(at),
+        _ => None,
+    }
+}
+
 fn fate(response: Response) -> Option<Fate> {
     match response {
         Response::Fate(fate) => Some(fate),
@@ -195,10 +203,27 @@ impl ShardServer for RemoteShards {
         let request = Request::ReadTimestamp {
             shards: shards.to_vec(),
         };
+        self.ask(&request, timestamp)
+    }
+
+    fn near_timestamp(&self, shard: ShardId, request: NearRequest) -> Answer<Timestamp> {
+        self.ask(&Request::NearTimestamp { shard, request }, timestamp)
+    }
+
+    fn follow(&self, shard: ShardId, _from: StoreId, request: FollowRequest) -> Answer<Closing> {
+        let request = Request::Follow { shard, request };
         self.ask(&request, |response| match response {
-            Response::Timestamp(at) => Some(at),
+            Response::Closing(closing) => Some(closing),
             _ => None,
         })
+    }
+
+    fn announce(&self, announcement: Announcement) -> Answer<()> {
+        self.ask(&Request::Announce(announcement), done)
+    }
+
+    fn sequenced(&self, name: u64, at: Timestamp) {
+        self.tell(&Notice::Sequenced { name, at });
     }
 
     fn get(&self, shard: ShardId, key: &[u8], at: Timestamp) -> Answer<Option<(Value, Timestamp)>> {
@@ -326,11 +351,7 @@ impl ShardServer for RemoteShards {
     }
 
     fn confirm(&self, shard: ShardId, request: ConfirmRequest) -> Answer<Timestamp> {
-        let request = Request::Confirm { shard, request };
-        self.ask(&request, |response| match response {
-            Response::Timestamp(until) => Some(until),
-            _ => None,
-        })
+        self.ask(&Request::Confirm { shard, request }, timestamp)
     }
 
     fn advance(&self, shard: ShardId, txn: TxnId, span: &(Key, Key), at: Timestamp) -> Answer<()> {

@@ -113,6 +113,7 @@ impl Service {
                 }
             }
             Some(Notice::Forget { shard, txn }) => self.shards.forget(shard, txn),
+            Some(Notice::Sequenced { name, at }) => self.shards.sequenced(name, at),
             Some(Notice::Leave { call }) => self.leave(from, call),
             None => tracing::warn!(store = %from, "a store sent a message that is none"),
         }
@@ -175,6 +176,13 @@ impl Service {
                 shards.asked_by(from, &of);
                 respond(shards.read_timestamp(&of), Response::Timestamp)
             }
+            Request::NearTimestamp { shard, request } => {
+                respond(shards.near_timestamp(shard, request), Response::Timestamp)
+            }
+            Request::Follow { shard, request } => {
+                respond(shards.follow(shard, from, request), Response::Closing)
+            }
+            Request::Announce(commit) => respond(shards.announce(commit), |()| Response::Done),
             Request::Get { shard, key, at } => {
                 respond(shards.get(shard, &key, at), Response::Version)
             }

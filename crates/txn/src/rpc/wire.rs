@@ -18,6 +18,7 @@ mod answer;
 mod failure;
 mod fields;
 mod history;
+mod near;
 mod request;
 #[cfg(test)]
 mod tests;

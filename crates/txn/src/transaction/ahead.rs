@@ -6,7 +6,7 @@
 //! changed, come in one exchange ([`crate::kv::Shards::open`]). A statement that locks many rows asks for some hundred
 //! at a time ([`Transaction::lock_ahead`]). Rows that came so are remembered until the next snapshot ([`KnownRows`]).
 
-use super::{NOTE_BYTES, Transaction};
+use super::{NOTE_BYTES, ReadTime, Transaction};
 use crate::kv::{
     Isolation, Key, LockMode, Opening, Point, ReadScope, Span, Value, Version, WaitPolicy,
 };
@@ -143,6 +143,7 @@ impl Transaction {
         self.locks_before_statement = self.lock_log.len();
         let shards = &self.shared.shards;
         if self.isolation != Isolation::ReadCommitted
+            || self.read_time != ReadTime::Newest
             || !(spans.is_empty() || spans.iter().any(|span| shards.asks_for_points(span)))
         {
             return Ok(None);

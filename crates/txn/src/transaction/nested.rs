@@ -33,7 +33,7 @@ impl Transaction {
 
     /// Of a view: whether the transaction behind it is read-only.
     pub fn was_begun_read_only(&self) -> bool {
-        self.read_only
+        !self.may_write()
             && self.state
                 != State::View {
                     of_read_only: false,

@@ -85,7 +85,7 @@ impl Slots {
             database: self.database,
             plugin: create.plugin.clone(),
             temporary: true,
-            confirmed: present(&self.instance, ReadScope::Spans(&[])).await?.0,
+            confirmed: present(&self.instance, ReadScope::system()).await?.0,
             exported: None,
             holder: Some(self.session),
         };

@@ -2,11 +2,12 @@
 
 use super::failure::{failure, put_failure};
 use super::fields::*;
-use super::history;
 use super::request::{lease, mode, put_lease, put_mode};
+use super::{history, near};
 use crate::history::HistoryPage;
 use crate::kv::{Committed, Opened, ScanPage, Value, Version};
 use crate::lock_table::{Queue, Ticket, Waiting};
+use crate::near::Closing;
 use crate::shard_server::{Failure, Fate, Granted, LockedRows, OpenAnswer};
 use bytes::Bytes;
 use types::Timestamp;
@@ -26,6 +27,7 @@ const OPENED: u8 = 9;
 const LOCKED_ROWS: u8 = 10;
 const WAITS: u8 = 11;
 const HISTORY: u8 = 12;
+const CLOSING: u8 = 13;
 
 /// Bytes that a row of a page takes at least: two lengths and a timestamp.
 const LEAST_ROW: usize = 10;
@@ -47,6 +49,7 @@ pub enum Response {
     Newest(Option<Timestamp>),
     Page(ScanPage),
     History(HistoryPage),
+    Closing(Closing),
     Granted(Granted),
     Fate(Fate),
     Committed(Committed),
@@ -130,6 +133,10 @@ fn put_response(out: &mut Vec<u8>, response: &Response) {
             out.push(HISTORY);
             history::put_page(out, page);
         }
+        Response::Closing(closing) => {
+            out.push(CLOSING);
+            near::put_closing(out, closing);
+        }
         Response::Granted(granted) => {
             out.push(GRANTED);
             out.push(u8::from(granted.granted));
@@ -182,6 +189,7 @@ fn response(reader: &mut Reader) -> Option<Response> {
         NEWEST => Response::Newest(option(reader, timestamp)?),
         PAGE => Response::Page(page(reader)?),
         HISTORY => Response::History(history::page(reader)?),
+        CLOSING => Response::Closing(near::closing(reader)?),
         GRANTED => Response::Granted(Granted {
             granted: flag(reader)?,
             lease: lease(reader)?,

@@ -105,6 +105,13 @@ pub(super) fn put_span(out: &mut Vec<u8>, span: &Span) {
     put_bytes(out, &span.end);
 }
 
+pub(super) fn put_spans(out: &mut Vec<u8>, spans: &[Span]) {
+    put_varint(out, spans.len() as u64);
+    for span in spans {
+        put_span(out, span);
+    }
+}
+
 pub(super) fn span(reader: &mut Reader) -> Option<Span> {
     Some(Span {
         start: reader.bytes()?,

@@ -1,11 +1,12 @@
 //! What is asked.
 
 use super::fields::*;
-use super::history;
+use super::{history, near};
 use crate::history::HistoryRequest;
 use crate::kv::{
-    CommitRequest, Key, LockMode, Participants, ScanRequest, Span, Staged, TxnId, Value, WaitPolicy,
+    CommitRequest, Key, LockMode, Participants, ScanRequest, Staged, TxnId, Value, WaitPolicy,
 };
+use crate::near::{Announcement, FollowRequest, NearRequest};
 use crate::part::Part;
 use crate::shard_server::{ConfirmRequest, LeaseId, OpenRequest, SentCommit};
 use bytes::Bytes;
@@ -20,6 +21,10 @@ const DECIDE: u8 = 0x21;
 const INQUIRE: u8 = 0x22;
 const FORGET: u8 = 0x23;
 const WAITS: u8 = 0x24;
+const NEAR_TIMESTAMP: u8 = 0x25;
+const FOLLOW: u8 = 0x26;
+const ANNOUNCE: u8 = 0x27;
+const SEQUENCED: u8 = 0x28;
 const RECALL: u8 = 0x2f;
 const READ_TIMESTAMP: u8 = 0x30;
 const GET: u8 = 0x31;
@@ -84,6 +89,15 @@ pub enum Request {
     ReadTimestamp {
         shards: Vec<(ShardId, u64)>,
     },
+    NearTimestamp {
+        shard: ShardId,
+        request: NearRequest,
+    },
+    Follow {
+        shard: ShardId,
+        request: FollowRequest,
+    },
+    Announce(Announcement),
     Get {
         shard: ShardId,
         key: Key,
@@ -193,6 +207,8 @@ pub enum Notice {
     Forget { shard: ShardId, txn: TxnId },
     /// Nobody waits any more for what this [`Request::Lock`], [`Request::Open`] or [`Request::LockRows`] asked for.
     Leave { call: u64 },
+    /// See [`crate::shard_server::ShardServer::sequenced`].
+    Sequenced { name: u64, at: Timestamp },
 }
 
 /// `now`: the asker's hybrid logical time.
@@ -216,6 +232,9 @@ pub fn decode_request(frame: Bytes) -> Option<(Timestamp, Request)> {
 fn kind(request: &Request) -> u8 {
     match request {
         Request::ReadTimestamp { .. } => READ_TIMESTAMP,
+        Request::NearTimestamp { .. } => NEAR_TIMESTAMP,
+        Request::Follow { .. } => FOLLOW,
+        Request::Announce(_) => ANNOUNCE,
         Request::Get { .. } => GET,
         Request::NewestVersion { .. } => NEWEST_VERSION,
         Request::Scan { .. } => SCAN,
@@ -261,6 +280,15 @@ fn room(request: &Request) -> usize {
 fn put_request(out: &mut Vec<u8>, request: &Request) {
     match request {
         Request::ReadTimestamp { shards } => put_named(out, shards),
+        Request::NearTimestamp { shard, request } => {
+            put_varint(out, shard.0);
+            near::put_request(out, request);
+        }
+        Request::Follow { shard, request } => {
+            put_varint(out, shard.0);
+            near::put_follow(out, request);
+        }
+        Request::Announce(announcement) => near::put_announcement(out, announcement),
         Request::Get { shard, key, at } => {
             put_varint(out, shard.0);
             put_bytes(out, key);
@@ -401,6 +429,15 @@ fn read_request(reader: &mut Reader, kind: u8) -> Option<Request> {
         READ_TIMESTAMP => Request::ReadTimestamp {
             shards: named(reader)?,
         },
+        NEAR_TIMESTAMP => Request::NearTimestamp {
+            shard: shard(reader)?,
+            request: near::request(reader)?,
+        },
+        FOLLOW => Request::Follow {
+            shard: shard(reader)?,
+            request: near::follow(reader)?,
+        },
+        ANNOUNCE => Request::Announce(near::announcement(reader)?),
         GET => Request::Get {
             shard: shard(reader)?,
             key: reader.bytes()?,
@@ -525,6 +562,11 @@ pub fn encode_notice(notice: &Notice) -> Bytes {
             put_varint(&mut out, shard.0);
             put_txn(&mut out, *txn);
         }
+        Notice::Sequenced { name, at } => {
+            out.push(SEQUENCED);
+            put_varint(&mut out, *name);
+            put_timestamp(&mut out, *at);
+        }
         Notice::Leave { call } => {
             out.push(LEAVE);
             put_varint(&mut out, *call);
@@ -549,6 +591,10 @@ pub fn decode_notice(frame: Bytes) -> Option<Notice> {
         FORGET => Notice::Forget {
             shard: shard(&mut reader)?,
             txn: txn(&mut reader)?,
+        },
+        SEQUENCED => Notice::Sequenced {
+            name: reader.varint()?,
+            at: timestamp(&mut reader)?,
         },
         LEAVE => Notice::Leave {
             call: reader.varint()?,
@@ -628,13 +674,6 @@ fn put_commit(out: &mut Vec<u8>, request: &CommitRequest) {
         put_timestamp(out, all.begun);
     });
     put_writes(out, &request.writes);
-}
-
-fn put_spans(out: &mut Vec<u8>, spans: &[Span]) {
-    put_varint(out, spans.len() as u64);
-    for span in spans {
-        put_span(out, span);
-    }
 }
 
 fn put_ends(out: &mut Vec<u8>, (first, last): &(Key, Key)) {

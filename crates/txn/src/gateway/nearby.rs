@@ -1,0 +1,202 @@
+//! Reads at a replica that is nearer than the lease holder: this store's own, or another one in its region.
+//!
+//! A near replica answers as of a timestamp that is closed there, and what is newest in global tables and the catalog
+//! (`shard::standing`). It is only ever a short cut: after any refusal or failure the lease holder is asked as if there were none.
+
+use super::asking::Shared;
+use super::snapshot::routes_in;
+use crate::kv::{Key, ReadScope, Span};
+use crate::near::{GlobalRead, NearRequest};
+use crate::shard_server::{Answer, Failure, ShardServer};
+use arc_swap::ArcSwap;
+use futures::future::{Either, join_all, select};
+use parking_lot::Mutex;
+use sharding::{Route, ShardDescriptor};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use types::{MaybeReady, Result, StoreId, Timestamp, key};
+
+/// How far a read at the nearest replica lies in the past while all is well. Replicas learn of a closed timestamp within
+/// this time, so a session's next statement finds the snapshot of its last one closed wherever it reads.
+pub const NEAREST_LAG: Duration = Duration::from_millis(500);
+/// How long another store of the region may take to answer. It may ask its lease holder meanwhile.
+const NEAR_PATIENCE: Duration = Duration::from_secs(1);
+/// How long it is passed over if it has not.
+const SILENT_PAUSE: Duration = Duration::from_secs(5);
+
+static CATALOG_START: [u8; 4] = key::CATALOG_TABLE_ID.to_be_bytes();
+static CATALOG_END: [u8; 4] = (key::CATALOG_TABLE_ID + 1).to_be_bytes();
+static CATALOG: Span = Span {
+    start: Key::from_static(&CATALOG_START),
+    end: Key::from_static(&CATALOG_END),
+};
+
+/// What a gateway knows of distances, and of the tables for which they matter.
+#[derive(Default)]
+pub(super) struct Geography {
+    /// There are stores in other regions.
+    is_spread: AtomicBool,
+    far: ArcSwap<BTreeSet<StoreId>>,
+    /// The keys of global tables, by their first.
+    global: ArcSwap<BTreeMap<Key, Span>>,
+    /// Near stores that have not answered, and until when they are passed over: monotonic nanoseconds.
+    silent: Mutex<BTreeMap<StoreId, u64>>,
+}
+
+impl Geography {
+    pub(super) fn set_far(&self, far: BTreeSet<StoreId>) {
+        self.is_spread.store(!far.is_empty(), Ordering::Relaxed);
+        self.far.store(Arc::new(far));
+    }
+
+    pub(super) fn is_spread(&self) -> bool {
+        self.is_spread.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_global(&self, table: &Span, is_global: bool) {
+        if self.global.load().contains_key(&table.start) == is_global {
+            return;
+        }
+        self.global.rcu(|global| {
+            let mut global = BTreeMap::clone(global);
+            match is_global {
+                true => global.insert(table.start.clone(), table.clone()),
+                false => global.remove(&table.start),
+            };
+            global
+        });
+    }
+
+    /// The global table that holds all of the span.
+    fn table_of(&self, span: &Span) -> Option<Span> {
+        let global = self.global.load();
+        let before = global.range::<Key, _>(..=&span.start).next_back();
+        let mut tables = before.map(|(_, table)| table).into_iter().chain([&CATALOG]);
+        tables.find(|table| table.holds_span(span)).cloned()
+    }
+}
+
+impl Shared {
+    /// The store to ask before the lease holder, if that is in another region.
+    pub(super) fn nearer_store(&self, route: &Route<'_>) -> Option<StoreId> {
+        if !self.geography.is_spread() {
+            return None;
+        }
+        let far = self.geography.far.load();
+        route.holder.filter(|holder| far.contains(holder))?;
+        if route.shard.replica_on(self.store).is_some() {
+            return Some(self.store);
+        }
+        let now = self.env.clock.monotonic_nanos();
+        let silent = self.geography.silent.lock();
+        let mut stores = route.shard.replicas.iter().map(|replica| replica.store);
+        stores.find(|it| !far.contains(it) && silent.get(it).is_none_or(|until| *until < now))
+    }
+
+    /// The store that may answer a read as of `at` in place of the lease holder.
+    pub(super) fn near_reader(&self, route: &Route<'_>, at: Timestamp) -> Option<StoreId> {
+        match self.answers_here(route, at) {
+            true => Some(self.store),
+            false => self.nearer_store(route),
+        }
+    }
+
+    /// Whether a near replica is likely to answer for the span as of `at`, so that no work should be sent to the lease holder.
+    pub(super) fn reads_nearby(&self, route: &Route<'_>, span: &Span, at: Timestamp) -> bool {
+        let is_past = || at <= self.lagging();
+        self.nearer_store(route).is_some() && (is_past() || self.geography.table_of(span).is_some())
+    }
+
+    fn lagging(&self) -> Timestamp {
+        let now = self.node.peek();
+        now.minus_millis(NEAREST_LAG.as_millis() as u64)
+    }
+
+    /// Asks a near store. Another one than this is given up when it takes long.
+    pub(super) fn ask_near<T: Send + Unpin + 'static>(
+        self: &Arc<Self>,
+        store: StoreId,
+        ask: impl FnOnce(&dyn ShardServer) -> Answer<T>,
+    ) -> Answer<T> {
+        if store == self.store {
+            return ask(&*self.local);
+        }
+        let (answer, shared) = (ask(&*self.server(store)), Arc::clone(self));
+        MaybeReady::pending(async move {
+            let clock = &shared.env.clock;
+            let answer = match select(answer, clock.sleep(NEAR_PATIENCE)).await {
+                Either::Left((answer, _)) => answer,
+                Either::Right(_) => Err(Failure::Unreachable(false)),
+            };
+            if let Err(Failure::Unreachable(_)) = answer {
+                let until = clock.monotonic_nanos() + SILENT_PAUSE.as_nanos() as u64;
+                shared.geography.silent.lock().insert(store, until);
+            }
+            answer
+        })
+    }
+
+    /// The near store that may know what is newest of the scope in this shard, and what to ask it.
+    pub(super) fn global_reads(
+        &self,
+        route: &Route<'_>,
+        scope: ReadScope<'_>,
+    ) -> Option<(StoreId, NearRequest)> {
+        let ReadScope::Spans(spans) = scope else {
+            return None;
+        };
+        let store = self.nearer_store(route)?;
+        let mut reads = Vec::new();
+        for whole in spans.iter().chain([&CATALOG]) {
+            if let Some(span) = part_in(whole, route.shard) {
+                let table = part_in(&self.geography.table_of(whole)?, route.shard)?;
+                reads.push(GlobalRead { span, table });
+            }
+        }
+        Some((store, NearRequest::Newest(reads)))
+    }
+
+    /// See [`crate::kv::Shards::closed_timestamp`].
+    pub(super) fn closed_timestamp(
+        self: &Arc<Self>,
+        scope: ReadScope<'_>,
+        at_least: Timestamp,
+    ) -> MaybeReady<Result<Timestamp>> {
+        let router = self.router.load();
+        // Of everything, only the catalog is asked: other replicas begin to follow when they are read.
+        let scope = match scope {
+            ReadScope::All => ReadScope::Spans(&[]),
+            spans => spans,
+        };
+        let closed = |route: &Route<'_>| {
+            let has_own = route.shard.replica_on(self.store).is_some();
+            let own = (has_own && route.holder != Some(self.store)).then_some(self.store);
+            let request = NearRequest::Closed { at_least };
+            let ask = |server: &dyn ShardServer| server.near_timestamp(route.shard.id, request);
+            match own.or_else(|| self.nearer_store(route)) {
+                Some(store) => self.ask_near(store, ask).map(Result::ok),
+                None => MaybeReady::ready(None),
+            }
+        };
+        let answers: Vec<_> = routes_in(&router, scope).iter().map(closed).collect();
+        let shared = Arc::clone(self);
+        MaybeReady::pending(async move {
+            let answers = join_all(answers).await;
+            let closed = answers.iter().flatten().copied();
+            let at = closed.fold(shared.lagging(), Timestamp::min).max(at_least);
+            // The catalog's shard is the first. Whether that has changed up to there, only an answer of it tells.
+            if answers[0].is_none_or(|closed| closed < at) {
+                shared.node.observe(at);
+                shared.read_timestamp(ReadScope::Spans(&[])).await?;
+            }
+            Ok(at)
+        })
+    }
+}
+
+fn part_in(span: &Span, shard: &ShardDescriptor) -> Option<Span> {
+    let part = super::scans::within(span, shard);
+    (part.start < part.end).then_some(part)
+}
