@@ -34,6 +34,7 @@ mod modes;
 mod portals;
 pub mod prepared;
 mod read_time;
+mod regions;
 pub mod replication;
 mod retry;
 mod routines;
@@ -116,6 +117,7 @@ impl Session {
     ) -> Self {
         let expr_settings = ExprSettings {
             executor: Default::default(),
+            region: instance.region.clone(),
             time_zone: "UTC".into(),
             style: Default::default(),
             user: Arc::clone(&identity.user),
