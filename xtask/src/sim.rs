@@ -17,6 +17,7 @@ mod worlds;
 #[command(after_help = "Examples:\n  cargo xtask sim --seeds 1000\n  \
     cargo xtask sim --world cluster --first 4711 --seeds 1\n  \
     cargo xtask sim --seeds 100000 --minutes 60 --nodes 5\n  \
+    cargo xtask sim --world regions --seeds 3000\n  \
     cargo xtask sim --world sagas --seeds 3000\n  \
     cargo xtask sim --prove --seeds 600")]
 pub struct Args {
@@ -26,7 +27,7 @@ pub struct Args {
     /// The first seed; the others follow it.
     #[arg(long, default_value_t = 1)]
     first: u64,
-    /// Run only this world: one-node, cluster, or sagas, which runs only when it is named.
+    /// Run only this world: one-node or cluster; regions and sagas run only when they are named.
     #[arg(long)]
     world: Option<World>,
     /// Nodes of the cluster.
@@ -53,6 +54,8 @@ pub struct Args {
 pub enum World {
     OneNode,
     Cluster,
+    /// The cluster over three regions, with 3, 6 or 9 nodes by the seed.
+    Regions,
     Sagas,
 }
 
@@ -61,6 +64,7 @@ impl World {
         match self {
             World::OneNode => "one-node",
             World::Cluster => "cluster",
+            World::Regions => "regions",
             World::Sagas => "sagas",
         }
     }

@@ -519,6 +519,12 @@ impl Store {
         let _ = self.registry.observer.set(observer);
     }
 
+    /// The shards that this store has replicas of, as those know them.
+    pub fn descriptors(&self) -> Vec<ShardDescriptor> {
+        let replicas = self.shards.replicas.all().into_iter();
+        replicas.map(|it| (*it.descriptor()).clone()).collect()
+    }
+
     /// The leases of this store, those among them whose time is over, too.
     pub fn leases(&self) -> Vec<LeaseView> {
         let now = self.shards.time.peek();

@@ -2,7 +2,7 @@
 //!
 //! `cargo run --release -p sim --example seeds [count] [first] [nodes]`; with `prove` instead of a count: which seed is
 //! the first to show each bug that can be put in on purpose; with `show SEED [NODES]`: what the nodes of one seed say
-//! of themselves meanwhile, by true time, as far as `RUST_LOG` asks for it.
+//! of themselves meanwhile, by true time, as far as `RUST_LOG` asks for it. With `REGIONS` set, the nodes lie in three regions.
 
 use sim::cluster_world::{Bug, Options, minimise, prove, run};
 use std::collections::BTreeMap;
@@ -29,6 +29,7 @@ fn main() -> ExitCode {
     let (count, first) = (next(100), next(0));
     let options = Options {
         nodes: u32::try_from(next(3)).unwrap_or(3),
+        regions: std::env::var_os("REGIONS").is_some(),
         ..Options::default()
     };
     let (mut failed, mut steps, mut acknowledged) = (0, 0, 0);
@@ -80,6 +81,7 @@ fn show_one(seed: u64, nodes: u64) -> ExitCode {
         .init();
     let options = Options {
         nodes: u32::try_from(nodes).unwrap_or(3),
+        regions: std::env::var_os("REGIONS").is_some(),
         ..Options::default()
     };
     match run(seed, &options) {

@@ -74,7 +74,7 @@ pub struct Options {
     pub faults: Option<Vec<(u64, Fault)>>,
     /// Clients that do nothing but transfer money, so that they meet all the time; beside the others.
     pub payers: u64,
-    /// The nodes lie in three regions, in turn.
+    /// The nodes lie in three regions, in turn, and tables have homes there.
     pub regions: bool,
     /// What is wrong with the program on purpose.
     pub bug: Bug,
@@ -181,7 +181,7 @@ pub fn run(seed: u64, options: &Options) -> Result<Report, Violation> {
 }
 
 /// Rounds and logs so short that much happens in little time.
-fn store_options(dice: &mut Dice, nodes: u32, bug: Bug) -> node::Options {
+fn store_options(dice: &mut Dice, copies: u32, bug: Bug) -> node::Options {
     let mut options = node::Options {
         broken_skip_sync: bug == Bug::SkipSync,
         broken_skip_offset: bug == Bug::SkipOffset,
@@ -194,7 +194,7 @@ fn store_options(dice: &mut Dice, nodes: u32, bug: Bug) -> node::Options {
     options.manager.membership.join_millis = 200;
     // Sometimes whoever is away for long is replaced without being asked for.
     options.manager.membership.dead_millis = [3000, 300_000][dice.below(2) as usize];
-    options.manager.replication_factor = nodes as usize;
+    options.manager.replication_factor = copies as usize;
     options.log.log_entries = 8 + dice.below(100) as usize;
     options.parts = small_parts(options.log.log_entries);
     // Clients pause so long that there are moments without a commit.
@@ -254,11 +254,15 @@ struct World {
 impl World {
     fn new(seed: u64, options: &Options) -> World {
         let mut dice = Dice::new(seed);
-        let store_options = store_options(&mut dice, options.nodes, options.bug);
+        let copies = if options.regions { 3 } else { options.nodes };
+        let store_options = store_options(&mut dice, copies, options.bug);
         let executor = Executor::new(dice.fork());
         let machines = executor.machines().clone();
         let network = Network::new(machines, dice.fork(), network::Options::default());
-        let drawn = faults::draw(&mut dice.fork(), options.nodes, options.fault_nanos);
+        let mut drawn = faults::draw(&mut dice.fork(), options.nodes, options.fault_nanos);
+        if options.regions {
+            regions::cut_between_regions(&mut drawn, options.nodes);
+        }
         let faults = options.faults.clone().unwrap_or(drawn);
         let hosts: Vec<Host> = (1..=options.nodes)
             .map(|node| Host::new(NodeId(node)))
@@ -309,6 +313,9 @@ impl World {
         if self.dice.percent(80) {
             self.await_formation()?;
         }
+        if self.has_regions() {
+            self.give_homes()?;
+        }
         for _ in 0..=self.dice.below(6) {
             self.start_client(manners);
         }
@@ -324,6 +331,9 @@ impl World {
         self.await_progress()?;
         let recovery_nanos = self.now() - healed;
         self.stop_clients(manners)?;
+        if self.has_regions() {
+            self.await_placement()?;
+        }
         self.await_equal_replicas()?;
         self.await_free_locks()?;
         self.read_everything(manners)?;
@@ -514,7 +524,10 @@ impl World {
     }
 
     fn await_equal_replicas(&mut self) -> Result<(), String> {
-        let equal = |world: &mut World| host::contents_are_equal(&world.hosts);
+        let equal = |world: &mut World| match world.has_regions() {
+            true => host::replicas_are_equal(&world.hosts),
+            false => host::contents_are_equal(&world.hosts),
+        };
         match self.run_until_done(CONVERGENCE_NANOS, equal)? {
             true => Ok(()),
             false => Err(format!(

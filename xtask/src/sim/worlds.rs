@@ -18,7 +18,8 @@ pub fn once(world: World, seed: u64, args: &Args, twice: bool) -> Result<Outcome
     let run = || {
         let run = AssertUnwindSafe(|| match world {
             World::OneNode => one(seed, args),
-            World::Cluster => cluster(seed, args),
+            World::Cluster => cluster(seed, args, args.nodes, false),
+            World::Regions => cluster(seed, args, [3, 3, 6, 9][seed as usize % 4], true),
             World::Sagas => unreachable!("a test binary runs this world"),
         });
         catch_unwind(run).unwrap_or_else(|_| Err(format!("seed {seed}: it panicked")))
@@ -42,7 +43,7 @@ fn command(world: World, seed: u64, args: &Args) -> String {
     let mut command = format!("cargo xtask sim --world {name} --first {seed} --seeds 1");
     match (world, args.steps) {
         (World::OneNode, Some(steps)) => command += &format!(" --steps {steps}"),
-        (World::OneNode, None) | (World::Sagas, _) => {}
+        (World::OneNode, None) | (World::Regions | World::Sagas, _) => {}
         (World::Cluster, _) => command += &format!(" --nodes {}", args.nodes),
     }
     // Also where only the second of two runs failed.
@@ -67,9 +68,10 @@ fn one(seed: u64, args: &Args) -> Result<Outcome, String> {
     })
 }
 
-fn cluster(seed: u64, args: &Args) -> Result<Outcome, String> {
+fn cluster(seed: u64, args: &Args, nodes: u32, regions: bool) -> Result<Outcome, String> {
     let options = cluster_world::Options {
-        nodes: args.nodes,
+        nodes,
+        regions,
         ..cluster_world::Options::default()
     };
     let report = cluster_world::run(seed, &options).map_err(|violation| {

@@ -112,10 +112,7 @@ impl Manager {
 
     /// Tells the gateway which nodes are in other regions than this one.
     fn note_regions(&self, nodes: &[NodeRow]) {
-        let region = |node: &NodeRow| {
-            let locality: types::Locality = node.addresses.locality.parse().ok()?;
-            locality.region().map(str::to_owned)
-        };
+        let region = |node: &NodeRow| node.locality().region().map(str::to_owned);
         let own = nodes.iter().find(|node| node.store == self.identity.store);
         let Some(own) = own.and_then(region) else {
             return;

@@ -114,7 +114,7 @@ impl Default for Limits {
             ping_every: Duration::from_secs(1),
             silence: Duration::from_secs(5),
             far_ping_every: Duration::from_millis(200),
-            // As long as support lasts: by then the peer's leases are taken over.
+            // Nearly as long as support lasts: the peer's leases are about to be taken over.
             far_silence: Duration::from_secs(1),
             far_delay: Duration::ZERO,
         }

@@ -17,7 +17,7 @@ use node::observe::{GroupView, Observer};
 use node::{Addresses, Identity, Store, manager};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -101,8 +101,7 @@ impl Host {
     fn members(&self, shard: GroupId) -> Option<Membership> {
         let log = LogStore::load(shard, &self.disk).ok()??;
         let members = log.membership();
-        let settled = !members.is_joint() && members.learners.is_empty();
-        settled.then(|| members.clone())
+        (!members.is_joint()).then(|| members.clone())
     }
 
     /// All versions of all rows. None of them is so old that a sweep removes it.
@@ -160,7 +159,7 @@ impl World {
     ) -> Process {
         let machines = self.executor.machines().clone();
         let engine = FaultyEngine::new(disk, Plan::default());
-        let locality = match self.board.lock().has_regions {
+        let locality = match self.has_regions() {
             true => format!("region={}", regions::NAMES[regions::region_of(node)]),
             false => String::new(),
         };
@@ -225,7 +224,7 @@ impl World {
         }
     }
 
-    /// Whether all nodes serve, and each shard has a voter on each and no other member.
+    /// Whether all nodes serve, and each shard has enough voters, and all of its members on their disks.
     pub(super) fn is_formed(&self) -> bool {
         let serve = self
             .hosts
@@ -243,9 +242,14 @@ impl World {
             // It has become a part of another one.
             return true;
         }
-        let members = self.hosts[0].members(shard);
-        let voters = members.as_ref().map_or(0, |members| members.voters.len());
-        voters == self.hosts.len() && self.hosts.iter().all(|host| host.members(shard) == members)
+        let holders: Vec<&Host> = self.hosts.iter().filter(|host| exists(host)).collect();
+        let Some(members) = holders[0].members(shard) else {
+            return false;
+        };
+        let voters = members.voters.len();
+        voters >= self.options.manager.replication_factor
+            && voters + members.learners.len() == holders.len()
+            && (holders.iter()).all(|host| host.members(shard).as_ref() == Some(&members))
     }
 
     /// The process dies, `machine`: and with it all that it had not synced.
@@ -595,6 +599,30 @@ pub(super) fn contents_are_equal(hosts: &[Host]) -> bool {
     let mut contents = hosts.iter().map(Host::contents);
     let first = contents.next();
     contents.all(|other| Some(&other) == first.as_ref())
+}
+
+/// The same where not all nodes have all shards.
+pub(super) fn replicas_are_equal(hosts: &[Host]) -> bool {
+    let mut copies = BTreeMap::<_, Vec<_>>::new();
+    for host in hosts {
+        let Some(store) = host.running.as_ref().and_then(|it| it.store.as_ref()) else {
+            return false;
+        };
+        let contents = host.contents();
+        for shard in store.descriptors() {
+            let keyspaces = storage::mvcc::span_ranges(&shard.start, shard.end.as_deref());
+            let is_inside = |(keyspace, key): &(Keyspace, Bytes)| {
+                let mut ranges = keyspaces.iter();
+                ranges.any(|(of, range)| of == keyspace && range.contains(key))
+            };
+            let rows = contents.iter().filter(|(key, _)| is_inside(key));
+            let rows: Vec<_> = rows.map(|(key, it)| (key.clone(), it.clone())).collect();
+            copies.entry(shard.id).or_default().push((shard, rows));
+        }
+    }
+    copies.values().all(|copies| {
+        copies.len() == copies[0].0.replicas.len() && copies.iter().all(|it| *it == copies[0])
+    })
 }
 
 /// Rows that not all hosts have alike, the first few.

@@ -403,20 +403,12 @@ fn over_regions(nodes: u32) -> Options {
 
 #[test]
 fn three_regions_read_nearby_through_all_faults() {
-    let seeds = std::env::var("REGION_SEEDS").ok();
-    let seeds = seeds.as_deref().and_then(|it| it.split_once(".."));
-    let seeds = seeds.map_or(0..6, |(a, b)| a.parse().unwrap()..b.parse().unwrap());
     let (mut standing, mut again) = (0, 0);
-    for seed in seeds {
-        match run(seed, &over_regions(3)) {
-            Ok(report) => {
-                standing += report.effects["snapshots by standing lease"];
-                again += report.effects["snapshots read again"];
-            }
-            Err(violation) => println!("{violation}"),
-        }
+    for (seed, nodes) in [(1, 3), (2, 3), (3, 3), (4, 6), (5, 9)] {
+        let report = run(seed, &over_regions(nodes)).unwrap_or_else(|it| panic!("{it}"));
+        standing += report.effects["snapshots by standing lease"];
+        again += report.effects["snapshots read again"];
     }
-    println!("{standing} {again}");
     assert!(standing > 50 && again > 200, "{standing} {again}");
 }
 

@@ -270,6 +270,11 @@ impl Session {
         let tables = prepared.tables().into_iter();
         // A view among them has no keys; its tables are among them, too.
         let tables = tables.filter_map(|(oid, _)| prepared.catalog.table(oid));
+        for table in tables.clone().filter(|table| table.locality.is_some()) {
+            let keys = prefix_span(&key::table_prefix(table.data_id));
+            let shards = self.instance.coordinator.shards();
+            shards.set_global(&keys, table.is_global());
+        }
         prepared.is_by_row = tables.clone().any(|table| table.is_by_row());
         let unpopulated = tables.clone().find(|table| !table.is_populated());
         prepared.unpopulated = unpopulated.map(|table| table.name.as_str().into());
