@@ -37,6 +37,7 @@ mod history;
 mod host;
 mod minimise;
 mod operator;
+mod regions;
 #[cfg(test)]
 mod rounds;
 mod session;
@@ -73,6 +74,8 @@ pub struct Options {
     pub faults: Option<Vec<(u64, Fault)>>,
     /// Clients that do nothing but transfer money, so that they meet all the time; beside the others.
     pub payers: u64,
+    /// The nodes lie in three regions, in turn, and tables have homes there.
+    pub regions: bool,
     /// What is wrong with the program on purpose.
     pub bug: Bug,
 }
@@ -90,15 +93,18 @@ pub enum Bug {
     SkipReaders,
     /// A copy of a node's disk counts as the node.
     TrustCopies,
+    /// Replicas in other regions go on answering for keys that are being written.
+    SkipAnnouncements,
 }
 
 impl Bug {
     /// Those that are bugs.
-    pub const ALL: [Bug; 4] = [
+    pub const ALL: [Bug; 5] = [
         Bug::SkipSync,
         Bug::SkipOffset,
         Bug::SkipReaders,
         Bug::TrustCopies,
+        Bug::SkipAnnouncements,
     ];
 }
 
@@ -109,6 +115,7 @@ impl Default for Options {
             fault_nanos: 12 * SECOND,
             faults: None,
             payers: 0,
+            regions: false,
             bug: Bug::None,
         }
     }
@@ -174,19 +181,20 @@ pub fn run(seed: u64, options: &Options) -> Result<Report, Violation> {
 }
 
 /// Rounds and logs so short that much happens in little time.
-fn store_options(dice: &mut Dice, nodes: u32, bug: Bug) -> node::Options {
+fn store_options(dice: &mut Dice, copies: u32, bug: Bug) -> node::Options {
     let mut options = node::Options {
         broken_skip_sync: bug == Bug::SkipSync,
         broken_skip_offset: bug == Bug::SkipOffset,
         broken_skip_readers: bug == Bug::SkipReaders,
         broken_trust_copies: bug == Bug::TrustCopies,
+        broken_skip_announcements: bug == Bug::SkipAnnouncements,
         ..node::Options::default()
     };
     options.manager.round = Duration::from_millis(200);
     options.manager.membership.join_millis = 200;
     // Sometimes whoever is away for long is replaced without being asked for.
     options.manager.membership.dead_millis = [3000, 300_000][dice.below(2) as usize];
-    options.manager.replication_factor = nodes as usize;
+    options.manager.replication_factor = copies as usize;
     options.log.log_entries = 8 + dice.below(100) as usize;
     options.parts = small_parts(options.log.log_entries);
     // Clients pause so long that there are moments without a commit.
@@ -202,6 +210,7 @@ fn store_options(dice: &mut Dice, nodes: u32, bug: Bug) -> node::Options {
 pub fn prove(bug: Bug, seeds: Range<u64>, options: &Options) -> Option<Violation> {
     let options = Options {
         bug,
+        regions: options.regions || bug == Bug::SkipAnnouncements,
         ..options.clone()
     };
     // A node that meets what cannot be may panic.
@@ -245,18 +254,22 @@ struct World {
 impl World {
     fn new(seed: u64, options: &Options) -> World {
         let mut dice = Dice::new(seed);
-        let store_options = store_options(&mut dice, options.nodes, options.bug);
+        let copies = if options.regions { 3 } else { options.nodes };
+        let store_options = store_options(&mut dice, copies, options.bug);
         let executor = Executor::new(dice.fork());
         let machines = executor.machines().clone();
         let network = Network::new(machines, dice.fork(), network::Options::default());
-        let drawn = faults::draw(&mut dice.fork(), options.nodes, options.fault_nanos);
+        let mut drawn = faults::draw(&mut dice.fork(), options.nodes, options.fault_nanos);
+        if options.regions {
+            regions::cut_between_regions(&mut drawn, options.nodes);
+        }
         let faults = options.faults.clone().unwrap_or(drawn);
         let hosts: Vec<Host> = (1..=options.nodes)
             .map(|node| Host::new(NodeId(node)))
             .collect();
         let names = (1..).map(NodeId).zip(&hosts);
         let names = names.map(|(node, host)| (node, host.address.clone()));
-        World {
+        let mut world = World {
             seed,
             executor,
             network,
@@ -277,7 +290,12 @@ impl World {
             steps: 0,
             next_id: 0,
             dice,
+        };
+        if options.regions {
+            world.board.lock().has_regions = true;
+            world.spread_out();
         }
+        world
     }
 
     fn play(&mut self) -> Result<Report, String> {
@@ -295,6 +313,9 @@ impl World {
         if self.dice.percent(80) {
             self.await_formation()?;
         }
+        if self.has_regions() {
+            self.give_homes()?;
+        }
         for _ in 0..=self.dice.below(6) {
             self.start_client(manners);
         }
@@ -310,6 +331,9 @@ impl World {
         self.await_progress()?;
         let recovery_nanos = self.now() - healed;
         self.stop_clients(manners)?;
+        if self.has_regions() {
+            self.await_placement()?;
+        }
         self.await_equal_replicas()?;
         self.await_free_locks()?;
         self.read_everything(manners)?;
@@ -500,7 +524,10 @@ impl World {
     }
 
     fn await_equal_replicas(&mut self) -> Result<(), String> {
-        let equal = |world: &mut World| host::contents_are_equal(&world.hosts);
+        let equal = |world: &mut World| match world.has_regions() {
+            true => host::replicas_are_equal(&world.hosts),
+            false => host::contents_are_equal(&world.hosts),
+        };
         match self.run_until_done(CONVERGENCE_NANOS, equal)? {
             true => Ok(()),
             false => Err(format!(
@@ -545,7 +572,8 @@ impl World {
         let machines = self.executor.machines();
         Client::start_reader(self.clients, board, machines, self.dice.fork(), manners);
         let ended = |world: &mut World| world.board.lock().ended == 1;
-        match self.run_until_done(LIVENESS_NANOS, ended)? {
+        let sightings = self.board.lock().history.sightings.len() as u64;
+        match self.run_until_done(LIVENESS_NANOS + sightings * SECOND, ended)? {
             true => Ok(()),
             false => Err("what was written cannot be read".to_owned()),
         }
@@ -609,6 +637,12 @@ impl World {
         let stores = board.gateways.values();
         let by_read_lease = stores.map(|gateway| gateway.store.read_lease_snapshots());
         effects.insert("snapshots by read lease", by_read_lease.sum());
+        if board.has_regions {
+            let stores = board.gateways.values();
+            let standing = stores.map(|gateway| gateway.store.standing_lease_snapshots());
+            effects.insert("snapshots by standing lease", standing.sum());
+            effects.insert("snapshots read again", board.history.sightings_checked);
+        }
         effects.insert("messages that arrived out of order", stats.messages_late);
         Ok(Report {
             seed: self.seed,

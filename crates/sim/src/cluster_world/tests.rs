@@ -392,3 +392,31 @@ fn a_shard_that_is_split_while_the_cluster_is_made_gets_all_its_replicas() {
         }
     }
 }
+
+fn over_regions(nodes: u32) -> Options {
+    Options {
+        nodes,
+        regions: true,
+        ..Options::default()
+    }
+}
+
+#[test]
+fn three_regions_read_nearby_through_all_faults() {
+    let (mut standing, mut again) = (0, 0);
+    for (seed, nodes) in [(1, 3), (2, 3), (3, 3), (4, 6), (5, 9)] {
+        let report = run(seed, &over_regions(nodes)).unwrap_or_else(|it| panic!("{it}"));
+        standing += report.effects["snapshots by standing lease"];
+        again += report.effects["snapshots read again"];
+    }
+    assert!(standing > 50 && again > 200, "{standing} {again}");
+}
+
+#[test]
+fn replicas_that_forget_announcements_are_found() {
+    let found = prove(Bug::SkipAnnouncements, 1..40, &Options::default());
+    let found = found.expect("a read that is too old");
+    if let Err(violation) = run(found.seed, &over_regions(3)) {
+        panic!("{found}\n{violation}");
+    }
+}

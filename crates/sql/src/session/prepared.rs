@@ -127,6 +127,14 @@ impl Prepared {
         .hint("Use the REFRESH MATERIALIZED VIEW command."))
     }
 
+    /// It is a query that locks nothing and calls nothing that may write.
+    pub(super) fn only_reads(&self) -> bool {
+        let Plan::Query { analyzed, .. } = &self.plan else {
+            return false;
+        };
+        analyzed.locking.is_empty() && !analyzed.has_effects && !self.calls.needs_session
+    }
+
     /// Runs without DataFusion.
     pub fn is_direct(&self) -> bool {
         match &self.plan {
@@ -163,7 +171,11 @@ impl Session {
         statement: Statement,
         declared: Vec<Option<SqlType>>,
     ) -> Result<Prepared> {
-        if run::is_planned(&statement) || run::looks_names_up(&statement) && text.contains('$') {
+        if let Statement::Query(_) = statement {
+            self.see_definitions_for_query().await?;
+        } else if run::is_planned(&statement)
+            || run::looks_names_up(&statement) && text.contains('$')
+        {
             self.see_definitions().await?;
         }
         self.plan(text, statement, declared)
@@ -258,6 +270,11 @@ impl Session {
         let tables = prepared.tables().into_iter();
         // A view among them has no keys; its tables are among them, too.
         let tables = tables.filter_map(|(oid, _)| prepared.catalog.table(oid));
+        for table in tables.clone().filter(|table| table.locality.is_some()) {
+            let keys = prefix_span(&key::table_prefix(table.data_id));
+            let shards = self.instance.coordinator.shards();
+            shards.set_global(&keys, table.is_global());
+        }
         prepared.is_by_row = tables.clone().any(|table| table.is_by_row());
         let unpopulated = tables.clone().find(|table| !table.is_populated());
         prepared.unpopulated = unpopulated.map(|table| table.name.as_str().into());
