@@ -35,6 +35,8 @@ const DATABASES: [Database; 2] = [
 
 /// Shards with a home, and what one of all shards lacks.
 const PLACEMENT: &str = "SELECT count(home), max(missing) FROM phantom.shards";
+/// Replicas and leases are evened out after they are placed, which would disturb what is measured.
+const MOVING: &str = "SELECT count(*) FROM phantom.moves WHERE begun > now() - interval '3 s'";
 const PLACEMENT_LIMIT: Duration = Duration::from_secs(300);
 const PLACEMENT_POLL: Duration = Duration::from_millis(250);
 /// Load before a region is cut off, and after all is as before.
@@ -117,6 +119,7 @@ async fn measure(args: &Args, scratch: &Scratch) -> Result<bool> {
     }
     let took = until_placed(&cluster).await?;
     println!("All shards are placed after {:.1} s.\n", took.as_secs_f64());
+    until_at_rest(&session).await?;
     if args.samples > 0 {
         latency::measure(&cluster, args).await?;
     }
@@ -231,6 +234,18 @@ async fn until_placed(cluster: &Cluster) -> Result<Duration> {
         );
         tokio::time::sleep(PLACEMENT_POLL).await;
     }
+}
+
+async fn until_at_rest(session: &Session) -> Result<()> {
+    let began = Instant::now();
+    while session.query_one(MOVING, &[]).await?.get::<_, i64>(0) > 0 {
+        ensure!(
+            began.elapsed() < PLACEMENT_LIMIT,
+            "moves go on after {PLACEMENT_LIMIT:?}"
+        );
+        tokio::time::sleep(PLACEMENT_POLL).await;
+    }
+    Ok(())
 }
 
 async fn lacks(cluster: &Cluster) -> Result<Option<String>> {

@@ -240,8 +240,10 @@ pub fn missing(view: &ClusterView, shard: &ShardView) -> Option<String> {
     };
     match choice.lacks() {
         lacks if !lacks.is_empty() => Some(lacks.join("; ")),
-        _ if shard.changing => Some("its replicas are being moved".to_owned()),
-        _ => choice.next_step().map(|(_, reason)| reason),
+        _ => {
+            let voters = choice.voters();
+            step_to_voters(shard, &voters, |_| true).map(|_| choice.reason(&voters))
+        }
     }
 }
 

@@ -165,9 +165,22 @@ impl Manager {
         let mut view = view(&settled.stores, &leaders, &damaged, &moving);
         let live = view.stores.values();
         let live = live.filter(|store| store.state.takes_replicas()).count();
+        let splits = settled
+            .rules
+            .missing_splits(leaders.values().map(|(_, it)| &it.descriptor));
         for shard in &mut view.shards {
             if let Some((_, leader)) = leaders.get(&shard.id) {
                 rules::apply(&settled.rules, &leader.descriptor, shard, factor, live);
+                let is_live = |store| {
+                    settled
+                        .stores
+                        .get(&store)
+                        .is_some_and(|it| it.state.may_lead())
+                };
+                // Its parts will go different ways: to place it first would copy rows in vain.
+                shard.changing |= shard.goal.is_some()
+                    && rules::is_to_be_split(&splits, &leader.descriptor)
+                    && shard.stores().all(is_live);
             }
             shard.changing |= self.merging.lock().contains(&shard.id);
         }
@@ -181,7 +194,7 @@ impl Manager {
         for planned in plan {
             self.start(planned, &leaders).await?;
         }
-        none &= !self.follow_rules(&settled.rules, &leaders);
+        none &= !self.follow_rules(splits);
         none &= !self.dismiss_strays(&leaders, &reports);
         moving.extend(self.moving.lock().clone());
         for planned in left_over(&leaders, &moving) {

@@ -4,7 +4,6 @@
 //! what is missing, so whatever was broken off is done by the next one.
 
 use super::Manager;
-use super::rounds::Leaders;
 use bytes::Bytes;
 use cluster::view::ShardView;
 use sharding::{Placement, ShardDescriptor, TableRules};
@@ -17,12 +16,7 @@ const SPLITS_AT_ONCE: usize = 32;
 
 impl Manager {
     /// Splits shards where tables want some to begin, beside the rounds. `false`: nothing is missing.
-    pub(super) fn follow_rules(
-        self: &Arc<Self>,
-        rules: &TableRules,
-        leaders: &Leaders<'_>,
-    ) -> bool {
-        let mut missing = rules.missing_splits(leaders.values().map(|(_, it)| &it.descriptor));
+    pub(super) fn follow_rules(self: &Arc<Self>, mut missing: Vec<Bytes>) -> bool {
         if missing.is_empty() {
             return false;
         }
@@ -47,6 +41,12 @@ impl Manager {
         self.env.spawn.spawn("splits for tables", Box::pin(task));
         true
     }
+}
+
+/// Whether one of these keys, which are in order, lies inside of the shard.
+pub(super) fn is_to_be_split(borders: &[Bytes], shard: &ShardDescriptor) -> bool {
+    let next = borders.partition_point(|at| *at <= shard.start);
+    borders.get(next).is_some_and(|at| shard.holds(at))
 }
 
 /// Tells the planner what a shard's tables ask. `default` and `live`: see [`factor`].

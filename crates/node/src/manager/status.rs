@@ -54,10 +54,9 @@ impl ClusterState {
         let mut shard = shard_view(store, leader, &self.damaged);
         let live = self.reports.len();
         rules::apply(&self.rules, descriptor, &mut shard, self.factor, live);
-        let next = self.borders.partition_point(|at| *at <= descriptor.start);
-        let missing = match self.borders.get(next) {
-            Some(at) if descriptor.holds(at) => Some("it is yet to be split".to_owned()),
-            _ => regional::missing(&self.stores, &shard),
+        let missing = match rules::is_to_be_split(&self.borders, descriptor) {
+            true => Some("it is yet to be split".to_owned()),
+            false => regional::missing(&self.stores, &shard),
         };
         Some(Placing {
             voters: regional::wanted_voters(&self.stores, &shard)?,

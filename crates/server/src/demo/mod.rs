@@ -112,9 +112,7 @@ fn run_with(runtime: &Runtime, args: &DemoArgs, processes: &Processes) -> Result
         .clone();
     let introduction = introduction(&url, &started.nodes, args.keep);
     drop(started);
-    let bar = ProgressBar::new(u64::from(
-        shop::CUSTOMERS + shop::PRODUCTS + shop::ORDERS + shop::ORDERS,
-    ));
+    let bar = ProgressBar::new(0);
     let client = runtime
         .block_on(load(&loading, &bar, args.regions.is_some()))
         .map_err(|error| format!("loading the sample database failed: {}", chain(&error)))?;
@@ -230,6 +228,14 @@ async fn load(
         // An error shows in the statement that meets it.
         let _ = connection.await;
     });
+    let orders = if over_regions {
+        regions::ORDERS
+    } else {
+        shop::ORDERS
+    };
+    bar.set_length(u64::from(
+        shop::CUSTOMERS + shop::PRODUCTS + orders + orders,
+    ));
     if let Ok(style) = ProgressStyle::with_template("{msg:24} {wide_bar} {percent:>3} %") {
         bar.set_style(style);
     }
@@ -239,8 +245,8 @@ async fn load(
     }
     copy(&client, bar, "customers", shop::CUSTOMERS, shop::customer).await?;
     copy(&client, bar, "products", shop::PRODUCTS, shop::product).await?;
-    copy(&client, bar, "orders", shop::ORDERS, shop::order).await?;
-    copy(&client, bar, "order_items", shop::ORDERS, shop::order_items).await?;
+    copy(&client, bar, "orders", orders, shop::order).await?;
+    copy(&client, bar, "order_items", orders, shop::order_items).await?;
     bar.set_message("defining the checkout");
     client.batch_execute(shop::CHECKOUT).await?;
     for statement in regions::SCHEMA.iter().filter(|_| over_regions) {

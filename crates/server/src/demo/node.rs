@@ -36,6 +36,8 @@ impl DemoNode {
         arguments.extend(join.into_iter().flat_map(|join| ["--join", join]));
         let locality = place.map(|(region, zone)| format!("region={region},zone={region}-{zone}"));
         if let Some(locality) = &locality {
+            // Six nodes would each warn of three that are killed.
+            arguments.extend(["--log", "error"]);
             arguments.extend([
                 "--locality",
                 locality,

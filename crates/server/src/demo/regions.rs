@@ -15,6 +15,9 @@ pub const ZONES: [&str; 3] = ["a", "b", "c"];
 /// Between any two regions.
 pub const ROUND_TRIP: &str = "40ms";
 
+/// Fewer than on three nodes: each is kept five times on this machine.
+pub const ORDERS: u32 = 3_000;
+
 /// Copies of the shop take seconds on a quiet machine.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(180);
 const PLACEMENT_POLL: Duration = Duration::from_millis(250);
