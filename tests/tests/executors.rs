@@ -63,10 +63,11 @@ const CONDITIONS: &[&str] = &[
     "t.a BETWEEN # AND 9",
 ];
 
-struct Generator(u64);
+/// Texts from patterns: see [`QUERIES`].
+pub struct Generator(pub u64);
 
 impl Generator {
-    fn below(&mut self, end: usize) -> usize {
+    pub fn below(&mut self, end: usize) -> usize {
         self.0 = self
             .0
             .wrapping_mul(6_364_136_223_846_793_005)
@@ -74,7 +75,7 @@ impl Generator {
         (self.0 >> 33) as usize % end
     }
 
-    fn one_of(&mut self, patterns: &[&str], depth: usize) -> String {
+    pub fn one_of(&mut self, patterns: &[&str], depth: usize) -> String {
         let (mut pattern, mut text) = (patterns[self.below(patterns.len())].chars(), String::new());
         while let Some(next) = pattern.next() {
             text += &match next {
@@ -112,16 +113,29 @@ async fn rows(client: &mut Client, executor: &str, sql: &str) -> Result<Vec<Stri
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_give_the_same_rows() {
-    compare(QUERIES, SEEDS, "Executor: rows").await;
+    compare(TABLES, QUERIES, SEEDS, "Executor: rows").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn also_when_the_rows_lie_in_regions() {
+    let mut tables =
+        format!("{TABLES}; ALTER DATABASE phantom SET (phantom.regions = 'eu, us, asia')");
+    for table in ["keyed", "indexed", "heap", "pairs"] {
+        tables += &format!(
+            "; ALTER TABLE {table} SET (locality = 'regional by row');
+            UPDATE {table} SET phantom_region = (ARRAY['eu', 'us', 'asia'])[1 + coalesce(a + b, 0)::int % 3]"
+        );
+    }
+    compare(&tables, QUERIES, SEEDS / 3, "Executor: rows").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subplans_change_no_rows() {
-    compare(OVER_SUBPLANS, SEEDS / 3, "Subplan 1:").await;
+    compare(TABLES, OVER_SUBPLANS, SEEDS / 3, "Subplan 1:").await;
 }
 
 /// `mark`: what EXPLAIN says where the row executor takes part.
-async fn compare(queries: &[&str], seeds: u64, mark: &str) {
+async fn compare(tables: &str, queries: &[&str], seeds: u64, mark: &str) {
     let (store, options) = (
         node::testing::memory_store().unwrap(),
         InstanceOptions::default(),
@@ -134,7 +148,10 @@ async fn compare(queries: &[&str], seeds: u64, mark: &str) {
     .await
     .unwrap();
     let mut client = Client::new(&instance).await.unwrap();
-    client.run(TABLES).await.unwrap();
+    instance
+        .cluster
+        .get_or_init(|| std::sync::Arc::new(crate::locality::Nodes));
+    client.run(tables).await.unwrap();
     let seeds = std::env::var("SEEDS").map_or(seeds, |seeds| seeds.parse().unwrap());
     let (mut differences, mut by_rows) = (Vec::new(), 0);
     for seed in 0..seeds {

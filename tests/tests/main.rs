@@ -12,6 +12,7 @@ mod flat;
 mod gateways;
 mod histories;
 mod large;
+mod locality;
 mod locks;
 mod queues;
 mod retries;

@@ -139,7 +139,11 @@ async fn run_files(layout: Layout) {
 
 async fn run_file(file: &Path, layout: Layout) -> Result<(), String> {
     let store = node::testing::memory_store().map_err(|error| error.to_string())?;
-    let options = InstanceOptions::default();
+    let has_regions = file.ends_with("table_locality.slt");
+    let options = InstanceOptions {
+        region: has_regions.then(|| "us".into()),
+        ..InstanceOptions::default()
+    };
     let mut limits = options.transaction_limits();
     if layout == Layout::Spilling {
         // Scripts of thousands of rows would have as many segments.
@@ -153,6 +157,11 @@ async fn run_file(file: &Path, layout: Layout) -> Result<(), String> {
     let instance = Instance::open(coordinator, node::testing::real_env(), options)
         .await
         .map_err(|error| error.to_string())?;
+    if has_regions {
+        instance
+            .cluster
+            .get_or_init(|| Arc::new(crate::locality::Nodes));
+    }
     if layout == Layout::ManyShards {
         let tables = (0..SPLIT_TABLES).map(|table| key::FIRST_USER_TABLE_ID + table);
         for (table, index) in tables.flat_map(|table| (1..=SPLIT_INDEXES).map(move |i| (table, i)))

@@ -20,12 +20,14 @@
 
 mod buckets;
 mod lock_names;
+mod regional_locks;
 mod regions;
 
 use crate::catalog::descriptor::{Index, IndexColumn, IndexKey, ObjectId, PRIMARY_INDEX_ID, Table};
 use buckets::{Buckets, Prefix};
 use bytes::Bytes;
 pub use lock_names::{Locked, lock_name};
+pub use regional_locks::{LockOut, writer_lock_key};
 pub use regions::Places;
 use smallvec::{SmallVec, smallvec};
 use std::ops::Bound;
@@ -55,23 +57,6 @@ pub fn table_lock_key(table: ObjectId) -> Vec<u8> {
     out.extend_from_slice(&key::index_prefix(TABLE_LOCK_DATA_ID, 0));
     out.extend_from_slice(&table.to_be_bytes());
     out
-}
-
-/// The key that a writer at a gateway in `region` locks in `KeyShare`. For a table with regions it lies with the rows, so the
-/// answer says nothing of definitions, and it changes with the table's data id and locality: the writer must then bring its
-/// catalog up to now, and see whether the key is still the same.
-pub fn writer_lock_key(table: &Table, region: Option<&str>) -> Vec<u8> {
-    match table.locality {
-        Some(_) => key::regional_lock_key(table.data_id, table.near_bucket(region), table.oid),
-        None => table_lock_key(table.oid),
-    }
-}
-
-/// The keys that keep all writers out, beside [`table_lock_key`]. They are locked after that one, by the newest descriptor.
-pub fn regional_lock_keys(table: &Table) -> impl Iterator<Item = Vec<u8>> {
-    let regions = table.bucket_regions().len().max(1) as u16;
-    let buckets = table.locality.iter().flat_map(move |_| 0..regions);
-    buckets.map(|bucket| key::regional_lock_key(table.data_id, bucket, table.oid))
 }
 
 /// The key of an advisory lock: of a bigint, or of two integers, in a database. `None`: one is NULL.

@@ -14,7 +14,7 @@ use crate::jobs::Job;
 use crate::pg_catalog::relations::schema_name;
 use crate::query::type_names;
 use crate::response::Notice;
-use crate::table_codec::{regional_lock_keys, table_lock_key};
+use crate::table_codec::{LockOut, table_lock_key};
 use sharding::table_rule::rule_key;
 use sqlparser::ast::DataType;
 use std::collections::BTreeMap;
@@ -283,15 +283,17 @@ impl DdlContext<'_> {
 
     /// Locks a table against everything and returns its newest descriptor.
     pub(super) async fn lock_table(&mut self, oid: ObjectId) -> Result<Arc<Table>> {
-        self.txn
-            .lock(&table_lock_key(oid), LockMode::Update, self.wait)
-            .await?;
-        self.refresh(oid, LockMode::Update).await?;
-        let table = self.catalog.table(oid).cloned().ok_or_else(|| gone(oid))?;
-        for key in regional_lock_keys(&table) {
-            self.txn.lock(&key, LockMode::Update, self.wait).await?;
+        let mut writers = LockOut::new(self.txn);
+        loop {
+            self.txn
+                .lock(&table_lock_key(oid), LockMode::Update, self.wait)
+                .await?;
+            self.refresh(oid, LockMode::Update).await?;
+            let table = self.catalog.table(oid).cloned().ok_or_else(|| gone(oid))?;
+            if writers.lock(self.txn, &table, self.wait).await? {
+                return Ok(table);
+            }
         }
-        Ok(table)
     }
 
     /// The same for a table that the statement names. While its lock was waited for, the name may have passed

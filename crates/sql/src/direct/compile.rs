@@ -368,7 +368,7 @@ impl<'p> Builder<'p> {
         }
         let streaming = streaming_count(&self.steps);
         let short = self.has_short_limit(streaming);
-        let direct = if self.repeated || path.is_narrow() {
+        let direct = if self.repeated || path.is_narrow() || path.names_region() {
             true
         } else {
             // In order, or any rows at all, and only a few of them.

@@ -49,8 +49,13 @@ impl AccessPath {
         }
         node = node.on(&table.name);
         if let Some((read, all)) = self.buckets() {
-            let merged = if self.merged { ", merged" } else { "" };
-            node.label += &format!(" (buckets: {read} of {all}{merged})");
+            let (read, how) = match self.codec.is_scattered(self.access) && self.is_point() {
+                _ if self.names_region() => (1, ""),
+                true => (read, ", nearest first"),
+                false if self.merged => (read, ", merged"),
+                false => (read, ""),
+            };
+            node.label += &format!(" (buckets: {read} of {all}{how})");
         }
         node
     }

@@ -12,7 +12,7 @@ use super::Session;
 use super::prepared::{Plan, Prepared};
 use crate::catalog::descriptor::ObjectId;
 use crate::direct::regions::Reach;
-use crate::table_codec::{regional_lock_keys, table_lock_key, writer_lock_key};
+use crate::table_codec::{LockOut, table_lock_key, writer_lock_key};
 use txn::kv::{LockMode, Point, ReadScope, WaitPolicy};
 use types::{Datum, Result, key};
 
@@ -120,14 +120,21 @@ impl Session {
         oid: ObjectId,
         policy: WaitPolicy,
     ) -> Result<()> {
-        let (txn, mode) = (&mut self.active_mut()?.txn, LockMode::Update);
-        txn.lock(&table_lock_key(oid), mode, policy).await?;
-        self.catch_up().await?;
-        let catalog = self.catalog();
-        let table = catalog.table(oid).into_iter();
-        for key in Vec::from_iter(table.flat_map(|it| regional_lock_keys(it))) {
-            self.active_mut()?.txn.lock(&key, mode, policy).await?;
+        let mut writers = LockOut::new(&self.active_mut()?.txn);
+        loop {
+            let txn = &mut self.active_mut()?.txn;
+            txn.lock(&table_lock_key(oid), LockMode::Update, policy)
+                .await?;
+            self.catch_up().await?;
+            let Some(table) = self.catalog().table(oid).cloned() else {
+                return Ok(());
+            };
+            if writers
+                .lock(&mut self.active_mut()?.txn, &table, policy)
+                .await?
+            {
+                return Ok(());
+            }
         }
-        Ok(())
     }
 }
