@@ -260,7 +260,7 @@ async fn a_deadlock_names_the_table() {
     eu.ok("BEGIN; LOCK u").await;
     let other = waiting(&world, "us", "BEGIN; LOCK t; INSERT INTO u VALUES (1)").await;
     let error = eu.run("DELETE FROM t").await.expect_err("a deadlock");
-    let detail = format!("{error:?}");
+    let detail = format!("{:?}", eu.session.with_names(error));
     assert!(detail.contains("table \\\"t\\\""), "{detail}");
     assert_eq!(answer(other).await, "INSERT 0 1");
     world.end().await;

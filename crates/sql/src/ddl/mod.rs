@@ -14,7 +14,8 @@
 //!   (`DdlContext::lock_table` and its like), so an old working copy never overwrites a newer
 //!   descriptor.
 //! - A table that is changed is also locked by its table key, which every writer of rows holds in
-//!   `KeyShare`: a change waits for open transactions that wrote to the table, and they for it.
+//!   `KeyShare`: a change waits for open transactions that wrote to the table, and they for it. A table
+//!   with regions has several such keys (`table_codec::LockOut`).
 //!
 //! # What it does with rows
 //! Building an index, checking a new constraint and rewriting a table go through the rows in pages

@@ -55,13 +55,6 @@ pub(crate) enum Target {
     Merged(Spans),
 }
 
-fn span_of_key(key: Vec<u8>) -> Span {
-    Span {
-        end: [&key[..], &[0]].concat().into(),
-        start: key.into(),
-    }
-}
-
 /// What is left of a span after a page that ended at `resume`.
 pub(crate) fn rest_of(span: Span, resume: Option<Key>, reverse: bool) -> Option<Span> {
     let resume = resume?;
@@ -255,8 +248,8 @@ impl Cursor {
         merging.chain(self.points.into_iter().flat_map(|target| match target {
             Target::Span(span) => smallvec![span],
             Target::Merged(spans) => spans,
-            Target::Key(key) => smallvec![span_of_key(key)],
-            Target::OneOf(keys) => keys.into_iter().map(span_of_key).collect(),
+            Target::Key(key) => smallvec![Span::of_key(&key)],
+            Target::OneOf(keys) => keys.iter().map(|key| Span::of_key(key)).collect(),
         }))
     }
 

@@ -91,10 +91,7 @@ impl AccessPath {
         let bucket = self.near_bucket(params, ctx);
         let row = place.clone().filter(|_| self.access == Access::Primary);
         let scope = match &row {
-            Some(key) => Span {
-                start: key.clone().into(),
-                end: [&key[..], &[0]].concat().into(),
-            },
+            Some(key) => Span::of_key(key),
             None => self.codec.bucket_span(bucket),
         };
         Some(Reach {
