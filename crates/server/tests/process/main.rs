@@ -24,6 +24,7 @@ mod numbers;
 mod operate;
 mod proxy;
 mod refusals;
+mod regions;
 mod repair;
 mod sagas;
 mod sessions;

@@ -1,0 +1,67 @@
+//! Three processes in three regions: what one of them reads by itself.
+
+use crate::cluster::{at_last, number, rpc_of, start_with, until};
+use crate::node::{DEADLINE, Node, state};
+use std::time::Instant;
+
+fn metric(node: &Node, name: &str) -> u64 {
+    let (_, metrics) = node.get("/metrics");
+    let value = metrics.lines().find_map(|line| line.strip_prefix(name));
+    value.map_or(0, |value| value.trim().parse().expect("a count"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_region_reads_global_tables_by_itself_and_the_past_when_it_is_alone() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let start = |region: &str, join: &str| {
+        let locality = ["--locality", &format!("region={region}")];
+        start_with(&folder.path().join(region), "127.0.0.1:0", join, &locality)
+    };
+    let eu = start("eu", "");
+    let join = rpc_of(&eu);
+    let (us, asia) = (start("us", &join), start("asia", &join));
+    let (writer, reader) = (eu.connect().await, us.connect().await);
+    until(
+        &writer,
+        "SELECT count(*) FROM phantom.replicas WHERE role = 'voter'",
+        3,
+    )
+    .await;
+    for statement in [
+        "ALTER DATABASE phantom SET (phantom.regions = 'eu, us, asia', phantom.survive = 'region')",
+        "CREATE TABLE rates (id int PRIMARY KEY, n int8) WITH (locality = 'global')",
+        "CREATE TABLE orders (id int PRIMARY KEY)",
+        "INSERT INTO rates VALUES (1, 0) ON CONFLICT DO NOTHING",
+        "INSERT INTO orders VALUES (1), (2) ON CONFLICT DO NOTHING",
+    ] {
+        at_last(async || writer.execute(statement, &[]).await).await;
+    }
+
+    // Each write is seen at once, also when it had to be announced.
+    let (began, mut written) = (Instant::now(), 0);
+    while metric(&eu, "phantomdb_announcements_total ") < 20 {
+        assert!(began.elapsed() < DEADLINE, "no standing lease is granted");
+        written += 1;
+        let update = "UPDATE rates SET n = $1 WHERE id = 1";
+        at_last(async || writer.execute(update, &[&written]).await).await;
+        assert_eq!(
+            number(&reader, "SELECT n FROM rates WHERE id = 1").await,
+            written
+        );
+    }
+    assert!(metric(&us, "phantomdb_standing_lease_snapshots_total ") > 0);
+
+    let nearest = "SET phantom.read_from = 'nearest'; SET phantom.max_staleness = '1h'";
+    reader.batch_execute(nearest).await.expect("settings");
+    let both = "SELECT count(*) + sum(n)::int8 FROM orders, rates";
+    assert_eq!(number(&reader, both).await, 2 + 2 * written);
+    // Until the catalog and both tables are closed here beyond the session's last snapshot.
+    let newest = "BEGIN; SELECT FROM orders; COMMIT";
+    reader.batch_execute(newest).await.expect("a snapshot");
+    assert_eq!(number(&reader, both).await, 2 + 2 * written);
+    drop((eu, asia));
+    assert_eq!(number(&reader, both).await, 2 + 2 * written);
+    let refused = reader.batch_execute("INSERT INTO orders VALUES (3)").await;
+    assert_eq!(state(&refused.expect_err("there is no majority")), "57P03");
+    assert_eq!(number(&reader, "SELECT count(*) FROM orders").await, 2);
+}
