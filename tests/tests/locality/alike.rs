@@ -93,7 +93,12 @@ async fn copy(client: &mut Client, sql: &str, data: String) -> Result<String, St
         .copy_in_data(Bytes::from(data))
         .await
         .map_err(state)?;
-    session.copy_in_done().await.map_err(state)
+    let tag = session.copy_in_done().await.map_err(state)?;
+    assert!(
+        session.next_simple(&mut query).await.is_none(),
+        "it commits"
+    );
+    Ok(tag)
 }
 
 /// As a dump is restored: the rows first, then the keys, which jobs add to a table of this size.

@@ -6,11 +6,16 @@ use super::super::new_rows::NewRows;
 use super::super::rows::{self, IndexExpressions, duplicate};
 use super::reading::{STEP_ROWS, hold, left_of, try_lock};
 use crate::catalog::descriptor::{IndexKey, ObjectId, Table};
-use crate::jobs::work::{BuildPhase, Change, IndexBuild, OldEntries, StoredKey, TableCopy, Work};
-use crate::table_codec::{Access, TableCodec, prefix_span};
+use crate::dml::writer::found;
+use crate::jobs::work::{
+    BuildPhase, Change, IndexBuild, LockedRead, OldEntries, StoredKey, TableCopy, Work,
+};
+use crate::table_codec::{Access, IndexEntryKey, TableCodec, prefix_span};
+use futures::future::try_join_all;
 use std::sync::Arc;
-use txn::kv::{Key, LockMode};
-use types::{Datum, Error, Result, SqlState, key};
+use txn::LockedRow;
+use txn::kv::{Key, LockMode, WaitPolicy};
+use types::{Datum, Error, Result, Row, SqlState, key};
 
 pub(super) fn place_of(table: &Table, index: ObjectId) -> Result<usize> {
     let found = table.indexes.iter().position(|known| known.oid == index);
@@ -105,9 +110,12 @@ async fn add_entries(
             entries.push((key, codec.index_key(at, &values, key), values));
         }
     }
+    if is_scattered {
+        entries = claim_elsewhere(d, &codec, at, entries, &mut build.rows).await?;
+    }
     let mut new = NewRows::with_capacity(entries.len());
     let mut indexed = Vec::with_capacity(entries.len());
-    'entries: for (number, (key, entry, values)) in entries.iter().enumerate() {
+    for (number, (key, entry, values)) in entries.iter().enumerate() {
         let suffix = codec.row_suffix(key);
         if entry.unique {
             let next = entries[number..]
@@ -125,22 +133,6 @@ async fn add_entries(
                 Some(None) => {}
             }
         }
-        if entry.unique && is_scattered {
-            for other in codec.places_like(&entry.key).iter().skip(1) {
-                // The same bucket is asked for the next entries, too.
-                let next = entries[number..].iter().filter(|it| it.1.unique);
-                let prefix = &other[..key::BUCKET_PREFIX_LEN];
-                let next = next.map(|it| [prefix, &it.1.key[prefix.len()..]].concat().into());
-                match try_lock(d, next, LockMode::Exclusive).await? {
-                    None => {
-                        build.rows.put_off(key, other);
-                        continue 'entries;
-                    }
-                    Some(Some(_)) => return Err(duplicate(table, index, values)?),
-                    Some(None) => {}
-                }
-            }
-        }
         new.add(&entry.key, entry.unique, |out| {
             out.extend_from_slice(suffix);
             Ok(())
@@ -151,6 +143,45 @@ async fn add_entries(
         Some(number) => Err(duplicate(table, index, indexed[number])?),
         None => Ok(false),
     }
+}
+
+/// A row's key, its entry, and the values in that.
+type Entry<'k> = (&'k Key, IndexEntryKey, Row);
+
+/// Locks the places that the entries of a scattered key have in other regions, all at once. Returns those for which all are free;
+/// the rows of the others come later.
+async fn claim_elsewhere<'k>(
+    d: &mut DdlContext<'_>,
+    codec: &TableCodec,
+    at: usize,
+    entries: Vec<Entry<'k>>,
+    rows: &mut LockedRead,
+) -> Result<Vec<Entry<'k>>> {
+    let others = |(_, entry, _): &Entry<'_>| match entry.unique {
+        true => codec.places_like(&entry.key)[1..].to_vec(),
+        false => Vec::new(),
+    };
+    let (mode, policy) = (LockMode::Exclusive, WaitPolicy::SkipLocked);
+    let places = entries.iter().flat_map(others);
+    let asked = places.map(|place| d.txn.lock_and_get(&place, mode, policy));
+    let mut answers = try_join_all(asked.collect::<Vec<_>>()).await?.into_iter();
+    let mut claimed = Vec::with_capacity(entries.len());
+    for entry in entries {
+        let mut locked = None;
+        for (place, answer) in others(&entry).into_iter().zip(&mut answers) {
+            if answer == LockedRow::Skipped {
+                locked = Some(place);
+            } else if found(answer).is_some() {
+                let table = codec.table();
+                return Err(duplicate(table, &table.indexes[at], &entry.2)?);
+            }
+        }
+        match locked {
+            Some(place) => rows.put_off(entry.0, &place),
+            None => claimed.push(entry),
+        }
+    }
+    Ok(claimed)
 }
 
 fn refuse_nulls(table: &Table, at: usize, values: &[Datum]) -> Result<()> {

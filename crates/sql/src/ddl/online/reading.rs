@@ -13,6 +13,8 @@ use types::{Result, Row};
 
 /// Rows of a step that locks none.
 pub(super) const STEP_ROWS: usize = 1000;
+/// The fewest rows of a step in a table with regions: its time goes into round trips, and fewer rows would not shorten it.
+const FAR_STEP_ROWS: usize = 512;
 
 /// Locks a table as writers do, and gives its newest definition, which stays until the step has committed.
 pub(super) async fn hold(d: &mut DdlContext<'_>, oid: ObjectId) -> Result<Arc<Table>> {
@@ -134,7 +136,10 @@ impl LockedRead {
             false => self.late.drain(..).map(|key| key.0).collect(),
             true => {
                 let view = d.newest_view().await?;
-                let rows = self.step_rows();
+                let rows = match codec.table().locality {
+                    Some(_) => self.step_rows().max(FAR_STEP_ROWS),
+                    None => self.step_rows(),
+                };
                 let page = self.read.page(d, codec, &view, rows).await?;
                 page.into_iter().map(|(key, _)| key).collect()
             }
