@@ -54,7 +54,13 @@ mod over_the_wire {
     use crate::peer::{Peer, Session, Target, connect, sqlstate, try_connect, workspace_folder};
 
     /// Files about what PostgreSQL does not have: table options for shards, and PhantomDB's plans.
-    const OWN_FILES: [&str; 4] = ["large_tables", "plans", "sharding", "table_locality"];
+    const OWN_FILES: [&str; 5] = [
+        "as_of",
+        "large_tables",
+        "plans",
+        "sharding",
+        "table_locality",
+    ];
 
     pub async fn run(args: Args) -> Result<bool> {
         let folder = workspace_folder().join("tests/slt");

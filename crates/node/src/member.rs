@@ -401,7 +401,10 @@ impl Member {
             let millis = liveness.round_trip_millis(store).max(millis);
             (millis, before + u32::from(store < me))
         });
-        (Duration::from_millis(millis), before)
+        // One that has its vote may be about to win, as after a handover.
+        let vote = self.group.promised().vote;
+        let has_voted = ![0, self.record.id.0].contains(&vote) && self.group.leader().is_none();
+        (Duration::from_millis(millis), before + u32::from(has_voted))
     }
 
     /// What a committed entry asks for, and proposals that it has taken the place of.

@@ -40,8 +40,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// A lease that has not moved in this time does not: the handover is given up after a second. Whoever waits longer
 /// keeps the shard from what may be more urgent.
 const LEASE_PATIENCE: Duration = Duration::from_secs(3);
-/// How often a step is begun that others come between.
-const TRIES: u32 = 10;
+/// How often a step is begun that others come between: for longer than standing leases take to end.
+const TRIES: u32 = 14;
 /// Entries that a learner may lack when it becomes a voter: what it gets with the next messages.
 const CAUGHT_UP_ENTRIES: u64 = 64;
 /// Or it lacks only what was committed in this time: far away, more entries than that are always on their way.
@@ -157,8 +157,17 @@ impl Mover {
             Some(replica) => replica,
             None => self.add_learner(shard, to, true, &seen).await?,
         };
-        self.until_caught_up(shard, ReplicaId(replica.id), PATIENCE)
-            .await
+        let id = ReplicaId(replica.id);
+        if !replica.learner && !seen.membership.voters.contains(&id) {
+            // It was left on its way to a vote.
+            let mut descriptor = seen.descriptor;
+            for it in &mut descriptor.replicas {
+                it.learner |= it.store == to;
+            }
+            self.change(shard, vec![Change::AddLearner(id)], descriptor)
+                .await?;
+        }
+        self.until_caught_up(shard, id, PATIENCE).await
     }
 
     async fn try_to_set_voters(&self, shard: ShardId, voters: &[StoreId]) -> Result<()> {
