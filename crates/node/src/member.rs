@@ -401,10 +401,12 @@ impl Member {
             let millis = liveness.round_trip_millis(store).max(millis);
             (millis, before + u32::from(store < me))
         });
-        // One that has its vote may be about to win, as after a handover.
-        let vote = self.group.promised().vote;
-        let has_voted = ![0, self.record.id.0].contains(&vote) && self.group.leader().is_none();
-        (Duration::from_millis(millis), before + u32::from(has_voted))
+        (Duration::from_millis(millis), before)
+    }
+
+    /// Whether it has voted in this term, perhaps for itself, and has not heard who has won.
+    pub(crate) fn awaits_election(&self) -> bool {
+        self.group.promised().vote != 0 && self.group.leader().is_none()
     }
 
     /// What a committed entry asks for, and proposals that it has taken the place of.

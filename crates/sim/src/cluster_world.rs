@@ -309,12 +309,15 @@ impl World {
             patience_nanos: 5 * SECOND,
             pays: false,
         };
+        // Over regions it takes seconds until all is in its place: the faults would be over by then.
+        let put_off = self.has_regions().then(|| std::mem::take(&mut self.faults));
         // Sometimes faults strike while the cluster is being made.
         if self.dice.percent(80) {
             self.await_formation()?;
         }
-        if self.has_regions() {
+        if let Some(faults) = put_off {
             self.give_homes()?;
+            self.faults = faults;
         }
         for _ in 0..=self.dice.below(6) {
             self.start_client(manners);

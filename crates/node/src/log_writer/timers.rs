@@ -7,6 +7,7 @@ use crate::member::WakeFor;
 use crate::replica_record::Presence;
 use consensus::Awaited;
 use sharding::ShardId;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// A replica that finds itself without a leader waits a random time below this before it stands, so that one
@@ -15,6 +16,8 @@ const STAGGER: Duration = Duration::from_millis(20);
 /// After an election that nobody won, twice as long each time, up to the second.
 const RETRY: Duration = Duration::from_millis(50);
 const RETRY_MOST: Duration = Duration::from_secs(1);
+/// How long an election over regions may take that this replica has voted in, as after a handover: two far round trips.
+const FAR_ELECTION: Duration = Duration::from_millis(600);
 /// A leader that has had no answer for so long asks again.
 const ANSWER_PATIENCE: Duration = Duration::from_millis(300);
 /// A leader tells followers what is committed if for so long there was no entry to tell it with. They need it for
@@ -67,6 +70,11 @@ impl LogWriter {
                 let (round_trip, before) = member.turn_to_stand(self.store, &self.liveness);
                 let (least, most) = election_wait(member.attempts, round_trip, before);
                 let spread = (most - least).as_nanos() as u64;
+                let is_spread = self.registry.is_spread.load(Ordering::Relaxed);
+                let least = match is_spread && member.attempts == 0 && member.awaits_election() {
+                    true => least + FAR_ELECTION,
+                    false => least,
+                };
                 // Whoever is fit and can be reached stands first.
                 let others = member.record.descriptor.replicas.iter();
                 let others = others.filter(|replica| replica.store != self.store);
@@ -155,6 +163,8 @@ impl LogWriter {
                     continue;
                 }
                 member.attempts += 1;
+                let (term, attempt) = (member.group.term(), member.attempts);
+                tracing::debug!(shard = shard.0, term, attempt, "stands for election");
                 // It fails only for a replica that has no vote.
                 let _ = member.group.campaign();
             } else if member.group.is_transferring() {
