@@ -517,6 +517,8 @@ impl<'a> Plan<'a> {
             let Some(holder) = shard
                 .lease
                 .filter(|holder| self.leases.contains_key(holder))
+                // Away from home it has just been taken over, and its clients have waited enough.
+                .filter(|holder| shard.goal.is_none() || self.is_home(shard, *holder))
             else {
                 continue;
             };

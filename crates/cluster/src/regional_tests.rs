@@ -190,9 +190,14 @@ fn the_system_shard_has_a_replica_in_every_region() {
 #[test]
 fn a_region_that_is_cut_off_keeps_its_voters_and_gets_its_leases_back() {
     let regional = shard(2, &[21, 11, 12, 22, 31], Some(goal("eu", Survive::Region)));
-    let mut view = cluster(&[3, 3, 3], vec![regional]);
+    let like = |id| ShardView {
+        id: ShardId(id),
+        ..regional.clone()
+    };
+    let mut view = cluster(&[3, 3, 3], (2..6).map(like).collect());
     set_state(&mut view, "eu", StoreState::Suspect);
     assert_eq!(run(&mut view), []);
+    view.shards.truncate(1);
     set_state(&mut view, "eu", StoreState::Live);
     assert_eq!(run(&mut view).len(), 1);
     assert_eq!(lies(&view, &view.shards[0]), "2210 0000 eu");

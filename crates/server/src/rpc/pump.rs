@@ -241,7 +241,7 @@ impl Life {
         self.silent_ticks = if self.heard { 0 } else { self.silent_ticks + 1 };
         if self.silent_ticks > self.most_silent_ticks {
             let seconds = self.tick.period().as_secs_f64() * f64::from(self.silent_ticks);
-            return Err(format!("the peer is silent for {seconds} s"));
+            return Err(format!("the peer is silent for {seconds:.1} s"));
         }
         if self.asks && !(self.heard && self.said) {
             outbox.push_control(Kind::Ping);
