@@ -56,7 +56,18 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("syntax", &[]),
     ("saga", &[]),
     ("logical", &[]),
-    ("sql", &["txn", "sharding", "syntax", "saga", "logical"]),
+    ("replication", &[]),
+    (
+        "sql",
+        &[
+            "txn",
+            "sharding",
+            "syntax",
+            "saga",
+            "logical",
+            "replication",
+        ],
+    ),
     // The shell builds the parts and hands them to each other, so it names their types too.
     ("server", WHOLE_NODE),
     ("sim", WHOLE_NODE),

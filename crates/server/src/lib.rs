@@ -32,5 +32,6 @@ pub mod rpc;
 pub mod shell;
 pub mod start;
 mod step_client;
+mod stream_client;
 pub mod tls;
 pub mod wire;

@@ -339,6 +339,7 @@ async fn open(
                     .set(ClusterViews::new(&node.store, &node.directory));
                 let _ = instance.cluster_actions.set(Actions::new(&node.store));
                 instance.send_http_with(Arc::new(crate::step_client::StepClient::default()));
+                instance.run_streams_with(Arc::new(crate::stream_client::StreamClient));
                 node.attach(&instance);
                 return Ok((node, instance));
             }

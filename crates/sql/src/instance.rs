@@ -105,6 +105,8 @@ pub struct Instance {
     pub region: Option<Arc<str>>,
     pub(crate) jobs: Jobs,
     pub(crate) sagas: Sagas,
+    /// The way to other clusters; set once.
+    pub(crate) dialer: OnceLock<Arc<dyn replication::protocol::Dialer>>,
     /// The temporary schemas of this instance's sessions.
     pub(crate) temporary_schemas: Mutex<std::collections::BTreeSet<u32>>,
     /// Set once by a node that belongs to a cluster.
@@ -178,6 +180,7 @@ impl Instance {
             region: options.region,
             jobs: Jobs::default(),
             sagas: Sagas::default(),
+            dialer: OnceLock::new(),
             temporary_schemas: Mutex::default(),
             cluster: OnceLock::new(),
             cluster_actions: Arc::default(),

@@ -26,6 +26,7 @@ pub mod peers;
 pub mod pg_catalog;
 pub mod plan_cache;
 pub mod query;
+mod replicated;
 pub mod response;
 pub mod routines;
 pub mod rows;

@@ -268,6 +268,7 @@ impl<'a> Rights<'a> {
             || match schema {
                 // They show each role its own rows.
                 _ if crate::sagas::views::has(schema, name) => true,
+                "phantom" if name == "conflicts" => true,
                 "phantom" => self.inherits(roles::READ_ALL_STATS),
                 _ => !CLOSED_CATALOGS.contains(&name),
             }

@@ -13,6 +13,7 @@ pub(crate) mod named_types;
 pub mod partitions;
 pub mod publications;
 mod relation_names;
+pub mod replicated;
 pub mod routines;
 pub mod row_types;
 pub mod sequences;

@@ -42,6 +42,8 @@ pub struct Actions {
 pub struct Streamed {
     pub identity: ReplicaIdentity,
     pub rewritten: Option<Rewritten>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replicated: Option<Box<super::replicated::Replicated>>,
 }
 
 /// The columns by which a stream names the row that is updated or deleted.

@@ -63,7 +63,7 @@ pub enum Language {
     Sql,
     /// With RETURN or BEGIN ATOMIC in the place of a string.
     StandardSql,
-    /// Built in: a function of large objects or of sagas.
+    /// Built in: a function of large objects, of sagas or of replication.
     Internal,
 }
 

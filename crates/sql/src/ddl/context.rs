@@ -110,8 +110,9 @@ impl DdlContext<'_> {
     /// Writes a descriptor and puts it into the working copy. The caller holds its lock or made it.
     pub(super) fn put(&mut self, mut descriptor: Descriptor) -> Result<()> {
         super::routine::kept_calls::bind(self, &mut descriptor)?;
-        let descriptor = super::materialized::with_table(self.catalog, descriptor);
-        if let Descriptor::Table(table) = &descriptor {
+        let mut descriptor = super::materialized::with_table(self.catalog, descriptor);
+        if let Descriptor::Table(table) = &mut descriptor {
+            super::replicated::follow(self.catalog, table)?;
             super::partition::check(self.catalog, table)?;
             super::sharding::check(table)?;
             self.put_rule(table)?;
@@ -138,8 +139,9 @@ impl DdlContext<'_> {
     }
 
     /// Writes a table with what it becomes once all rows are there.
-    pub(super) fn put_successor(&mut self, mut table: Table, next: Table) -> Result<()> {
+    pub(super) fn put_successor(&mut self, mut table: Table, mut next: Table) -> Result<()> {
         super::sharding::check(&next)?;
+        super::replicated::follow(self.catalog, &mut next)?;
         let rule = next.rule(self.catalog)?;
         if !rule.is_empty() {
             self.txn.put(rule_key(next.data_id), rule.encode())?;
@@ -202,6 +204,9 @@ impl DdlContext<'_> {
                 self.txn.delete(rule_key(table.data_id))?;
             }
             self.drop_successor(&table)?;
+            if let Some(replicated) = table.replicated() {
+                cleanup::mark(self.txn, replicated.data_id)?;
+            }
         }
         store::delete(self.txn, oid)?;
         Arc::make_mut(self.catalog).remove(oid);

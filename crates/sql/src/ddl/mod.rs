@@ -59,6 +59,7 @@ mod partition;
 mod publication;
 mod regions;
 mod rename;
+pub(crate) mod replicated;
 mod rewrite;
 mod role;
 mod routine;

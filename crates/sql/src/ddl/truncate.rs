@@ -23,6 +23,10 @@ pub(super) async fn truncate(
             Some(found) => d.lock_named_table(&found).await?,
             None => d.lock_table(oid).await?,
         };
+        if table.replicated().is_some() {
+            let what = format!("TRUNCATE of table \"{}\", which is replicated,", table.name);
+            return Err(Error::unsupported(what).hint("Use DELETE, which other clusters hear of."));
+        }
         let mut changed = (*table).clone();
         changed.data_id = d.data_id_for(&changed).await?;
         for column in &mut changed.columns {

@@ -15,6 +15,7 @@ use crate::query::casts::CastUdf;
 use crate::query::coerce::CastContext;
 use crate::query::planner::Planner;
 use crate::table_codec::{Access, IndexEntryKey, TableCodec, writer_lock_key};
+use crate::replicated::States;
 use crate::waiting::settled;
 use datafusion::common::DFSchema;
 use sqlparser::ast;
@@ -143,6 +144,8 @@ pub struct Prepared {
     pub incoming: Vec<Incoming>,
     /// The second place of its rows, if they are on their way there.
     pub successor: Option<Successor>,
+    /// The states of its rows, if it is replicated between clusters.
+    pub(crate) states: Option<Box<States>>,
     pub triggers: Vec<PreparedTrigger>,
     /// Of a partitioned table.
     pub routing: Option<Routing>,
@@ -163,8 +166,12 @@ pub struct PreparedSet {
 impl PreparedSet {
     /// Prepares `table` and, through ON DELETE and ON UPDATE actions, all that changes of it change.
     pub fn new(planner: &Planner<'_>, table: &Arc<Table>) -> Result<PreparedSet> {
+        PreparedSet::of_all(planner, vec![table.clone()])
+    }
+
+    /// The same for several tables.
+    pub fn of_all(planner: &Planner<'_>, mut todo: Vec<Arc<Table>>) -> Result<PreparedSet> {
         let mut set = PreparedSet::default();
-        let mut todo = vec![table.clone()];
         while let Some(table) = todo.pop() {
             if set.tables.contains_key(&table.oid) {
                 continue;
@@ -413,6 +420,7 @@ impl Prepared {
             outgoing,
             incoming,
             successor: Successor::of(table)?,
+            states: States::of(table).map(Box::new),
             routing: Routing::of(planner, table)?,
             place: Place::of(planner, table)?,
         })

@@ -14,6 +14,7 @@ mod early;
 mod firing;
 mod partitions;
 mod regions;
+mod replicated;
 
 pub use firing::Begun;
 use regions::Origin;
@@ -111,6 +112,8 @@ pub struct Writer<'a> {
     /// Tells whether routines have run statements of their own since it began.
     statement: u32,
     claims: regions::Claims,
+    /// Its changes of replicated tables are writes of this cluster, and not what states say already.
+    is_origin: bool,
 }
 
 fn values_at(row: &[Datum], positions: &[usize]) -> Vec<Datum> {
@@ -135,6 +138,7 @@ impl<'a> Writer<'a> {
         Writer {
             events: Vec::new(),
             statement: txn.statements(),
+            is_origin: true,
             set,
             txn,
             ctx,
@@ -276,6 +280,9 @@ impl<'a> Writer<'a> {
                 .await?;
         }
         self.change_successor(prepared, None, Some(&row))?;
+        if prepared.states.is_some() {
+            Box::pin(self.change_state(prepared, None, Some(&row))).await?;
+        }
         self.queue_children(prepared, None, &row, &key);
         if !self.events.is_empty() {
             Box::pin(self.after_row(prepared, None, Some(&row))).await?;
@@ -299,6 +306,7 @@ impl<'a> Writer<'a> {
             && !prepared.waits
             && self.events.is_empty()
             && prepared.successor.is_none()
+            && prepared.states.is_none()
             && prepared.routing.is_none()
             && !self.must_claim_any(prepared)
             && self.txn.takes_fresh()
@@ -499,6 +507,9 @@ impl<'a> Writer<'a> {
             }
         }
         self.change_successor(prepared, Some(old), Some(&new))?;
+        if prepared.states.is_some() {
+            Box::pin(self.change_state(prepared, Some(old), Some(&new))).await?;
+        }
         self.queue_children(prepared, Some((old, moved)), &new, &new_key);
         for (number, incoming) in prepared.incoming.iter().enumerate() {
             if !same_values(old, &new, &incoming.key.referenced_columns) {
@@ -544,6 +555,9 @@ impl<'a> Writer<'a> {
             }
         }
         self.change_successor(prepared, Some(&old), None)?;
+        if prepared.states.is_some() {
+            Box::pin(self.change_state(prepared, Some(&old), None)).await?;
+        }
         for (number, incoming) in prepared.incoming.iter().enumerate() {
             self.pending.push_back(Pending::Parent {
                 table: prepared.table.oid,

@@ -91,6 +91,7 @@ pub fn virtual_tables() -> Arc<VirtualTables> {
         shard_views::tables().for_each(|table| tables.add(table));
         crate::jobs::tables().for_each(|table| tables.add(table));
         crate::sagas::views::tables().for_each(|table| tables.add(table));
+        crate::replicated::views::tables().for_each(|table| tables.add(table));
         Arc::new(tables)
     })
     .clone()

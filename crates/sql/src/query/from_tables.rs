@@ -219,7 +219,8 @@ impl Binder<'_> {
         if let Some(calls) = self.planner.surrounding.calls {
             // Their rows are stored, and read at the statement's snapshot.
             calls.lock().shares_snapshot |= table.name.starts_with("pg_largeobject")
-                || crate::sagas::views::has(table.schema, table.name);
+                || crate::sagas::views::has(table.schema, table.name)
+                || crate::replicated::views::has(table.schema, table.name);
         }
         let source = provider_as_source(Arc::new(VirtualData::new(table.clone())));
         let columns = table

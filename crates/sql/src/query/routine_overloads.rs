@@ -49,6 +49,7 @@ impl Binder<'_> {
         let mut routines: Vec<_> = built_in.cloned().collect();
         if within == Some("phantom") {
             routines.extend(crate::sagas::routines::named(name).cloned());
+            routines.extend(crate::replicated::routines::named(name).cloned());
         }
         if catalog.has_routines() {
             routines.extend(self.visible_routines(written, within, name)?);

@@ -91,6 +91,7 @@ impl VirtualData {
             false => crate::large_objects::rows_of(&self.table, context).await,
         };
         let stored = stored.or(crate::streams::views::rows_of(&self.table, context).await);
+        let stored = stored.or(crate::replicated::views::rows_of(&self.table, context).await);
         let rows = match (View::of(&self.table), context.effects.cluster()) {
             _ if stored.is_some() => stored.unwrap_or(Ok(Vec::new())),
             (Some(view), Some(cluster)) => cluster.rows(view).await,

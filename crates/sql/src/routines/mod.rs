@@ -15,6 +15,7 @@
 //!
 //! Two kinds of calls need no queue while rows are read, and so can choose an index or stand in any condition ([`Evaluation`]).
 
+pub(crate) mod built_in;
 mod checks;
 mod declared;
 mod queue;

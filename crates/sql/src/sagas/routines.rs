@@ -2,24 +2,13 @@
 
 use super::views;
 use crate::catalog::descriptor::ObjectId;
-use crate::catalog::routines::{Language, Parameter, Routine};
-use crate::catalog::store::BOOTSTRAP_ROLE_OID;
+use crate::catalog::routines::Routine;
+use crate::routines::built_in::{Input, Returns, routine};
 use std::sync::{Arc, LazyLock};
 use types::SqlType;
-use types::routine::{Mode, RoutineKind, Volatility};
 
 /// Object ids of the functions, in their order.
 const FIRST_OID: ObjectId = 13_800;
-
-/// A name and a type.
-pub(super) type Column = (&'static str, SqlType);
-/// With its default, as SQL.
-type Input = (&'static str, SqlType, Option<&'static str>);
-
-enum Returns {
-    Value(SqlType),
-    Rows(Vec<Column>),
-}
 
 static ALL: LazyLock<Vec<Arc<Routine>>> = LazyLock::new(|| {
     let all = (FIRST_OID..).zip(signatures());
@@ -115,33 +104,4 @@ fn signatures() -> Vec<(&'static str, Vec<Input>, Returns)> {
         ("schedule", schedule, Value(views::TIME)),
         ("unschedule", vec![name()], Value(Bool)),
     ]
-}
-
-fn routine(oid: ObjectId, name: &str, inputs: Vec<Input>, returns: Returns) -> Routine {
-    let parameter = |mode, (name, sql_type, default): Input| Parameter {
-        name: name.into(),
-        mode,
-        type_oid: sql_type.oid(),
-        default: default.map(String::from),
-    };
-    let (returns, columns) = match returns {
-        Returns::Value(sql_type) => (sql_type, Vec::new()),
-        Returns::Rows(columns) => (SqlType::Record, columns),
-    };
-    let returns_set = !columns.is_empty();
-    let inputs = inputs.into_iter().map(|it| parameter(Mode::In, it));
-    let outputs = columns.into_iter();
-    let outputs = outputs.map(|(name, sql_type)| parameter(Mode::Out, (name, sql_type, None)));
-    Routine {
-        oid,
-        name: name.into(),
-        owner: BOOTSTRAP_ROLE_OID,
-        kind: RoutineKind::Function,
-        parameters: inputs.chain(outputs).collect(),
-        returns: returns.oid(),
-        returns_set,
-        language: Language::Internal,
-        volatility: Volatility::Volatile,
-        ..Routine::default()
-    }
 }

@@ -3,13 +3,13 @@
 
 use super::ledger::{Pages, Stored};
 use super::registry::{Registration, Source, Version};
-use super::routines::Column;
 use super::schedules::Scheduled;
 use super::{decode, jsonb, keys};
 use crate::access::PUBLIC;
 use crate::context::StatementContext;
 use crate::pg_catalog::VirtualTable;
 use crate::pg_catalog::value::{int4, optional_text, text};
+use crate::routines::built_in::Column;
 use saga::{Definition, Phase, Saga};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -18,6 +18,7 @@ pub mod activity;
 mod analyser;
 mod analyze;
 mod channels;
+mod clusters;
 mod constraints;
 mod copy;
 mod copy_encoding;
@@ -107,6 +108,8 @@ pub struct Session {
     routines: routines::Routines,
     /// The client has asked for `replication=database`.
     pub(crate) replicates: bool,
+    /// If the client is a stream of another cluster.
+    stream_end: Option<Box<crate::replicated::End>>,
 }
 
 impl Session {
@@ -170,6 +173,7 @@ impl Session {
             routines: Default::default(),
             seen: types::Timestamp::ZERO,
             replicates: false,
+            stream_end: None,
         };
         session.refresh_settings();
         session

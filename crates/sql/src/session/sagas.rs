@@ -13,8 +13,9 @@ use crate::plan_cache::PlanKey;
 use crate::query::KeptRows;
 use crate::response::{Response, RowCursor};
 use crate::routines::Callee;
+use crate::routines::built_in::Arguments;
 use crate::sagas::Ledger;
-use crate::sagas::calls::{Arguments, Call, definition_of};
+use crate::sagas::calls::{Call, definition_of, only_reads};
 use futures::future::{Either, select};
 use saga::{Definition, Failure, Kind};
 use std::pin::pin;
@@ -151,7 +152,7 @@ impl Session {
     /// Runs one of [`crate::sagas::routines`].
     pub(super) async fn saga_call(&mut self, callee: &Callee, values: &[Datum]) -> Result<Datum> {
         let arguments = Arguments { callee, values };
-        if !arguments.only_reads() && self.is_read_only() {
+        if !only_reads(arguments.function()) && self.is_read_only() {
             self.refuse_if_read_only(&format!("phantom.{}()", arguments.function()))?;
         }
         // A start reads only what it locks, and a snapshot of everything may take an exchange with every node.

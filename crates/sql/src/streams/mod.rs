@@ -59,7 +59,7 @@ pub async fn present(instance: &Instance, scope: ReadScope<'_>) -> Result<Timest
 }
 
 /// What was committed up to `at`.
-fn view(instance: &Instance, at: Timestamp) -> ReadView {
+pub(crate) fn view(instance: &Instance, at: Timestamp) -> ReadView {
     ReadView {
         shards: Arc::clone(instance.coordinator.shards()),
         at,

@@ -442,7 +442,9 @@ impl Parser<'_> {
 
     /// `name => value` is told by its second token.
     pub(super) fn at_named_argument(&self) -> bool {
-        self.is_name(0, FUNCTIONS) && (self.is(1, Symbol::Arrow) || self.is(1, Symbol::ColonEqual))
+        // Beyond PostgreSQL, for `phantom.replicate(from => …)`.
+        (self.is_name(0, FUNCTIONS) || self.is(0, K::From))
+            && (self.is(1, Symbol::Arrow) || self.is(1, Symbol::ColonEqual))
     }
 
     pub(super) fn name_of_type(&self, token: Token) -> ObjectName {

@@ -11,11 +11,10 @@ use super::registry::{Privilege, Registration};
 use super::{decode, keys, views};
 use crate::context::StatementContext;
 use crate::pg_catalog::value::text;
-use crate::routines::Callee;
+use crate::routines::built_in::Arguments;
 use saga::Event;
-use std::sync::Arc;
 use std::time::Duration;
-use types::{Array, Datum, Error, Result, Row, SqlState, SqlType};
+use types::{Datum, Error, Result, SqlState};
 
 /// Between two looks of `await_saga`: a tenth of what it has waited, within these.
 const LEAST_PAUSE: Duration = Duration::from_millis(1);
@@ -28,68 +27,9 @@ pub(crate) struct Call<'a> {
     pub arguments: Arguments<'a>,
 }
 
-/// The values of a call's input parameters, whose types the planner has seen to.
-#[derive(Clone, Copy)]
-pub(crate) struct Arguments<'a> {
-    pub callee: &'a Callee,
-    pub values: &'a [Datum],
-}
-
-impl<'a> Arguments<'a> {
-    pub fn function(self) -> &'a str {
-        &self.callee.routine.name
-    }
-
-    /// Whether the function changes nothing.
-    pub fn only_reads(self) -> bool {
-        matches!(self.function(), "await_saga" | "show_saga" | "show_steps")
-    }
-
-    /// 22004 for NULL.
-    fn required<T>(self, at: usize, read: impl FnOnce(&'a Datum) -> Option<T>) -> Result<T> {
-        read(&self.values[at]).ok_or_else(|| {
-            let (name, function) = (&self.callee.routine.parameters[at].name, self.function());
-            let message = format!("argument \"{name}\" of phantom.{function} must not be null");
-            Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, message)
-        })
-    }
-
-    fn optional_text(self, at: usize) -> Option<&'a str> {
-        match &self.values[at] {
-            Datum::Text(text) => Some(text),
-            _ => None,
-        }
-    }
-
-    fn text(self, at: usize) -> Result<&'a str> {
-        self.required(at, |_| self.optional_text(at))
-    }
-
-    fn number(self, at: usize) -> Result<i64> {
-        self.required(at, Datum::as_i64)
-    }
-
-    fn flag(self, at: usize) -> Result<bool> {
-        self.required(at, Datum::as_bool)
-    }
-
-    /// SQL's NULL is JSON's.
-    fn json(self, at: usize) -> String {
-        match &self.values[at] {
-            Datum::Jsonb(value) => value.to_string(),
-            _ => "null".into(),
-        }
-    }
-
-    /// The value of a function that returns these rows.
-    fn set_of(self, rows: Vec<Row>) -> Result<Datum> {
-        let SqlType::Composite(row_type) = &self.callee.returns else {
-            return Err(Error::internal("a function of sagas returns no rows"));
-        };
-        let records = rows.into_iter().map(|row| row_type.record(row)).collect();
-        let set = Array::from_elements(self.callee.returns.clone(), records);
-        Ok(Datum::Array(Arc::new(set)))
-    }
+/// Whether a function of sagas changes nothing.
+pub(crate) fn only_reads(function: &str) -> bool {
+    matches!(function, "await_saga" | "show_saga" | "show_steps")
 }
 
 impl Call<'_> {

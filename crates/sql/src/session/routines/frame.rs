@@ -87,6 +87,9 @@ impl Frame<'_> {
                 if crate::sagas::routines::has(&callee.routine) {
                     return Box::pin(session.saga_call(&callee, &arguments)).await;
                 }
+                if crate::replicated::routines::has(&callee.routine) {
+                    return Box::pin(session.replication_call(&callee, &arguments)).await;
+                }
                 return Box::pin(session.large_object_call(&callee.routine.name, &arguments)).await;
             }
             let entered = Entered::new(session, &callee, firing.is_some())?;

@@ -1,0 +1,216 @@
+//! Tables that are replicated between clusters: their beginning and end, their rules, and what other definitions may do to them.
+
+use super::{DdlContext, cleanup, quote_ident};
+use crate::catalog::Catalog;
+use crate::catalog::descriptor::{ObjectId, Table};
+use crate::catalog::replicated::{ChosenRule, Replicated, SharedColumn};
+use crate::pg_catalog::relations::schema_name;
+use crate::replicated::{States, functions, key_class};
+use crate::table_codec::{Access, TableCodec};
+use futures::TryStreamExt;
+use replication::{Rule, column_id};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use types::{Error, Result, SqlState, SqlType};
+
+/// How long tombstones and closed conflicts are kept unless a user says otherwise: a week.
+const DEFAULT_RETENTION_MICROS: u64 = 7 * 24 * 3600 * 1_000_000;
+
+/// Has a table replicated, unless it is. All its rows get a state, while it is locked.
+pub(crate) async fn begin(
+    d: &mut DdlContext<'_>,
+    oid: ObjectId,
+    retention_micros: Option<u64>,
+) -> Result<Arc<Table>> {
+    let fits = |it: &Replicated| retention_micros.is_none_or(|own| own == it.retention_micros);
+    if let Some(table) = (d.catalog.table(oid)).filter(|it| it.replicated().is_some_and(fits)) {
+        return Ok(Arc::clone(table));
+    }
+    let mut table = (*d.lock_table(oid).await?).clone();
+    if let Some(replicated) = &mut table.streamed.replicated {
+        replicated.retention_micros = retention_micros.unwrap_or(replicated.retention_micros);
+        return d.put_table(table);
+    }
+    let name = shared_name(d.catalog, &table);
+    if let Some(other) = d.catalog.replicated_table(d.database, &name) {
+        let message = format!("table \"{}\" is replicated as {name} already", other.name);
+        return Err(Error::new(SqlState::DUPLICATE_OBJECT, message)
+            .hint("A table that is renamed keeps its name between clusters."));
+    }
+    table.streamed.replicated = Some(Box::new(Replicated {
+        data_id: d.data_id_for(&table).await?,
+        origin: d.statement.env.rng.next_u64().max(1),
+        name,
+        retention_micros: retention_micros.unwrap_or(DEFAULT_RETENTION_MICROS),
+        rule: ChosenRule::default(),
+        columns: BTreeMap::new(),
+    }));
+    let table = d.put_table(table)?;
+    let states = States::of(&table).ok_or_else(|| Error::internal("a table has no states"))?;
+    let codec = TableCodec::new(Arc::clone(&table))?;
+    let now_micros = u64::try_from(d.statement.settings.transaction_micros).unwrap_or(0);
+    let mut pages = d.newest_view().await?.pages(codec.spans(Access::Primary));
+    while let Some(page) = pages.try_next().await? {
+        for (_, row, at) in page.rows {
+            d.statement.pace().await?;
+            let micros = at.millis().saturating_mul(1000).min(now_micros);
+            states.begin(d.txn, &codec.decode_whole_row(&row)?, micros)?;
+        }
+    }
+    Ok(table)
+}
+
+/// Has its states and conflicts deleted. `false`: it was not replicated.
+pub(crate) async fn end(d: &mut DdlContext<'_>, oid: ObjectId) -> Result<bool> {
+    let mut table = (*d.lock_table(oid).await?).clone();
+    let Some(replicated) = table.streamed.replicated.take() else {
+        return Ok(false);
+    };
+    cleanup::mark(d.txn, replicated.data_id)?;
+    d.put_table(table).map(|_| true)
+}
+
+/// Of the table, or of a column. `None` is the default: for a column, the table's rule.
+pub(crate) async fn set_rule(
+    d: &mut DdlContext<'_>,
+    oid: ObjectId,
+    column: Option<&str>,
+    rule: Option<ChosenRule>,
+) -> Result<()> {
+    d.lock_table(oid).await?;
+    let mut table = (*begin(d, oid, None).await?).clone();
+    let position = column.map(|name| {
+        (table.column_position(name)).ok_or_else(|| super::names::no_column(&table.name, name))
+    });
+    let position = position.transpose()?;
+    if let Some(function) = rule.and_then(|it| it.function) {
+        functions::check(d.statement, d.catalog, function, &table, position)?;
+    }
+    let mut replicated = table.streamed.replicated.take().expect("it has begun");
+    match position {
+        None => replicated.rule = rule.unwrap_or_default(),
+        Some(position) => {
+            let is_key = (table.primary_key.iter()).any(|key| key.columns.contains(&position));
+            let column = replicated.columns.get_mut(&position).filter(|_| !is_key);
+            let message = "a generated column or one of the primary key has no conflict rule";
+            column.ok_or_else(|| invalid(message.into()))?.rule = rule;
+        }
+    }
+    table.streamed.replicated = Some(replicated);
+    d.put_table(table).map(drop)
+}
+
+/// The name by which clusters know a table, or would know it.
+pub(crate) fn shared_name(catalog: &Catalog, table: &Table) -> String {
+    let schema = schema_name(catalog, table.schema);
+    match table.replicated() {
+        Some(replicated) => replicated.name.clone(),
+        None => format!("{}.{}", quote_ident(&schema), quote_ident(&table.name)),
+    }
+}
+
+/// 0A000 for a table that cannot be replicated.
+pub(crate) fn check(catalog: &Catalog, table: &Table) -> Result<()> {
+    let key = table.primary_key.iter().flat_map(|key| &key.columns);
+    let (what, hint) = if table.partitioning.is_some() {
+        ("is partitioned", "Name its partitions.")
+    } else if table.materialized.is_some() || catalog.is_temporary_schema(table.schema) {
+        (
+            "is temporary or a materialized view",
+            "Name tables that last.",
+        )
+    } else if table.primary_key.is_none() {
+        ("has no primary key", "Clusters know a row by that key.")
+    } else if key
+        .into_iter()
+        .any(|it| table.columns[*it].generated.is_some())
+    {
+        (
+            "has a generated column in its primary key",
+            "Give the column a default.",
+        )
+    } else if table.indexes.iter().any(|it| it.deferred_unique.is_some()) {
+        (
+            "has a deferrable unique constraint",
+            "Make it NOT DEFERRABLE.",
+        )
+    } else {
+        return Ok(());
+    };
+    let what = format!(
+        "replication between clusters of table \"{}\", which {what},",
+        table.name
+    );
+    Err(Error::unsupported(what).hint(hint))
+}
+
+/// Before any table's descriptor is written: gives new columns their shared names, and refuses what replication cannot follow.
+pub(super) fn follow(catalog: &Catalog, table: &mut Table) -> Result<()> {
+    let Some(mut replicated) = table.streamed.replicated.take() else {
+        return Ok(());
+    };
+    let key = |table: &Table| {
+        let columns = table.primary_key.iter().flat_map(|key| &key.columns);
+        Vec::from_iter(columns.map(|it| (*it, key_class(&table.columns[*it].sql_type))))
+    };
+    let before = catalog
+        .table(table.oid)
+        .filter(|it| it.replicated().is_some());
+    if before.is_some_and(|before| key(before) != key(table)) {
+        let what = format!(
+            "another primary key in table \"{}\", which is replicated,",
+            table.name
+        );
+        return Err(Error::unsupported(what).hint("Call phantom.stop_replicating() first."));
+    }
+    check(catalog, table)?;
+    let stored = || {
+        table
+            .live_columns()
+            .filter(|(_, it)| it.generated.is_none())
+    };
+    let positions: BTreeSet<usize> = stored().map(|(position, _)| position).collect();
+    let columns = &mut replicated.columns;
+    columns.retain(|position, _| positions.contains(position));
+    let mut ids: BTreeSet<_> = columns.values().map(|it| column_id(&it.name)).collect();
+    for (position, column) in stored() {
+        let shared = columns.entry(position).or_insert_with(|| {
+            // A column that was renamed may still be known by this name.
+            let mut name = column.name.clone();
+            while !ids.insert(column_id(&name)) {
+                name.push('\'');
+            }
+            SharedColumn { name, rule: None }
+        });
+        let sql_type = &column.sql_type;
+        let wanted = match shared.rule.map(|it| it.rule) {
+            Some(Rule::Delta)
+                if !sql_type.is_integer() && !matches!(sql_type, SqlType::Numeric(_)) =>
+            {
+                "\"delta\", which needs an integer or numeric"
+            }
+            Some(Rule::Set) if !matches!(sql_type, SqlType::Array(_)) => {
+                "\"set\", which needs an array"
+            }
+            _ => continue,
+        };
+        let message = format!(
+            "column \"{}\" cannot have the conflict rule {wanted}",
+            column.name
+        );
+        return Err(Error::new(SqlState::DATATYPE_MISMATCH, message));
+    }
+    if replicated.rule.rule.merges() {
+        let message = format!(
+            "the conflict rule \"{}\" is for columns",
+            replicated.rule.rule.name()
+        );
+        return Err(invalid(message).hint("Name one with column_name => '…'."));
+    }
+    table.streamed.replicated = Some(replicated);
+    Ok(())
+}
+
+fn invalid(message: String) -> Error {
+    Error::new(SqlState::INVALID_PARAMETER_VALUE, message)
+}
