@@ -7,6 +7,7 @@
 
 mod actions;
 mod builds;
+mod clusters;
 mod executors;
 mod flat;
 mod gateways;

@@ -11,6 +11,7 @@ mod copy_in;
 mod ddl;
 mod pgbench;
 mod plan;
+mod replication;
 mod result;
 mod sagas;
 mod shop;
@@ -43,6 +44,8 @@ pub enum Against {
     Commits(commits::Args),
     /// Sagas beside Procrastinate over PostgreSQL; what sleeping ones cost.
     Sagas(sagas::Args),
+    /// Lag and CPU of a stream between clusters, beside PostgreSQL's logical replication.
+    Replication(replication::Args),
     /// TPC-H on one node and on three, beside PostgreSQL and DuckDB.
     Tpch(tpch::nodes::Args),
 }
@@ -92,6 +95,7 @@ pub async fn run(against: Against) -> Result<bool> {
         Against::Cluster(args) => cluster::run(args).await,
         Against::Commits(args) => commits::run(args).await,
         Against::Sagas(args) => sagas::run(args).await,
+        Against::Replication(args) => replication::run(args).await,
         Against::Tpch(args) => tpch::nodes::run(args).await,
     }
 }

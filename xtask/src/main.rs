@@ -13,6 +13,7 @@ mod bench;
 mod chaos;
 mod clients;
 mod cluster;
+mod conflicts;
 mod crash;
 mod drain;
 mod failover;
@@ -46,6 +47,7 @@ use clap::{Parser, Subcommand};
         cargo xtask crash --rounds 5 --peer postgres\n  \
         cargo xtask clients\n  \
         cargo xtask chaos --minutes 10\n  \
+        cargo xtask conflicts --cut-seconds 300\n  \
         cargo xtask failover --rounds 30\n  \
         cargo xtask gateways --kills 100\n  \
         cargo xtask regions\n  \
@@ -72,6 +74,8 @@ enum Task {
     Crash(crash::Args),
     /// Hurt a cluster in every way there is while clients work, and check what they saw.
     Chaos(chaos::Args),
+    /// Write the same rows in two clusters while their link is cut, under each conflict rule, and check what they come to.
+    Conflicts(conflicts::Args),
     /// Measure how long writes stop when a node is lost.
     Failover(failover::Args),
     /// Kill gateways in the middle of commits over several shards.
@@ -143,6 +147,7 @@ async fn perform(task: Task) -> anyhow::Result<bool> {
     match task {
         Task::Crash(args) => crash::run(args).await,
         Task::Chaos(args) => chaos::run(args).await,
+        Task::Conflicts(args) => conflicts::run(args).await,
         Task::Failover(args) => failover::run(args).await,
         Task::Gateways(args) => gateways::run(args).await,
         Task::Regions(args) => regions::run(args).await,

@@ -27,7 +27,7 @@ pub struct Args {
     /// The first seed; the others follow it.
     #[arg(long, default_value_t = 1)]
     first: u64,
-    /// Run only this world: one-node or cluster; regions and sagas run only when they are named.
+    /// Run only this world: one-node or cluster; regions, sagas and clusters (that replicate to each other) run only when they are named.
     #[arg(long)]
     world: Option<World>,
     /// Nodes of the cluster.
@@ -57,6 +57,7 @@ pub enum World {
     /// The cluster over three regions, with 3, 6 or 9 nodes by the seed.
     Regions,
     Sagas,
+    Clusters,
 }
 
 impl World {
@@ -66,6 +67,7 @@ impl World {
             World::Cluster => "cluster",
             World::Regions => "regions",
             World::Sagas => "sagas",
+            World::Clusters => "clusters",
         }
     }
 }
@@ -73,6 +75,11 @@ impl World {
 pub fn run(args: Args) -> Result<bool> {
     match args.world {
         Some(World::Sagas) => sagas(&args),
+        Some(World::Clusters) => in_tests(
+            &args,
+            "clusters::sweep::all_clusters_end_with_the_same_rows",
+            "CLUSTER_SEEDS",
+        ),
         _ => run_here(args),
     }
 }
@@ -83,17 +90,21 @@ fn cargo() -> Command {
     cargo
 }
 
-/// This world needs SQL, so it is a test of the crate `tests`.
 fn sagas(args: &Args) -> Result<bool> {
     let test = match args.prove {
         true => "sagas::sweep::steps_without_their_fence_are_found",
         false => "sagas::sweep::every_saga_ends_with_each_effect_once",
     };
+    in_tests(args, test, "SAGA_SEEDS")
+}
+
+/// A world that needs SQL is a test of the crate `tests`, which reads its seeds from a variable.
+fn in_tests(args: &Args, test: &str, variable: &str) -> Result<bool> {
     let seeds = format!("{}..{}", args.first, args.first.saturating_add(args.seeds));
     let mut cargo = cargo();
     cargo.args(["test", "--release", "--package", "tests", "--test", "main"]);
     cargo.args(["--", "--exact", test, "--nocapture"]);
-    let status = cargo.env("SAGA_SEEDS", seeds).status();
+    let status = cargo.env(variable, seeds).status();
     Ok(status.context("cannot run cargo")?.success())
 }
 

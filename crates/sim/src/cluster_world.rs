@@ -36,6 +36,7 @@ pub mod guest;
 mod history;
 mod host;
 mod minimise;
+pub mod neighbours;
 mod operator;
 mod regions;
 #[cfg(test)]
@@ -346,13 +347,17 @@ impl World {
 
     /// From now until all faults have ended.
     fn suffer_faults(&mut self) -> Result<(), String> {
+        self.begin_faults();
+        self.run_until(self.began_nanos + self.fault_nanos)?;
+        self.end_faults();
+        Ok(())
+    }
+
+    fn begin_faults(&mut self) {
         self.began_nanos = self.now();
         for (at, _) in &mut self.faults {
             *at += self.began_nanos;
         }
-        self.run_until(self.began_nanos + self.fault_nanos)?;
-        self.end_faults();
-        Ok(())
     }
 
     fn violation(&mut self, what: String) -> Violation {

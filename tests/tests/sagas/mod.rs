@@ -1,6 +1,6 @@
 //! Sagas where `.slt` files cannot show them: with several sessions, and in a simulated cluster with all its faults.
 
-mod node;
+pub mod node;
 mod sessions;
 mod shop;
 mod sweep;

@@ -9,6 +9,7 @@
 )]
 
 mod cluster;
+mod clusters;
 mod corruption;
 mod deadlocks;
 mod dumps;

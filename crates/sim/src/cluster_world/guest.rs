@@ -12,7 +12,7 @@ use txn::Coordinator;
 use types::env::{Env, Peer, Transport};
 
 /// After the last fault, the verdict must come within this virtual time.
-const VERDICT_NANOS: u64 = 120 * SECOND;
+pub(super) const VERDICT_NANOS: u64 = 120 * SECOND;
 
 /// A program that runs on every node, in place of the world's own clients.
 pub trait Guest: Send + Sync {
@@ -50,20 +50,7 @@ pub struct Stay {
 
 /// Runs the world of this seed with a guest. The leases are checked at every step; Raft's logs are left to [`super::run`].
 pub fn run(seed: u64, options: &Options, guest: Arc<dyn Guest>) -> Result<Stay, Violation> {
-    let mut world = World::new(seed, options);
-    world.watch.ignores_logs = true;
-    for (_, fault) in &mut world.faults {
-        // Copies of disks try who a node is, which no guest can tell. A node that comes back from the dead tries the guest.
-        if let Fault::Clone { node, age_nanos }
-        | Fault::OldDisk {
-            node, age_nanos, ..
-        } = *fault
-        {
-            let nanos = SECOND + age_nanos;
-            *fault = Fault::Stop { node, nanos };
-        }
-    }
-    world.board.lock().guest = Some(Arc::clone(&guest));
+    let mut world = World::with_guest(seed, options, &guest);
     match world.entertain(&*guest) {
         Ok(()) => Ok(Stay {
             trace_hash: world.executor.trace_hash(),
@@ -74,6 +61,24 @@ pub fn run(seed: u64, options: &Options, guest: Arc<dyn Guest>) -> Result<Stay, 
 }
 
 impl World {
+    pub(super) fn with_guest(seed: u64, options: &Options, guest: &Arc<dyn Guest>) -> World {
+        let mut world = World::new(seed, options);
+        world.watch.ignores_logs = true;
+        for (_, fault) in &mut world.faults {
+            // Copies of disks try who a node is, which no guest can tell. A node that comes back from the dead tries the guest.
+            if let Fault::Clone { node, age_nanos }
+            | Fault::OldDisk {
+                node, age_nanos, ..
+            } = *fault
+            {
+                let nanos = SECOND + age_nanos;
+                *fault = Fault::Stop { node, nanos };
+            }
+        }
+        world.board.lock().guest = Some(Arc::clone(guest));
+        world
+    }
+
     fn entertain(&mut self, guest: &dyn Guest) -> Result<(), String> {
         self.set_clocks();
         for node in self.nodes() {

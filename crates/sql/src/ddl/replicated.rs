@@ -119,6 +119,8 @@ pub(crate) fn check(catalog: &Catalog, table: &Table) -> Result<()> {
             "is temporary or a materialized view",
             "Name tables that last.",
         )
+    } else if table.is_by_row() {
+        ("is regional by row", "Make it regional or global.")
     } else if table.primary_key.is_none() {
         ("has no primary key", "Clusters know a row by that key.")
     } else if key

@@ -183,7 +183,7 @@ impl End {
             return Err(violation("it is about other tables"));
         }
         self.follow(open)?;
-        let mut session = Session::of_job(&self.instance, self.database);
+        let session = Session::of_job(&self.instance, self.database);
         let definitions = &mut open.definitions;
         let tables = Vec::from_iter(definitions.tables.iter().map(|it| Arc::clone(&it.table)));
         let oids = Vec::from_iter(tables.iter().map(|it| it.oid));

@@ -27,6 +27,7 @@ mod reading;
 mod repairs;
 pub(crate) mod routines;
 pub(crate) mod settling;
+mod showing;
 mod states;
 mod stored;
 mod sweep;

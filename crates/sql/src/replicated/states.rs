@@ -211,12 +211,21 @@ impl States {
         self.value(&row[position], position)
     }
 
+    /// The new values share one buffer.
     fn written(&self, old: Option<&Row>, new: &Row) -> impl Iterator<Item = Written> {
-        self.columns.iter().map(move |(column, position)| Written {
+        let mut texts = Vec::with_capacity(STATE_CAPACITY);
+        let places = self.columns.iter().map(|(_, position)| {
+            let start = texts.len();
+            new[*position].write_text(self.type_at(*position), &STYLE, &mut texts);
+            start..texts.len()
+        });
+        let (places, texts) = (Vec::from_iter(places), Bytes::from(texts));
+        let columns = self.columns.iter().zip(places);
+        columns.map(move |((column, position), place)| Written {
             column: *column,
             old: (old.filter(|_| self.rules.columns.contains_key(column)))
                 .and_then(|old| self.text(old, *position)),
-            new: self.text(new, *position),
+            new: (!new[*position].is_null()).then(|| texts.slice(place)),
         })
     }
 }
