@@ -13,6 +13,14 @@ use types::{Error, Result, SqlState};
 /// First byte of a message.
 const VERSION: u8 = 1;
 
+/// The entries at which a window's first page ends, and each further one, in bytes.
+pub const FIRST_PAGE_BYTES: usize = 128 << 10;
+pub const PAGE_BYTES: usize = 1 << 20;
+
+/// The error by which a side says that definitions or positions have changed, and a new conversation will do. It is not 40001, on
+/// which a session would ask again by itself.
+pub const OPEN_AGAIN: SqlState = SqlState::OBJECT_IN_USE;
+
 /// One end of a stream: a conversation with a database of this cluster, or of another.
 pub trait Side: Send {
     /// Answers a message with one.
@@ -41,6 +49,8 @@ pub enum Request {
     Read(Vec<Wanted>),
     /// The window's next page.
     ReadOn,
+    /// Whether the tables are still as they were opened. Answered by `()`.
+    Check,
     /// With entries, which are kept until [`Request::Apply`]. Answered by `()`.
     Keep,
     /// With the last entries. Merges all of them in one transaction with the progress. Answered by `Option<Applied>`; `None`: clients

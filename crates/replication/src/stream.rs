@@ -8,7 +8,9 @@
 //! The target merges it in one transaction, with its end as the new position. The pump keeps nothing that it needs again: after any
 //! error a new one begins at the target's position. Either side may be the cluster in which the pump runs.
 
-use crate::protocol::{self, Applied, Apply, Opened, Page, Progress, Request, Side, Wanted};
+use crate::protocol::{
+    self, Applied, Apply, Opened, PAGE_BYTES, Page, Progress, Request, Side, Wanted,
+};
 use futures::future::{BoxFuture, Either, select};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -22,6 +24,8 @@ const BUSY_PAUSE: Duration = Duration::from_millis(50);
 const IDLE_PAUSE: Duration = Duration::from_millis(100);
 /// Between two positions that are stored although nothing has changed. One that is much older than the history costs a scan.
 const IDLE_SAVE: Duration = Duration::from_secs(10);
+/// How often a target that gets nothing is asked whether it is there, and has the same tables.
+const IDLE_CHECK: Duration = Duration::from_secs(1);
 /// A side that is silent for so long is given up, so that a link which has healed is used soon.
 const PATIENCE: Duration = Duration::from_secs(4);
 /// On top of that, for each byte that it has to take or apply: 50 kB in a second.
@@ -84,7 +88,9 @@ struct Course {
     next: Progress,
     target_origins: Vec<u64>,
     is_first: bool,
+    /// When the target has last stored a position, and answered at all, in monotonic nanoseconds.
     stored_nanos: u64,
+    heard_nanos: u64,
 }
 
 enum Outcome {
@@ -140,7 +146,8 @@ impl Pump<'_> {
             stored: to.progress,
             target_origins: to.shapes.iter().map(|it| it.origin).collect(),
             is_first: true,
-            stored_nanos: self.clock.monotonic_nanos(),
+            stored_nanos: 0,
+            heard_nanos: 0,
         })
     }
 
@@ -157,7 +164,14 @@ impl Pump<'_> {
         }
         let (mut request, mut bytes) = (Request::Read(course.wanted(&copies)), 0);
         let (upto, entries) = loop {
-            let (page, entries): (Page, _) = ask(self.clock, source, &request, &[], 0).await?;
+            // The first page is small, so that a silent source is soon given up and a slow link is not.
+            let expected = if matches!(request, Request::ReadOn) {
+                PAGE_BYTES as u64
+            } else {
+                0
+            };
+            let (page, entries): (Page, _) =
+                ask(self.clock, source, &request, &[], expected).await?;
             bytes += entries.len() as u64;
             self.note_bytes(bytes);
             if page.is_last {
@@ -170,6 +184,10 @@ impl Pump<'_> {
         let now_nanos = self.clock.monotonic_nanos();
         let unsaved = Duration::from_nanos(now_nanos - course.stored_nanos);
         if bytes == 0 && !is_copy && !course.is_first && unsaved < IDLE_SAVE {
+            if Duration::from_nanos(now_nanos - course.heard_nanos) >= IDLE_CHECK {
+                ask::<()>(self.clock, target, &Request::Check, &[], 0).await?;
+                course.heard_nanos = now_nanos;
+            }
             course.next.position = upto;
             return Ok(Outcome::Idle);
         }
@@ -189,7 +207,7 @@ impl Pump<'_> {
             return Ok(Outcome::InVain);
         };
         (course.stored, course.next) = (progress.clone(), progress);
-        course.stored_nanos = now_nanos;
+        (course.stored_nanos, course.heard_nanos) = (now_nanos, now_nanos);
         Ok(Outcome::Applied(applied))
     }
 
@@ -230,7 +248,7 @@ impl Course {
 }
 
 /// One exchange, in a time that is bounded by the `bytes` that the side has to work on. 08006 after that.
-pub async fn ask<T: DeserializeOwned>(
+async fn ask<T: DeserializeOwned>(
     clock: &dyn Clock,
     side: &mut dyn Side,
     request: &Request,

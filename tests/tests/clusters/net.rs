@@ -13,7 +13,7 @@ use sim::cluster_world::neighbours::{self, Neighbour};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use types::env::Env;
-use types::{Error, Result, SqlState};
+use types::{Datum, Error, Result, SqlState, SqlType};
 
 type Statement = (String, oneshot::Sender<Result<Vec<String>>>);
 
@@ -138,8 +138,8 @@ impl Side for Link {
             if !self.exit.reaches(self.to) {
                 return Err(lost());
             }
-            let hex = String::from_iter(request.iter().map(|byte| format!("{byte:02x}")));
-            let sql = format!("SELECT phantom.stream_exchange('\\x{hex}')");
+            let hex = Datum::Bytea(request).to_text(&SqlType::Bytea, &Default::default());
+            let sql = format!("SELECT phantom.stream_exchange('{hex}')");
             let answer = self.remote.run(&sql).await?;
             if !self.exit.reaches(self.to) {
                 pending::<()>().await;

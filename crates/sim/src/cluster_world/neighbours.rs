@@ -22,8 +22,8 @@ pub struct Neighbour {
 /// As [`super::guest::run`]. The first neighbour says for how long faults strike, and its guest gives the verdict, at any time.
 pub fn run(seed: u64, neighbours: &[Neighbour]) -> Result<Stay, Violation> {
     let worlds = (0..).zip(neighbours);
-    let worlds =
-        worlds.map(|(number, it)| World::with_guest(mix(seed, number), &it.options, &it.guest));
+    let worlds = worlds
+        .map(|(number, it)| World::with_guest(mix(mix(seed, 0), number), &it.options, &it.guest));
     let mut worlds: Vec<World> = worlds.collect();
     if let Err((number, what)) = play(&mut worlds, neighbours) {
         let violation = worlds[number].violation(format!("cluster {number}: {what}"));

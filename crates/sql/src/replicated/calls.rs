@@ -87,9 +87,12 @@ impl NewStream {
                 .await
         });
         let answer = match select(asked, pin!(ctx.cancel.canceled())).await {
-            Either::Left((answer, _)) => {
-                answer.map_err(|it| it.context(format!("cluster {peer}")))?
-            }
+            Either::Left((answer, _)) => answer.map_err(|mut error| {
+                if error.state == protocol::OPEN_AGAIN {
+                    error.state = SqlState::SERIALIZATION_FAILURE;
+                }
+                error.context(format!("cluster {peer}"))
+            })?,
             Either::Right(_) => return Err(ctx.cancel.error()),
         };
         Ok(NewStream {

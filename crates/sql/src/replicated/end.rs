@@ -52,7 +52,12 @@ impl Side for End {
         Box::pin(async move {
             // After an error, or a call that was given up, nothing is left to go on with.
             let mut open = self.open.take();
-            let answer = self.answer(&mut open, request).await?;
+            let answer = self.answer(&mut open, request).await.map_err(|mut error| {
+                if error.state == SqlState::SERIALIZATION_FAILURE {
+                    error.state = protocol::OPEN_AGAIN;
+                }
+                error
+            })?;
             self.open = open;
             Ok(answer)
         })
@@ -113,6 +118,10 @@ impl End {
                 self.next_page(open).await
             }
             (Request::ReadOn, Some(open)) => self.next_page(open).await,
+            (Request::Check, Some(open)) => {
+                self.instance.see_definitions().await?;
+                self.follow(open).map(|()| protocol::encode(&(), &[]))
+            }
             (Request::Keep, Some(open)) => {
                 self.keep(open, entries)?;
                 Ok(protocol::encode(&(), &[]))

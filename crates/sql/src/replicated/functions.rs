@@ -8,6 +8,7 @@ use crate::catalog::replicated::ChosenRule;
 use crate::catalog::routines::Routine;
 use crate::context::StatementContext;
 use crate::functions::Registry;
+use crate::query::type_names;
 use crate::routines::Callee;
 use replication::{Cell, Resolution, Rule, State};
 use std::collections::BTreeSet;
@@ -44,7 +45,7 @@ pub(super) fn words(catalog: &Catalog, chosen: ChosenRule) -> Result<String> {
         return Ok(chosen.rule.name().to_owned());
     };
     let routine = routine(catalog, oid)?;
-    let digest = xxh3_64(routine.body.as_bytes()) as u32 ^ u32::from(routine.strict);
+    let digest = xxh3_64(body_of(catalog, routine).as_bytes()) as u32 ^ u32::from(routine.strict);
     Ok(format!("function {} (body {digest:08x})", routine.name))
 }
 
@@ -192,6 +193,11 @@ fn routine(catalog: &Catalog, oid: ObjectId) -> Result<&Arc<Routine>> {
     })
 }
 
+/// With names in the place of object ids, which differ between clusters.
+fn body_of(catalog: &Catalog, routine: &Routine) -> String {
+    type_names::shown(&routine.body, catalog, routine.database, &[])
+}
+
 fn value_type(table: &Table, position: Option<usize>) -> SqlType {
     match position {
         Some(position) => table.columns[position].sql_type.clone(),
@@ -221,8 +227,9 @@ fn flaw(
     if routine.volatility != Volatility::Immutable {
         return Ok(Some("is not declared IMMUTABLE".into()));
     }
-    let tokens = tokenize(&routine.body)?;
-    let word = |at: usize| match (tokens[at].kind, tokens[at].text(&routine.body)) {
+    let body = body_of(catalog, routine);
+    let tokens = tokenize(&body)?;
+    let word = |at: usize| match (tokens[at].kind, tokens[at].text(&body)) {
         (TokenKind::Name | TokenKind::Keyword(_), text) => text.to_lowercase(),
         (TokenKind::QuotedName, text) => text.trim_matches('"').to_owned(),
         _ => String::new(),

@@ -9,7 +9,7 @@ use crate::context::ReadView;
 use crate::instance::Instance;
 use futures::future::{BoxFuture, join, select};
 use parking_lot::Mutex;
-use replication::protocol::Dialer;
+use replication::protocol::{Dialer, OPEN_AGAIN};
 use replication::stream::{Phase, Pump, Report};
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -17,7 +17,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use txn::kv::WaitPolicy;
 use txn::{Isolation, ReadScope};
-use types::{Error, Result, SqlState};
+use types::{Error, Result};
 
 /// How often the rows of streams are looked at. That takes no message.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -147,7 +147,7 @@ impl Runner {
         loop {
             let failure = self.pump().await.err();
             // A definition or a lease has changed, which is nothing to tell of.
-            let failure = failure.filter(|it| it.state != SqlState::SERIALIZATION_FAILURE);
+            let failure = failure.filter(|it| it.state != OPEN_AGAIN);
             if self.report.lock().phase == Phase::Streaming {
                 rest = FIRST_REST;
             }

@@ -6,15 +6,14 @@
 use super::states::{CONFLICTS, OWN_KEY_BYTES, SENDER_BYTES, STATES, States};
 use crate::instance::Instance;
 use crate::streams::present;
-use replication::protocol::{Entry, Page, Wanted, violation};
+use replication::protocol::{Entry, FIRST_PAGE_BYTES, PAGE_BYTES, Page, Wanted, violation};
 use std::collections::VecDeque;
 use txn::ReadScope;
 use txn::history::HistoryRequest;
 use txn::kv::{Key, ScanRequest, Span, Value};
 use types::{Error, Result, SqlState, Timestamp, key};
 
-/// A page ends when it has so many bytes, or has taken so many answers of the shards.
-const PAGE_BYTES: usize = 1 << 20;
+/// A page also ends when it has taken so many answers of the shards.
 const PAGE_ANSWERS: usize = 16;
 /// Rows in one answer of a scan.
 const SCAN_ROWS: usize = 4096;
@@ -31,6 +30,7 @@ pub(super) struct Reading {
     /// What is still to be read, in the order of keys, each with the place of its table.
     left: VecDeque<(usize, Span)>,
     has_history: bool,
+    page_bytes: usize,
 }
 
 impl Reading {
@@ -72,6 +72,7 @@ impl Reading {
             places,
             left,
             has_history,
+            page_bytes: FIRST_PAGE_BYTES,
         })
     }
 
@@ -82,7 +83,7 @@ impl Reading {
                 .left
                 .front()
                 .cloned()
-                .filter(|_| out.len() < PAGE_BYTES)
+                .filter(|_| out.len() < self.page_bytes)
             else {
                 break;
             };
@@ -99,6 +100,7 @@ impl Reading {
                 read => read?,
             }
         }
+        self.page_bytes = PAGE_BYTES;
         Ok(Page {
             upto: self.upto.0,
             is_last: self.left.is_empty(),
@@ -118,7 +120,7 @@ impl Reading {
             at: self.upto,
             reverse: false,
             limit: SCAN_ROWS,
-            limit_bytes: PAGE_BYTES,
+            limit_bytes: self.page_bytes,
         };
         let page = instance.coordinator.shards().scan(request).await?;
         for (key, value, _) in page.rows.iter().filter(|(.., at)| *at > after) {
