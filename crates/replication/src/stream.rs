@@ -57,6 +57,9 @@ pub struct Report {
     pub lag_micros: i64,
     /// The most bytes that were read and not yet applied, since this was set to 0.
     pub lag_bytes: u64,
+    /// The same right now.
+    #[serde(skip)]
+    pub pending_bytes: u64,
     pub rows: u64,
     pub conflicts: u64,
 }
@@ -213,7 +216,7 @@ impl Pump<'_> {
 
     fn note_bytes(&self, bytes: u64) {
         let mut report = self.report.lock();
-        report.lag_bytes = report.lag_bytes.max(bytes);
+        (report.lag_bytes, report.pending_bytes) = (report.lag_bytes.max(bytes), bytes);
     }
 
     /// A window is done. Its oldest change was made after the one before it began.
@@ -223,7 +226,7 @@ impl Pump<'_> {
         if let Some(before) = before.filter(|_| applied.rows > 0) {
             report.lag_micros = report.lag_micros.max(self.clock.wall_micros() - before);
         }
-        report.phase = Phase::Streaming;
+        (report.phase, report.pending_bytes) = (Phase::Streaming, 0);
         report.rows += applied.rows;
         report.conflicts += applied.conflicts;
     }

@@ -14,7 +14,7 @@ use crate::context::{ExprSettings, SessionContext, StatementContext};
 use crate::dml::prepared::{ColumnDefault, Prepared, PreparedSet};
 use crate::dml::writer::{Writer, found};
 use crate::query::KeptRows;
-use crate::table_codec::{regional_lock_keys, table_lock_key};
+use crate::table_codec::table_lock_key;
 use bytes::Bytes;
 use replication::protocol::{Applied, Apply, Progress, violation};
 use replication::{Conflict, Origin, State};
@@ -92,9 +92,7 @@ impl Window {
             .iter()
             .filter_map(|oid| self.set.get(*oid).ok())
         {
-            let keys = [table_lock_key(table.table.oid)]
-                .into_iter()
-                .chain(regional_lock_keys(&table.table));
+            let keys = [table_lock_key(table.table.oid), table.lock_key.clone()];
             locks.extend(keys.map(|key| (table.table.oid, key, LockMode::Update)));
         }
         let oids = self.set.tables().map(|it| it.table.oid);

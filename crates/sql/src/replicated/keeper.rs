@@ -225,7 +225,7 @@ impl Runner {
             let mut report = {
                 let mut own = self.report.lock();
                 let report = own.clone();
-                (own.lag_micros, own.lag_bytes) = (0, 0);
+                (own.lag_micros, own.lag_bytes) = (0, own.pending_bytes);
                 report
             };
             // A window that takes long counts while it does.
