@@ -7,6 +7,7 @@ use crate::kv::{
     Version,
 };
 use crate::lock_table::{Queue, Ticket, Waiting};
+use crate::near::{Announcement, Closing, FollowRequest, GlobalRead, NearRequest};
 use crate::shard_server::{
     ConfirmRequest, Failure, Fate, Granted, LeaseId, LockedRows, OpenAnswer, OpenRequest, Refusal,
 };
@@ -96,8 +97,31 @@ prop_compose! {
     }
 }
 
+fn near_request() -> impl Strategy<Value = Request> {
+    let read = (span(), span()).prop_map(|(span, table)| GlobalRead { span, table });
+    let near = prop_oneof![
+        timestamp().prop_map(|at_least| NearRequest::Closed { at_least }),
+        vec(read, 0..3).prop_map(NearRequest::Newest),
+    ];
+    prop_oneof![
+        (shard(), near).prop_map(|(shard, request)| Request::NearTimestamp { shard, request }),
+        (shard(), any::<u64>(), vec(span(), 0..3)).prop_map(|(shard, generation, tables)| {
+            let request = FollowRequest { generation, tables };
+            Request::Follow { shard, request }
+        }),
+        (any::<u64>(), timestamp(), vec(span(), 0..3)).prop_map(|(name, not_after, spans)| {
+            Request::Announce(Announcement {
+                name,
+                not_after,
+                spans,
+            })
+        }),
+    ]
+}
+
 fn request() -> impl Strategy<Value = Request> {
     prop_oneof![
+        near_request(),
         vec((shard(), any::<u64>()), 0..4).prop_map(|shards| Request::ReadTimestamp { shards }),
         (shard(), bytes(), timestamp()).prop_map(|(shard, key, at)| Request::Get {
             shard,
@@ -263,6 +287,7 @@ fn notice() -> impl Strategy<Value = Notice> {
             .prop_map(|(txn, now)| Notice::UnlockAll { txn, now }),
         (shard(), txn()).prop_map(|(shard, txn)| Notice::Forget { shard, txn }),
         any::<u64>().prop_map(|call| Notice::Leave { call }),
+        (any::<u64>(), timestamp()).prop_map(|(name, at)| Notice::Sequenced { name, at }),
     ]
 }
 
@@ -323,6 +348,14 @@ fn failure() -> impl Strategy<Value = Failure> {
 fn response() -> impl Strategy<Value = Response> {
     prop_oneof![
         timestamp().prop_map(Response::Timestamp),
+        (timestamp(), any::<u64>(), vec(span(), 0..3), timestamp()).prop_map(
+            |(closed, index, tables, until)| Response::Closing(Closing {
+                closed,
+                index,
+                tables,
+                until
+            })
+        ),
         option::of((bytes(), timestamp())).prop_map(Response::Version),
         option::of(timestamp()).prop_map(Response::Newest),
         (
