@@ -257,7 +257,7 @@ impl World {
             let key = if codec.has_primary_key() {
                 codec.row_key(row)
             } else {
-                codec.row_id_key(at as i64)
+                codec.row_id_key(row, at as i64)
             };
             txn.put(key, codec.encode_row(row).unwrap()).unwrap();
         }
