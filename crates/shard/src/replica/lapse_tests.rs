@@ -52,6 +52,7 @@ pub(super) fn holder() -> Replica {
     let place = Place {
         store: StoreId(1),
         id: 1,
+        learner: false,
     };
     let descriptor = ShardMap::single(place).shards()[0].clone();
     let replica = Replica::new(descriptor, Arc::new(shared));
