@@ -20,7 +20,7 @@ use types::env::Clock;
 use types::{Error, Result, SqlState};
 
 /// Between two windows: after one with changes, so that many transactions share one at the target, and after one without.
-const BUSY_PAUSE: Duration = Duration::from_millis(50);
+const BUSY_PAUSE: Duration = Duration::from_millis(150);
 const IDLE_PAUSE: Duration = Duration::from_millis(100);
 /// Between two positions that are stored although nothing has changed. One that is much older than the history costs a scan.
 const IDLE_SAVE: Duration = Duration::from_secs(10);

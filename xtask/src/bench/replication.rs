@@ -26,7 +26,8 @@ const MOST_LAG: Duration = Duration::from_secs(1);
 /// The share of the wanted rate below which a round says nothing.
 const LEAST_RATE: f64 = 0.95;
 const ROWS: i32 = 100_000;
-const CLIENTS: u32 = 8;
+/// Each waits for the disk at every commit: fewer do not reach the rate.
+const CLIENTS: u32 = 32;
 /// Between two markers, and between two looks for one.
 const MARK_EVERY: Duration = Duration::from_millis(230);
 const LOOK_EVERY: Duration = Duration::from_millis(20);

@@ -15,6 +15,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
 
 use crate::peer::quietly;
 
@@ -77,10 +79,11 @@ fn take(
     jitter: Duration,
 ) {
     let mut buffer = vec![0; LONGEST_PACKET_BYTES];
+    let mut dice = SmallRng::seed_from_u64(0);
     loop {
         match device.read(&mut buffer) {
             Ok(length) => {
-                let due = Instant::now() + least + jitter.mul_f64(rand::random());
+                let due = Instant::now() + least + jitter.mul_f64(dice.random());
                 let _ = packets.try_send((due, buffer[..length].to_vec()));
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

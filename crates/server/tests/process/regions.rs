@@ -51,7 +51,7 @@ async fn a_region_reads_global_tables_by_itself_and_the_past_when_it_is_alone() 
     }
     assert!(metric(&us, "phantomdb_standing_lease_snapshots_total ") > 0);
 
-    let nearest = "SET phantom.read_from = 'nearest'; SET phantom.max_staleness = '1h'";
+    let nearest = "SET phantom.read_from = 'nearest'";
     reader.batch_execute(nearest).await.expect("settings");
     let both = "SELECT count(*) + sum(n)::int8 FROM orders, rates";
     assert_eq!(number(&reader, both).await, 2 + 2 * written);
@@ -61,6 +61,8 @@ async fn a_region_reads_global_tables_by_itself_and_the_past_when_it_is_alone() 
     assert_eq!(number(&reader, both).await, 2 + 2 * written);
     drop((eu, asia));
     assert_eq!(number(&reader, both).await, 2 + 2 * written);
+    let longer = "SET phantom.max_staleness = '1h'";
+    reader.batch_execute(longer).await.expect("a setting");
     let refused = reader.batch_execute("INSERT INTO orders VALUES (3)").await;
     assert_eq!(state(&refused.expect_err("there is no majority")), "57P03");
     assert_eq!(number(&reader, "SELECT count(*) FROM orders").await, 2);

@@ -81,10 +81,12 @@ impl Past {
     pub(super) fn of(settings: &Settings) -> Past {
         let as_of = settings.get("phantom.as_of").filter(|it| !it.is_empty());
         let is_nearest = settings.get("phantom.read_from").as_deref() == Some("nearest");
-        let staleness = settings.timeout("phantom.max_staleness");
+        let staleness = settings.get("phantom.max_staleness");
         Past {
             as_of: as_of.and_then(|text| AsOf::parse(&text, settings)),
-            staleness_millis: is_nearest.then(|| staleness.map_or(0, |it| it.as_millis() as u64)),
+            staleness_millis: staleness
+                .filter(|_| is_nearest)
+                .and_then(|it| it.parse().ok()),
         }
     }
 
