@@ -39,8 +39,8 @@ pub(crate) enum WakeFor {
     Handover,
     /// Entries wait for holders of read leases.
     Readers,
-    /// A handover waits for the end of standing leases.
-    StandingLeases,
+    /// A handover waits for the end of standing leases, or of locks.
+    Opportunity,
 }
 
 /// What a committed entry asks for.
@@ -186,8 +186,8 @@ pub(crate) struct Member {
     pub(crate) handovers: usize,
     /// Not again before this time: monotonic nanoseconds.
     pub(crate) hand_over_after: u64,
-    /// Who is to have the lease once no standing lease is held.
-    pub(crate) transfer_to: Option<StoreId>,
+    /// Who is to have the lease, and until when that waits for locks to go: monotonic nanoseconds.
+    pub(crate) transfer_to: Option<(StoreId, u64)>,
 }
 
 /// Of a replica, what the cluster manager plans by: it is told when this changes.

@@ -31,6 +31,18 @@ pub(crate) fn write(rule: Rule, before: Option<&Cell>, written: Written, dot: Do
     }
 }
 
+/// The same change of a sum, made to what the state has: the table has less if it has rejected another cluster's change.
+pub(crate) fn on_top_of(state: &Cell, written: Written) -> Written {
+    if state.value == written.old || number(&state.value) == number(&written.old) {
+        return written;
+    }
+    Written {
+        new: moved(&state.value, &written.new, &written.old),
+        old: state.value.clone(),
+        ..written
+    }
+}
+
 /// One cell of `all`, which ascend; `best` is the one of them that the table's rule prefers. With it the different values between which
 /// the rule had to choose.
 pub(crate) fn merge(rule: Rule, best: Held<'_>, all: &[Held<'_>]) -> (Cell, Vec<Value>) {

@@ -74,6 +74,8 @@ pub struct Shape {
 pub struct ColumnShape {
     pub id: ColumnId,
     pub name: String,
+    /// As the table calls it now.
+    pub present_name: String,
     pub type_name: String,
     pub rule: Option<String>,
 }
@@ -197,6 +199,18 @@ impl Shape {
                 "the clusters have different primary keys in table {name}"
             )));
         }
+        if let Some((own, other)) = self
+            .strangers(source)
+            .find(|(own, other)| own.present_name == other.present_name)
+        {
+            let (present, first) = (&own.present_name, [&own.name, &other.name]);
+            let first = first
+                .into_iter()
+                .find(|it| *it != present)
+                .unwrap_or(present);
+            return Err(refusal(format!("column {present} of table {name} was replicated as {first} in only one of the clusters"))
+                .hint(format!("In the other one call phantom.stop_replicating(), and name the column {first} until the stream is made.")));
+        }
         let columns = self.shared_columns(source);
         let columns = columns.map(|(own, other)| {
             let rules = [own, other].map(|it| it.rule.as_deref().unwrap_or("that of the table"));
@@ -221,6 +235,18 @@ impl Shape {
             .collect();
         let all = (generation, self.origin, source.origin, &self.rule, columns);
         xxhash_rust::xxh3::xxh3_64(&encode(&all, &[]))
+    }
+
+    /// All pairs of a column that only this side has, and one that only the other has.
+    fn strangers<'s>(
+        &'s self,
+        other: &'s Shape,
+    ) -> impl Iterator<Item = (&'s ColumnShape, &'s ColumnShape)> {
+        let only = |of: &'s Shape, not: &'s Shape| {
+            let columns = of.columns.iter();
+            columns.filter(move |own| not.columns.iter().all(|it| it.id != own.id))
+        };
+        only(self, other).flat_map(move |own| only(other, self).map(move |it| (own, it)))
     }
 
     fn shared_columns<'s>(

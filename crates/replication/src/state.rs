@@ -1,7 +1,7 @@
 //! All that a cluster knows of one row.
 
 use crate::merging;
-use crate::rules::Rules;
+use crate::rules::{Rule, Rules};
 use crate::version::{Cell, ColumnId, Dot, Life, Origin, Value, Version, list};
 use bytes::Bytes;
 use types::codec::{Reader, put_varint};
@@ -67,6 +67,11 @@ impl State {
             None => Cell::new(written.column, written.new),
             Some(rule) => {
                 let before = Cell::find(before, written.column);
+                let unseen = before.filter(|_| *rule == Rule::Delta && self.versions.len() == 1);
+                let written = match unseen {
+                    Some(state) => merging::on_top_of(state, written),
+                    None => written,
+                };
                 merging::write(*rule, before, written, version.dot)
             }
         });

@@ -45,6 +45,8 @@ const ARRAY_END: u8 = 0x00;
 const ARRAY_VALUE: u8 = 0x01;
 const ARRAY_NULL: u8 = 0x02;
 
+/// The longest key that a store takes.
+pub const MAX_KEY_BYTES: usize = 32_000;
 /// A prefix of a table's or index's keys.
 pub const INDEX_PREFIX_LEN: usize = 6;
 /// In place of an index: a bucket follows, and then the index. No index has this id.

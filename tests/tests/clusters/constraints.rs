@@ -152,3 +152,50 @@ fn a_sum_that_breaks_a_check_is_not_shown() {
             .await;
     });
 }
+
+#[test]
+fn what_a_cluster_rejects_is_not_lost_and_stops_nothing() {
+    tell(&[0, 0], |s| async move {
+        s.everywhere(
+            "CREATE TABLE t (id int PRIMARY KEY, n int, note text); INSERT INTO t VALUES (1, 10);
+             SELECT phantom.set_conflict_rule('t', 'delta', 'n')",
+        )
+        .await;
+        s.at(
+            0,
+            "ALTER TABLE t ADD CONSTRAINT small CHECK (n < 100); CREATE INDEX ON t (note)",
+        )
+        .await;
+        s.join("t").await;
+        s.at(
+            1,
+            "UPDATE t SET n = n + 200; INSERT INTO t VALUES (2, 0, repeat('x', 40000))",
+        )
+        .await;
+        s.expect(
+            "SELECT count(*) FROM phantom.conflicts WHERE kind = 'rejected'",
+            &["2"],
+        )
+        .await;
+        s.at(
+            0,
+            "UPDATE t SET n = n + 1; ALTER TABLE t DROP CONSTRAINT small",
+        )
+        .await;
+        s.at(0, "SELECT phantom.replay_conflict(id) FROM phantom.conflicts WHERE kind = 'rejected' AND key->>'id' = '1'").await;
+        s.expect("SELECT n FROM t WHERE id = 1", &["211"]).await;
+
+        for computing in [
+            "ALTER n TYPE int8 USING n * 100",
+            "ADD at timestamptz DEFAULT now()",
+            "ADD s serial",
+        ] {
+            let error = s.fails(0, &format!("ALTER TABLE t {computing}")).await;
+            assert!(error.starts_with("0A000"), "{error}");
+        }
+        s.everywhere(
+            "ALTER TABLE t ALTER n TYPE int8 USING n::int8, ADD day date DEFAULT '2026-01-01'",
+        )
+        .await;
+    });
+}

@@ -9,7 +9,7 @@ fn a_function_decides_for_a_column_or_for_the_row() {
             "CREATE TABLE bids (id int PRIMARY KEY, price int, bidder text);
              CREATE TABLE notes (id int PRIMARY KEY, body text);
              CREATE FUNCTION highest(a bids, b bids) RETURNS bids IMMUTABLE LANGUAGE plpgsql AS
-               $$ BEGIN IF b.id IS NULL OR a.price > b.price THEN RETURN a; END IF; PERFORM 1 / (b.price - 13); RETURN b; END $$;
+               $$ BEGIN IF b.id IS NULL OR a.price > b.price THEN RETURN a; END IF; IF b.price = 13 THEN RAISE 'unlucky' USING ERRCODE = '40001'; END IF; RETURN b; END $$;
              CREATE FUNCTION joined(a text, b text) RETURNS text IMMUTABLE RETURN a || '+' || b;
              SELECT phantom.set_conflict_rule('bids', 'function', function => 'highest');
              SELECT phantom.set_conflict_rule('notes', 'function', 'body', 'joined');
@@ -29,8 +29,16 @@ fn a_function_decides_for_a_column_or_for_the_row() {
         .await;
         s.expect("SELECT * FROM notes ORDER BY id", &["1|a+b", "2|same"])
             .await;
-        let failed = "SELECT key FROM phantom.conflicts WHERE state = 'open' AND story LIKE '%division by zero%'";
+        let failed =
+            "SELECT key FROM phantom.conflicts WHERE state = 'open' AND story LIKE '%unlucky%'";
         s.expect(failed, &[r#"{"id": 3}"#]).await;
+
+        assert!(
+            s.fails(0, "DROP FUNCTION highest")
+                .await
+                .starts_with("2BP01")
+        );
+        s.everywhere("DROP FUNCTION highest CASCADE").await;
 
         s.at(
             1,

@@ -285,3 +285,61 @@ fn what_cannot_be_is_refused() {
         );
     });
 }
+
+#[test]
+fn a_new_cluster_must_know_a_renamed_column_by_its_first_name() {
+    tell(&[0, 0], |s| async move {
+        s.at(1, "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 7); SELECT phantom.set_conflict_rule('t', NULL)").await;
+        s.at(1, "ALTER TABLE t RENAME v TO w").await;
+        s.at(0, "CREATE TABLE t (id int PRIMARY KEY, w int)").await;
+        let error = s.fails(0, "SELECT phantom.replicate('1', '{t}')").await;
+        assert!(
+            error.starts_with("55000: column w of table public.t was replicated as v"),
+            "{error}"
+        );
+        s.at(0, "ALTER TABLE t RENAME w TO v").await;
+        s.join("t").await;
+        s.at(0, "ALTER TABLE t RENAME v TO w").await;
+        s.expect("SELECT w FROM t", &["7"]).await;
+    });
+}
+
+#[test]
+fn what_states_remember_does_not_undo_a_definition() {
+    tell(&[0, 0], |s| async move {
+        s.everywhere("CREATE TYPE mood AS ENUM ('ok'); CREATE TABLE t (id int PRIMARY KEY, n numeric, w int, m mood)").await;
+        s.at(1, "ALTER TABLE t ALTER n TYPE numeric(5, 1)").await;
+        s.join("t").await;
+        s.at(0, "INSERT INTO t VALUES (1, 1.2345, 5)").await;
+        s.expect("SELECT w FROM t", &["5"]).await;
+        s.at(1, "UPDATE t SET m = 'ok'").await;
+        s.expect("SELECT m FROM t", &["ok"]).await;
+        s.everywhere("ALTER TABLE t DROP w, ALTER n TYPE numeric")
+            .await;
+        s.everywhere("ALTER TABLE t ADD w int DEFAULT 7").await;
+        s.pass(2000).await;
+        s.expect("SELECT n, w FROM t", &["1.2345|7"]).await;
+        let error = s
+            .fails(0, "ALTER TYPE mood RENAME VALUE 'ok' TO 'fine'")
+            .await;
+        assert!(error.starts_with("0A000"), "{error}");
+    });
+}
+
+#[test]
+fn a_write_keeps_the_value_of_a_column_that_was_just_added() {
+    tell(&[0, 0], |s| async move {
+        s.everywhere("CREATE TABLE t (id int PRIMARY KEY, v int)")
+            .await;
+        s.join("t").await;
+        s.at(
+            0,
+            "ALTER TABLE t ADD w int; INSERT INTO t VALUES (1, 1, 10)",
+        )
+        .await;
+        s.pass(2000).await;
+        s.at(1, "ALTER TABLE t ADD w int; UPDATE t SET v = 5").await;
+        s.pass(2000).await;
+        s.expect("SELECT v, w FROM t", &["5|10"]).await;
+    });
+}

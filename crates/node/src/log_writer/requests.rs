@@ -9,11 +9,14 @@ use consensus::{Change, GroupId, LogStore, ReplicaId};
 use futures::channel::oneshot;
 use shard::provisional;
 use sharding::{ShardDescriptor, ShardId};
+use std::sync::atomic::Ordering;
 use storage::WriteBatch;
 use types::{Error, Result, SqlState, StoreId};
 
 /// How long no read lease is offered after its group's members were to change.
 const READERS_PAUSE_MILLIS: u64 = 2_000;
+/// How long a handover waits for transactions: well within what the move waits for the handover.
+const LOCKS_PATIENCE_NANOS: u64 = 1_500_000_000;
 
 impl LogWriter {
     pub(super) fn handle_all(&mut self, requests: Vec<Request>, outcome: &mut Outcome) {
@@ -27,7 +30,7 @@ impl LogWriter {
 
     fn handle(&mut self, request: Request) -> Result<()> {
         match request {
-            Request::TransferLease { shard, to } => self.transfer(shard, to),
+            Request::TransferLease { shard, to } => self.plan_transfer(shard, to),
             Request::ChangeMembers {
                 shard,
                 changes,
@@ -99,13 +102,25 @@ impl LogWriter {
         Ok(())
     }
 
-    /// A transfer that has waited for the end of standing leases.
+    /// Between regions leases move whenever a table is made, while its migration goes on. So a handover waits for a moment without locks.
+    fn plan_transfer(&mut self, shard: ShardId, to: StoreId) {
+        let is_spread = self.registry.is_spread.load(Ordering::Relaxed);
+        let patience = LOCKS_PATIENCE_NANOS * u64::from(is_spread);
+        if let Some(member) = self.members.get_mut(&shard) {
+            member.transfer_to = Some((to, self.env.clock.monotonic_nanos() + patience));
+            self.touched.insert(shard);
+            self.resume_transfer(shard);
+        }
+    }
+
+    /// Begins the handover that is planned, once no standing lease is held.
     pub(super) fn resume_transfer(&mut self, shard: ShardId) {
-        let member = self.members.get_mut(&shard);
-        if let Some(member) = member.filter(|it| it.transfer_to.is_some())
-            && !member.replica.has_standing_leases()
-            && let Some(to) = member.transfer_to.take()
+        if let Some(member) = self.members.get_mut(&shard)
+            && let Some((to, latest_nanos)) = member.transfer_to
+            && !member.replica.ends_standing_leases()
+            && (self.env.clock.monotonic_nanos() >= latest_nanos || !member.replica.has_locks())
         {
+            member.transfer_to = None;
             self.transfer(shard, to);
         }
     }
@@ -126,10 +141,6 @@ impl LogWriter {
             return;
         }
         self.touched.insert(shard);
-        if member.replica.ends_standing_leases() {
-            member.transfer_to = Some(to);
-            return;
-        }
         // From now on nothing is read or committed here in this term, whatever becomes of it. What is in flight
         // is finished by the successor.
         if let Some(ground) = &mut member.ground {

@@ -30,8 +30,8 @@ const TRANSFER_PATIENCE: Duration = Duration::from_secs(1);
 const UNFIT_PATIENCE: Duration = Duration::from_secs(2);
 /// How often a leader looks whether those who wait for commits in flight wait in vain.
 const WAITING_LOOK: Duration = Duration::from_secs(1);
-/// How often a leader that is to hand over looks whether the standing leases that it has granted are over.
-const STANDING_LOOK: Duration = Duration::from_millis(50);
+/// How often a leader that is to hand over looks whether standing leases and locks are over.
+const OPPORTUNITY_LOOK: Duration = Duration::from_millis(50);
 
 impl LogWriter {
     /// How long nothing is to be done without work. `None`: for ever.
@@ -91,10 +91,10 @@ impl LogWriter {
             member.attempts = 0;
             if let Some(wait) = member.waits_for_readers(self.clock.peek()) {
                 Some((WakeFor::Readers, wait.min(ANSWER_PATIENCE)))
-            } else if (member.transfer_to.is_some() || should_not_lead)
-                && member.replica.has_standing_leases()
+            } else if member.transfer_to.is_some()
+                || (should_not_lead && member.replica.has_standing_leases())
             {
-                Some((WakeFor::StandingLeases, STANDING_LOOK))
+                Some((WakeFor::Opportunity, OPPORTUNITY_LOOK))
             } else if member.group.is_transferring() {
                 Some((WakeFor::Transfer, TRANSFER_PATIENCE))
             } else if let Some(awaited) = member.awaited(|store| connected.contains(&store)) {

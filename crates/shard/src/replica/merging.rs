@@ -109,12 +109,7 @@ impl Replica {
         let Some(lease) = lease else {
             return Err(self.not_holder());
         };
-        let descriptor = self.descriptor();
         let is_promised = now.0 < self.promised.load(Ordering::SeqCst);
-        let is_used = || {
-            let (start, end) = (&descriptor.start, descriptor.end.as_deref());
-            self.shared.locks.has_any(start, end)
-        };
         if state.is_changing()
             || !state.prepared.is_empty()
             || !state.parts.is_empty()
@@ -122,7 +117,7 @@ impl Replica {
         {
             return Err(not_merged(self.shard, "transactions write it").into());
         }
-        if is_promised || is_used() {
+        if is_promised || self.has_locks() {
             return Err(not_merged(self.shard, "transactions have locks in it").into());
         }
         if self.withhold_standing_leases(&mut state) {

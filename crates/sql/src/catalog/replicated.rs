@@ -20,6 +20,8 @@ pub struct Replicated {
     pub rule: ChosenRule,
     /// By position: all that are neither dropped nor generated.
     pub columns: BTreeMap<usize, SharedColumn>,
+    /// The columns that were dropped. States may still have their values, so no new one is known as one of them.
+    pub dropped: Vec<replication::ColumnId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -31,7 +33,7 @@ pub struct SharedColumn {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ChosenRule {
     pub rule: Rule,
-    /// Of [`Rule::Function`]. It may have been dropped.
+    /// Of [`Rule::Function`].
     pub function: Option<ObjectId>,
 }
 

@@ -5,6 +5,7 @@ use super::constraints::{self, Pending, parse_expression};
 use super::context::DdlContext;
 use super::create_table::{check_generated, define_column, settle_defaults};
 use super::names::ident;
+use super::replicated::refuse_computed;
 use super::{rewrite, rows};
 use crate::catalog::descriptor::*;
 use crate::functions::Volatility;
@@ -69,6 +70,7 @@ pub(super) async fn fill_column(
         return d.put_table(changed);
     }
     let value = if let Some(sequence) = column.owned_sequence {
+        refuse_computed(old, "a new column with values of a sequence")?;
         rewrite::NewValue::Nextval(sequence)
     } else if let Some(text) = &column.generated {
         let shared = Arc::new(changed.clone());
@@ -86,6 +88,9 @@ pub(super) async fn fill_column(
             &parse_expression(text)?,
             Some(&column.sql_type),
         )?;
+        if found.volatility != Volatility::Immutable {
+            refuse_computed(old, "a new column with a default that is not constant")?;
+        }
         if found.volatility != Volatility::Volatile {
             let value =
                 crate::waiting::settled(d.statement, |ctx| found.expression.evaluate(&[], ctx))

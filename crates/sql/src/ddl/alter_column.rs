@@ -196,6 +196,9 @@ async fn set_data_type(
                     "cannot use subquery in transform expression",
                 ));
             }
+            if !only_casts(expression, &old.name) {
+                super::replicated::refuse_computed(table, "USING with more than a cast")?;
+            }
             expression.clone()
         }
         None => Expr::Identifier(Ident::with_quote('"', &old.name)),
@@ -228,6 +231,14 @@ async fn set_data_type(
     let new = d.put_table(changed)?;
     let replaced = BTreeMap::from([(position, NewValue::Of(found.expression))]);
     rewrite::rewrite(d, table, &new, &replaced).await
+}
+
+fn only_casts(expression: &Expr, column: &str) -> bool {
+    match expression {
+        Expr::Cast { expr, .. } | Expr::Nested(expr) => only_casts(expr, column),
+        Expr::Identifier(name) => ident(name) == column,
+        _ => false,
+    }
 }
 
 /// Types between which every value stays what it is, so rows need no look.

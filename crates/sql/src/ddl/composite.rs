@@ -142,6 +142,9 @@ pub(super) async fn alter(
     }
     let columns = lock_columns_of(d, named.oid).await?;
     for change in changes {
+        if !matches!(change, AttributeChange::Rename { .. }) {
+            super::replicated::refuse_other_texts(d, named.oid, "a change of the attributes")?;
+        }
         let in_the_way = columns.iter().find(|(table, at)| match change {
             AttributeChange::SetType(_) => true,
             AttributeChange::Rename { .. } => false,

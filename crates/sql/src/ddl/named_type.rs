@@ -149,6 +149,7 @@ pub(super) async fn alter_type(
             named.sql_type = SqlType::Enum(own.with_label(oid, label, place)?);
         }
         TypeChange::RenameLabel { old, new } => {
+            super::replicated::refuse_other_texts(d, named.oid, "RENAME VALUE")?;
             named.sql_type = SqlType::Enum(as_enum?.with_renamed_label(old, new)?);
             return rename_label(d, named, old, new).await;
         }

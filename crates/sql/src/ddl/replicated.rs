@@ -44,6 +44,7 @@ pub(crate) async fn begin(
         retention_micros: retention_micros.unwrap_or(DEFAULT_RETENTION_MICROS),
         rule: ChosenRule::default(),
         columns: BTreeMap::new(),
+        dropped: Vec::new(),
     }));
     let table = d.put_table(table)?;
     let states = States::of(&table).ok_or_else(|| Error::internal("a table has no states"))?;
@@ -146,6 +147,39 @@ pub(crate) fn check(catalog: &Catalog, table: &Table) -> Result<()> {
     Err(Error::unsupported(what).hint(hint))
 }
 
+/// 0A000 for a definition that computes values for the rows of a replicated table: other clusters would not hear of them.
+pub(super) fn refuse_computed(table: &Table, what: &str) -> Result<()> {
+    if table.replicated().is_none() {
+        return Ok(());
+    }
+    let what = format!("{what} in table \"{}\", which is replicated,", table.name);
+    Err(Error::unsupported(what).hint(
+        "Change the definition without it in each cluster, and set the values by UPDATE in one.",
+    ))
+}
+
+/// 0A000 for a change of a type after which the texts that states have of its values would mean something else.
+pub(super) fn refuse_other_texts(d: &DdlContext<'_>, type_oid: ObjectId, what: &str) -> Result<()> {
+    let has_it = |table: &&Arc<Table>| {
+        table
+            .live_columns()
+            .any(|(_, it)| it.sql_type.contains(type_oid))
+    };
+    let mut tables = d
+        .catalog
+        .replicated_tables(d.database)
+        .map(|(table, _)| table);
+    let Some(table) = tables.find(has_it) else {
+        return Ok(());
+    };
+    let what = format!(
+        "{what} of a type in table \"{}\", which is replicated,",
+        table.name
+    );
+    Err(Error::unsupported(what)
+        .hint("Call phantom.stop_replicating() in all clusters first, or use a new type."))
+}
+
 /// Before any table's descriptor is written: gives new columns their shared names, and refuses what replication cannot follow.
 pub(super) fn follow(catalog: &Catalog, table: &mut Table) -> Result<()> {
     let Some(mut replicated) = table.streamed.replicated.take() else {
@@ -173,11 +207,15 @@ pub(super) fn follow(catalog: &Catalog, table: &mut Table) -> Result<()> {
     };
     let positions: BTreeSet<usize> = stored().map(|(position, _)| position).collect();
     let columns = &mut replicated.columns;
-    columns.retain(|position, _| positions.contains(position));
+    let gone = columns.extract_if(.., |position, _| !positions.contains(position));
+    replicated
+        .dropped
+        .extend(gone.map(|(_, it)| column_id(&it.name)));
     let mut ids: BTreeSet<_> = columns.values().map(|it| column_id(&it.name)).collect();
+    ids.extend(&replicated.dropped);
     for (position, column) in stored() {
         let shared = columns.entry(position).or_insert_with(|| {
-            // A column that was renamed may still be known by this name.
+            // A column that was renamed or dropped may still be known by this name.
             let mut name = column.name.clone();
             while !ids.insert(column_id(&name)) {
                 name.push('\'');

@@ -369,6 +369,7 @@ fn context_of(ctx: &StatementContext, role: ObjectId) -> StatementContext {
     StatementContext {
         settings: Arc::new(ExprSettings {
             authority,
+            user: ctx.catalog.role_text(role).into(),
             ..(*ctx.settings).clone()
         }),
         session: Arc::new(SessionContext {

@@ -243,6 +243,7 @@ pub(super) fn shape(catalog: &Catalog, states: &States) -> Result<Shape> {
         Ok(ColumnShape {
             id: *id,
             name: shared.name.clone(),
+            present_name: table.columns[*position].name.clone(),
             type_name: table.columns[*position].sql_type.to_string(),
             rule: (shared.rule.map(|it| functions::words(catalog, it))).transpose()?,
         })

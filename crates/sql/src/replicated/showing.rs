@@ -13,6 +13,7 @@ use replication::conflict::Kind;
 use replication::protocol::violation;
 use replication::{Conflict, Resolution, State};
 use txn::kv::{Key, LockMode};
+use types::key::MAX_KEY_BYTES;
 use types::{Error, Result, Row, SqlState};
 
 impl Applier<'_> {
@@ -108,7 +109,11 @@ impl Applier<'_> {
         let (states, ctx) = (states_of(prepared), self.context(prepared));
         let made = async {
             let decided = match merged.filter(|_| functions::are_used(states)) {
-                Some(state) => Some(functions::decide(states, ctx, state, shown).await?),
+                Some(state) => Some(
+                    functions::decide(states, ctx, state, shown)
+                        .await
+                        .map_err(as_raised)?,
+                ),
                 None => None,
             };
             let cells = match &decided {
@@ -138,8 +143,18 @@ impl Applier<'_> {
                 .await?;
         }
         prepared.complete(row, ctx)?;
+        let row_key = match prepared.indexes.is_empty() {
+            true => Vec::new(),
+            false => prepared.codec.row_key(row),
+        };
         for index in 0..prepared.indexes.len() {
-            prepared.index_values(index, row, ctx)?;
+            let entry = prepared.index_entry(index, row, &row_key, ctx)?;
+            if entry.is_some_and(|entry| entry.key.len() > MAX_KEY_BYTES) {
+                let name = &prepared.table.indexes[index].name;
+                let message =
+                    format!("its entry in index \"{name}\" has more than {MAX_KEY_BYTES} bytes");
+                return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+            }
         }
         for (number, outgoing) in prepared.outgoing.iter().enumerate() {
             if !self.brings(ctx, outgoing.parent.oid)
@@ -265,6 +280,14 @@ impl Applier<'_> {
         }
         Ok(())
     }
+}
+
+/// A rule's function reads no table, so it meets no conflict and no lock, whatever state it raises.
+fn as_raised(mut error: Error) -> Error {
+    if error.state != SqlState::OUT_OF_MEMORY {
+        error.state = SqlState::RAISE_EXCEPTION;
+    }
+    error
 }
 
 /// The foreign keys by which other rows may refer to values that a change gives up.

@@ -12,7 +12,7 @@ use crate::catalog::replicated::Replicated;
 use crate::catalog::store::span_of;
 use crate::dml::writer::found;
 use bytes::Bytes;
-use replication::{Cell, ColumnId, Life, Origin, Rules, State, Value, Written, column_id};
+use replication::{Cell, ColumnId, Life, Origin, Rules, State, Value, Version, Written, column_id};
 use std::sync::{Arc, LazyLock};
 use txn::Transaction;
 use txn::kv::{Key, LockMode, Span, WaitPolicy};
@@ -131,10 +131,27 @@ impl States {
             let mut state = state_of(found(
                 txn.lock_and_get(&key, LockMode::Update, policy).await?,
             ))?;
-            state.write(writer, &self.rules, old.is_none(), self.written(old, row));
+            let mut written = Vec::from_iter(self.written(old, row));
+            if let (Some(old), [version]) = (old, state.versions()) {
+                self.keep_exact(&mut written, version, (old, row));
+            }
+            state.write(writer, &self.rules, old.is_none(), written.into_iter());
             put_state(txn, key, 0, &state)?;
         }
         Ok(())
+    }
+
+    /// A column that an update leaves alone keeps the value that came from another cluster. The table may have another one: rounded
+    /// by a narrower type, from before a rejection, or the default of a column that was just added.
+    fn keep_exact(&self, written: &mut [Written], version: &Version, (old, new): (&Row, &Row)) {
+        for (written, (id, at)) in written.iter_mut().zip(&self.columns) {
+            if let Some(cell) = version.cell(*id).filter(|it| it.value != written.new)
+                && old[*at] == new[*at]
+                && self.datum(&cell.value, *at).is_ok()
+            {
+                (written.old, written.new) = (cell.value.clone(), cell.value.clone());
+            }
+        }
     }
 
     /// A row with only its primary key; class 22 if that does not fit the table's types.

@@ -7,7 +7,7 @@ use types::Timestamp;
 
 /// Longest user key, in bytes. An engine key holds at most 65,535 bytes and a history key may need
 /// two bytes for each byte of the user key, and ten more.
-pub const MAX_KEY_BYTES: usize = 32_000;
+pub const MAX_KEY_BYTES: usize = types::key::MAX_KEY_BYTES;
 
 const TAG_TOMBSTONE: u8 = 0;
 const TAG_VALUE: u8 = 1;

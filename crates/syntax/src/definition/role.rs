@@ -190,8 +190,17 @@ impl Parser<'_> {
                         return Err(Error::unsupported(format!("encoding {encoding}")));
                     }
                 }
-                // There is one collation, C, and an empty template.
-                "template" | "locale" | "lc_collate" | "lc_ctype" | "tablespace" | "strategy"
+                "template" => {
+                    let template = self.option_name()?.value.to_ascii_lowercase();
+                    if !["template0", "template1", "default"].contains(&template.as_str()) {
+                        return Err(
+                            Error::unsupported("CREATE DATABASE as a copy of another one")
+                                .hint("Make an empty database, and restore a dump into it."),
+                        );
+                    }
+                }
+                // There is one collation, C.
+                "locale" | "lc_collate" | "lc_ctype" | "tablespace" | "strategy"
                 | "locale_provider" | "icu_locale" | "icu_rules" | "builtin_locale"
                 | "collation_version" | "allow_connections" | "is_template" | "oid" => {
                     drop(self.option_name()?);

@@ -19,6 +19,8 @@ pub(in crate::ddl) struct OfRoutines {
     routines: BTreeSet<ObjectId>,
     /// Relation and trigger.
     triggers: BTreeSet<(ObjectId, ObjectId)>,
+    /// Conflict rules: the table, and the column unless it is the table's.
+    rules: Vec<(ObjectId, Option<String>)>,
     callers: OfTypes,
 }
 
@@ -118,6 +120,20 @@ impl OfRoutines {
             let (oid, what) = (routine.oid, shown(d, routine));
             found.routines.insert(oid);
             found.callers.add_users(d, oid, None, &what, plan)?;
+            for (table, replicated) in d.catalog.replicated_tables(d.database) {
+                let columns = replicated.columns.iter();
+                let columns = columns.map(|(at, it)| (Some(&table.columns[*at].name), it.rule));
+                for (column, rule) in columns.chain([(None, Some(replicated.rule))]) {
+                    if rule.is_some_and(|it| it.function == Some(oid)) && !seen.contains(&table.oid)
+                    {
+                        found.rules.push((table.oid, column.cloned()));
+                        plan.add_dependent(
+                            format!("a conflict rule of table {}", table.name),
+                            &what,
+                        );
+                    }
+                }
+            }
             for (relation, name, it) in d.catalog.triggers(d.database) {
                 let calls =
                     it.function == oid || it.when.as_ref().is_some_and(|text| mentions(text, oid));
@@ -133,6 +149,12 @@ impl OfRoutines {
         for (relation, trigger) in self.triggers {
             if d.catalog.relation(relation).is_some() {
                 crate::ddl::trigger::remove(d, relation, trigger).await?;
+            }
+        }
+        for (table, column) in self.rules {
+            if d.catalog.table(table).is_some() {
+                let default = crate::ddl::replicated::set_rule(d, table, column.as_deref(), None);
+                Box::pin(default).await?;
             }
         }
         Box::pin(self.callers.drop(d)).await?;
