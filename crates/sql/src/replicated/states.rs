@@ -133,7 +133,7 @@ impl States {
             ))?;
             let mut written = Vec::from_iter(self.written(old, row));
             if let (Some(old), [version]) = (old, state.versions()) {
-                self.keep_exact(&mut written, version, (old, row));
+                self.keep_exact(&mut written, version, old);
             }
             state.write(writer, &self.rules, old.is_none(), written.into_iter());
             put_state(txn, key, 0, &state)?;
@@ -143,10 +143,10 @@ impl States {
 
     /// A column that an update leaves alone keeps the value that came from another cluster. The table may have another one: rounded
     /// by a narrower type, from before a rejection, or the default of a column that was just added.
-    fn keep_exact(&self, written: &mut [Written], version: &Version, (old, new): (&Row, &Row)) {
+    fn keep_exact(&self, written: &mut [Written], version: &Version, old: &Row) {
         for (written, (id, at)) in written.iter_mut().zip(&self.columns) {
             if let Some(cell) = version.cell(*id).filter(|it| it.value != written.new)
-                && old[*at] == new[*at]
+                && self.text(old, *at) == written.new
                 && self.datum(&cell.value, *at).is_ok()
             {
                 (written.old, written.new) = (cell.value.clone(), cell.value.clone());
