@@ -238,10 +238,17 @@ impl AdvisoryLocks {
     /// Releases a lock that was asked for, unless it counts as held.
     fn give_back(&self, state: &State, id: TxnId, key: &Key) {
         if state.held(id).next().is_none() {
-            self.shards.unlock_all(id);
+            self.release_last(id, std::slice::from_ref(key));
         } else if state.held(id).all(|(held, _)| held != key) {
             self.shards.unlock(id, std::slice::from_ref(key));
         }
+    }
+
+    /// Releases the last locks of a name. They are named, because the name is used again: another node leaves out a release
+    /// of all its locks that the next request has overtaken.
+    fn release_last(&self, id: TxnId, keys: &[Key]) {
+        self.shards.unlock(id, keys);
+        self.shards.unlock_all(id);
     }
 
     /// Releases a lock of the session once. `false`: it has none.
@@ -256,7 +263,7 @@ impl AdvisoryLocks {
             state.session[at].remove(key);
             let id = state.transaction.relative(number);
             if state.session[at].is_empty() {
-                self.shards.unlock_all(id);
+                self.release_last(id, std::slice::from_ref(key));
             } else {
                 self.shards.unlock(id, std::slice::from_ref(key));
             }
@@ -268,8 +275,9 @@ impl AdvisoryLocks {
     pub fn unlock_all(&self) {
         let mut state = self.state.lock();
         for (at, number) in [place(false), place(true)] {
-            if !std::mem::take(&mut state.session[at]).is_empty() {
-                self.shards.unlock_all(state.transaction.relative(number));
+            let keys: Vec<Key> = std::mem::take(&mut state.session[at]).into_keys().collect();
+            if !keys.is_empty() {
+                self.release_last(state.transaction.relative(number), &keys);
             }
         }
     }
@@ -295,10 +303,11 @@ impl AdvisoryLocks {
     /// Releases all locks of the transaction.
     pub fn end_transaction(&self) {
         let mut state = self.state.lock();
-        if !std::mem::take(&mut state.of_transaction).is_empty() {
+        if !state.of_transaction.is_empty() {
+            let held = std::mem::take(&mut state.of_transaction);
+            let keys: Vec<Key> = held.into_iter().map(|(key, _)| key).collect();
             state.transaction_modes.clear();
-            let id = state.transaction.relative(OF_TRANSACTION);
-            self.shards.unlock_all(id);
+            self.release_last(state.transaction.relative(OF_TRANSACTION), &keys);
         }
     }
 }

@@ -7,9 +7,17 @@
 //! A transaction is remembered also after it has prepared here: the replica may be removed or replaced by a copy, and then
 //! never applies the outcome. While one of its commits is being carried out, a release waits for the answer: a commit that is
 //! not queued yet relies on its locks.
+//!
+//! The release of single keys is a message, and a request may overtake a message. So a release leaves alone the keys that its
+//! transaction has asked for since it was sent: the transaction takes those for locked. A release of all keys that was
+//! overtaken is left out: its name is in use again, as those of advisory locks are.
 
-use crate::kv::TxnId;
-use rustc_hash::{FxHashMap, FxHashSet};
+use crate::kv::{Key, TxnId};
+use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
+use std::hash::BuildHasher;
+
+/// Keys of a transaction whose last request is remembered.
+const KEYS_REMEMBERED: usize = 4096;
 
 /// See the module. Methods that return transactions, or `true`, ask the caller to release locks.
 #[derive(Default)]
@@ -23,12 +31,61 @@ struct Holder {
     has_ended: bool,
     /// Its commits that are not answered: one for each shard.
     commits: u32,
+    /// The number of the last request for a key, by the key's hash.
+    asked: FxHashMap<u64, u64>,
+    /// Requests up to this number are not in `asked`: they may have been for any key.
+    forgotten: u64,
+    /// The greatest number of its requests.
+    last_call: u64,
+}
+
+fn hash(key: &[u8]) -> u64 {
+    FxBuildHasher.hash_one(key)
 }
 
 impl Holders {
     /// The transaction may hold locks from now on.
     pub(super) fn remember(&mut self, txn: TxnId) {
         self.0.entry(txn).or_default();
+    }
+
+    /// The gateway's request number `call` is for the locks of these keys.
+    pub(super) fn asks<'a>(
+        &mut self,
+        txn: TxnId,
+        call: u64,
+        keys: impl IntoIterator<Item = &'a Key>,
+    ) {
+        let holder = self.0.entry(txn).or_default();
+        holder.last_call = call.max(holder.last_call);
+        for key in keys {
+            if holder.asked.len() == KEYS_REMEMBERED {
+                let calls = holder.asked.drain().map(|(_, call)| call);
+                holder.forgotten = calls.fold(holder.forgotten, u64::max);
+            }
+            let last = holder.asked.entry(hash(key)).or_default();
+            *last = call.max(*last);
+        }
+    }
+
+    /// Leaves of the keys of release number `call` those that no later request can have been for.
+    pub(super) fn releasable(&self, txn: TxnId, call: u64, keys: &mut Vec<Key>) {
+        if let Some(holder) = self.0.get(&txn) {
+            let last = |key: &Key| holder.asked.get(&hash(key)).copied().unwrap_or(0);
+            keys.retain(|key| last(key).max(holder.forgotten) < call);
+        }
+    }
+
+    /// Whether a request has arrived that was made after release number `call`.
+    pub(super) fn has_asked_since(&self, txn: TxnId, call: u64) -> bool {
+        self.0
+            .get(&txn)
+            .is_some_and(|holder| holder.last_call > call)
+    }
+
+    /// Whether it has asked for so many keys that their release takes a while.
+    pub(super) fn is_large(&self, txn: TxnId) -> bool {
+        self.0.get(&txn).is_some_and(|holder| holder.forgotten > 0)
     }
 
     pub(super) fn is_expelled(&self, txn: TxnId) -> bool {
@@ -110,6 +167,27 @@ mod tests {
         assert_eq!(holders.roll_call(Vec::new()), []);
         assert_eq!(holders.roll_call(Vec::new()), [TXN]);
         assert!(holders.0.is_empty());
+    }
+
+    #[test]
+    fn a_release_that_was_overtaken_leaves_the_keys_that_were_asked_for_again() {
+        let (a, b) = (Key::from_static(b"a"), Key::from_static(b"b"));
+        let released = |holders: &Holders, call| {
+            let mut keys = vec![a.clone(), b.clone()];
+            holders.releasable(TXN, call, &mut keys);
+            keys
+        };
+        let mut holders = Holders::default();
+        holders.asks(TXN, 1, [&a, &b]);
+        holders.asks(TXN, 3, [&a]);
+        assert_eq!(released(&holders, 2), std::slice::from_ref(&b));
+        assert_eq!(released(&holders, 4).len(), 2);
+        assert!(holders.has_asked_since(TXN, 2) && !holders.has_asked_since(TXN, 4));
+
+        let many: Vec<Key> = (0..KEYS_REMEMBERED).map(|n| n.to_string().into()).collect();
+        holders.asks(TXN, 5, &many);
+        assert!(!released(&holders, 2).contains(&a));
+        assert_eq!(released(&holders, 6).len(), 2);
     }
 
     #[test]

@@ -23,6 +23,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use types::env::{BoxFuture, CallError, Clock, Transport};
 use types::{Error, MaybeReady, SqlState, StoreId, Timestamp};
 
+/// Bytes of a release that may go ahead of other messages.
+const AHEAD_BYTES: usize = 4 << 10;
+
 /// See the module. One per peer.
 ///
 /// A question that the peer never saw fails with [`Failure::Unreachable`]`(false)`, one whose answer was lost
@@ -31,7 +34,7 @@ use types::{Error, MaybeReady, SqlState, StoreId, Timestamp};
 pub struct RemoteShards {
     link: Arc<Link>,
     clock: Arc<dyn Clock>,
-    /// Names of lock requests.
+    /// Numbers of lock requests and of releases, in the order in which they are made.
     calls: AtomicU64,
 }
 
@@ -89,9 +92,13 @@ impl RemoteShards {
     fn place(&self) -> Place {
         Place {
             link: Arc::clone(&self.link),
-            call: self.calls.fetch_add(1, Ordering::Relaxed),
+            call: self.next_call(),
             waiting: true,
         }
+    }
+
+    fn next_call(&self) -> u64 {
+        self.calls.fetch_add(1, Ordering::Relaxed)
     }
 
     fn tell(&self, notice: &Notice) {
@@ -291,7 +298,16 @@ impl ShardServer for RemoteShards {
         keys: &Arc<[Key]>,
     ) -> Answer<Granted> {
         let keys = Arc::clone(keys);
-        self.ask(&Request::LockFresh { shard, txn, keys }, granted)
+        let call = self.next_call();
+        self.ask(
+            &Request::LockFresh {
+                call,
+                shard,
+                txn,
+                keys,
+            },
+            granted,
+        )
     }
 
     fn open(&self, request: &OpenRequest, policy: WaitPolicy) -> Option<Answer<OpenAnswer>> {
@@ -341,13 +357,24 @@ impl ShardServer for RemoteShards {
     }
 
     fn unlock(&self, shard: ShardId, txn: TxnId, keys: &[Key]) {
-        let keys = keys.to_vec();
-        self.tell(&Notice::Unlock { shard, txn, keys });
+        let frame = encode_notice(&Notice::Unlock {
+            call: self.next_call(),
+            shard,
+            txn,
+            keys: keys.to_vec(),
+        });
+        let Link { transport, to, .. } = &*self.link;
+        // If the next request for one of the keys overtakes it, that key stays locked as it was.
+        match frame.len() <= AHEAD_BYTES {
+            true => transport.send_ahead(*to, frame),
+            false => transport.send(*to, frame),
+        }
     }
 
     fn unlock_all(&self, txn: TxnId) {
         let now = self.link.node.now();
-        self.tell(&Notice::UnlockAll { txn, now });
+        let call = self.next_call();
+        self.tell(&Notice::UnlockAll { call, txn, now });
     }
 
     fn confirm(&self, shard: ShardId, request: ConfirmRequest) -> Answer<Timestamp> {

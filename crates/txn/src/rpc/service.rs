@@ -21,7 +21,7 @@ use super::opening;
 use super::wire::{
     Notice, Outcome, Request, Response, Stamp, decode_notice, decode_request, encode_answer,
 };
-use crate::kv::{CommitRequest, ScanRequest, TxnId};
+use crate::kv::{CommitRequest, Key, ScanRequest, TxnId};
 use crate::node_clock::NodeClock;
 use crate::shard_server::{Answer, Failure, LeaseId, ShardServer};
 use bytes::Bytes;
@@ -105,12 +105,19 @@ impl Service {
     /// passes over.
     pub fn message(&self, from: StoreId, frame: Bytes) {
         match decode_notice(frame) {
-            Some(Notice::Unlock { shard, txn, keys }) => self.shards.unlock(shard, txn, &keys),
-            Some(Notice::UnlockAll { txn, now }) => {
+            Some(Notice::Unlock {
+                call,
+                shard,
+                txn,
+                mut keys,
+            }) => self.holders(from, |holders| {
+                // In one step: no request for one of the keys may come between the two.
+                holders.releasable(txn, call, &mut keys);
+                self.shards.unlock(shard, txn, &keys);
+            }),
+            Some(Notice::UnlockAll { call, txn, now }) => {
                 self.node.observe(now);
-                if self.holders(from, |holders| holders.end(txn)) {
-                    self.shards.unlock_all(txn);
-                }
+                self.end(from, txn, call);
             }
             Some(Notice::Forget { shard, txn }) => self.shards.forget(shard, txn),
             Some(Notice::Sequenced { name, at }) => self.shards.sequenced(name, at),
@@ -208,15 +215,20 @@ impl Service {
                 mode,
                 patience,
             } => {
-                if !self.remember(from, txn) {
+                if !self.remember_keys(from, txn, call, [&key]) {
                     return expelled();
                 }
                 let policy = patience.policy(self.clock.monotonic_nanos());
                 let answer = shards.lock(shard, from, txn, &key, mode, policy);
                 self.wait(from, call, respond(answer, Response::Granted))
             }
-            Request::LockFresh { shard, txn, keys } => {
-                if !self.remember(from, txn) {
+            Request::LockFresh {
+                call,
+                shard,
+                txn,
+                keys,
+            } => {
+                if !self.remember_keys(from, txn, call, keys.iter()) {
                     return expelled();
                 }
                 respond(
@@ -274,9 +286,13 @@ impl Service {
                 request,
                 patience,
             } => {
-                let locks_row = matches!(request.point, Some((_, _, Some(_))));
-                if locks_row || !request.tables.is_empty() {
-                    if !self.remember(from, request.txn) {
+                let row = request
+                    .point
+                    .as_ref()
+                    .and_then(|(_, key, lock)| lock.map(|_| key));
+                if row.is_some() || !request.tables.is_empty() {
+                    let keys = request.tables.iter().map(|(_, key)| key).chain(row);
+                    if !self.remember_keys(from, request.txn, call, keys) {
                         return expelled();
                     }
                 } else if let Some(of) = &request.snapshot {
@@ -293,7 +309,7 @@ impl Service {
                 keys,
                 mode,
             } => {
-                if !self.remember(from, txn) {
+                if !self.remember_keys(from, txn, call, &keys) {
                     return expelled();
                 }
                 let shards = Arc::clone(&self.shards);
@@ -339,6 +355,21 @@ impl Service {
         })
     }
 
+    /// Release number `call` of all locks of a transaction.
+    fn end(&self, from: StoreId, txn: TxnId, call: u64) {
+        let mut gateways = self.gateways.lock();
+        let holders = &mut gateways.entry(from).or_default().holders;
+        let is_large = holders.is_large(txn);
+        if holders.has_asked_since(txn, call) || !holders.end(txn) {
+            return;
+        }
+        // In one step, as the release of single keys, unless that would hold up all other requests.
+        if is_large {
+            drop(gateways);
+        }
+        self.shards.unlock_all(txn);
+    }
+
     fn leave(&self, from: StoreId, call: u64) {
         if let Some(gateway) = self.gateways.lock().get_mut(&from)
             && let Some(handle) = gateway.waiting.remove(&call)
@@ -381,6 +412,20 @@ impl Service {
     fn remember(&self, from: StoreId, txn: TxnId) -> bool {
         self.holders(from, |holders| {
             holders.remember(txn);
+            !holders.is_expelled(txn)
+        })
+    }
+
+    /// As [`Service::remember`], for request number `call` for the locks of these keys.
+    fn remember_keys<'a>(
+        &self,
+        from: StoreId,
+        txn: TxnId,
+        call: u64,
+        keys: impl IntoIterator<Item = &'a Key>,
+    ) -> bool {
+        self.holders(from, |holders| {
+            holders.asks(txn, call, keys);
             !holders.is_expelled(txn)
         })
     }

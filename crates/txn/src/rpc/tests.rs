@@ -336,6 +336,7 @@ fn a_request_that_is_too_large_is_not_sent() {
 fn the_first_byte_says_whose_a_frame_is() {
     let request = wire::encode_request(Timestamp(1), &wire::Request::RollCall { live: vec![] });
     let notice = wire::encode_notice(&wire::Notice::UnlockAll {
+        call: 1,
         txn: T1,
         now: Timestamp(1),
     });

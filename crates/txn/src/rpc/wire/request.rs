@@ -125,6 +125,7 @@ pub enum Request {
         patience: Patience,
     },
     LockFresh {
+        call: u64,
         shard: ShardId,
         txn: TxnId,
         keys: Arc<[Key]>,
@@ -194,11 +195,15 @@ pub enum Request {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     Unlock {
+        /// Its number among the gateway's lock requests: those with greater ones may arrive before it.
+        call: u64,
         shard: ShardId,
         txn: TxnId,
         keys: Vec<Key>,
     },
     UnlockAll {
+        /// As that of [`Notice::Unlock`].
+        call: u64,
         txn: TxnId,
         /// The gateway's clock, which has seen the commit: what the locks and promises held back commits above it.
         now: Timestamp,
@@ -321,7 +326,13 @@ fn put_request(out: &mut Vec<u8>, request: &Request) {
             put_mode(out, *mode);
             put_patience(out, *patience);
         }
-        Request::LockFresh { shard, txn, keys } => {
+        Request::LockFresh {
+            call,
+            shard,
+            txn,
+            keys,
+        } => {
+            put_varint(out, *call);
             put_varint(out, shard.0);
             put_txn(out, *txn);
             put_keys(out, keys);
@@ -464,6 +475,7 @@ fn read_request(reader: &mut Reader, kind: u8) -> Option<Request> {
             patience: patience(reader)?,
         },
         LOCK_FRESH => Request::LockFresh {
+            call: reader.varint()?,
             shard: shard(reader)?,
             txn: txn(reader)?,
             keys: keys(reader)?.into(),
@@ -546,14 +558,21 @@ fn read_request(reader: &mut Reader, kind: u8) -> Option<Request> {
 pub fn encode_notice(notice: &Notice) -> Bytes {
     let mut out = Vec::with_capacity(32);
     match notice {
-        Notice::Unlock { shard, txn, keys } => {
+        Notice::Unlock {
+            call,
+            shard,
+            txn,
+            keys,
+        } => {
             out.push(UNLOCK);
+            put_varint(&mut out, *call);
             put_varint(&mut out, shard.0);
             put_txn(&mut out, *txn);
             put_keys(&mut out, keys);
         }
-        Notice::UnlockAll { txn, now } => {
+        Notice::UnlockAll { call, txn, now } => {
             out.push(UNLOCK_ALL);
+            put_varint(&mut out, *call);
             put_txn(&mut out, *txn);
             put_varint(&mut out, now.0);
         }
@@ -580,11 +599,13 @@ pub fn decode_notice(frame: Bytes) -> Option<Notice> {
     let mut reader = Reader::new(frame);
     let notice = match reader.u8()? {
         UNLOCK => Notice::Unlock {
+            call: reader.varint()?,
             shard: shard(&mut reader)?,
             txn: txn(&mut reader)?,
             keys: keys(&mut reader)?,
         },
         UNLOCK_ALL => Notice::UnlockAll {
+            call: reader.varint()?,
             txn: txn(&mut reader)?,
             now: Timestamp(reader.varint()?),
         },

@@ -148,10 +148,13 @@ fn request() -> impl Strategy<Value = Request> {
                 patience
             }
         ),
-        (shard(), txn(), vec(bytes(), 0..4)).prop_map(|(shard, txn, keys)| Request::LockFresh {
-            shard,
-            txn,
-            keys: keys.into()
+        (any::<u64>(), shard(), txn(), vec(bytes(), 0..4)).prop_map(|(call, shard, txn, keys)| {
+            Request::LockFresh {
+                call,
+                shard,
+                txn,
+                keys: keys.into(),
+            }
         }),
         (
             shard(),
@@ -278,13 +281,16 @@ fn version() -> impl Strategy<Value = Version> {
 
 fn notice() -> impl Strategy<Value = Notice> {
     prop_oneof![
-        (shard(), txn(), vec(bytes(), 0..4)).prop_map(|(shard, txn, keys)| Notice::Unlock {
-            shard,
-            txn,
-            keys
+        (any::<u64>(), shard(), txn(), vec(bytes(), 0..4)).prop_map(|(call, shard, txn, keys)| {
+            Notice::Unlock {
+                call,
+                shard,
+                txn,
+                keys,
+            }
         }),
-        (txn(), any::<u64>().prop_map(Timestamp))
-            .prop_map(|(txn, now)| Notice::UnlockAll { txn, now }),
+        (any::<u64>(), txn(), any::<u64>().prop_map(Timestamp))
+            .prop_map(|(call, txn, now)| Notice::UnlockAll { call, txn, now }),
         (shard(), txn()).prop_map(|(shard, txn)| Notice::Forget { shard, txn }),
         any::<u64>().prop_map(|call| Notice::Leave { call }),
         (any::<u64>(), timestamp()).prop_map(|(name, at)| Notice::Sequenced { name, at }),
