@@ -39,17 +39,19 @@ async fn a_region_reads_global_tables_by_itself_and_the_past_when_it_is_alone() 
 
     // Each write is seen at once, also when it had to be announced.
     let (began, mut written) = (Instant::now(), 0);
-    while metric(&eu, "phantomdb_announcements_total ") < 20 {
+    while metric(&eu, "phantomdb_announcements_total ") < 20
+        || metric(&us, "phantomdb_standing_lease_snapshots_total ") == 0
+    {
         assert!(began.elapsed() < DEADLINE, "no standing lease is granted");
         written += 1;
         let update = "UPDATE rates SET n = $1 WHERE id = 1";
         at_last(async || writer.execute(update, &[&written]).await).await;
-        assert_eq!(
-            number(&reader, "SELECT n FROM rates WHERE id = 1").await,
-            written
-        );
+        // The first read may meet the announcement, and ask the home region.
+        for _ in 0..5 {
+            let seen = number(&reader, "SELECT n FROM rates WHERE id = 1").await;
+            assert_eq!(seen, written);
+        }
     }
-    assert!(metric(&us, "phantomdb_standing_lease_snapshots_total ") > 0);
 
     let nearest = "SET phantom.read_from = 'nearest'";
     reader.batch_execute(nearest).await.expect("settings");

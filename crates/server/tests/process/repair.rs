@@ -101,12 +101,11 @@ async fn a_flipped_byte_at_the_lease_holder_or_a_follower_is_mended() {
     let holder = number(&client, "SELECT node FROM phantom.leases").await;
     let before = replica_on(&client, holder).await;
     flip(&table_of(&places[holder as usize - 1]));
-    assert_eq!(number(&client, RIGHT).await, ROWS);
-    until_replaced(&client, holder, before).await;
-    for node in &nodes {
-        assert_eq!(number(&node.connect().await, RIGHT).await, ROWS);
-    }
+    // There, and not at the others: a gateway may read its own replica, and has the rows in its cache from then on.
     let node = &nodes[holder as usize - 1];
+    assert_eq!(number(&node.connect().await, RIGHT).await, ROWS);
+    until_replaced(&client, holder, before).await;
+    assert_eq!(number(&node.connect().await, RIGHT).await, ROWS);
     assert!(node.metric("phantomdb_damaged_tables_total") >= 1.0);
 
     // A follower: it meets the damage when it applies what replaces the rows.
