@@ -1,4 +1,4 @@
-//! What the catalog says of a table that is replicated between clusters. See [`crate::replicated`].
+//! What the catalog says of a table that is replicated between clusters. See the module `replicated`.
 
 use super::Catalog;
 use super::descriptor::{ObjectId, Table};
