@@ -11,4 +11,4 @@ pub mod regional;
 pub mod view;
 
 pub use rebalance::{Move, Planned, Policy, plan_moves};
-pub use view::{ClusterView, ShardView, StoreState, StoreView};
+pub use view::{ClusterView, ShardLoad, ShardView, StoreState, StoreView};

@@ -16,6 +16,7 @@ fn view(zones: &[u8], shards: u16) -> ClusterView {
             state: StoreState::Live,
             locality: Locality(vec![("zone".to_owned(), zone.to_string())]),
             disk_bytes: u64::MAX,
+            cores: 1,
             used_bytes: 0,
             unfit: None,
         };

@@ -11,6 +11,7 @@ fn store(id: u64, zone: &str) -> StoreView {
         state: StoreState::Live,
         locality: Locality(vec![("zone".to_owned(), zone.to_owned())]),
         disk_bytes: 1 << 40,
+        cores: 1,
         used_bytes: 0,
         unfit: None,
     }

@@ -13,6 +13,7 @@ fn store(id: u64, region: &str, zone: u64) -> StoreView {
         state: StoreState::Live,
         locality: locality.parse().expect("a locality"),
         disk_bytes: 1 << 40,
+        cores: 1,
         used_bytes: 0,
         unfit: None,
     }

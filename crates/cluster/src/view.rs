@@ -52,8 +52,19 @@ pub struct StoreView {
     pub locality: Locality,
     pub disk_bytes: u64,
     pub used_bytes: u64,
+    /// Processors that its node may use.
+    pub cores: u32,
     /// Leases leave it, and it is given none and no replicas.
     pub unfit: Option<Unfit>,
+}
+
+/// The processor time that a shard takes, in cores, averaged over the last seconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct ShardLoad {
+    /// At the lease holder alone: reads, locks, commits. It moves with the lease.
+    pub lease: f64,
+    /// At every replica, the lease holder included: logging and applying writes.
+    pub replica: f64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -68,6 +79,7 @@ pub struct ShardView {
     /// The store that holds its lease, if any does.
     pub lease: Option<StoreId>,
     pub bytes: u64,
+    pub load: ShardLoad,
     /// Copies that it is to have; `None`: as the policy says.
     pub replication_factor: Option<usize>,
     /// By this key it ranks the stores for its replicas; `None`: any will do.

@@ -434,6 +434,7 @@ pub(super) fn store_view(
         state,
         locality: node.locality(),
         disk_bytes: u64::MAX,
+        cores: 1,
         used_bytes: report.map_or(0, |report| report.used_bytes / USED_UNIT * USED_UNIT),
         unfit: match report.map(|report| report.health.fitness) {
             Some(Fitness::Slow) => Some(Unfit::Slow),
