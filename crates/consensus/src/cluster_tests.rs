@@ -332,6 +332,47 @@ fn a_leader_awaits_that_followers_know_what_is_committed() {
 }
 
 #[test]
+fn a_leader_learns_of_a_snapshot_whose_arrival_was_not_told() {
+    let mut world = World::new();
+    let first = world.host(1).group.as_mut().expect("runs");
+    first.campaign().expect("campaigns");
+    world.deliver_all();
+    world.kill(3, 1);
+    let leader = world.leader().expect("it leads");
+    leader.unreachable(ReplicaId(3));
+    for _ in 0..100 {
+        world.propose();
+        world.deliver_all();
+    }
+    world.host(3).start();
+
+    // The first snapshot arrives and the answers to it are lost. The replica needs no other, and refuses them.
+    let mut snapshots = 0;
+    for _ in 0..5 {
+        world.leader().expect("it leads").ping();
+        world.turn_all();
+        while let Some((to, (frame, rows))) = world.flying.first().cloned() {
+            let message = wire::decode(frame).expect("our own frame");
+            if message.get_msg_type() != MessageType::MsgSnapshot {
+                world.deliver(0);
+                continue;
+            }
+            world.drop_message(0);
+            snapshots += 1;
+            if snapshots == 1 {
+                let group = world.host(to.0).group.as_mut().expect("runs");
+                group.step(message);
+                world.turn(to, rows);
+                world.flying.clear();
+            }
+        }
+    }
+    let leader = world.leader().expect("it leads");
+    assert_eq!(leader.matched(ReplicaId(3)), Some(leader.last_index()));
+    assert_eq!(snapshots, 1);
+}
+
+#[test]
 fn a_leader_that_is_demoted_tells_its_followers_until_another_leads() {
     let mut world = World::new();
     let campaign = |world: &mut World, id| {

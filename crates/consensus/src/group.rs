@@ -409,14 +409,12 @@ impl Group {
         self.node.report_unreachable(replica.0);
     }
 
-    /// The stream of a snapshot to this replica has ended.
+    /// The stream of a snapshot to this replica has ended. One that is not known to have `arrived` may have all the same,
+    /// so the replica is probed behind it in any case. After a reported failure raft-rs would only offer the next
+    /// snapshot, which a replica that has all of it refuses: for ever, in a shard that is not written.
     pub fn snapshot_sent(&mut self, to: ReplicaId, arrived: bool) {
-        let status = match arrived {
-            true => SnapshotStatus::Finish,
-            false => SnapshotStatus::Failure,
-        };
         self.copied = arrived.then_some(to);
-        self.node.report_snapshot(to.0, status);
+        self.node.report_snapshot(to.0, SnapshotStatus::Finish);
     }
 
     /// A message from another replica. Malformed or stale ones are dropped by raft-rs.

@@ -7,7 +7,7 @@
 //!      │── rows, a piece at a time ────────────────►│  writes them
 //!      │── end: the head ──────────────────────────►│  the group takes the head: the copy counts
 //!      ▼                                            ▼
-//!   tells the group: arrived, or not: then it starts over
+//!   tells the group, which probes the follower and starts over if need be
 //! ```
 //! Every step is a call, so a slow receiver slows the sender. A piece carries its number; one that was lost
 //! with its connection is sent again, and the receiver passes over what it has.
