@@ -3,11 +3,13 @@
 //! - [`view`]: stores and shards as the manager knows them.
 //! - [`rebalance`]: the pure planner of moves, each with its reason; `ranked` says where shards lie whose stores are ranked.
 //! - [`regional`]: where shards lie whose tables name regions.
+//! - [`scaling`]: how many nodes the cluster should have, and which one may go.
 
 mod moves;
 mod ranked;
 pub mod rebalance;
 pub mod regional;
+pub mod scaling;
 pub mod view;
 
 pub use rebalance::{Move, Planned, Policy, plan_moves};
