@@ -10,7 +10,9 @@ mod ranked;
 pub mod rebalance;
 pub mod regional;
 pub mod scaling;
+mod steady;
 pub mod view;
 
-pub use rebalance::{Move, Planned, Policy, plan_moves};
+pub use rebalance::{BalanceStrategy, Move, Planned, Policy, lost_reason, plan_moves};
+pub use steady::SteadyLoad;
 pub use view::{ClusterView, ShardLoad, ShardView, StoreState, StoreView};

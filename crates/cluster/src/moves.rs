@@ -58,6 +58,19 @@ impl Move {
             | Move::Replace { shard, .. } => *shard,
         }
     }
+
+    /// The store to which it copies the shard's rows. `None`: it copies nothing.
+    pub fn copies_to(&self) -> Option<StoreId> {
+        match *self {
+            Move::AddReplica { to, .. }
+            | Move::MoveReplica { to, .. }
+            | Move::AddLearner { to, .. }
+            | Move::Replace { to, .. } => Some(to),
+            Move::RemoveReplica { .. } | Move::TransferLease { .. } | Move::SetVoters { .. } => {
+                None
+            }
+        }
+    }
 }
 
 /// As `phantom.moves` shows it.
@@ -83,6 +96,7 @@ impl ShardView {
     /// A move of it is under way. It counts as done, or the next plan would share out once more what this one does.
     pub fn undergoes(&mut self, step: &Move) {
         self.changing = true;
+        self.copying_to = step.copies_to();
         match *step {
             Move::AddReplica { to, .. } => self.gains_voter(to),
             Move::RemoveReplica { from, .. } => self.loses(from),

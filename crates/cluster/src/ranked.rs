@@ -39,14 +39,18 @@ struct Place {
 }
 
 impl Places {
-    /// The places in a cluster whose shards have so many copies.
-    pub(crate) fn of(view: &ClusterView, copies: impl Fn(&ShardView) -> usize) -> Places {
+    /// The places of these shards, which are all ranked ones of the cluster and have so many copies.
+    pub(crate) fn of<'a>(
+        view: &ClusterView,
+        shards: impl IntoIterator<Item = &'a ShardView>,
+        copies: impl Fn(&ShardView) -> usize,
+    ) -> Places {
         let stores = view.stores.values();
         let stores: Vec<StoreId> = stores
             .filter(|store| store.state.holds_replicas())
             .map(|store| store.id)
             .collect();
-        let ranked = view.shards.iter().filter_map(|shard| {
+        let ranked = shards.into_iter().filter_map(|shard| {
             let key: &Bytes = shard.ranked_by.as_ref()?;
             let ranking = ranking(key, stores.iter().copied());
             let wanted = first_far_apart(view, &ranking, copies(shard));
@@ -62,11 +66,6 @@ impl Places {
     /// Where the shard's replicas should lie; `None`: its stores are not ranked.
     pub(crate) fn wanted(&self, shard: ShardId) -> Option<&[StoreId]> {
         self.0.get(&shard).map(|place| &place.wanted[..])
-    }
-
-    pub(crate) fn is_wanted(&self, shard: ShardId, store: StoreId) -> bool {
-        self.wanted(shard)
-            .is_some_and(|wanted| wanted.contains(&store))
     }
 
     /// Each step lowers the sum of the squares of the counts, so it ends.

@@ -40,7 +40,7 @@ fn view(zones: &[u8], shards: u16) -> ClusterView {
 
 /// Shard and store of each replica.
 fn placed(view: &ClusterView) -> BTreeSet<(ShardId, StoreId)> {
-    let places = Places::of(view, |_| COPIES);
+    let places = Places::of(view, &view.shards, |_| COPIES);
     let of_shard = |(shard, place): (&ShardId, &Place)| {
         let shard = *shard;
         let wanted = place.wanted.clone();

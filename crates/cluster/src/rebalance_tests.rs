@@ -1,11 +1,13 @@
 use super::*;
-use crate::view::StoreState;
+use crate::ranked::Places;
+use crate::view::{ShardView, StoreState, StoreView, Unfit};
 use bytes::Bytes;
 use proptest::prelude::*;
-use std::collections::VecDeque;
-use types::Locality;
+use sharding::ShardId;
+use std::collections::{BTreeSet, VecDeque};
+use types::{Locality, StoreId};
 
-fn store(id: u64, zone: &str) -> StoreView {
+pub(super) fn store(id: u64, zone: &str) -> StoreView {
     StoreView {
         id: StoreId(id),
         state: StoreState::Live,
@@ -17,7 +19,7 @@ fn store(id: u64, zone: &str) -> StoreView {
     }
 }
 
-fn shard(id: u64, replicas: &[u64]) -> ShardView {
+pub(super) fn shard(id: u64, replicas: &[u64]) -> ShardView {
     ShardView {
         id: ShardId(id),
         replicas: replicas.iter().copied().map(StoreId).collect(),
@@ -35,7 +37,7 @@ fn ranked(id: u64, replicas: &[u64]) -> ShardView {
     }
 }
 
-fn view(stores: Vec<StoreView>, shards: Vec<ShardView>) -> ClusterView {
+pub(super) fn view(stores: Vec<StoreView>, shards: Vec<ShardView>) -> ClusterView {
     ClusterView {
         stores: stores.into_iter().map(|store| (store.id, store)).collect(),
         shards,
@@ -43,7 +45,7 @@ fn view(stores: Vec<StoreView>, shards: Vec<ShardView>) -> ClusterView {
 }
 
 /// Carries a plan out.
-fn apply(view: &mut ClusterView, moves: &[Planned], policy: &Policy) {
+pub(super) fn apply(view: &mut ClusterView, moves: &[Planned], policy: &Policy) {
     for planned in moves {
         let good_of = |view: &ClusterView, shard: &ShardView| {
             let stores = shard.replicas.iter();
@@ -87,7 +89,7 @@ fn apply(view: &mut ClusterView, moves: &[Planned], policy: &Policy) {
 }
 
 /// Plans and carries out until there is nothing left to do. Returns all moves.
-fn run(view: &mut ClusterView, policy: &Policy) -> Vec<Planned> {
+pub(super) fn run(view: &mut ClusterView, policy: &Policy) -> Vec<Planned> {
     let mut all = Vec::new();
     let most_rounds = 50 + 20 * view.shards.len();
     for _ in 0..most_rounds {
@@ -276,7 +278,7 @@ fn a_new_store_takes_what_ranks_it_and_nothing_else_moves() {
     }
 
     // It goes again, and all is as before.
-    let places = Places::of(&view, |_| 3);
+    let places = Places::of(&view, &view.shards, |_| 3);
     let wanted = |shard: &ShardView| -> BTreeSet<StoreId> {
         let wanted = places.wanted(shard.id).expect("it is ranked");
         wanted.iter().copied().collect()
@@ -298,7 +300,7 @@ fn a_holder_that_makes_room_hands_its_lease_over_first() {
     // The shard lies on all but the store that it ranks first.
     let stores: Vec<StoreView> = (1..=4).map(|id| store(id, "z")).collect();
     let mut view = view(stores, vec![ranked(2, &[])]);
-    let wanted = Places::of(&view, |_| 3);
+    let wanted = Places::of(&view, &view.shards, |_| 3);
     let wanted = wanted.wanted(ShardId(2)).expect("it is ranked").to_vec();
     let unwanted = (1..=4).map(StoreId).find(|store| !wanted.contains(store));
     let unwanted = unwanted.expect("three of four are wanted");
@@ -325,7 +327,7 @@ fn the_system_shards_lease_stays_while_another_can_move() {
     assert_eq!(view.shards[0].lease, Some(StoreId(1)));
 }
 
-fn any_view() -> impl Strategy<Value = ClusterView> {
+pub(super) fn any_view() -> impl Strategy<Value = ClusterView> {
     let state = prop_oneof![
         8 => Just(StoreState::Live),
         1 => Just(StoreState::Suspect),
@@ -382,7 +384,7 @@ proptest! {
         }
         // Whoever is ranked lies where its keys say, as soon as all stores can take a replica.
         let all_live = view.stores.len() == takers.len();
-        let places = Places::of(&view, |_| policy.replication_factor);
+        let places = Places::of(&view, &view.shards, |_| policy.replication_factor);
         for shard in view.shards.iter().filter(|_| all_live) {
             let on: BTreeSet<StoreId> = shard.replicas.iter().copied().collect();
             if let Some(wanted) = places.wanted(shard.id) {

@@ -190,6 +190,14 @@ impl Choice<'_> {
         })
     }
 
+    /// Whether the store, one of the takers, is to vote or to be the replica of its region.
+    pub(crate) fn needs(&self, store: StoreId) -> bool {
+        let region = self.view.region(store);
+        let region = region.filter(|region| self.regions().contains(region));
+        region.is_some_and(|region| self.good_in(region).next().is_none())
+            || self.voters().contains(&store)
+    }
+
     /// What the shard lacks of its goal, whether or not the stores allow it.
     fn lacks(&self) -> Vec<String> {
         let (view, home) = (self.view, &*self.goal.home);

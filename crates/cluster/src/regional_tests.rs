@@ -80,7 +80,7 @@ fn run(view: &mut ClusterView) -> Vec<Planned> {
             let before = view.shards[at].clone();
             let mut after = before.clone();
             after.undergoes(&planned.step);
-            after.changing = false;
+            (after.changing, after.copying_to) = (false, None);
             after
                 .damaged
                 .retain(|it| after.replicas.contains(it) || after.learners.contains(it));

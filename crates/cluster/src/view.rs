@@ -50,6 +50,7 @@ pub struct StoreView {
     pub id: StoreId,
     pub state: StoreState,
     pub locality: Locality,
+    /// `u64::MAX`: not known.
     pub disk_bytes: u64,
     pub used_bytes: u64,
     /// Processors that its node may use.
@@ -88,6 +89,8 @@ pub struct ShardView {
     pub goal: Option<RegionGoal>,
     /// Changes of its members are under way: nothing else is planned for it.
     pub changing: bool,
+    /// The store to which its lease holder is sending a copy. See [`ShardView::undergoes`].
+    pub copying_to: Option<StoreId>,
 }
 
 impl ShardView {

@@ -1,105 +1,93 @@
 //! The planner's passes over shards whose tables name regions. Where they are to lie is in [`crate::regional`].
 
-use super::{Move, Plan};
+use super::Move;
+use super::plan::Plan;
+use super::stores::Slot;
 use crate::regional::Choice;
 use crate::view::ShardView;
-use std::cmp::Reverse;
 use types::StoreId;
 
 impl Plan<'_> {
-    pub(super) fn is_home(&self, shard: &ShardView, store: StoreId) -> bool {
+    /// Any store is, for a shard without a goal.
+    pub(super) fn is_home(&self, shard: &ShardView, slot: Slot) -> bool {
+        let region = || self.stores.views.get(slot)?.locality.region();
         let goal = shard.goal.as_ref();
-        goal.is_some_and(|goal| self.view.region(store) == Some(&goal.home))
+        goal.is_none_or(|goal| region() == Some(&goal.home))
     }
 
-    pub(super) fn leases_home(&mut self) {
-        for shard in self.untouched() {
-            let is_away = shard.lease.is_some_and(|it| !self.is_home(shard, it));
-            if let Some(goal) = shard.goal.as_ref().filter(|_| is_away)
-                && let Some(to) = self.lease_target(shard)
-                && self.is_home(shard, to)
+    pub(super) fn leases_home(&mut self, regional: &[usize]) {
+        for at in regional.iter().copied() {
+            if self.is_full() {
+                return;
+            }
+            let (shard, row) = (self.shard(at), self.row(at));
+            let is_away = shard.lease.is_some() && !self.is_home(shard, row.holder());
+            if let Some(goal) = shard.goal.as_ref().filter(|_| is_away && !row.is_touched)
+                && let Some(to) = self.lease_target(at, |slot| self.is_home(shard, slot))
             {
-                let reason = format!("lease: its home is region {}", goal.home);
-                let shard = shard.id;
-                self.step(Move::TransferLease { shard, to }, 0, reason);
+                self.transfer_lease(at, to, format!("lease: its home is region {}", goal.home));
             }
         }
     }
 
-    /// Shards with the fewest good voters first.
-    pub(super) fn regions(&mut self) {
-        let mut shards = self.untouched();
-        shards.sort_by_cached_key(|shard| self.good(shard).len());
-        for shard in shards {
+    pub(super) fn regions(&mut self, regional: &[usize]) {
+        for at in regional.iter().copied() {
             if self.is_full() {
                 return;
             }
-            let step = match &shard.goal {
-                Some(goal) => {
-                    let mut takers = self.targets(shard);
-                    takers.sort_by_key(|store| self.count(*store));
-                    let choice = Choice {
-                        view: self.view,
-                        shard,
-                        goal,
-                        takers,
-                    };
-                    choice.next_step()
-                }
-                None => shard.learners.first().map(|from| {
-                    let (shard, from) = (shard.id, *from);
-                    let reason = "remove: no table of it names regions".to_owned();
-                    (Move::RemoveReplica { shard, from }, reason)
-                }),
-            };
-            if let Some((step, reason)) = step {
-                self.step(step, shard.bytes, reason);
+            if !self.row(at).is_touched {
+                self.regional_step(at);
             }
         }
     }
 
-    /// A replica goes to an emptier store of its region, if the voters then lie over as many zones.
-    pub(super) fn balance_in_regions(&mut self) {
-        for shard in self.untouched() {
-            if self.is_full() {
-                return;
-            }
-            if shard.goal.is_none() || !shard.stores().all(|it| self.is_well(shard, it)) {
-                continue;
-            }
-            let targets = self.targets(shard);
-            let movable = shard.stores().filter(|store| Some(*store) != shard.lease);
-            let pairs = movable.flat_map(|from| targets.iter().map(move |to| (from, *to)));
-            let more =
-                |(from, to): &(StoreId, StoreId)| self.count(*from).saturating_sub(self.count(*to));
-            let best = pairs
-                .filter(|pair| more(pair) >= self.policy.tolerance.max(2))
-                .filter(|(from, to)| self.lies_as_well(shard, *from, *to))
-                .min_by_key(|pair| Reverse(more(pair)));
-            if let Some((from, to)) = best {
-                let step = Move::Replace {
-                    shard: shard.id,
-                    from,
-                    to,
+    pub(super) fn regional_step(&mut self, at: usize) {
+        let shard = self.shard(at);
+        let step = match &shard.goal {
+            Some(goal) => {
+                let takers = self.stores.all().filter(|slot| self.can_take(at, *slot));
+                let mut takers: Vec<Slot> = takers.collect();
+                takers.sort_by(|a, b| {
+                    self.gauges
+                        .fullness(*a)
+                        .total_cmp(&self.gauges.fullness(*b))
+                });
+                let choice = Choice {
+                    view: self.view,
+                    shard,
+                    goal,
+                    takers: takers.iter().map(|slot| self.stores.id(*slot)).collect(),
                 };
-                self.step(step, shard.bytes, self.imbalance(from, to));
+                choice.next_step()
             }
+            None => shard.learners.first().map(|from| {
+                let (shard, from) = (shard.id, *from);
+                let reason = "remove: no table of it names regions".to_owned();
+                (Move::RemoveReplica { shard, from }, reason)
+            }),
+        };
+        let Some((step, reason)) = step else {
+            return;
+        };
+        let is_free = |to| self.can_receive(self.stores.slot(to)) && self.can_send(&self.row(at));
+        match step.copies_to().is_none_or(is_free) {
+            true => self.step(at, step, reason),
+            false => self.put_off(at),
         }
     }
 
-    fn is_well(&self, shard: &ShardView, store: StoreId) -> bool {
-        self.view.is_fit(store) && self.view.is_good(shard, store)
-    }
-
-    fn lies_as_well(&self, shard: &ShardView, from: StoreId, to: StoreId) -> bool {
+    /// A replica stays in its region, and the voters lie over as many zones as before.
+    pub(super) fn lies_as_well(&self, shard: &ShardView, from: StoreId, to: StoreId) -> bool {
+        let region = self.view.region(to);
+        if self.view.region(from) != region {
+            return false;
+        }
         let mut others = shard.replicas.clone();
         others.retain(|store| *store != from);
         let crowd = |store| self.view.in_zone_of(store, &others);
-        let region = self.view.region(to);
         let mut named = shard.goal.iter().flat_map(|goal| &goal.regions);
         let is_inside = named.any(|it| Some(&**it) == region);
         // A learner that no region needs has gone by now.
-        self.view.region(from) == region
-            && (shard.learners.contains(&from) || (is_inside && crowd(to) <= crowd(from)))
+        shard.learners.contains(&from) || (is_inside && crowd(to) <= crowd(from))
     }
 }
