@@ -10,9 +10,9 @@ use crate::peer::{Session, connect, cpu_seconds, describe};
 use crate::{progress, report};
 
 /// Most of a core that each idle node may take, in percent.
-const CPU_LIMIT_PERCENT: f64 = 2.0;
+const CPU_LIMIT_PERCENT: f64 = 1.0;
 /// Longest time from starting all nodes until every shard answers at every node.
-const RESTART_LIMIT: Duration = Duration::from_secs(30);
+const RESTART_LIMIT: Duration = Duration::from_secs(10);
 /// Rest before the nodes are watched: flushes and moves that the splits caused are over.
 const SETTLE: Duration = Duration::from_secs(15);
 /// Longest wait until every shard has its replicas.

@@ -30,6 +30,8 @@ use types::{Error, Result, StoreId, Timestamp};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WakeFor {
     Election,
+    /// An election in a crowded store waits until enough voters are heard of.
+    Quorum,
     Transfer,
     /// Followers have not said that they have all entries.
     Answers,
@@ -402,6 +404,20 @@ impl Member {
             (millis, before + u32::from(store < me))
         });
         (Duration::from_millis(millis), before)
+    }
+
+    /// How many voters that are heard of are to stand before this one: the last leader, then the others in an order that differs from
+    /// shard to shard, so that leases stay spread. `None`: too few are heard of to elect one.
+    pub(crate) fn rank_to_stand(&self, me: StoreId, liveness: &Liveness) -> Option<u32> {
+        let voters = &self.group.membership().voters;
+        let turn = self.replica.shard.0 as usize % voters.len().max(1);
+        let in_turn = voters[turn..].iter().chain(&voters[..turn]);
+        let is_heard = |store| store == me || liveness.supports(store).is_some();
+        let heard = in_turn.filter(|id| self.home(**id).is_some_and(is_heard));
+        let mut heard: SmallVec<[ReplicaId; 5]> = heard.copied().collect();
+        heard.sort_by_key(|id| Some(*id) != self.group.leader());
+        let rank = heard.iter().take_while(|id| **id != self.record.id).count();
+        (heard.len() * 2 > voters.len()).then_some(rank as u32)
     }
 
     /// Whether it has voted in this term, perhaps for itself, and has not heard who has won.

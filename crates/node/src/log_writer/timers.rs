@@ -16,6 +16,11 @@ const STAGGER: Duration = Duration::from_millis(20);
 /// After an election that nobody won, twice as long each time, up to the second.
 const RETRY: Duration = Duration::from_millis(50);
 const RETRY_MOST: Duration = Duration::from_secs(1);
+/// A store with more replicas than this is crowded: when all of them hold elections at once, as after a restart, a vote waits behind
+/// thousands of others. Candidates that stood meanwhile would spoil those elections, and add to the queue.
+const CROWD: usize = 256;
+/// How much longer a vote may take for each further replica.
+const CROWD_DELAY: Duration = Duration::from_micros(200);
 /// How long an election over regions may take that this replica has voted in, as after a handover: two far round trips.
 const FAR_ELECTION: Duration = Duration::from_millis(600);
 /// A leader that has had no answer for so long asks again.
@@ -57,6 +62,7 @@ impl LogWriter {
     /// Sets when a replica is to be looked at next, if at all.
     pub(super) fn plan_wake(&mut self, shard: ShardId) {
         let now = self.env.clock.monotonic_nanos();
+        let crowd_delay = CROWD_DELAY * self.members.len().saturating_sub(CROWD) as u32;
         let Some(member) = self.members.get_mut(&shard) else {
             return;
         };
@@ -64,12 +70,17 @@ impl LogWriter {
         let should_not_lead =
             self.fitness != Fitness::Fit || member.record.presence == Presence::Damaged;
         let wait = if member.should_campaign(self.store, &self.liveness) {
+            let rank = member.rank_to_stand(self.store, &self.liveness);
             if member.is_alone() {
                 Some((WakeFor::Election, Duration::ZERO))
+            } else if rank.is_none() && !crowd_delay.is_zero() {
+                member.attempts = 0;
+                Some((WakeFor::Quorum, RETRY_MOST + crowd_delay * 2))
             } else {
                 let (round_trip, before) = member.turn_to_stand(self.store, &self.liveness);
                 let (least, most) = election_wait(member.attempts, round_trip, before);
                 let spread = (most - least).as_nanos() as u64;
+                let least = least + crowd_delay * (rank.unwrap_or(0) + member.attempts.min(1));
                 let is_spread = self.registry.is_spread.load(Ordering::Relaxed);
                 let least = match is_spread && member.attempts == 0 && member.awaits_election() {
                     true => least + FAR_ELECTION,

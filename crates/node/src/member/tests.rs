@@ -270,3 +270,23 @@ fn a_lease_that_was_given_up_stands_only_on_who_is_bound_after_that() {
     hear_out(&mut one, &mut two);
     assert_eq!(look(&mut one), 1850);
 }
+
+#[test]
+fn the_last_leader_stands_first_and_no_two_have_one_rank() {
+    let ranks = |nodes: &[Node; 3]| {
+        let rank = |node: &Node| node.member.rank_to_stand(node.store, &node.liveness);
+        nodes.each_ref().map(rank)
+    };
+    let mut nodes = three();
+    assert_eq!(ranks(&nodes), [None; 3], "each has heard of no other");
+    for (node, others) in nodes.iter_mut().zip([[2, 3], [1, 3], [1, 2]]) {
+        for other in others {
+            node.hears(other, Kind::Heartbeat, 1, 5000);
+        }
+    }
+    assert_eq!(ranks(&nodes), [Some(2), Some(0), Some(1)]);
+
+    let [one, two, _] = &mut nodes;
+    elect(one, two);
+    assert_eq!(ranks(&nodes)[..2], [Some(0), Some(1)]);
+}
