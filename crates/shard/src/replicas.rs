@@ -19,6 +19,8 @@ pub struct Replicas {
     /// Somebody has met damaged bytes: where else are some?
     pub damage_seen: Notify,
     replicas: RwLock<BTreeMap<ShardId, Arc<Replica>>>,
+    /// Shards by their first keys, which they keep for life; but for the first shard and those that have no keys yet.
+    starts: RwLock<BTreeMap<Bytes, ShardId>>,
     /// Shards that others here have taken in, and which: the last ones.
     absorbed: RwLock<VecDeque<(ShardId, ShardId)>>,
 }
@@ -29,6 +31,7 @@ impl Replicas {
             shared,
             damage_seen: Notify::new(),
             replicas: RwLock::default(),
+            starts: RwLock::default(),
             absorbed: RwLock::default(),
         }
     }
@@ -50,28 +53,40 @@ impl Replicas {
 
     /// The shards that follow `shard` without a gap, as far as there are replicas of them here, at most `most`.
     pub fn to_the_right(&self, shard: &ShardDescriptor, most: usize) -> Vec<ShardDescriptor> {
-        let mut by_start: BTreeMap<Bytes, Arc<ShardDescriptor>> = BTreeMap::new();
-        for replica in self.replicas.read().values() {
-            let descriptor = replica.descriptor();
-            by_start.insert(descriptor.start.clone(), descriptor);
-        }
-        let mut found = Vec::new();
-        let mut end = shard.end.clone();
-        while found.len() < most
-            && let Some(next) = end.and_then(|end| by_start.get(&end))
-        {
-            end = next.end.clone();
-            found.push((**next).clone());
-        }
-        found
+        let next = |shard: &ShardDescriptor| {
+            let next = *self.starts.read().get(shard.end.as_ref()?)?;
+            Some((*self.get(next)?.descriptor()).clone())
+        };
+        std::iter::successors(next(shard), next)
+            .take(most)
+            .collect()
     }
 
     pub fn add(&self, replica: Arc<Replica>) {
+        self.note_start(&replica.descriptor());
         self.replicas.write().insert(replica.shard, replica);
     }
 
+    /// A replica learns from a copy which keys it has.
+    pub fn describe(&self, replica: &Replica, descriptor: ShardDescriptor) {
+        self.note_start(&descriptor);
+        replica.set_descriptor(descriptor);
+    }
+
+    fn note_start(&self, shard: &ShardDescriptor) {
+        if !shard.start.is_empty() {
+            self.starts.write().insert(shard.start.clone(), shard.id);
+        }
+    }
+
     pub fn remove(&self, shard: ShardId) {
-        self.replicas.write().remove(&shard);
+        let Some(replica) = self.replicas.write().remove(&shard) else {
+            return;
+        };
+        let (start, mut starts) = (&replica.descriptor().start, self.starts.write());
+        if starts.get(start) == Some(&shard) {
+            starts.remove(start);
+        }
     }
 
     /// `shard` is a part of `heir` from now on.

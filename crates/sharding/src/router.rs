@@ -176,6 +176,10 @@ impl Router {
 
     /// A router that knows these descriptors, too, and what this one believes. `None`: they tell nothing new.
     pub fn learn(&self, newer: &[ShardDescriptor]) -> Result<Option<Router>, InvalidMap> {
+        // Mostly they do not, and thousands of questions may bring them at once: that must not copy the map.
+        if !newer.iter().any(|shard| self.map.is_news(shard)) {
+            return Ok(None);
+        }
         let mut map = self.map.clone();
         map.learn(newer)?;
         if map == self.map {

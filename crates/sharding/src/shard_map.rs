@@ -10,6 +10,7 @@
 //! [`ShardMap::learn`].
 
 use bytes::Bytes;
+use std::ops::Range;
 use thiserror::Error;
 use types::StoreId;
 use types::codec::{Reader, put_bytes, put_optional_bytes, put_varint};
@@ -263,6 +264,11 @@ impl ShardMap {
             .take_while(move |shard| &shard.start[..] < end)
     }
 
+    /// Whether [`ShardMap::learn`] would take this descriptor in.
+    pub(crate) fn is_news(&self, descriptor: &ShardDescriptor) -> bool {
+        replaced(&self.shards, descriptor).is_some()
+    }
+
     /// Takes in newer descriptors, as an answer from a shard brings them. Older descriptors than known are passed
     /// over.
     ///
@@ -271,20 +277,9 @@ impl ShardMap {
     /// the map always covers all keys.
     pub fn learn(&mut self, newer: &[ShardDescriptor]) -> Result<(), InvalidMap> {
         let mut shards = self.shards.clone();
-        for descriptor in newer.iter().filter(|shard| !shard.is_empty()) {
-            let before = |known: &ShardDescriptor| {
-                known.end.as_ref().is_some_and(|e| *e <= descriptor.start)
-            };
-            let begins =
-                |known: &ShardDescriptor| descriptor.end.as_ref().is_none_or(|e| known.start < *e);
-            let (first, last) = (
-                shards.partition_point(before),
-                shards.partition_point(begins),
-            );
-            let known = &shards[first..last];
-            let is_old = |known: &ShardDescriptor| known.generation > descriptor.generation;
-            if !known.iter().any(is_old) && known != std::slice::from_ref(descriptor) {
-                shards.splice(first..last, [descriptor.clone()]);
+        for descriptor in newer {
+            if let Some(places) = replaced(&shards, descriptor) {
+                shards.splice(places, [descriptor.clone()]);
             }
         }
         let mut covering = Vec::with_capacity(shards.len());
@@ -323,6 +318,19 @@ impl ShardMap {
     pub fn shards(&self) -> &[ShardDescriptor] {
         &self.shards
     }
+}
+
+/// The places of the shards that have keys in common with `newer`. `None`: it has no keys, is older than one of them, or is known.
+fn replaced(shards: &[ShardDescriptor], newer: &ShardDescriptor) -> Option<Range<usize>> {
+    if newer.is_empty() {
+        return None;
+    }
+    let before = |known: &ShardDescriptor| known.end.as_ref().is_some_and(|e| *e <= newer.start);
+    let begins = |known: &ShardDescriptor| newer.end.as_ref().is_none_or(|e| known.start < *e);
+    let places = shards.partition_point(before)..shards.partition_point(begins);
+    let known = &shards[places.clone()];
+    let is_old = |known: &ShardDescriptor| known.generation > newer.generation;
+    (!known.iter().any(is_old) && known != std::slice::from_ref(newer)).then_some(places)
 }
 
 #[cfg(test)]

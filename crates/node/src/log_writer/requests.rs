@@ -317,7 +317,8 @@ impl LogWriter {
             member.group = group;
             member.proposed.clear();
             member.replica.revoke();
-            member.replica.set_descriptor(record.descriptor.clone());
+            let replicas = &self.registry.replicas;
+            replicas.describe(&member.replica, record.descriptor.clone());
         }
         self.touched.insert(shard);
         self.ask_for_support(shard);

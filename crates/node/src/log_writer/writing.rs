@@ -64,7 +64,7 @@ impl LogWriter {
                 }
                 member.record.put(&mut batch);
                 let descriptor = member.record.descriptor.clone();
-                member.replica.set_descriptor(descriptor);
+                self.registry.replicas.describe(&member.replica, descriptor);
                 let prepared = shard::provisional::states(*shard, &*self.engine.snapshot())
                     .map_err(|error| WriteError::Failed(error.into()))?;
                 let now = self.env.clock.monotonic_nanos();

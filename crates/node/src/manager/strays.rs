@@ -9,7 +9,9 @@ use super::Manager;
 use super::rounds::{Leaders, Reports};
 use super::wire::Call;
 use crate::inbox::Request;
+use bytes::Bytes;
 use sharding::ShardId;
+use std::collections::BTreeMap;
 use types::StoreId;
 
 /// A replica that its group knows no more.
@@ -60,18 +62,29 @@ fn strays(leaders: &Leaders<'_>, reports: &Reports) -> Vec<Stray> {
         let replicas = report.replicas.iter();
         replicas.map(|replica| (*store, replica))
     });
+    // By the first key of each shard without a leader, the shards with leaders that hold that key. After a restart there are thousands.
+    let descriptors = replicas.clone().map(|(_, replica)| &replica.descriptor);
+    let unled = descriptors.filter(|shard| !leaders.contains_key(&shard.id));
+    let mut holders = BTreeMap::from_iter(unled.map(|shard| (&shard.start, Vec::new())));
+    for led in leaders.values().map(|(_, leader)| &leader.descriptor) {
+        let held = holders.range_mut::<&Bytes, _>(&led.start..);
+        let held = held.take_while(|(start, _)| led.holds(start));
+        held.for_each(|(_, holders)| holders.push(led));
+    }
     let strays = replicas.filter(|(store, replica)| {
         let Some((_, leader)) = leaders.get(&replica.descriptor.id) else {
             // Stores that have the one that took it in find out by themselves.
-            let mut others = leaders.values().map(|(_, leader)| &leader.descriptor);
+            let mut others = holders[&replica.descriptor.start].iter();
             return others.any(|other| {
                 // Not so if it was split off again, and a copy has brought the left neighbour past both.
-                let is_passed = reports[store].replicas.iter().any(|left| {
-                    left.descriptor.end.as_ref() == Some(&replica.descriptor.start)
-                        && left.descriptor.generation >= other.generation
-                });
+                let is_passed = || {
+                    reports[store].replicas.iter().any(|left| {
+                        left.descriptor.end.as_ref() == Some(&replica.descriptor.start)
+                            && left.descriptor.generation >= other.generation
+                    })
+                };
                 other.has_absorbed(&replica.descriptor)
-                    && (is_passed || other.replica_on(*store).is_none())
+                    && (other.replica_on(*store).is_none() || is_passed())
             });
         };
         let group = &leader.descriptor;
