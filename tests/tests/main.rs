@@ -19,6 +19,7 @@ mod queues;
 mod retries;
 mod row_locks;
 mod sagas;
+mod seeds;
 mod sessions;
 mod shaken;
 mod slt;

@@ -7,6 +7,7 @@
 
 use super::net::{Net, simulate};
 use crate::sagas::node::Node;
+use crate::seeds::{chosen, sweep};
 use parking_lot::Mutex;
 use sim::cluster_world::guest::{Guest, Seat, Stay};
 use sim::cluster_world::neighbours::Neighbour;
@@ -317,24 +318,7 @@ fn run(seed: u64) -> Result<Stay, Violation> {
 
 #[test]
 fn all_clusters_end_with_the_same_rows() {
-    let text = std::env::var("CLUSTER_SEEDS").unwrap_or_else(|_| "1..5".into());
-    let (first, end) = text.split_once("..").expect("CLUSTER_SEEDS is FIRST..END");
-    let (mut counts, mut violations) = (BTreeMap::new(), 0);
-    for seed in first.parse().expect("a seed")..end.parse::<u64>().expect("a seed") {
-        match run(seed) {
-            Ok(stay) => {
-                for (what, count) in stay.effects.into_iter().chain([("runs", 1)]) {
-                    *counts.entry(what).or_insert(0) += count;
-                }
-            }
-            Err(violation) => {
-                println!("{violation}\n");
-                violations += 1;
-            }
-        }
-    }
-    println!("{counts:#?}");
-    assert_eq!(violations, 0);
+    sweep(chosen("CLUSTER_SEEDS", 1..5), run);
 }
 
 #[test]

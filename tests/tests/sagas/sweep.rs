@@ -2,22 +2,13 @@
 
 use super::node::simulate;
 use super::shop::Shop;
+use crate::seeds::{chosen, sweep};
 use sim::cluster_world::guest::Stay;
 use sim::cluster_world::{Options, Violation};
-use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
 
 /// Faults strike for so long, in virtual nanoseconds.
 const FAULT_NANOS: u64 = 6_000_000_000;
-
-fn seeds(otherwise: Range<u64>) -> Range<u64> {
-    let Ok(text) = std::env::var("SAGA_SEEDS") else {
-        return otherwise;
-    };
-    let (first, end) = text.split_once("..").expect("SAGA_SEEDS is FIRST..END");
-    first.parse().expect("a seed")..end.parse().expect("a seed")
-}
 
 fn run(seed: u64, has_broken_fence: bool) -> Result<Stay, Violation> {
     let options = Options {
@@ -35,22 +26,7 @@ fn run(seed: u64, has_broken_fence: bool) -> Result<Stay, Violation> {
 
 #[test]
 fn every_saga_ends_with_each_effect_once() {
-    let (mut counts, mut violations) = (BTreeMap::new(), 0);
-    for seed in seeds(1..4) {
-        match run(seed, false) {
-            Ok(stay) => {
-                for (what, count) in stay.effects.into_iter().chain([("runs", 1)]) {
-                    *counts.entry(what).or_insert(0) += count;
-                }
-            }
-            Err(violation) => {
-                println!("{violation}\n");
-                violations += 1;
-            }
-        }
-    }
-    println!("{counts:#?}");
-    assert_eq!(violations, 0);
+    sweep(chosen("SAGA_SEEDS", 1..4), |seed| run(seed, false));
 }
 
 /// A shard was split while a reader waited there for a commit over shards, whose keys all went to the other half.
@@ -68,7 +44,7 @@ fn a_seed_gives_the_same_run_twice() {
 
 #[test]
 fn steps_without_their_fence_are_found() {
-    let found = seeds(1..200).find_map(|seed| run(seed, true).err());
+    let found = chosen("SAGA_SEEDS", 1..200).find_map(|seed| run(seed, true).err());
     let found = found.expect("some seed finds it");
     println!("{found}");
     assert!(["trail", "ticked"].iter().any(|it| found.what.contains(it)));
