@@ -19,6 +19,12 @@ pub const REGIONS: &str = "phantom.regions";
 pub const PRIMARY_REGION: &str = "phantom.primary_region";
 pub const SURVIVE: &str = "phantom.survive";
 
+/// Whether it is one of these parameters, which only a database has.
+pub fn is_region_parameter(name: &str) -> bool {
+    let mut all = [REGIONS, PRIMARY_REGION, SURVIVE].into_iter();
+    all.any(|known| known.eq_ignore_ascii_case(name))
+}
+
 /// Options of tables.
 pub const LOCALITY: &str = "locality";
 pub const REGION_COLUMN: &str = "region_column";

@@ -8,6 +8,7 @@ use super::sequence::{CreateSequence, create_sequence};
 use super::set_schema::set_schema;
 use super::{alter_table, comment, named_type, namespace, regions, sharding};
 use crate::catalog::descriptor::*;
+use crate::catalog::locality::is_region_parameter;
 use crate::catalog::store::NameKind;
 use sqlparser::ast::{Ident, ObjectName, Owner};
 use syntax::ExtraStatement;
@@ -185,7 +186,7 @@ pub(super) async fn alter_database(
     }
     let before = database.regions.clone();
     for (option, value) in options {
-        if regions::is_parameter(option) {
+        if is_region_parameter(option) {
             regions::assign(&mut database.regions, option, value)?;
             continue;
         }

@@ -5,9 +5,7 @@
 
 use super::{DdlContext, rows};
 use crate::catalog::descriptor::{Database, ObjectId, Table};
-use crate::catalog::locality::{
-    LocalityKind, PRIMARY_REGION, REGIONS, Regions, SURVIVE, TableLocality,
-};
+use crate::catalog::locality::{LocalityKind, PRIMARY_REGION, REGIONS, Regions, TableLocality};
 use crate::catalog::sharding::Sharding;
 use crate::catalog::store;
 use sharding::RegionRule;
@@ -16,11 +14,6 @@ use types::{Error, Result, SqlState};
 
 /// The value that resets a parameter.
 pub(super) const DEFAULT: &str = "default";
-
-pub(super) fn is_parameter(name: &str) -> bool {
-    let mut all = [REGIONS, PRIMARY_REGION, SURVIVE].into_iter();
-    all.any(|known| known.eq_ignore_ascii_case(name))
-}
 
 /// Sets one of the parameters.
 pub(super) fn assign(regions: &mut Regions, name: &str, value: &str) -> Result<()> {

@@ -10,6 +10,7 @@ use super::{extra, namespace, regions, scram};
 use crate::access::denied;
 use crate::access::roles::{self, Membership, StoredSetting};
 use crate::catalog::descriptor::*;
+use crate::catalog::locality::is_region_parameter;
 use crate::catalog::store::{BOOTSTRAP_ROLE_OID, NameKind};
 use crate::session::settings::{Settings, may_set};
 use crate::session::settings_table::{definition, display_name};
@@ -273,7 +274,7 @@ pub(super) async fn store_setting(
         SettingChange::Reset(name) => Some((name, regions::DEFAULT)),
         SettingChange::ResetAll => None,
     };
-    if let Some((name, value)) = parameter.filter(|it| regions::is_parameter(it.0)) {
+    if let Some((name, value)) = parameter.filter(|it| is_region_parameter(it.0)) {
         let (None, Some(database)) = (role, database) else {
             let message = format!("parameter \"{name}\" cannot be set for a role");
             return Err(Error::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message)

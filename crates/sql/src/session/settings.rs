@@ -103,6 +103,11 @@ impl Settings {
         let lower = name.to_ascii_lowercase();
         let value = match definition(&lower) {
             Some(definition) => self.checked(definition, value)?,
+            None if crate::catalog::locality::is_region_parameter(name) => {
+                let message = format!("parameter \"{name}\" cannot be set for a session");
+                return Err(Error::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message)
+                    .hint("Use ALTER DATABASE."));
+            }
             None if lower.contains('.') => value.to_string(),
             None => return Err(unknown(name)),
         };
