@@ -1,5 +1,8 @@
 //! What single statements take at each gateway, beside the round trips between regions that they cannot do without.
 
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Result, anyhow, ensure};
@@ -11,6 +14,8 @@ use crate::report;
 
 /// Runs before those that count: the statement is planned, and the gateway learns where to ask.
 const WARM_UP: usize = 3;
+/// Writes by which the disk is timed.
+const SYNCS: usize = 200;
 
 const SCHEMA: &[&str] = &[
     "CREATE TABLE regional (id int PRIMARY KEY, n int NOT NULL)",
@@ -138,7 +143,34 @@ pub(super) async fn measure(cluster: &Cluster, args: &Args) -> Result<()> {
          at least one of them has no replica.\n\"least\" is what the distances alone take, at {} ms a round trip.\n\n{table}\n",
         args.round_trip_ms
     );
+    let sync = |writers| sync_micros(cluster.node(1).data(), writers).map(|it| it as f64 / 1000.0);
+    println!(
+        "The disk takes {:.1} ms for a synced write, and {:.1} ms where three replicas share it, as here.\n",
+        sync(1)?,
+        sync(3)?
+    );
     Ok(())
+}
+
+/// The median time of a small synced write beside `folder`, by so many writers at once.
+fn sync_micros(folder: &Path, writers: usize) -> Result<u64> {
+    let write = |number| {
+        let file = File::create(folder.with_extension(format!("probe{number}")))?;
+        let times = (0..SYNCS).map(|_| {
+            let began = Instant::now();
+            file.write_all_at(&[1; 512], 0)?;
+            file.sync_data()?;
+            anyhow::Ok(began.elapsed().as_micros() as u64)
+        });
+        times.collect::<Result<Vec<_>>>()
+    };
+    let micros = std::thread::scope(|scope| {
+        let threads = Vec::from_iter((0..writers).map(|number| scope.spawn(move || write(number))));
+        let ended = threads.into_iter().map(|thread| thread.join());
+        let times = ended.map(|times| times.map_err(|_| anyhow!("a writer has panicked"))?);
+        times.collect::<Result<Vec<_>>>()
+    })?;
+    Ok(report::percentile(&micros.concat(), 0.5))
 }
 
 async fn median_micros(
