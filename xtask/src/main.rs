@@ -16,6 +16,7 @@ mod cluster;
 mod conflicts;
 mod crash;
 mod drain;
+mod elastic;
 mod failover;
 mod fuzz;
 mod gateways;
@@ -26,7 +27,6 @@ mod progress;
 mod regions;
 mod report;
 mod rolling;
-mod scale;
 mod shards;
 mod sim;
 mod slt;
@@ -53,7 +53,7 @@ use clap::{Parser, Subcommand};
         cargo xtask regions\n  \
         cargo xtask rolling\n  \
         cargo xtask drain\n  \
-        cargo xtask scale\n  \
+        cargo xtask elastic\n  \
         cargo xtask shards --shards 1000\n  \
         cargo xtask isolation --dsn postgres://phantom@127.0.0.1:5450/phantom\n  \
         cargo xtask sim --seeds 1000\n  \
@@ -88,8 +88,8 @@ enum Task {
     Shards(shards::Args),
     /// Drain every node in turn under load: no statement may fail.
     Drain(drain::Args),
-    /// Add a node under load, and decommission it again.
-    Scale(scale::Args),
+    /// Grow from one node to three and five, and shrink again, under constant load.
+    Elastic(elastic::Args),
     /// Run tours of psycopg 3, node-postgres, tokio-postgres, psql, pgbench and sysbench.
     Clients(clients::Args),
     /// Measure beside another database.
@@ -153,7 +153,7 @@ async fn perform(task: Task) -> anyhow::Result<bool> {
         Task::Regions(args) => regions::run(args).await,
         Task::Rolling(args) => rolling::run(args).await,
         Task::Drain(args) => drain::run(args).await,
-        Task::Scale(args) => scale::run(args).await,
+        Task::Elastic(args) => elastic::run(args).await,
         Task::Shards(args) => shards::run(args).await,
         Task::Clients(args) => clients::run(args).await,
         Task::Bench(against) => bench::run(against).await,
