@@ -22,6 +22,7 @@ mod fuzz;
 mod gateways;
 mod idle;
 mod isolation;
+mod overload;
 mod peer;
 mod progress;
 mod regions;
@@ -50,6 +51,7 @@ use clap::{Parser, Subcommand};
         cargo xtask conflicts --cut-seconds 300\n  \
         cargo xtask failover --rounds 30\n  \
         cargo xtask gateways --kills 100\n  \
+        cargo xtask overload\n  \
         cargo xtask regions\n  \
         cargo xtask rolling\n  \
         cargo xtask drain\n  \
@@ -80,6 +82,8 @@ enum Task {
     Failover(failover::Args),
     /// Kill gateways in the middle of commits over several shards.
     Gateways(gateways::Args),
+    /// Offer four times the work that a cluster can do, and measure goodput, point reads and leases.
+    Overload(overload::Args),
     /// Time statements in three regions that are far apart, and cut regions off under load.
     Regions(regions::Args),
     /// Restart every node in turn under load.
@@ -150,6 +154,7 @@ async fn perform(task: Task) -> anyhow::Result<bool> {
         Task::Conflicts(args) => conflicts::run(args).await,
         Task::Failover(args) => failover::run(args).await,
         Task::Gateways(args) => gateways::run(args).await,
+        Task::Overload(args) => overload::run(args).await,
         Task::Regions(args) => regions::run(args).await,
         Task::Rolling(args) => rolling::run(args).await,
         Task::Drain(args) => drain::run(args).await,

@@ -19,6 +19,7 @@ const FILE_LIMIT_BYTES: u64 = 1024 * 1024;
 const ALLOWED: &[(&str, &[&str])] = &[
     ("types", &[]),
     ("storage", &[]),
+    ("admission", &[]),
     ("membership", &["storage"]),
     ("consensus", &["storage", "membership"]),
     ("sharding", &[]),
@@ -51,6 +52,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "replication",
             "cluster",
             "shard",
+            "admission",
         ],
     ),
     ("syntax", &[]),
@@ -65,6 +67,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "syntax",
             "saga",
             "logical",
+            "admission",
             "replication",
         ],
     ),
@@ -78,6 +81,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 const WHOLE_NODE: &[&str] = &[
     "sql",
     "saga",
+    "admission",
     "node",
     "storage",
     "txn",

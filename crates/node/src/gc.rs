@@ -5,7 +5,7 @@
 //! are removed. Reads below it are refused.
 //!
 //! A sweep goes through `history` in small steps with pauses, so that it takes a few percent of a core
-//! and the disk's time at most. Between sweeps the task sleeps, a minute at least; if nothing was
+//! and the disk's time at most, and less under pressure. Between sweeps the task sleeps, a minute at least; if nothing was
 //! committed since the last sweep began there is nothing to find, and it sleeps on.
 //!
 //! The threshold of the last sweep that removed something is on the disk, so that a change stream is not served from what is left
@@ -13,6 +13,7 @@
 
 use crate::inbox::Ended;
 use crate::registry::Registry;
+use admission::Chore;
 use bytes::Bytes;
 use futures::future::{Either, select};
 use shard::{LocalShards, Metrics};
@@ -23,6 +24,7 @@ use std::time::Duration;
 use storage::gc::Sweep;
 use storage::{Engine, Keyspace};
 use tokio::sync::watch;
+use types::env::Spawn;
 use types::{Result, SqlState, Timestamp};
 
 /// Entries of `history` looked at in one step: a few milliseconds of work.
@@ -48,6 +50,7 @@ pub(crate) struct Collector {
     pub(crate) registry: Arc<Registry>,
     pub(crate) shards: Arc<LocalShards>,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) spawn: Arc<dyn Spawn>,
 }
 
 impl Collector {
@@ -116,7 +119,8 @@ impl Collector {
             if step.progress.done || *ended.borrow() >= Ended::Writer {
                 return Ok(threshold);
             }
-            self.shards.clock.sleep(STEP_PAUSE).await;
+            let rest = Chore::Collection.rest(STEP_PAUSE, self.spawn.pressure());
+            self.shards.clock.sleep(STEP_PAUSE + rest).await;
         }
     }
 

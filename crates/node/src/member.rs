@@ -625,6 +625,18 @@ impl Member {
             || (stores.contains(&store) && prompt.come_before(store, &stores, voters.len() / 2))
     }
 
+    /// Whether a copy for this replica mends the shard: it is for a voter, or a voter cannot be reached, or the shard has too few
+    /// to survive the loss of one.
+    pub(crate) fn is_repaired_by(
+        &self,
+        replica: ReplicaId,
+        me: StoreId,
+        reachable: impl Fn(StoreId) -> bool,
+    ) -> bool {
+        let voters = &self.group.membership().voters;
+        voters.contains(&replica) || voters.len() < 3 || !self.missing(me, reachable).is_empty()
+    }
+
     /// The stores of other voters that cannot be reached.
     pub(crate) fn missing(&self, me: StoreId, reachable: impl Fn(StoreId) -> bool) -> Vec<StoreId> {
         let voters = self.group.membership().voters.iter();

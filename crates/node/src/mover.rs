@@ -29,6 +29,7 @@ use futures::channel::oneshot;
 use shard::Replica as LocalReplica;
 use sharding::{Replica, ShardDescriptor, ShardId};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use types::env::Clock;
 use types::{Error, Result, SqlState, StoreId};
@@ -362,6 +363,8 @@ impl Mover {
     ) -> Result<()> {
         let mut waited = Duration::ZERO;
         let mut best = 0;
+        let rested = || self.registry.copies_rested_nanos.load(Ordering::Relaxed);
+        let mut rested_before = rested();
         // What was committed, and until when it is enough to have that.
         let (mut mark, mut mark_until) = (0, 0);
         loop {
@@ -379,6 +382,12 @@ impl Mover {
             if matched > best {
                 best = matched;
                 waited = Duration::ZERO;
+            }
+            // A copy that gives way to statements is not stuck.
+            let rested_now = rested();
+            let rest = rested_now - std::mem::replace(&mut rested_before, rested_now);
+            if patience == PATIENCE {
+                waited = waited.saturating_sub(Duration::from_nanos(rest));
             }
             self.pause(&mut waited, patience, "its replica has the log")
                 .await?;

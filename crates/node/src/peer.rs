@@ -43,7 +43,7 @@ impl StorePeer {
         StorePeer {
             identity,
             registry,
-            kv: Service::new(shards, time, clock),
+            kv: Service::new(shards, time, clock, Arc::clone(&env.spawn)),
             snapshots: Arc::new(Receiver::new(snapshots)),
             manager,
             max_clock_offset,

@@ -7,7 +7,7 @@ use crate::lives::Lives;
 use crate::observe::Observer;
 use shard::{LockManager, Metrics, Proposal, Replicas, Shared, StoreLoop};
 use sharding::ShardId;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use txn::node_clock::NodeClock;
 use types::{Error, StoreId};
@@ -21,6 +21,8 @@ pub(crate) struct Registry {
     pub(crate) deposed: Arc<Deposed>,
     /// There are nodes in other regions.
     pub(crate) is_spread: AtomicBool,
+    /// How long copies of replicas have rested for the sake of statements, in all.
+    pub(crate) copies_rested_nanos: AtomicU64,
     pub(crate) observer: OnceLock<Arc<dyn Observer>>,
 }
 
@@ -44,6 +46,7 @@ impl Registry {
             lives: Lives::default(),
             deposed: Arc::default(),
             is_spread: AtomicBool::new(false),
+            copies_rested_nanos: AtomicU64::new(0),
             observer: OnceLock::new(),
         }
     }

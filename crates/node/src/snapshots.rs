@@ -11,6 +11,7 @@
 //! ```
 //! Every step is a call, so a slow receiver slows the sender. A piece carries its number; one that was lost
 //! with its connection is sent again, and the receiver passes over what it has.
+//! Both ends slow down while statements need the processor, and less for a repair (`admission::Chore`).
 //!
 //! A damaged table is taken out of use while nothing is copied or removed (`snapshots/discard.rs`).
 //!
@@ -30,7 +31,7 @@ use crate::registry::Registry;
 use parking_lot::Mutex;
 use sharding::{ShardDescriptor, ShardId};
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Weak};
 use storage::Engine;
 use types::env::{Env, Transport};
@@ -47,6 +48,8 @@ pub(crate) struct Snapshots {
     discards: AtomicU64,
     /// Copies on their way out: one at a time is as fast as the disk and the network are.
     sending: tokio::sync::Semaphore,
+    /// Those among them, and among the copies that wait for their turn, that repair a shard.
+    repairs: AtomicUsize,
 }
 
 impl Snapshots {
@@ -64,6 +67,7 @@ impl Snapshots {
             removing: Mutex::default(),
             discards: AtomicU64::new(0),
             sending: tokio::sync::Semaphore::new(1),
+            repairs: AtomicUsize::new(0),
         })
     }
 

@@ -264,6 +264,7 @@ impl Store {
             registry: Arc::clone(&registry),
             shards: Arc::clone(&shards),
             metrics,
+            spawn: Arc::clone(&env.spawn),
         });
         let gateway = open_gateway(&env, &shards, &impatient, &options);
         env.spawn.spawn(

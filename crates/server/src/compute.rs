@@ -13,12 +13,16 @@
 //! ([`Spawn::make_way`]), and the connection goes home before it takes the next message ([`go_home`]). A short
 //! statement never moves.
 //!
+//! How many of its threads are busy is the signal of admission control (`sql::admission`).
+//!
 //! [`Spawn::compute`]: types::env::Spawn::compute
 //! [`Spawn::make_way`]: types::env::Spawn::make_way
 
 use std::cell::Cell;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use tokio::runtime::{Handle, Runtime};
 use tokio::task::JoinSet;
@@ -46,12 +50,25 @@ thread_local! {
 
 /// The second runtime, for those who send work there. Tools and tests have none: there everything stays where it is.
 #[derive(Clone, Default)]
-pub struct Compute(Option<Handle>);
+pub struct Compute(Option<Handle>, Arc<Threads>);
 
-/// Starts the threads. What is returned is to be kept until the node has ended.
-pub fn start(stack_bytes: usize) -> std::io::Result<Runtime> {
+/// What the threads of the second runtime do.
+#[derive(Default)]
+struct Threads {
+    /// Those that are not asleep for want of a task.
+    busy: AtomicUsize,
+    on_free: OnceLock<Box<dyn Fn() + Send + Sync>>,
+}
+
+/// Starts the threads. The runtime is to be kept until the node has ended.
+pub fn start(stack_bytes: usize) -> std::io::Result<(Runtime, Compute)> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    tokio::runtime::Builder::new_multi_thread()
+    let threads = Arc::new(Threads {
+        busy: AtomicUsize::new(cores * THREADS_PER_CORE),
+        on_free: OnceLock::new(),
+    });
+    let (parked, woken) = (Arc::clone(&threads), Arc::clone(&threads));
+    let runtime = tokio::runtime::Builder::new_multi_thread()
         .thread_name("compute")
         .thread_stack_size(stack_bytes)
         .worker_threads(cores * THREADS_PER_CORE)
@@ -66,8 +83,19 @@ pub fn start(stack_bytes: usize) -> std::io::Result<Runtime> {
                 tracing::debug!(%error, "a thread keeps its time slice");
             }
         })
+        .on_thread_park(move || {
+            parked.busy.fetch_sub(1, Ordering::SeqCst);
+            if let Some(on_free) = parked.on_free.get() {
+                on_free();
+            }
+        })
+        .on_thread_unpark(move || {
+            woken.busy.fetch_add(1, Ordering::SeqCst);
+        })
         .enable_all()
-        .build()
+        .build()?;
+    let compute = Compute(Some(runtime.handle().clone()), threads);
+    Ok((runtime, compute))
 }
 
 /// Since Linux 6.12 a thread that wakes interrupts one with a longer time slice at once (`sched_setattr(2)`). Niceness alone
@@ -95,8 +123,13 @@ fn lengthen_slice() -> std::io::Result<()> {
 }
 
 impl Compute {
-    pub fn of(runtime: &Runtime) -> Compute {
-        Compute(Some(runtime.handle().clone()))
+    pub fn busy_threads(&self) -> usize {
+        self.1.busy.load(Ordering::SeqCst)
+    }
+
+    /// See [`types::env::Spawn::on_free_thread`].
+    pub fn on_free_thread(&self, call: Box<dyn Fn() + Send + Sync>) {
+        let _ = self.1.on_free.set(call);
     }
 
     /// Runs a task where statements compute. Dropped, what is returned ends it at its next pause; a panic of the
@@ -200,8 +233,7 @@ mod tests {
 
     #[test]
     fn a_future_moves_when_it_asks_and_comes_back() {
-        let away = start(1 << 20).expect("threads");
-        let compute = Compute::of(&away);
+        let (_away, compute) = start(1 << 20).expect("threads");
         let home = tokio::runtime::Builder::new_multi_thread()
             .thread_name("home")
             .worker_threads(1)
@@ -225,9 +257,9 @@ mod tests {
 
     #[test]
     fn work_that_is_dropped_ends() {
-        let away = start(1 << 20).expect("threads");
+        let (_away, compute) = start(1 << 20).expect("threads");
         let (alive, ended) = tokio::sync::oneshot::channel::<()>();
-        let work = Compute::of(&away).run(Box::pin(async move {
+        let work = compute.run(Box::pin(async move {
             let _alive = alive;
             loop {
                 make_way().await;

@@ -1,6 +1,7 @@
 //! The real world: wall and monotonic clock, the operating system's randomness, tokio's tasks.
 
 use crate::compute::{self, Compute};
+use admission::Meter;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
@@ -22,7 +23,12 @@ pub fn with_compute(compute: Compute) -> Env {
             runtime: runtime.clone(),
         }),
         rng: Arc::new(RealRng::default()),
-        spawn: Arc::new(TokioSpawn { runtime, compute }),
+        spawn: Arc::new(TokioSpawn {
+            meter: Mutex::new(Meter::new(runtime.metrics().num_workers())),
+            start: Instant::now(),
+            runtime,
+            compute,
+        }),
     }
 }
 
@@ -68,6 +74,9 @@ impl Rng for RealRng {
 struct TokioSpawn {
     runtime: tokio::runtime::Handle,
     compute: Compute,
+    meter: Mutex<Meter>,
+    /// Of the meter's time.
+    start: Instant,
 }
 
 impl Spawn for TokioSpawn {
@@ -93,5 +102,30 @@ impl Spawn for TokioSpawn {
 
     fn make_way(&self) -> BoxFuture<()> {
         Box::pin(compute::make_way())
+    }
+
+    fn come_back(&self) -> BoxFuture<()> {
+        Box::pin(compute::go_home())
+    }
+
+    fn busy_threads(&self) -> usize {
+        self.compute.busy_threads()
+    }
+
+    fn on_free_thread(&self, call: Box<dyn Fn() + Send + Sync>) {
+        self.compute.on_free_thread(call);
+    }
+
+    fn pressure(&self) -> f64 {
+        let metrics = self.runtime.metrics();
+        let workers = 0..metrics.num_workers();
+        let busy: Duration = workers
+            .map(|worker| metrics.worker_total_busy_duration(worker))
+            .sum();
+        let (now, busy) = (self.start.elapsed().as_nanos(), busy.as_nanos());
+        let computing = self.busy_threads();
+        self.meter
+            .lock()
+            .pressure(now as u64, busy as u64, computing)
     }
 }

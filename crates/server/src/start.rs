@@ -87,13 +87,13 @@ pub fn run(config: Config) -> Result<(), StartError> {
         .thread_stack_size(WORKER_STACK_BYTES)
         .enable_all()
         .build()?;
-    let computing = compute::start(WORKER_STACK_BYTES)?;
+    let (computing, compute) = compute::start(WORKER_STACK_BYTES)?;
     let garbage = computing.handle().clone();
     types::long_work::discard_with(move |value| {
         garbage.spawn(async move { drop(value) });
     });
     // On a worker, since the main thread's stack is not ours to size.
-    let node = runtime.spawn(run_node(config, Compute::of(&computing)));
+    let node = runtime.spawn(run_node(config, compute));
     let result = runtime.block_on(node);
     computing.shutdown_background();
     runtime.shutdown_timeout(LEFTOVERS_TIMEOUT);

@@ -380,6 +380,10 @@ pub trait SessionEffects: Send + Sync {
     }
     /// The statement runs a query in DataFusion.
     fn note_batches(&self) {}
+    /// Whether admission has moved the statement to the threads for long work, and this was not asked since.
+    fn take_moved(&self) -> bool {
+        false
+    }
     /// How many triggers are running within each other.
     fn trigger_depth(&self) -> i32 {
         0

@@ -1,7 +1,8 @@
 //! One node's SQL side: what all its sessions share.
 
 use crate::access::{Privileges, denied};
-use crate::catalog::descriptor::{ObjectId, Role};
+use crate::admission::Gate;
+use crate::catalog::descriptor::{Database, ObjectId, Role};
 use crate::catalog::ids::{IdAllocator, RowIds};
 use crate::catalog::sequences::Sequences;
 use crate::catalog::shared::SharedCatalog;
@@ -24,6 +25,7 @@ use crate::session::activity::Activity;
 use crate::session::settings::Settings;
 use crate::session::shared::SessionShared;
 use crate::session::{Identity, Session};
+use admission::Chore;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering};
@@ -35,6 +37,11 @@ use types::{Error, Result, SqlState, long_work};
 
 /// Process ids that one node gives before it begins again.
 const PIDS_PER_NODE: i32 = 1_000_000;
+
+/// Of so many sessions the last ones are for superusers: three as in PostgreSQL, and fewer of very few.
+pub(crate) fn reserved_connections(max_connections: usize) -> usize {
+    (max_connections / 10).min(3)
+}
 
 #[derive(Clone, Debug)]
 pub struct InstanceOptions {
@@ -103,6 +110,7 @@ pub struct Instance {
     pub row_ids: Arc<RowIds>,
     /// Where the node stands.
     pub region: Option<Arc<str>>,
+    pub(crate) gate: Arc<Gate>,
     pub(crate) jobs: Jobs,
     pub(crate) sagas: Sagas,
     /// The way to other clusters; set once.
@@ -130,6 +138,7 @@ pub struct Instance {
 struct SessionEntry {
     /// That has logged in.
     role: ObjectId,
+    database: ObjectId,
     secret: i32,
     shared: Arc<SessionShared>,
 }
@@ -164,12 +173,14 @@ impl Instance {
         let catalog = store::load(&view).await?;
         txn.rollback();
         let registry = Arc::new(Registry::with_all());
+        let runtime = Runtime::new(
+            options.query_memory_bytes,
+            options.column_cache_bytes,
+            options.parallelism,
+        )?;
         let instance = Arc::new(Instance {
-            runtime: Runtime::new(
-                options.query_memory_bytes,
-                options.column_cache_bytes,
-                options.parallelism,
-            )?,
+            gate: Gate::open(&env, &runtime, coordinator.shards(), options.parallelism),
+            runtime,
             virtual_tables: virtual_tables(),
             registry,
             catalog: SharedCatalog::new(catalog, at),
@@ -282,27 +293,44 @@ impl Instance {
         let entry = SessionEntry {
             secret: identity.secret,
             role: role.oid,
+            database: database.oid,
             shared: Arc::clone(&shared),
         };
-        self.admit(role, identity.pid, entry)?;
+        self.admit(role, database, identity.pid, entry)?;
         let mut session = Session::new(Arc::clone(self), shared, identity);
         session.replicates = params.replicates;
+        session.admission.has_client = true;
         Ok(session)
     }
 
-    fn admit(&self, role: &Role, pid: i32, entry: SessionEntry) -> Result<()> {
+    /// Counts a new session, if the limits on connections have room. Superusers have none but the host's.
+    fn admit(&self, role: &Role, database: &Database, pid: i32, entry: SessionEntry) -> Result<()> {
         let mut sessions = self.sessions.lock();
-        if let Some(limit) = role.connection_limit.filter(|_| !role.superuser)
-            && sessions
-                .values()
-                .filter(|other| other.role == role.oid)
-                .count()
-                >= limit as usize
+        let is_full = |limit: Option<i32>, counts: &dyn Fn(&SessionEntry) -> bool| {
+            limit.is_some_and(|limit| {
+                sessions.values().filter(|it| counts(it)).count() >= limit as usize
+            })
+        };
+        let refusal = if role.superuser {
+            None
+        } else if sessions.len() + reserved_connections(self.max_connections)
+            >= self.max_connections
         {
-            return Err(Error::new(
-                SqlState::TOO_MANY_CONNECTIONS,
-                format!("too many connections for role \"{}\"", role.name),
-            ));
+            Some("remaining connection slots are reserved for superusers".to_owned())
+        } else if is_full(role.connection_limit, &|other| other.role == role.oid) {
+            Some(format!("too many connections for role \"{}\"", role.name))
+        } else if is_full(database.connection_limit, &|other| {
+            other.database == database.oid
+        }) {
+            Some(format!(
+                "too many connections for database \"{}\"",
+                database.name
+            ))
+        } else {
+            None
+        };
+        if let Some(message) = refusal {
+            return Err(Error::new(SqlState::TOO_MANY_CONNECTIONS, message));
         }
         sessions.insert(pid, entry);
         Ok(())
@@ -374,7 +402,7 @@ impl Instance {
             return;
         }
         let coordinator = self.coordinator.clone();
-        let clock = Arc::clone(&self.env.clock);
+        let Env { clock, spawn, .. } = self.env.clone();
         let cleanups = Arc::clone(&self.cleanups);
         let cluster = Arc::clone(&self.cluster_actions);
         let task = async move {
@@ -387,7 +415,9 @@ impl Instance {
                     Ok(Some(rows)) => {
                         let since = clock.monotonic_nanos().saturating_sub(began_nanos);
                         let since = Duration::from_nanos(since);
-                        clock.sleep(position.pause_after(rows, since)).await;
+                        let pause = position.pause_after(rows, since);
+                        let rest = Chore::Collection.rest(pause, spawn.pressure());
+                        clock.sleep(pause + rest).await;
                     }
                     done => {
                         if let Err(error) = done {

@@ -6,6 +6,7 @@
 //! else as a DataFusion physical plan. All evaluate the same analysed expressions.
 
 pub mod access;
+mod admission;
 pub mod arrow_bridge;
 pub mod cancel;
 pub mod catalog;

@@ -282,6 +282,12 @@ impl AdvisoryLocks {
         }
     }
 
+    /// Whether the session or its transaction holds one.
+    pub fn holds_any(&self) -> bool {
+        let state = self.state.lock();
+        !state.of_transaction.is_empty() || state.session.iter().any(|held| !held.is_empty())
+    }
+
     /// How many locks the transaction has, to return to.
     pub fn mark(&self) -> usize {
         self.state.lock().of_transaction.len()

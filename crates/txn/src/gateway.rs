@@ -261,6 +261,10 @@ impl Shards for Gateway {
             .find_map(|touch| touch.lease)
     }
 
+    fn scans_elsewhere(&self) -> usize {
+        self.shared.scans_elsewhere()
+    }
+
     fn listed_locks(&self, with_held: bool) -> Vec<crate::ListedLock> {
         self.shared.local.listed_locks(with_held)
     }

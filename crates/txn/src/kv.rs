@@ -436,6 +436,11 @@ pub trait Shards: Send + Sync + 'static {
         None
     }
 
+    /// Long scans that nodes nearby are reading for this one.
+    fn scans_elsewhere(&self) -> usize {
+        0
+    }
+
     /// [`crate::LockTable::listed`] of this node's store.
     fn listed_locks(&self, _with_held: bool) -> Vec<crate::ListedLock> {
         Vec::new()

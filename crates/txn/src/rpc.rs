@@ -7,6 +7,7 @@
 //! [`ShardServer`]: crate::shard_server::ShardServer
 
 mod holders;
+mod long_scans;
 mod opening;
 mod remote;
 mod service;

@@ -259,6 +259,11 @@ pub trait ShardServer: Send + Sync {
     /// Whom the sessions of these transactions wait for at this store.
     fn waits(&self, of: &[TxnId]) -> Answer<Vec<Queue>>;
 
+    /// Long scans that this node has asked the store for and that are not answered yet, if it is another one and near.
+    fn scans_under_way(&self) -> usize {
+        0
+    }
+
     /// [`crate::LockTable::listed`], if the store is this node's.
     fn listed_locks(&self, _with_held: bool) -> Vec<crate::ListedLock> {
         Vec::new()

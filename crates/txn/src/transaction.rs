@@ -159,6 +159,11 @@ impl Transaction {
         self.id
     }
 
+    /// Whether other transactions may be waiting for this one.
+    pub fn holds_locks(&self) -> bool {
+        self.asked_for_locks
+    }
+
     pub fn isolation(&self) -> Isolation {
         self.isolation
     }

@@ -49,6 +49,24 @@ pub trait Spawn: Send + Sync {
     fn make_way(&self) -> BoxFuture<()> {
         Box::pin(std::future::ready(()))
     }
+
+    /// Undoes [`Spawn::make_way`], for a task that goes on to wait and must answer soon.
+    fn come_back(&self) -> BoxFuture<()> {
+        Box::pin(std::future::ready(()))
+    }
+
+    /// Threads that do long work at this moment. A task that waits keeps none busy.
+    fn busy_threads(&self) -> usize {
+        0
+    }
+
+    /// Has `call` called whenever one of those has run out of work. It must not block. The first to ask is heard.
+    fn on_free_thread(&self, _call: Box<dyn Fn() + Send + Sync>) {}
+
+    /// From 0, while other work leaves the processor room for background work, to 1, when it leaves none.
+    fn pressure(&self) -> f64 {
+        0.0
+    }
 }
 
 /// Space on a disk for what does not fit into memory. It is never synced, and is freed when this is dropped or the process ends.

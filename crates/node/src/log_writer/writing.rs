@@ -154,7 +154,9 @@ impl LogWriter {
                 continue;
             };
             if wire::kind(&message) == wire::Kind::Snapshot {
-                self.snapshots.send(shard, to, message);
+                let reachable = |store| self.connected.contains(&store);
+                let repairs = member.is_repaired_by(ReplicaId(message.to), self.store, reachable);
+                self.snapshots.send(shard, to, message, repairs);
                 continue;
             }
             let unheard = member.group.matched(ReplicaId(message.to)) == Some(0);

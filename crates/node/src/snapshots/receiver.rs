@@ -9,6 +9,7 @@ use super::removal::remove_rows;
 use super::wire::{Call, encode_answer};
 use crate::inbox::Request;
 use crate::replica_record::{Presence, ReplicaRecord};
+use admission::Chore;
 use bytes::Bytes;
 use consensus::{ReplicaId, wire};
 use futures::channel::oneshot;
@@ -96,6 +97,11 @@ impl Receiver {
                 self.snapshots.engine.write(batch)?;
                 if let Some(arriving) = self.arriving.lock().get_mut(&shard) {
                     arriving.pieces = number + 1;
+                }
+                // Only the sender knows what the copy is for.
+                let rest = self.snapshots.rest(Chore::Repair);
+                if !rest.is_zero() {
+                    self.snapshots.env.clock.sleep(rest).await;
                 }
                 Ok(true)
             }

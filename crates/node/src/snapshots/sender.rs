@@ -4,11 +4,13 @@ use super::Snapshots;
 use super::wire::{Call, Row, decode_answer};
 use crate::inbox::Request;
 use crate::replica_record::{Presence, ReplicaRecord};
+use admission::Chore;
 use bytes::Bytes;
 use consensus::{GroupId, Message, ReplicaId, Snapshot, wire};
 use shard::provisional;
 use sharding::ShardId;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::Keyspace;
 use storage::mvcc::replica_ranges;
@@ -20,6 +22,9 @@ use types::env::CallError;
 const PIECE_BYTES: usize = 1 << 20;
 /// Copies may take so many bytes of the network in a second, so that statements go on beside them.
 const BYTES_A_SECOND: u64 = 64 << 20;
+/// What a piece takes at that rate.
+const PIECE_TIME: Duration =
+    Duration::from_nanos(PIECE_BYTES as u64 * 1_000_000_000 / BYTES_A_SECOND);
 /// How often a piece is sent again whose connection broke, and how long the sender waits before it.
 const RETRIES: u32 = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -38,16 +43,26 @@ enum Ends {
 }
 
 impl Snapshots {
-    /// Starts to copy a replica to the store `to`, for the Raft message that carries its head.
-    pub(crate) fn send(self: &Arc<Self>, shard: ShardId, to: StoreId, message: Message) {
+    /// Starts to copy a replica to the store `to`, for the Raft message that carries its head. `repairs`: the shard
+    /// lacks a voter until it has arrived.
+    pub(crate) fn send(
+        self: &Arc<Self>,
+        shard: ShardId,
+        to: StoreId,
+        message: Message,
+        repairs: bool,
+    ) {
         let snapshots = Arc::clone(self);
         let task = async move {
+            let repairs = usize::from(repairs);
+            snapshots.repairs.fetch_add(repairs, Ordering::Relaxed);
             let Ok(_turn) = snapshots.sending.acquire().await else {
                 return;
             };
             let replica = ReplicaId(message.to);
             tracing::debug!(shard = shard.0, to = to.0, "a copy begins");
             let sent = snapshots.copy(shard, to, message).await;
+            snapshots.repairs.fetch_sub(repairs, Ordering::Relaxed);
             if let Err(Ends::Disk(storage::Error::Corrupt(what))) = &sent {
                 let what = what.clone();
                 snapshots.with_inbox(|inbox| inbox.request(Request::Damaged { shard, what }));
@@ -138,10 +153,25 @@ impl Snapshots {
         self.call(to, &piece).await
     }
 
-    /// Waits for as long as `bytes` may take.
+    /// Waits for as long as `bytes` may take. A copy that a repair waits for goes at the pace of a repair.
     async fn pace(&self, bytes: usize) {
         let nanos = bytes as u64 * 1_000_000_000 / BYTES_A_SECOND;
-        self.env.clock.sleep(Duration::from_nanos(nanos)).await;
+        let chore = match self.repairs.load(Ordering::Relaxed) {
+            0 => Chore::Balance,
+            _ => Chore::Repair,
+        };
+        let pause = Duration::from_nanos(nanos) + self.rest(chore);
+        self.env.clock.sleep(pause).await;
+    }
+
+    /// How much longer a piece is to take because statements need the processor.
+    pub(super) fn rest(&self, chore: Chore) -> Duration {
+        let rest = chore.rest(PIECE_TIME, self.env.spawn.pressure());
+        if let Some(registry) = self.registry.upgrade() {
+            let rested = &registry.copies_rested_nanos;
+            rested.fetch_add(rest.as_nanos() as u64, Ordering::Relaxed);
+        }
+        rest
     }
 
     /// Calls until there is an answer. Nothing harms when it is carried out twice.

@@ -8,6 +8,7 @@
     reason = "tests run on the real clock and real sockets"
 )]
 
+mod admission;
 mod cluster;
 mod clusters;
 mod corruption;

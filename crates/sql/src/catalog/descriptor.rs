@@ -103,6 +103,9 @@ pub struct Database {
     pub replication_factor: Option<u8>,
     #[serde(default)]
     pub regions: Regions,
+    /// Sessions at each node.
+    #[serde(default)]
+    pub connection_limit: Option<i32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -397,6 +397,7 @@ fn built_in() -> Vec<Descriptor> {
             publications: Vec::new(),
             replication_factor: None,
             regions: Default::default(),
+            connection_limit: None,
         })
     };
     let public = |oid, database| {

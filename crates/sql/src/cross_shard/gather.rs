@@ -281,7 +281,9 @@ impl Job {
             node,
             unanswered: Some(id),
         };
+        let elsewhere = source.instance.gate.computing_elsewhere();
         let answer = peers.call(node, request).await;
+        drop(elsewhere);
         if answer.is_ok() {
             call.unanswered = None;
         }

@@ -114,12 +114,17 @@ async fn run(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Result<Strin
             change_role(d, name, change).await?;
             "ALTER ROLE"
         }
-        ExtraStatement::CreateDatabase { name, owner } => {
+        ExtraStatement::CreateDatabase {
+            name,
+            owner,
+            connection_limit,
+        } => {
+            let limit = super::role::connection_limit(*connection_limit)?;
             let owner = owner
                 .as_ref()
                 .map(|owner| d.require_role(&ident(owner)))
                 .transpose()?;
-            namespace::make_database(d, ident(name), owner).await?;
+            namespace::make_database(d, ident(name), owner, limit).await?;
             "CREATE DATABASE"
         }
         ExtraStatement::AlterDatabase {
@@ -130,6 +135,15 @@ async fn run(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Result<Strin
         } => {
             let (rename, owner) = (rename.as_ref(), owner.as_ref());
             alter_database(d, &ident(name), rename, owner, options).await?;
+            "ALTER DATABASE"
+        }
+        ExtraStatement::LimitDatabase {
+            name,
+            connection_limit,
+        } => {
+            let mut database = own_database(d, &ident(name)).await?;
+            database.connection_limit = super::role::connection_limit(*connection_limit)?;
+            d.put(Descriptor::Database(database))?;
             "ALTER DATABASE"
         }
         ExtraStatement::AlterLargeObject { oid, owner } => {
@@ -163,10 +177,8 @@ pub(super) async fn alter_database(
     owner: Option<&Ident>,
     options: &[(String, String)],
 ) -> Result<()> {
-    let found = d.catalog.database_by_name(name).map(|found| found.oid);
-    let oid = found.ok_or_else(|| namespace::database_missing(name))?;
-    let mut database = (*d.lock_database(oid).await?).clone();
-    d.must_own(database.owner, "database", name)?;
+    let mut database = own_database(d, name).await?;
+    let oid = database.oid;
     if let Some(new) = rename {
         if !d.rights().has_attribute(|role| role.create_database) {
             return Err(crate::access::denied(
@@ -213,4 +225,16 @@ pub(super) async fn alter_database(
         }
     }
     Ok(())
+}
+
+/// Locks a database that the role owns, to change it.
+async fn own_database(
+    d: &mut DdlContext<'_>,
+    name: &str,
+) -> Result<crate::catalog::descriptor::Database> {
+    let found = d.catalog.database_by_name(name).map(|found| found.oid);
+    let oid = found.ok_or_else(|| namespace::database_missing(name))?;
+    let database = (*d.lock_database(oid).await?).clone();
+    d.must_own(database.owner, "database", name)?;
+    Ok(database)
 }

@@ -128,7 +128,7 @@ pub(super) async fn create_database(
         d.notice_of(taken.state, format!("{}, skipping", taken.message));
         return Ok("CREATE DATABASE");
     }
-    make_database(d, name, None).await?;
+    make_database(d, name, None, None).await?;
     Ok("CREATE DATABASE")
 }
 
@@ -137,6 +137,7 @@ pub(super) async fn make_database(
     d: &mut DdlContext<'_>,
     name: String,
     owner: Option<ObjectId>,
+    connection_limit: Option<i32>,
 ) -> Result<()> {
     let may = d
         .catalog
@@ -163,6 +164,7 @@ pub(super) async fn make_database(
         publications: Vec::new(),
         replication_factor: None,
         regions: Default::default(),
+        connection_limit,
     }))?;
     let schema = d.ids.object_id().await?;
     d.claim_name(NameKind::Schema, oid, "public", schema)

@@ -59,16 +59,7 @@ fn apply(change: &RoleChange, d: &DdlContext<'_>, role: &mut Role, verb: &str) -
     role.create_role = change.create_role.unwrap_or(role.create_role);
     role.no_inherit = change.inherit.map_or(role.no_inherit, |inherit| !inherit);
     if let Some(limit) = change.connection_limit {
-        role.connection_limit = match i32::try_from(limit) {
-            Ok(-1) => None,
-            Ok(limit @ 0..) => Some(limit),
-            _ => {
-                return Err(Error::new(
-                    SqlState::INVALID_PARAMETER_VALUE,
-                    format!("invalid connection limit: {limit}"),
-                ));
-            }
-        };
+        role.connection_limit = connection_limit(limit)?;
     }
     let format = crate::query::casts::format_context(&d.statement.settings);
     if let Some(text) = &change.valid_until
@@ -260,6 +251,18 @@ pub(super) async fn drop_role(d: &mut DdlContext<'_>, name: &str, if_exists: boo
     }
     d.free_name(NameKind::Role, 0, name).await?;
     d.remove(oid)
+}
+
+/// What CONNECTION LIMIT says; `None`: there is none.
+pub(super) fn connection_limit(limit: i64) -> Result<Option<i32>> {
+    match i32::try_from(limit) {
+        Ok(-1) => Ok(None),
+        Ok(limit @ 0..) => Ok(Some(limit)),
+        _ => Err(Error::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("invalid connection limit: {limit}"),
+        )),
+    }
 }
 
 /// ALTER ROLE or DATABASE with SET or RESET.

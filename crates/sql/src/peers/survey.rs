@@ -12,6 +12,8 @@ use txn::kv::{LockMode, TxnId};
 pub struct Survey {
     pub sessions: Vec<SessionLine>,
     pub locks: Vec<LockLine>,
+    #[serde(default)]
+    pub(crate) admission: Vec<crate::admission::view::Line>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -67,8 +69,10 @@ impl Survey {
                 holder,
             }
         });
+        let node = instance.peers.get().map_or(0, |peers| peers.own_node().0);
         Survey {
             sessions: sessions.collect(),
+            admission: instance.gate.lines(node),
             locks: locks.collect(),
         }
     }
@@ -78,8 +82,10 @@ impl Survey {
         for part in parts {
             all.sessions.extend(part.sessions);
             all.locks.extend(part.locks);
+            all.admission.extend(part.admission);
         }
         all.sessions.sort_by_key(|session| session.pid);
+        all.admission.sort_by_key(|line| line.node);
         all.locks.sort();
         all.locks.dedup();
         all

@@ -74,6 +74,7 @@ fn details(survey: &Survey, session: &SessionLine) -> Result<Values> {
         State::Active => survey
             .wait(session)
             .map(|lock| ("Lock", lock_type(&lock.key)))
+            .or(activity.admission.map(|wait| ("Admission", wait.name())))
             .unzip(),
         _ => (Some("Client"), Some("ClientRead")),
     };

@@ -90,6 +90,7 @@ pub fn virtual_tables() -> Arc<VirtualTables> {
         crate::cluster::tables().for_each(|table| tables.add(table));
         shard_views::tables().for_each(|table| tables.add(table));
         crate::jobs::tables().for_each(|table| tables.add(table));
+        tables.add(crate::admission::view::table());
         crate::sagas::views::tables().for_each(|table| tables.add(table));
         crate::replicated::views::tables().for_each(|table| tables.add(table));
         Arc::new(tables)

@@ -52,7 +52,10 @@ pub fn pg_database(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("datlocprovider", character('c')),
             ("datistemplate", bool(database.template)),
             ("datallowconn", bool(!database.template)),
-            ("datconnlimit", Datum::Int4(-1)),
+            (
+                "datconnlimit",
+                Datum::Int4(database.connection_limit.unwrap_or(-1)),
+            ),
             ("dattablespace", oid(DEFAULT_TABLESPACE)),
             ("datcollate", text("C")),
             ("datctype", text("C")),

@@ -102,6 +102,12 @@ impl LargeValues {
         LargeValues(Some(Arc::new(Arc::clone(pool))))
     }
 
+    /// The budget, if it is one of the session's own.
+    pub(super) fn session_pool(&self) -> Option<&Arc<dyn MemoryPool>> {
+        let pool = self.0.as_deref();
+        pool.filter(|pool| pool.name() == super::session_pool::NAME)
+    }
+
     /// For rows that a statement collects.
     pub fn kept_rows(&self) -> KeptRows {
         KeptRows {

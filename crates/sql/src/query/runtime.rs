@@ -13,6 +13,7 @@ use super::in_order;
 use super::memory::{KeptRows, LargeValues};
 use super::planner::AnalyzedQuery;
 use super::pool::QueryMemory;
+use super::session_pool::SessionMemory;
 use super::statement::Statement;
 use crate::arrow_bridge::scalar_value;
 use crate::context::StatementContext;
@@ -39,6 +40,7 @@ const MERGED_FILES: usize = 8;
 pub struct Runtime {
     environment: Arc<RuntimeEnv>,
     columns: Arc<ColumnCache>,
+    memory_bytes: usize,
     template: Arc<SessionState>,
     pub statistics: Arc<crate::statistics::Statistics>,
 }
@@ -91,6 +93,7 @@ impl Runtime {
         Ok(Runtime {
             environment,
             columns,
+            memory_bytes,
             template: Arc::new(template),
             statistics: Arc::default(),
         })
@@ -99,6 +102,18 @@ impl Runtime {
     /// Bytes that running queries hold now, and decoded columns.
     pub fn memory_used(&self) -> usize {
         self.environment.memory_pool.reserved() + self.columns.bytes()
+    }
+
+    /// Whether running queries hold so much that another large one would hardly find room.
+    pub fn lacks_memory(&self) -> bool {
+        self.environment.memory_pool.reserved() > self.memory_bytes / 4 * 3
+    }
+
+    /// The budget of a session whose queries may hold so many bytes.
+    pub fn limited_to(&self, bytes: usize) -> LargeValues {
+        let all = Arc::clone(&self.environment.memory_pool);
+        let pool: Arc<dyn MemoryPool> = Arc::new(SessionMemory::new(all, bytes));
+        LargeValues::new(&pool)
     }
 
     /// For rows that a session collects.
@@ -118,7 +133,10 @@ impl Runtime {
 
     /// A session state in the name of a statement.
     pub fn state(&self, context: &Arc<StatementContext>) -> SessionState {
-        self.state_of(Statement::new(context.clone(), Some(self.columns.clone())))
+        self.state_of(
+            context,
+            Statement::new(context.clone(), Some(self.columns.clone())),
+        )
     }
 
     /// The same for one query. `common_rows` must stay while it runs.
@@ -131,7 +149,10 @@ impl Runtime {
     ) -> SessionState {
         let statement = Statement::new(context.clone(), Some(self.columns.clone()));
         let types = &query.parameter_types;
-        self.state_of(statement.with_common_rows(types, params, common_rows))
+        self.state_of(
+            context,
+            statement.with_common_rows(types, params, common_rows),
+        )
     }
 
     /// What a plan that is made without a planner runs in.
@@ -147,12 +168,25 @@ impl Runtime {
             Default::default(),
             Default::default(),
             Default::default(),
-            self.environment.clone(),
+            self.own_environment(context)
+                .unwrap_or_else(|| self.environment.clone()),
         ))
     }
 
-    fn state_of(&self, statement: Statement) -> SessionState {
+    /// Of a session whose memory is limited.
+    fn own_environment(&self, context: &StatementContext) -> Option<Arc<RuntimeEnv>> {
+        Some(Arc::new(RuntimeEnv {
+            memory_pool: Arc::clone(context.large_values.session_pool()?),
+            ..RuntimeEnv::clone(&self.environment)
+        }))
+    }
+
+    fn state_of(&self, context: &StatementContext, statement: Statement) -> SessionState {
         let mut state = SessionState::clone(&self.template);
+        if let Some(environment) = self.own_environment(context) {
+            let builder = SessionStateBuilder::new_from_existing(state);
+            state = builder.with_runtime_env(environment).build();
+        }
         let extensions = &mut state.config_mut().options_mut().extensions;
         extensions.insert(statement);
         extensions.insert(super::nested_function::Template(self.template.clone()));
@@ -218,10 +252,16 @@ impl Runtime {
         let started = Box::pin(query.by_rows(params, &context, self).run_subplans()).await?;
         let started = started.unwrap_or_else(|| query.clone());
         let (runtime, params) = (self.clone(), params.to_vec());
+        let home = context.effects.take_moved();
+        let home = home.then(|| context.env.spawn.come_back());
         let mut rows = Apart::start(context, query.has_effects, |context, rows| async move {
             let run = runtime.run(&started, &params, context, common_rows, &rows);
             run.await
         });
+        // Among the threads that compute the session might not hear a cancel request until the query pauses.
+        if let Some(home) = home {
+            home.await;
+        }
         // What planning finds wrong is the statement's error, and not its first row's.
         let canceled = Box::pin(cancel.canceled());
         match futures::future::select(rows.next(), canceled).await {

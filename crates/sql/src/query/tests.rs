@@ -88,6 +88,7 @@ impl World {
             publications: Vec::new(),
             replication_factor: None,
             regions: Default::default(),
+            connection_limit: None,
         }));
         catalog.put(Descriptor::Schema(Schema {
             oid: PUBLIC,

@@ -90,6 +90,7 @@ impl VirtualData {
             true => Some(crate::sagas::views::rows_of(&self.table, context).await),
             false => crate::large_objects::rows_of(&self.table, context).await,
         };
+        let stored = stored.or(crate::admission::view::rows_of(&self.table, context).await);
         let stored = stored.or(crate::streams::views::rows_of(&self.table, context).await);
         let stored = stored.or(crate::replicated::views::rows_of(&self.table, context).await);
         let rows = match (View::of(&self.table), context.effects.cluster()) {

@@ -17,6 +17,24 @@ pub enum State {
     Aborted,
 }
 
+/// What a statement waits for before it may start, named as its wait event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Wait {
+    Processor,
+    Memory,
+    ConcurrencyLimit,
+}
+
+impl Wait {
+    pub fn name(self) -> &'static str {
+        match self {
+            Wait::Processor => "Processor",
+            Wait::Memory => "Memory",
+            Wait::ConcurrencyLimit => "ConcurrencyLimit",
+        }
+    }
+}
+
 /// Times are Unix microseconds.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Activity {
@@ -28,6 +46,8 @@ pub struct Activity {
     pub transaction_start: Option<i64>,
     pub query_start: Option<i64>,
     pub state_change: i64,
+    #[serde(default)]
+    pub admission: Option<Wait>,
 }
 
 impl Activity {
@@ -61,7 +81,8 @@ impl Session {
     }
 
     /// The client has all answers.
-    pub fn note_idle(&self) {
+    pub fn note_idle(&mut self) {
+        self.end_turn();
         let mut activity = self.shared.activity.lock();
         activity.state = match self.status() {
             TransactionStatus::Idle => State::Idle,

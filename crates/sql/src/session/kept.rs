@@ -5,6 +5,7 @@
 use super::read_time::Past;
 use super::shared::Effects;
 use super::{Session, TransactionStatus};
+use crate::admission::limits::Limits;
 use crate::catalog::Catalog;
 use crate::context::{ExprSettings, ReadView, SessionContext, StatementContext};
 use crate::query::LargeValues;
@@ -209,6 +210,12 @@ impl Session {
             })),
         });
         let lock_timeout = self.kept.lock_timeout;
+        self.admission.limits = Limits::of(&self.shared.settings.lock(), &catalog);
+        let runtime = &self.instance.runtime;
+        let large_values = match self.admission.limits.query_memory_bytes {
+            Some(bytes) => runtime.limited_to(bytes),
+            None => runtime.large_values(),
+        };
         self.kept.context = Arc::new(SessionContext {
             effects: Arc::new(Effects {
                 shared: Arc::clone(&self.shared),
@@ -219,7 +226,7 @@ impl Session {
             env: self.instance.env.clone(),
             lock_timeout_nanos: lock_timeout.map(|timeout| timeout.as_nanos() as u64),
             row_ids: Arc::clone(&self.instance.row_ids),
-            large_values: self.instance.runtime.large_values(),
+            large_values,
         });
     }
 

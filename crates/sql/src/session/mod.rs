@@ -15,6 +15,7 @@
 
 mod acting;
 pub mod activity;
+mod admission;
 mod analyser;
 mod analyze;
 mod channels;
@@ -103,6 +104,7 @@ pub struct Session {
     /// What it has left to jobs, and waits for.
     jobs: Vec<Job>,
     kept: Kept,
+    pub(crate) admission: admission::Admission,
     /// The newest timestamp at which it has read or committed.
     seen: types::Timestamp,
     routines: routines::Routines,
@@ -170,6 +172,7 @@ impl Session {
             is_alone: false,
             jobs: Vec::new(),
             kept: Kept::new(context),
+            admission: Default::default(),
             routines: Default::default(),
             seen: types::Timestamp::ZERO,
             replicates: false,
@@ -251,6 +254,7 @@ impl Session {
 
     /// The wire layer failed while it streamed rows: the transaction is as after any error.
     pub fn fail(&mut self) {
+        self.end_turn();
         match &mut self.active {
             Some(active) if active.state == BlockState::Block => match active.fail() {
                 0 => self.shared.advisory.end_transaction(),

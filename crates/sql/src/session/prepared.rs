@@ -46,6 +46,8 @@ pub struct Prepared {
     /// Of a text whose literals were lifted out: the last statement of its shape ran without DataFusion, which plans better
     /// with the literals.
     pub(super) is_small: std::sync::atomic::AtomicBool,
+    /// Of all plans of its text.
+    pub(super) cost: Arc<admission::Cost>,
 }
 
 pub enum Plan {
@@ -252,6 +254,7 @@ impl Session {
             }
         };
         let mut prepared = Prepared {
+            cost: self.instance.gate.cost_of(self.database_oid, &text),
             text,
             statement,
             plan,

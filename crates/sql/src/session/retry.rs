@@ -17,9 +17,11 @@
 //! - COPY FROM once its data has begun to come.
 
 use super::Session;
+use super::admission::timed;
 use super::prepared::Prepared;
 use super::transaction::BlockState;
 use crate::response::{Response, TransactionStatus};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use types::{Datum, Error, Result, SqlState};
@@ -49,6 +51,12 @@ impl Session {
     ) -> Result<Response> {
         self.begin_limits();
         self.end_limits();
+        if !self.passes_gate(&prepared) {
+            let mut limit = self.time_limit();
+            let admitted = limit.run(Box::pin(self.admit(&prepared))).await;
+            admitted.inspect_err(|_| self.fail())?;
+        }
+        let (stopwatch, mut thread_nanos) = (self.stopwatch(), 0);
         self.begin_statement_clock();
         let alone = self.active.is_none();
         self.routines.has_committed = false;
@@ -56,13 +64,14 @@ impl Session {
         let mut retries = 0;
         loop {
             let prepared = Arc::clone(&prepared);
-            let error = match self.execute_once(prepared, params, place).await {
-                Ok(response) => return Ok(response),
-                Err(error) => error,
+            let answer = {
+                let once = pin!(self.execute_once(prepared, params, place));
+                timed(stopwatch.as_deref(), &mut thread_nanos, once).await
             };
-            if !alone || retries == MAX_RETRIES || !self.may_start_over(&error) {
-                self.fail();
-                return Err(error);
+            let may_retry = |error| alone && retries < MAX_RETRIES && self.may_start_over(error);
+            if !answer.as_ref().is_err_and(may_retry) {
+                self.note_answer(&answer, thread_nanos);
+                return answer.inspect_err(|_| self.fail());
             }
             self.start_over();
             self.notices.truncate(notices);

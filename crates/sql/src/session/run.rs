@@ -180,7 +180,7 @@ impl Session {
         let rows = match self.needs_reads_noted() || analyzed.has_effects {
             // What is read or done must be known before the transaction goes on.
             true => {
-                let mut memory = self.instance.runtime.kept_rows();
+                let mut memory = ctx.large_values.kept_rows();
                 RowSource::counted(set.collect_in(&mut memory).await?, memory)
             }
             false => set.rows,

@@ -61,6 +61,8 @@ impl Settings {
     pub fn new(max_connections: usize) -> Self {
         let mut settings = Settings::default();
         settings.put("max_connections".into(), Some(max_connections.to_string()));
+        let reserved = crate::instance::reserved_connections(max_connections).to_string();
+        settings.put("superuser_reserved_connections".into(), Some(reserved));
         settings.startup = (*settings.values).clone();
         settings
     }

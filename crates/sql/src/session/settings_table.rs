@@ -1,5 +1,7 @@
 //! The run-time parameters that exist, with their kinds and defaults.
 
+use crate::admission::limits::{MAX_QUERY_MEMORY, MAX_QUEUE_TIME, MAX_STATEMENTS, PRIORITY};
+
 /// What values a parameter takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -79,6 +81,10 @@ const EFFECTIVE: &[Definition] = &[
         Kind::Enum(&["auto", "always", "off"]),
         "auto",
     ),
+    silent(PRIORITY, Kind::Enum(&["low", "normal", "high"]), "normal"),
+    silent(MAX_QUEUE_TIME, Kind::Milliseconds, "60000"),
+    silent(MAX_STATEMENTS, Kind::Integer(0, i32::MAX as i64), "0"),
+    silent(MAX_QUERY_MEMORY, Kind::Memory(1), "0"),
     silent("phantom.as_of", Kind::PastTime, ""),
     silent("phantom.max_staleness", Kind::Milliseconds, "10000"),
     silent(

@@ -45,6 +45,8 @@ pub struct SessionShared {
     has_warnings: AtomicBool,
     /// A query has run in DataFusion since this was cleared.
     pub(super) used_batches: AtomicBool,
+    /// See [`SessionEffects::take_moved`].
+    pub(super) was_moved: AtomicBool,
     pub(super) trigger_depth: std::sync::atomic::AtomicI32,
 }
 
@@ -79,6 +81,7 @@ impl SessionShared {
             warnings: Mutex::default(),
             trigger_depth: Default::default(),
             used_batches: AtomicBool::new(false),
+            was_moved: AtomicBool::new(false),
             has_warnings: AtomicBool::new(false),
         }
     }
@@ -254,6 +257,10 @@ impl SessionEffects for Effects {
 
     fn note_batches(&self) {
         self.shared.used_batches.store(true, Ordering::Relaxed);
+    }
+
+    fn take_moved(&self) -> bool {
+        self.shared.was_moved.swap(false, Ordering::Relaxed)
     }
 
     fn trigger_depth(&self) -> i32 {

@@ -125,6 +125,13 @@ impl Session {
         if let Some(step) = self.cached_step(sql, shape).await? {
             return Ok(VecDeque::from([step]));
         }
+        if let Some(shape) = shape.as_deref() {
+            // Planning is most of what a refused statement would cost.
+            if !self.passes_gate(shape) {
+                Box::pin(self.admit(shape)).await?;
+            }
+            self.admission.is_ahead = true;
+        }
         Box::pin(self.planned_steps(sql)).await
     }
 

@@ -11,6 +11,7 @@ use crate::ddl::{DdlContext, online};
 use crate::instance::Instance;
 use crate::jobs::work::Work;
 use crate::jobs::{self, Job};
+use admission::Chore;
 use futures::future::{Either, select};
 use std::pin::pin;
 use std::sync::{Arc, Weak};
@@ -36,6 +37,7 @@ pub(crate) async fn work(weak: &Weak<Instance>, mut job: Job, canceled: &CancelT
         }
         let clock = Arc::clone(&instance.env.clock);
         let mut session = Session::of_job(&instance, job.database);
+        let began_nanos = clock.monotonic_nanos();
         let done = {
             let step = pin!(session.step(&mut job, failure.as_ref()));
             let interrupted = pin!(async {
@@ -53,8 +55,14 @@ pub(crate) async fn work(weak: &Weak<Instance>, mut job: Job, canceled: &CancelT
         let error = match done {
             Ok(true) if job.end.is_none() => {
                 rest = FIRST_REST;
-                if let Work::Deletion(_) = job.work {
-                    clock.sleep(DELETION_REST).await;
+                let taken = Duration::from_nanos(clock.monotonic_nanos() - began_nanos);
+                let (chore, least) = match job.work {
+                    Work::Deletion(_) => (Chore::Collection, DELETION_REST),
+                    _ => (Chore::Definition, Duration::ZERO),
+                };
+                let pause = least + chore.rest(taken + least, instance.env.spawn.pressure());
+                if !pause.is_zero() {
+                    clock.sleep(pause).await;
                 }
                 continue;
             }

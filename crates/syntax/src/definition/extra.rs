@@ -87,6 +87,13 @@ pub enum ExtraStatement {
     CreateDatabase {
         name: Ident,
         owner: Option<Ident>,
+        /// -1: none.
+        connection_limit: i64,
+    },
+    /// ALTER DATABASE with CONNECTION LIMIT.
+    LimitDatabase {
+        name: Ident,
+        connection_limit: i64,
     },
     AlterDatabase {
         name: Ident,

@@ -172,7 +172,7 @@ impl Parser<'_> {
     pub(super) fn create_database(&mut self) -> Result<Statement> {
         let name = self.column_id()?;
         self.eat(K::With);
-        let mut owner = None;
+        let (mut owner, mut connection_limit) = (None, -1);
         while !self.at_end() && !self.at(Symbol::Semicolon) {
             let first = self.peek();
             let option = folded(&self.label()?);
@@ -182,7 +182,7 @@ impl Parser<'_> {
             self.eat(Symbol::Equal);
             match option.as_str() {
                 "owner" => owner = Some(self.option_name()?),
-                "connection" => drop(self.integer()?),
+                "connection" => connection_limit = self.integer()?,
                 "encoding" => {
                     let encoding = self.option_name()?.value;
                     let known = ["utf8", "utf-8", "default", "unicode"];
@@ -211,7 +211,11 @@ impl Parser<'_> {
                 }
             }
         }
-        Ok(define_extra(ExtraStatement::CreateDatabase { name, owner }))
+        Ok(define_extra(ExtraStatement::CreateDatabase {
+            name,
+            owner,
+            connection_limit,
+        }))
     }
 
     /// An option's value as a name: a word, a literal or a number.
@@ -254,6 +258,15 @@ impl Parser<'_> {
             options = self.in_parens(|p| Ok((p.parameter_name()?, "default".to_owned())))?;
         } else if self.at_any(&[K::Set, K::Reset]) && !self.is(1, K::Tablespace) {
             return self.stored_setting(None, Some(name), "ALTER DATABASE");
+        } else if self.eat_all(&[K::Connection, K::Limit])
+            || self.eat_all(&[K::With, K::Connection, K::Limit])
+        {
+            self.eat(Symbol::Equal);
+            let connection_limit = self.integer()?;
+            return Ok(define_extra(ExtraStatement::LimitDatabase {
+                name,
+                connection_limit,
+            }));
         } else {
             return Err(Error::unsupported(
                 "ALTER DATABASE with options of CREATE DATABASE",

@@ -132,6 +132,11 @@ impl Shared {
         Arc::clone(peer)
     }
 
+    pub(super) fn scans_elsewhere(&self) -> usize {
+        let peers = self.peers.read();
+        peers.values().map(|peer| peer.scans_under_way()).sum()
+    }
+
     /// Takes in newer descriptors. `false`: nothing new, or not enough to cover all keys.
     pub(super) fn learn(&self, newer: &[ShardDescriptor]) -> bool {
         let _learning = self.learning.lock();

@@ -216,7 +216,8 @@ impl Cluster {
                 cluster: Arc::clone(&cluster),
             });
             let node = cluster.node_clock();
-            let service = Service::new(server, node, cluster.world.env().clock);
+            let env = cluster.world.env();
+            let service = Service::new(server, node, env.clock, env.spawn);
             cluster.services.lock().insert(store, service);
         }
         cluster

@@ -1,6 +1,7 @@
 //! Another node's store, asked over the network.
 
 use super::REQUEST_BYTES;
+use super::long_scans::{SHORT_ROWS, UnderWay};
 use super::wire::{
     Notice, Patience, Request, Response, decode_answer, encode_notice, encode_request,
 };
@@ -36,6 +37,7 @@ pub struct RemoteShards {
     clock: Arc<dyn Clock>,
     /// Numbers of lock requests and of releases, in the order in which they are made.
     calls: AtomicU64,
+    long_scans: Arc<UnderWay>,
 }
 
 struct Link {
@@ -60,6 +62,7 @@ impl RemoteShards {
             }),
             clock,
             calls: AtomicU64::new(1),
+            long_scans: Arc::default(),
         }
     }
 
@@ -262,11 +265,20 @@ impl ShardServer for RemoteShards {
     }
 
     fn scan(&self, shard: ShardId, request: ScanRequest) -> Answer<ScanPage> {
+        let counted = (request.limit > SHORT_ROWS).then(|| self.long_scans.begin(&self.clock));
         let request = Request::Scan { shard, request };
-        self.ask(&request, |response| match response {
+        let answer = self.ask(&request, |response| match response {
             Response::Page(page) => Some(page),
             _ => None,
-        })
+        });
+        match counted {
+            Some(counted) => answer.map(|page| page.inspect(|_| counted.answered())),
+            None => answer,
+        }
+    }
+
+    fn scans_under_way(&self) -> usize {
+        self.long_scans.count()
     }
 
     fn lock(

@@ -17,6 +17,7 @@
 
 use super::ANSWER_BYTES;
 use super::holders::Holders;
+use super::long_scans;
 use super::opening;
 use super::wire::{
     Notice, Outcome, Request, Response, Stamp, decode_notice, decode_request, encode_answer,
@@ -32,7 +33,7 @@ use sharding::ShardId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use types::env::{BoxFuture, Clock};
+use types::env::{BoxFuture, Clock, Spawn};
 use types::{Error, MaybeReady, SqlState, StoreId};
 
 /// Rows of a page that is sent: what they cost beside keys and values (18 bytes each) stays below a
@@ -50,6 +51,7 @@ pub struct Service {
     shards: Arc<dyn ShardServer>,
     node: Arc<NodeClock>,
     clock: Arc<dyn Clock>,
+    spawn: Arc<dyn Spawn>,
     gateways: Mutex<BTreeMap<StoreId, Gateway>>,
 }
 
@@ -70,11 +72,13 @@ impl Service {
         shards: Arc<dyn ShardServer>,
         node: Arc<NodeClock>,
         clock: Arc<dyn Clock>,
+        spawn: Arc<dyn Spawn>,
     ) -> Arc<Self> {
         Arc::new(Service {
             shards,
             node,
             clock,
+            spawn,
             gateways: Mutex::default(),
         })
     }
@@ -205,7 +209,12 @@ impl Service {
                     limit_bytes: request.limit_bytes.min(PAGE_BYTES),
                     ..request
                 };
-                respond(shards.scan(shard, request), Response::Page)
+                if request.limit <= long_scans::SHORT_ROWS {
+                    return respond(shards.scan(shard, request), Response::Page);
+                }
+                let (shards, spawn) = (Arc::clone(&self.shards), Arc::clone(&self.spawn));
+                let page = long_scans::scan(shards, spawn, shard, request);
+                respond(MaybeReady::pending(page), Response::Page)
             }
             Request::Lock {
                 call,

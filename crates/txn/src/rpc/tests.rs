@@ -125,6 +125,38 @@ fn every_call_comes_back_with_its_answer() {
 }
 
 #[test]
+fn a_long_scan_is_read_in_two_parts_and_gives_the_page_of_one() {
+    let two = Two::new();
+    let mut rows = write(T1, b"k");
+    let row = |number| (format!("k{number:03}").into(), Some(Bytes::new()));
+    rows.writes = (0..300).map(row).collect();
+    let committed = two.wait(two.remote.commit(ONE, HERE, rows, None));
+    let at = committed.expect("committed").at;
+    let store = two.cluster.server(THERE, false);
+    for (reverse, limit) in [(false, 129), (true, 200), (false, 300), (true, 1000)] {
+        let span = Span {
+            start: Key::new(),
+            end: Key::from_static(b"z"),
+        };
+        let scan = ScanRequest {
+            span,
+            at,
+            reverse,
+            limit,
+            limit_bytes: usize::MAX,
+        };
+        let whole = two.wait(store.scan(ONE, scan.clone())).expect("a page");
+        let asked = two.remote.scan(ONE, scan);
+        // The first answer shows that the store is near.
+        assert_eq!(two.remote.scans_under_way(), usize::from(limit > 129));
+        let page = two.wait(asked).expect("a page");
+        assert_eq!(page.rows.len(), limit.min(300));
+        assert_eq!((page.rows, page.resume), (whole.rows, whole.resume));
+        assert_eq!(two.remote.scans_under_way(), 0);
+    }
+}
+
+#[test]
 fn refusals_and_errors_come_back_whole() {
     let two = Two::new();
     two.wait(two.lock(T1, FOREVER)).expect("free");

@@ -6,6 +6,7 @@
 
 use super::Settings;
 use crate::access::{Authority, PUBLIC, denied};
+use crate::admission::limits::{MAX_QUERY_MEMORY, MAX_STATEMENTS, PRIORITY};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{ObjectId, Role};
 use types::{Error, Result, SqlState};
@@ -19,8 +20,11 @@ const SESSION_ID: &str = "session id";
 /// RESET ALL leaves these alone.
 pub(super) const KEYS: [&str; 5] = [ROLE, SESSION, IS_SUPERUSER, ROLE_ID, SESSION_ID];
 
-/// Settings with which constraints or a log could be bypassed.
-const OF_SUPERUSERS: [&str; 4] = [
+/// Settings with which constraints, limits or a log could be bypassed.
+const OF_SUPERUSERS: [&str; 7] = [
+    PRIORITY,
+    MAX_STATEMENTS,
+    MAX_QUERY_MEMORY,
     "session_replication_role",
     "log_statement",
     "log_min_messages",
@@ -70,6 +74,11 @@ impl Settings {
         local: bool,
     ) -> Result<()> {
         may_set(catalog, self.authority(), name)?;
+        if name.eq_ignore_ascii_case(MAX_STATEMENTS) {
+            let message = format!("parameter \"{MAX_STATEMENTS}\" cannot be set for a session");
+            return Err(Error::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message)
+                .hint("Use ALTER ROLE or ALTER DATABASE."));
+        }
         if self.actor.is_some()
             && [ROLE, SESSION]
                 .iter()
