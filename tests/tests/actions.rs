@@ -37,6 +37,22 @@ impl ClusterActions for Notes {
         self.note("cancel", node)
     }
 
+    fn check_decommission(&self, node: StoreId) -> BoxFuture<Result<String>> {
+        self.note("check", node)
+    }
+
+    fn replace_node(&self, old: StoreId, new: StoreId) -> BoxFuture<Result<String>> {
+        self.note(&format!("replace {old} by"), new)
+    }
+
+    fn set_scaling_policy(&self, name: String, definition: String) -> BoxFuture<Result<String>> {
+        Box::pin(std::future::ready(Ok(format!("{name} is {definition}"))))
+    }
+
+    fn drop_scaling_policy(&self, name: String) -> BoxFuture<Result<String>> {
+        Box::pin(std::future::ready(Ok(name)))
+    }
+
     fn split_at(&self, at: Key) -> BoxFuture<Result<u64>> {
         let (table, index, rest) = split_index_prefix(&at).expect("a key of a table");
         assert!(table >= FIRST_USER_TABLE_ID);

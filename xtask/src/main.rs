@@ -22,6 +22,7 @@ mod fuzz;
 mod gateways;
 mod idle;
 mod isolation;
+mod manifests;
 mod overload;
 mod peer;
 mod progress;
@@ -105,6 +106,8 @@ enum Task {
     Idle(idle::Args),
     /// Run the Hermitage anomalies at each isolation level.
     Isolation(isolation::Args),
+    /// Check the manifests for Kubernetes against its schemas.
+    Manifests(manifests::Args),
     /// Run the simulator over many seeds.
     Sim(sim::Args),
     /// Run the `.slt` files over the wire, against PostgreSQL or PhantomDB.
@@ -165,6 +168,7 @@ async fn perform(task: Task) -> anyhow::Result<bool> {
         Task::Fuzz(args) => fuzz::run(args),
         Task::Idle(args) => idle::run(args).await,
         Task::Isolation(args) => isolation::run(args).await,
+        Task::Manifests(args) => manifests::run(args),
         Task::Sim(args) => sim::run(args),
         Task::Slt(args) => slt::run(args).await,
         Task::Tidy => tidy::run(),

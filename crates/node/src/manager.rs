@@ -12,6 +12,7 @@
 //!   with it.
 //! - `events`: what happened to the nodes, written down in order.
 //! - `operator`: what people ask for, and why it may not be done.
+//! - `scaling`: policies that add and remove nodes.
 //! - `status`: how all of it stands, for people.
 //! - `strays`: replicas that have not heard that they were removed.
 //! - `joining`: how a node without a name becomes a member, and finds the others again when it restarts.
@@ -25,6 +26,7 @@ mod merges;
 mod operator;
 mod rounds;
 mod rules;
+mod scaling;
 mod service;
 mod shards;
 mod sizes;
@@ -36,8 +38,10 @@ mod wire;
 pub use crate::report::ReplicaReport;
 pub use joining::{JoinError, join};
 pub use merges::Merge;
+pub use scaling::PolicyRow;
 pub use shards::Split;
 pub use status::{ClusterState, Placing};
+pub use system::scaling::{DecisionRow, Outcome};
 pub use system::{Addresses, EventRow, MoveRow, NodeRow};
 pub use wire::Report;
 #[cfg(test)]
@@ -133,6 +137,7 @@ pub(crate) struct Manager {
     /// Stores that have left for good, as far as this node has heard.
     gone: Mutex<BTreeSet<StoreId>>,
     metrics: ManagerMetrics,
+    pub(crate) host: scaling::Host,
     /// What the cluster wants of this node, as far as this node has heard.
     intent: watch::Sender<Intent>,
     /// This node is about to stop: it gives up its leases and takes no new sessions.
@@ -181,6 +186,7 @@ impl Manager {
             events: Mutex::default(),
             gone: Mutex::default(),
             metrics: ManagerMetrics::new(),
+            host: scaling::Host::default(),
             intent: watch::Sender::new(Intent::Serve),
             draining: AtomicBool::new(false),
             wake: Notify::new(),

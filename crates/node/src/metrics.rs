@@ -31,6 +31,11 @@ impl ManagerMetrics {
         }
     }
 
+    /// A decision of the scaler has come to this.
+    pub(crate) fn scaling_decided(&self, outcome: &'static str) {
+        counter!("phantomdb_scaling_decisions_total", "outcome" => outcome).increment(1);
+    }
+
     /// A node is in another state: rare, so no handle is kept.
     pub(crate) fn state_changed(&self, to: &'static str) {
         counter!("phantomdb_membership_changes_total", "to" => to).increment(1);

@@ -5,6 +5,8 @@
 //! that is open and alone holds everything it ever acknowledged. Replicas in larger groups find their
 //! leader once peers can be reached.
 
+mod scaling;
+
 use crate::gc::Collector;
 use crate::identity::Identity;
 use crate::inbox::{Ended, Inbox, Work};
@@ -387,6 +389,8 @@ impl Store {
         self.env
             .spawn
             .spawn("cluster-manager", Box::pin(Arc::clone(&manager).run()));
+        let scaling = Arc::clone(&manager).scale();
+        self.env.spawn.spawn("scaling", Box::pin(scaling));
         let checks = Arc::clone(&manager).check_now_and_then();
         self.env.spawn.spawn("copies-check", Box::pin(checks));
         let merges = Arc::clone(&manager).thaw_abandoned();

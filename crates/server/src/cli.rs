@@ -1,9 +1,11 @@
 //! The command line.
 
 use crate::config::{Address, Bytes, Period};
+use crate::demo::Bounds;
 use crate::discovery::settings::ClusterArgs;
 use crate::proxy::limits::MAX_SESSIONS;
 use crate::proxy::node_tls::NodeTlsMode;
+use crate::scaling::ScaleWith;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use std::path::PathBuf;
 
@@ -38,7 +40,7 @@ pub enum Command {
     Cert(CertCommand),
     /// Run a load balancer in front of a cluster
     Proxy(Box<ProxyArgs>),
-    /// See the nodes of a cluster, drain them, remove them
+    /// See the nodes of a cluster, drain them, remove or replace them
     #[command(subcommand)]
     Node(NodeCommand),
     /// See how a cluster stands
@@ -140,6 +142,11 @@ pub struct StartArgs {
     #[arg(long)]
     pub replace_damaged_store: bool,
 
+    /// What starts and stops nodes for scaling policies; the same on all nodes: local:FOLDER (processes of this
+    /// machine), command:LINE, the URL of a webhook, or kubernetes:STATEFULSET [default: policies are dry runs]
+    #[arg(long, value_name = "ACTUATOR", env = "PHANTOMDB_SCALE_WITH")]
+    pub scale_with: Option<ScaleWith>,
+
     /// Folder with ca.crt, node.crt and node.key (see `phantomdb cert`): TLS between nodes, and for SQL
     /// clients unless --tls-cert is given
     #[arg(long, value_name = "DIR", env = "PHANTOMDB_CERTS_DIR")]
@@ -172,7 +179,8 @@ pub struct StartArgs {
   phantomdb demo --keep
   echo 'SELECT count(*) FROM orders;' | phantomdb demo
   phantomdb demo --nodes 1
-  phantomdb demo --regions 3")]
+  phantomdb demo --regions 3
+  phantomdb demo --autoscale 1..5")]
 pub struct DemoArgs {
     /// Number of nodes, each a process; with three, any one of them may die
     #[arg(long, value_name = "N", default_value_t = 3)]
@@ -181,6 +189,10 @@ pub struct DemoArgs {
     /// Three regions of three nodes each, 40 ms apart; any one region may die
     #[arg(long, value_name = "3", conflicts_with = "nodes")]
     pub regions: Option<usize>,
+
+    /// Instead of a shell: a load that rises and falls, and a cluster that grows and shrinks with it; two minutes
+    #[arg(long, value_name = "MIN..MAX", conflicts_with_all = ["nodes", "regions", "keep"])]
+    pub autoscale: Option<Bounds>,
 
     /// Leave the folder in place on exit
     #[arg(long)]
@@ -233,7 +245,9 @@ pub struct Reach {
   phantomdb node status 2
   phantomdb node drain 2                  before its machine is restarted
   phantomdb node cancel 2                 it shall serve again
+  phantomdb node check 2                  whether it could leave, and what would help
   phantomdb node decommission 2           it leaves for good
+  phantomdb node replace 2 db4:5451       it leaves for good, once that node has joined
   phantomdb node decommission 2 --no-wait --url postgres://phantom@db1:5450/phantom
 
 Exit codes: 0 it is done, or accepted with --no-wait; 1 it was refused, or no node answers; 2 wrong arguments.
@@ -256,6 +270,22 @@ pub enum NodeCommand {
     Drain(NodeAction),
     /// Have a node give away all it holds, and leave the cluster for good; a dead one too
     Decommission(NodeAction),
+    /// Say whether a node could be decommissioned, or what blocks it; nothing is changed
+    Check {
+        #[command(flatten)]
+        reach: Reach,
+        /// The node's number
+        #[arg(value_name = "NODE")]
+        node: u64,
+    },
+    /// Wait until a new node has joined, then decommission an old one; a dead one too
+    Replace {
+        #[command(flatten)]
+        old: NodeAction,
+        /// The new node's number, or its address for other nodes
+        #[arg(value_name = "NEW")]
+        new: String,
+    },
     /// Have a node serve again that drains or is being decommissioned
     Cancel {
         #[command(flatten)]

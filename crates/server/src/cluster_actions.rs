@@ -108,6 +108,43 @@ impl ClusterActions for Actions {
         self.intend(node, Intent::Decommission)
     }
 
+    fn check_decommission(&self, node: StoreId) -> BoxFuture<Result<String>> {
+        let store = self.store();
+        Box::pin(async move { store?.check_decommission(node).await })
+    }
+
+    fn replace_node(&self, old: StoreId, new: StoreId) -> BoxFuture<Result<String>> {
+        let store = self.store();
+        Box::pin(async move {
+            store?.replace(old, new).await?;
+            Ok(format!("node {old} is being replaced by node {new}"))
+        })
+    }
+
+    fn set_scaling_policy(&self, name: String, definition: String) -> BoxFuture<Result<String>> {
+        let store = self.store();
+        Box::pin(async move {
+            let policy = store?.set_scaling_policy(&name, &definition).await?;
+            let how = if policy.dry_run { " as a dry run" } else { "" };
+            Ok(format!(
+                "{} policy \"{name}\" is set{how}",
+                policy.rule.kind()
+            ))
+        })
+    }
+
+    fn drop_scaling_policy(&self, name: String) -> BoxFuture<Result<String>> {
+        let store = self.store();
+        Box::pin(async move {
+            if store?.drop_scaling_policy(&name).await? {
+                return Ok(format!("policy \"{name}\" is dropped"));
+            }
+            let message = format!("scaling policy \"{name}\" does not exist");
+            Err(Error::new(SqlState::UNDEFINED_OBJECT, message)
+                .hint("The view phantom.scaling_policies lists them."))
+        })
+    }
+
     fn cancel_node(&self, node: StoreId) -> BoxFuture<Result<String>> {
         self.intend(node, Intent::Serve)
     }

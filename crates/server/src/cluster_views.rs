@@ -1,5 +1,7 @@
 //! The rows of the views in schema `phantom`.
 
+mod scaling;
+
 use membership::facts::{Directory, Nodes};
 use membership::gossip::GossipDirectory;
 use membership::service::Intent;
@@ -33,17 +35,17 @@ impl ClusterStatus for ClusterViews {
             let store = store.ok_or_else(|| {
                 Error::new(SqlState::CANNOT_CONNECT_NOW, "the node is shutting down")
             })?;
-            if view == View::Events {
-                return Ok(events(&store.events(0).await?));
-            }
-            let state = store.cluster_state().await?;
+            let state = store.cluster_state();
             Ok(match view {
-                View::Events => Vec::new(),
-                View::Nodes => nodes(&state, &facts),
-                View::Shards => shards(&state),
-                View::Replicas => replicas(&state),
-                View::Leases => leases(&state),
-                View::Moves => moves(&state),
+                View::Events => events(&store.events(0).await?),
+                View::Nodes => nodes(&state.await?, &facts),
+                View::Shards => shards(&state.await?),
+                View::Replicas => replicas(&state.await?),
+                View::Leases => leases(&state.await?),
+                View::Moves => moves(&state.await?),
+                View::NodeUsage => scaling::usage(&state.await?),
+                View::ScalingPolicies => scaling::policies(&store.scaling_policies().await?)?,
+                View::ScalingDecisions => scaling::decisions(&store.scaling_decisions().await?),
             })
         })
     }

@@ -5,6 +5,7 @@ use crate::cli::StartArgs;
 use crate::discovery::settings::{
     Advertised, ClusterFile, ClusterName, ClusterSettings, Discover, JoinList, Text,
 };
+use crate::scaling::ScaleWith;
 use serde::Deserialize;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -59,6 +60,8 @@ pub struct Config {
     pub shard_max_bytes: u64,
     /// A store that is too damaged to be opened is set aside, and the node begins as a new one.
     pub replace_damaged_store: bool,
+    /// What starts and stops nodes for scaling policies.
+    pub scale_with: Option<ScaleWith>,
     /// Certificate and key for SQL clients, PEM files.
     pub tls: Option<(PathBuf, PathBuf)>,
     pub insecure: bool,
@@ -88,6 +91,7 @@ struct File {
     tls_key: Option<PathBuf>,
     insecure: Option<bool>,
     log: Option<String>,
+    scale_with: Option<ScaleWith>,
     join: Option<JoinList>,
     discover: Option<Discover>,
     cluster_name: Option<ClusterName>,
@@ -213,6 +217,7 @@ impl Config {
                 .or(file.shard_max_bytes)
                 .map_or_else(default_shard_bytes, |bytes| bytes.0),
             replace_damaged_store: args.replace_damaged_store,
+            scale_with: args.scale_with.clone().or(file.scale_with),
             tls,
             insecure: args.insecure || file.insecure.unwrap_or(false),
             until_stdin_ends: args.until_stdin_ends,

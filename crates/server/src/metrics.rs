@@ -1,5 +1,6 @@
 //! Metrics of the process and of its connections, in Prometheus' text form.
 
+use crate::usage::latency::Timed;
 use membership::facts::NodeFacts;
 use membership::service::State;
 use metrics::{
@@ -65,9 +66,11 @@ impl WireMetrics {
         self.refused.increment(1);
     }
 
+    /// Times a statement for as long as the answer lives.
     #[inline]
-    pub fn statement(&self) {
+    pub(crate) fn statement(&self) -> Timed {
         self.statements.increment(1);
+        Timed::begin()
     }
 }
 
@@ -115,6 +118,10 @@ impl Default for NodeMetrics {
         describe_counter!(
             "phantomdb_manager_moves_total",
             "Moves of replicas and leases that have ended"
+        );
+        describe_counter!(
+            "phantomdb_scaling_decisions_total",
+            "Decisions of scaling policies that have ended, counted where the cluster manager runs"
         );
         describe_histogram!(
             "phantomdb_manager_round_seconds",

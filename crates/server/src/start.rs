@@ -74,6 +74,8 @@ pub enum StartError {
     RpcTls(#[from] crate::rpc::tls::RpcTlsError),
     #[error("{0}")]
     Cluster(String),
+    #[error("--scale-with: {0}")]
+    Actuator(String),
     #[error("{0}")]
     Io(#[from] std::io::Error),
     #[error("metrics: {0}")]
@@ -124,6 +126,7 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
     if let Some(why) = crate::rpc::exposed(config.rpc_addr, secured, config.insecure) {
         return Err(StartError::Exposed(why));
     }
+    let actuator = crate::scaling::actuator(&config).map_err(StartError::Actuator)?;
     // Ports first: a second node on the same ports fails before it waits for anything.
     let sql_listener = bind(config.sql_addr).await?;
     let http_listener = match config.http_addr {
@@ -176,6 +179,11 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
     let phase = Arc::new(phase);
     tokio::spawn(follow_intent(store.intent(), Arc::clone(&phase)));
     node.tell_facts(Arc::downgrade(&instance));
+    let usage = crate::usage::measure(Arc::downgrade(&store), config.data.clone());
+    tokio::spawn(usage);
+    if let Some(actuator) = actuator {
+        store.scale_with(actuator);
+    }
     tokio::spawn(node.doubt.clone().say());
     let http = http_listener.map(|listener| {
         let ready = readiness(&store, node.doubt.clone(), phases.clone());

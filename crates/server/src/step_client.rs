@@ -1,4 +1,4 @@
-//! Sends the requests of sagas' HTTP steps: HTTP/1.1, each over a connection of its own.
+//! Sends the requests of sagas' HTTP steps, and those of actuators: HTTP/1.1, each over a connection of its own.
 //!
 //! Servers of `https` are checked against the system's certificates, or those that `SSL_CERT_FILE` and `SSL_CERT_DIR` name. They are
 //! read at the first such request. The step bounds the time; redirects and proxies are not followed.
@@ -45,6 +45,19 @@ impl Client for StepClient {
 }
 
 impl StepClient {
+    /// One that takes only servers whose certificates these have signed, given as PEM.
+    pub(crate) fn trusting(authorities: &str) -> Result<StepClient, Failure> {
+        let mut roots = RootCertStore::empty();
+        for certificate in rustls_pemfile::certs(&mut authorities.as_bytes()) {
+            roots.add(certificate?)?;
+        }
+        if roots.is_empty() {
+            return Err("there is no certificate in it".into());
+        }
+        let tls = Arc::new(OnceCell::from(connector(roots)?));
+        Ok(StepClient { tls })
+    }
+
     async fn exchange(&self, request: Request) -> Result<Response, Failure> {
         let url: Uri = request.endpoint.url.parse()?;
         let is_secure = url.scheme_str() == Some("https");

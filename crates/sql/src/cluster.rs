@@ -37,16 +37,25 @@ pub enum View {
     Moves,
     /// What has happened to nodes.
     Events,
+    /// What each node that answers uses of its machine.
+    NodeUsage,
+    /// What says how many nodes there should be.
+    ScalingPolicies,
+    /// What those have decided, why, and what came of it.
+    ScalingDecisions,
 }
 
 impl View {
-    const ALL: [View; 6] = [
+    const ALL: [View; 9] = [
         View::Nodes,
         View::Shards,
         View::Replicas,
         View::Leases,
         View::Moves,
         View::Events,
+        View::NodeUsage,
+        View::ScalingPolicies,
+        View::ScalingDecisions,
     ];
 
     pub fn name(self) -> &'static str {
@@ -57,11 +66,14 @@ impl View {
             View::Leases => "leases",
             View::Moves => "moves",
             View::Events => "events",
+            View::NodeUsage => "node_usage",
+            View::ScalingPolicies => "scaling_policies",
+            View::ScalingDecisions => "scaling_decisions",
         }
     }
 
     pub fn columns(self) -> Vec<(&'static str, SqlType)> {
-        use SqlType::{Bool, Int8, Text};
+        use SqlType::{Bool, Float8, Int8, Jsonb, Text};
         const TIMESTAMPTZ: SqlType = SqlType::TimestampTz(None);
         match self {
             View::Nodes => vec![
@@ -105,6 +117,42 @@ impl View {
                 ("term", Int8),
                 ("applied", Int8),
                 ("log_entries", Int8),
+            ],
+            View::NodeUsage => vec![
+                ("node", Int8),
+                ("cpu", Float8),
+                ("memory", Float8),
+                ("disk", Float8),
+                ("statements", Float8),
+                ("p99", Float8),
+                ("cores", Float8),
+                ("memory_bytes", Int8),
+                ("memory_limit_bytes", Int8),
+                ("disk_used_bytes", Int8),
+                ("disk_bytes", Int8),
+            ],
+            View::ScalingPolicies => vec![
+                ("name", Text),
+                ("kind", Text),
+                ("min_nodes", Int8),
+                ("max_nodes", Int8),
+                ("dry_run", Bool),
+                ("definition", Jsonb),
+                ("last_forecast", Float8),
+                ("last_actual", Float8),
+                ("forecast_error", Float8),
+            ],
+            View::ScalingDecisions => vec![
+                ("id", Int8),
+                ("policy", Text),
+                ("from_nodes", Int8),
+                ("to_nodes", Int8),
+                ("change", Text),
+                ("reason", Text),
+                ("outcome", Text),
+                ("detail", Text),
+                ("begun", TIMESTAMPTZ),
+                ("ended", TIMESTAMPTZ),
             ],
             View::Leases => vec![("shard", Int8), ("node", Int8), ("term", Int8)],
             View::Moves => vec![

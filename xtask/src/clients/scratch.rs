@@ -19,6 +19,7 @@ const MAPPER_PACKAGES: [&str; 4] = [
 ];
 const PGCLI_PACKAGES: [&str; 2] = ["pgcli>=4,<5", "psycopg[binary]>=3.2,<4"];
 const PROCRASTINATE_PACKAGES: [&str; 2] = ["procrastinate>=3.5,<4", "psycopg[binary]>=3.2,<4"];
+const VALIDATOR_PACKAGES: [&str; 1] = ["kubernetes-validate>=1.35,<2"];
 const NODE_PACKAGES: [&str; 3] = ["pg@8", "pg-cursor@2", "pg-copy-streams@7"];
 const DRIZZLE_PACKAGES: [&str; 3] = ["drizzle-kit@0.31", "drizzle-orm@0.45", "pg@8"];
 
@@ -63,6 +64,12 @@ impl Scratch {
     /// The same with Procrastinate.
     pub fn python_with_procrastinate(&self) -> Result<PathBuf> {
         self.python("procrastinate", &PROCRASTINATE_PACKAGES)
+    }
+
+    /// The program `kubernetes-validate`.
+    pub fn kubernetes_validator(&self) -> Result<PathBuf> {
+        let python = self.python("kubernetes", &VALIDATOR_PACKAGES)?;
+        Ok(python.with_file_name("kubernetes-validate"))
     }
 
     fn python(&self, name: &str, packages: &[&str]) -> Result<PathBuf> {

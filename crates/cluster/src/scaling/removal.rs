@@ -9,6 +9,8 @@ use types::{Locality, StoreId};
 
 /// Disks may be this full after a node has gone: below the share at which the planner gives a store nothing.
 const MOST_FULL: f64 = 0.8;
+/// A disk that others have filled beyond that still takes this share of its free space: a small store is no danger to it.
+const SMALL_SHARE: f64 = 0.1;
 
 /// A cluster that is to lose a node.
 #[derive(Clone, Copy, Debug)]
@@ -114,7 +116,10 @@ impl Removal<'_> {
 pub fn lacks_room<'a>(bytes: u64, takers: impl Iterator<Item = &'a Usage>, share: f64) -> bool {
     let room = takers.map(|usage| match usage.disk_bytes {
         0 => f64::INFINITY,
-        size => (size as f64 * share - usage.disk_used_bytes as f64).max(0.0),
+        size => {
+            let (size, used) = (size as f64, usage.disk_used_bytes as f64);
+            (size * share - used).max((size - used) * SMALL_SHARE)
+        }
     });
     room.reduce(|a, b| a + b)
         .is_some_and(|room| room < bytes as f64)

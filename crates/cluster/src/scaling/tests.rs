@@ -331,6 +331,8 @@ fn no_node_goes_that_copies_repairs_disks_or_regions_need() {
     let five = cluster(&["zone=a"; 5]);
     assert!(chosen(&five, &[], 78).contains("disks beyond 80 %"));
     let mut view = five.clone();
+    store(&mut view, 3).used_bytes = 1;
+    assert_eq!(chosen(&view, &[], 95), "3");
     view.shards[0].replication_factor = Some(5);
     assert_eq!(chosen(&view, &[], 10), "5 nodes, 5 copies: none can go");
     let mut view = five;

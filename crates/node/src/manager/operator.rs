@@ -1,4 +1,4 @@
-//! What people ask for: to drain a node, to decommission it, to have it serve again.
+//! What people ask for: to drain a node, to decommission or replace it, to have it serve again.
 //!
 //! Before a wish is written down, everything is asked for what would stand in its way, so that an operator learns it
 //! at once and not from a node that never gets done. A wish that was accepted is carried out in rounds: the manager
@@ -8,10 +8,14 @@
 use super::status::ClusterState;
 use super::system::NodeRow;
 use super::{Manager, ReplicaReport};
+use cluster::scaling::{lacks_room, nodes_in_words};
 use membership::service::{Intent, State};
 use sharding::{ShardDescriptor, ShardMap};
 use std::collections::{BTreeMap, BTreeSet};
 use types::{Error, Locality, Result, SqlState, StoreId};
+
+/// Disks may be this full after a node has gone: the planner gives a fuller store nothing.
+const MOST_FULL: f64 = 0.9;
 
 impl Manager {
     /// Says what the cluster wants of a node; the manager sees to it. `None`: there is no such node. 55000 with all
@@ -24,20 +28,59 @@ impl Manager {
         if row.intent == intent {
             return Ok(Some(row.clone()));
         }
-        let look = Preflight {
-            state: &state,
-            factor: self.rows.replication_factor().await?,
-            map: &self.all_shards(&state),
-            node: store,
-        };
-        look.check(row.intent, intent)?;
+        self.preflight(&state, row, intent).await?;
         let row = self.rows.intend(store, intent).await?;
         self.wake.notify_one();
         Ok(row)
     }
-}
 
-impl Manager {
+    /// What decommissioning the node would take, in words, or the error that it would meet. Nothing is changed.
+    pub(crate) async fn check_decommission(&self, store: StoreId) -> Result<String> {
+        let state = self.status().await?;
+        let (row, _) = find(&state, store)?;
+        self.preflight(&state, row, Intent::Decommission).await?;
+        let replicas = self.all_shards(&state).into_iter();
+        let replicas = replicas.filter(|shard| shard.replicas.iter().any(|it| it.store == store));
+        Ok(format!(
+            "node {store} can be decommissioned; replicas to copy: {}",
+            replicas.count()
+        ))
+    }
+
+    /// Decommissions `old` if `new` can take its place. The planner fills the emptiest node first.
+    pub(crate) async fn replace(&self, old: StoreId, new: StoreId) -> Result<()> {
+        let state = self.status().await?;
+        let ((leaving, _), (coming, now)) = (find(&state, old)?, find(&state, new)?);
+        let title = format!("node {old} cannot be replaced by node {new}");
+        if old == new {
+            return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, title)
+                .hint("Start another node (phantomdb start --join ...), and name that."));
+        }
+        if *now != State::Live {
+            return Err(refusal(title)
+                .detail(format!("Node {new} is {}.", now.name()))
+                .hint("Name a node that is live in phantom.nodes."));
+        }
+        if let Some(region) = leaving.locality().region()
+            && coming.locality().region() != Some(region)
+        {
+            return Err(refusal(title)
+                .detail(format!("Node {new} is not in region \"{region}\"."))
+                .hint(format!("Start a node with --locality region={region}, or decommission node {old} without one in its place.")));
+        }
+        self.intend(old, Intent::Decommission).await.map(drop)
+    }
+
+    async fn preflight(&self, state: &ClusterState, node: &NodeRow, wanted: Intent) -> Result<()> {
+        let look = Preflight {
+            state,
+            factor: self.rows.replication_factor().await?,
+            map: &self.all_shards(state),
+            node: node.store,
+        };
+        look.check(node.intent, wanted)
+    }
+
     /// All shards there are: as their leaders say, or as this node's gateway knows them if some have no leader.
     fn all_shards(&self, state: &ClusterState) -> Vec<ShardDescriptor> {
         let replicas = state.reports.values().flat_map(|r| &r.replicas);
@@ -48,6 +91,12 @@ impl Manager {
             Err(_) => self.gateway.router().map().shards().to_vec(),
         }
     }
+}
+
+fn find(state: &ClusterState, store: StoreId) -> Result<&(NodeRow, State)> {
+    let found = state.nodes.iter().find(|(row, _)| row.store == store);
+    let message = || format!("node {store} does not exist");
+    found.ok_or_else(|| Error::new(SqlState::UNDEFINED_OBJECT, message()))
 }
 
 /// The leader of each shard that has one, by the highest term.
@@ -84,9 +133,11 @@ impl Preflight<'_> {
         }
         match wanted {
             Intent::Drain => self.check_drain(),
-            Intent::Decommission => self
-                .check_decommission()
-                .and_then(|()| self.check_regions()),
+            Intent::Decommission => {
+                let checks = [self.check_copies(), self.check_regions(), self.check_room()];
+                let refusals = checks.into_iter().filter_map(Result::err);
+                refusals.reduce(together).map_or(Ok(()), Err)
+            }
             Intent::Serve | Intent::Gone => Ok(()),
         }
     }
@@ -121,11 +172,11 @@ impl Preflight<'_> {
         }
     }
 
-    fn check_decommission(&self) -> Result<()> {
+    fn check_copies(&self) -> Result<()> {
         let leaders = leaders(self.state.reports.values().flat_map(|r| &r.replicas));
         let takers = self.takers();
         let (mut lost, mut short): (Vec<String>, Vec<u64>) = (Vec::new(), Vec::new());
-        let mut fewest = usize::MAX;
+        let (mut fewest, mut most_wanted) = (usize::MAX, 0);
         for shard in self.map {
             let leader = leaders.get(&shard.id.0);
             let shard = leader.map_or(shard, |leader| &leader.descriptor);
@@ -140,8 +191,10 @@ impl Preflight<'_> {
             let good = stores.iter().filter(|store| self.keeps(**store)).count();
             let places = takers.iter().filter(|store| !stores.contains(store));
             let copies = good + places.count();
-            if copies < self.factor {
+            let wanted = self.wanted_copies(shard);
+            if copies < wanted {
                 short.push(shard.id.0);
+                most_wanted = most_wanted.max(wanted);
                 fewest = fewest.min(copies);
             }
         }
@@ -154,17 +207,54 @@ impl Preflight<'_> {
         let Some(first) = short.first() else {
             return Ok(());
         };
-        let live = takers.len();
+        let add = match most_wanted - fewest {
+            1 => "one".to_owned(),
+            more => more.to_string(),
+        };
         Err(refusal(title)
             .detail(format!(
-                "{} shards (shard {first} first) would have {fewest} copies instead of {}: \
-                 without it, {live} live nodes take copies.",
+                "Without it, {} shards (shard {first} first) would have {fewest} copies instead of {most_wanted}.",
                 short.len(),
-                self.factor
             ))
-            .hint(
-                "Add a node first (phantomdb start --join ...), start one again, or cancel the draining of another.",
-            ))
+            .hint(format!(
+                "{}, {most_wanted} copies: add {add} first (phantomdb start --join ...), start one again, \
+                 or cancel the draining of another.",
+                nodes_in_words(takers.len() + 1)
+            )))
+    }
+
+    /// The planner removes no replica below this. A table may ask for more than the shard has reached.
+    fn wanted_copies(&self, shard: &ShardDescriptor) -> usize {
+        let goal = self
+            .state
+            .rules
+            .goal_of_shard(&shard.start, shard.end.as_deref());
+        match self.state.wanted_replicas(shard) {
+            asked if asked != self.factor && goal.is_none() => asked.min(shard.replicas.len()),
+            _ => self.factor,
+        }
+    }
+
+    /// Refuses if the others' disks cannot take what this node's store holds.
+    fn check_room(&self) -> Result<()> {
+        let reports = &self.state.reports;
+        let bytes = reports
+            .get(&self.node)
+            .map_or(0, |report| report.used_bytes);
+        let takers = self.takers();
+        let takers = takers.iter().filter_map(|store| reports.get(store));
+        if !lacks_room(bytes, takers.map(|report| &report.usage), MOST_FULL) {
+            return Ok(());
+        }
+        Err(
+            refusal(format!("node {} cannot be decommissioned", self.node))
+                .detail(format!(
+                    "Its {} MiB would fill the others' disks beyond {:.0} %.",
+                    bytes.div_ceil(1 << 20),
+                    MOST_FULL * 100.0
+                ))
+                .hint("Add a node or disk space first, or drop data."),
+        )
     }
 
     /// Refuses if a rule about regions is satisfied with this node and not without it.
@@ -239,4 +329,14 @@ impl Preflight<'_> {
 
 fn refusal(why: String) -> Error {
     Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, why)
+}
+
+/// One refusal with the details and hints of two.
+fn together(first: Error, second: Error) -> Error {
+    let both = |part: fn(&Error) -> Option<&str>| {
+        Vec::from_iter([&first, &second].into_iter().filter_map(part)).join("\n")
+    };
+    let detail = both(|error| error.fields.detail.as_deref());
+    let hint = both(|error| error.fields.hint.as_deref());
+    first.detail(detail).hint(hint)
 }

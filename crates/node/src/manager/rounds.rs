@@ -512,7 +512,7 @@ fn are_all_settled(leaders: &Leaders<'_>) -> bool {
 }
 
 /// The leader of every shard that has one, by the highest term.
-fn leaders(reports: &Reports) -> Leaders<'_> {
+pub(super) fn leaders(reports: &Reports) -> Leaders<'_> {
     let mut leaders = Leaders::new();
     for (store, report) in reports {
         for replica in report.replicas.iter().filter(|replica| replica.leads) {

@@ -158,6 +158,7 @@ impl Manager {
             },
             used_bytes: self.shards.engine.disk_bytes(),
             health: self.registry.health.report(),
+            usage: *self.host.usage.lock(),
             revision: survey.revision,
             complete: survey.complete,
             replicas: survey.replicas,

@@ -10,6 +10,11 @@
 //! | 6                                  | the name of the next shard                       |
 //! | 7 · number (8)                     | something that happened: [`EventRow`]            |
 //! | 8 · key                            | a border that may go: [`BorderRow`]              |
+//! | 16                                 | the definitions of the scaling policies          |
+//! | 17                                 | the scaler's memory, and the change under way    |
+//! | 18 · number (8)                    | a decision of the scaler                         |
+
+pub(super) mod scaling;
 
 use bytes::Bytes;
 use membership::service::Intent;
@@ -33,6 +38,9 @@ const SHARDS: u16 = 5;
 const NEXT_SHARD: u16 = 6;
 const EVENTS: u16 = 7;
 const BORDERS: u16 = 8;
+const SCALING_POLICIES: u16 = 16;
+const SCALING_STATE: u16 = 17;
+const SCALING_DECISIONS: u16 = 18;
 
 const VERSION: u8 = 1;
 /// How often a transaction on these rows is tried again that was refused for others' sake.

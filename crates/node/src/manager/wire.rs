@@ -6,6 +6,7 @@ use crate::health::HealthReport;
 use crate::report::ReplicaReport;
 use bytes::Bytes;
 use cluster::rebalance::Move;
+use cluster::scaling::Usage;
 use consensus::Position;
 use membership::service::{Intent, State};
 use shard::replica::Frozen;
@@ -131,6 +132,7 @@ pub struct Report {
     pub draining: bool,
     pub used_bytes: u64,
     pub health: HealthReport,
+    pub usage: Usage,
     /// Up to which change of its replicas this tells.
     pub revision: u64,
     /// `replicas` are all that there are; otherwise those that have changed.
@@ -489,6 +491,7 @@ impl Report {
         out.push(u8::from(self.draining));
         put_varint(out, self.used_bytes);
         self.health.put(out);
+        put_usage(out, &self.usage);
         put_varint(out, self.revision);
         out.push(u8::from(self.complete));
         put_varint(out, self.gone.len() as u64);
@@ -527,6 +530,7 @@ impl Report {
             draining: reader.u8()? == 1,
             used_bytes: reader.varint()?,
             health: HealthReport::read(reader)?,
+            usage: read_usage(reader)?,
             revision: reader.varint()?,
             complete: reader.u8()? == 1,
             gone: many(reader, |reader| reader.varint().map(ShardId))?,
@@ -580,6 +584,34 @@ fn read_frozen(reader: &mut Reader) -> Option<Frozen> {
             term: reader.varint()?,
         },
         floor: Timestamp(reader.varint()?),
+    })
+}
+
+fn put_usage(out: &mut Vec<u8>, usage: &Usage) {
+    for number in [
+        usage.cpu_millicores,
+        usage.cpu_limit_millicores,
+        usage.memory_bytes,
+        usage.memory_limit_bytes,
+        usage.disk_used_bytes,
+        usage.disk_bytes,
+        usage.statements_per_second,
+        usage.p99_micros,
+    ] {
+        put_varint(out, number);
+    }
+}
+
+fn read_usage(reader: &mut Reader) -> Option<Usage> {
+    Some(Usage {
+        cpu_millicores: reader.varint()?,
+        cpu_limit_millicores: reader.varint()?,
+        memory_bytes: reader.varint()?,
+        memory_limit_bytes: reader.varint()?,
+        disk_used_bytes: reader.varint()?,
+        disk_bytes: reader.varint()?,
+        statements_per_second: reader.varint()?,
+        p99_micros: reader.varint()?,
     })
 }
 
@@ -708,6 +740,16 @@ mod tests {
                 fitness: Fitness::ClockOff,
                 sync_millis: 3,
                 clock_ahead_millis: -420,
+            },
+            usage: Usage {
+                cpu_millicores: 1,
+                cpu_limit_millicores: 2,
+                memory_bytes: 3,
+                memory_limit_bytes: 4,
+                disk_used_bytes: 5,
+                disk_bytes: 6,
+                statements_per_second: 7,
+                p99_micros: 8,
             },
             revision: 1 << 61,
             complete: false,

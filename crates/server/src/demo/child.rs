@@ -10,7 +10,7 @@ use tokio::process::{Child, Command};
 
 /// How long a process may take to be ready, and to stop.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-const STOP_TIMEOUT: Duration = Duration::from_secs(15);
+pub const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 const ANY_PORT: &str = "127.0.0.1:0";
 

@@ -1,15 +1,18 @@
 //! `phantomdb demo`: nodes with a sample database, a proxy in front of them if there are several, and the shell.
 //! Leaving the shell stops all of them and removes their folders; so do SIGTERM and the end of this process.
 
+mod autoscale;
 mod child;
 mod node;
 mod regions;
 mod shop;
 
+pub use autoscale::Bounds;
+
 use crate::cli::DemoArgs;
 use crate::shell::{Shell, Source};
 use bytes::Bytes;
-use child::{DemoChild, free};
+use child::{DemoChild, STOP_TIMEOUT, free};
 use futures::future::join_all;
 use futures::{SinkExt, pin_mut};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -18,6 +21,7 @@ use regions::{REGIONS, RegionCommands, ZONES};
 use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::sync::Arc;
+use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Mutex;
@@ -34,11 +38,16 @@ const MOST_NODES: u32 = 9;
 /// The port of `phantomdb proxy`, or any free one.
 const PROXY_ADDR: &str = "127.0.0.1:5440";
 
+/// Nodes come and go: warnings of that would stand between the lines of the story.
+const QUIET: &str = "--log=error";
+
 /// What the demo has started.
 #[derive(Default)]
 struct Started {
     nodes: Vec<DemoNode>,
     proxy: Option<DemoChild>,
+    /// Of the nodes that the cluster starts by itself. They end with the first one's standard input.
+    scaled: Option<TempDir>,
 }
 
 type Processes = Arc<Mutex<Started>>;
@@ -64,10 +73,19 @@ pub fn run(args: &DemoArgs) -> Result<ExitCode, String> {
 
 async fn start(args: &DemoArgs, processes: &Processes) -> Result<(), String> {
     let in_zones = |region| ZONES.map(|zone| Some((region, zone)));
-    let places = match args.regions {
-        Some(_) => REGIONS.into_iter().flat_map(in_zones).collect(),
-        None => vec![None; args.nodes as usize],
+    let places = match (args.regions, args.autoscale) {
+        (Some(_), _) => REGIONS.into_iter().flat_map(in_zones).collect(),
+        // Its policy starts the others.
+        (None, Some(_)) => vec![None],
+        (None, None) => vec![None; args.nodes as usize],
     };
+    let mut more = Vec::new();
+    if args.autoscale.is_some() {
+        let folder = node::temporary_folder()?;
+        more.push(format!("--scale-with=local:{}", folder.path().display()));
+        processes.lock().await.scaled = Some(folder);
+        more.push(QUIET.to_owned());
+    }
     for place in places {
         let first = processes
             .lock()
@@ -75,7 +93,7 @@ async fn start(args: &DemoArgs, processes: &Processes) -> Result<(), String> {
             .nodes
             .first()
             .map(|node| node.rpc.clone());
-        let mut node = DemoNode::start(first.as_deref(), place).await?;
+        let mut node = DemoNode::start(first.as_deref(), place, &more).await?;
         if args.keep {
             node.keep_folder();
         }
@@ -83,10 +101,10 @@ async fn start(args: &DemoArgs, processes: &Processes) -> Result<(), String> {
     }
     let mut started = processes.lock().await;
     // With regions it matters which node a client speaks to.
-    if started.nodes.len() > 1 && args.regions.is_none() {
+    if (started.nodes.len() > 1 || args.autoscale.is_some()) && args.regions.is_none() {
         let nodes: Vec<&str> = started.nodes.iter().map(|node| &node.rpc[..]).collect();
         let (join, listen) = (nodes.join(","), free(PROXY_ADDR)?);
-        let arguments = [
+        let mut arguments = vec![
             "proxy",
             "--join",
             &join,
@@ -95,6 +113,7 @@ async fn start(args: &DemoArgs, processes: &Processes) -> Result<(), String> {
             "--http-addr",
             "none",
         ];
+        arguments.extend(args.autoscale.map(|_| QUIET));
         started.proxy = Some(DemoChild::start(&arguments).await?);
     }
     Ok(())
@@ -112,6 +131,14 @@ fn run_with(runtime: &Runtime, args: &DemoArgs, processes: &Processes) -> Result
         .clone();
     let introduction = introduction(&url, &started.nodes, args.keep);
     drop(started);
+    if let Some(bounds) = args.autoscale {
+        return runtime.block_on(async {
+            tokio::select! {
+                told = autoscale::run(&loading, &url, bounds) => told.map(|()| ExitCode::SUCCESS),
+                _ = tokio::signal::ctrl_c() => Ok(ExitCode::FAILURE),
+            }
+        });
+    }
     let bar = ProgressBar::new(0);
     let client = runtime
         .block_on(load(&loading, &bar, args.regions.is_some()))
@@ -151,6 +178,12 @@ async fn stop(processes: &Processes) {
         proxy.stop().await;
     }
     join_all(started.nodes.iter_mut().map(DemoNode::stop)).await;
+    if let Some(folder) = &started.scaled {
+        let ended = crate::scaling::until_all_ended(folder.path());
+        if tokio::time::timeout(STOP_TIMEOUT, ended).await.is_err() {
+            eprintln!("some of the demo's nodes are still stopping");
+        }
+    }
 }
 
 /// The shell's line editor blocks its thread, so the process is ended from here.

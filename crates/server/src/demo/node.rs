@@ -24,16 +24,15 @@ impl DemoNode {
     pub async fn start(
         join: Option<&str>,
         place: Option<(&'static str, &str)>,
+        more_arguments: &[String],
     ) -> Result<DemoNode, String> {
-        let folder = tempfile::Builder::new()
-            .prefix("phantomdb-demo-")
-            .tempdir()
-            .map_err(|error| format!("cannot make a temporary folder: {error}"))?;
+        let folder = temporary_folder()?;
         let data = folder.path().to_string_lossy().into_owned();
         let (sql, rpc, http) = (free(SQL_ADDR)?, free(RPC_ADDR)?, free(HTTP_ADDR)?);
         let mut arguments = vec!["start", "--data", &data];
         arguments.extend(["--sql-addr", &sql, "--rpc-addr", &rpc, "--http-addr", &http]);
         arguments.extend(join.into_iter().flat_map(|join| ["--join", join]));
+        arguments.extend(more_arguments.iter().map(String::as_str));
         let locality = place.map(|(region, zone)| format!("region={region},zone={region}-{zone}"));
         if let Some(locality) = &locality {
             // Six nodes would each warn of three that are killed.
@@ -86,4 +85,9 @@ impl DemoNode {
             eprintln!("the demo's folder could not be removed: {error}");
         }
     }
+}
+
+pub fn temporary_folder() -> Result<TempDir, String> {
+    let folder = tempfile::Builder::new().prefix("phantomdb-demo-").tempdir();
+    folder.map_err(|error| format!("cannot make a temporary folder: {error}"))
 }

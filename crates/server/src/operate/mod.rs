@@ -2,11 +2,12 @@
 //!
 //! All of it is SQL on any node: the views and functions of schema `phantom` (`client` reaches a node, and
 //! another when that one goes away). `picture` reads the cluster, `draw` prints it, `wait` follows a node that
-//! gives away what it has.
+//! gives away what it has, and `progress` says how long that will take.
 
 mod client;
 mod draw;
 mod picture;
+mod progress;
 mod sagas;
 mod timeline;
 mod wait;
@@ -38,6 +39,15 @@ pub fn node(command: &NodeCommand) -> Result<ExitCode, String> {
         }),
         NodeCommand::Drain(action) => act(action, "drain_node", Some(Goal::Drained)),
         NodeCommand::Decommission(action) => act(action, "decommission_node", Some(Goal::Gone)),
+        NodeCommand::Check { reach, node } => run(reach, async |client| {
+            call(client, &format!("check_decommission({node})")).await?;
+            Ok(ExitCode::SUCCESS)
+        }),
+        NodeCommand::Replace { old, new } => run(&old.reach, async |client| {
+            let new = wait::until_joined(client, new, old.node).await?;
+            let function = format!("replace_node({}, {new})", old.node);
+            order(client, old, &function, Some(Goal::Gone)).await
+        }),
         NodeCommand::Cancel { reach, node } => {
             let action = NodeAction {
                 reach: reach.clone(),
@@ -62,24 +72,36 @@ pub fn cluster(command: &ClusterCommand) -> Result<ExitCode, String> {
     })
 }
 
-/// Says what is wanted of a node, and waits until it is so.
 fn act(action: &NodeAction, function: &str, goal: Option<Goal>) -> Result<ExitCode, String> {
-    let (number, goal) = (action.node, goal.filter(|_| !action.no_wait));
+    let function = format!("{function}({})", action.node);
     run(&action.reach, async |client| {
-        // So that the client can go on elsewhere when this node sends it away.
-        let before = picture::nodes(client).await?;
-        client.remember(before.iter().map(|node| node.sql_address.as_str()));
-        let rows = client
-            .query(&format!("SELECT phantom.{function}({number})"))
-            .await?;
-        let said = rows.into_iter().flatten().flatten().next();
-        println!("{}", said.unwrap_or_default());
-        if let Some(goal) = goal {
-            let before = before.into_iter().find(|node| node.id == number);
-            wait::until(client, number, goal, before).await?;
-        }
-        Ok(ExitCode::SUCCESS)
+        order(client, action, &function, goal).await
     })
+}
+
+/// Says what is wanted of a node, and waits until it is so.
+async fn order(
+    client: &mut Client,
+    action: &NodeAction,
+    function: &str,
+    goal: Option<Goal>,
+) -> Result<ExitCode, String> {
+    // So that the client can go on elsewhere when this node sends it away.
+    let before = picture::nodes(client).await?;
+    client.remember(before.iter().map(|node| node.sql_address.as_str()));
+    call(client, function).await?;
+    if let Some(goal) = goal.filter(|_| !action.no_wait) {
+        wait::until(client, action.node, goal).await?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Calls a function of schema `phantom`, and prints what it says.
+async fn call(client: &mut Client, function: &str) -> Result<(), String> {
+    let rows = client.query(&format!("SELECT phantom.{function}")).await?;
+    let said = rows.into_iter().flatten().flatten().next();
+    println!("{}", said.unwrap_or_default());
+    Ok(())
 }
 
 /// Connects, and does the work in a runtime of its own.

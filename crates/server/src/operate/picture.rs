@@ -59,6 +59,16 @@ fn read(row: &[Option<String>]) -> Node {
     }
 }
 
+/// The shards that count on a replica at a node, which may be dead, and their bytes as far as they were measured.
+pub async fn held(client: &mut Client, node: u64) -> Result<(u64, u64), String> {
+    let query = format!(
+        "SELECT count(*), sum(bytes) FROM phantom.shards WHERE ',' || replicas || ',' LIKE '%,{node},%'"
+    );
+    let rows = client.query(&query).await?;
+    let number = |at: usize| rows.first()?.get(at)?.as_ref()?.parse().ok();
+    Ok((number(0).unwrap_or(0), number(1).unwrap_or(0)))
+}
+
 /// Moves under way that concern a node, and what happened to it lately, the newest first.
 pub async fn about(client: &mut Client, node: u64) -> Result<(Rows, Rows), String> {
     let moves = client.query(MOVES_UNDER_WAY).await?;

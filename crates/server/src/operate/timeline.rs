@@ -58,7 +58,7 @@ pub fn draw(bars: &[Bar<'_>]) -> String {
     page
 }
 
-fn duration(seconds: f64) -> String {
+pub(super) fn duration(seconds: f64) -> String {
     match seconds.max(0.0) {
         seconds @ ..1.0 => format!("{:.0} ms", seconds * 1000.0),
         seconds @ ..120.0 => format!("{seconds:.1} s"),

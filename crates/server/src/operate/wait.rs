@@ -2,11 +2,16 @@
 
 use super::client::Client;
 use super::picture::{self, Node};
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use super::progress::Progress;
+use indicatif::HumanBytes;
 use std::time::{Duration, Instant};
 
 /// Between two looks.
 const POLL: Duration = Duration::from_millis(300);
+/// For a node that replaces another: as long as a person needs to start it.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
+/// To move an empty replica takes about as long as to copy so many bytes.
+const MOVE_BYTES: u64 = 4 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goal {
@@ -17,77 +22,83 @@ pub enum Goal {
 }
 
 impl Goal {
-    /// What is left to give away; `None`: done.
-    fn left(self, node: &Node) -> Option<u64> {
-        let (leases, sessions) = (node.leases.unwrap_or(0), node.sessions.unwrap_or(0));
-        let left = match self {
-            Goal::Drained => leases + sessions,
-            Goal::Gone => leases + node.replicas.unwrap_or(0),
-        };
-        let done = match self {
-            Goal::Drained => left == 0,
+    fn is_reached(self, node: &Node) -> bool {
+        match self {
+            Goal::Drained => node.leases.unwrap_or(0) + node.sessions.unwrap_or(0) == 0,
             Goal::Gone => node.wanted == "gone",
-        };
-        (!done).then_some(left)
+        }
     }
 
-    fn words(self, node: &Node) -> String {
+    /// The work that is left, and the same in words.
+    async fn left(self, client: &mut Client, node: &Node) -> Result<(u64, String), String> {
         let leases = node.leases.unwrap_or(0);
-        match self {
-            Goal::Drained => {
-                let sessions = node.sessions.unwrap_or(0);
-                format!("{leases} leases and {sessions} sessions left")
-            }
-            Goal::Gone => {
-                let replicas = node.replicas.unwrap_or(0);
-                format!("{leases} leases and {replicas} replicas left")
-            }
+        if self == Goal::Drained {
+            let sessions = node.sessions.unwrap_or(0);
+            let words = format!("{leases} leases and {sessions} sessions left");
+            return Ok((leases + sessions, words));
         }
+        let (replicas, bytes) = picture::held(client, node.id).await?;
+        let words = format!(
+            "{leases} leases and {replicas} replicas ({}) left",
+            HumanBytes(bytes)
+        );
+        Ok((bytes + replicas * MOVE_BYTES, words))
+    }
+}
+
+/// Waits until a node is live that has this number or address and is not `old`. Its number.
+pub async fn until_joined(client: &mut Client, name: &str, old: u64) -> Result<u64, String> {
+    let (began, mut told) = (Instant::now(), false);
+    loop {
+        let nodes = picture::nodes(client).await?;
+        let is_named = |node: &&Node| {
+            let is_there = node.rpc_address == name && node.id != old && node.wanted != "gone";
+            is_there || name.parse() == Ok(node.id)
+        };
+        // The newest one at an address.
+        match nodes.iter().rfind(is_named) {
+            Some(node) if node.state != "joining" => return Ok(node.id),
+            _ if began.elapsed() > JOIN_TIMEOUT => {
+                return Err(format!(
+                    "node {name} has not joined within {JOIN_TIMEOUT:?}: start it with --join, and name it as \
+                     `phantomdb node status` does"
+                ));
+            }
+            _ if !std::mem::replace(&mut told, true) => {
+                println!("waiting for node {name} to join");
+            }
+            _ => {}
+        }
+        tokio::time::sleep(POLL).await;
     }
 }
 
 /// Waits until the node is there. An error if somebody else wants something else of it meanwhile.
-pub async fn until(
-    client: &mut Client,
-    number: u64,
-    goal: Goal,
-    before: Option<Node>,
-) -> Result<(), String> {
+pub async fn until(client: &mut Client, number: u64, goal: Goal) -> Result<(), String> {
     let began = Instant::now();
-    let wanted = match goal {
-        Goal::Drained => "drain",
-        Goal::Gone => "decommission",
+    let (wanted, done) = match goal {
+        Goal::Drained => ("drain", "is drained"),
+        Goal::Gone => ("decommission", "is decommissioned"),
     };
-    let total = before.and_then(|node| goal.left(&node)).unwrap_or(0).max(1);
-    let bar = ProgressBar::with_draw_target(Some(total), ProgressDrawTarget::stderr());
-    // A template of the program's own.
-    if let Ok(style) = ProgressStyle::with_template("{bar:30} {pos}/{len} {msg}") {
-        bar.set_style(style);
-    }
+    let mut progress = Progress::new();
     loop {
         let nodes = picture::nodes(client).await?;
         let node = nodes.iter().find(|node| node.id == number);
         let node = node.ok_or_else(|| format!("node {number} is not there any more"))?;
-        let Some(left) = goal.left(node) else {
-            bar.finish_and_clear();
+        if goal.is_reached(node) {
+            drop(progress);
             let seconds = began.elapsed().as_secs_f64();
-            let done = match goal {
-                Goal::Drained => "is drained",
-                Goal::Gone => "is decommissioned",
-            };
             println!("node {number} {done} ({seconds:.1} s)");
             return Ok(());
-        };
+        }
         if node.wanted != wanted && node.wanted != "gone" {
-            bar.abandon();
             return Err(format!(
                 "node {number} was told to {} meanwhile",
                 node.wanted
             ));
         }
-        bar.set_length(total.max(left));
-        bar.set_position(total.max(left) - left);
-        bar.set_message(goal.words(node));
+        let (left, words) = goal.left(client, node).await?;
+        progress.show(began.elapsed(), left, &words);
         tokio::time::sleep(POLL).await;
     }
 }
@@ -105,14 +116,13 @@ mod tests {
             wanted: "drain".to_owned(),
             ..Node::default()
         };
-        assert_eq!(Goal::Drained.left(&node), Some(3));
-        assert_eq!(Goal::Gone.left(&node), Some(4));
+        assert!(!Goal::Drained.is_reached(&node));
         (node.leases, node.sessions) = (Some(0), Some(0));
-        assert_eq!(Goal::Drained.left(&node), None);
+        assert!(Goal::Drained.is_reached(&node));
         // It holds nothing and has not left yet.
         node.replicas = None;
-        assert_eq!(Goal::Gone.left(&node), Some(0));
+        assert!(!Goal::Gone.is_reached(&node));
         node.wanted = "gone".to_owned();
-        assert_eq!(Goal::Gone.left(&node), None);
+        assert!(Goal::Gone.is_reached(&node));
     }
 }

@@ -338,7 +338,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
     // ---- simple protocol --------------------------------------------------------------------
 
     async fn simple_query(&mut self, sql: &str) -> Result<(), Failure> {
-        self.server.metrics.statement();
+        let _timed = self.server.metrics.statement();
         let mut query = self.session.simple(sql);
         // COPY FROM is complete once the next step has shown that it is committed.
         let mut copied: Option<String> = None;
@@ -367,7 +367,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
     }
 
     async fn call_function(&mut self, call: frontend::FunctionCall) -> Result<(), Failure> {
-        self.server.metrics.statement();
+        let _timed = self.server.metrics.statement();
         if self.session.client_encoding().is_some()
             && call.formats.iter().all(|format| *format == 0)
             && !call.arguments.is_empty()
@@ -468,7 +468,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
     }
 
     async fn execute(&mut self, portal: &str, max_rows: u32) -> Result<(), Failure> {
-        self.server.metrics.statement();
+        let _timed = self.server.metrics.statement();
         let cancel = &self.cancel;
         // Now, since a statement that ends its transaction takes the portal with it.
         let formats = self.session.portal_formats(portal)?;

@@ -29,6 +29,7 @@ mod refusals;
 mod regions;
 mod repair;
 mod sagas;
+mod scaling;
 mod sessions;
 mod spread;
 mod streams;

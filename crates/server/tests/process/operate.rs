@@ -1,12 +1,12 @@
 //! Nodes that are drained and removed by `phantomdb node`, as an operator does it.
 
 use crate::cluster::{number, rpc_of, start, until};
-use crate::node::{DEADLINE, Node, last_words, program, start as start_alone, state};
+use crate::node::{DEADLINE, Node, free_address, last_words, program, start as start_alone, state};
 use crate::proxy::Proxy;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 
 /// `phantomdb` with these words, asked of a node.
 fn operate(node: &Node, words: &[&str]) -> Output {
@@ -187,4 +187,67 @@ async fn a_node_is_decommissioned_once_there_is_room_elsewhere() {
         ended.stderr.contains("removed from its cluster for good"),
         "{ended:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_node_is_replaced_in_one_command_by_one_that_is_yet_to_start() {
+    let mut cluster = Cluster::of_three().await;
+    let first = cluster.nodes.remove(0);
+    let why = refused(&first, &["node", "check", "3"]);
+    assert!(why.contains("3 nodes, 3 copies: add one first"), "{why}");
+    let why = refused(&first, &["node", "replace", "3", "2"]);
+    assert!(why.contains("add one first"), "{why}");
+    let client = first.connect().await;
+    cluster.nodes.pop();
+
+    let (address, url) = (
+        free_address(),
+        format!("postgres://phantom@{}/phantom", first.sql),
+    );
+    let mut command = Command::new(program());
+    command.args(["node", "replace", "3", &address, "--url", &url]);
+    let mut replacing = command.stdout(Stdio::piped()).spawn().expect("it runs");
+    let mut said = BufReader::new(replacing.stdout.take().expect("a pipe")).lines();
+    let mut line = || said.next().expect("a line").expect("text");
+    assert_eq!(line(), format!("waiting for node {address} to join"));
+    let _fourth = start(&cluster.places[3], &address, &rpc_of(&first));
+    assert_eq!(line(), "node 3 is being replaced by node 4");
+    assert!(line().starts_with("node 3 is decommissioned"));
+    assert!(replacing.wait().expect("it ends").success());
+    let voters = "SELECT sum(node)::int8 FROM phantom.replicas WHERE role = 'voter'";
+    until(&client, voters, 1 + 2 + 4).await;
+    let why = refused(&first, &["node", "replace", "2", "3"]);
+    assert!(why.contains("Node 3 is decommissioned"), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_node_that_returns_in_time_keeps_its_replica() {
+    let mut cluster = Cluster::of_three().await;
+    // It could be given the replica.
+    cluster.add();
+    let client = cluster.nodes[0].connect().await;
+    let live = "SELECT count(*) FROM phantom.nodes WHERE state = 'live'";
+    until(&client, live, 4).await;
+    let said = done(&cluster.nodes[0], &["node", "check", "3"]);
+    assert_eq!(said, "node 3 can be decommissioned; replicas to copy: 1\n");
+    let replica = "SELECT max(id) FROM phantom.replicas WHERE node = 3 AND role = 'voter'";
+    let moves = "SELECT count(*) FROM phantom.moves";
+    let before = (number(&client, replica).await, number(&client, moves).await);
+
+    cluster.nodes.remove(2);
+    let suspect = "SELECT count(*) FROM phantom.events WHERE node = 3 AND event = 'suspect'";
+    until(&client, &format!("SELECT least(({suspect}), 1)"), 1).await;
+    let rows = "CREATE TABLE t AS SELECT generate_series(1, 100) AS id";
+    client.batch_execute(rows).await.expect("a quorum");
+    let missed = number(&client, "SELECT max(applied) FROM phantom.replicas").await;
+    let _third = start(
+        &cluster.places[2],
+        "127.0.0.1:0",
+        &rpc_of(&cluster.nodes[0]),
+    );
+    until(&client, live, 4).await;
+    let caught_up = format!("SELECT count(*) FROM phantom.replicas WHERE applied >= {missed}");
+    until(&client, &caught_up, 3).await;
+    let after = (number(&client, replica).await, number(&client, moves).await);
+    assert_eq!(after, before, "nothing was moved or copied");
 }

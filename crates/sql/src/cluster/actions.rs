@@ -27,6 +27,18 @@ pub trait ClusterActions: Send + Sync {
     /// The node shall serve again: the opposite of the two above, as long as it has not left.
     fn cancel_node(&self, node: StoreId) -> BoxFuture<Result<String>>;
 
+    /// What decommissioning the node would take, or the error that it would meet. Nothing is changed.
+    fn check_decommission(&self, node: StoreId) -> BoxFuture<Result<String>>;
+
+    /// Decommissions a node if the other one can take its place.
+    fn replace_node(&self, old: StoreId, new: StoreId) -> BoxFuture<Result<String>>;
+
+    /// Makes or replaces a scaling policy of its definition in JSON. 22023 if that is wrong.
+    fn set_scaling_policy(&self, name: String, definition: String) -> BoxFuture<Result<String>>;
+
+    /// 42704 if there is none of this name.
+    fn drop_scaling_policy(&self, name: String) -> BoxFuture<Result<String>>;
+
     /// A new shard begins at this key; its number. 42710 if one does already, 22023 for a key that must not be split
     /// at.
     fn split_at(&self, at: Key) -> BoxFuture<Result<u64>>;
@@ -73,10 +85,21 @@ impl Call {
         })
     }
 
-    /// The only argument as a node's number.
-    fn node(&self) -> Result<StoreId> {
-        let number = match self.arguments.as_slice() {
-            [Datum::Int8(number)] => u64::try_from(*number).ok(),
+    /// An argument of type text or jsonb.
+    fn text(&self, at: usize) -> Result<String> {
+        match self.arguments.get(at) {
+            Some(Datum::Text(text)) => Ok(text.to_string()),
+            Some(Datum::Jsonb(json)) => Ok(json.to_string()),
+            _ => Err(Error::internal(
+                "an argument is not of its signature's type",
+            )),
+        }
+    }
+
+    /// An argument as a node's number.
+    fn node(&self, at: usize) -> Result<StoreId> {
+        let number = match self.arguments.get(at) {
+            Some(Datum::Int8(number)) => u64::try_from(*number).ok(),
             _ => None,
         };
         number.map(StoreId).ok_or_else(|| {
@@ -91,13 +114,31 @@ impl Call {
 static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
     vec![
         action("drain_node(int8) text", |call| {
-            Box::pin(async move { shown(call.cluster()?.drain_node(call.node()?).await) })
+            Box::pin(async move { shown(call.cluster()?.drain_node(call.node(0)?).await) })
         }),
         action("decommission_node(int8) text", |call| {
-            Box::pin(async move { shown(call.cluster()?.decommission_node(call.node()?).await) })
+            Box::pin(async move { shown(call.cluster()?.decommission_node(call.node(0)?).await) })
         }),
         action("cancel_node(int8) text", |call| {
-            Box::pin(async move { shown(call.cluster()?.cancel_node(call.node()?).await) })
+            Box::pin(async move { shown(call.cluster()?.cancel_node(call.node(0)?).await) })
+        }),
+        action("check_decommission(int8) text", |call| {
+            Box::pin(async move { shown(call.cluster()?.check_decommission(call.node(0)?).await) })
+        }),
+        action("replace_node(int8, int8) text", |call| {
+            Box::pin(async move {
+                let (old, new) = (call.node(0)?, call.node(1)?);
+                shown(call.cluster()?.replace_node(old, new).await)
+            })
+        }),
+        action("set_scaling_policy(text, jsonb) text", |call| {
+            Box::pin(async move {
+                let (name, definition) = (call.text(0)?, call.text(1)?);
+                shown(call.cluster()?.set_scaling_policy(name, definition).await)
+            })
+        }),
+        action("drop_scaling_policy(text) text", |call| {
+            Box::pin(async move { shown(call.cluster()?.drop_scaling_policy(call.text(0)?).await) })
         }),
         action("split_shard(text, variadic any) int8", |call| {
             Box::pin(super::split::split_shard(call))
