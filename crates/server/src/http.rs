@@ -10,8 +10,13 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use metrics_exporter_prometheus::PrometheusHandle;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use tokio::time::timeout;
+
+/// How often the samples of histograms are counted into their buckets. Until then each is kept, and `/metrics` may never be read.
+const UPKEEP: Duration = Duration::from_secs(2);
 
 /// Why the node should not get requests now, or nothing.
 pub type Readiness = Arc<dyn Fn() -> Result<Remark, String> + Send + Sync>;
@@ -60,9 +65,12 @@ pub async fn serve(
     if let Some(stats) = pages.stats.clone() {
         router = router.route("/stats", get(move || async move { stats() }));
     }
+    let prometheus = pages.prometheus.clone();
     axum::serve(listener, router.with_state(Arc::new(pages)))
         .with_graceful_shutdown(async move {
-            let _ = stop.wait_for(|stop| *stop).await;
+            while timeout(UPKEEP, stop.wait_for(|stop| *stop)).await.is_err() {
+                prometheus.run_upkeep();
+            }
         })
         .await
 }
