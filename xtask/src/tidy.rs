@@ -55,6 +55,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "admission",
         ],
     ),
+    ("cluster_model", &["sharding", "cluster"]),
     ("syntax", &[]),
     ("saga", &[]),
     ("logical", &[]),
@@ -90,6 +91,7 @@ const WHOLE_NODE: &[&str] = &[
     "membership",
     "replication",
     "cluster",
+    "cluster_model",
     "shard",
 ];
 

@@ -49,6 +49,8 @@ pub enum Command {
     /// See sagas and their stories; retry or cancel one
     #[command(subcommand)]
     Saga(SagaCommand),
+    /// Run the planner and scaling policies against a model of a large cluster
+    Simulate(crate::simulate::SimulateArgs),
     /// Print the version
     Version,
 }

@@ -31,6 +31,7 @@ pub mod proxy;
 pub mod rpc;
 pub mod scaling;
 pub mod shell;
+pub mod simulate;
 pub mod start;
 mod step_client;
 mod stream_client;

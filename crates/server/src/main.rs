@@ -21,6 +21,7 @@ fn main() -> ExitCode {
         Command::Cert(command) => server::cert::run(&command),
         Command::Proxy(args) => server::proxy::run(&args),
         Command::Node(command) => server::operate::node(&command),
+        Command::Simulate(args) => server::simulate::run(&args),
         Command::Saga(command) => server::operate::saga(&command),
         Command::Cluster(command) => server::operate::cluster(&command),
     };
