@@ -51,6 +51,7 @@ mod strategy;
 
 pub use crate::moves::Move;
 pub use cancel::lost_reason;
+pub use leases::HOT;
 pub use strategy::BalanceStrategy;
 
 use crate::view::{ClusterView, ShardView};
@@ -72,6 +73,8 @@ pub struct Policy {
     pub tolerance: usize,
     /// A store fuller than this share of its disk is given nothing.
     pub most_full: f64,
+    /// Below this load for each core a cluster is idle, and balanced by numbers.
+    pub idle_load: f64,
 }
 
 impl Default for Policy {
@@ -84,6 +87,7 @@ impl Default for Policy {
             most_receiving: 8,
             tolerance: 2,
             most_full: 0.9,
+            idle_load: 0.02,
         }
     }
 }

@@ -18,8 +18,6 @@
 use super::census::{Parts, Row, Tally};
 use super::stores::{Slot, Stores};
 
-/// Below this load for each core a cluster is idle, and balanced by numbers.
-const IDLE_LOAD: f64 = 0.02;
 /// Below so many bytes for the largest disk a cluster is empty, and balanced by numbers.
 const EMPTY_BYTES: f64 = (256 << 20) as f64;
 /// The band of bytes and of load reaches so far to each side.
@@ -142,7 +140,12 @@ pub(super) struct Gauges {
 
 impl Gauges {
     /// `weighs`: or else all stores are alike, and shards have neither load nor bytes.
-    pub(super) fn new(stores: &Stores<'_>, tallies: &[Tally], weighs: bool) -> Gauges {
+    pub(super) fn new(
+        stores: &Stores<'_>,
+        tallies: &[Tally],
+        weighs: bool,
+        idle_load: f64,
+    ) -> Gauges {
         let alike = vec![1.0; tallies.len()];
         let (cores, disks) = match weighs {
             true => (cores(stores), disks(stores)),
@@ -157,7 +160,7 @@ impl Gauges {
         let (holds, fit) = (&stores.holds, &stores.fit);
         let least = f64::EPSILON;
         Gauges {
-            expected: Gauge::new(parts(&|it| weighed(it.expected)), &cores, holds, IDLE_LOAD)
+            expected: Gauge::new(parts(&|it| weighed(it.expected)), &cores, holds, idle_load)
                 .with_band(0.0, 1.0 + EXPECTED_BAND),
             bytes: Gauge::new(
                 parts(&|it| weighed(sum(it.bytes))),
@@ -167,7 +170,7 @@ impl Gauges {
             )
             .with_band(1.0 - BAND, 1.0 + BAND),
             replicas: Gauge::new(parts(&|it| sum(it.replicas.into())), &disks, holds, least),
-            load: Gauge::new(parts(&|it| weighed(it.load)), &cores, fit, IDLE_LOAD)
+            load: Gauge::new(parts(&|it| weighed(it.load)), &cores, fit, idle_load)
                 .with_band(1.0 - BAND, 1.0 + BAND),
             leases: Gauge::new(parts(&|it| sum(it.leases.into())), &cores, fit, least),
         }

@@ -12,7 +12,7 @@ use super::stores::Slot;
 use crate::view::{StoreView, Unfit};
 
 /// A store above this level of load is hot. Just below the 1.2 that a cluster is held to.
-pub(super) const HOT: f64 = 1.18;
+pub const HOT: f64 = 1.18;
 /// A store below this level is cold, if another one has [`COLD_GAP`] more.
 const COLD: f64 = 0.8;
 const COLD_GAP: f64 = 0.25;

@@ -69,7 +69,7 @@ impl<'a> Plan<'a> {
             view,
             policy,
             rows,
-            gauges: Gauges::new(&stores, &tallies, balancer.weighs()),
+            gauges: Gauges::new(&stores, &tallies, balancer.weighs(), policy.idle_load),
             places: Places::of(view, ranked, |shard| policy.factor(shard)),
             ring,
             room: room.chain([0.0]).collect(),
