@@ -77,6 +77,10 @@ impl ClusterActions for Notes {
         Box::pin(std::future::ready(Ok(3)))
     }
 
+    fn set_strategy(&self, name: String) -> BoxFuture<Result<String>> {
+        Box::pin(std::future::ready(Ok(name)))
+    }
+
     fn release_span(&self, _: Span) -> BoxFuture<Result<()>> {
         Box::pin(std::future::ready(Ok(())))
     }

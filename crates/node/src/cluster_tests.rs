@@ -52,6 +52,8 @@ pub(crate) fn options() -> Options {
     let mut options = Options::default();
     options.manager.round = Duration::from_millis(100);
     options.manager.membership.join_millis = 0;
+    // Tests make the borders that they want.
+    options.manager.load.hot_for = Duration::from_secs(3600);
     // One process, one clock.
     options.max_clock_offset = Duration::from_millis(100);
     options

@@ -47,6 +47,8 @@ pub(crate) enum Request {
     },
     /// Nobody moves the replicas of this shard any more: that is news for the cluster manager.
     MoveEnded { shard: ShardId },
+    /// The size of this shard was measured, which may be news as well.
+    Measured { shard: ShardId },
     /// How the replicas of this store stand that have changed since.
     Survey {
         since: u64,

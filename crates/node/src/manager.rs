@@ -7,6 +7,10 @@
 //! - `gathering`: how they come to lie on the same stores for that.
 //! - `borders`: which two do so by themselves.
 //! - `sizes`: which are too large.
+//! - `load`: how busy shards and stores are.
+//! - `hot`: which shards are split for that.
+//! - `balancing`: by which strategy they are spread, and moves that have lost their reason.
+//! - `questions`: what stores are asked about it.
 //! - `service`: the answers, on every node.
 //! - `rounds`: the cluster manager: it runs on the store that holds the system shard's lease, and fails over
 //!   with it.
@@ -17,13 +21,17 @@
 //! - `strays`: replicas that have not heard that they were removed.
 //! - `joining`: how a node without a name becomes a member, and finds the others again when it restarts.
 
+mod balancing;
 mod borders;
 mod consistency;
 mod events;
 mod gathering;
+mod hot;
 mod joining;
+mod load;
 mod merges;
 mod operator;
+mod questions;
 mod rounds;
 mod rules;
 mod scaling;
@@ -37,6 +45,7 @@ mod wire;
 
 pub use crate::report::ReplicaReport;
 pub use joining::{JoinError, join};
+pub use load::{LoadOptions, Loads};
 pub use merges::Merge;
 pub use scaling::PolicyRow;
 pub use shards::Split;
@@ -83,6 +92,9 @@ pub struct ManagerOptions {
     pub shard_max_bytes: u64,
     /// Between two looks at the shards' sizes.
     pub size_round: Duration,
+    /// Processors that this node may use.
+    pub cores: u32,
+    pub load: LoadOptions,
 }
 
 impl Default for ManagerOptions {
@@ -95,6 +107,8 @@ impl Default for ManagerOptions {
             replication_factor: 3,
             shard_max_bytes: 512 << 20,
             size_round: Duration::from_secs(5),
+            cores: 1,
+            load: LoadOptions::default(),
         }
     }
 }
@@ -124,8 +138,12 @@ pub(crate) struct Manager {
     settled: Mutex<Option<Settled>>,
     /// Shards are being split for tables.
     splitting: AtomicBool,
+    /// Shards that have too much load.
+    hot: Mutex<hot::Watch>,
     /// Shards that are being moved by this manager.
     moving: Mutex<BTreeMap<ShardId, Move>>,
+    /// Why those of them are to be given up that are.
+    cancelled: Mutex<BTreeMap<ShardId, String>>,
     /// Shards that are brought to the stores of a neighbour for a merge: no plan moves them back.
     merging: Mutex<BTreeSet<ShardId>>,
     /// Up to which generation the rows of shards are written, while this store is in charge; `None` until read.
@@ -176,10 +194,12 @@ impl Manager {
             known: Mutex::default(),
             settled: Mutex::default(),
             splitting: AtomicBool::new(false),
+            hot: Mutex::default(),
             targets: Mutex::default(),
             registered: AtomicBool::new(false),
             met: Mutex::default(),
             moving: Mutex::default(),
+            cancelled: Mutex::default(),
             merging: Mutex::default(),
             noted: Mutex::default(),
             last_move: Mutex::new(None),

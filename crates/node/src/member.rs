@@ -201,6 +201,7 @@ pub(crate) struct Outline {
     has_lease: bool,
     changing: bool,
     damaged: bool,
+    size_steps: u64,
 }
 
 impl Member {
@@ -583,6 +584,7 @@ impl Member {
                 .as_ref()
                 .is_some_and(|ground| ground.granted && !ground.given_away),
             changing: self.group.membership().is_joint(),
+            size_steps: self.replica.size.estimate().unwrap_or(0) / shard::sizes::SIZE_STEP,
             damaged: self.record.presence == Presence::Damaged,
         }
     }

@@ -18,6 +18,9 @@
 //! One move of a shard at a time. The leader's reports say that one is under way: a cluster manager that has just taken
 //! over did not order it, and would take the learner for one that was left behind.
 //!
+//! A move may be cancelled until its new replica has the log: the learner is removed again, which ends its copy. Later it is
+//! cheaper to finish.
+//!
 //! Whoever leads does not leave. When the others know that it is gone, they are free to elect another one, and so it must
 //! not hold a lease by then: a leader that finds itself removed was elected with that entry in its log, and has no lease
 //! before it has applied it.
@@ -26,8 +29,10 @@ use crate::inbox::{Inbox, Inspection, Request};
 use crate::registry::Registry;
 use consensus::{Change, ReplicaId};
 use futures::channel::oneshot;
+use futures::future::{Either, select};
 use shard::Replica as LocalReplica;
 use sharding::{Replica, ShardDescriptor, ShardId};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -47,6 +52,9 @@ const TRIES: u32 = 14;
 const CAUGHT_UP_ENTRIES: u64 = 64;
 /// Or it lacks only what was committed in this time: far away, more entries than that are always on their way.
 const CAUGHT_UP_TIME: Duration = Duration::from_millis(400);
+
+/// What a move ends with that was cancelled in time.
+pub(crate) const CANCELLED: &str = "it was cancelled";
 
 /// See the module.
 pub(crate) struct Mover {
@@ -168,7 +176,7 @@ impl Mover {
             self.change(shard, vec![Change::AddLearner(id)], descriptor)
                 .await?;
         }
-        self.until_caught_up(shard, id, PATIENCE).await
+        self.until_copied(shard, replica).await
     }
 
     async fn try_to_set_voters(&self, shard: ShardId, voters: &[StoreId]) -> Result<()> {
@@ -207,7 +215,7 @@ impl Mover {
             None => self.add_learner(shard, to, false, &seen).await?,
         };
         let id = ReplicaId(replica.id);
-        self.until_caught_up(shard, id, PATIENCE).await?;
+        self.until_copied(shard, replica).await?;
         let mut seen = self.inspect(shard).await?;
         if !seen.membership.voters.contains(&id) {
             let replicas = seen.descriptor.replicas.iter_mut();
@@ -353,6 +361,28 @@ impl Mover {
             self.pause(&mut waited, PATIENCE, "its members change")
                 .await?;
         }
+    }
+
+    /// Waits until a new replica has the log, or takes it away if the move is cancelled before.
+    async fn until_copied(&self, shard: ShardId, replica: Replica) -> Result<()> {
+        let id = ReplicaId(replica.id);
+        let cancelled = pin!(async {
+            let own = self.registry.replicas.get(shard);
+            while !own.as_ref().is_some_and(|own| own.is_move_cancelled()) {
+                self.clock.sleep(POLL).await;
+            }
+        });
+        let caught_up = pin!(self.until_caught_up(shard, id, PATIENCE));
+        let caught_up = match select(caught_up, cancelled).await {
+            Either::Left((result, _)) => return result,
+            Either::Right((_, caught_up)) => caught_up,
+        };
+        if self.inspect(shard).await?.membership.voters.contains(&id) {
+            // An earlier try has come so far.
+            return caught_up.await;
+        }
+        self.take_away(shard, replica.store).await?;
+        Err(not_now(CANCELLED.to_owned()))
     }
 
     async fn until_caught_up(

@@ -123,6 +123,10 @@ impl Peer for StorePeer {
                 let snapshots = Arc::clone(&self.snapshots);
                 Box::pin(async move { snapshots.call(from, request).await })
             }
+            (Some(Part::Balance), Some(_)) => {
+                let manager = Arc::clone(&self.manager);
+                Box::pin(async move { manager.answer_question(request) })
+            }
             (Some(Part::Manager), _) => {
                 let manager = Arc::clone(&self.manager);
                 Box::pin(manager.call(from, request))

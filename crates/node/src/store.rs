@@ -467,6 +467,16 @@ impl Store {
         self.manager.split_middle(start, end, why).await
     }
 
+    /// The hotspots of the whole cluster that no split can spread, asked now.
+    pub async fn findings(&self) -> Result<Vec<sharding::key_load::Finding>> {
+        self.manager.findings().await
+    }
+
+    /// Chooses the cluster's strategy of rebalancing, and returns its name. 22023: there is none of this name.
+    pub async fn set_strategy(&self, name: &str) -> Result<&'static str> {
+        self.manager.set_strategy(name).await
+    }
+
     /// The shards and their lease holders, as this node believes them to be.
     pub fn router(&self) -> Arc<sharding::Router> {
         self.gateway.router()

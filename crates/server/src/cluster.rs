@@ -282,6 +282,7 @@ pub async fn open(
                 ..membership::service::Options::default()
             },
             shard_max_bytes: config.shard_max_bytes,
+            cores: std::thread::available_parallelism().map_or(1, usize::from) as u32,
             ..ManagerOptions::default()
         },
         ..node::Options::default()

@@ -95,6 +95,14 @@ impl ClusterActions for Actions {
         })
     }
 
+    fn set_strategy(&self, name: String) -> BoxFuture<Result<String>> {
+        let store = self.store();
+        Box::pin(async move {
+            let name = store?.set_strategy(&name).await?;
+            Ok(format!("shards are spread by strategy \"{name}\""))
+        })
+    }
+
     fn release_span(&self, span: Span) -> BoxFuture<Result<()>> {
         let store = self.store();
         Box::pin(async move { store?.release_span(span).await })

@@ -4,9 +4,10 @@ mod scaling;
 
 use membership::facts::{Directory, Nodes};
 use membership::gossip::GossipDirectory;
-use membership::service::Intent;
+use membership::service::{Intent, State};
 use node::Store;
 use node::manager::{ClusterState, EventRow, ReplicaReport};
+use sharding::key_load::Finding;
 use sql::cluster::{ClusterStatus, View};
 use std::sync::{Arc, Weak};
 use types::env::BoxFuture;
@@ -32,9 +33,7 @@ impl ClusterStatus for ClusterViews {
         let store = self.store.upgrade();
         let facts = self.directory.nodes();
         Box::pin(async move {
-            let store = store.ok_or_else(|| {
-                Error::new(SqlState::CANNOT_CONNECT_NOW, "the node is shutting down")
-            })?;
+            let store = store.ok_or_else(shutting_down)?;
             let state = store.cluster_state();
             Ok(match view {
                 View::Events => events(&store.events(0).await?),
@@ -46,9 +45,36 @@ impl ClusterStatus for ClusterViews {
                 View::NodeUsage => scaling::usage(&state.await?),
                 View::ScalingPolicies => scaling::policies(&store.scaling_policies().await?)?,
                 View::ScalingDecisions => scaling::decisions(&store.scaling_decisions().await?),
+                View::Balance => vec![balance(&state.await?)],
+                View::Insights => Vec::new(),
             })
         })
     }
+
+    fn findings(&self) -> BoxFuture<Result<Vec<Finding>>> {
+        let store = self.store.upgrade();
+        Box::pin(async move { store.ok_or_else(shutting_down)?.findings().await })
+    }
+}
+
+fn shutting_down() -> Error {
+    Error::new(SqlState::CANNOT_CONNECT_NOW, "the node is shutting down")
+}
+
+/// Over the live nodes. The imbalance is that of load for each core.
+fn balance(state: &ClusterState) -> Row {
+    let live = state.nodes.iter().filter(|(_, now)| *now == State::Live);
+    let live = live.filter_map(|(node, _)| state.reports.get(&node.store));
+    let live: Vec<(f64, f64)> = live.map(|it| (it.load(), it.cores.into())).collect();
+    let sum = |of: fn(&(f64, f64)) -> f64| live.iter().map(of).sum::<f64>();
+    let most = |of: fn(&(f64, f64)) -> f64| live.iter().map(of).fold(0.0, f64::max);
+    let load = sum(|it| it.0);
+    vec![
+        text(state.strategy.name()),
+        fraction(load / live.len() as f64),
+        fraction(most(|it| it.0)),
+        fraction(most(|it| it.0 / it.1) * sum(|it| it.1) / load),
+    ]
 }
 
 fn all(state: &ClusterState) -> impl Iterator<Item = (StoreId, &ReplicaReport)> {
@@ -112,6 +138,8 @@ fn nodes(state: &ClusterState, facts: &Nodes) -> Vec<Row> {
             report.map_or(Datum::Null, |report| {
                 Datum::Int8(report.health.clock_ahead_millis)
             }),
+            report.map_or(Datum::Null, |report| number(report.cores.into())),
+            report.map_or(Datum::Null, |report| fraction(report.load())),
         ]
     });
     rows.collect()
@@ -126,6 +154,7 @@ fn shards(state: &ClusterState) -> Vec<Row> {
         let learners = learners.map(|r| r.store.to_string());
         let placing = state.placing(store, leader);
         let placing = placing.as_ref();
+        let load = state.loads.of(shard);
         vec![
             number(shard.id.0),
             text(&hex(&shard.start)),
@@ -147,6 +176,8 @@ fn shards(state: &ClusterState) -> Vec<Row> {
             placing
                 .and_then(|it| it.missing.as_deref())
                 .map_or(Datum::Null, text),
+            fraction(load.lease),
+            fraction(load.replica),
         ]
     });
     rows.collect()
@@ -202,6 +233,14 @@ fn moves(state: &ClusterState) -> Vec<Row> {
 
 fn number(value: u64) -> Datum {
     Datum::Int8(i64::try_from(value).unwrap_or(i64::MAX))
+}
+
+/// To a millionth; NULL for a quotient of nothing.
+fn fraction(value: f64) -> Datum {
+    match value.is_finite() {
+        true => Datum::Float8((value * 1e6).round() / 1e6),
+        false => Datum::Null,
+    }
 }
 
 fn instant(at: Timestamp) -> Datum {

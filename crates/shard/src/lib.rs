@@ -3,6 +3,7 @@
 //! - [`LocalShards`]: reads, locks and commits of the shards whose lease is here.
 //! - [`Replica`]: a shard's lease, the sequencer of its commits, and the transactions that wait for them.
 //! - [`Command`]: what an entry of a shard's log says.
+//! - [`load`]: how much work each replica does, and at which keys.
 //! - [`read_leases`]: how stores without the lease answer what is newest.
 //! - [`standing`]: how replicas in other regions answer reads.
 //! - [`provisional`]: writes that are in the log and count for nothing yet.
@@ -14,6 +15,7 @@
 mod cleared;
 pub mod command;
 mod lease_end;
+pub mod load;
 pub mod local_shards;
 mod lock_manager;
 mod metrics;

@@ -299,6 +299,19 @@ fn answers(replica: &Replica, at: Timestamp) -> bool {
     at <= replica.lease_end() || at <= replica.closed_at()
 }
 
+/// Reads a key, and counts that as the replica's load.
+fn read_key(
+    replica: &Replica,
+    engine: &dyn Engine,
+    key: &[u8],
+    at: Timestamp,
+) -> storage::Result<Option<(Value, Timestamp)>> {
+    let found = mvcc::get(engine, key, at)?;
+    let bytes = found.as_ref().map_or(0, |(value, _)| value.len());
+    replica.load.read(key, bytes);
+    Ok(found)
+}
+
 impl ShardServer for LocalShards {
     fn read_timestamp(&self, shards: &[(ShardId, u64)]) -> Answer<Timestamp> {
         let mut at = Timestamp::ZERO;
@@ -407,20 +420,20 @@ impl ShardServer for LocalShards {
                     shards.get(shard, &key, at).await
                 });
             }
-            let newest = mvcc::get(&*self.engine, key, at);
+            let newest = read_key(&replica, &*self.engine, key, at);
             let newest = self.replicas.checked(&replica, newest);
             ready!(self.holds_now(&replica));
             ready!(self.check_key(&replica, key));
             return MaybeReady::ready(newest);
         }
         if !answers(&replica, at) {
-            let get = |engine: &dyn Engine| mvcc::get(engine, key, at);
+            let get = |engine: &dyn Engine| read_key(&replica, engine, key, at);
             return MaybeReady::ready(self.read_standing(&replica, (key, None), at, get));
         }
         // First up to where nothing new comes, then what is open below it.
         if at <= replica.settled_at() && replica.await_outcome(key, None, at).is_none() {
             ready!(self.readable(at).map_err(Failure::from));
-            let read = mvcc::get(&*self.engine, key, at);
+            let read = read_key(&replica, &*self.engine, key, at);
             ready!(self.not_cleared(key, at));
             let held = answers(&replica, at) && replica.holds_key(key);
             ready!(self.if_held(&replica, held, ()));
@@ -429,9 +442,13 @@ impl ShardServer for LocalShards {
         let key = Key::copy_from_slice(key);
         let asked = key.clone();
         let holds = move |replica: &Replica| replica.holds_key(&asked);
-        self.read_at(replica, at, (key.clone(), None), holds, move |_, engine| {
-            mvcc::get(engine, &key, at)
-        })
+        self.read_at(
+            replica,
+            at,
+            (key.clone(), None),
+            holds,
+            move |replica, engine| read_key(replica, engine, &key, at),
+        )
     }
 
     fn newest_version(&self, shard: ShardId, key: &[u8]) -> Answer<Option<Timestamp>> {
@@ -451,6 +468,7 @@ impl ShardServer for LocalShards {
                 shards.newest_version(shard, &key).await
             });
         }
+        replica.load.read(key, 0);
         let newest = mvcc::newest_version(&*self.engine, key);
         let newest = self.replicas.checked(&replica, newest);
         ready!(self.holds_now(&replica));
@@ -524,6 +542,7 @@ impl ShardServer for LocalShards {
             return Some(Err(self.mismatch(&replica)));
         }
         let mut failed = None;
+        let (mut rows, mut bytes) = (0, 0);
         let resume = mvcc::visit(
             &*snapshot,
             &span.start,
@@ -533,10 +552,17 @@ impl ShardServer for LocalShards {
             request.limit,
             request.limit_bytes,
             &mut |key, value| {
+                (rows, bytes) = (rows + 1, bytes + value.len());
                 failed = show(key, value).err();
                 failed.is_none()
             },
         );
+        let reach: (&[u8], &[u8]) = match &resume {
+            Ok(Some(resume)) if request.reverse => (resume, &span.end),
+            Ok(Some(resume)) => (&span.start, resume),
+            _ => (&span.start, &span.end),
+        };
+        replica.load.scanned(reach, rows, bytes);
         Some(match failed {
             Some(error) => Err(error.into()),
             None => self.replicas.checked(&replica, resume),
@@ -581,6 +607,7 @@ impl ShardServer for LocalShards {
         let Some(lease) = replica.lease() else {
             return MaybeReady::ready(Err(replica.not_holder()));
         };
+        replica.load.locked(key);
         let locked = self.locks.lock(txn, key, mode, policy);
         if replica.has_prepared() {
             let key = Key::copy_from_slice(key);

@@ -26,6 +26,7 @@ pub use splitting::not_split;
 
 use crate::cleared::Cleared;
 use crate::command::{Command, Commit, CommitName, Prepare};
+use crate::load::{Meter, Meters};
 use crate::lock_manager::LockManager;
 use crate::metrics::{Metrics, seconds};
 use crate::prepared::{Open, Prepared};
@@ -95,6 +96,7 @@ pub struct Shared {
     /// Tables whose rows are gone.
     pub cleared: Cleared,
     noting: NotingShards,
+    pub meters: Arc<Meters>,
     /// By how much clocks may differ, in milliseconds.
     pub offset_millis: u64,
 }
@@ -126,6 +128,7 @@ impl Shared {
             promises: Promises::default(),
             cleared: Cleared::default(),
             noting: NotingShards::default(),
+            meters: Arc::default(),
             offset_millis,
         }
     }
@@ -206,12 +209,15 @@ pub struct Replica {
     /// The store whose replica leads, as far as known; 0: none.
     leader: AtomicU64,
     pub size: Size,
+    pub load: Arc<Meter>,
     /// Other stores have votes in the group, and so copies.
     peers: AtomicBool,
     /// A read has met damage here: that has been told.
     given_up: AtomicBool,
     /// See [`Replica::begin_move`].
     moving: AtomicBool,
+    /// See [`Replica::cancel_move`].
+    move_cancelled: AtomicBool,
     /// The newest commit of this lease, or where the lease began.
     newest: AtomicU64,
     demand: Mutex<Demand>,
@@ -284,6 +290,7 @@ impl Replica {
     pub fn new(descriptor: ShardDescriptor, shared: Arc<Shared>) -> Self {
         Replica {
             shard: descriptor.id,
+            load: shared.meters.meter(descriptor.id),
             descriptor: RwLock::new(Arc::new(descriptor)),
             state: Mutex::new(State {
                 lease: None,
@@ -315,6 +322,7 @@ impl Replica {
             peers: AtomicBool::new(false),
             given_up: AtomicBool::new(false),
             moving: AtomicBool::new(false),
+            move_cancelled: AtomicBool::new(false),
             newest: AtomicU64::new(0),
             demand: Mutex::default(),
             recent: Mutex::default(),
@@ -351,7 +359,18 @@ impl Replica {
 
     /// Nobody else changes the members of the group until `end_move`. `false`: somebody does so already.
     pub fn begin_move(&self) -> bool {
-        !self.moving.swap(true, Ordering::Relaxed)
+        let begins = !self.moving.swap(true, Ordering::Relaxed);
+        self.move_cancelled.fetch_and(!begins, Ordering::Relaxed);
+        begins
+    }
+
+    /// The move under way is to be given up, if its new replica is still being copied.
+    pub fn cancel_move(&self) {
+        self.move_cancelled.store(true, Ordering::Relaxed);
+    }
+
+    pub fn is_move_cancelled(&self) -> bool {
+        self.move_cancelled.load(Ordering::Relaxed)
     }
 
     pub fn end_move(&self) {

@@ -1,12 +1,12 @@
 //! How many bytes a shard's keys and values take, and where its middle is.
 //!
-//! A replica counts what is written to it; that is cheap, and too much when rows are overwritten or deleted. So what
-//! it counts is only a reason to look: [`measure`] goes through the rows, a little at a time, and says how many bytes
+//! A replica counts what is written to it, less what entries say that they replace; that is cheap, and too much where they
+//! do not say. So what it counts is only a reason to look: [`measure`] goes through the rows, a little at a time, and says how many bytes
 //! there are and which key has half of them below it. Splits are decided by that alone.
 
 use bytes::Bytes;
 use std::ops::Bound;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 use storage::mvcc::span_ranges;
 use storage::{Engine, Keyspace};
@@ -17,6 +17,9 @@ const STEP_ROWS: usize = 4000;
 /// Keys that are remembered on the way; a split is at one of them, so this close to the middle.
 const SAMPLES: usize = 256;
 
+/// The cluster manager hears of a size when it has changed by about so many bytes.
+pub const SIZE_STEP: u64 = 4 << 20;
+
 /// In place of bytes: not measured yet.
 const UNKNOWN: u64 = u64::MAX;
 
@@ -26,32 +29,49 @@ pub struct Size {
     /// When it was measured last, or half of what was split.
     known: AtomicU64,
     /// Written since.
-    written: AtomicU64,
+    written: AtomicI64,
+    /// It is half of what was split.
+    is_guess: AtomicBool,
 }
 
 impl Default for Size {
     fn default() -> Self {
         Size {
             known: AtomicU64::new(UNKNOWN),
-            written: AtomicU64::new(0),
+            written: AtomicI64::new(0),
+            is_guess: AtomicBool::new(false),
         }
     }
 }
 
 impl Size {
     pub fn wrote(&self, bytes: u64) {
-        self.written.fetch_add(bytes, Ordering::Relaxed);
+        self.written.fetch_add(bytes as i64, Ordering::Relaxed);
+    }
+
+    pub fn freed(&self, bytes: u64) {
+        self.written.fetch_sub(bytes as i64, Ordering::Relaxed);
+    }
+
+    pub fn guess(&self, bytes: u64) {
+        self.set(bytes);
+        self.is_guess.store(true, Ordering::Relaxed);
+    }
+
+    pub fn is_guess(&self) -> bool {
+        self.is_guess.load(Ordering::Relaxed)
     }
 
     pub fn set(&self, bytes: u64) {
         self.known.store(bytes, Ordering::Relaxed);
         self.written.store(0, Ordering::Relaxed);
+        self.is_guess.store(false, Ordering::Relaxed);
     }
 
     /// `None`: it was not measured in this life of the store.
     pub fn estimate(&self) -> Option<u64> {
         let known = Some(self.known.load(Ordering::Relaxed)).filter(|known| *known != UNKNOWN)?;
-        Some(known.saturating_add(self.written.load(Ordering::Relaxed)))
+        Some(known.saturating_add_signed(self.written.load(Ordering::Relaxed)))
     }
 }
 
@@ -167,5 +187,7 @@ mod tests {
         size.set(4);
         size.wrote(1);
         assert_eq!(size.estimate(), Some(5));
+        size.freed(3);
+        assert_eq!(size.estimate(), Some(2));
     }
 }

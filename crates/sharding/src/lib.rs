@@ -1,5 +1,6 @@
 //! Sharding: which shard holds a key, and who serves it.
 
+pub mod key_load;
 pub mod load_balancer;
 pub mod region_rule;
 pub mod router;

@@ -35,6 +35,8 @@ mod faults;
 pub mod guest;
 mod history;
 mod host;
+#[cfg(test)]
+mod load;
 mod minimise;
 pub mod neighbours;
 mod operator;
@@ -64,6 +66,9 @@ const CONVERGENCE_NANOS: u64 = 30 * SECOND;
 const MAP_NANOS: u64 = 5 * SECOND;
 /// Between two looks at whether something has come true.
 const LOOK_NANOS: u64 = 50 * MILLI;
+
+/// With one of so many seeds a few statements a second are load for which shards are split and moved, and soon merged again.
+const EAGER_SEEDS: u64 = 4;
 
 /// What a run is made of, apart from its seed.
 #[derive(Clone, Debug)]
@@ -177,7 +182,7 @@ impl std::error::Error for Violation {}
 
 /// Runs the world of this seed.
 pub fn run(seed: u64, options: &Options) -> Result<Report, Violation> {
-    let mut world = World::new(seed, options);
+    let mut world = World::of_run(seed, options);
     world.play().map_err(|what| world.violation(what))
 }
 
@@ -295,6 +300,19 @@ impl World {
         if options.regions {
             world.board.lock().has_regions = true;
             world.spread_out();
+        }
+        world
+    }
+
+    fn of_run(seed: u64, options: &Options) -> World {
+        let mut world = World::new(seed, options);
+        if seed % EAGER_SEEDS == EAGER_SEEDS - 1 {
+            world.options.manager.size_round = Duration::from_secs(1);
+            world.options.manager.load = node::manager::LoadOptions {
+                busy_share: 0.0001,
+                hot_for: Duration::from_millis(400),
+                quiet_for: Duration::from_secs(1),
+            };
         }
         world
     }

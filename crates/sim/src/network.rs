@@ -84,6 +84,8 @@ pub struct Stats {
     /// After some that were sent later: on an unruly direction, or as stragglers of a connection that broke.
     pub messages_late: u64,
     pub calls_sent: u64,
+    /// Of their requests.
+    pub call_bytes: u64,
     pub calls_failed: u64,
     pub connections_made: u64,
     pub connections_broken: u64,

@@ -4,12 +4,14 @@
 //! are in `actions`.
 
 pub(crate) mod actions;
+mod insights;
 mod split;
 
 pub use actions::ClusterActions;
 
 use crate::context::StatementContext;
 use crate::pg_catalog::VirtualTable;
+use sharding::key_load::Finding;
 use types::env::BoxFuture;
 use types::{Datum, Locality, Result, Row, SqlType};
 
@@ -21,6 +23,11 @@ const FIRST_OID: u32 = 13_900;
 pub trait ClusterStatus: Send + Sync {
     /// The rows of a view, with the columns of [`View::columns`].
     fn rows(&self, view: View) -> BoxFuture<Result<Vec<Row>>>;
+
+    /// The hotspots of the last seconds, of which [`View::Insights`] is made.
+    fn findings(&self) -> BoxFuture<Result<Vec<Finding>>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,10 +50,14 @@ pub enum View {
     ScalingPolicies,
     /// What those have decided, why, and what came of it.
     ScalingDecisions,
+    /// One row: by which strategy shards are spread, and how evenly their load lies.
+    Balance,
+    /// What the cluster cannot mend by itself. Its rows are made here.
+    Insights,
 }
 
 impl View {
-    const ALL: [View; 9] = [
+    const ALL: [View; 11] = [
         View::Nodes,
         View::Shards,
         View::Replicas,
@@ -56,6 +67,8 @@ impl View {
         View::NodeUsage,
         View::ScalingPolicies,
         View::ScalingDecisions,
+        View::Balance,
+        View::Insights,
     ];
 
     pub fn name(self) -> &'static str {
@@ -69,6 +82,8 @@ impl View {
             View::NodeUsage => "node_usage",
             View::ScalingPolicies => "scaling_policies",
             View::ScalingDecisions => "scaling_decisions",
+            View::Balance => "balance",
+            View::Insights => "insights",
         }
     }
 
@@ -93,6 +108,8 @@ impl View {
                 ("health", Text),
                 ("sync_millis", Int8),
                 ("clock_ahead_millis", Int8),
+                ("cores", Int8),
+                ("load", Float8),
             ],
             View::Shards => vec![
                 ("id", Int8),
@@ -107,6 +124,8 @@ impl View {
                 ("home", Text),
                 ("survives", Text),
                 ("missing", Text),
+                ("lease_load", Float8),
+                ("replica_load", Float8),
             ],
             View::Replicas => vec![
                 ("shard", Int8),
@@ -171,6 +190,24 @@ impl View {
                 ("event", Text),
                 ("detail", Text),
             ],
+            View::Balance => vec![
+                ("strategy", Text),
+                ("mean_load", Float8),
+                ("max_load", Float8),
+                ("imbalance", Float8),
+            ],
+            View::Insights => insights::columns(),
+        }
+    }
+
+    pub(crate) async fn rows(
+        self,
+        cluster: &dyn ClusterStatus,
+        ctx: &StatementContext,
+    ) -> Result<Vec<Row>> {
+        match self {
+            View::Insights => insights::rows(cluster, ctx).await,
+            view => cluster.rows(view).await,
         }
     }
 

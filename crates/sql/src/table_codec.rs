@@ -26,7 +26,7 @@ mod regions;
 use crate::catalog::descriptor::{Index, IndexColumn, IndexKey, ObjectId, PRIMARY_INDEX_ID, Table};
 use buckets::{Buckets, Prefix};
 use bytes::Bytes;
-pub use lock_names::{Locked, lock_name};
+pub use lock_names::{Locked, index_of_key, key_values, lock_name, may_read_keys};
 pub use regional_locks::{LockOut, writer_lock_key};
 pub use regions::Places;
 use smallvec::{SmallVec, smallvec};

@@ -90,6 +90,12 @@ impl DiskSpace {
         Ok(())
     }
 
+    /// In bytes; the reserve is not free.
+    pub fn free_and_total(&self) -> Option<(u64, u64)> {
+        let (free, total) = self.measure().ok()?;
+        Some((free.saturating_sub(self.reserve_bytes), total))
+    }
+
     /// Whether the reserve is untouched now.
     pub fn has_reserve(&self) -> bool {
         self.measure()

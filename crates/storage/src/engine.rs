@@ -164,6 +164,11 @@ pub trait Engine: Send + Sync + 'static {
     /// Bytes on disk, for metrics and limits.
     fn disk_bytes(&self) -> u64;
 
+    /// The bytes that are free on the disk beyond the reserve, and all that it has. `None`: not known.
+    fn disk_space(&self) -> Option<(u64, u64)> {
+        None
+    }
+
     /// The disk is so full that writes which bring rows are refused.
     fn is_full(&self) -> bool {
         false

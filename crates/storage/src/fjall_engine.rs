@@ -564,6 +564,10 @@ impl Engine for FjallEngine {
         self.opened().map_or(0, |opened| opened.disk_bytes())
     }
 
+    fn disk_space(&self) -> Option<(u64, u64)> {
+        self.space.free_and_total()
+    }
+
     fn is_full(&self) -> bool {
         !self.space.has_reserve()
     }

@@ -20,10 +20,12 @@ pub enum Part {
     Discovery = 0x70,
     /// Notifications, and what sessions ask about those of other nodes.
     Sessions = 0x80,
+    /// Where the load of shards lies, and moves that are given up.
+    Balance = 0xb0,
 }
 
 impl Part {
-    const ALL: [Part; 8] = [
+    const ALL: [Part; 9] = [
         Part::Raft,
         Part::Outcomes,
         Part::Kv,
@@ -32,6 +34,7 @@ impl Part {
         Part::Gossip,
         Part::Discovery,
         Part::Sessions,
+        Part::Balance,
     ];
 
     /// Whose this message or call is. `None`: of a newer version than this program.

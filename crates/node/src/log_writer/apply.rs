@@ -296,6 +296,7 @@ fn finish(
 ) -> Vec<Timestamp> {
     let mut done = Vec::with_capacity(count);
     let mut splits = 0;
+    let leads = member.group.is_leader();
     for (position, effect) in member.committed.drain(..count) {
         let name = match &effect {
             Effect::Write(commit) => commit.name,
@@ -304,14 +305,13 @@ fn finish(
         let before = done.len();
         match effect {
             Effect::Write(command) => {
-                let writes = command.writes.iter();
-                let bytes = writes.map(|(key, value)| {
-                    value.as_ref().map_or(0, |value| key.len() + value.len()) as u64
-                });
-                member.replica.size.wrote(bytes.sum());
+                count_commit(&member.replica, &command, leads);
                 done.push(command.commit_ts);
             }
-            Effect::Part(staged) => member.replica.part_applied(&staged),
+            Effect::Part(staged) => {
+                member.replica.load.wrote_part(&staged.part, leads);
+                member.replica.part_applied(&staged);
+            }
             Effect::Resolve(resolve) => {
                 let took = Duration::from_nanos(now_nanos.saturating_sub(started_nanos));
                 member.replica.resolve_applied(&resolve, took);
@@ -330,7 +330,9 @@ fn finish(
                     .read_lease_applied(&lease, position.index, holds);
             }
             Effect::Prepare(prepare, record) => {
-                member.replica.size.wrote(record.len() as u64);
+                let bytes = record.len() as u64;
+                member.replica.size.wrote(bytes);
+                member.replica.load.wrote(&prepare.writes, bytes, leads);
                 member.replica.prepare_applied(&prepare, now_nanos);
             }
             Effect::Outcome(outcome) => {
@@ -371,6 +373,20 @@ fn finish(
         member.replica.split_failed(&error);
     }
     done
+}
+
+/// What a commit adds to the size and the load of its replica.
+fn count_commit(replica: &shard::Replica, commit: &Commit, leads: bool) {
+    let (mut written, mut freed) = (0, 0);
+    for (at, (key, value)) in commit.writes.iter().enumerate() {
+        written += value.as_ref().map_or(0, |value| key.len() + value.len()) as u64;
+        if let Some(Replaced::Version(_, old)) = commit.replaced.get(at) {
+            freed += (key.len() + old.len()) as u64;
+        }
+    }
+    replica.size.wrote(written);
+    replica.size.freed(freed);
+    replica.load.wrote(&commit.writes, written, leads);
 }
 
 /// The record once the shard is what `descriptor` says.

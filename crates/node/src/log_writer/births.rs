@@ -221,17 +221,20 @@ impl LogWriter {
             parent.readers.renamed(index, |id| named(home(id)?))
         });
         let half = self.members.get(&parent).and_then(|parent| {
-            // A guess, until one of them is written so much that it is measured.
             let half = parent.replica.size.estimate()? / 2;
-            parent.replica.size.set(half);
+            parent.replica.size.guess(half);
             Some(half)
         });
+        let load = self.members.get(&parent).map(|it| it.replica.load.clone());
         self.forget_wake(shard);
         let opened = self.open_member(record);
         opened.map_err(|error| storage::Error::Corrupt(error.to_string()))?;
         if let Some(member) = self.members.get_mut(&shard) {
             if let Some(half) = half {
-                member.replica.size.set(half);
+                member.replica.size.guess(half);
+            }
+            if let Some(load) = load {
+                load.split(&birth.right.start, &member.replica.load);
             }
             member.readers = readers.unwrap_or_default();
             if leads {

@@ -45,6 +45,11 @@ impl LogWriter {
                     member.revision = self.revisions.next();
                 }
             }
+            Request::Measured { shard } => {
+                if self.members.contains_key(&shard) {
+                    self.touched.insert(shard);
+                }
+            }
             Request::Survey { since, reply } => {
                 let _ = reply.send(self.survey(since));
             }

@@ -110,6 +110,9 @@ impl LogWriter {
             if let (Some(own), Some(theirs)) = (size.estimate(), theirs.flatten()) {
                 size.set(own + theirs);
             }
+            if let Some(neighbour) = &neighbour {
+                member.replica.load.absorb(&neighbour.replica.load);
+            }
             // Whoever asks for these keys finds them.
             let merged = merged.clone();
             member.replica.absorb_done(merged, union.floor, outcomes);

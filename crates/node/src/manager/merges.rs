@@ -85,6 +85,10 @@ impl Manager {
         if !self.is_in_charge() {
             return Err(no_manager());
         }
+        if self.gateway.router().route(at).shard.start != *at {
+            // This store may have just begun to be the manager.
+            self.gateway.learn(&self.rows.shards().await?);
+        }
         let router = self.gateway.router();
         let right = router.route(at).shard;
         if right.start != *at {

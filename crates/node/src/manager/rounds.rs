@@ -2,9 +2,10 @@
 
 use super::system::{MoveRow, NodeRow};
 use super::wire::{Call, Reply, Report};
-use super::{Manager, rules};
+use super::{Loads, Manager, rules};
 use crate::health::Fitness;
 use crate::report::ReplicaReport;
+use cluster::BalanceStrategy;
 use cluster::rebalance::{Move, Planned, Policy, plan_moves};
 use cluster::view::{ClusterView, ShardView, StoreState, StoreView, Unfit};
 use futures::future::{Either, join_all, select};
@@ -40,6 +41,7 @@ pub(super) type Leaders<'a> = BTreeMap<ShardId, (StoreId, &'a ReplicaReport)>;
 #[derive(PartialEq)]
 pub(super) struct Settled {
     factor: usize,
+    strategy: BalanceStrategy,
     rules: TableRules,
     stores: BTreeMap<StoreId, StoreView>,
 }
@@ -63,6 +65,7 @@ impl Manager {
                 *self.noted.lock() = None;
                 *self.settled.lock() = None;
                 self.known.lock().clear();
+                self.forget_hot();
                 self.hand_over_events();
             }
             if rounds.is_multiple_of(REFRESH_ROUNDS)
@@ -147,11 +150,13 @@ impl Manager {
         let factor = self.factor(&stores).await?;
         let settled = Settled {
             factor,
+            strategy: self.strategy().await?,
             rules: self.rows.rules().await?,
             stores,
         };
         let is_settled = self.settled.lock().as_ref() == Some(&settled);
-        if is_settled && !news && moving.is_empty() {
+        let is_busy = self.is_any_busy(reports.values().map(|report| &**report));
+        if is_settled && !news && !is_busy && moving.is_empty() {
             return Ok(());
         }
         *self.settled.lock() = None;
@@ -168,8 +173,11 @@ impl Manager {
         let splits = settled
             .rules
             .missing_splits(leaders.values().map(|(_, it)| &it.descriptor));
+        let loads = Loads::new(reports.values().map(|report| &**report));
         for shard in &mut view.shards {
             if let Some((_, leader)) = leaders.get(&shard.id) {
+                shard.load = loads.of(&leader.descriptor);
+                shard.bytes = bytes_of(leader, &reports);
                 rules::apply(&settled.rules, &leader.descriptor, shard, factor, live);
                 let is_live = |store| {
                     settled
@@ -186,11 +194,26 @@ impl Manager {
         }
         let policy = Policy {
             replication_factor: factor,
+            strategy: settled.strategy,
+            idle_load: self.options.load.busy_share,
             ..Policy::default()
         };
+        let moved = moving.keys().filter_map(|shard| {
+            let (store, leader) = leaders.get(shard)?;
+            let mut shard = shard_view(*store, leader, &damaged);
+            rules::apply(&settled.rules, &leader.descriptor, &mut shard, factor, live);
+            Some(shard)
+        });
+        let moved: Vec<ShardView> = moved.collect();
+        self.cancel_needless(&view, &policy, &moved).await;
         let plan = plan_moves(&view, &policy);
         // A shard that was being moved had no say in the plan.
         let mut none = plan.is_empty() && !view.shards.iter().any(|shard| shard.changing);
+        none &= !is_busy;
+        match settled.strategy {
+            BalanceStrategy::Load => self.split_hot(&view, &plan),
+            _ => self.forget_hot(),
+        }
         for planned in plan {
             self.start(planned, &leaders).await?;
         }
@@ -321,7 +344,7 @@ impl Manager {
                 .have_carried_out(leader, planned.step, generation)
                 .await;
             manager.moving.lock().remove(&shard);
-            row.state = result.err().unwrap_or_else(|| "done".to_owned());
+            row.state = manager.final_state(shard, result);
             row.ended = Some(manager.time.now());
             let done = row.state == "done";
             manager.metrics.move_ended(done);
@@ -429,12 +452,13 @@ pub(super) fn store_view(
         State::Decommissioning => StoreState::Decommissioning,
         State::Decommissioned => return None,
     };
+    let disk_bytes = report.and_then(|it| it.disk_bytes?.checked_next_multiple_of(USED_UNIT));
     Some(StoreView {
         id: node.store,
         state,
         locality: node.locality(),
-        disk_bytes: u64::MAX,
-        cores: 1,
+        disk_bytes: disk_bytes.unwrap_or(u64::MAX),
+        cores: report.map_or(1, |report| report.cores.max(1)),
         used_bytes: report.map_or(0, |report| report.used_bytes / USED_UNIT * USED_UNIT),
         unfit: match report.map(|report| report.health.fitness) {
             Some(Fitness::Slow) => Some(Unfit::Slow),
@@ -442,6 +466,18 @@ pub(super) fn store_view(
             Some(Fitness::Fit) | None => None,
         },
     })
+}
+
+/// A replica that has just been copied, or has just begun to lead, has not been measured: then as another one says.
+fn bytes_of(leader: &ReplicaReport, reports: &Reports) -> u64 {
+    let shard = &leader.descriptor;
+    let on = |replica: &Replica| {
+        let all = &reports.get(&replica.store)?.replicas;
+        let place = all.binary_search_by_key(&shard.id, |it| it.descriptor.id);
+        all[place.ok()?].bytes
+    };
+    let bytes = leader.bytes.or_else(|| shard.replicas.iter().find_map(on));
+    bytes.unwrap_or(0)
 }
 
 /// Replicas that do not vote although nobody is about to make them: of moves that were broken off.

@@ -26,6 +26,17 @@ const HANDOVERS: usize = 64;
 /// How long a node tries to read who belongs to the cluster before it answers without that.
 const ROWS_PATIENCE: Duration = Duration::from_secs(1);
 
+/// A disk is nearly full when what is free is less than such a part of what the store has.
+const NEARLY_FULL_PART: u64 = 4;
+
+/// The whole disk, so that the files of other programs do not sway a store's share of the data; until they leave it little.
+fn usable_bytes(used: u64, (free, total): (u64, u64)) -> u64 {
+    match free < used / NEARLY_FULL_PART {
+        true => used + free,
+        false => total.max(used.saturating_add(free)),
+    }
+}
+
 impl Manager {
     pub(crate) async fn call(self: Arc<Self>, from: Option<StoreId>, frame: Bytes) -> Bytes {
         let reply = match Call::decode(frame) {
@@ -149,6 +160,8 @@ impl Manager {
             revision: since,
             ..Survey::default()
         });
+        let engine = &self.shards.engine;
+        let (used_bytes, space) = (engine.disk_bytes(), engine.disk_space());
         Report {
             store: self.identity.store.0,
             draining: self.is_draining(),
@@ -156,7 +169,10 @@ impl Manager {
                 true => self.members.lock().states().collect(),
                 false => Vec::new(),
             },
-            used_bytes: self.shards.engine.disk_bytes(),
+            used_bytes,
+            disk_bytes: space.map(|space| usable_bytes(used_bytes, space)),
+            cores: self.options.cores,
+            loads: self.own_loads(),
             health: self.registry.health.report(),
             usage: *self.host.usage.lock(),
             revision: survey.revision,

@@ -1,16 +1,17 @@
 //! Shards that have grown too large, and splits in the middle.
 //!
 //! Every store looks at the shards that it leads, once in some seconds, in one loop for all. One that has been written
-//! so much that it may be too large is measured, as is each once after the start; one that is too large is split in its
+//! so much that it may be too large is measured, as is each once after the start and after a split; one that is too large is split in its
 //! middle, by way of the manager.
 //! A cluster of one node splits nothing by itself: there is no other node to which a part could move.
 
 use super::Manager;
 use super::shards::Split;
-use super::system::BorderRow;
+use super::system::{BorderRow, Cause};
 use super::wire::{Call, Reply};
+use crate::inbox::Request;
 use bytes::Bytes;
-use shard::sizes::{Measured, measure};
+use shard::sizes::{Measured, SIZE_STEP, Size, measure};
 use sharding::ShardId;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,9 +35,15 @@ impl Manager {
             if self.met.lock().is_empty() {
                 continue;
             }
-            for replica in self.registry.replicas.all() {
-                let leads = replica.lease_end() >= self.time.peek();
-                if !leads || replica.size.estimate().is_some_and(|bytes| bytes <= most) {
+            let mut replicas = self.registry.replicas.all();
+            let may_be_large = |size: &Size| size.estimate().is_none_or(|bytes| bytes > most);
+            // Guesses are corrected in the time that is left.
+            replicas.sort_by_cached_key(|replica| !may_be_large(&replica.size));
+            let until = self.now_millis() + self.options.size_round.as_millis() as u64;
+            for replica in replicas {
+                let is_due = may_be_large(&replica.size)
+                    || replica.size.is_guess() && self.now_millis() < until;
+                if !is_due || replica.lease_end() < self.time.peek() {
                     continue;
                 }
                 if let Err(error) = self.split_if_large(replica.shard, most).await {
@@ -53,7 +60,15 @@ impl Manager {
         let descriptor = replica.descriptor();
         let (start, end) = (&descriptor.start, descriptor.end.as_deref());
         let found = self.measure(start, end, STEP_PAUSE).await?;
+        if replica.descriptor().end != descriptor.end {
+            // It was split or merged meanwhile.
+            return Ok(());
+        }
+        let before = replica.size.estimate().unwrap_or(0);
         replica.size.set(found.bytes);
+        if before / SIZE_STEP != found.bytes / SIZE_STEP {
+            self.registry.inbox.request(Request::Measured { shard });
+        }
         if found.bytes <= most {
             return Ok(());
         }
@@ -67,7 +82,7 @@ impl Manager {
             self.split_at(middle.clone(), &why).await?;
             let border = BorderRow {
                 at: middle,
-                emptied: false,
+                cause: Cause::Size,
             };
             self.rows.release(&[border]).await?;
         }

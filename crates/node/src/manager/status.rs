@@ -3,9 +3,9 @@
 use super::rounds::{Damaged, damaged, shard_view, store_view};
 use super::system::{MoveRow, NodeRow};
 use super::wire::Report;
-use super::{Manager, ReplicaReport, rules};
+use super::{Loads, Manager, ReplicaReport, rules};
 use bytes::Bytes;
-use cluster::{ClusterView, regional};
+use cluster::{BalanceStrategy, ClusterView, regional};
 use membership::service::{Intent, State};
 use sharding::{RegionGoal, ShardDescriptor, TableRules};
 use std::collections::BTreeMap;
@@ -18,6 +18,8 @@ pub struct ClusterState {
     /// Of the stores that have answered.
     pub reports: BTreeMap<StoreId, Report>,
     pub moves: Vec<MoveRow>,
+    pub loads: Loads,
+    pub strategy: BalanceStrategy,
     /// Who is in charge, if anybody has said so.
     pub manager: Option<StoreId>,
     /// Copies of each shard that asks for nothing.
@@ -116,6 +118,8 @@ impl Manager {
             nodes,
             stores,
             damaged: damaged(reports.values()),
+            loads: Loads::new(reports.values()),
+            strategy: self.strategy().await?,
             borders: rules.missing_splits([]),
             reports,
             manager,

@@ -10,6 +10,7 @@
 //! | 6                                  | the name of the next shard                       |
 //! | 7 · number (8)                     | something that happened: [`EventRow`]            |
 //! | 8 · key                            | a border that may go: [`BorderRow`]              |
+//! | 12                                 | the name of the strategy of rebalancing          |
 //! | 16                                 | the definitions of the scaling policies          |
 //! | 17                                 | the scaler's memory, and the change under way    |
 //! | 18 · number (8)                    | a decision of the scaler                         |
@@ -38,6 +39,7 @@ const SHARDS: u16 = 5;
 const NEXT_SHARD: u16 = 6;
 const EVENTS: u16 = 7;
 const BORDERS: u16 = 8;
+const STRATEGY: u16 = 12;
 const SCALING_POLICIES: u16 = 16;
 const SCALING_STATE: u16 = 17;
 const SCALING_DECISIONS: u16 = 18;
@@ -225,20 +227,30 @@ impl EventRow {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct BorderRow {
     pub(crate) at: Bytes,
+    pub(crate) cause: Cause,
+}
+
+/// Why a border may go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// It stands as long as its neighbours are large.
+    Size = 0,
     /// All rows that the shard had are gone.
-    pub(crate) emptied: bool,
+    Emptied = 1,
+    /// It was made for load.
+    Load = 2,
 }
 
 impl BorderRow {
     fn put(&self, out: &mut Vec<u8>) {
         put_bytes(out, &self.at);
-        out.push(u8::from(self.emptied));
+        out.push(self.cause as u8);
     }
 
     fn read(reader: &mut Reader) -> Option<Self> {
         Some(BorderRow {
             at: reader.bytes()?,
-            emptied: reader.u8()? == 1,
+            cause: *[Cause::Size, Cause::Emptied, Cause::Load].get(usize::from(reader.u8()?))?,
         })
     }
 }
@@ -352,6 +364,18 @@ impl SystemRows {
             Ok(((), Some(after), None))
         })
         .await
+    }
+
+    /// The name of the strategy of rebalancing, if one was chosen.
+    pub(crate) async fn strategy(&self) -> Result<Option<String>> {
+        let mut txn = self.coordinator.begin(Isolation::ReadCommitted, true);
+        txn.begin_statement(ReadScope::system()).await?;
+        let name = txn.get(&key(STRATEGY, None)).await?;
+        Ok(name.map(|name| String::from_utf8_lossy(&name).into_owned()))
+    }
+
+    pub(crate) async fn set_strategy(&self, name: &str) -> Result<()> {
+        self.write(key(STRATEGY, None), Some(name.into())).await
     }
 
     /// The shards as their rows say, which may be behind. In the order of their names.

@@ -9,6 +9,7 @@ use cluster::rebalance::Move;
 use cluster::scaling::Usage;
 use consensus::Position;
 use membership::service::{Intent, State};
+use shard::load::ReplicaLoad;
 use shard::replica::Frozen;
 use shard::sizes::Measured;
 use sharding::{ShardDescriptor, ShardId};
@@ -131,6 +132,12 @@ pub struct Report {
     pub store: u64,
     pub draining: bool,
     pub used_bytes: u64,
+    /// The size of its disk, or what it can have of one that is nearly full. `None`: not known.
+    pub disk_bytes: Option<u64>,
+    /// Processors that its node may use.
+    pub cores: u32,
+    /// Of all replicas that are not idle, and of those that have just gone.
+    pub loads: Vec<ReplicaLoad>,
     pub health: HealthReport,
     pub usage: Usage,
     /// Up to which change of its replicas this tells.
@@ -490,6 +497,14 @@ impl Report {
         put_varint(out, self.store);
         out.push(u8::from(self.draining));
         put_varint(out, self.used_bytes);
+        put_varint(out, self.disk_bytes.map_or(0, |it| it.saturating_add(1)));
+        put_varint(out, self.cores.into());
+        put_varint(out, self.loads.len() as u64);
+        for load in &self.loads {
+            for number in [load.shard.0, load.leased, load.nearby, load.applied] {
+                put_varint(out, number);
+            }
+        }
         self.health.put(out);
         put_usage(out, &self.usage);
         put_varint(out, self.revision);
@@ -529,6 +544,16 @@ impl Report {
             store: reader.varint()?,
             draining: reader.u8()? == 1,
             used_bytes: reader.varint()?,
+            disk_bytes: reader.varint()?.checked_sub(1),
+            cores: reader.varint()?.try_into().ok()?,
+            loads: many(reader, |reader| {
+                Some(ReplicaLoad {
+                    shard: ShardId(reader.varint()?),
+                    leased: reader.varint()?,
+                    nearby: reader.varint()?,
+                    applied: reader.varint()?,
+                })
+            })?,
             health: HealthReport::read(reader)?,
             usage: read_usage(reader)?,
             revision: reader.varint()?,
@@ -564,7 +589,10 @@ impl Report {
     }
 }
 
-fn many<T>(reader: &mut Reader, read: impl Fn(&mut Reader) -> Option<T>) -> Option<Vec<T>> {
+pub(super) fn many<T>(
+    reader: &mut Reader,
+    read: impl Fn(&mut Reader) -> Option<T>,
+) -> Option<Vec<T>> {
     let count = reader.varint()?;
     (0..count).map(|_| read(reader)).collect()
 }
@@ -736,6 +764,14 @@ mod tests {
             store: 5,
             draining: true,
             used_bytes: 1 << 40,
+            disk_bytes: Some(1 << 41),
+            cores: 64,
+            loads: vec![ReplicaLoad {
+                shard,
+                leased: 1_500_000,
+                nearby: 2,
+                applied: 300,
+            }],
             health: HealthReport {
                 fitness: Fitness::ClockOff,
                 sync_millis: 3,

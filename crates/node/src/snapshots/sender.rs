@@ -34,6 +34,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 enum Ends {
     #[error("the receiver does not want it")]
     Unwanted,
+    #[error("the receiver was removed from the shard")]
+    Removed,
     #[error("the replica is not whole")]
     Unfit,
     #[error("the receiver cannot be reached: {0:?}")]
@@ -89,6 +91,7 @@ impl Snapshots {
         if record.presence != Presence::Whole {
             return Err(Ends::Unfit);
         }
+        self.check_member(shard, message.to)?;
         head.replace_in(&mut message);
         let descriptor = &record.descriptor;
         let ranges = replica_ranges(&descriptor.start, descriptor.end.as_deref());
@@ -113,6 +116,7 @@ impl Snapshots {
                 bytes += key.len() + value.len();
                 rows.push((keyspace, key, value));
                 if bytes >= PIECE_BYTES {
+                    self.check_member(shard, message.to)?;
                     self.piece(to, copy, shard, pieces, std::mem::take(&mut rows))
                         .await?;
                     self.pace(bytes).await;
@@ -134,6 +138,21 @@ impl Snapshots {
             head: Bytes::from(encoded),
         };
         self.call(to, &end).await
+    }
+
+    /// A copy ends with the move that it was for.
+    fn check_member(&self, shard: ShardId, replica: u64) -> Result<(), Ends> {
+        let own = self
+            .registry
+            .upgrade()
+            .and_then(|it| it.replicas.get(shard));
+        let shard = own.ok_or(Ends::Unfit)?.descriptor();
+        let is_removed =
+            replica < shard.next_replica && shard.replicas.iter().all(|it| it.id != replica);
+        match is_removed {
+            true => Err(Ends::Removed),
+            false => Ok(()),
+        }
     }
 
     async fn piece(

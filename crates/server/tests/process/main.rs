@@ -17,6 +17,7 @@ mod dumps;
 mod full_disk;
 mod heavy;
 mod identity;
+mod insights;
 mod lifecycle;
 mod limits;
 mod memory;

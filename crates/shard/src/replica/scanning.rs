@@ -53,6 +53,7 @@ impl Replica {
             *limit,
             *limit_bytes,
         )?;
+        self.count_scan(span, &page);
         let end = page.rows.first().map_or(&span.end, |(key, ..)| key);
         // Writes are known by table.
         let is_of_one_table = || {
@@ -71,5 +72,13 @@ impl Replica {
             state.table_changes.note_head(DeadHead { span, at: *at });
         }
         Ok(page)
+    }
+
+    fn count_scan(&self, span: &Span, page: &mvcc::Page) {
+        let ends = [page.rows.first(), page.rows.last()];
+        let [a, b] = ends.map(|row| row.map_or(&span.start, |(key, ..)| key));
+        let bytes = page.rows.iter().map(|(_, value, _)| value.len()).sum();
+        let rows = page.rows.len() + page.deleted;
+        self.load.scanned((a.min(b), a.max(b)), rows, bytes);
     }
 }

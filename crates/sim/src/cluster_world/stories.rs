@@ -42,7 +42,7 @@ impl World {
         world
     }
 
-    fn pass(&mut self, nanos: u64) {
+    pub(super) fn pass(&mut self, nanos: u64) {
         self.run_until(self.now() + nanos).expect("no violation");
     }
 
@@ -55,7 +55,11 @@ impl World {
         [b'r', shard.expect("leases are spread") as u8]
     }
 
-    fn begin<F>(&self, node: NodeId, work: impl FnOnce(Gateway) -> F) -> Awaited<F::Output>
+    pub(super) fn begin<F>(
+        &self,
+        node: NodeId,
+        work: impl FnOnce(Gateway) -> F,
+    ) -> Awaited<F::Output>
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
@@ -88,7 +92,7 @@ impl World {
         self.finish(awaited).expect("it succeeds")
     }
 
-    fn kill(&mut self, node: NodeId, away_nanos: u64) {
+    pub(super) fn kill(&mut self, node: NodeId, away_nanos: u64) {
         self.strike(Fault::Crash {
             node,
             machine: false,

@@ -34,6 +34,7 @@ impl SimTransport {
         let (answer, answered) = oneshot::channel();
         let mut state = self.network.lock();
         state.stats.calls_sent += 1;
+        state.stats.call_bytes += request.len() as u64;
         let generation = match over_connection {
             true => state.generation(self.node, to),
             false => None,

@@ -50,6 +50,9 @@ pub trait ClusterActions: Send + Sync {
     /// No shard begins inside of the span any more; how many did. 22023 if there must be one.
     fn merge_span(&self, span: Span) -> BoxFuture<Result<u64>>;
 
+    /// Shards are spread by the strategy of this name from now on. 22023 if there is none.
+    fn set_strategy(&self, name: String) -> BoxFuture<Result<String>>;
+
     /// The rows in this span are gone for good: no shard needs to begin there, nor where it ends.
     fn release_span(&self, span: Span) -> BoxFuture<Result<()>>;
 }
@@ -143,6 +146,9 @@ static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
         action("split_shard(text, variadic any) int8", |call| {
             Box::pin(super::split::split_shard(call))
         }),
+        action("set_balance_strategy(text) text", |call| {
+            Box::pin(set_strategy(call))
+        }),
         action("spread_sagas() int8", |call| Box::pin(spread_sagas(call))),
         action("merge_shards(text) int8", |call| {
             Box::pin(super::split::merge_shards(call))
@@ -159,6 +165,13 @@ fn action(text: &'static str, run: Run) -> Action {
         full_name,
         run,
     }
+}
+
+async fn set_strategy(call: Call) -> Result<Datum> {
+    let [Datum::Text(name)] = call.arguments.as_slice() else {
+        return Err(Error::internal("the name of a strategy is text"));
+    };
+    shown(call.cluster()?.set_strategy(name.to_string()).await)
 }
 
 /// Gives each partition of sagas a shard, and counts the new ones.

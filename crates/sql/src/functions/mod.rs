@@ -33,7 +33,7 @@ pub(crate) mod session;
 pub mod sets;
 pub(crate) mod streams;
 mod strings;
-mod text_format;
+pub(crate) mod text_format;
 pub mod triggers;
 #[cfg(test)]
 mod truth;

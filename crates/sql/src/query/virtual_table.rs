@@ -95,7 +95,7 @@ impl VirtualData {
         let stored = stored.or(crate::replicated::views::rows_of(&self.table, context).await);
         let rows = match (View::of(&self.table), context.effects.cluster()) {
             _ if stored.is_some() => stored.unwrap_or(Ok(Vec::new())),
-            (Some(view), Some(cluster)) => cluster.rows(view).await,
+            (Some(view), Some(cluster)) => view.rows(&*cluster, context).await,
             _ => match jobs::rows_of(&self.table, context).await {
                 Some(rows) => rows,
                 None => crate::pg_catalog::activity::rows_of(&self.table, context)

@@ -3,7 +3,7 @@
 use super::{ADVISORY_LOCK_INDEX_ID, TABLE_LOCK_DATA_ID};
 use crate::access::{Privileges, Rights};
 use crate::catalog::descriptor::{PRIMARY_INDEX_ID, Table};
-use types::{FormatContext, Result, key};
+use types::{FormatContext, key};
 
 /// What a key stands for that is only there to be locked.
 pub enum Locked {
@@ -48,26 +48,20 @@ pub fn lock_name(rights: &Rights<'_>, key: &[u8]) -> Option<String> {
             }
         });
     }
-    let (data_id, index, rest) = key::split_index_prefix(key)?;
+    let (data_id, ..) = key::split_index_prefix(key)?;
     let mut databases = catalog.databases();
     let table = databases.find_map(|database| {
         let mut tables = catalog.tables(database.oid);
         tables.find(|table| table.data_id == data_id)
     })?;
-    let (index, rest) = match index {
-        key::BUCKETS_INDEX_ID if rest.is_empty() => (PRIMARY_INDEX_ID, rest),
-        key::BUCKETS_INDEX_ID => {
-            let (_bucket, rest) = rest.split_first_chunk::<2>()?;
-            let (index, rest) = rest.split_first_chunk::<2>()?;
-            (u16::from_be_bytes(*index), rest)
-        }
-        index => (index, rest),
-    };
+    let (index, rest) = index_of_key(key)?;
     if index == PRIMARY_INDEX_ID {
-        let may_read =
-            !rights.is_restricted(table) && rights.on(table.object()).has_any(Privileges::SELECT);
-        return Some(match row(table, rest) {
-            Ok(Some(row)) if may_read => format!("row {row}of table \"{}\"", table.name),
+        return Some(match key_values(table, rest) {
+            Some(row) if may_read_keys(rights, table) => {
+                let (names, values): (Vec<_>, Vec<_>) = row.into_iter().unzip();
+                let (names, values) = (names.join(", "), values.join(", "));
+                format!("row ({names})=({values}) of table \"{}\"", table.name)
+            }
             _ => format!("a row of table \"{}\"", table.name),
         });
     }
@@ -78,24 +72,35 @@ pub fn lock_name(rights: &Rights<'_>, key: &[u8]) -> Option<String> {
     ))
 }
 
-/// `(a, b)=(1, x) `; `None`: the table has no primary key.
-fn row(table: &Table, mut rest: &[u8]) -> Result<Option<String>> {
-    let Some(primary) = &table.primary_key else {
-        return Ok(None);
-    };
-    let mut names = Vec::new();
-    let mut values = Vec::new();
-    for position in &primary.columns {
+/// The index that a table's key is of, also in a bucket, and the columns of the key.
+pub fn index_of_key(key: &[u8]) -> Option<(u16, &[u8])> {
+    let (_, index, rest) = key::split_index_prefix(key)?;
+    Some(match index {
+        key::BUCKETS_INDEX_ID if rest.is_empty() => (PRIMARY_INDEX_ID, rest),
+        key::BUCKETS_INDEX_ID => {
+            let (_bucket, rest) = rest.split_first_chunk::<2>()?;
+            let (index, rest) = rest.split_first_chunk::<2>()?;
+            (u16::from_be_bytes(*index), rest)
+        }
+        index => (index, rest),
+    })
+}
+
+/// Whether the role may read all rows, and so be told the key of any.
+pub fn may_read_keys(rights: &Rights<'_>, table: &Table) -> bool {
+    !rights.is_restricted(table) && rights.on(table.object()).has_any(Privileges::SELECT)
+}
+
+/// The columns of the primary key with their values as text; `None`: the table has none, or this is no whole key.
+pub fn key_values<'t>(table: &'t Table, mut rest: &[u8]) -> Option<Vec<(&'t str, String)>> {
+    let positions = table.primary_key.as_ref()?.columns.iter();
+    let values = positions.map(|position| {
         let column = &table.columns[*position];
-        let value = key::decode(&mut rest, &column.sql_type, false)?;
-        names.push(column.name.as_str());
-        values.push(value.to_text(&column.sql_type, &FormatContext::default()));
-    }
-    Ok(Some(format!(
-        "({})=({}) ",
-        names.join(", "),
-        values.join(", ")
-    )))
+        let value = key::decode(&mut rest, &column.sql_type, false).ok()?;
+        let text = value.to_text(&column.sql_type, &FormatContext::default());
+        Some((column.name.as_str(), text))
+    });
+    values.collect()
 }
 
 #[cfg(test)]

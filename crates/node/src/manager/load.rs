@@ -1,0 +1,124 @@
+//! How busy shards and stores are, from what the stores have counted (`shard::load`).
+//!
+//! The manager keeps nothing of it: every report has the averages of all replicas that are not idle. So any node can show them,
+//! and a new manager knows at once what the last one knew.
+
+use super::wire::Report;
+use cluster::ShardLoad;
+use shard::load::ReplicaLoad;
+use sharding::{ShardDescriptor, ShardId};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A store that is just busy is divided into at most so many shards.
+const PIECES_OF_A_BUSY_STORE: f64 = 4.0;
+/// Shards with such a part of the mean load of a store are fine enough for any balance that is asked for.
+const FINEST: f64 = 1.0 / 8.0;
+
+/// When shards are split and merged for their load.
+#[derive(Clone, Copy, Debug)]
+pub struct LoadOptions {
+    /// A store is busy when its shards take this part of its cores. They are a small part of what a statement costs.
+    pub busy_share: f64,
+    /// A shard is split once it has had too much load for so long.
+    pub hot_for: Duration,
+    /// And merged again once that load has been gone for so long.
+    pub quiet_for: Duration,
+}
+
+impl Default for LoadOptions {
+    fn default() -> Self {
+        LoadOptions {
+            // About 330 point reads or 70 updates a second for each core.
+            busy_share: 0.01,
+            hot_for: Duration::from_secs(4),
+            quiet_for: Duration::from_secs(300),
+        }
+    }
+}
+
+impl LoadOptions {
+    /// The load from which a store with so many cores is busy.
+    pub(super) fn busy_cores(&self, cores: u32) -> f64 {
+        self.busy_share * f64::from(cores)
+    }
+
+    /// A shard with less load is never split for it. `mean`: the load of a store.
+    pub(super) fn finest_cores(&self, cores: u32, mean: f64) -> f64 {
+        (self.busy_cores(cores) / PIECES_OF_A_BUSY_STORE).max(mean * FINEST)
+    }
+}
+
+/// The load of all shards that have some.
+#[derive(Clone, Debug, Default)]
+pub struct Loads(BTreeMap<ShardId, ReplicaLoad>);
+
+impl Loads {
+    pub(super) fn new<'r>(reports: impl Iterator<Item = &'r Report>) -> Self {
+        let mut sums: BTreeMap<ShardId, ReplicaLoad> = BTreeMap::new();
+        for load in reports.flat_map(|report| &report.loads) {
+            let sum = sums.entry(load.shard).or_default();
+            // While a lease moves, one store's average fades as the other one's rises.
+            sum.leased = sum.leased.saturating_add(load.leased);
+            sum.nearby = sum.nearby.saturating_add(load.nearby);
+            sum.applied = sum.applied.max(load.applied);
+        }
+        Loads(sums)
+    }
+
+    pub fn of(&self, shard: &ShardDescriptor) -> ShardLoad {
+        let Some(sum) = self.0.get(&shard.id) else {
+            return ShardLoad::default();
+        };
+        let cores = |millionths: u64| millionths as f64 / ReplicaLoad::PER_CORE;
+        // Where every replica answers its own node's sessions, that much of the holder's load would not move with the lease.
+        let nearby = cores(sum.nearby) / (shard.replicas.len().max(2) - 1) as f64;
+        ShardLoad {
+            lease: (cores(sum.leased) - nearby).max(0.0),
+            replica: cores(sum.applied) + nearby,
+        }
+    }
+
+    /// `left` has taken `right` in.
+    pub(super) fn merge(&mut self, left: ShardId, right: ShardId) {
+        if let Some(more) = self.0.remove(&right) {
+            let sum = self.0.entry(left).or_default();
+            sum.leased = sum.leased.saturating_add(more.leased);
+            sum.nearby = sum.nearby.saturating_add(more.nearby);
+            sum.applied = sum.applied.saturating_add(more.applied);
+        }
+    }
+
+    /// What a shard costs the store that holds its lease.
+    pub(super) fn at_holder(&self, shard: &ShardDescriptor) -> f64 {
+        let load = self.of(shard);
+        load.lease + load.replica
+    }
+}
+
+impl Report {
+    /// The load of all replicas of the store, in cores.
+    pub fn load(&self) -> f64 {
+        let loads = self.loads.iter();
+        loads.fold(0.0, |sum, load| sum + load.cores())
+    }
+}
+
+impl super::Manager {
+    pub(super) fn own_loads(&self) -> Vec<ReplicaLoad> {
+        let replicas = &self.registry.replicas;
+        // So that there is a sample by the time that a shard may be split.
+        let sampled = self.options.load.finest_cores(self.options.cores, 0.0) / 2.0;
+        let holds_lease = |shard| {
+            let replica = replicas.get(shard);
+            replica.is_some_and(|replica| replica.leader() == Some(self.identity.store))
+        };
+        let now = self.env.clock.monotonic_nanos();
+        replicas.shared.meters.read(now, sampled, holds_lease)
+    }
+
+    /// Whether load may call for a plan though nothing else has changed.
+    pub(super) fn is_any_busy<'r>(&self, mut reports: impl Iterator<Item = &'r Report>) -> bool {
+        reports.any(|report| report.load() >= self.options.load.busy_cores(report.cores))
+    }
+}

@@ -1,0 +1,355 @@
+//! The load of replicas: counted where they work, averaged over the last seconds, with a sample of the keys.
+//!
+//! Load is counted and not timed. Each request adds what such a request costs on an ordinary processor, in nanoseconds; divided
+//! by the time that passed, that is cores. So it is the same on a busy machine, on a slow disk and in the simulator, and a
+//! shard takes its number along when it moves. What gateways do (parsing, planning, joins) is no shard's load.
+//! Nor are the cluster manager's own rows: each move writes some, and would be a reason for the next.
+//!
+//! A request pays one atomic addition and one comparison. Only when the sum passes a mark does it take the [`Meter`]'s lock,
+//! to leave its key in the sample: about a hundred times a second, however busy the shard is. An idle meter has its mark at
+//! zero, so its first request puts it on the store's list; [`Meters::read`] looks at that list alone, and drops what has
+//! become idle again.
+//!
+//! A meter stays on the list after its replica has lost the lease or is gone, until its average has faded. So the sum over all
+//! stores does not dip while a shard moves.
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use sharding::ShardId;
+use sharding::key_load::KeySample;
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
+
+/// A read of a key, or the start of a scan, with the call that brings it.
+const READ_NANOS: u64 = 30_000;
+const READ_ROW_NANOS: u64 = 400;
+const READ_BYTE_NANOS: u64 = 1;
+const LOCK_NANOS: u64 = 10_000;
+/// Of a commit, what only the lease holder does: validating, proposing, sending, answering.
+const COMMIT_NANOS: u64 = 70_000;
+/// What every replica does: logging and applying an entry.
+const ENTRY_NANOS: u64 = 25_000;
+const WRITTEN_ROW_NANOS: u64 = 4_000;
+const WRITTEN_BYTE_NANOS: u64 = 5;
+
+/// The time constant of the averages, and how far back a sample reaches.
+const WINDOW_NANOS: f64 = 4e9;
+/// Readings that follow each other sooner than this give the same answer.
+const LEAST_INTERVAL_NANOS: u64 = 250_000_000;
+/// A meter without new work is idle below so many cores.
+const IDLE_CORES: f64 = 1e-5;
+/// Requests in a sample: some tens for each piece into which a shard may be cut.
+const SAMPLES: usize = 512;
+/// Longer keys are not sampled.
+const SAMPLED_KEY_BYTES: usize = 1024;
+/// One request weighs at most as much as so many ordinary samples.
+const MOST_WEIGHT: u64 = 32;
+
+/// The load of one replica, in millionths of a core.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReplicaLoad {
+    pub shard: ShardId,
+    /// Reads, locks and commits while it held the lease.
+    pub leased: u64,
+    /// Reads that it answered without the lease.
+    pub nearby: u64,
+    /// Logging and applying writes.
+    pub applied: u64,
+}
+
+impl ReplicaLoad {
+    pub const PER_CORE: f64 = 1e6;
+
+    pub fn cores(&self) -> f64 {
+        (self.leased as f64 + self.nearby as f64 + self.applied as f64) / Self::PER_CORE
+    }
+}
+
+/// The meters of a store that are not idle.
+#[derive(Default)]
+pub struct Meters {
+    listed: Mutex<Vec<Arc<Meter>>>,
+    /// When they were read last, and what they said.
+    last: Mutex<(u64, Vec<ReplicaLoad>)>,
+    /// Load has passed from one to another since.
+    is_outdated: AtomicBool,
+}
+
+/// Counts the work of one replica.
+pub struct Meter {
+    shard: ShardId,
+    /// Nanoseconds so far, and the part of them that went into applying.
+    work: AtomicU64,
+    applied: AtomicU64,
+    /// The request that takes `work` to here has more to do.
+    mark: AtomicU64,
+    state: Mutex<State>,
+    meters: Weak<Meters>,
+}
+
+#[derive(Default)]
+struct State {
+    is_listed: bool,
+    /// At the last reading: nanoseconds of serving and of applying, and whether the lease was here.
+    seen: (u64, u64),
+    held_lease: bool,
+    /// In cores: leased, nearby, applied.
+    averages: [f64; 3],
+    /// In cores, of the last interval alone.
+    latest: f64,
+    /// Nanoseconds of work from one sample to the next; 0: none are taken.
+    stride: u64,
+    samples: VecDeque<KeySample>,
+}
+
+/// The keys of a request: one of them, and the first and the last.
+type Keys<'k> = (&'k [u8], Option<(&'k [u8], &'k [u8])>);
+
+impl Meters {
+    pub(crate) fn meter(self: &Arc<Self>, shard: ShardId) -> Arc<Meter> {
+        Arc::new(Meter {
+            shard,
+            work: AtomicU64::new(0),
+            applied: AtomicU64::new(0),
+            mark: AtomicU64::new(0),
+            state: Mutex::default(),
+            meters: Arc::downgrade(self),
+        })
+    }
+
+    /// The replicas that have load; to be called about once a second. Those with at least `sampled_cores` keep samples.
+    pub fn read(
+        &self,
+        now_nanos: u64,
+        sampled_cores: f64,
+        holds_lease: impl Fn(ShardId) -> bool,
+    ) -> Vec<ReplicaLoad> {
+        let mut last = self.last.lock();
+        let passed = now_nanos.saturating_sub(last.0);
+        if self.is_outdated.swap(false, Relaxed) || passed >= LEAST_INTERVAL_NANOS {
+            let mut listed = std::mem::take(&mut *self.listed.lock());
+            let mut loads = Vec::with_capacity(listed.len());
+            listed.retain(|meter| {
+                let load = meter.average(passed, sampled_cores, holds_lease(meter.shard));
+                loads.extend(load);
+                load.is_some()
+            });
+            self.listed.lock().append(&mut listed);
+            *last = (now_nanos, loads);
+        }
+        last.1.clone()
+    }
+}
+
+impl Meter {
+    /// A key was read whose value has so many bytes.
+    #[inline]
+    pub(crate) fn read(self: &Arc<Self>, key: &[u8], bytes: usize) {
+        let nanos = READ_NANOS + bytes as u64 * READ_BYTE_NANOS;
+        if is_counted(key) {
+            self.count(nanos, false, |_| (key, None));
+        }
+    }
+
+    #[inline]
+    pub(crate) fn locked(self: &Arc<Self>, key: &[u8]) {
+        if is_counted(key) {
+            self.count(LOCK_NANOS, false, |_| (key, None));
+        }
+    }
+
+    pub(crate) fn scanned(self: &Arc<Self>, reach: (&[u8], &[u8]), rows: usize, bytes: usize) {
+        let nanos = READ_NANOS + rows as u64 * READ_ROW_NANOS + bytes as u64 * READ_BYTE_NANOS;
+        if is_counted(reach.1) {
+            self.count(nanos, false, |_| (reach.0, Some(reach)));
+        }
+    }
+
+    /// An entry with these sorted writes was applied. `leads`: it was proposed here.
+    pub fn wrote(self: &Arc<Self>, writes: &[(Bytes, Option<Bytes>)], bytes: u64, leads: bool) {
+        let (Some((first, _)), Some((last, _))) = (writes.first(), writes.last()) else {
+            return;
+        };
+        if !is_counted(last) {
+            return;
+        }
+        let nanos = self.count_applied(writes.len() as u64, bytes, leads);
+        self.count(nanos, true, |dice| {
+            let (key, _) = &writes[dice as usize % writes.len()];
+            (key, (first != last).then_some((first, last)))
+        });
+    }
+
+    /// The same of a part of a large commit.
+    pub fn wrote_part(self: &Arc<Self>, part: &txn::Part, leads: bool) {
+        let nanos = self.count_applied(0, part.bytes as u64, leads);
+        self.count(nanos, true, |_| {
+            (&part.first, Some((&part.first, &part.last)))
+        });
+    }
+
+    /// The sampled requests, the oldest first.
+    pub fn samples(&self) -> Vec<KeySample> {
+        self.state.lock().samples.iter().cloned().collect()
+    }
+
+    /// Whether most of its average is from a burst that is over.
+    pub fn is_fading(&self) -> bool {
+        let state = self.state.lock();
+        state.latest < state.cores() / 2.0
+    }
+
+    /// The keys from `at` on are those of `right` now, which takes its part of the load along: half, where there is no sample.
+    pub fn split(&self, at: &[u8], right: &Arc<Meter>) {
+        let (averages, samples) = {
+            let mut state = self.state.lock();
+            let samples = std::mem::take(&mut state.samples).into_iter();
+            let (theirs, own): (VecDeque<_>, _) = samples.partition(|it| &it.key[..] >= at);
+            let weight = |of: &VecDeque<KeySample>| -> f64 {
+                1.0 + of.iter().map(|it| it.weight as f64).sum::<f64>()
+            };
+            let share = weight(&theirs) / (weight(&theirs) + weight(&own));
+            let averages = state.averages;
+            state.averages = averages.map(|cores| cores * (1.0 - share));
+            state.samples = own;
+            (averages.map(|cores| cores * share), theirs)
+        };
+        right.take_over(averages, samples);
+    }
+
+    /// The keys of `right` are this shard's now.
+    pub fn absorb(self: &Arc<Self>, right: &Meter) {
+        let averages = std::mem::take(&mut right.state.lock().averages);
+        self.take_over(averages, VecDeque::new());
+    }
+
+    fn take_over(self: &Arc<Self>, averages: [f64; 3], samples: VecDeque<KeySample>) {
+        let mut state = self.state.lock();
+        for (own, more) in state.averages.iter_mut().zip(averages) {
+            *own += more;
+        }
+        state.samples = samples;
+        if state.cores() >= IDLE_CORES {
+            self.list(&mut state);
+            if let Some(meters) = self.meters.upgrade() {
+                meters.is_outdated.store(true, Relaxed);
+            }
+        }
+    }
+
+    /// Returns all that the entry costs here.
+    fn count_applied(&self, rows: u64, bytes: u64, leads: bool) -> u64 {
+        let nanos = ENTRY_NANOS + rows * WRITTEN_ROW_NANOS + bytes * WRITTEN_BYTE_NANOS;
+        self.applied.fetch_add(nanos, Relaxed);
+        nanos + u64::from(leads) * COMMIT_NANOS
+    }
+
+    #[inline]
+    fn count<'k>(self: &Arc<Self>, nanos: u64, is_write: bool, keys: impl Fn(u64) -> Keys<'k>) {
+        let work = self.work.fetch_add(nanos, Relaxed) + nanos;
+        if work >= self.mark.load(Relaxed) {
+            self.pass_mark(work, nanos, is_write, &keys);
+        }
+    }
+
+    #[cold]
+    fn pass_mark<'k>(
+        self: &Arc<Self>,
+        work: u64,
+        nanos: u64,
+        is_write: bool,
+        keys: &dyn Fn(u64) -> Keys<'k>,
+    ) {
+        let mut state = self.state.lock();
+        self.list(&mut state);
+        // Marks at even distances would meet the same request of a transaction each time.
+        let dice = work.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 24;
+        let Some(jitter) = dice.checked_rem(state.stride) else {
+            return self.mark.store(u64::MAX, Relaxed);
+        };
+        self.mark.store(work + state.stride / 2 + jitter, Relaxed);
+        let (key, reach) = keys(dice >> 8);
+        if key.len() > SAMPLED_KEY_BYTES {
+            return;
+        }
+        if state.samples.len() >= SAMPLES {
+            state.samples.pop_front();
+        }
+        let copy = |key: &[u8]| Bytes::copy_from_slice(&key[..key.len().min(SAMPLED_KEY_BYTES)]);
+        let weight = nanos.clamp(state.stride, MOST_WEIGHT * state.stride);
+        state.samples.push_back(KeySample {
+            key: copy(key),
+            reach: reach.map(|(first, last)| (copy(first), copy(last))),
+            is_write,
+            weight,
+        });
+    }
+
+    fn list(self: &Arc<Self>, state: &mut State) {
+        if !std::mem::replace(&mut state.is_listed, true)
+            && let Some(meters) = self.meters.upgrade()
+        {
+            meters.listed.lock().push(Arc::clone(self));
+        }
+    }
+
+    /// Takes the work of the last `nanos` into the averages. `None`: it is idle.
+    fn average(&self, nanos: u64, sampled_cores: f64, holds_lease: bool) -> Option<ReplicaLoad> {
+        let mut state = self.state.lock();
+        let (work, applied) = (self.work.load(Relaxed), self.applied.load(Relaxed));
+        let served = work.saturating_sub(applied).max(state.seen.0);
+        let before = std::mem::replace(&mut state.seen, (served, applied));
+        let (served, applied) = (served - before.0, applied - before.1);
+        let new = match std::mem::replace(&mut state.held_lease, holds_lease) || holds_lease {
+            true => [served, 0, applied],
+            false => [0, served, applied],
+        };
+        for (cores, new) in state.averages.iter_mut().zip(new) {
+            *cores = (*cores * WINDOW_NANOS + new as f64) / (WINDOW_NANOS + nanos as f64);
+        }
+        let cores = state.cores();
+        if cores < IDLE_CORES && served + applied == 0 {
+            let seen = state.seen;
+            *state = State {
+                seen,
+                ..State::default()
+            };
+            self.mark.store(0, Relaxed);
+            return None;
+        }
+        if nanos >= LEAST_INTERVAL_NANOS {
+            state.latest = (served + applied) as f64 / nanos as f64;
+        }
+        if cores < sampled_cores {
+            (state.stride, state.samples) = (0, VecDeque::new());
+        } else {
+            state.stride = 1 + (state.latest.max(cores) * WINDOW_NANOS) as u64 / SAMPLES as u64;
+            self.mark.fetch_min(work + state.stride, Relaxed);
+        }
+        let millionths = |cores: f64| (cores * ReplicaLoad::PER_CORE) as u64;
+        let [leased, nearby, applied] = state.averages.map(millionths);
+        Some(ReplicaLoad {
+            shard: self.shard,
+            leased,
+            nearby,
+            applied,
+        })
+    }
+}
+
+/// The rows of the cluster manager are those of table 0.
+#[inline]
+fn is_counted(key: &[u8]) -> bool {
+    !key.starts_with(&types::key::table_prefix(0))
+}
+
+impl State {
+    fn cores(&self) -> f64 {
+        self.averages.iter().sum()
+    }
+}
+
+#[cfg(test)]
+#[path = "load_tests.rs"]
+mod tests;

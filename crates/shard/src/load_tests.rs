@@ -1,0 +1,74 @@
+use super::*;
+
+/// A store whose time passes by seconds, and which holds the leases of odd shards.
+#[derive(Default)]
+struct Store {
+    meters: Arc<Meters>,
+    seconds: u64,
+}
+
+impl Store {
+    fn pass(&mut self, seconds: u64, each: impl Fn()) -> Vec<ReplicaLoad> {
+        let mut loads = Vec::new();
+        for _ in 0..seconds {
+            each();
+            self.seconds += 1;
+            let now = self.seconds * 1_000_000_000;
+            loads = self.meters.read(now, 0.001, |shard| shard.0 % 2 == 1);
+        }
+        loads
+    }
+}
+
+fn share_of(meter: &Meter, key: &[u8]) -> f64 {
+    let samples = meter.samples();
+    samples.iter().filter(|it| it.key == key).count() as f64 / samples.len() as f64
+}
+
+#[test]
+fn load_is_the_cost_of_requests_and_idle_replicas_are_not_looked_at() {
+    let mut store = Store::default();
+    let [holder, follower, _idle] = [1, 2, 3].map(|id| store.meters.meter(ShardId(id)));
+    let writes = [(Bytes::from_static(b"k"), None)];
+    let loads = store.pass(60, || {
+        for _ in 0..1000 {
+            holder.read(b"k", 0);
+            holder.wrote(&writes, 0, true);
+            follower.read(b"k", 0);
+            follower.wrote(&writes, 0, false);
+        }
+    });
+    let thousandths = |load: &ReplicaLoad| {
+        [load.leased, load.nearby, load.applied].map(|millionths| (millionths + 500) / 1000)
+    };
+    let loads: Vec<_> = loads.iter().map(thousandths).collect();
+    assert_eq!(loads, [[100, 0, 29], [0, 30, 29]]);
+
+    assert_eq!(store.pass(60, || {}), []);
+    assert!(store.meters.listed.lock().is_empty() && holder.samples().is_empty());
+    assert_eq!(store.pass(1, || holder.read(b"k", 0)).len(), 1);
+}
+
+#[test]
+fn the_sample_is_bounded_recent_and_by_cost_and_a_split_goes_by_it() {
+    let mut store = Store::default();
+    let [left, right] = [1, 3].map(|id| store.meters.meter(ShardId(id)));
+    store.pass(20, || (0..10_000).for_each(|_| left.read(b"old", 0)));
+    let before = store.pass(10, || {
+        for _ in 0..10_000 {
+            left.read(b"a", 0);
+            left.locked(b"z");
+        }
+    });
+    assert_eq!(left.samples().len(), SAMPLES);
+    assert_eq!(share_of(&left, b"old"), 0.0);
+    let locks = share_of(&left, b"z");
+    assert!((0.18..0.32).contains(&locks), "{locks}");
+
+    left.split(b"m", &right);
+    let cores = |meter: &Meter| meter.state.lock().cores();
+    assert!((cores(&right) / before[0].cores() - locks).abs() < 0.01);
+    assert_eq!((share_of(&left, b"a"), share_of(&right, b"z")), (1.0, 1.0));
+    left.absorb(&right);
+    assert!((cores(&left) - before[0].cores()).abs() < 1e-5);
+}

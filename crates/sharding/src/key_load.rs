@@ -1,0 +1,323 @@
+//! What a sample of a shard's requests says about its keys: where to cut it, and what no cut can help.
+//!
+//! A sample is a few hundred requests of the last seconds, the oldest first, each drawn in proportion to its cost.
+//!
+//! [`cuts`] walks over the keys in order and ends a piece when it has its share. Two things keep it from cutting:
+//!
+//! - **Requests that would cross the cut.** A commit on both sides becomes one over several shards, and a scan becomes two.
+//! - **Load that travels.** Each piece must have load in the older and in the newer half of the sample. Rows that are
+//!   appended, or a job that walks through a table, would leave all but one piece idle a moment later.
+//!
+//! [`hotspots`] names what stays on one shard however it is cut: a single key, and the end of an index.
+
+use crate::shard_map::ShardDescriptor;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use types::key::{
+    BUCKETS_INDEX_ID, FIRST_USER_TABLE_ID, INDEX_PREFIX_LEN, split_index_prefix, table_prefix,
+};
+
+/// A piece, a hot key or a growing end is judged by at least so many samples.
+const LEAST_SAMPLES: usize = 24;
+/// The smallest piece, as a part of an equal share. Next to a hot key there may be no better cut.
+const LEAST_PIECE: f64 = 0.4;
+/// The most load that may cross the cuts of a shard. Crossing about doubles what a commit costs.
+const MOST_CROSSING: f64 = 0.25;
+/// A key is hot from this part of its shard's load on.
+const HOT_SHARE: f64 = 0.25;
+/// Of the newer writes to a growing index, this part lies above the same part of the older ones. Sessions commit in
+/// another order than they draw their numbers.
+const ASCENDING_SHARE: f64 = 0.9;
+
+/// One request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeySample {
+    /// One of the keys that it read or wrote.
+    pub key: Bytes,
+    /// The first and the last of them, of a scan or of a commit of several.
+    pub reach: Option<(Bytes, Bytes)>,
+    pub is_write: bool,
+    /// The work that it stands for.
+    pub weight: u64,
+}
+
+/// Load that a split cannot spread.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Hotspot {
+    pub kind: HotspotKind,
+    /// The hot key, or a recent key of the growing index.
+    pub key: Bytes,
+    /// Its part of the shard's load.
+    pub share: f64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HotspotKind {
+    /// Mostly read.
+    ReadKey,
+    /// Writes are most of its load.
+    WrittenKey,
+    /// Each write to an index is above those before it.
+    GrowingEnd,
+}
+
+/// A hotspot, as the store that holds its shard's lease sees it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Finding {
+    pub hotspot: Hotspot,
+    pub shard: ShardDescriptor,
+    /// The load of the hotspot alone.
+    pub cores: f64,
+}
+
+/// Weights in the older and the newer half of a sample.
+#[derive(Clone, Copy, Default)]
+struct Halves([f64; 2]);
+
+impl Halves {
+    fn sum(self) -> f64 {
+        self.0[0] + self.0[1]
+    }
+
+    fn plus(self, other: Halves) -> Halves {
+        Halves([self.0[0] + other.0[0], self.0[1] + other.0[1]])
+    }
+
+    fn minus(self, other: Halves) -> Halves {
+        Halves([self.0[0] - other.0[0], self.0[1] - other.0[1]])
+    }
+
+    /// It has so much, and some of it in both halves.
+    fn has_lasting(self, least: f64) -> bool {
+        self.sum() >= least && self.0[0].min(self.0[1]) >= least / 2.0
+    }
+}
+
+/// Keys, in order, before which to cut the shard into at most `pieces` of about equal load. None is among the system's tables.
+pub fn cuts(samples: &[KeySample], shard: &ShardDescriptor, pieces: usize) -> Vec<Bytes> {
+    let samples = inside(samples, shard);
+    let pieces = pieces.min(samples.len() / LEAST_SAMPLES);
+    if pieces < 2 {
+        return Vec::new();
+    }
+    let total = weight(&samples);
+    let by_key = by_key(&samples, total);
+    let mut rest = by_key.values().fold(Halves::default(), |a, b| a.plus(*b));
+    let least = LEAST_PIECE * total / pieces as f64;
+    let (mut found, mut piece) = (Vec::<Bytes>::new(), Halves::default());
+    let mut uncrossed = samples;
+    for (key, load) in by_key {
+        let share = (piece.sum() + rest.sum()) / (pieces - found.len()) as f64;
+        let is_due = piece.sum() + load.sum() / 2.0 >= share && found.len() + 1 < pieces;
+        if is_due && piece.has_lasting(least) && rest.has_lasting(least) && is_of_a_user(key) {
+            let mut spared = uncrossed.clone();
+            spared.retain(|sample| !sample.crosses(key));
+            if total - weight(&spared) <= MOST_CROSSING * total {
+                found.push(key.clone());
+                (uncrossed, piece) = (spared, Halves::default());
+            }
+        }
+        (piece, rest) = (piece.plus(load), rest.minus(load));
+    }
+    found
+}
+
+/// The hot keys and growing ends in users' tables.
+pub fn hotspots(samples: &[KeySample], shard: &ShardDescriptor) -> Vec<Hotspot> {
+    let samples = inside(samples, shard);
+    let total = weight(&samples);
+    let mut of_key: BTreeMap<&Bytes, Vec<&KeySample>> = BTreeMap::new();
+    let mut of_index: BTreeMap<&[u8], Vec<&KeySample>> = BTreeMap::new();
+    for sample in samples.into_iter().filter(|it| is_of_a_user(&it.key)) {
+        if sample.is_write || sample.reach.is_none() {
+            of_key.entry(&sample.key).or_default().push(sample);
+        }
+        // Buckets have an end each, which is the remedy.
+        let index = split_index_prefix(&sample.key).map(|(_, index, _)| index);
+        if sample.is_write && index.is_some_and(|index| index != BUCKETS_INDEX_ID) {
+            let prefix = &sample.key[..INDEX_PREFIX_LEN];
+            of_index.entry(prefix).or_default().push(sample);
+        }
+    }
+    let keys = of_key.values().filter_map(|it| hot_key(it, total));
+    let ends = of_index.values().filter_map(|it| growing_end(it, total));
+    keys.chain(ends).collect()
+}
+
+fn hot_key(samples: &[&KeySample], total: f64) -> Option<Hotspot> {
+    let share = weight(samples) / total;
+    if samples.len() < LEAST_SAMPLES || share < HOT_SHARE {
+        return None;
+    }
+    let writes = samples.iter().filter(|sample| sample.is_write).count();
+    let kind = match writes * 3 > samples.len() {
+        true => HotspotKind::WrittenKey,
+        false => HotspotKind::ReadKey,
+    };
+    let key = samples[0].key.clone();
+    Some(Hotspot { kind, key, share })
+}
+
+fn growing_end(writes: &[&KeySample], total: f64) -> Option<Hotspot> {
+    if writes.len() < LEAST_SAMPLES {
+        return None;
+    }
+    let (older, newer) = writes.split_at(writes.len() / 2);
+    let mut older: Vec<&Bytes> = older.iter().map(|sample| &sample.key).collect();
+    older.sort();
+    let high = older[(older.len() as f64 * ASCENDING_SHARE) as usize];
+    let above = newer.iter().filter(|sample| sample.key > *high).count();
+    (above as f64 >= newer.len() as f64 * ASCENDING_SHARE).then(|| Hotspot {
+        kind: HotspotKind::GrowingEnd,
+        key: newer[newer.len() - 1].key.clone(),
+        share: weight(writes) / total,
+    })
+}
+
+impl KeySample {
+    fn crosses(&self, cut: &Bytes) -> bool {
+        let reach = self.reach.as_ref();
+        reach.is_some_and(|(first, last)| first < cut && cut <= last)
+    }
+}
+
+/// Requests of gateways that have not heard of a split are sampled, too.
+fn inside<'s>(samples: &'s [KeySample], shard: &ShardDescriptor) -> Vec<&'s KeySample> {
+    samples.iter().filter(|it| shard.holds(&it.key)).collect()
+}
+
+fn weight(samples: &[&KeySample]) -> f64 {
+    samples.iter().map(|sample| sample.weight as f64).sum()
+}
+
+fn by_key<'s>(samples: &[&'s KeySample], total: f64) -> BTreeMap<&'s Bytes, Halves> {
+    let mut by_key: BTreeMap<&Bytes, Halves> = BTreeMap::new();
+    let mut before = 0.0;
+    for sample in samples {
+        let half = usize::from(before >= total / 2.0);
+        by_key.entry(&sample.key).or_default().0[half] += sample.weight as f64;
+        before += sample.weight as f64;
+    }
+    by_key
+}
+
+fn is_of_a_user(key: &[u8]) -> bool {
+    key >= &table_prefix(FIRST_USER_TABLE_ID)[..]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Replica, ShardMap};
+    use proptest::prelude::*;
+    use types::StoreId;
+    use types::key::index_prefix;
+
+    fn shard() -> ShardDescriptor {
+        ShardMap::single(Replica::voter(StoreId(1), 1)).shards()[0].clone()
+    }
+
+    fn key(table: u32, row: u32) -> Bytes {
+        let key = [&index_prefix(table, 1)[..], &row.to_be_bytes()].concat();
+        key.into()
+    }
+
+    fn read(table: u32, row: u32) -> KeySample {
+        KeySample {
+            key: key(table, row),
+            reach: None,
+            is_write: false,
+            weight: 1,
+        }
+    }
+
+    fn write(table: u32, row: u32) -> KeySample {
+        KeySample {
+            is_write: true,
+            ..read(table, row)
+        }
+    }
+
+    /// Below 1000, in no order.
+    fn scattered(number: u32) -> u32 {
+        number * 617 % 1000
+    }
+
+    fn sample(each: impl Fn(u32) -> KeySample) -> Vec<KeySample> {
+        (0..500).map(each).collect()
+    }
+
+    fn sizes(samples: &[KeySample], cuts: &[Bytes]) -> Vec<usize> {
+        let mut sizes = vec![0; cuts.len() + 1];
+        for sample in samples {
+            sizes[cuts.partition_point(|cut| *cut <= sample.key)] += 1;
+        }
+        sizes
+    }
+
+    fn kinds(samples: &[KeySample]) -> Vec<HotspotKind> {
+        let found = hotspots(samples, &shard());
+        found.iter().map(|hotspot| hotspot.kind).collect()
+    }
+
+    #[test]
+    fn skewed_load_is_cut_into_equal_pieces() {
+        let samples = sample(|n| read(500, scattered(n).pow(3)));
+        for pieces in [2, 5, 10] {
+            let cuts = cuts(&samples, &shard(), pieces);
+            assert_eq!(sizes(&samples, &cuts), vec![500 / pieces; pieces]);
+        }
+        assert_eq!(kinds(&samples), []);
+    }
+
+    #[test]
+    fn a_hot_key_is_cut_free_of_its_neighbours_and_named() {
+        let samples = sample(|n| read(500, if n % 5 < 3 { 500 } else { scattered(n) }));
+        let cuts = cuts(&samples, &shard(), 5);
+        let sizes = sizes(&samples, &cuts);
+        assert!(sizes.iter().all(|size| *size <= 305), "{sizes:?}");
+        let found = hotspots(&samples, &shard());
+        assert_eq!((found.len(), &found[0].key), (1, &key(500, 500)));
+        assert_eq!(found[0].kind, HotspotKind::ReadKey);
+
+        let alone = sample(|_| write(500, 7));
+        assert!(super::cuts(&alone, &shard(), 4).is_empty());
+        assert_eq!(kinds(&alone), [HotspotKind::WrittenKey]);
+    }
+
+    #[test]
+    fn appended_rows_are_named_and_not_cut() {
+        let samples = sample(|n| write(500, n * 10 + scattered(n) % 50));
+        for pieces in [2, 16] {
+            assert!(cuts(&samples, &shard(), pieces).is_empty());
+        }
+        assert_eq!(kinds(&samples), [HotspotKind::GrowingEnd]);
+        assert_eq!(kinds(&sample(|n| write(500, scattered(n)))), []);
+    }
+
+    #[test]
+    fn no_cut_parts_what_commits_write_together() {
+        let pair = |n, other| KeySample {
+            reach: Some((key(500, scattered(n)), other)),
+            ..write(500, scattered(n))
+        };
+        let with_another_table = sample(|n| pair(n, key(501, 0)));
+        assert!(cuts(&with_another_table, &shard(), 2).is_empty());
+        let with_the_next_row = sample(|n| pair(n, key(500, scattered(n) + 1)));
+        assert_eq!(cuts(&with_the_next_row, &shard(), 2).len(), 1);
+    }
+
+    proptest! {
+        #[test]
+        fn cuts_are_ordered_keys_of_users_with_load_between_them(
+            rows in proptest::collection::vec((98..103u32, 0..40u32), 0..400),
+            pieces in 0..20usize,
+        ) {
+            let samples: Vec<_> = rows.iter().map(|(table, row)| read(*table, *row)).collect();
+            let cuts = cuts(&samples, &shard(), pieces);
+            prop_assert!(cuts.len() < pieces.max(1));
+            prop_assert!(cuts.is_sorted() && cuts.iter().all(|cut| is_of_a_user(cut)));
+            prop_assert!(cuts.is_empty() || sizes(&samples, &cuts).iter().all(|it| *it >= 9));
+        }
+    }
+}

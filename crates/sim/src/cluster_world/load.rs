@@ -1,0 +1,250 @@
+//! Load that moves, stays and goes, and what the cluster makes of it. Rounds and averages take as long as in a real cluster.
+
+use super::client::Gateway;
+use super::*;
+use bytes::Bytes;
+use node::manager::{ClusterState, MoveRow};
+use std::sync::atomic::{AtomicU32, Ordering};
+use txn::kv::{Isolation, LockMode, ReadScope, Span, WaitPolicy};
+use types::Result;
+
+const ONE: NodeId = NodeId(1);
+const ROWS: u32 = 3000;
+/// Rows that have load at a time.
+const HOT_ROWS: u32 = 600;
+/// In place of the first of them: there is no load.
+const NOWHERE: u32 = u32::MAX;
+const MINUTE: u64 = 60 * SECOND;
+
+fn key(row: u32) -> Bytes {
+    let prefix = types::key::index_prefix(500, 1);
+    [&prefix[..], &row.to_be_bytes()].concat().into()
+}
+
+async fn write(gateway: &Gateway, rows: Range<u32>, bytes: usize) -> Result<()> {
+    let mut txn = gateway.coordinator.begin(Isolation::ReadCommitted, false);
+    for key in rows.map(key) {
+        txn.lock(&key, LockMode::Update, WaitPolicy::NoWait).await?;
+        txn.put(key, vec![b'v'; bytes])?;
+    }
+    txn.commit().await.map(drop)
+}
+
+async fn read(gateway: &Gateway, row: u32) -> Result<()> {
+    let mut txn = gateway.coordinator.begin(Isolation::ReadCommitted, true);
+    let (start, end) = (key(row), key(row + 1));
+    let spans = [Span { start, end }];
+    txn.begin_statement(ReadScope::Spans(&spans)).await?;
+    txn.get(&key(row)).await.map(drop)
+}
+
+/// Forty statements a second, a tenth of them writes. So few would be uneven by chance, so they go round in even strides.
+async fn client(gateway: Gateway, first_hot: Arc<AtomicU32>) {
+    for count in 0u32.. {
+        gateway.env.clock.sleep(Duration::from_millis(25)).await;
+        let Some(first) = Some(first_hot.load(Ordering::Relaxed)).filter(|it| *it != NOWHERE)
+        else {
+            continue;
+        };
+        let row = |turn: u32| first + turn % HOT_ROWS * 371 % HOT_ROWS;
+        // A statement may fail while its lease moves.
+        let _ = match count % 11 {
+            0 => write(&gateway, row(count / 11)..row(count / 11) + 1, 8).await,
+            _ => read(&gateway, row(count)).await,
+        };
+    }
+}
+
+impl World {
+    /// Three copies on so many nodes, which are busy with a few dozen statements a second.
+    fn for_load(nodes: u32, change: impl FnOnce(&mut node::Options)) -> World {
+        let options = Options {
+            nodes,
+            faults: Some(Vec::new()),
+            ..Options::default()
+        };
+        let mut world = World::new(1, &options);
+        world.watch.ignores_logs = true;
+        world.options = node::Options::default();
+        world.options.manager.load.busy_share = 0.0005;
+        change(&mut world.options);
+        for node in world.nodes() {
+            world.start(node);
+        }
+        world.await_formation().expect("a cluster");
+        world.pass(10 * SECOND);
+        world
+    }
+
+    /// A table, and a client on every node. Returns where their load lies.
+    fn start_load(&mut self) -> Arc<AtomicU32> {
+        self.carry_out(ONE, async |gateway| write(&gateway, 0..ROWS, 8).await);
+        self.pass(30 * SECOND);
+        let first_hot = Arc::new(AtomicU32::new(0));
+        for node in self.nodes() {
+            self.begin(node, |gateway| client(gateway, Arc::clone(&first_hot)));
+        }
+        first_hot
+    }
+
+    fn state(&mut self) -> ClusterState {
+        let node = *self.board.lock().gateways.keys().next().expect("one runs");
+        self.carry_out(node, async |gateway| gateway.store.cluster_state().await)
+    }
+
+    /// The greatest load of a node, divided by the mean.
+    fn imbalance(&mut self) -> f64 {
+        let reports = self.state().reports;
+        let loads = || reports.values().map(|report| report.load());
+        loads().fold(0.0, f64::max) * reports.len() as f64 / loads().sum::<f64>()
+    }
+
+    fn shards(&mut self) -> usize {
+        let reports = self.state().reports;
+        let replicas = reports.values().flat_map(|report| &report.replicas);
+        replicas.filter(|replica| replica.leads).count()
+    }
+
+    /// The last move for which this holds, as soon as there is one.
+    fn await_move(&mut self, wanted: impl Fn(&MoveRow) -> bool) -> MoveRow {
+        for _ in 0..150 {
+            if let Some(row) = self.state().moves.into_iter().rfind(&wanted) {
+                return row;
+            }
+            self.pass(200 * MILLI);
+        }
+        panic!("no such move: {:#?}", self.state().moves)
+    }
+
+    fn assert_balanced(&mut self) {
+        let (imbalance, moves) = (self.imbalance(), self.state().moves);
+        assert!(imbalance <= 1.2, "{imbalance} after {moves:#?}");
+    }
+}
+
+#[test]
+fn a_hotspot_that_moves_is_spread_within_30_seconds_and_steady_load_moves_nothing() {
+    let quiet_for = Duration::from_secs(90);
+    let mut world = World::for_load(3, |it| it.manager.load.quiet_for = quiet_for);
+    let first_hot = world.start_load();
+    for first in [0, 2000, 1000] {
+        first_hot.store(first, Ordering::Relaxed);
+        let before = world.shards();
+        world.pass(30 * SECOND);
+        world.assert_balanced();
+        let more = world.shards() - before;
+        assert!((2..=20).contains(&more), "{more} more shards");
+    }
+    // The shards of the earlier hotspots become one again; those that have load stay.
+    world.pass(2 * MINUTE);
+    let (moves, shards) = (world.state().moves, world.shards());
+    let is_merge = |row: &MoveRow| row.reason.contains("were split is gone");
+    assert!(moves.iter().any(is_merge) && shards <= 22, "{moves:#?}");
+
+    world.pass(10 * MINUTE);
+    assert_eq!(world.state().moves[moves.len()..], []);
+    world.assert_balanced();
+}
+
+#[test]
+fn five_nodes_share_a_hotspot() {
+    let mut world = World::for_load(5, |_| {});
+    world.start_load();
+    world.pass(30 * SECOND);
+    world.assert_balanced();
+}
+
+#[test]
+fn the_next_manager_merges_what_was_split_once_its_load_has_been_gone_for_minutes() {
+    let mut world = World::for_load(3, |_| {});
+    let first_hot = world.start_load();
+    world.pass(30 * SECOND);
+    first_hot.store(NOWHERE, Ordering::Relaxed);
+    let shards = world.shards();
+    assert!(shards > 2, "{shards}");
+
+    let manager = world.state().manager.expect("one is in charge");
+    world.kill(NodeId(manager.0 as u32), 10 * SECOND);
+    world.pass(4 * MINUTE);
+    assert_eq!(world.shards(), shards);
+    world.pass(3 * MINUTE);
+    assert_eq!(world.shards(), 1, "{:#?}", world.state().moves);
+}
+
+#[test]
+fn nothing_is_split_on_one_node_nor_by_another_strategy() {
+    for (nodes, strategy) in [(1, "load"), (3, "even")] {
+        let copies = nodes as usize;
+        let mut world = World::for_load(nodes, |it| it.manager.replication_factor = copies);
+        world.carry_out(ONE, async |it| it.store.set_strategy(strategy).await);
+        world.start_load();
+        world.pass(30 * SECOND);
+        let state = world.state();
+        let most = state.reports.values().map(|report| report.load());
+        assert!(most.fold(0.0, f64::max) > 0.001);
+        assert_eq!((state.strategy.name(), world.shards()), (strategy, 1));
+    }
+}
+
+#[test]
+fn shards_are_split_and_merged_for_load_under_faults() {
+    let mut reasons = Vec::new();
+    for seed in (1..=3).map(|n| n * EAGER_SEEDS - 1) {
+        let mut world = World::of_run(seed, &Options::default());
+        let played = world.play();
+        played.unwrap_or_else(|what| panic!("{}", world.violation(what)));
+        world.pass(30 * SECOND);
+        let done = world.state().moves.into_iter();
+        reasons.extend(done.filter(|it| it.state == "done").map(|it| it.reason));
+    }
+    for wanted in ["load: shard", "the load for which they were split"] {
+        let is_there = reasons.iter().any(|reason| reason.starts_with(wanted));
+        assert!(is_there, "{wanted}: {reasons:#?}");
+    }
+}
+
+#[test]
+fn a_repair_is_cancelled_and_its_copy_ends_when_the_lost_node_returns() {
+    const MEBIBYTES: u32 = 40;
+    let mut world = World::for_load(4, |options| {
+        options.manager.membership.dead_millis = 5000;
+        options.log.log_entries = 8;
+    });
+    world.carry_out(ONE, async |gateway| {
+        for row in 0..4 * MEBIBYTES {
+            write(&gateway, row..row + 1, 256 << 10).await?;
+        }
+        Ok(())
+    });
+    let state = world.state();
+    let node_with = |wanted: fn(&node::manager::Report) -> bool| {
+        let mut reports = state.reports.iter();
+        let (store, _) = reports.find(|(_, it)| wanted(it)).expect("there is one");
+        let gateways = world.board.lock().gateways.clone();
+        let mut nodes = gateways.into_iter();
+        let found = nodes.find(|(_, it)| it.store.identity().store == *store);
+        found.expect("it runs").0
+    };
+    let spare = node_with(|it| it.replicas.is_empty());
+    let leader = node_with(|it| it.replicas.iter().any(|replica| replica.leads));
+    let lost = node_with(|it| it.replicas.iter().any(|replica| !replica.leads));
+    // Four pieces of the copy in a second.
+    let slow = 250 * MILLI;
+    world.network.slow_down(leader, spare, slow..slow + 1);
+    world.kill(lost, 10 * MINUTE);
+    let is_new = |row: &MoveRow| state.moves.iter().all(|old| old.number != row.number);
+    let repair = world.await_move(|row| is_new(row) && row.reason.starts_with("repair"));
+    world.pass(2 * SECOND);
+    world.start(lost);
+
+    let ended = world.await_move(|row| row.number == repair.number && row.ended.is_some());
+    assert_eq!(ended.state, "cancelled: 3 of 3 replicas are good again");
+    world.pass(SECOND);
+    let sent = world.network.stats().call_bytes;
+    world.pass(10 * SECOND);
+    assert!(world.network.stats().call_bytes - sent < 1 << 20);
+    let reports = world.state().reports;
+    let replicas = reports.values().flat_map(|report| &report.replicas);
+    let members: Vec<usize> = replicas.map(|it| it.descriptor.replicas.len()).collect();
+    assert_eq!(members, [3, 3, 3]);
+}
