@@ -18,7 +18,7 @@ use super::system::{BorderRow, Cause};
 use super::{LoadOptions, Manager};
 use bytes::Bytes;
 use cluster::rebalance::HOT;
-use cluster::{ClusterView, Planned, ShardView, StoreView};
+use cluster::{ClusterView, Planned, ShardLoad, ShardView, SteadyLoad, StoreView};
 use sharding::ShardId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,6 +38,8 @@ pub(super) struct Watch {
     /// Since when shards have had too much load, in milliseconds.
     since: BTreeMap<ShardId, u64>,
     is_splitting: bool,
+    /// Of the shards that have load.
+    loads: BTreeMap<ShardId, SteadyLoad>,
 }
 
 /// A shard that should be split.
@@ -53,6 +55,18 @@ struct Wish {
 }
 
 impl Manager {
+    /// Takes the sway out of the measured loads of a view.
+    pub(super) fn steady_loads(&self, view: &mut ClusterView) {
+        let mut watch = self.hot.lock();
+        let before = std::mem::take(&mut watch.loads);
+        let shards = view.shards.iter_mut();
+        for shard in shards.filter(|shard| shard.load != ShardLoad::default()) {
+            let mut steady = before.get(&shard.id).copied().unwrap_or_default();
+            shard.load = steady.observe(shard.load);
+            watch.loads.insert(shard.id, steady);
+        }
+    }
+
     /// Splits, beside the rounds, the shards that have had too much load for a while.
     pub(super) fn split_hot(self: &Arc<Self>, view: &ClusterView, plan: &[Planned]) {
         let changing = view.shards.iter().filter(|shard| shard.changing);
@@ -202,7 +216,7 @@ fn store_loads(view: &ClusterView) -> BTreeMap<StoreId, f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cluster::{ShardLoad, StoreState};
+    use cluster::StoreState;
 
     /// Stores with so many cores each, and on each of them the leases of shards with these loads.
     fn view(cores: u32, leases: &[&[f64]]) -> ClusterView {

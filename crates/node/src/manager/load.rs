@@ -1,6 +1,6 @@
 //! How busy shards and stores are, from what the stores have counted (`shard::load`).
 //!
-//! The manager keeps nothing of it: every report has the averages of all replicas that are not idle. So any node can show them,
+//! Every report has the averages of all replicas that are not idle. So any node can show them,
 //! and a new manager knows at once what the last one knew.
 
 use super::wire::Report;

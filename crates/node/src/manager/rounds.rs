@@ -192,6 +192,7 @@ impl Manager {
             }
             shard.changing |= self.merging.lock().contains(&shard.id);
         }
+        self.steady_loads(&mut view);
         let policy = Policy {
             replication_factor: factor,
             strategy: settled.strategy,
