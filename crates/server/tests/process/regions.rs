@@ -53,6 +53,9 @@ async fn a_region_reads_global_tables_by_itself_and_the_past_when_it_is_alone() 
         }
     }
 
+    // A region that is cut off cannot read what had its lease there. On a busy machine an election may have put one there.
+    let away = "SELECT count(*) FROM phantom.shards WHERE lease_holder IS DISTINCT FROM 1";
+    until(&writer, away, 0).await;
     let nearest = "SET phantom.read_from = 'nearest'";
     reader.batch_execute(nearest).await.expect("settings");
     let both = "SELECT count(*) + sum(n)::int8 FROM orders, rates";
