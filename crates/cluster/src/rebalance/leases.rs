@@ -11,8 +11,8 @@ use super::plan::Plan;
 use super::stores::Slot;
 use crate::view::{StoreView, Unfit};
 
-/// A store above this level of load is hot. Just below the 1.2 that a cluster is held to.
-pub const HOT: f64 = 1.18;
+/// A store above this level of load is hot. Far enough below the 1.2 that a cluster is held to for measurements that sway.
+pub const HOT: f64 = 1.12;
 /// A store below this level is cold, if another one has [`COLD_GAP`] more.
 const COLD: f64 = 0.8;
 const COLD_GAP: f64 = 0.25;
