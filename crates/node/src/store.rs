@@ -492,6 +492,11 @@ impl Store {
         self.manager.report(0).await
     }
 
+    /// Brings an earlier report up to date, as far as the cluster manager would hear of changes: cheap for idle replicas.
+    pub async fn update_report(&self, report: &mut Report) {
+        report.update(self.manager.report(report.revision).await);
+    }
+
     /// What the host hands in that peers send.
     pub fn peer(&self) -> Arc<dyn Peer> {
         Arc::clone(&self.peer) as Arc<dyn Peer>
@@ -538,6 +543,12 @@ impl Store {
     pub fn descriptors(&self) -> Vec<ShardDescriptor> {
         let replicas = self.shards.replicas.all().into_iter();
         replicas.map(|it| (*it.descriptor()).clone()).collect()
+    }
+
+    /// How many leases this store holds whose time is not over.
+    pub fn lease_count(&self) -> usize {
+        let now = self.shards.time.peek();
+        self.shards.replicas.count(|it| now <= it.lease_end())
     }
 
     /// The leases of this store, those among them whose time is over, too.

@@ -89,6 +89,7 @@ impl ClusterNode {
         let (mut facts, mut intent) = (self.facts.clone(), self.store.intent());
         let metrics = NodeMetrics::default();
         tokio::spawn(async move {
+            let mut report = node::manager::Report::default();
             loop {
                 let (Some(store), Some(instance)) = (store.upgrade(), instance.upgrade()) else {
                     return;
@@ -96,9 +97,8 @@ impl ClusterNode {
                 for left in store.gone() {
                     directory.forget(left);
                 }
-                let report = store.report().await;
-                let leases = report.replicas.iter().filter(|r| r.holds_lease);
-                facts.leases = leases.count() as u64;
+                store.update_report(&mut report).await;
+                facts.leases = store.lease_count() as u64;
                 facts.replicas = report.replicas.len() as u64;
                 facts.used_bytes = report.used_bytes;
                 facts.draining = report.draining;

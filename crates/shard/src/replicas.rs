@@ -2,9 +2,9 @@
 
 use crate::replica::{Closed, Replica, Shared};
 use bytes::Bytes;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use sharding::{ShardDescriptor, ShardId};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use tokio::sync::Notify;
 use txn::shard_server::{Failure, Refusal};
@@ -21,6 +21,8 @@ pub struct Replicas {
     replicas: RwLock<BTreeMap<ShardId, Arc<Replica>>>,
     /// Shards by their first keys, which they keep for life; but for the first shard and those that have no keys yet.
     starts: RwLock<BTreeMap<Bytes, ShardId>>,
+    /// See [`Replicas::watched`].
+    watched: Mutex<BTreeSet<ShardId>>,
     /// Shards that others here have taken in, and which: the last ones.
     absorbed: RwLock<VecDeque<(ShardId, ShardId)>>,
 }
@@ -32,6 +34,7 @@ impl Replicas {
             damage_seen: Notify::new(),
             replicas: RwLock::default(),
             starts: RwLock::default(),
+            watched: Mutex::default(),
             absorbed: RwLock::default(),
         }
     }
@@ -42,6 +45,29 @@ impl Replicas {
 
     pub fn all(&self) -> Vec<Arc<Replica>> {
         self.replicas.read().values().cloned().collect()
+    }
+
+    pub fn count(&self, counts: impl Fn(&Replica) -> bool) -> usize {
+        let replicas = self.replicas.read();
+        replicas.values().filter(|replica| counts(replica)).count()
+    }
+
+    /// The store's loop has been at work on this replica.
+    pub fn stirred(&self, replica: &Replica) {
+        if needs_watching(replica) {
+            self.watched.lock().insert(replica.shard);
+        }
+    }
+
+    /// The replicas that are frozen, or know of transactions over several shards: what may be left over, and is looked at several
+    /// times a second. Both pass through the loop, so the thousands of idle ones cost nothing.
+    pub fn watched(&self) -> Vec<Arc<Replica>> {
+        let mut found = Vec::new();
+        self.watched.lock().retain(|shard| {
+            let replica = self.get(*shard).filter(|replica| needs_watching(replica));
+            replica.map(|replica| found.push(replica)).is_some()
+        });
+        found
     }
 
     /// The replica that holds all of these keys.
@@ -164,4 +190,8 @@ impl Replicas {
             replica.loop_ended();
         }
     }
+}
+
+fn needs_watching(replica: &Replica) -> bool {
+    replica.is_frozen() || replica.has_memories()
 }

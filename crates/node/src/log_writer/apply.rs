@@ -256,6 +256,7 @@ impl LogWriter {
             let whole = (member.record.presence == Presence::Whole).then_some(applied);
             member.replica.written_up_to(applied);
             member.replica.applied_up_to(whole, member.commit_ts);
+            self.registry.replicas.stirred(&member.replica);
             let outline = member.outline();
             if member.outline_reported != Some(outline) {
                 member.outline_reported = Some(outline);

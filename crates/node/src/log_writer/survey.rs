@@ -52,16 +52,15 @@ impl LogWriter {
         let now = self.clock.peek();
         let complete = since < self.revisions.complete_since;
         let is_news = |member: &&Member| complete || member.revision > since;
+        let changed = self.members.values().filter(is_news);
         let gone = self.revisions.gone.range(since + 1..);
         Survey {
             revision: self.revisions.newest,
             complete,
-            replicas: self
-                .members
-                .values()
-                .filter(is_news)
-                .map(|member| member.report(now))
-                .collect(),
+            replicas: match complete || since < self.revisions.newest {
+                true => changed.map(|member| member.report(now)).collect(),
+                false => Vec::new(),
+            },
             gone: match complete {
                 true => Vec::new(),
                 false => gone

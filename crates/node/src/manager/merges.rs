@@ -368,7 +368,7 @@ impl Manager {
             self.env.clock.sleep(LOOK_PAUSE).await;
             let now = self.env.clock.monotonic_nanos();
             let before = now.saturating_sub(ABANDONED.as_nanos() as u64);
-            for replica in self.registry.replicas.all() {
+            for replica in self.registry.replicas.watched() {
                 if !replica.is_frozen() || replica.frozen_since(before).is_none() {
                     continue;
                 }

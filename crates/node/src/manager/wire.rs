@@ -463,7 +463,7 @@ impl Reply {
 impl Report {
     /// Takes in what an answer to a question since this report's revision says. `false`: no replica stands
     /// otherwise than before.
-    pub(super) fn update(&mut self, newer: Report) -> bool {
+    pub(crate) fn update(&mut self, newer: Report) -> bool {
         let changed = newer.complete || !newer.replicas.is_empty() || !newer.gone.is_empty();
         let before = std::mem::take(&mut self.replicas);
         let changes = newer.replicas;

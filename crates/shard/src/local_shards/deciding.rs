@@ -164,8 +164,7 @@ impl LocalShards {
     pub fn unfinished(&self, patience: Duration) -> Vec<Unfinished> {
         let now = self.clock.monotonic_nanos();
         let before = now.saturating_sub(patience.as_nanos() as u64);
-        let replicas = self.replicas.all().into_iter();
-        let replicas = replicas.filter(|replica| replica.has_memories());
+        let replicas = self.replicas.watched().into_iter();
         replicas
             .flat_map(|replica| replica.look_at_prepared(before))
             .collect()
