@@ -208,7 +208,10 @@ impl Manager {
             state.pending = Some(Pending {
                 row: row.clone(),
                 goal: match change {
-                    Change::Add(count) => Goal::Members(fleet.members().len() + count),
+                    Change::Add(count) => Goal::Joined {
+                        newest: fleet.newest(),
+                        count,
+                    },
                     Change::Remove(node) => Goal::Without(node.0),
                 },
                 has_begun: false,
@@ -232,10 +235,11 @@ impl Manager {
             nodes,
         };
         let node = match pending.goal {
-            Goal::Members(nodes) if pending.has_begun => {
-                return Ok(fleet.joining(nodes, now - pending.row.begun_micros));
+            Goal::Joined { newest, count } if pending.has_begun => {
+                return Ok(fleet.joining(newest, count, now - pending.row.begun_micros));
             }
-            Goal::Members(nodes) => {
+            Goal::Joined { newest, count } => {
+                let nodes = members.len() + count.saturating_sub(fleet.newer_than(newest).count());
                 return Ok(
                     match self.call_actuator(driver, |it| it.add(order(nodes))) {
                         Some(Ok(())) => Progress::Begun("the nodes are yet to join".to_owned()),

@@ -103,10 +103,21 @@ impl Fleet {
         reports.map(|report| report.usage).collect()
     }
 
-    pub(super) fn joining(&self, goal: usize, waited_micros: i64) -> Progress {
-        let nodes = self.nodes.iter();
-        let joined = nodes.filter(|(row, it)| row.intent != Intent::Gone && *it != State::Joining);
-        match goal.saturating_sub(joined.count()) {
+    /// The highest id that has been given out.
+    pub(super) fn newest(&self) -> u64 {
+        let ids = self.nodes.iter().map(|(row, _)| row.store.0);
+        ids.max().unwrap_or(0)
+    }
+
+    /// Those that have left again, too.
+    pub(super) fn newer_than(&self, id: u64) -> impl Iterator<Item = &(NodeRow, State)> {
+        self.nodes.iter().filter(move |(row, _)| row.store.0 > id)
+    }
+
+    pub(super) fn joining(&self, newest: u64, count: usize, waited_micros: i64) -> Progress {
+        let nodes = self.newer_than(newest);
+        let joined = nodes.filter(|(row, it)| row.intent == Intent::Gone || *it != State::Joining);
+        match count.saturating_sub(joined.count()) {
             0 => Progress::Ended(Ok(())),
             _ if waited_micros < JOIN_TIMEOUT_MINUTES * 60_000_000 => Progress::None,
             missing => Progress::Ended(Err(format!(

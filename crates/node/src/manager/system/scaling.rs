@@ -80,8 +80,11 @@ pub(crate) struct Pending {
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Goal {
-    /// So many nodes that have not left, dead ones too.
-    Members(usize),
+    /// So many nodes with ids above `newest`, the highest at the decision. Nodes that leave meanwhile do not matter.
+    Joined {
+        newest: u64,
+        count: usize,
+    },
     Without(u64),
 }
 
