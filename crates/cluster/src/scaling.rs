@@ -24,6 +24,7 @@
 //! What must outlive a cluster manager is a [`Memory`]. Windows are not in it: the next manager fills them again.
 
 mod actuator;
+mod arrivals;
 mod definition;
 mod forecast;
 mod policy;
@@ -36,6 +37,7 @@ mod threshold;
 mod usage;
 
 pub use actuator::{Actuator, Member, Order};
+pub use arrivals::Arrivals;
 pub use forecast::{Forecast, Predictive};
 pub use policy::{MAX_NODES, MAX_POLICIES, Policy, Rule};
 pub use removal::{Removal, lacks_room};

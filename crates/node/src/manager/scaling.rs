@@ -68,8 +68,30 @@ impl Manager {
     /// 22023 for a definition that is wrong.
     pub(crate) async fn set_scaling_policy(&self, name: &str, definition: &str) -> Result<Policy> {
         let policy = Policy::parse(name, definition)?;
+        if self.rows.scaling_policies().await?.is_empty() {
+            self.begin_arrivals().await?;
+        }
         self.rows.put_scaling_policy(name, Some(definition)).await?;
         Ok(policy)
+    }
+
+    /// Notes which nodes are there before the first policy. The scaler's first step would be too late: a node may be
+    /// started right after the policy is set.
+    async fn begin_arrivals(&self) -> Result<()> {
+        let mut state = self.rows.scaling_state().await?;
+        if state.pending.is_some() {
+            // The scaler still watches.
+            return Ok(());
+        }
+        let nodes = self.rows.nodes().await?;
+        let newest = nodes.iter().map(|node| node.store.0).max();
+        state.arrivals.begin_after(newest.unwrap_or(0));
+        state.revision += 1;
+        match self.rows.put_scaling_state(&state, &[]).await {
+            // The scaler or another call has just written it.
+            Err(error) if error.state == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE => Ok(()),
+            result => result,
+        }
     }
 
     /// `false`: there is none of this name.
@@ -140,12 +162,18 @@ impl Manager {
         });
         let now = self.env.clock.wall_micros();
         let (mut state, mut rows) = (driver.state.clone(), Vec::new());
+        let ordered = state.ordered();
+        state.arrivals.observe(now, fleet.newest(), ordered);
         if let Some(pending) = &state.pending {
             let progress = self.go_on(&mut driver, pending, &fleet, now).await?;
             rows.extend(note_progress(&mut state, &mut driver.scaler, progress, now));
         }
         let (policies, size) = (self.policies(&definitions), fleet.size());
-        let removable = || self.choose_removal(&fleet, factor, &rules);
+        let pause = state.arrivals.check_removal(now);
+        let removable = || {
+            let node = self.choose_removal(&fleet, factor, &rules)?;
+            pause.clone().map(|()| node)
+        };
         let usage = fleet.usage_of_live();
         for decision in driver.scaler.step(now, &policies, size, &usage, removable) {
             rows.push(self.note_decision(&mut state, decision, &fleet, now));

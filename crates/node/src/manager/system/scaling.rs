@@ -3,10 +3,11 @@
 use super::{ATTEMPTS, SystemRows, WAIT, damaged, encode, key, row};
 use super::{SCALING_DECISIONS, SCALING_POLICIES, SCALING_STATE};
 use bytes::Bytes;
-use cluster::scaling::{MAX_POLICIES, Memory};
+use cluster::scaling::{Arrivals, MAX_POLICIES, Memory};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use txn::kv::{Isolation, LockMode, ReadScope};
 use txn::{LockedRow, Transaction};
 use types::codec::Reader;
@@ -67,6 +68,8 @@ pub(crate) struct ScalingState {
     pub(crate) last_decision: u64,
     pub(crate) memory: Memory,
     pub(crate) pending: Option<Pending>,
+    #[serde(default)]
+    pub(crate) arrivals: Arrivals,
 }
 
 /// The change that is under way.
@@ -86,6 +89,16 @@ pub(crate) enum Goal {
         count: usize,
     },
     Without(u64),
+}
+
+impl ScalingState {
+    /// The ids of the nodes that the change under way adds.
+    pub(crate) fn ordered(&self) -> Option<RangeInclusive<u64>> {
+        match self.pending.as_ref()?.goal {
+            Goal::Joined { newest, count } => Some(newest + 1..=newest + count as u64),
+            Goal::Without(_) => None,
+        }
+    }
 }
 
 impl SystemRows {
