@@ -83,10 +83,12 @@ impl Session {
             return true;
         }
         self.end_turn();
-        let admission = &mut self.admission;
-        if !admission.has_client || kind_of(&prepared.statement) == Kind::Free {
+        if !self.admission.has_client || kind_of(&prepared.statement) == Kind::Free {
             return true;
         }
+        // A statement that is refused gets no further, so a changed limit has to be seen here.
+        self.refresh_context();
+        let admission = &mut self.admission;
         admission.statements = admission.statements.wrapping_add(1);
         prepared.cost.is_surely_short()
             && admission.limits.quotas.is_empty()

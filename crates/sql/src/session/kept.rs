@@ -176,9 +176,7 @@ impl Session {
 
     /// The surroundings of a statement that reads `view`.
     pub(super) fn context(&mut self, view: ReadView) -> StatementContext {
-        if !self.is_context_current() {
-            self.make_context();
-        }
+        self.refresh_context();
         let active = self.active.as_ref();
         let constraints = active.and_then(|active| active.constraints.clone());
         self.note_modes();
@@ -191,6 +189,14 @@ impl Session {
             constraints,
             calls: None,
             queue: None,
+        }
+    }
+
+    /// Takes over a catalog that has changed, and the limits that are stored in it.
+    #[inline]
+    pub(super) fn refresh_context(&mut self) {
+        if !self.is_context_current() {
+            self.make_context();
         }
     }
 
