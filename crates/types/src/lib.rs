@@ -15,6 +15,7 @@ pub mod datetime_fn;
 pub mod datetime_parse;
 pub mod datum;
 pub mod described;
+pub mod duration;
 pub mod encoding;
 pub mod enumeration;
 pub mod env;

@@ -187,7 +187,7 @@ impl Keys {
         let shortest = format_duration(*range.start());
         let expected = format!("a time such as \"90s\" or \"5m\", from {shortest} to {longest}");
         self.take(key, default, &expected, |it| {
-            let duration = humantime::parse_duration(it.as_str()?).ok()?;
+            let duration = types::duration::parse(it.as_str()?)?;
             range.contains(&duration).then_some(duration)
         })
     }

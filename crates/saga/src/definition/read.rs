@@ -276,7 +276,7 @@ impl<'a> Place<'a> {
 
     fn duration(&self) -> Result<Duration> {
         let text = self.value.as_str();
-        let duration = text.and_then(|text| humantime::parse_duration(text).ok());
+        let duration = text.and_then(types::duration::parse);
         let fits =
             |duration: &Duration| (Duration::from_millis(1)..=MAX_DURATION).contains(duration);
         duration.filter(fits).ok_or_else(|| {
