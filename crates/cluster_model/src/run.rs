@@ -10,7 +10,7 @@ use cluster::{Policy, StoreState, StoreView, plan_moves};
 use std::collections::{BTreeMap, BTreeSet};
 use types::StoreId;
 
-/// A run that has not come to rest after so many rounds is broken off.
+/// A run that has not come to rest after so many rounds is broken off with an error.
 const MAX_ROUNDS: usize = 200_000;
 /// Measurements before the start, after which the loads in the view stand still.
 const WARM_UP_ROUNDS: usize = 33;
@@ -26,15 +26,22 @@ pub trait Observer {
     fn round(&mut self, _phase: &Phase, _sample: &Sample) {}
 }
 
-/// Runs a scenario to its end. The error says which of its values is wrong.
+/// Runs a scenario to its end. The error says which of its values is wrong, or that it does not end.
 pub fn run(scenario: &Scenario, observer: &mut dyn Observer) -> Result<Outcome, String> {
     scenario.check()?;
     let mut events: Vec<&Event> = scenario.events.iter().collect();
     events.sort_by_key(|event| event.at);
+    let last_second = (MAX_ROUNDS as u64 - 1) * scenario.round_seconds();
+    if let Some(event) = events.last().filter(|event| event.at > last_second) {
+        return Err(format!(
+            "the event at {} is not reached within {MAX_ROUNDS} rounds: raise round-seconds",
+            event.at
+        ));
+    }
     let mut run = Run {
         scenario,
         policy: Policy {
-            replication_factor: scenario.copies,
+            replication_factor: scenario.copies(),
             strategy: scenario.strategy,
             ..Policy::default()
         },
@@ -60,11 +67,13 @@ pub fn run(scenario: &Scenario, observer: &mut dyn Observer) -> Result<Outcome, 
         run.outcome.samples.push(sample);
         let quiet = run.phase.balanced.map(|since| run.second - since.second);
         if ahead.is_empty() && quiet >= Some(scenario.quiet_seconds) {
-            break;
+            return Ok(run.end());
         }
         run.second += scenario.round_seconds();
     }
-    Ok(run.end())
+    Err(format!(
+        "the run has not ended after {MAX_ROUNDS} rounds ({last_second} s): raise round-seconds, or lower quiet-seconds"
+    ))
 }
 
 struct Run<'a> {
@@ -224,7 +233,7 @@ impl Run<'_> {
         let removal = Removal {
             view: &world.view,
             usage: &usage,
-            replication_factor: self.scenario.copies,
+            replication_factor: self.scenario.copies(),
             regions: &[],
             manager: world.view.shards[0].lease,
         };
@@ -278,7 +287,7 @@ impl Run<'_> {
         let went = others.into_iter().filter(|store| held.contains(&store.id));
         let disks: f64 = holding.iter().map(|store| store.disk_bytes as f64).sum();
         let data: f64 = world.view.shards.iter().map(|it| it.bytes as f64).sum();
-        let share = data * self.scenario.copies as f64 / disks;
+        let share = data * self.scenario.copies() as f64 / disks;
         let came = holding
             .into_iter()
             .filter(|store| !held.contains(&store.id));
@@ -317,7 +326,7 @@ impl Run<'_> {
             .shards
             .iter()
             .map(|it| it.stores().filter(holds).count());
-        self.outcome.short_shards = copies.filter(|it| *it < self.scenario.copies).count() as u64;
+        self.outcome.short_shards = copies.filter(|it| *it < self.scenario.copies()).count() as u64;
         self.outcome.phases.push(self.phase);
         self.outcome
     }

@@ -24,7 +24,8 @@ pub struct Scenario {
     pub shards: usize,
     /// Nodes go to them in turn.
     pub zones: usize,
-    pub copies: usize,
+    /// `None`: three, or as many as there are nodes.
+    pub copies: Option<usize>,
     /// The nodes of each zone are of these kinds in turn.
     pub machines: Vec<Machine>,
     #[serde(deserialize_with = "strategy")]
@@ -115,7 +116,7 @@ impl Default for Scenario {
             nodes: 30,
             shards: 3000,
             zones: 3,
-            copies: 3,
+            copies: None,
             machines: vec![Machine {
                 cores: 16,
                 disk_gib: 2048,
@@ -144,6 +145,10 @@ impl Scenario {
         toml::from_str(text).map_err(|error| error.to_string())
     }
 
+    pub(crate) fn copies(&self) -> usize {
+        self.copies.unwrap_or(self.nodes.min(3))
+    }
+
     pub(crate) fn round_seconds(&self) -> u64 {
         let by_size = (self.shards / SHARDS_A_SECOND).max(1) as u64;
         self.round_seconds.unwrap_or(by_size)
@@ -163,7 +168,7 @@ impl Scenario {
         within("nodes", nodes, 1.0..=MAX_NODES as f64)?;
         within("shards", self.shards as f64, 1.0..=MAX_SHARDS as f64)?;
         within("zones", self.zones as f64, 1.0..=MAX_NODES as f64)?;
-        within("copies", self.copies as f64, 1.0..=nodes.min(9.0))?;
+        within("copies", self.copies() as f64, 1.0..=nodes.min(9.0))?;
         within(
             "the number of machines",
             self.machines.len() as f64,

@@ -109,9 +109,9 @@ impl<'a> World<'a> {
         self.view.shards.reserve_exact(scenario.shards);
         for at in 0..scenario.shards {
             // A repair adds one before it removes one.
-            let mut replicas = Vec::with_capacity(scenario.copies + 1);
+            let mut replicas = Vec::with_capacity(scenario.copies() + 1);
             let mut zone = self.random.random_range(0..zones.len());
-            while replicas.len() < scenario.copies {
+            while replicas.len() < scenario.copies() {
                 zone = (zone + 1) % zones.len();
                 let two = [(); 2].map(|()| zones[zone].choose(&mut self.random));
                 let free = two
@@ -148,7 +148,7 @@ impl<'a> World<'a> {
         let cores = f64::from(heat.usual + heat.hotspot) * self.load;
         ShardLoad {
             lease: cores * (1.0 - writes),
-            replica: cores * writes / self.scenario.copies as f64,
+            replica: cores * writes / self.scenario.copies() as f64,
         }
     }
 

@@ -74,7 +74,14 @@ fn a_cluster_that_is_lost_as_a_whole_lacks_all_its_shards() {
 #[test]
 fn wrong_values_are_refused_by_name() {
     for (text, said) in [
-        ("nodes = 2", "copies is 3, and must be from 1 to 2"),
+        (
+            "nodes = 2\ncopies = 3",
+            "copies is 3, and must be from 1 to 2",
+        ),
+        (
+            "events = [{ at = 300000, do.add-nodes = 1 }]",
+            "not reached",
+        ),
         ("noise = nan", "noise is NaN"),
         ("machines = []", "the number of machines is 0"),
         ("node = 3", "unknown field `node`"),
