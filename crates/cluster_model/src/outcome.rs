@@ -2,6 +2,7 @@
 
 use crate::scenario::Expectation;
 use std::time::Duration;
+use types::words::counted;
 
 /// The cluster at the end of one round.
 #[derive(Clone, Copy, Debug, Default)]
@@ -88,7 +89,11 @@ impl Outcome {
                 phase.copies.to_string(),
                 phase.lease_transfers.to_string(),
                 phase.cancelled.to_string(),
-                format!("{twice} copies, {returned} leases"),
+                format!(
+                    "{}, {}",
+                    counted(twice, "copy", "copies"),
+                    counted(returned, "lease", "leases")
+                ),
                 or_dash(rest.map(|it| format!("≤ {:.2}", it.load))),
                 or_dash(rest.map(|it| format!("{:.2} to {:.2}", it.least_bytes, it.bytes))),
             ]

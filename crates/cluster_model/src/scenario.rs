@@ -6,6 +6,7 @@ use serde::{Deserialize, Deserializer};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::RangeInclusive;
+use types::words::counted;
 
 /// Nodes of a run, those that come and go included.
 pub(crate) const MAX_NODES: usize = 10_000;
@@ -237,7 +238,9 @@ impl fmt::Display for Change {
             Change::LoseZone(zone) => write!(f, "lose zone {zone}"),
             Change::RestoreNodes(count) => write!(f, "restore {}", nodes(count)),
             Change::Load(times) => write!(f, "load × {times}"),
-            Change::Hotspot { shards, .. } => write!(f, "hotspot of {shards} shards"),
+            Change::Hotspot { shards, .. } => {
+                write!(f, "hotspot of {}", counted(shards, "shard", "shards"))
+            }
         }
     }
 }

@@ -8,6 +8,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
+use types::words::counted;
 
 /// Steps of the progress bar, which shows how much of the minimum has been copied.
 const BAR_STEPS: u64 = 1000;
@@ -118,7 +119,8 @@ pub fn run(args: &SimulateArgs) -> Result<ExitCode, String> {
     table.set_header(Outcome::HEADER).add_rows(outcome.rows());
     println!("{table}");
     if outcome.short_shards > 0 {
-        println!("{} shards lack a copy at the end", outcome.short_shards);
+        let shards = counted(outcome.short_shards, "shard lacks", "shards lack");
+        println!("{shards} a copy at the end");
     }
     let failures = outcome.failures(&scenario.expect);
     for failure in &failures {

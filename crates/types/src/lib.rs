@@ -52,6 +52,7 @@ pub mod timezone;
 pub mod to_char;
 pub mod to_char_number;
 pub mod type_name;
+pub mod words;
 
 pub use array::Array;
 pub use cast::{CastContext, can_cast, cast};

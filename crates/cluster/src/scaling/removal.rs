@@ -5,6 +5,7 @@ use crate::view::{ClusterView, StoreState, StoreView};
 use sharding::RegionRule;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use types::words::counted;
 use types::{Locality, StoreId};
 
 /// Disks may be this full after a node has gone: below the share at which the planner gives a store nothing.
@@ -70,10 +71,7 @@ impl Removal<'_> {
         let size = self.staying().count();
         if size <= copies {
             let nodes = nodes_in_words(size);
-            let copies = match copies {
-                1 => "1 copy".to_owned(),
-                copies => format!("{copies} copies"),
-            };
+            let copies = counted(copies, "copy", "copies");
             return Err(format!("{nodes}, {copies}: none can go"));
         }
         // What a dead node held shows at its shards.

@@ -12,6 +12,7 @@ use cluster::scaling::{lacks_room, nodes_in_words};
 use membership::service::{Intent, State};
 use sharding::{ShardDescriptor, ShardMap};
 use std::collections::{BTreeMap, BTreeSet};
+use types::words::counted;
 use types::{Error, Locality, Result, SqlState, StoreId};
 
 /// Disks may be this full after a node has gone: the planner gives a fuller store nothing.
@@ -213,13 +214,15 @@ impl Preflight<'_> {
         };
         Err(refusal(title)
             .detail(format!(
-                "Without it, {} shards (shard {first} first) would have {fewest} copies instead of {most_wanted}.",
-                short.len(),
+                "Without it, {} (shard {first} first) would have {} instead of {most_wanted}.",
+                counted(short.len(), "shard", "shards"),
+                counted(fewest, "copy", "copies"),
             ))
             .hint(format!(
-                "{}, {most_wanted} copies: add {add} first (phantomdb start --join ...), start one again, \
+                "{}, {}: add {add} first (phantomdb start --join ...), start one again, \
                  or cancel the draining of another.",
-                nodes_in_words(takers.len() + 1)
+                nodes_in_words(takers.len() + 1),
+                counted(most_wanted, "copy", "copies")
             )))
     }
 

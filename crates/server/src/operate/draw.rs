@@ -5,6 +5,7 @@ use super::picture::{Cluster, Node};
 use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
 use indicatif::HumanBytes;
 use std::fmt::Write;
+use types::words::counted;
 
 /// What is shown of a node that does not answer.
 const UNKNOWN: &str = "-";
@@ -86,9 +87,9 @@ pub fn cluster(cluster: &Cluster) -> String {
     }
     let _ = writeln!(
         page,
-        "\n{} shards, {} copies each; {}",
-        cluster.shards,
-        cluster.copies,
+        "\n{}, {} each; {}",
+        counted(cluster.shards, "shard", "shards"),
+        counted(cluster.copies, "copy", "copies"),
         spread(&cluster.nodes)
     );
     let mut versions: Vec<&str> = cluster.nodes.iter().map(|n| n.version.as_str()).collect();

@@ -1,6 +1,7 @@
 //! The cluster as its views show it.
 
 use super::client::{Client, Rows};
+use types::words::counted;
 
 /// Events that are shown of a node.
 const SHOWN_EVENTS: usize = 10;
@@ -161,14 +162,15 @@ impl Cluster {
         complaints.extend(unwell.map(|node| format!("{}: node {}", node.health, node.id)));
         if self.short > 0 {
             complaints.push(format!(
-                "{} shards have fewer than {} live copies",
-                self.short, self.copies
+                "{} fewer than {}",
+                counted(self.short, "shard has", "shards have"),
+                counted(self.copies, "live copy", "live copies")
             ));
         }
         if self.without_lease > 0 {
             complaints.push(format!(
-                "{} shards have no lease holder",
-                self.without_lease
+                "{} no lease holder",
+                counted(self.without_lease, "shard has", "shards have")
             ));
         }
         let members = self
