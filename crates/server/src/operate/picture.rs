@@ -180,8 +180,8 @@ impl Cluster {
             .count() as u64;
         if self.copies < members.min(WANTED_COPIES) {
             complaints.push(format!(
-                "shards have {} live copies, and {} nodes could hold {}",
-                self.copies,
+                "shards have {}, and {} nodes could hold {}",
+                counted(self.copies, "live copy", "live copies"),
                 members,
                 members.min(WANTED_COPIES)
             ));
