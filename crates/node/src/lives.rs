@@ -123,6 +123,10 @@ impl Lives {
         let Some(own) = &state.own else {
             return Ok(Bytes::new());
         };
+        if state.is_copy {
+            // A new node would take this one for the store, and the real one for the copy.
+            return Err(Doubt::Stranger("another node has said so".to_owned()));
+        }
         // What cannot be read is of a later version, which will judge for itself.
         let known = lives::decode_challenge(challenge).flatten();
         if let Some(known) = known

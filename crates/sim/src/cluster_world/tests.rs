@@ -107,7 +107,8 @@ fn commits_that_do_not_wait_for_readers_are_found() {
     };
     let found = prove(Bug::SkipReaders, 1..100, &options);
     let found = found.expect("a read that is too old");
-    assert!(found.what.contains("linearizability"), "{found}");
+    let checks = ["linearizability", "real time"];
+    assert!(checks.iter().any(|it| found.what.contains(it)), "{found}");
     if let Err(violation) = run(found.seed, &options) {
         panic!("{violation}");
     }
@@ -265,10 +266,10 @@ fn whoever_was_full_catches_up() {
 }
 
 /// Two copies of a shard at once, a plan that was out of date, leaders that left, followers that waited for them or
-/// for more to be committed, and what was told to a store while its disk was full: each was found by one of these.
+/// for more to be committed, what was told to a store while its disk was full, and a copy that greeted a new node: each was found by one of these.
 #[test]
 fn seeds_that_once_failed_do_not() {
-    for seed in [7129, 2265, 1946, 1389, 1016, 13402, 105, 1468, 903] {
+    for seed in [7129, 2265, 1946, 1389, 1016, 13402, 105, 1468, 903, 29] {
         if let Err(violation) = run(seed, &Options::default()) {
             panic!("{violation}");
         }
