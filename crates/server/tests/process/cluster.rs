@@ -50,6 +50,19 @@ pub async fn until(client: &Client, query: &str, wanted: i64) {
     }
 }
 
+/// The node that holds the lease of the first shard, once one does.
+pub async fn lease_holder(client: &Client) -> i64 {
+    let holder = "SELECT coalesce(max(node), 0) FROM phantom.leases WHERE shard = 1";
+    let began = Instant::now();
+    loop {
+        match number(client, holder).await {
+            0 => assert!(began.elapsed() < DEADLINE, "no node holds the lease"),
+            node => return node,
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
 /// What a client with a pool does: tries again after errors that say so.
 pub async fn insert_at_last(client: &Client, id: i32) {
     let insert = "INSERT INTO t VALUES ($1) ON CONFLICT DO NOTHING";

@@ -1,6 +1,8 @@
 //! Damage to one node of three is mended from the others.
 
-use crate::cluster::{at_last, insert_at_last, number, rpc_of, start, start_with, until};
+use crate::cluster::{
+    at_last, insert_at_last, lease_holder, number, rpc_of, start, start_with, until,
+};
 use crate::node::{Node, eventually, free_address};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -29,6 +31,9 @@ async fn three(places: &[PathBuf; 3]) -> ([Node; 3], String) {
     until(&client, WHOLE, 3).await;
     let done = "SELECT count(*) FROM phantom.moves WHERE state = 'done'";
     until(&client, done, 2).await;
+    // These stories are about one shard, which the default strategy would split for the load of filling it.
+    let even = "SELECT phantom.set_balance_strategy('even')";
+    client.batch_execute(even).await.expect("a strategy");
     ([first, second, third], rpc)
 }
 
@@ -98,7 +103,7 @@ async fn a_flipped_byte_at_the_lease_holder_or_a_follower_is_mended() {
     fill(&client).await;
 
     // The lease holder: who reads is answered by another.
-    let holder = number(&client, "SELECT node FROM phantom.leases").await;
+    let holder = lease_holder(&client).await;
     let before = replica_on(&client, holder).await;
     flip(&table_of(&places[holder as usize - 1]));
     // There, and not at the others: a gateway may read its own replica, and has the rows in its cache from then on.
@@ -109,7 +114,7 @@ async fn a_flipped_byte_at_the_lease_holder_or_a_follower_is_mended() {
     assert!(node.metric("phantomdb_damaged_tables_total") >= 1.0);
 
     // A follower: it meets the damage when it applies what replaces the rows.
-    let now = number(&client, "SELECT node FROM phantom.leases").await;
+    let now = lease_holder(&client).await;
     let mut others = (1..=3).filter(|node| ![now, holder].contains(node));
     let follower = others.next().expect("three nodes");
     let before = replica_on(&client, follower).await;

@@ -32,7 +32,7 @@ async fn checkouts_outlive_the_node_that_runs_them() {
     )
     .await;
 
-    let holder = number(&first, "SELECT node FROM phantom.leases").await;
+    let holder = crate::cluster::lease_holder(&first).await;
     let victim = nodes.remove(holder as usize - 1);
     let client = nodes[0].connect().await;
     // The courier refuses every fourth. The keys make it safe to send this again.
