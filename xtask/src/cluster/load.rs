@@ -351,7 +351,7 @@ impl Client {
                 self.log.acked.insert(key);
                 return false;
             }
-            Ok(Err(error)) => Trouble::of(&error),
+            Ok(Err(error)) => Trouble::in_session(&error, session).await,
             Err(_) => Trouble::timeout(),
         };
         match trouble.doubt {

@@ -2,7 +2,7 @@
 
 use tokio_postgres::Error;
 
-use crate::peer::{describe, sqlstate};
+use crate::peer::{Session, describe, sqlstate};
 
 /// Classes of SQLSTATE (their first two characters) after which the statement has surely had no effect: the server
 /// refused it, or rolled it back. All others leave the client in doubt.
@@ -42,6 +42,15 @@ impl Trouble {
             sqlstate: code.map(str::to_owned),
             text: describe(error),
         }
+    }
+
+    /// The same, with the reason for which the server has closed the session, if it gave one.
+    pub async fn in_session(error: &Error, session: &Session) -> Trouble {
+        let mut trouble = Trouble::of(error);
+        if error.is_closed() {
+            trouble.sqlstate = session.last_words().await;
+        }
+        trouble
     }
 
     /// No answer in time: the connection is given up.

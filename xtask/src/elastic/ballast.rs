@@ -206,7 +206,7 @@ impl Client {
                 self.visits.updates += i64::from(updates);
                 return true;
             }
-            Ok(Err(error)) => Trouble::of(&error),
+            Ok(Err(trouble)) => trouble,
             Err(_) => Trouble::timeout(),
         };
         self.visits.unknown += i64::from(updates && trouble.doubt == Doubt::Unknown);
@@ -214,28 +214,41 @@ impl Client {
         false
     }
 
-    async fn execute(&mut self, updates: bool) -> Result<u64, tokio_postgres::Error> {
+    async fn execute(&mut self, updates: bool) -> Result<u64, Trouble> {
         let is_fit = |it: &Connection| !it.session.is_closed() && Instant::now() < it.until;
         let connection = match self.connection.take().filter(is_fit) {
             Some(connection) => connection,
-            None => {
-                let session = try_connect(&self.dsn).await?;
-                Connection {
-                    read: session.prepare(READ).await?,
-                    update: session.prepare(UPDATE).await?,
-                    until: Instant::now()
-                        + CONNECTION_LIFE.mul_f64(self.dice.random_range(0.5..1.0)),
-                    session,
-                }
-            }
+            None => self.connect().await?,
         };
         let statement = match updates {
             true => &connection.update,
             false => &connection.read,
         };
         let id = self.dice.random_range(0..self.rows);
-        let rows = connection.session.execute(statement, &[&id]).await?;
+        let session = &connection.session;
+        let rows = judged(session.execute(statement, &[&id]).await, session).await?;
         self.connection = Some(connection);
         Ok(rows)
+    }
+
+    async fn connect(&mut self) -> Result<Connection, Trouble> {
+        let session = try_connect(&self.dsn).await;
+        let session = session.map_err(|error| Trouble::of(&error))?;
+        Ok(Connection {
+            read: judged(session.prepare(READ).await, &session).await?,
+            update: judged(session.prepare(UPDATE).await, &session).await?,
+            until: Instant::now() + CONNECTION_LIFE.mul_f64(self.dice.random_range(0.5..1.0)),
+            session,
+        })
+    }
+}
+
+async fn judged<T>(
+    outcome: Result<T, tokio_postgres::Error>,
+    session: &Session,
+) -> Result<T, Trouble> {
+    match outcome {
+        Ok(value) => Ok(value),
+        Err(error) => Err(Trouble::in_session(&error, session).await),
     }
 }

@@ -5,6 +5,7 @@ use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, Config, Error, NoTls};
 
@@ -15,6 +16,18 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Session {
     client: Client,
     driver: JoinHandle<()>,
+    /// The SQLSTATE with which the server ended the connection between two statements.
+    last_words: watch::Receiver<Option<String>>,
+}
+
+impl Session {
+    /// Of a connection that is closed: the SQLSTATE that the server gave as the reason. The driver tells that to the
+    /// connection's task alone, and only "connection closed" to a statement that it had not sent yet.
+    pub async fn last_words(&self) -> Option<String> {
+        let mut words = self.last_words.clone();
+        let words = words.wait_for(Option::is_some).await;
+        words.ok()?.clone()
+    }
 }
 
 impl Deref for Session {
@@ -41,11 +54,17 @@ pub async fn try_connect(dsn: &str) -> Result<Session, Error> {
     let mut config: Config = dsn.parse()?;
     config.connect_timeout(CONNECT_TIMEOUT);
     let (client, connection) = config.connect(NoTls).await?;
+    let (said, last_words) = watch::channel(None);
     let driver = tokio::spawn(async move {
-        // A broken connection reaches whoever uses the client; here it is only the end of the task.
-        let _ = connection.await;
+        if let Err(error) = connection.await {
+            said.send_replace(sqlstate(&error).map(str::to_owned));
+        }
     });
-    Ok(Session { client, driver })
+    Ok(Session {
+        client,
+        driver,
+        last_words,
+    })
 }
 
 /// Connects, with an error for a person.
