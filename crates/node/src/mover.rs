@@ -393,8 +393,8 @@ impl Mover {
     ) -> Result<()> {
         let mut waited = Duration::ZERO;
         let mut best = 0;
-        let rested = || self.registry.copies_rested_nanos.load(Ordering::Relaxed);
-        let mut rested_before = rested();
+        let copying = || self.registry.copying_nanos.load(Ordering::Relaxed);
+        let mut copying_before = copying();
         // What was committed, and until when it is enough to have that.
         let (mut mark, mut mark_until) = (0, 0);
         loop {
@@ -413,11 +413,11 @@ impl Mover {
                 best = matched;
                 waited = Duration::ZERO;
             }
-            // A copy that gives way to statements is not stuck.
-            let rested_now = rested();
-            let rest = rested_now - std::mem::replace(&mut rested_before, rested_now);
+            // A copy that is large, gives way to statements or waits for others is not stuck.
+            let copying_now = copying();
+            let copied = copying_now - std::mem::replace(&mut copying_before, copying_now);
             if patience == PATIENCE {
-                waited = waited.saturating_sub(Duration::from_nanos(rest));
+                waited = waited.saturating_sub(Duration::from_nanos(copied));
             }
             self.pause(&mut waited, patience, "its replica has the log")
                 .await?;

@@ -21,8 +21,8 @@ pub(crate) struct Registry {
     pub(crate) deposed: Arc<Deposed>,
     /// There are nodes in other regions.
     pub(crate) is_spread: AtomicBool,
-    /// How long copies of replicas have rested for the sake of statements, in all.
-    pub(crate) copies_rested_nanos: AtomicU64,
+    /// The time of all pieces of copies that have left this store and were taken, with their rests.
+    pub(crate) copying_nanos: AtomicU64,
     pub(crate) observer: OnceLock<Arc<dyn Observer>>,
 }
 
@@ -46,7 +46,7 @@ impl Registry {
             lives: Lives::default(),
             deposed: Arc::default(),
             is_spread: AtomicBool::new(false),
-            copies_rested_nanos: AtomicU64::new(0),
+            copying_nanos: AtomicU64::new(0),
             observer: OnceLock::new(),
         }
     }

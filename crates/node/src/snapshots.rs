@@ -4,7 +4,7 @@
 //!   leader's store                                  follower's store
 //!   one engine snapshot: head and rows
 //!      │── offer: replica, descriptor, index ──────►│  wanted? forgets its log and rows
-//!      │── rows, a piece at a time ────────────────►│  writes them
+//!      │── rows, a piece at a time ────────────────►│  writes them, a table at a time
 //!      │── end: the head ──────────────────────────►│  the group takes the head: the copy counts
 //!      ▼                                            ▼
 //!   tells the group, which probes the follower and starts over if need be
@@ -19,6 +19,7 @@
 //! removed, and a removal begins only once the replica is gone from the store's loop.
 
 mod discard;
+mod gathered;
 mod receiver;
 mod removal;
 mod sender;

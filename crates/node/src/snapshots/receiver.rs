@@ -5,8 +5,9 @@
 
 use super::Snapshots;
 use super::discard::Undisturbed;
+use super::gathered::Gathered;
 use super::removal::remove_rows;
-use super::wire::{Call, encode_answer};
+use super::wire::{Call, Row, encode_answer};
 use crate::inbox::Request;
 use crate::replica_record::{Presence, ReplicaRecord};
 use admission::Chore;
@@ -17,23 +18,33 @@ use parking_lot::Mutex;
 use sharding::{ShardDescriptor, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use storage::WriteBatch;
+use std::time::Duration;
 use types::StoreId;
 
+/// A copy of which nothing was heard for so long is given up, with the rows that it keeps in memory.
+const SILENCE_NANOS: u64 = 60_000_000_000;
+/// A piece waits for an engine whose compactions lag behind: so long at a time, and at most so often.
+const LAG_PAUSE: Duration = Duration::from_millis(10);
+const LAG_PAUSES: u32 = 100;
+
 /// A copy that arrives.
-#[derive(Clone, Copy, Debug)]
 struct Arriving {
     copy: u64,
     from: StoreId,
-    /// Pieces that are written.
+    /// Pieces that are taken.
     pieces: u64,
+    rows: Gathered,
     since: Undisturbed,
+    heard_nanos: u64,
 }
+
+type Copies = BTreeMap<ShardId, Arriving>;
 
 /// See the module.
 pub(crate) struct Receiver {
     snapshots: Arc<Snapshots>,
-    arriving: Mutex<BTreeMap<ShardId, Arriving>>,
+    /// Held while rows are written, so that no call that is sent again overtakes them.
+    arriving: tokio::sync::Mutex<Copies>,
     /// Shards for whose copies room is being made.
     preparing: Mutex<BTreeSet<ShardId>>,
 }
@@ -51,7 +62,7 @@ impl Receiver {
     pub(crate) fn new(snapshots: Arc<Snapshots>) -> Self {
         Receiver {
             snapshots,
-            arriving: Mutex::default(),
+            arriving: tokio::sync::Mutex::default(),
             preparing: Mutex::default(),
         }
     }
@@ -80,44 +91,19 @@ impl Receiver {
                 shard,
                 number,
                 rows,
-            } => {
-                let Some(expected) = self.pieces(from, copy, shard) else {
-                    return Ok(false);
-                };
-                if number < expected {
-                    return Ok(true);
-                }
-                if number > expected {
-                    return Ok(false);
-                }
-                let mut batch = WriteBatch::default();
-                for (keyspace, key, value) in rows {
-                    batch.put(keyspace, key, value);
-                }
-                self.snapshots.engine.write(batch)?;
-                if let Some(arriving) = self.arriving.lock().get_mut(&shard) {
-                    arriving.pieces = number + 1;
-                }
-                // Only the sender knows what the copy is for.
-                let rest = self.snapshots.rest(Chore::Repair);
-                if !rest.is_zero() {
-                    self.snapshots.env.clock.sleep(rest).await;
-                }
-                Ok(true)
-            }
+            } => self.piece(from, copy, shard, number, rows).await,
             Call::End {
                 copy,
                 shard,
                 pieces,
                 head,
             } => {
-                if self.pieces(from, copy, shard) != Some(pieces) {
-                    return Ok(false);
-                }
                 let Some(head) = wire::decode(head) else {
                     return Ok(false);
                 };
-                self.arriving.lock().remove(&shard);
+                if !self.end(from, copy, shard, pieces).await? {
+                    return Ok(false);
+                }
                 let answer = self.ask(|reply| Request::SnapshotArrived {
                     shard,
                     from,
@@ -129,12 +115,72 @@ impl Receiver {
         }
     }
 
-    /// Pieces of this copy that are written, if it is the one that is arriving.
-    fn pieces(&self, from: StoreId, copy: u64, shard: ShardId) -> Option<u64> {
-        let arriving = self.arriving.lock().get(&shard).copied()?;
+    /// This copy, if it is the one that is arriving.
+    fn find<'c>(
+        &self,
+        copies: &'c mut Copies,
+        from: StoreId,
+        copy: u64,
+        shard: ShardId,
+    ) -> Option<&'c mut Arriving> {
+        let arriving = copies.get_mut(&shard)?;
         let same = arriving.copy == copy && arriving.from == from;
         let whole = self.snapshots.undisturbed() == Some(arriving.since);
-        (same && whole).then_some(arriving.pieces)
+        (same && whole).then_some(arriving)
+    }
+
+    async fn piece(
+        &self,
+        from: StoreId,
+        copy: u64,
+        shard: ShardId,
+        number: u64,
+        rows: Vec<Row>,
+    ) -> storage::Result<bool> {
+        let (engine, clock) = (&*self.snapshots.engine, &self.snapshots.env.clock);
+        for _ in (0..LAG_PAUSES).take_while(|_| engine.lags()) {
+            clock.sleep(LAG_PAUSE).await;
+        }
+        let mut copies = self.arriving.lock().await;
+        let Some(arriving) = self.find(&mut copies, from, copy, shard) else {
+            return Ok(false);
+        };
+        if number != arriving.pieces {
+            return Ok(number < arriving.pieces);
+        }
+        if let Err(error) = arriving.rows.add(rows, engine) {
+            // Rows of earlier pieces may be lost with it.
+            copies.remove(&shard);
+            return Err(error);
+        }
+        arriving.pieces += 1;
+        arriving.heard_nanos = clock.monotonic_nanos();
+        drop(copies);
+        // Only the sender knows what the copy is for.
+        let rest = self.snapshots.rest(Chore::Repair);
+        if !rest.is_zero() {
+            clock.sleep(rest).await;
+        }
+        Ok(true)
+    }
+
+    /// Writes the last rows. True if the copy is whole.
+    async fn end(
+        &self,
+        from: StoreId,
+        copy: u64,
+        shard: ShardId,
+        pieces: u64,
+    ) -> storage::Result<bool> {
+        let mut copies = self.arriving.lock().await;
+        let arriving = self.find(&mut copies, from, copy, shard);
+        let Some(arriving) = arriving.filter(|it| it.pieces == pieces) else {
+            return Ok(false);
+        };
+        let written = arriving.rows.write(&*self.snapshots.engine);
+        let is_whole = self.find(&mut copies, from, copy, shard).is_some();
+        copies.remove(&shard);
+        written.map(|()| is_whole)
     }
 
     async fn offer(
@@ -146,10 +192,14 @@ impl Receiver {
         index: u64,
     ) -> storage::Result<bool> {
         let shard = descriptor.id;
-        if self.pieces(from, copy, shard) == Some(0) {
+        let mut copies = self.arriving.lock().await;
+        let known = self.find(&mut copies, from, copy, shard);
+        if known.is_some_and(|it| it.pieces == 0) {
             // Its answer was lost.
             return Ok(true);
         }
+        let now = self.snapshots.env.clock.monotonic_nanos();
+        copies.retain(|_, it| now - it.heard_nanos < SILENCE_NANOS);
         if self.snapshots.overlaps_removal(&descriptor) {
             return Ok(false);
         }
@@ -171,7 +221,8 @@ impl Receiver {
             reply,
         });
         // An earlier copy's pieces must not come between.
-        self.arriving.lock().remove(&shard);
+        copies.remove(&shard);
+        drop(copies);
         let Some(cleared) = wanted.await else {
             return Ok(false);
         };
@@ -182,9 +233,11 @@ impl Receiver {
             copy,
             from,
             pieces: 0,
+            rows: Gathered::default(),
             since,
+            heard_nanos: snapshots.env.clock.monotonic_nanos(),
         };
-        self.arriving.lock().insert(shard, arriving);
+        self.arriving.lock().await.insert(shard, arriving);
         Ok(true)
     }
 
@@ -207,7 +260,7 @@ mod tests {
     use sharding::{Replica, ShardMap};
     use std::future::poll_fn;
     use std::pin::pin;
-    use storage::{Engine, Keyspace, SimDisk};
+    use storage::{Engine, Keyspace, SimDisk, WriteBatch};
     use txn::node_clock::NodeClock;
     use types::Timestamp;
     use types::env::NoTransport;

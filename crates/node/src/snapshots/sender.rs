@@ -20,11 +20,9 @@ use types::env::CallError;
 
 /// Bytes of rows in one call.
 const PIECE_BYTES: usize = 1 << 20;
-/// Copies may take so many bytes of the network in a second, so that statements go on beside them.
-const BYTES_A_SECOND: u64 = 64 << 20;
-/// What a piece takes at that rate.
-const PIECE_TIME: Duration =
-    Duration::from_nanos(PIECE_BYTES as u64 * 1_000_000_000 / BYTES_A_SECOND);
+/// About what a piece costs both ends, compactions included. Under pressure they rest for a multiple of it. Otherwise a copy
+/// is as fast as one piece for each round trip, so statements never have more than that before them in the network.
+const PIECE_TIME: Duration = Duration::from_millis(8);
 /// How often a piece is sent again whose connection broke, and how long the sender waits before it.
 const RETRIES: u32 = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -110,6 +108,7 @@ impl Snapshots {
         let mut pieces = 0;
         let mut rows: Vec<Row> = Vec::new();
         let mut bytes = 0;
+        let mut began_nanos = self.env.clock.monotonic_nanos();
         for (keyspace, pairs) in scans {
             for pair in pairs {
                 let (key, value) = pair?;
@@ -119,7 +118,8 @@ impl Snapshots {
                     self.check_member(shard, message.to)?;
                     self.piece(to, copy, shard, pieces, std::mem::take(&mut rows))
                         .await?;
-                    self.pace(bytes).await;
+                    self.pace(began_nanos).await;
+                    began_nanos = self.env.clock.monotonic_nanos();
                     pieces += 1;
                     bytes = 0;
                 }
@@ -172,25 +172,25 @@ impl Snapshots {
         self.call(to, &piece).await
     }
 
-    /// Waits for as long as `bytes` may take. A copy that a repair waits for goes at the pace of a repair.
-    async fn pace(&self, bytes: usize) {
-        let nanos = bytes as u64 * 1_000_000_000 / BYTES_A_SECOND;
+    /// Rests after a piece that was begun at `began_nanos`. A copy that a repair waits for goes at the pace of a repair.
+    async fn pace(&self, began_nanos: u64) {
         let chore = match self.repairs.load(Ordering::Relaxed) {
             0 => Chore::Balance,
             _ => Chore::Repair,
         };
-        let pause = Duration::from_nanos(nanos) + self.rest(chore);
-        self.env.clock.sleep(pause).await;
+        let rest = self.rest(chore);
+        if !rest.is_zero() {
+            self.env.clock.sleep(rest).await;
+        }
+        if let Some(registry) = self.registry.upgrade() {
+            let took = self.env.clock.monotonic_nanos() - began_nanos;
+            registry.copying_nanos.fetch_add(took, Ordering::Relaxed);
+        }
     }
 
     /// How much longer a piece is to take because statements need the processor.
     pub(super) fn rest(&self, chore: Chore) -> Duration {
-        let rest = chore.rest(PIECE_TIME, self.env.spawn.pressure());
-        if let Some(registry) = self.registry.upgrade() {
-            let rested = &registry.copies_rested_nanos;
-            rested.fetch_add(rest.as_nanos() as u64, Ordering::Relaxed);
-        }
-        rest
+        chore.rest(PIECE_TIME, self.env.spawn.pressure())
     }
 
     /// Calls until there is an answer. Nothing harms when it is carried out twice.
