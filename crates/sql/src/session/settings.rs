@@ -17,6 +17,9 @@ use types::text::style::{DateStyleRefusal, parse_date_style, show_date_style};
 use types::text::{IntervalStyle, Style};
 use types::{Error, Result, SqlState};
 
+/// No custom setting begins with it, so that a misspelt one of ours is an error.
+const OWN_PREFIX: &str = "phantom.";
+
 /// The settings of one session: defaults, what start-up gave, and what SET changed.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
@@ -110,6 +113,7 @@ impl Settings {
                 return Err(Error::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message)
                     .hint("Use ALTER DATABASE."));
             }
+            None if lower.starts_with(OWN_PREFIX) => return Err(reserved(name)),
             None if lower.contains('.') => value.to_string(),
             None => return Err(unknown(name)),
         };
@@ -380,6 +384,15 @@ fn unknown(name: &str) -> Error {
         SqlState::UNDEFINED_OBJECT,
         format!("unrecognized configuration parameter \"{name}\""),
     )
+}
+
+fn reserved(name: &str) -> Error {
+    let own = definitions().filter(|it| it.name.starts_with(OWN_PREFIX));
+    let own: Vec<&str> = own.map(|it| it.name).collect();
+    let message = format!("invalid configuration parameter name \"{name}\"");
+    Error::new(SqlState::INVALID_NAME, message)
+        .detail("\"phantom\" is a reserved prefix.")
+        .hint(format!("There are {}.", own.join(", ")))
 }
 
 fn invalid(definition: &Definition, value: &str) -> Error {
