@@ -14,6 +14,7 @@ mod plan;
 mod replication;
 mod result;
 mod sagas;
+mod search;
 mod shop;
 mod tpch;
 
@@ -46,6 +47,8 @@ pub enum Against {
     Sagas(sagas::Args),
     /// Lag and CPU of a stream between clusters, beside PostgreSQL's logical replication.
     Replication(replication::Args),
+    /// Inverted indexes, vectors and pruned partitions, beside PostgreSQL with pgvector.
+    Search(search::Args),
     /// TPC-H on one node and on three, beside PostgreSQL and DuckDB.
     Tpch(tpch::nodes::Args),
 }
@@ -96,6 +99,7 @@ pub async fn run(against: Against) -> Result<bool> {
         Against::Commits(args) => commits::run(args).await,
         Against::Sagas(args) => sagas::run(args).await,
         Against::Replication(args) => replication::run(args).await,
+        Against::Search(args) => search::run(args).await,
         Against::Tpch(args) => tpch::nodes::run(args).await,
     }
 }

@@ -121,7 +121,7 @@ fn fetch_postgres(folder: &Path) -> Result<PathBuf> {
         Command::new("micromamba")
             .args(["create", "--yes", "--quiet", "--prefix"])
             .arg(&installed)
-            .args(["--channel", "conda-forge", POSTGRES_PACKAGE]),
+            .args(["--channel", "conda-forge", POSTGRES_PACKAGE, "pgvector"]),
     );
     if created.is_err() {
         // Half of it would be taken for all of it next time.

@@ -34,6 +34,13 @@ pub struct Shape {
     shard_max_bytes: Option<String>,
 }
 
+impl Shape {
+    pub const ONE: Shape = Shape {
+        nodes: 1,
+        shard_max_bytes: None,
+    };
+}
+
 /// A server to talk to. One that was started is ended, and its data removed, when this is dropped.
 pub struct Target {
     dsn: String,
