@@ -7,6 +7,10 @@ use crate::timezone::TimeZone;
 use crate::to_char::{DAYS, MONTHS, Pattern, Piece, ROMAN, cut, starts_with_ignore_case};
 use crate::{Error, Result, SqlState};
 
+mod exact;
+
+pub use exact::Template;
+
 #[derive(Default)]
 struct Read {
     year: Option<i64>,

@@ -16,6 +16,7 @@ pub mod bits;
 pub mod citext;
 pub mod hstore;
 pub mod inet;
+pub mod jsonpath;
 pub mod lsn;
 pub mod ltree;
 pub mod macaddr;
@@ -36,6 +37,7 @@ pub static KINDS: &[&Kind] = &[
     &hstore::HSTORE,
     &inet::CIDR,
     &inet::INET,
+    &jsonpath::JSONPATH,
     &lsn::PG_LSN,
     &ltree::LTREE,
     &macaddr::MACADDR,
@@ -328,6 +330,7 @@ mod tests {
             "hstore" => &["", r#""a"=>"1", "bb"=>NULL"#],
             "cidr" => &["10.0.0.0/8", "10.0.0.0/16", "::/0"],
             "inet" => &["10.9.0.1/8", "10.0.0.0/16", "10.0.0.1", "::1"],
+            "jsonpath" => &["$.\"a\"[0 to last]?(@ > 1)", "strict (-$)"],
             "ltree" => &["", "a", "a.b", "a-b"],
             "macaddr" => &["08:00:2b:01:02:03"],
             "money" => &["-$1.00", "$1,000.50"],

@@ -71,8 +71,8 @@ impl SqlType {
             "\"bit\"" => return BIT.declared(modifiers),
             "xml" | "macaddr8" | "line" | "lseg" | "box" | "path" | "polygon" | "circle"
             | "int4multirange" | "int8multirange" | "nummultirange" | "tsmultirange"
-            | "tstzmultirange" | "datemultirange" | "jsonpath" | "xid" | "xid8" | "cid" | "tid"
-            | "anyrange" | "anymultirange" | "anycompatiblerange" | "event_trigger" => {
+            | "tstzmultirange" | "datemultirange" | "xid" | "xid8" | "cid" | "tid" | "anyrange"
+            | "anymultirange" | "anycompatiblerange" | "event_trigger" => {
                 return Err(Error::unsupported(format!("type {name}")));
             }
             _ if name.starts_with("interval ") => {

@@ -13,7 +13,6 @@ pub(super) fn register(registry: &mut Registry) {
     let mut d = Definitions::new(registry, Volatility::Immutable);
     looking(&mut d);
     changing(&mut d);
-    paths(&mut d);
 }
 
 /// Either kind of JSON as a value.
@@ -487,16 +486,5 @@ fn set_lax(args: &[Datum]) -> Result<Datum> {
         _ => Err(invalid(
             "null_value_treatment must be \"delete_key\", \"return_target\", \"use_json_null\", or \"raise_exception\"",
         )),
-    }
-}
-
-fn paths(d: &mut Definitions<'_>) {
-    for signature in [
-        "jsonb_path_exists(jsonb, text) bool",
-        "jsonb_path_match(jsonb, text) bool",
-        "jsonb_path_query_array(jsonb, text) jsonb",
-        "jsonb_path_query_first(jsonb, text) jsonb",
-    ] {
-        d.strict(signature, |_, _| Err(Error::unsupported("SQL/JSON path")));
     }
 }

@@ -21,6 +21,7 @@ pub(crate) mod forms;
 pub(crate) mod hashes;
 mod json;
 pub mod json_operators;
+mod jsonpath;
 mod kernels;
 mod math;
 pub mod operators;
@@ -200,6 +201,7 @@ impl Registry {
         hashes::register(&mut registry);
         forms::register(&mut registry);
         json::register(&mut registry);
+        jsonpath::register(&mut registry);
         arrays::register(&mut registry);
         enums::register(&mut registry);
         records::register(&mut registry);

@@ -112,9 +112,6 @@ pub(super) fn register(registry: &mut Registry) {
             super::text_format::string_to_array(args)
         });
     }
-    d.strict("set jsonb_path_query(jsonb, text) jsonb[]", |_, _| {
-        Err(Error::unsupported("jsonb_path_query"))
-    });
 }
 
 /// The elements of a `json` array as they are written.

@@ -3,7 +3,7 @@
 use types::{Error, SqlType};
 
 /// A feature, and the functions with which its use begins.
-const FUNCTIONS: [(&str, &str); 6] = [
+const FUNCTIONS: &[(&str, &str)] = &[
     (
         "full-text search",
         " ts_rewrite ts_filter tsquery_phrase ts_stat ts_debug ts_lexize ts_parse json_to_tsvector jsonb_to_tsvector",
@@ -15,7 +15,6 @@ const FUNCTIONS: [(&str, &str); 6] = [
     ("a geometric type", "box circle line lseg polygon"),
     ("a file on the server", "lo_import lo_export"),
     ("XML", "xpath xmlagg xmlcomment query_to_xml"),
-    ("SQL/JSON path", "jsonb_path_query"),
 ];
 
 pub(super) fn function(name: &str) -> Option<Error> {
@@ -26,7 +25,6 @@ pub(super) fn function(name: &str) -> Option<Error> {
 
 pub(super) fn operator(symbol: &str, left: &SqlType) -> Option<Error> {
     let feature = match (symbol, left) {
-        ("@?" | "@@", SqlType::Jsonb) => "SQL/JSON path",
         ("~" | "?" | "@", path) if types::packed::ltree::LTREE.is(path) => "a pattern of ltree",
         _ => return None,
     };

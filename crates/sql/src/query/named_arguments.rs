@@ -57,6 +57,14 @@ const SIGNATURES: &[(&str, &[Parameter])] = &[
     ),
 ];
 
+/// Those of `jsonb_path_query` and its kin.
+const OF_PATHS: &[Parameter] = &[
+    ("target", None),
+    ("path", None),
+    ("vars", Some("'{}'")),
+    ("silent", Some("false")),
+];
+
 /// The call with its arguments in order; `None` if none has a name.
 pub(super) fn in_order(function: &ast::Function) -> Result<Option<ast::Function>> {
     let ast::FunctionArguments::List(list) = &function.args else {
@@ -68,7 +76,8 @@ pub(super) fn in_order(function: &ast::Function) -> Result<Option<ast::Function>
     };
     let name = object_name(&function.name).pop().unwrap_or_default();
     let signature = SIGNATURES.iter().find(|(known, _)| *known == name);
-    let Some((_, parameters)) = signature else {
+    let of_path = name.starts_with("jsonb_path_").then_some(&OF_PATHS);
+    let Some(parameters) = signature.map(|(_, own)| own).or(of_path) else {
         return Err(Error::unsupported(format!(
             "calling {name} with named arguments"
         )));

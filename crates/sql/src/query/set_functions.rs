@@ -45,6 +45,7 @@ pub(crate) fn is_set_returning(name: &str) -> bool {
             | "json_populate_recordset"
             | "jsonb_populate_recordset"
             | "jsonb_path_query"
+            | "jsonb_path_query_tz"
             | "pg_listening_channels"
             | "pg_get_publication_tables"
             | "phantom.changes"
