@@ -19,6 +19,7 @@
 //! `char(n)` goes into keys without its trailing blanks, because it compares without them.
 
 mod buckets;
+mod entries;
 mod lock_names;
 mod regional_locks;
 mod regions;
@@ -26,6 +27,7 @@ mod regions;
 use crate::catalog::descriptor::{Index, IndexColumn, IndexKey, ObjectId, PRIMARY_INDEX_ID, Table};
 use buckets::{Buckets, Prefix};
 use bytes::Bytes;
+pub use entries::Entries;
 pub use lock_names::{Locked, index_of_key, key_values, lock_name, may_read_keys};
 pub use regional_locks::{LockOut, writer_lock_key};
 pub use regions::Places;
@@ -208,7 +210,8 @@ impl TableCodec {
             .indexes
             .iter()
             .enumerate()
-            .filter(|(_, index)| index.predicate.is_none() && index.is_usable());
+            .filter(|(_, index)| index.predicate.is_none() && index.is_usable())
+            .filter(|(_, index)| index.is_ordered());
         self.has_primary_key()
             .then_some(Access::Primary)
             .into_iter()
@@ -418,7 +421,7 @@ impl TableCodec {
         &self.table.indexes[index]
     }
 
-    /// The key under which an index holds these values (one for each of its columns), for the row
+    /// The key under which an ordered index holds these values (one for each of its columns), for the row
     /// with this key. `unique_part` is the length of the part that must be unique; an entry whose
     /// key is longer cannot clash.
     pub fn index_key(&self, index: usize, values: &[Datum], row_key: &[u8]) -> IndexEntryKey {
@@ -643,6 +646,7 @@ mod tests {
                 becomes_primary: false,
                 predicate: None,
                 method: "btree".into(),
+                kind: Default::default(),
                 tuning: Default::default(),
                 include: Vec::new(),
                 comment: None,

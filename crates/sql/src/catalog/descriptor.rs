@@ -260,6 +260,8 @@ pub struct Index {
     /// The access method, as given: see `ddl/index_method.rs`.
     pub method: String,
     #[serde(default)]
+    pub kind: IndexKind,
+    #[serde(default)]
     pub tuning: IndexTuning,
     /// Positions of INCLUDE columns; shown, not stored in the index.
     #[serde(default)]
@@ -273,6 +275,20 @@ impl Index {
     pub fn is_usable(&self) -> bool {
         self.valid && self.ready
     }
+
+    /// Its entries are in the order of its columns' values, one for each row.
+    pub fn is_ordered(&self) -> bool {
+        self.kind == IndexKind::Ordered
+    }
+}
+
+/// Which entries a row has in an index: see `table_codec/entries.rs`. It is stored, and not derived from the method, because
+/// an index that an earlier build has only recorded must not be taken for one with entries.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub enum IndexKind {
+    /// One, under the values of the index's columns. Only these can be unique.
+    #[default]
+    Ordered,
 }
 
 /// What is kept and shown of an index, and does not change its entries.

@@ -296,6 +296,7 @@ async fn add_unique(
         becomes_primary: false,
         predicate: None,
         method: "btree".into(),
+        kind: Default::default(),
         tuning: Default::default(),
         include: Vec::new(),
         comment: None,

@@ -78,8 +78,7 @@ pub(super) async fn create_index(
         .await?;
     let id = take_index_id(&mut changed)?;
     let tuning = method.tuning(d, create, &table, &columns)?;
-    method.announce(d, &name);
-    changed.indexes.push(Index {
+    let mut index = Index {
         oid,
         id,
         name,
@@ -89,15 +88,22 @@ pub(super) async fn create_index(
         deferred_unique: None,
         constraint_oid: None,
         valid: true,
-        ready: method.has_entries(),
+        ready: false,
         becomes_primary: false,
         predicate,
         method: method.name.clone(),
+        kind: IndexKind::Ordered,
         tuning,
         include,
         comment: None,
-    });
-    if !method.has_entries() {
+    };
+    if let Some(kind) = super::index_method::kind_of(&table, &index) {
+        (index.kind, index.ready) = (kind, true);
+    }
+    method.announce(d, &index);
+    let has_entries = index.ready;
+    changed.indexes.push(index);
+    if !has_entries {
         d.put_table(changed)?;
         return Ok("CREATE INDEX");
     }

@@ -6,7 +6,7 @@
 
 use super::DdlContext;
 use super::names::ident;
-use crate::catalog::descriptor::{IndexColumn, IndexKey, IndexTuning, Table};
+use crate::catalog::descriptor::{Index, IndexColumn, IndexKey, IndexKind, IndexTuning, Table};
 use crate::pg_catalog::operator_classes;
 use crate::query::names::object_name;
 use sqlparser::ast::{self, Expr, IndexType};
@@ -47,20 +47,16 @@ impl Method {
         ))
     }
 
-    pub fn has_entries(&self) -> bool {
-        matches!(self.name.as_str(), "btree" | "hash")
-    }
-
     /// Tells the client what it gets in place of the method.
-    pub fn announce(&self, d: &mut DdlContext<'_>, index: &str) {
+    pub fn announce(&self, d: &mut DdlContext<'_>, index: &Index) {
         let instead = match self.name.as_str() {
-            "btree" => return,
             "hash" => "is built as a btree index",
+            _ if index.ready => return,
             _ => "is recorded, and queries do not use it",
         };
         d.notice(format!(
-            "access method \"{}\" is not implemented: index \"{index}\" {instead}",
-            self.name
+            "access method \"{}\" is not implemented: index \"{}\" {instead}",
+            self.name, index.name
         ));
     }
 
@@ -81,7 +77,7 @@ impl Method {
                 IndexKey::Column(position) => &table.columns[*position].sql_type,
                 IndexKey::Expression(_, sql_type) => sql_type,
             };
-            if self.has_entries() || *sql_type == SqlType::Json {
+            if is_ordered(&self.name) || *sql_type == SqlType::Json {
                 super::constraints::must_have_class(sql_type, &self.name)?;
             }
             if let Some(class) = &given.operator_class
@@ -124,6 +120,15 @@ impl Method {
             ),
         ))
     }
+}
+
+/// The kind that serves for an index's method and operator classes. `None`: it is only recorded.
+pub(crate) fn kind_of(_table: &Table, index: &Index) -> Option<IndexKind> {
+    is_ordered(&index.method).then_some(IndexKind::Ordered)
+}
+
+fn is_ordered(method: &str) -> bool {
+    matches!(method, "btree" | "hash")
 }
 
 fn option(given: &Expr) -> (String, String) {

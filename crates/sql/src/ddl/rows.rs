@@ -202,6 +202,12 @@ pub(super) async fn build_index(
             let Some(values) = expressions.settled_values(index, row, d.statement).await? else {
                 continue;
             };
+            if !index.is_ordered() {
+                for (key, value) in codec.index_entries(at, &values, row_key)? {
+                    d.txn.put(key, value)?;
+                }
+                continue;
+            }
             let entry = codec.index_key(at, &values, row_key);
             entries.add(&entry.key, entry.unique, |out| {
                 out.extend_from_slice(codec.row_suffix(row_key));

@@ -401,6 +401,7 @@ fn add_index(table: &mut Table, column: usize, descending: bool, nulls_first: bo
         becomes_primary: false,
         predicate: None,
         method: "btree".into(),
+        kind: Default::default(),
         tuning: Default::default(),
         include: Vec::new(),
         comment: None,

@@ -15,7 +15,7 @@ use crate::query::casts::CastUdf;
 use crate::query::coerce::CastContext;
 use crate::query::planner::Planner;
 use crate::replicated::States;
-use crate::table_codec::{Access, IndexEntryKey, TableCodec, writer_lock_key};
+use crate::table_codec::{Access, Entries, IndexEntryKey, TableCodec, writer_lock_key};
 use crate::waiting::settled;
 use datafusion::common::DFSchema;
 use sqlparser::ast;
@@ -92,6 +92,8 @@ pub struct PreparedIndex {
     /// One for each index column, over the table's columns by position.
     values: Vec<Scalar>,
     predicate: Option<Scalar>,
+    /// The positions that these read.
+    pub reads: Vec<usize>,
 }
 
 /// A foreign key of this table, with the way to the row it points to. The key's values are the
@@ -358,7 +360,15 @@ impl Prepared {
                 Some(text) => Some(over(text, "index predicate")?),
                 None => None,
             };
-            indexes.push(PreparedIndex { values, predicate });
+            let mut reads = Vec::new();
+            for scalar in values.iter().chain(&predicate) {
+                scalar.collect_columns(&mut reads);
+            }
+            indexes.push(PreparedIndex {
+                values,
+                predicate,
+                reads,
+            });
         }
         let catalog = planner.catalog;
         let mut outgoing = Vec::with_capacity(table.foreign_keys.len());
@@ -510,7 +520,21 @@ impl Prepared {
         Ok(Some(values))
     }
 
-    /// The entry of an index for a row.
+    /// The entries of an index of any kind for a row.
+    pub fn index_entries(
+        &self,
+        index: usize,
+        row: &[Datum],
+        row_key: &[u8],
+        ctx: &StatementContext,
+    ) -> Result<Entries> {
+        match self.index_values(index, row, ctx)? {
+            Some(values) => self.codec.index_entries(index, &values, row_key),
+            None => Ok(Entries::new()),
+        }
+    }
+
+    /// The entry of an ordered index for a row; `None` in one of another kind.
     pub fn index_entry(
         &self,
         index: usize,
@@ -518,6 +542,9 @@ impl Prepared {
         row_key: &[u8],
         ctx: &StatementContext,
     ) -> Result<Option<IndexEntryKey>> {
+        if !self.table.indexes[index].is_ordered() {
+            return Ok(None);
+        }
         let values = self.index_values(index, row, ctx)?;
         Ok(values.map(|values| self.codec.index_key(index, &values, row_key)))
     }

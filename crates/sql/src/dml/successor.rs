@@ -61,9 +61,7 @@ impl Successor {
         let mut entries = Vec::with_capacity(1 + self.indexes.len());
         for (to, from) in &self.indexes {
             if let Some(values) = values(*from)? {
-                let entry = self.codec.index_key(*to, &values, &key);
-                let suffix = Value::copy_from_slice(self.codec.row_suffix(&key));
-                entries.push((entry.key.into(), suffix));
+                entries.extend(self.codec.index_entries(*to, &values, &key)?);
             }
         }
         let value = self.codec.encode_row(row)?;

@@ -23,6 +23,7 @@ fn unique_index(oid: u32, id: u16, name: &str, column: usize, unique: bool) -> I
         becomes_primary: false,
         predicate: None,
         method: "btree".into(),
+        kind: Default::default(),
         tuning: Default::default(),
         include: Vec::new(),
         comment: None,

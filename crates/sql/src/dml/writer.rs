@@ -11,11 +11,13 @@
 //! a row is changed only under its key's lock.
 
 mod early;
+mod entries;
 mod firing;
 mod partitions;
 mod regions;
 mod replicated;
 
+use entries::ordered_indexes;
 pub use firing::Begun;
 use regions::Origin;
 
@@ -275,10 +277,11 @@ impl<'a> Writer<'a> {
         let key = Key::from(key);
         let value = prepared.codec.encode_row(&row)?;
         self.txn.put(key.clone(), value)?;
-        for index in 0..prepared.indexes.len() {
+        for index in ordered_indexes(prepared) {
             self.insert_entry(prepared, index, &row, &key, Origin::Inserted)
                 .await?;
         }
+        self.change_entries(prepared, None, Some((&key, &row)))?;
         self.change_successor(prepared, None, Some(&row))?;
         if prepared.states.is_some() {
             Box::pin(self.change_state(prepared, None, Some(&row))).await?;
@@ -426,7 +429,13 @@ impl<'a> Writer<'a> {
             let mut unique = false;
             for (number, row) in rows.iter().enumerate() {
                 let key = batch.key(number);
-                if let Some(entry) = prepared.index_entry(index, row, key, self.ctx).ok()? {
+                if !prepared.table.indexes[index].is_ordered() {
+                    self.ctx.cancel.check().ok()?;
+                    for (key, value) in prepared.index_entries(index, row, key, self.ctx).ok()? {
+                        entries.bytes().extend_from_slice(&key);
+                        entries.end_with(&value);
+                    }
+                } else if let Some(entry) = prepared.index_entry(index, row, key, self.ctx).ok()? {
                     entries.bytes().extend_from_slice(&entry.key);
                     entries.end_key();
                     entries.bytes().extend_from_slice(codec.row_suffix(key));
@@ -488,7 +497,8 @@ impl<'a> Writer<'a> {
         }
         let value = prepared.codec.encode_row(&new)?;
         self.txn.put(new_key.clone(), value)?;
-        for index in 0..prepared.indexes.len() {
+        self.change_entries(prepared, Some((key, old)), Some((&new_key, &new)))?;
+        for index in ordered_indexes(prepared) {
             let before = prepared.index_entry(index, old, key, self.ctx)?;
             let after = prepared.index_entry(index, &new, &new_key, self.ctx)?;
             if !moved && before == after {
@@ -549,7 +559,8 @@ impl<'a> Writer<'a> {
         }
 
         self.txn.delete(key.clone())?;
-        for index in 0..prepared.indexes.len() {
+        self.change_entries(prepared, Some((key, &old)), None)?;
+        for index in ordered_indexes(prepared) {
             if let Some(entry) = prepared.index_entry(index, &old, key, self.ctx)? {
                 self.delete_entry(prepared, index, entry, key).await?;
             }
@@ -590,9 +601,10 @@ impl<'a> Writer<'a> {
         let entries =
             |row: &Row| successor.entries(row, |index| prepared.index_values(index, row, self.ctx));
         let old = old.map(entries).transpose()?.unwrap_or_default();
-        let new = new.map(entries).transpose()?.unwrap_or_default();
+        let mut new = new.map(entries).transpose()?.unwrap_or_default();
+        new.sort_unstable_by(|a, b| a.0.cmp(&b.0));
         for (key, _) in old {
-            if new.iter().all(|(other, _)| *other != key) {
+            if new.binary_search_by(|(other, _)| other.cmp(&key)).is_err() {
                 self.txn.delete(key)?;
             }
         }

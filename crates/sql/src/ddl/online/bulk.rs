@@ -53,6 +53,13 @@ pub(super) async fn add_entries(
                 d.statement.pace().await?;
                 let row = codec.decode_whole_row(&stored)?;
                 if let Some(values) = expressions.settled_values(index, &row, d.statement).await? {
+                    if !index.is_ordered() {
+                        for (key, value) in codec.index_entries(at, &values, &key)? {
+                            entries.bytes().extend_from_slice(&key);
+                            entries.end_with(&value);
+                        }
+                        continue;
+                    }
                     entries
                         .bytes()
                         .extend_from_slice(&codec.index_key(at, &values, &key).key);

@@ -107,6 +107,12 @@ async fn add_entries(
             if build.primary_key.is_some() {
                 refuse_nulls(table, at, &values)?;
             }
+            if !index.is_ordered() {
+                for (key, value) in codec.index_entries(at, &values, key)? {
+                    d.txn.put(key, value)?;
+                }
+                continue;
+            }
             entries.push((key, codec.index_key(at, &values, key), values));
         }
     }

@@ -110,6 +110,7 @@ async fn add_primary_key(d: &mut DdlContext<'_>, old: &Table, mut changed: Table
         becomes_primary: true,
         predicate: None,
         method: "btree".into(),
+        kind: Default::default(),
         tuning: Default::default(),
         include: Vec::new(),
         comment: None,
