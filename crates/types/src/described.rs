@@ -28,6 +28,14 @@ pub fn encode(datum: &Datum, out: &mut Vec<u8>) -> Result<()> {
     Ok(())
 }
 
+/// The binary form of a packed value that [`encode`] wrote.
+pub fn packed_bytes(bytes: &[u8]) -> Option<&[u8]> {
+    match bytes {
+        [PACKED, _, _, rest @ ..] => Some(rest),
+        _ => None,
+    }
+}
+
 /// Reads what [`encode`] wrote.
 pub fn decode(bytes: &[u8]) -> Result<Datum> {
     match bytes {

@@ -28,6 +28,7 @@ pub mod regconfig;
 pub mod timetz;
 pub mod tsquery;
 pub mod tsvector;
+pub mod vector;
 
 /// All packed types.
 pub static KINDS: &[&Kind] = &[
@@ -54,6 +55,7 @@ pub static KINDS: &[&Kind] = &[
     &timetz::TIMETZ,
     &tsquery::TSQUERY,
     &tsvector::TSVECTOR,
+    &vector::VECTOR,
 ];
 
 /// An unpacked value. One Rust type may serve several kinds.
@@ -193,7 +195,7 @@ impl Kind {
     }
 
     /// The type with the numbers in parentheses after its name.
-    pub(crate) fn declared(&self, modifiers: &[i64]) -> Result<SqlType> {
+    pub fn declared(&self, modifiers: &[i64]) -> Result<SqlType> {
         match (modifiers, self.modifier) {
             ([], _) => Ok(self.sql_type()),
             ([number], Some(check)) => Ok(self.sql_type().with_typmod(check(*number)? as i32)),
@@ -345,6 +347,7 @@ mod tests {
             "timetz" => &["12:00:00+02", "10:00:00+00", "09:00:00.5-03:30"],
             "tsquery" => &["", "!( 'a':*B | 'b' ) <2> 'c'"],
             "tsvector" => &["", "'a':1A,5 'it''s'"],
+            "vector" => &["[-2.5]", "[-1,7]", "[0]", "[0,0]", "[1e+10,1]"],
             other => panic!("{other} has no samples"),
         }
     }

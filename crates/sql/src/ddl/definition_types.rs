@@ -114,7 +114,7 @@ impl Binder<'_, '_> {
             DataType::Array(
                 E::SquareBracket(inner, _) | E::AngleBracket(inner) | E::Parenthesis(inner),
             ) => self.bind(inner),
-            DataType::Custom(name, _) => {
+            DataType::Custom(name, modifiers) => {
                 let parts = object_name(name);
                 let (schema, name) = match parts.as_slice() {
                     [.., schema, name] => (Some(schema.as_str()), name),
@@ -127,7 +127,7 @@ impl Binder<'_, '_> {
                     let kept = kept_name(&found.name, found.oid);
                     let ident = Ident::with_quote('"', kept.trim_matches('"'));
                     let name = ObjectName(vec![ObjectNamePart::Identifier(ident)]);
-                    Some(DataType::Custom(name, Vec::new()))
+                    Some(DataType::Custom(name, modifiers.clone()))
                 };
                 let array = |name: &str| {
                     let element = Box::new(find(name.strip_prefix('_')?)?);

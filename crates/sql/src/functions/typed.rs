@@ -73,6 +73,7 @@ plain!(packed::regconfig::SearchConfig, unpack, pack);
 plain!(packed::timetz::TimeTz, unpack, pack);
 plain!(packed::tsquery::TsQuery, unpack, pack);
 plain!(packed::tsvector::TsVector, unpack, pack);
+plain!(packed::vector::Vector, unpack, pack);
 
 fn unpack<T: Value>(args: &[Datum], index: usize) -> Result<T> {
     T::unpack(Argument::read(args, index)?)

@@ -162,7 +162,8 @@ pub(super) fn type_name(sql_type: &SqlType) -> String {
         SqlType::Enum(own) => type_names::kept_name(own.name(), own.oid()),
         SqlType::Composite(own) => type_names::kept_name(own.name(), own.oid()),
         SqlType::Packed(own) if own.kind().of_extension => {
-            type_names::kept_name(own.kind().name, own.kind().oid)
+            let modifier = own.modifier.map(|modifier| format!("({modifier})"));
+            type_names::kept_name(own.kind().name, own.kind().oid) + &modifier.unwrap_or_default()
         }
         SqlType::Char(0) => "bpchar".to_string(),
         other => other.name(),

@@ -125,6 +125,7 @@ fn is_relabelling(from: &SqlType, to: &SqlType) -> bool {
         _ if from.is_oid() && to.is_oid() => true,
         (SqlType::Composite(_), SqlType::Record) => true,
         (SqlType::Interval(_), SqlType::Interval(None)) => true,
+        (SqlType::Packed(_), SqlType::Packed(own)) => own.modifier.is_none() && from.same_base(to),
         _ if from.is_datetime() && to.typmod() == -1 => from.same_base(to),
         // A numeric that is too wide for a decimal is carried as one without bounds.
         (SqlType::Numeric(Some(_)), SqlType::Numeric(None)) => numeric_shape(from).is_none(),

@@ -27,7 +27,7 @@ pub(crate) fn builtin(call: &FunctionUdf) -> Option<Builtin> {
         return None;
     };
     if !(left.is_numeric() && right.is_numeric() && call.return_type.is_numeric()) {
-        return None;
+        return super::vector_kernel::of(call);
     }
     let has_no_kernel = |t: &SqlType| arrow_type(t) == DataType::BinaryView;
     if [left, right, &call.return_type]

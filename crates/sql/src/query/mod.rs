@@ -127,6 +127,7 @@ pub(crate) mod system_columns;
 pub mod type_names;
 mod union_order;
 mod variadic;
+mod vector_kernel;
 pub mod virtual_table;
 pub(crate) mod windows;
 mod with;

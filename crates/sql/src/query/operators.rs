@@ -292,7 +292,7 @@ impl Binder<'_> {
         let own = |t: &SqlType| match t {
             SqlType::Packed(own) => matches!(
                 own.kind().name,
-                "bit" | "varbit" | "hstore" | "ltree" | "tsvector" | "tsquery"
+                "bit" | "varbit" | "hstore" | "ltree" | "tsvector" | "tsquery" | "vector"
             ),
             other => matches!(other, SqlType::Jsonb | SqlType::Bytea),
         };

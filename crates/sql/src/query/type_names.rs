@@ -148,7 +148,17 @@ fn sql_type_with(data_type: &ast::DataType, find: Find<'_>) -> Result<SqlType> {
                 None if text == "xid8" && modifiers.is_empty() => Ok(SqlType::Int8),
                 None => SqlType::from_name(&text, &modifiers),
             };
-            or_found(built_in, schema, &text)?
+            let is_missing = built_in.is_err();
+            match or_found(built_in, schema, &text) {
+                // That of an extension may take a modifier, too.
+                Ok(SqlType::Packed(own)) if is_missing && !modifiers.is_empty() => {
+                    own.kind().declared(&modifiers)?
+                }
+                Err(_) if matches!(text.as_str(), "halfvec" | "sparsevec") => {
+                    return Err(Error::unsupported(format!("type {text}")));
+                }
+                found => found?,
+            }
         }
         D::Regclass => SqlType::Regclass,
         D::JSON => SqlType::Json,

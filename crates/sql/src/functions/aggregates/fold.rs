@@ -2,6 +2,7 @@
 
 use super::floats::Floats;
 use super::folded::FoldKind;
+use super::vectors::Vectors;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 use types::{Datum, Error, Interval, Numeric, Result};
@@ -13,6 +14,7 @@ pub(super) enum Fold {
     Extreme(Extreme),
     Spread(Spread),
     Floats(Floats),
+    Vectors(Vectors),
 }
 
 impl Fold {
@@ -39,6 +41,7 @@ impl Fold {
                 ..Spread::default()
             }),
             FoldKind::Floats(result) => Fold::Floats(Floats::new(result, moving)),
+            FoldKind::Vectors { is_mean } => Fold::Vectors(Vectors::new(is_mean, moving)),
         }
     }
 
@@ -57,6 +60,7 @@ impl Fold {
             }
             Fold::Spread(spread) => spread.add(&number(&value)?),
             Fold::Floats(floats) => floats.add(float(&value)?),
+            Fold::Vectors(vectors) => vectors.add(value),
         }
     }
 
@@ -78,6 +82,10 @@ impl Fold {
                 floats.remove_oldest();
                 Ok(())
             }
+            Fold::Vectors(vectors) => {
+                vectors.remove_oldest();
+                Ok(())
+            }
         }
     }
 
@@ -95,6 +103,9 @@ impl Fold {
                     Datum::Float8(squares),
                 ],
             ) => floats.merge(*count, *sum, *squares),
+            (Fold::Vectors(vectors), [Datum::Int8(count), Datum::Bytea(sums)]) => {
+                vectors.merge(*count, sums)
+            }
             (_, [Datum::Null]) => Ok(()),
             // A part's result counts as one value.
             (fold, [part]) => fold.add(part.clone()),
@@ -110,6 +121,7 @@ impl Fold {
                 Datum::Numeric(spread.squares.total()?),
             ],
             Fold::Floats(floats) => floats.state()?,
+            Fold::Vectors(vectors) => vectors.state()?,
             _ => vec![self.finish()?],
         })
     }
@@ -124,6 +136,7 @@ impl Fold {
             Fold::Extreme(extreme) => extreme.finish(),
             Fold::Spread(spread) => spread.finish()?,
             Fold::Floats(floats) => floats.finish()?,
+            Fold::Vectors(vectors) => vectors.finish()?,
         })
     }
 
@@ -140,6 +153,7 @@ impl Fold {
                         .sum::<usize>()
             }
             Fold::Floats(floats) => floats.memory_size(),
+            Fold::Vectors(vectors) => vectors.memory_size(),
             _ => size_of::<Numeric>(),
         }
     }

@@ -35,6 +35,9 @@ pub(super) enum FoldKind {
         sample: bool,
     },
     Floats(FloatResult),
+    Vectors {
+        is_mean: bool,
+    },
 }
 
 impl Folded {
@@ -65,6 +68,7 @@ impl Folded {
                 SqlType::Numeric(None),
             ],
             FoldKind::Floats(_) => vec![SqlType::Int8, SqlType::Float8, SqlType::Float8],
+            FoldKind::Vectors { .. } => vec![SqlType::Int8, SqlType::Bytea],
             _ => vec![self.returns.clone()],
         }
     }

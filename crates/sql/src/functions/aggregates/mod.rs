@@ -11,6 +11,7 @@ mod floats;
 mod fold;
 mod folded;
 mod kind;
+mod vectors;
 
 pub use by_row::{Accumulator, RowAggregate};
 
@@ -21,6 +22,7 @@ use floats::FloatResult;
 use folded::{FoldKind, Folded};
 use kind::Kind;
 use std::sync::Arc;
+use types::packed::vector::VECTOR;
 use types::{Error, Result, SqlType};
 
 /// An aggregate chosen for the types of a call.
@@ -127,7 +129,7 @@ pub fn resolve(name: &str, arguments: &[SqlType], distinct: bool) -> Result<Opti
         ("array_agg", [ty]) if distinct && !ty.is_array() => {
             (Kind::Array, vec![plain(ty)], T::Array(Box::new(plain(ty))))
         }
-        ("sum", [ty]) if distinct => match fold_of(name, ty) {
+        ("sum" | "avg", [ty]) if distinct => match fold_of(name, ty) {
             Some((kind, returns)) => (Kind::Sum(kind), vec![returns.clone()], returns),
             None => return Ok(None),
         },
@@ -222,6 +224,10 @@ fn fold_of(name: &str, ty: &SqlType) -> Option<(FoldKind, SqlType)> {
         exact.then_some((kind, T::Numeric(None)))
     };
     match name {
+        "sum" | "avg" if VECTOR.is(ty) => {
+            let is_mean = name == "avg";
+            Some((FoldKind::Vectors { is_mean }, VECTOR.sql_type()))
+        }
         "sum" => match ty {
             T::Numeric(_) if numeric_shape(ty).is_none() => {
                 Some((FoldKind::NumericSum, T::Numeric(None)))

@@ -14,7 +14,7 @@ pub(super) fn definitions(to: &mut Register<'_>) {
             _ => None,
         };
         if let Some(name) = ctx.catalog.listed_type_name(&ctx.settings, *oid) {
-            return Ok(text(&name));
+            return Ok(text(&with_modifier(name, *oid, modifier)));
         }
         Ok(text(&format_type(*oid, modifier)))
     });
@@ -103,6 +103,18 @@ pub(super) fn definitions(to: &mut Register<'_>) {
     to.immutable("quote_ident", &[Text], Text, |_, args| {
         Ok(text(&quote_ident(text_at(args, 0)?)))
     });
+}
+
+/// The name of an extension's type, or of its arrays, with the modifier that it takes.
+fn with_modifier(name: String, oid: u32, modifier: Option<i32>) -> String {
+    let found = SqlType::from_oid_typmod(oid, modifier.unwrap_or(-1));
+    match found.map(|found| found.typmod()) {
+        None | Some(-1) => name,
+        Some(modifier) => match name.strip_suffix("[]") {
+            Some(element) => format!("{element}({modifier})[]"),
+            None => format!("{name}({modifier})"),
+        },
+    }
 }
 
 /// The type's SQL name: with its modifier, or, without one, as in error messages.

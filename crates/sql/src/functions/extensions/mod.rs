@@ -16,6 +16,7 @@ mod ltree;
 mod trigrams;
 mod unaccent;
 mod uuids;
+pub mod vector;
 
 /// Installed in every database.
 pub const PLPGSQL: &str = "plpgsql";
@@ -150,6 +151,14 @@ pub const AVAILABLE: &[Available] = &[
         caveat: None,
         refused: "",
         register: uuids::register,
+    },
+    Available {
+        name: "vector",
+        version: "0.8.1",
+        comment: "vector data type and ivfflat and hnsw access methods",
+        caveat: None,
+        refused: "l2_norm vector_l2_squared_distance vector_spherical_distance array_to_vector vector_to_float4",
+        register: vector::register,
     },
 ];
 
