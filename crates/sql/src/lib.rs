@@ -36,6 +36,7 @@ pub mod session;
 pub mod statistics;
 pub mod streams;
 pub mod table_codec;
+pub mod vectors;
 pub mod waiting;
 
 #[cfg(test)]

@@ -289,6 +289,8 @@ pub enum IndexKind {
     /// One, under the values of the index's columns. Only these can be unique.
     #[default]
     Ordered,
+    /// One, in the list of the vectors that are near its own.
+    Vector(crate::vectors::VectorIndex),
 }
 
 /// What is kept and shown of an index, and does not change its entries.

@@ -153,4 +153,11 @@ const OPERATOR_CLASSES: &[(&str, &str, &str)] = &[
     ("ltree", "gist", "gist__ltree_ops"),
     ("pg_trgm", "gin", "gin_trgm_ops"),
     ("pg_trgm", "gist", "gist_trgm_ops"),
+    ("vector", "btree", "vector_ops"),
+    ("vector", "hnsw", "vector_cosine_ops"),
+    ("vector", "hnsw", "vector_ip_ops"),
+    ("vector", "hnsw", "vector_l2_ops"),
+    ("vector", "ivfflat", "vector_cosine_ops"),
+    ("vector", "ivfflat", "vector_ip_ops"),
+    ("vector", "ivfflat", "vector_l2_ops"),
 ];

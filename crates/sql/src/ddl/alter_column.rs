@@ -182,6 +182,9 @@ async fn set_data_type(
     }
     check_foreign_keys(d, table, position, &old.sql_type, &sql_type)?;
     recheck_expressions(d, &mut changed, position)?;
+    for index in changed.indexes.iter().filter(|it| it.vector().is_some()) {
+        super::vector_index::check_column(&changed, index)?;
+    }
     let only_wider = using.is_none() && is_widening(&old.sql_type, &sql_type);
     let in_place = only_wider && same_storage(&old.sql_type, &sql_type);
     if in_place || rows::is_empty(d, table).await? {

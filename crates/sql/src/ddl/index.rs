@@ -20,7 +20,7 @@ pub(super) async fn create_index(
     d: &mut DdlContext<'_>,
     create: &ast::CreateIndex,
 ) -> Result<&'static str> {
-    let method = super::index_method::Method::of(create)?;
+    let method = super::index_method::Method::of(d, create)?;
     let (schema, table_name) = object_name(d, &create.table_name)?;
     let table = match d.require(schema.as_deref(), &table_name)? {
         Relation::Table(table) => table,
@@ -100,6 +100,10 @@ pub(super) async fn create_index(
     if let Some(kind) = super::index_method::kind_of(&table, &index) {
         (index.kind, index.ready) = (kind, true);
     }
+    if super::vector_index::is_method(&index.method) {
+        index.kind = super::vector_index::kind(&table, &mut index)?;
+        index.ready = true;
+    }
     method.announce(d, &index);
     let has_entries = index.ready;
     changed.indexes.push(index);
@@ -112,6 +116,10 @@ pub(super) async fn create_index(
         true => !rows::is_empty(d, &table).await?,
         false => online::is_for_job(d, &table).await?,
     };
+    if changed.indexes[at].vector().is_some() {
+        online::vectors::build(d, changed, at, by_job, create.concurrently).await?;
+        return Ok("CREATE INDEX");
+    }
     changed.indexes[at].valid = !by_job;
     let changed = d.put_table(changed)?;
     match by_job {
@@ -121,7 +129,7 @@ pub(super) async fn create_index(
     Ok("CREATE INDEX")
 }
 
-/// Builds the indexes of a table, or one of them, whose build has failed before.
+/// Builds the indexes of a table, or one of them, whose build has failed before. Vector indexes get new centroids.
 pub async fn complete_indexes(
     d: &mut DdlContext<'_>,
     table: ObjectId,
@@ -132,6 +140,10 @@ pub async fn complete_indexes(
     let is_large = online::is_for_job(d, &table).await?;
     for at in 0..table.indexes.len() {
         let index = &table.indexes[at];
+        if index.vector().is_some() && only.is_none_or(|only| only == index.oid) {
+            table = online::vectors::rebuild(d, table, at, is_large).await?;
+            continue;
+        }
         if index.valid || index.becomes_primary || only.is_some_and(|only| only != index.oid) {
             continue;
         }

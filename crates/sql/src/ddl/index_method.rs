@@ -19,24 +19,34 @@ pub(super) struct Method {
 
 impl Method {
     /// The statement's method, if it can do what the statement asks.
-    pub fn of(create: &ast::CreateIndex) -> Result<Method> {
+    pub fn of(d: &DdlContext<'_>, create: &ast::CreateIndex) -> Result<Method> {
         let name = match &create.using {
             None => "btree".to_string(),
             Some(IndexType::Custom(name)) => ident(name),
             Some(known) => known.to_string().to_lowercase(),
         };
-        let oid = operator_classes::method_oid(&name).ok_or_else(|| {
-            Error::new(
-                SqlState::UNDEFINED_OBJECT,
-                format!("access method \"{name}\" does not exist"),
-            )
-        })?;
+        let is_there = |_: &u32| {
+            !super::vector_index::is_method(&name)
+                || d.catalog.extension_by_name(d.database, "vector").is_some()
+        };
+        let oid = operator_classes::method_oid(&name)
+            .filter(is_there)
+            .ok_or_else(|| {
+                Error::new(
+                    SqlState::UNDEFINED_OBJECT,
+                    format!("access method \"{name}\" does not exist"),
+                )
+            })?;
         let orders = || create.columns.iter().map(|column| &column.column.options);
         let missing = match name.as_str() {
             "btree" => return Ok(Method { name, oid }),
             _ if create.unique => "unique indexes",
-            "hash" | "gin" | "brin" if !create.include.is_empty() => "included columns",
-            "hash" | "spgist" if create.columns.len() > 1 => "multicolumn indexes",
+            "hash" | "gin" | "brin" | "hnsw" | "ivfflat" if !create.include.is_empty() => {
+                "included columns"
+            }
+            "hash" | "spgist" | "hnsw" | "ivfflat" if create.columns.len() > 1 => {
+                "multicolumn indexes"
+            }
             _ if orders().any(|order| order.asc.is_some()) => "ASC/DESC options",
             _ if orders().any(|order| order.nulls_first.is_some()) => "NULLS FIRST/LAST options",
             _ => return Ok(Method { name, oid }),
@@ -98,6 +108,7 @@ impl Method {
     ) -> Result<Option<String>> {
         let parts = object_name(given);
         let name = parts.last().map_or("", String::as_str);
+        super::vector_index::refuse_class(&self.name, name)?;
         if let Some(class) = operator_classes::by_name(self.oid, name) {
             let default = operator_classes::default_for(self.oid, sql_type);
             return Ok(default

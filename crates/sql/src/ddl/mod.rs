@@ -75,6 +75,7 @@ pub(crate) mod temporary;
 mod tests;
 mod trigger;
 mod truncate;
+mod vector_index;
 mod view;
 mod view_text;
 

@@ -136,6 +136,8 @@ fn progress(jobs: Vec<Job>, ctx: &StatementContext) -> Result<Vec<Row>> {
 /// In PostgreSQL's words.
 fn phase(build: &IndexBuild) -> &'static str {
     match build.phase {
+        BuildPhase::Training => "building index: performing k-means",
+        BuildPhase::Joining => "waiting for writers before build",
         BuildPhase::Entries if build.rows.read.data_id == 0 => "initializing",
         BuildPhase::Entries | BuildPhase::Definition => "building index",
         BuildPhase::Writers => "waiting for writers before validation",

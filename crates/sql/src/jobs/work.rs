@@ -33,6 +33,10 @@ pub struct IndexBuild {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BuildPhase {
+    /// Of a vector index: finds its centroids.
+    Training,
+    /// Of a vector index: waits for writers who do not know them.
+    Joining,
     Entries,
     /// Of a deferrable constraint: waits for those who have written before all entries were there.
     Writers,

@@ -47,6 +47,23 @@ pub fn pg_extension(ctx: &StatementContext) -> Result<Vec<Row>> {
     Ok(out.rows)
 }
 
+/// The access methods that are built in, and those of installed extensions.
+pub fn pg_am(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_am")?;
+    out.rows = super::definitions::pg_am(ctx)?;
+    if installed(ctx).any(|own| own.name == "vector") {
+        for (name, id) in super::operator_classes::VECTOR_METHODS {
+            out.push(&[
+                ("oid", oid(id)),
+                ("amname", text(name)),
+                ("amhandler", oid(0)),
+                ("amtype", character('i')),
+            ])?;
+        }
+    }
+    Ok(out.rows)
+}
+
 pub fn available(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_available_extensions")?;
     for own in AVAILABLE {

@@ -102,6 +102,7 @@ pub fn virtual_tables() -> Arc<VirtualTables> {
 const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ("pg_catalog", "pg_class", relations::pg_class),
     ("pg_catalog", "pg_attribute", attributes::pg_attribute),
+    ("pg_catalog", "pg_am", extensions::pg_am),
     ("pg_catalog", "pg_type", user_types::pg_type),
     ("pg_catalog", "pg_inherits", partitions::pg_inherits),
     (

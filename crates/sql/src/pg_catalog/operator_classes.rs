@@ -12,6 +12,8 @@ const METHODS: [(&str, u32); 6] = [
     ("brin", 3580),
     ("spgist", 4000),
 ];
+/// Those of the extension `vector`.
+pub(super) const VECTOR_METHODS: [(&str, u32); 2] = [("ivfflat", 16008), ("hnsw", 16009)];
 const ANY_ARRAY: u32 = 2277;
 const ANY_ENUM: u32 = 3500;
 
@@ -46,6 +48,7 @@ static CLASSES: LazyLock<Vec<OperatorClass>> = LazyLock::new(|| {
 pub fn method_oid(name: &str) -> Option<u32> {
     METHODS
         .iter()
+        .chain(&VECTOR_METHODS)
         .find(|(own, _)| *own == name)
         .map(|(_, oid)| *oid)
 }

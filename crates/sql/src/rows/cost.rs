@@ -7,6 +7,8 @@ pub const GET: f64 = 1.5;
 /// Beginning a page of a scan, and each entry in it.
 pub const SEEK: f64 = 3.0;
 pub const ENTRY: f64 = 0.3;
+/// An entry of a vector index, with the estimate of its distance.
+pub const CODE: f64 = 0.25;
 /// Each byte of a stored or kept value.
 pub const BYTE: f64 = 0.0005;
 /// Putting a row into a hash table, a group or a sort.

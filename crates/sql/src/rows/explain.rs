@@ -120,6 +120,8 @@ impl Tree<'_> {
             {
                 return self.node(input);
             }
+            Operator::Step(Step::Bound { .. }, input) => return self.node(input),
+            Operator::Nearest(nearest) => (Vec::new(), vec![&*nearest.query]),
             Operator::Step(step, input) => (vec![input], step.values()),
             Operator::Scan(scan) => (Vec::new(), scan.bounds.iter().map(|it| &**it).collect()),
             Operator::Loop { outer, inner, .. } => (vec![outer, inner], Vec::new()),
@@ -172,6 +174,17 @@ impl Tree<'_> {
                 shown.properties.push(("Alias", scan.alias.to_string()));
                 return shown;
             }
+            Operator::Nearest(nearest) => {
+                let mut path = nearest.scan.path.clone();
+                path.access = crate::table_codec::Access::Secondary(nearest.index);
+                let (mut shown, alias) = (path.explain(false), &*nearest.scan.alias);
+                if alias != path.codec.table().name {
+                    shown.label += &format!(" {alias}");
+                }
+                shown.label += " (nearest, approximate)";
+                shown.properties.push(("Alias", alias.to_string()));
+                return shown;
+            }
             Operator::Catalog { table, probe, .. } => {
                 let table = &self.catalogs[*table];
                 let mut shown = PlanNode::new("Catalog Scan").on(table.name);
@@ -190,7 +203,7 @@ impl Tree<'_> {
             Operator::Source(Source::Working(..)) => "WorkTable Scan",
             Operator::Step(step, _) => match step {
                 Step::Filter(_) => "Filter",
-                Step::Compute(_) => "Result",
+                Step::Compute(_) | Step::Bound { .. } => "Result",
                 Step::Unnest { .. } => "ProjectSet",
                 Step::Limit(_) => "Limit",
                 Step::Distinct(_) => "Unique",

@@ -27,6 +27,7 @@ pub struct Node {
 #[derive(Clone)]
 pub enum Operator {
     Scan(Box<Scan>),
+    Nearest(Box<Nearest>),
     /// A virtual table, perhaps only the rows whose column has the hash of a value.
     Catalog {
         table: usize,
@@ -57,6 +58,30 @@ pub struct Scan {
     pub page_rows: usize,
     /// The index entries have all that is read.
     pub is_covered: bool,
+}
+
+/// The rows of a table that a vector index finds within the bound: see `optimize::nearest`.
+#[derive(Clone)]
+pub struct Nearest {
+    /// Of the whole table, for executions that the index cannot serve.
+    pub scan: Scan,
+    /// Its place among the table's indexes.
+    pub index: usize,
+    pub dimensions: usize,
+    pub query: Arc<Value>,
+    pub radii: Vec<Radius>,
+    /// Those of the [`Step::Bound`] above it.
+    pub bound: Slot,
+    pub limit: Limit,
+}
+
+/// A condition on the distance from `query`: `distance < limit`, or `from - distance > limit`. It bounds a search for the same query
+/// that would not find enough rows.
+#[derive(Clone)]
+pub struct Radius {
+    pub query: Scalar,
+    pub from: Option<Scalar>,
+    pub limit: Scalar,
 }
 
 /// Rows that come from no table.
@@ -101,6 +126,12 @@ pub enum Step {
         order: Vec<Order>,
         limit: Option<Limit>,
         is_presorted: bool,
+    },
+    /// Sets `bound` to the greatest `distance` that the limit would let through of the rows so far; NULL until they are enough.
+    Bound {
+        distance: Slot,
+        bound: Slot,
+        limit: Limit,
     },
     Window(Arc<Window>),
     /// Keeps the input's rows for all loops; each gets those whose `keys` have the hash of its `probes`.
@@ -227,6 +258,7 @@ impl Step {
                 .iter()
                 .chain(&limit.fetch)
                 .for_each(|it| it.collect_columns(out)),
+            Step::Bound { distance, .. } => out.push(*distance),
             Step::Distinct(keys) => out.extend(keys),
             Step::Group {
                 keys, aggregates, ..
@@ -285,6 +317,7 @@ impl Node {
                 needed.extend(scan.bounds.iter().flat_map(|it| &it.reads));
                 scan.is_covered = scan.covers(&self.slots);
             }
+            Operator::Nearest(nearest) => needed.extend(&nearest.query.reads),
             Operator::Catalog { probe, .. } => {
                 probe.iter().for_each(|(_, it)| it.collect_columns(needed))
             }

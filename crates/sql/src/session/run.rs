@@ -399,7 +399,11 @@ impl Session {
             let known = |id: u16| complete.clone().any(|index| index.id == id);
             let same_rows = before.data_id == table.data_id;
             let mut valid = table.indexes.iter().filter(|index| index.valid);
-            let same = same_rows && valid.all(|index| known(index.id));
+            // A search itself sees to it that its snapshot has the entries of an index that a job has built.
+            let is_dated = |index: &crate::catalog::descriptor::Index| {
+                index.vector().is_some_and(|it| it.complete_since.is_some())
+            };
+            let same = same_rows && valid.all(|index| known(index.id) || is_dated(index));
             if before.version != table.version && !same {
                 return Err(self.defined_since(&table.name));
             }

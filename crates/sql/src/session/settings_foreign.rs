@@ -43,6 +43,23 @@ pub(super) const FOREIGN: &[Definition] = &[
     silent("gin_fuzzy_search_limit", Kind::Integer(0, 2147483647), "0"),
     silent("gin_pending_list_limit", Kind::Memory(1), "4096"),
     silent("hash_mem_multiplier", Kind::Real, "2"),
+    silent(
+        "hnsw.iterative_scan",
+        Kind::Enum(&["off", "relaxed_order", "strict_order"]),
+        "off",
+    ),
+    silent(
+        "hnsw.max_scan_tuples",
+        Kind::Integer(1, 2147483647),
+        "20000",
+    ),
+    silent("hnsw.scan_mem_multiplier", Kind::Real, "1"),
+    silent(
+        "ivfflat.iterative_scan",
+        Kind::Enum(&["off", "relaxed_order"]),
+        "off",
+    ),
+    silent("ivfflat.max_probes", Kind::Integer(1, 32768), "32768"),
     silent("jit_above_cost", Kind::Real, "100000"),
     silent("jit_expressions", Kind::Bool, "on"),
     silent("jit_inline_above_cost", Kind::Real, "500000"),

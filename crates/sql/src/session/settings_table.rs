@@ -68,6 +68,8 @@ const MESSAGE_LEVELS: Kind = Kind::Enum(&[
 
 /// Those that change what this program does.
 const EFFECTIVE: &[Definition] = &[
+    silent("hnsw.ef_search", Kind::Integer(1, 1000), "40"),
+    silent("ivfflat.probes", Kind::Integer(1, 32768), "1"),
     reported("application_name", Kind::Text, ""),
     silent("bytea_output", Kind::Enum(&["escape", "hex"]), "hex"),
     reported("client_encoding", Kind::Encoding, "UTF8"),

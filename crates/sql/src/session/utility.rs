@@ -651,7 +651,9 @@ impl Session {
             .authority
             .rights(&self.catalog())
             .require(table.object(), Privileges::MAINTAIN)?;
-        let wanted = |found: &Index| !found.valid && index.is_none_or(|oid| oid == found.oid);
+        let wanted = |found: &Index| {
+            (!found.valid || found.vector().is_some()) && index.is_none_or(|oid| oid == found.oid)
+        };
         if !table.indexes.iter().any(wanted) {
             return Ok(());
         }

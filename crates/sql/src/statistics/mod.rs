@@ -16,6 +16,7 @@ pub use column::ColumnStatistics;
 
 use crate::catalog::descriptor::Table;
 use crate::context::{ReadView, StatementContext};
+use crate::ddl::online::vectors::outgrown;
 use crate::direct::AccessPath;
 use crate::instance::Instance;
 use futures::future::{Either, select};
@@ -141,6 +142,8 @@ impl Statistics {
             let mut entry = shared.lock();
             (entry.read_micros, entry.changes_seen) = (now, entry.changes);
             if let Either::Left((Ok((known, is_guess)), _)) = found {
+                // An analysis tells whether that is so, and then sees to it.
+                let is_guess = is_guess || outgrown(table, &known).is_some();
                 (entry.known, entry.is_guess) = (Some(Arc::new(known)), is_guess);
             }
         }
@@ -213,13 +216,10 @@ impl Instance {
         let before = entry.lock().changes;
         let sample = sample::whole(table, view, &self.env).await?;
         let known = Arc::new(sample.statistics(sample.rows));
-        if self
-            .catalog
-            .current()
-            .table(table.oid)
-            .is_some_and(|it| it.data_id == table.data_id)
-        {
+        let committed = self.catalog.current().table(table.oid).cloned();
+        if let Some(committed) = committed.filter(|it| it.data_id == table.data_id) {
             store::write(&self.coordinator, table, &known).await?;
+            self.retrain(&committed, &known).await?;
         }
         let mut entry = entry.lock();
         let (read_micros, changes) = (

@@ -20,6 +20,12 @@ impl TableCodec {
                 let key = self.index_key(index, values, row_key).key;
                 vec![(key.into(), Value::copy_from_slice(self.row_suffix(row_key)))]
             }
+            IndexKind::Vector(vectors) => {
+                let (list, code) = vectors.entry(&values[0]);
+                let mut key = self.entry_prefix(index, row_key);
+                key.extend(list.to_be_bytes().iter().chain(self.row_suffix(row_key)));
+                vec![(key.into(), code.into())]
+            }
         })
     }
 

@@ -30,6 +30,14 @@ pub(super) fn place_of(table: &Table, index: ObjectId) -> Result<usize> {
 /// One step. Returns what is left to do.
 pub(super) async fn step(d: &mut DdlContext<'_>, mut build: IndexBuild) -> Result<Option<Work>> {
     match build.phase {
+        BuildPhase::Training => {
+            super::vectors::train(d, &mut build).await?;
+            build.phase = BuildPhase::Joining;
+        }
+        BuildPhase::Joining => {
+            super::vectors::join(d, &build).await?;
+            build.phase = BuildPhase::Entries;
+        }
         BuildPhase::Entries => {
             let table = hold(d, build.table).await?;
             let at = place_of(&table, build.index)?;
@@ -51,12 +59,14 @@ pub(super) async fn step(d: &mut DdlContext<'_>, mut build: IndexBuild) -> Resul
             build.phase = BuildPhase::Definition;
         }
         BuildPhase::Definition => {
+            super::vectors::keep_writers_out(d, &build).await?;
             let table = d.lock_definition(build.table).await?;
             let table = table.ok_or_else(|| gone(build.table))?;
             let at = place_of(&table, build.index)?;
             if table.data_id == build.rows.read.data_id {
                 let mut table = (*table).clone();
                 table.indexes[at].valid = true;
+                super::vectors::complete(d, &mut table, at).await?;
                 d.put_table(table)?;
                 let (table, index) = (build.table, build.index);
                 let copy = build.primary_key.map(|constraint| {

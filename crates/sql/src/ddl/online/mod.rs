@@ -35,6 +35,7 @@ mod check;
 mod copy;
 mod index;
 mod reading;
+pub(crate) mod vectors;
 
 use super::DdlContext;
 use super::constraints::{Added, take_index_id};
@@ -175,7 +176,10 @@ pub(super) async fn build_index(
         index: index.oid,
         concurrently,
         primary_key: None,
-        phase: BuildPhase::Entries,
+        phase: match index.vector() {
+            Some(_) => BuildPhase::Training,
+            None => BuildPhase::Entries,
+        },
         rows: LockedRead::default(),
     };
     begin(d, command, Work::Index(build)).await
@@ -271,6 +275,10 @@ pub(crate) async fn abandon(d: &mut DdlContext<'_>, work: &Work) -> Result<()> {
                 return Ok(());
             };
             let index = &table.indexes[at];
+            // It was to get a replacement, of which there is nothing yet.
+            if index.valid && build.phase == BuildPhase::Training {
+                return Ok(());
+            }
             delete_later(d, &table, index).await?;
             match build.concurrently {
                 true => changed.indexes[at].ready = false,

@@ -326,7 +326,8 @@ async fn copy(
             Some(added)
         }
         Inheritable::Index(index) => {
-            let index = copy_index(d, parent, index, &mut changed, oid).await?;
+            let mut index = copy_index(d, parent, index, &mut changed, oid).await?;
+            crate::ddl::vector_index::train(d, table, &mut index).await?;
             let added = index.ready.then_some(Added::Index(changed.indexes.len()));
             changed.indexes.push(index);
             added

@@ -32,6 +32,8 @@ struct Search<'a> {
     needs: Vec<Set>,
     /// By member, numbers of conditions and magnitude of loops.
     known: BTreeMap<(usize, Vec<usize>, i32), Rc<Link>>,
+    /// What all chains begin with.
+    start: Chain,
 }
 
 /// A member's place in a chain.
@@ -81,6 +83,46 @@ impl Planner<'_> {
         })
     }
 
+    /// A join that begins with the member `leader`, whose node `lead` makes under its conditions. Only the member `single` comes
+    /// before it, if that has about one row.
+    pub(super) fn led_join(
+        &mut self,
+        join: &Join,
+        own: &Range<Slot>,
+        given: &[Arc<Value>],
+        demand: Demand<'_>,
+        (single, leader): (Option<usize>, usize),
+        lead: impl Fn(&mut Self, &Relation, &[Arc<Value>]) -> Option<Node>,
+    ) -> Option<Node> {
+        if join.members.len() > Set::BITS as usize {
+            return None;
+        }
+        let mut search = Search::new(join, own, [&join.conditions[..], given].concat());
+        for member in single.into_iter().chain([leader]) {
+            let (before, relation) = (search.start.members, &join.members[member].relation);
+            if search.optional[member].is_some() || search.needs[member] & !before != 0 {
+                return None;
+            }
+            let due = search.named(&search.due(before, member));
+            let node = match member == leader {
+                true => lead(self, relation, &due)?,
+                false => self
+                    .best(relation, &due, demand.all_rows())
+                    .filter(|it| it.estimate.rows < 2.0)?,
+            };
+            search.start = search.start.with(Rc::new(Link {
+                member,
+                node,
+                after: None,
+            }));
+        }
+        let rows = self.best_chain(&mut search, demand, None)?.estimate.rows;
+        let chain = self.best_chain(&mut search, demand, Some((demand.rows / rows).min(1.0)))?;
+        chain.links.iter().fold(None, |outer, link| {
+            Some(link.after(outer, &join.members[link.member].relation))
+        })
+    }
+
     /// See [`crate::rows::planner::Made::batch_pairs`]. Only a join of two tables is judged.
     fn batch_pairs(&self, search: &Search<'_>, chain: &Chain) -> f64 {
         let [outer, inner] = &chain.links[..] else {
@@ -112,11 +154,7 @@ impl Planner<'_> {
         demand: Demand<'_>,
         share: Option<f64>,
     ) -> Option<Chain> {
-        let mut chains = vec![Chain {
-            members: 0,
-            links: Vec::new(),
-            estimate: one_row().estimate,
-        }];
+        let mut chains = vec![search.start.clone()];
         let taken = |estimate: &Estimate| {
             share.map_or(estimate.rows, |share| (estimate.rows * share).max(1.0))
         };
@@ -128,7 +166,7 @@ impl Planner<'_> {
             .work(&chain.estimate)
                 + demand.loops * taken(&chain.estimate)
         };
-        for _ in 0..search.needs.len() {
+        for _ in search.start.links.len()..search.needs.len() {
             let mut longer: BTreeMap<Set, Chain> = BTreeMap::new();
             for (chain, member) in chains
                 .iter()
@@ -152,11 +190,7 @@ impl Planner<'_> {
                     ),
                 };
                 let Some(link) = link else { continue };
-                let next = Chain {
-                    members: chain.members | 1 << member,
-                    estimate: link.estimate(chain),
-                    links: [&chain.links[..], &[link]].concat(),
-                };
+                let next = chain.with(link);
                 if longer
                     .get(&next.members)
                     .is_none_or(|other| rank(&next) < rank(other))
@@ -278,6 +312,11 @@ impl<'a> Search<'a> {
             optional,
             conditions,
             known: BTreeMap::new(),
+            start: Chain {
+                members: 0,
+                links: Vec::new(),
+                estimate: one_row().estimate,
+            },
         }
     }
 
@@ -320,6 +359,16 @@ fn spread_values(conditions: &mut Conditions, join: &Join, own: &Range<Slot>) {
                 *condition = Value::equality(other, value.clone());
                 fixed.push(Arc::clone(condition));
             }
+        }
+    }
+}
+
+impl Chain {
+    fn with(&self, link: Rc<Link>) -> Chain {
+        Chain {
+            members: self.members | 1 << link.member,
+            estimate: link.estimate(self),
+            links: [&self.links[..], &[link]].concat(),
         }
     }
 }

@@ -6,6 +6,7 @@
 
 mod estimates;
 mod joins;
+mod nearest;
 mod scans;
 mod steps;
 

@@ -100,14 +100,15 @@ impl Planner<'_> {
         )
         .unwrap_or((0, None));
         let fetch = fetch.map_or(f64::INFINITY, |rows| rows.max(1) as f64);
-        let mut node = self.best(
-            input,
-            conditions,
-            Demand {
-                rows: skip as f64 + fetch.min(demand.rows),
-                ..demand
-            },
-        )?;
+        let taken = Demand {
+            rows: skip as f64 + fetch.min(demand.rows),
+            ..demand
+        };
+        let mut node = self.best(input, conditions, taken)?;
+        if fetch.is_finite() && conditions.is_empty() {
+            let nearest = self.nearest_first(input, &limit, taken);
+            node = taken.cheapest([Some(node), nearest])?;
+        }
         bound_sort(&mut node, &limit);
         let all = node.estimate;
         let start = all.until(skip as f64);

@@ -5,6 +5,7 @@
 
 mod groups;
 mod kept;
+mod nearest;
 pub mod reads;
 mod scan;
 mod sort;
@@ -182,6 +183,7 @@ impl<'e> Execution<'e> {
     fn operate(&mut self, node: &Node, consumer: Consumer<'_, 'e>) -> Flow {
         match &node.operator {
             Operator::Scan(scan) => self.scan(node, scan, consumer),
+            Operator::Nearest(nearest) => self.nearest(node, nearest, consumer),
             Operator::Catalog {
                 table,
                 first,
@@ -265,6 +267,11 @@ impl<'e> Execution<'e> {
                     .map_or(usize::MAX, |it| it.end);
                 self.sort(&node.slots, order, end, *is_presorted, input, consumer)
             }
+            Step::Bound {
+                distance,
+                bound,
+                limit,
+            } => self.bound((*distance, *bound), limit, input, consumer),
             Step::Window(window) => self.window(&node.slots, window, input, consumer),
             Step::Hash { keys, probes } => self.probe(node, keys, probes, input, consumer),
         }

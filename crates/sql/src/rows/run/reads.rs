@@ -57,6 +57,11 @@ impl Reads {
         !self.waiting.is_empty()
     }
 
+    /// How many reads are.
+    pub(super) fn waiting(&self) -> usize {
+        self.waiting.len()
+    }
+
     /// Sends what is waiting, and keeps the answers.
     pub async fn exchange(&mut self, ctx: &StatementContext) -> Flow {
         self.exchanges += 1;
@@ -137,6 +142,34 @@ impl Reads {
                 self.wait_for(later.map_ok(|page| Found::Page(name, page)).boxed())
             }
         }
+    }
+
+    /// Shows the keys and values of a page, without copies where it is at hand. Returns where the next one begins.
+    pub(super) fn visit(
+        &mut self,
+        view: &ReadView,
+        span: &Span,
+        limit: usize,
+        show: &mut txn::kv::Visitor<'_>,
+    ) -> Flow<Option<Key>> {
+        let request = ScanRequest {
+            span: span.clone(),
+            at: view.at,
+            reverse: false,
+            limit,
+            limit_bytes: PAGE_BYTES,
+        };
+        if !view.has_own_writes(span)
+            && let Some(resume) = view.shards.visit(&request, show)
+        {
+            view.note_read(span);
+            return Ok(resume?);
+        }
+        let page = self.page(view, &(request.span, false, limit))?;
+        for (key, value, _) in &page.rows {
+            show(key, value)?;
+        }
+        Ok(page.resume.clone())
     }
 
     fn wait_for<T: Default>(&mut self, answer: BoxFuture<'static, Result<Found>>) -> Flow<T> {

@@ -69,7 +69,7 @@ impl<'e> Execution<'e> {
         }
     }
 
-    fn get(&mut self, key: &[u8]) -> Flow<Option<txn::kv::Value>> {
+    pub(super) fn get(&mut self, key: &[u8]) -> Flow<Option<txn::kv::Value>> {
         self.spend(cost::GET)?;
         self.reads.get(&self.ctx.view, key)
     }
@@ -122,7 +122,7 @@ impl<'e> Execution<'e> {
         consumer(self)
     }
 
-    fn row(&mut self, node: &Node, scan: &Scan, key: &[u8], value: &[u8]) -> Flow {
+    pub(super) fn row(&mut self, node: &Node, scan: &Scan, key: &[u8], value: &[u8]) -> Flow {
         self.spend(value.len() as f64 * cost::BYTE)?;
         let codec = &scan.path.codec;
         let (view, width) = (codec.view(value)?, codec.table().columns.len());

@@ -86,7 +86,11 @@ pub fn sums<T: Copy, const N: usize>(
             }
         }
     }
-    let mut all = lanes.map(|sum| sum.iter().sum::<f32>());
+    let mut all = lanes.map(|sum| {
+        let [a, b, c, d] =
+            [0, 1, 2, 3].map(|at| (sum[at] + sum[at + 4]) + (sum[at + 8] + sum[at + 12]));
+        (a + c) + (b + d)
+    });
     for (a, b) in rest_of_a.iter().zip(rest_of_b) {
         for (sum, term) in all.iter_mut().zip(terms(read(*a), read(*b))) {
             *sum += term;
