@@ -107,5 +107,8 @@ fn the_stored_forms_stay() {
     let read: VectorIndex = serde_json::from_str(&stored).unwrap();
     assert_eq!(read, index);
     let entry = read.entry(&Vector(vec![1.0, -2.0, 3.5]).pack());
-    assert_eq!(entry, (0, vec![]));
+    let code = [
+        252, 250, 195, 66, 151, 220, 245, 63, 187, 187, 23, 63, 140, 5,
+    ];
+    assert_eq!(entry, (1, code.to_vec()));
 }
