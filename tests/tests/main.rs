@@ -15,6 +15,7 @@ mod histories;
 mod large;
 mod locality;
 mod locks;
+mod pruning;
 mod queues;
 mod retries;
 mod row_locks;

@@ -1,7 +1,10 @@
 //! Plans as EXPLAIN shows them, in the words and the layout of PostgreSQL's (its manual, "Using EXPLAIN").
 
+use crate::context::StatementContext;
+use crate::direct::AccessPath;
 use serde_json::{Map, Value};
 use syntax::ExplainOptions;
+use types::Datum;
 
 /// A step of any executor's plan.
 #[derive(Default)]
@@ -17,6 +20,8 @@ pub struct PlanNode {
     /// Lines below its own.
     pub notes: Vec<String>,
     pub inputs: Vec<PlanNode>,
+    /// Its inputs are yet to be named: scans of partitions by this path, and whether its index has all that is read.
+    pub leaves: Option<Box<(AccessPath, bool)>>,
 }
 
 /// Of one loop. Costs are about microseconds.
@@ -64,6 +69,17 @@ impl PlanNode {
         self.label += &format!(" on {table}");
         self.properties.push(("Relation Name", table.into()));
         self
+    }
+
+    /// Names the partitions that an execution with these parameters looks into.
+    pub fn name_leaves(&mut self, params: &[Datum], ctx: &StatementContext) {
+        let mut left = vec![self];
+        while let Some(node) = left.pop() {
+            if let Some(scan) = node.leaves.take() {
+                scan.0.explain_leaves(node, scan.1, params, ctx);
+            }
+            left.extend(&mut node.inputs);
+        }
     }
 
     fn write(&self, depth: usize, options: ExplainOptions, lines: &mut Vec<String>) {

@@ -26,6 +26,7 @@ pub mod notify;
 pub mod peers;
 pub mod pg_catalog;
 pub mod plan_cache;
+pub mod pruning;
 pub mod query;
 mod replicated;
 pub mod response;

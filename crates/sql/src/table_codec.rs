@@ -132,6 +132,8 @@ pub struct TableCodec {
     secondary: Vec<Vec<KeyColumn>>,
     /// Whether they lie beside the buckets.
     beside: Vec<bool>,
+    /// The partitions that it stands for, if it stands for more than its table.
+    pub(crate) family: std::sync::Weak<crate::pruning::Family>,
 }
 
 impl TableCodec {
@@ -191,6 +193,7 @@ impl TableCodec {
             primary,
             secondary,
             beside,
+            family: Default::default(),
             table,
         })
     }
@@ -361,6 +364,15 @@ impl TableCodec {
         let mut out = Vec::with_capacity(key::INDEX_PREFIX_LEN + suffix.len());
         out.extend_from_slice(&self.row_prefix);
         out.extend_from_slice(suffix);
+        out
+    }
+
+    /// The same for an entry that may be of another table of the codec's [`crate::pruning::Family`].
+    pub fn row_key_of_entry(&self, entry: &[u8], suffix: &[u8]) -> Vec<u8> {
+        let mut out = self.row_key_of_suffix(suffix);
+        if let Some(data_id) = entry.get(..size_of::<u32>()) {
+            out[..data_id.len()].copy_from_slice(data_id);
+        }
         out
     }
 

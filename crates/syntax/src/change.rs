@@ -37,6 +37,23 @@ pub fn current_of(condition: Option<&Expr>) -> Option<String> {
     }
 }
 
+/// The images of a row that RETURNING may rename.
+const IMAGES: [&str; 2] = ["old", "new"];
+
+/// The names that `RETURNING WITH (…)` gives to the old and the new row, which stand before the items; and these.
+pub fn image_names(mut items: &[SelectItem]) -> ([Option<String>; 2], &[SelectItem]) {
+    let mut names = [None, None];
+    while let [SelectItem::ExprWithAlias { expr, alias }, rest @ ..] = items
+        && let Expr::Identifier(mark) = expr
+        && let Some(word) = mark.value.strip_prefix(MARK)
+        && let Some(at) = IMAGES.iter().position(|image| *image == word)
+    {
+        names[at] = Some(folded(alias));
+        items = rest;
+    }
+    (names, items)
+}
+
 /// A name that stands for a clause: its text after [`MARK`].
 pub(crate) fn marked(clause: &str) -> Ident {
     Ident::with_quote('"', format!("{MARK}{clause}"))
@@ -208,10 +225,37 @@ impl Parser<'_> {
     }
 
     pub fn returning(&mut self) -> Result<Option<Vec<SelectItem>>> {
-        match self.eat(K::Returning) {
-            true => Ok(Some(self.select_list()?)),
-            false => Ok(None),
+        if !self.eat(K::Returning) {
+            return Ok(None);
         }
+        let items = match self.eat(K::With) {
+            true => self.in_parens(Self::image_name)?,
+            false => Vec::new(),
+        };
+        for (at, (image, _)) in items.iter().enumerate() {
+            if items[..at].iter().any(|(earlier, _)| earlier == image) {
+                let word = image.to_ascii_uppercase();
+                return Err(Error::syntax(format!(
+                    "{word} cannot be specified multiple times"
+                )));
+            }
+        }
+        let names = items
+            .into_iter()
+            .map(|(image, alias)| SelectItem::ExprWithAlias {
+                expr: Expr::Identifier(marked(image)),
+                alias,
+            });
+        Ok(Some(names.chain(self.select_list()?).collect()))
+    }
+
+    /// `OLD AS name` or `NEW AS name`.
+    fn image_name(&mut self) -> Result<(&'static str, Ident)> {
+        let image = IMAGES.into_iter().find(|word| self.at_word(word));
+        let image = image.ok_or_else(|| self.unexpected())?;
+        self.next();
+        self.expect(K::As)?;
+        Ok((image, self.column_id()?))
     }
 
     pub fn update(&mut self) -> Result<Statement> {

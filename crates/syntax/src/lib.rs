@@ -39,7 +39,7 @@ mod statement;
 pub mod text;
 pub mod walk;
 
-pub use change::{MARK, OVERRIDING_SYSTEM, OVERRIDING_USER, WITH_ELEMENT, current_of};
+pub use change::{MARK, OVERRIDING_SYSTEM, OVERRIDING_USER, WITH_ELEMENT, current_of, image_names};
 pub use copy::{CopyDirection, CopyKind, CopyOptions, CopySource, CopyStatement};
 pub use cursor::{FetchCount, FetchStatement};
 pub use definition::access;

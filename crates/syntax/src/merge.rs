@@ -6,7 +6,7 @@ use crate::parser::Parser;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
     Assignment, Merge, MergeAction, MergeClause, MergeClauseKind, MergeInsertExpr, MergeInsertKind,
-    MergeUpdateExpr, Statement, TableFactor, TableWithJoins,
+    MergeUpdateExpr, OutputClause, Statement, TableFactor, TableWithJoins,
 };
 use types::{Error, Result};
 
@@ -37,9 +37,12 @@ impl Parser<'_> {
             }
             clauses.push(clause);
         }
-        if self.at(K::Returning) {
-            return Err(Error::unsupported("MERGE … RETURNING"));
-        }
+        let output = self
+            .returning()?
+            .map(|select_items| OutputClause::Returning {
+                returning_token: AttachedToken::empty(),
+                select_items,
+            });
         Ok(Statement::Merge(Merge {
             merge_token: AttachedToken::empty(),
             optimizer_hints: Vec::new(),
@@ -48,7 +51,7 @@ impl Parser<'_> {
             source,
             on,
             clauses,
-            output: None,
+            output,
         }))
     }
 
@@ -57,17 +60,20 @@ impl Parser<'_> {
         self.expect(K::When)?;
         let is_matched = !self.eat(K::Not);
         self.expect(K::Matched)?;
-        if !is_matched && self.eat(K::By) && !self.eat_word("target") {
-            return Err(match self.at_word("source") {
-                true => Error::unsupported("WHEN NOT MATCHED BY SOURCE"),
-                false => self.unexpected(),
-            });
-        }
+        let clause_kind = if is_matched {
+            MergeClauseKind::Matched
+        } else if !self.eat(K::By) || self.eat_word("target") {
+            MergeClauseKind::NotMatched
+        } else if self.eat_word("source") {
+            MergeClauseKind::NotMatchedBySource
+        } else {
+            return Err(self.unexpected());
+        };
         let predicate = self.eat(K::And).then(|| self.expression()).transpose()?;
         self.expect(K::Then)?;
         let action = if self.eat_all(&[K::Do, K::Nothing]) {
             update(Vec::new())
-        } else if !is_matched {
+        } else if clause_kind == MergeClauseKind::NotMatched {
             self.merge_insert()?
         } else if self.eat(K::Delete) {
             MergeAction::Delete {
@@ -76,10 +82,6 @@ impl Parser<'_> {
         } else {
             self.expect_all(&[K::Update, K::Set])?;
             update(self.assignments_of(table)?)
-        };
-        let clause_kind = match is_matched {
-            true => MergeClauseKind::Matched,
-            false => MergeClauseKind::NotMatched,
         };
         Ok(MergeClause {
             when_token: AttachedToken::empty(),

@@ -3,7 +3,7 @@
 //! A partition is a table like any other, with its own rows, indexes and shards. A partitioned table has no rows: its
 //! descriptor lists its partitions with their bounds, and they may be partitioned again. Those that are not are its *leaves*.
 //!
-//! - A query reads the leaves one after the other (`query::partitions`).
+//! - A query reads the leaves that its conditions leave (`pruning`, `query::partitions`).
 //! - A writer finds the leaf by the row's values or by its key (`dml::routing`).
 //! - Indexes, constraints and row triggers of the partitioned table are patterns, of which each partition has a copy
 //!   (`ddl::partition`). A unique key holds the partition key, so that equal values meet in one leaf.
@@ -15,7 +15,7 @@ use super::descriptor::{IndexKey, ObjectId, Table};
 use crate::functions::hashes::partition_hash;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use types::{Datum, SqlType, key};
 
 /// A value as [`key::encode`] writes it, so that bytes compare as values do; or [`MINVALUE`] or [`MAXVALUE`].
@@ -32,6 +32,24 @@ pub struct Partitioning {
     pub keys: Vec<IndexKey>,
     /// In the order of their bounds, which do not overlap.
     pub partitions: Vec<(Bound, ObjectId)>,
+    #[serde(skip)]
+    pub listed: Listed,
+}
+
+/// [`Partitioning::listed`], once it was asked for. A copy is made to be changed, and begins without.
+#[derive(Debug, Default)]
+pub struct Listed(OnceLock<Vec<(Edge, usize)>>);
+
+impl Clone for Listed {
+    fn clone(&self) -> Listed {
+        Listed::default()
+    }
+}
+
+impl PartialEq for Listed {
+    fn eq(&self, _: &Listed) -> bool {
+        true
+    }
 }
 
 /// The word after PARTITION BY.
@@ -85,17 +103,47 @@ impl Partitioning {
                 all.get(at)
                     .filter(|(bound, _)| matches!(bound, Bound::Range(from, _) if *from <= edges))
             }
-            Strategy::List => all.iter().find(
-                |(bound, _)| matches!(bound, Bound::List(listed) if listed.contains(&edges[0])),
-            ),
-            Strategy::Hash => {
-                let hash = partition_hash(values)?;
-                all.iter().find(|(bound, _)| matches!(bound, Bound::Hash { modulus, remainder } if hash % u64::from(*modulus) == u64::from(*remainder)))
+            Strategy::List => {
+                let listed = self.listed();
+                let at = listed.binary_search_by(|(it, _)| it.cmp(&edges[0]));
+                at.ok().map(|at| &all[listed[at].1])
             }
+            Strategy::Hash => self.hashed(values).map(|at| &all[at]),
         };
         found
             .map(|(_, oid)| *oid)
             .or_else(|| self.default_partition())
+    }
+
+    /// The values of all lists in their order, each with the place of its partition.
+    pub fn listed(&self) -> &[(Edge, usize)] {
+        self.listed.0.get_or_init(|| {
+            let mut all = Vec::new();
+            for (at, (bound, _)) in self.partitions.iter().enumerate() {
+                if let Bound::List(edges) = bound {
+                    all.extend(edges.iter().map(|edge| (edge.clone(), at)));
+                }
+            }
+            all.sort_unstable();
+            all
+        })
+    }
+
+    /// The place of the hash partition for these values. There are few moduli, as each is a multiple of the one before.
+    pub fn hashed(&self, values: &[Datum]) -> Option<usize> {
+        let (hash, all, mut first) = (partition_hash(values)?, &self.partitions, 0);
+        while let Some((Bound::Hash { modulus, .. }, _)) = all.get(first) {
+            let with = |remainder| Bound::Hash {
+                modulus: *modulus,
+                remainder,
+            };
+            let wanted = with((hash % u64::from(*modulus)) as u32);
+            if let Ok(at) = all.binary_search_by(|(bound, _)| bound.cmp(&wanted)) {
+                return Some(at);
+            }
+            first = all.partition_point(|(bound, _)| *bound <= with(u32::MAX));
+        }
+        None
     }
 
     /// The partition that takes what no other does.

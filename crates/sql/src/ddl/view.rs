@@ -298,7 +298,9 @@ impl VisitorMut for Binder<'_, '_> {
         if syntax::is_only(relation)
             && matches!(&found, Relation::Table(it) if it.partitioning.is_some())
         {
-            return ControlFlow::Break(Error::unsupported("ONLY with a partitioned table"));
+            return ControlFlow::Break(Error::unsupported(
+                "ONLY with a partitioned table in a stored query",
+            ));
         }
         self.found.insert(found.oid());
         if let Some(schema) = self.d.catalog.schema(found.schema()) {

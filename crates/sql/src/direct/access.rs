@@ -8,6 +8,7 @@
 use super::bounds::{Converted, evaluate_bound, evaluate_equal, least_value, tighter, to_key_type};
 use super::choice::{Match, matching, order_of};
 use super::cursor::{Cursor, Target};
+use super::partitions::{Leaves, Partitions};
 use super::scalar::Scalar;
 use crate::context::StatementContext;
 use crate::table_codec::{Access, TableCodec};
@@ -72,6 +73,8 @@ pub struct AccessPath {
     pub condition: Option<Scalar>,
     /// Ways to the same rows by other indexes, if no order is taken from this one: see [`AccessPath::cheapest`].
     pub others: Vec<AccessPath>,
+    /// The codec is that of a family of partitions, and the rows are those of these leaves.
+    pub partitions: Option<Partitions>,
 }
 
 /// A wish for an order of rows: column position, ascending, NULLs first.
@@ -90,8 +93,9 @@ pub fn conjuncts(condition: &Scalar) -> &[Scalar] {
 }
 
 impl AccessPath {
-    /// The whole table in key order.
+    /// The whole table in key order; of a family, all leaves.
     pub fn whole(codec: Arc<TableCodec>, condition: Option<Scalar>) -> AccessPath {
+        let partitions = Partitions::all_of(&codec);
         AccessPath {
             codec,
             access: Access::Primary,
@@ -105,6 +109,7 @@ impl AccessPath {
             residual: condition.clone(),
             condition,
             others: Vec::new(),
+            partitions,
         }
     }
 
@@ -139,6 +144,7 @@ impl AccessPath {
                 },
                 condition: condition.clone(),
                 others: Vec::new(),
+                partitions: None,
             }
         };
         let Some(mut best) = matches.pop().map(path) else {
@@ -163,6 +169,7 @@ impl AccessPath {
                 residual: Some(residual.with_sets(params, ctx)),
                 condition: self.condition.clone(),
                 others: Vec::new(),
+                partitions: self.partitions.clone(),
                 ..*self
             }),
             _ => Cow::Borrowed(self),
@@ -180,7 +187,8 @@ impl AccessPath {
             Locator::Points { equal, .. } => equal.len() + 1,
             Locator::Range { equal, .. } => equal.len(),
         };
-        unique && columns > 0 && named == columns
+        let is_unique_over = |it| self.is_unique_over(it);
+        unique && columns > 0 && named == columns && self.partitions.iter().all(is_unique_over)
     }
 
     /// The bounds keep the number of rows down: a key, or both ends of a range.
@@ -212,6 +220,7 @@ impl AccessPath {
             return order.is_empty();
         };
         let ordered = self.merged || self.codec.buckets_read(self.access, equal.len()) < 2;
+        let ordered = ordered && self.partitions.iter().all(|it| self.keeps_order_over(it));
         (ordered && order_of(&self.codec, self.access, equal.len(), order) == Some(self.reverse))
             || order.is_empty()
     }
@@ -249,7 +258,11 @@ impl AccessPath {
             Ok(None) => return Some(Ok(None)),
             Err(error) => return Some(Err(error)),
         };
-        Some(Ok(Some(self.codec.row_key_of(&values))))
+        let key = self.codec.row_key_of(&values);
+        match &self.partitions {
+            None => Some(Ok(Some(key))),
+            Some(partitions) => partitions.only_place(key, params, ctx).map(Ok),
+        }
     }
 
     /// The same before the statement begins. `None` also on errors, which come again when it runs, and where looking
@@ -271,7 +284,12 @@ impl AccessPath {
         ctx: &StatementContext,
         rows: Option<usize>,
     ) -> Result<Cursor> {
-        let mut cursor = self.open_all(params, ctx, rows)?;
+        let leaves = self.leaves(params, ctx);
+        let mut cursor = self.open_all(params, ctx, rows, leaves.as_ref())?;
+        if let Some(leaves) = leaves {
+            leaves.spread(&mut cursor, None);
+            cursor.refill();
+        }
         if let Some(bucket) = self.named_bucket(params, ctx) {
             cursor.keep_within(&self.codec.bucket_span(bucket));
         }
@@ -296,6 +314,7 @@ impl AccessPath {
         params: &[Datum],
         ctx: &StatementContext,
         rows: Option<usize>,
+        leaves: Option<&Leaves>,
     ) -> Result<Cursor> {
         let mut cursor = Cursor::new(self.codec.clone(), self.access, self.reverse, rows);
         let columns = self.codec.key_columns(self.access);
@@ -328,7 +347,10 @@ impl AccessPath {
                             cursor.push_spans(self.codec.ranges(self.access, &values, all, all));
                         }
                     }
-                    values.pop();
+                    let value = values.pop();
+                    if let Some(leaves) = leaves {
+                        leaves.spread(&mut cursor, value.as_ref());
+                    }
                 }
             }
             Locator::Range {

@@ -8,7 +8,7 @@ use std::ops::Bound;
 use types::{Datum, Result, SqlType};
 
 /// A bound value brought to the key column's type.
-pub(super) enum Converted {
+pub(crate) enum Converted {
     Exact(Datum),
     /// Below or above all values of the column's type.
     Below,
@@ -16,7 +16,7 @@ pub(super) enum Converted {
     Null,
 }
 
-pub(super) fn to_key_type(value: Datum, sql_type: &SqlType) -> Converted {
+pub(crate) fn to_key_type(value: Datum, sql_type: &SqlType) -> Converted {
     let wide = match (&value, sql_type) {
         (Datum::Null, _) => return Converted::Null,
         (Datum::Int2(v), SqlType::Int4 | SqlType::Int8) => i64::from(*v),

@@ -7,6 +7,8 @@ use super::steps::{Aggregate, AggregateKind, SortKey, Step, can_sum};
 use crate::arrow_bridge::sql_type_of;
 use crate::catalog::descriptor::Table;
 use crate::context::StatementContext;
+use crate::pruning::Family;
+use crate::query::partitions::family_of;
 use crate::query::planner::{AnalyzedQuery, LockStrength};
 use crate::query::series::NAME as SERIES;
 use crate::query::table_of;
@@ -83,6 +85,8 @@ struct Builder<'p> {
     /// See [`StepsOver`].
     given: Option<&'p LogicalPlan>,
     table: Option<Arc<Table>>,
+    /// That table stands for these.
+    family: Option<Arc<Family>>,
     steps: Vec<Step>,
     /// See [`compile_repeated`].
     repeated: bool,
@@ -195,7 +199,9 @@ impl<'p> Builder<'p> {
     }
 
     fn scan(&mut self, scan: &TableScan) -> Option<()> {
-        let table = table_of(&scan.source)?;
+        let family = family_of(&scan.source);
+        let table = table_of(&scan.source).or(family.map(|it| it.codec.table()))?;
+        self.family = family.cloned();
         if !scan.filters.is_empty()
             || scan.fetch.is_some()
             || crate::query::provider::has_keys(&scan.source)
@@ -357,7 +363,10 @@ impl<'p> Builder<'p> {
         let unordered = self.order_before_extreme();
         let sort = self.wanted_order();
         let order = sort.as_ref().map_or(&[][..], |(_, order)| order.as_slice());
-        let path = AccessPath::choose(codec, condition, order);
+        let path = match &self.family {
+            Some(family) => AccessPath::choose_in(family, condition, order),
+            None => AccessPath::choose(codec, condition, order),
+        };
         let ordered = sort.is_some() && path.gives_order(order);
         if let Some((step, _)) = sort
             && ordered

@@ -1,6 +1,7 @@
 //! Reading the rows of an access path.
 
 use super::merge::Merge;
+use super::partitions::InLeaves;
 use crate::context::ReadView;
 use crate::table_codec::{Access, Spans, TableCodec};
 use futures::future::try_join_all;
@@ -55,6 +56,17 @@ pub(crate) enum Target {
     Merged(Spans),
 }
 
+impl Target {
+    pub(super) fn into_spans(self) -> Spans {
+        match self {
+            Target::Span(span) => smallvec![span],
+            Target::Merged(spans) => spans,
+            Target::Key(key) => smallvec![Span::of_key(&key)],
+            Target::OneOf(keys) => keys.iter().map(|key| Span::of_key(key)).collect(),
+        }
+    }
+}
+
 /// What is left of a span after a page that ended at `resume`.
 pub(crate) fn rest_of(span: Span, resume: Option<Key>, reverse: bool) -> Option<Span> {
     let resume = resume?;
@@ -76,6 +88,8 @@ pub struct Cursor {
     access: Access,
     reverse: bool,
     points: VecDeque<Target>,
+    /// Those that come after them, in partitions.
+    in_leaves: VecDeque<InLeaves>,
     /// The part of the current span that is not read yet.
     span: Option<Span>,
     /// Buckets that are being read together.
@@ -102,6 +116,7 @@ impl Cursor {
             access,
             reverse,
             points: VecDeque::new(),
+            in_leaves: VecDeque::new(),
             span: None,
             merge: None,
             page: Vec::new().into_iter(),
@@ -121,6 +136,27 @@ impl Cursor {
     pub(super) fn push_spans(&mut self, spans: Spans) {
         let spans = spans.into_iter().filter(|span| span.start < span.end);
         self.points.extend(spans.map(Target::Span));
+    }
+
+    /// Takes out the keys that were added.
+    pub(super) fn take_targets(&mut self) -> Vec<Target> {
+        std::mem::take(&mut self.points).into()
+    }
+
+    pub(super) fn push_in_leaves(&mut self, targets: InLeaves) {
+        self.in_leaves.push_back(targets);
+    }
+
+    /// Makes some of the keys in partitions.
+    pub(super) fn refill(&mut self) {
+        while self.points.len() <= MAX_AHEAD
+            && let Some(targets) = self.in_leaves.front_mut()
+        {
+            match targets.next() {
+                Some(target) => self.points.push_back(target),
+                None => drop(self.in_leaves.pop_front()),
+            }
+        }
     }
 
     /// Leaves out what is not in one bucket.
@@ -158,12 +194,12 @@ impl Cursor {
                 if let Access::Primary = self.access {
                     return Ok(Some((key, value)));
                 }
-                let key = self.codec.row_key_of_suffix(&value);
+                let key = self.codec.row_key_of_entry(&key, &value);
                 let answer = reader.get(&key);
                 if let MaybeReady::Pending(_) = answer {
                     let entries = self.page.by_ref().take(self.ahead);
                     let more: Vec<_> = entries
-                        .map(|(_, suffix, _)| self.codec.row_key_of_suffix(&suffix))
+                        .map(|(entry, suffix, _)| self.codec.row_key_of_entry(&entry, &suffix))
                         .collect();
                     self.read += more.len();
                     self.rows = Box::pin(self.get_with(key, answer, more, reader))
@@ -192,12 +228,13 @@ impl Cursor {
                 self.read += 1;
                 match self.access {
                     Access::Primary => return Ok(Some((key, value))),
-                    Access::Secondary(_) => match self.row_of(&value, reader).await? {
+                    Access::Secondary(_) => match self.row_of(&key, &value, reader).await? {
                         Some(found) => return Ok(Some(found)),
                         None => continue,
                     },
                 }
             }
+            self.refill();
             match self.points.pop_front() {
                 None => return Ok(None),
                 Some(Target::Span(span)) => self.span = Some(span).filter(|it| it.start < it.end),
@@ -227,7 +264,7 @@ impl Cursor {
                     match self.access {
                         Access::Primary => return Ok(Some((key.into(), value))),
                         Access::Secondary(_) => {
-                            if let Some(found) = self.row_of(&value, reader).await? {
+                            if let Some(found) = self.row_of(&key, &value, reader).await? {
                                 return Ok(Some(found));
                             }
                         }
@@ -239,18 +276,14 @@ impl Cursor {
 
     /// Of a new cursor: what it would read.
     pub(crate) fn into_targets(self) -> impl Iterator<Item = Target> {
-        self.points.into_iter()
+        let in_leaves = self.in_leaves.into_iter().flatten();
+        self.points.into_iter().chain(in_leaves)
     }
 
     /// The spans that are not read yet, keys included.
-    pub fn into_spans(self) -> impl Iterator<Item = Span> {
-        let merging = self.merge.into_iter().flat_map(Merge::into_spans);
-        merging.chain(self.points.into_iter().flat_map(|target| match target {
-            Target::Span(span) => smallvec![span],
-            Target::Merged(spans) => spans,
-            Target::Key(key) => smallvec![Span::of_key(&key)],
-            Target::OneOf(keys) => keys.iter().map(|key| Span::of_key(key)).collect(),
-        }))
+    pub fn into_spans(mut self) -> impl Iterator<Item = Span> {
+        let merging = self.merge.take().into_iter().flat_map(Merge::into_spans);
+        merging.chain(self.into_targets().flat_map(Target::into_spans))
     }
 
     /// Rows and index entries read so far.
@@ -335,10 +368,11 @@ impl Cursor {
 
     async fn row_of(
         &self,
+        entry: &[u8],
         suffix: &Value,
         reader: &mut Reader<'_>,
     ) -> Result<Option<(Key, Value)>> {
-        let key = self.codec.row_key_of_suffix(suffix);
+        let key = self.codec.row_key_of_entry(entry, suffix);
         Ok(reader.get(&key).await?.map(|row| (key.into(), row)))
     }
 }

@@ -26,6 +26,9 @@ impl DirectQuery {
 impl AccessPath {
     /// `Index Scan using t_pkey on t`. `is_covered`: the index has all that is read.
     pub fn explain(&self, is_covered: bool) -> PlanNode {
+        if let Some(partitions) = &self.partitions {
+            return self.explain_family(partitions, is_covered);
+        }
         let table = self.codec.table();
         let index = match self.access {
             Access::Primary => table

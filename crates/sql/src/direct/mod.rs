@@ -11,7 +11,7 @@
 //! plans are shared by executions with different parameters.
 
 pub mod access;
-mod bounds;
+pub(crate) mod bounds;
 pub(crate) mod choice;
 mod compile;
 pub mod cursor;
@@ -19,6 +19,7 @@ mod describe;
 mod estimate;
 mod integers;
 mod merge;
+pub mod partitions;
 mod physical;
 pub mod query;
 mod queue;

@@ -108,6 +108,14 @@ impl DirectQuery {
         Some((path, self.lock.as_ref().map(|lock| lock.mode)))
     }
 
+    /// What its conditions say of the partitions that it reads.
+    pub fn pruning(&self) -> Option<&crate::pruning::Pruning> {
+        match &self.source {
+            Source::Table { path, .. } => Some(&path.partitions.as_ref()?.pruning),
+            Source::OneRow => None,
+        }
+    }
+
     /// Runs at a snapshot. `None`: more rows than this road is for; run the plan by DataFusion.
     pub async fn execute(
         &self,

@@ -1,6 +1,7 @@
 //! UPDATE and DELETE.
 
 use super::identity::RowIdentity;
+use super::images::Changed;
 use super::insert::{Rows, assignment_cast};
 use super::part_rows::{self, EachRow};
 use super::prepared::{Assigned, PreparedSet, assigned};
@@ -17,10 +18,12 @@ use crate::direct::access::AccessPath;
 use crate::direct::cursor::Reader;
 use crate::direct::query::{decode_wanted, matches};
 use crate::direct::{Input, Scalar, convert};
+use crate::pruning::Family;
 use crate::query::Runtime;
 use crate::query::casts::CastUdf;
 use crate::query::coerce::CastContext;
 use crate::query::names;
+use crate::query::permission::Mark;
 use crate::query::planner::{AnalyzedQuery, Planner};
 use datafusion::common::DFSchema;
 use sqlparser::ast;
@@ -239,8 +242,9 @@ fn sources(value: &ast::Expr, count: usize) -> Result<Vec<ast::Expr>> {
     let names: Vec<String> = (1..=count).map(|n| format!("c{n}")).collect();
     let list = names.join(", ");
     let columns = names.iter().map(|name| {
-        let text = format!("SELECT s.{name} FROM ({query}) AS s ({list})");
-        Ok(ast::Expr::Subquery(syntax::query(&text)?))
+        let mut column = syntax::query(&format!("SELECT s.{name} FROM (SELECT) AS s ({list})"))?;
+        super::row_query::put_last(&mut column, query);
+        Ok(ast::Expr::Subquery(column))
     });
     columns.collect()
 }
@@ -304,6 +308,10 @@ pub(super) fn plan_one(
     // First the expressions of the row alone; what is left goes through the query.
     let mut items = Vec::new();
     let mut found = relation.clone();
+    let only = syntax::is_only(statement.name);
+    if only {
+        Mark::Only.put_on(&mut found);
+    }
     let identity =
         (!target.is_view).then(|| RowIdentity::show(&target.codec, &shown, &mut found, &mut items));
     for column in table.columns.iter().filter(|_| target.is_view) {
@@ -355,9 +363,17 @@ pub(super) fn plan_one(
         Ok(())
     })?;
     let mut condition = None;
+    let family = match &target.routing {
+        Some(_) if only => Some(Family::without_leaves(&table)?),
+        Some(_) => match &Family::all_of(planner, &table)?[..] {
+            [family] if family.has_same_positions() => Some(Arc::clone(family)),
+            _ => None,
+        },
+        None => None,
+    };
     let mut needs_query = joined
         || target.is_view
-        || target.routing.is_some()
+        || target.routing.is_some() && family.is_none()
         || !left.is_empty()
         || statement
             .selection
@@ -429,7 +445,10 @@ pub(super) fn plan_one(
         }
         wanted.sort_unstable();
         wanted.dedup();
-        let path = AccessPath::choose(target.codec.clone(), condition, &[]);
+        let path = match &family {
+            Some(family) => AccessPath::choose_in(family, condition, &[]),
+            None => AccessPath::choose(target.codec.clone(), condition, &[]),
+        };
         (Find::Direct { path, wanted }, returned)
     };
     let changed: Vec<usize> = sets.iter().map(|(position, _)| *position).collect();
@@ -632,7 +651,7 @@ impl Change {
                 return Ok(());
             }
             if let Some(value) = value {
-                let old = plan.target.codec.decode_whole_row(&value)?;
+                let old = plan.target.stored_row(&key, &value)?;
                 if let Some(residual) = &path.residual
                     && !residual.holds(&old, params, ctx)?
                 {
@@ -752,7 +771,7 @@ impl Change {
                         break;
                     }
                 };
-                let old = plan.target.codec.decode_whole_row(&value)?;
+                let old = plan.target.stored_row(key, &value)?;
                 let held = Some(mode);
                 let done = self.apply(plan, writer, runtime, key, old, held, &[], params, result);
                 if done.await? {
@@ -843,7 +862,8 @@ impl Change {
             {
                 return Ok(true);
             }
-            plan.give(result, &old, joined, params, writer).await?;
+            plan.give(result, Changed::deleted(&old), joined, params, writer)
+                .await?;
             if !plan.target.is_view {
                 writer.delete(&plan.target, key, old).await?;
             }
@@ -896,7 +916,8 @@ impl Change {
             true => new,
             false => writer.update(&plan.target, key, &old, new).await?.1,
         };
-        plan.give(result, &row, joined, params, writer).await?;
+        plan.give(result, Changed::updated(&old, &row), joined, params, writer)
+            .await?;
         Ok(true)
     }
 }

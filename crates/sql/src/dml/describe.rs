@@ -73,10 +73,13 @@ impl DmlPlan {
             }
             Work::Merge(_) => false,
         };
-        let is_alone = || {
-            self.tables.iter().all(|(oid, _)| *oid == table.oid)
-                && self.set.tables().count() == 1
-                && table.foreign_keys.is_empty()
+        let is_alone = || match &self.pruned {
+            Some(pruned) => pruned.plain_tables == Some(self.tables.len()),
+            None => {
+                self.tables.iter().all(|(oid, _)| *oid == table.oid)
+                    && self.set.tables().count() == 1
+                    && table.foreign_keys.is_empty()
+            }
         };
         is_plain
             && (self.has_regions() || is_alone())

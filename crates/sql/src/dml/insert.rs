@@ -3,6 +3,7 @@
 mod conflict;
 mod xmax;
 
+use super::images::Changed;
 use super::prepared::{Assigned, Prepared, PreparedSet, assigned, remaining_cast, type_mismatch};
 use super::returning::Returning;
 use super::writer::Writer;
@@ -371,7 +372,8 @@ fn plan_values(
             match assigned(planner, expr, column, &empty, &[], declared)? {
                 Some(value) => values.push(Given::Value(value)),
                 None => {
-                    let query = syntax::query(&format!("SELECT {expr}"))?;
+                    let item = ast::SelectItem::UnnamedExpr(expr.clone());
+                    let query = super::returning::select(vec![item], Vec::new(), None)?;
                     let analyzed = planner.query(&query, declared)?;
                     let to = Destination {
                         columns: &[*position],
@@ -584,7 +586,13 @@ impl Insert {
         }
         if plan.target.is_view {
             return plan
-                .give(&mut written.result, &row, &xmax::INSERTED, params, writer)
+                .give(
+                    &mut written.result,
+                    Changed::inserted(&row),
+                    &xmax::INSERTED,
+                    params,
+                    writer,
+                )
                 .await;
         }
         if let Some(conflict) = &self.conflict {
@@ -607,11 +615,17 @@ impl Insert {
                 let touched = &written.touched;
                 let acted =
                     conflict::act(plan, writer, runtime, conflict, &key, row, params, touched);
-                if let Some((key, row)) = acted.await? {
+                if let Some((key, old, row)) = acted.await? {
                     writer.keep(&Row::new())?;
                     written.touched.insert(key);
-                    plan.give(&mut written.result, &row, &xmax::UPDATED, params, writer)
-                        .await?;
+                    plan.give(
+                        &mut written.result,
+                        Changed::updated(&old, &row),
+                        &xmax::UPDATED,
+                        params,
+                        writer,
+                    )
+                    .await?;
                 }
                 return Ok(());
             }
@@ -621,7 +635,13 @@ impl Insert {
                 written.touched.insert(key);
             }
             return plan
-                .give(&mut written.result, &row, &xmax::INSERTED, params, writer)
+                .give(
+                    &mut written.result,
+                    Changed::inserted(&row),
+                    &xmax::INSERTED,
+                    params,
+                    writer,
+                )
                 .await;
         }
         written.waiting.push(row);
@@ -640,8 +660,14 @@ impl Insert {
     ) -> Result<()> {
         let rows = std::mem::take(&mut written.waiting);
         for row in writer.insert_all(&plan.target, rows).await? {
-            plan.give(&mut written.result, &row, &xmax::INSERTED, params, writer)
-                .await?;
+            plan.give(
+                &mut written.result,
+                Changed::inserted(&row),
+                &xmax::INSERTED,
+                params,
+                writer,
+            )
+            .await?;
         }
         Ok(())
     }

@@ -7,7 +7,10 @@
 //! In the join the target's columns have names that no statement writes, since WHEN NOT MATCHED sees only the source. Rows
 //! that change before they are locked make the query run again, as for any change by a join.
 
+mod returning;
+
 use super::identity::RowIdentity;
+use super::images::Changed;
 use super::insert::Rows;
 use super::permission::Guard;
 use super::permission::target_item;
@@ -23,7 +26,7 @@ use crate::query::names::fold;
 use crate::query::permission::Mark;
 use crate::query::planner::{AnalyzedQuery, Planner};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
-use sqlparser::ast::{self, Expr, MergeAction, SelectItem};
+use sqlparser::ast::{self, Expr, MergeAction, MergeClauseKind, SelectItem};
 use std::collections::BTreeSet;
 use txn::LockedRow;
 use txn::kv::LockMode;
@@ -38,7 +41,12 @@ pub(super) struct Merge {
     pub actions: Vec<Option<DmlPlan>>,
     /// How many parameters of the statement's own come before the query's columns.
     own: usize,
+    /// The column of the query that takes the value of `merge_action()`.
+    action_column: Option<usize>,
 }
+
+/// The relation beside the source, and its column, which is NULL for a row of the target that the source does not have.
+const SOURCED: &str = "\u{1}sourced";
 
 /// The query on its way.
 struct Join<'a> {
@@ -67,6 +75,19 @@ fn case(operand: Option<&Expr>, conditions: Vec<ast::CaseWhen>) -> Expr {
         operand: operand.cloned().map(Box::new),
         conditions,
         else_result: None,
+    }
+}
+
+/// `(SELECT value AS column) AS alias`.
+fn one_row(value: &str, column: &str, alias: &str) -> Result<ast::TableFactor> {
+    let text = format!(
+        "SELECT FROM (SELECT {value} AS {}) AS {}",
+        quoted(column),
+        quoted(alias)
+    );
+    match *syntax::query(&text)?.body {
+        ast::SetExpr::Select(mut select) => Ok(select.from.swap_remove(0).relation),
+        _ => Err(Error::internal("a SELECT that is none")),
     }
 }
 
@@ -110,13 +131,13 @@ pub(super) fn plan(
         items: Vec::new(),
         declared: declared.clone(),
     };
-    let (from, identity) = join.relations(&target, &merge.on)?;
+    let (from, identity) = join.relations(&target, merge, syntax::is_only(name))?;
     let choice = join.choice(&merge.clauses)?;
     let changes = merge
         .clauses
         .iter()
         .enumerate()
-        .map(|(at, clause)| join.change(name, &clause.action, &choice, at));
+        .map(|(at, clause)| join.change(name, clause, &choice, at));
     let changes = changes.collect::<Result<Vec<_>>>()?;
     if changes.iter().any(Option::is_none) {
         // DO NOTHING, too, tells whether there are rows.
@@ -124,6 +145,7 @@ pub(super) fn plan(
             .rights()
             .require_columns(table.object(), Privileges::SELECT, &[])?;
     }
+    let returned = join.returning(&target, merge.output.as_ref(), declared)?;
     let query = select(join.items, vec![from], None)?;
     // A parameter that is a whole value of a clause gets its type there.
     let mut used = BTreeSet::new();
@@ -172,6 +194,13 @@ pub(super) fn plan(
         {
             *guard = Guard::new(planner, &table, policy::Command::Update, true)?;
         }
+        if action.command == "INSERT"
+            && returned.as_ref().is_some_and(|it| it.reads_target)
+            && let Some(guard) = &mut action.guard
+        {
+            *guard = Guard::of_returned(planner, &table)?;
+        }
+        action.keeps_images = returned.is_some();
     }
     *declared = types[..own].to_vec();
     adopt(declared, &query.parameter_types);
@@ -187,6 +216,7 @@ pub(super) fn plan(
         identity,
         actions,
         own,
+        action_column: returned.as_ref().and_then(|it| it.action_column),
     }));
     Ok(DmlPlan::new(
         "MERGE",
@@ -194,20 +224,25 @@ pub(super) fn plan(
         set,
         target,
         work,
-        None,
+        returned.map(|it| it.returning),
         tables,
     ))
 }
 
 impl Join<'_> {
-    /// An expression that may name the target, as the join has it.
-    fn over_both(&self, expr: &Expr) -> Result<Expr> {
+    /// An expression that may name the target, as the join has it. For a row without a match in the source, it may name nothing else.
+    fn over_both(&self, expr: &Expr, kind: MergeClauseKind) -> Result<Expr> {
+        let from = match kind {
+            MergeClauseKind::NotMatchedBySource => &self.from[..1],
+            _ => &self.from[..],
+        };
         let mut expr = expr.clone();
         for position in columns::replace(
             self.planner,
             &mut expr,
-            &self.from,
+            from,
             &self.columns,
+            &[],
             &self.declared,
         )? {
             self.planner.rights().require_columns(
@@ -219,14 +254,18 @@ impl Join<'_> {
         Ok(expr)
     }
 
-    /// `source LEFT JOIN (SELECT identity, columns FROM target)`.
+    /// `source LEFT JOIN (SELECT identity, columns FROM target)`; with WHEN NOT MATCHED BY SOURCE a full join, or a right one.
     fn relations(
         &mut self,
         target: &super::Prepared,
-        on: &Expr,
+        merge: &ast::Merge,
+        only: bool,
     ) -> Result<(ast::TableWithJoins, RowIdentity)> {
         let mut stored = target_item(self.planner.catalog, self.table, BASE);
         Mark::Policies(policy::Command::Select).put_on(&mut stored.relation);
+        if only {
+            Mark::Only.put_on(&mut stored.relation);
+        }
         let mut items = Vec::new();
         let identity = RowIdentity::show(&target.codec, BASE, &mut stored.relation, &mut items);
         self.items.extend(
@@ -260,30 +299,53 @@ impl Join<'_> {
             alias,
             sample: None,
         };
-        let mut from = self.from[1].clone();
-        from.joins.push(ast::Join {
+        let on = ast::JoinConstraint::On(self.over_both(&merge.on, MergeClauseKind::Matched)?);
+        let has = |kind| merge.clauses.iter().any(|it| it.clause_kind == kind);
+        let join = |relation, join_operator| ast::Join {
             relation,
             global: false,
-            join_operator: ast::JoinOperator::Left(ast::JoinConstraint::On(self.over_both(on)?)),
-        });
+            join_operator,
+        };
+        let mut from = self.from[1].clone();
+        if !has(MergeClauseKind::NotMatchedBySource) {
+            from.joins.push(join(relation, ast::JoinOperator::Left(on)));
+            return Ok((from, identity));
+        }
+        let always = ast::JoinOperator::CrossJoin(ast::JoinConstraint::None);
+        let outer = match has(MergeClauseKind::NotMatched) {
+            true => ast::JoinOperator::FullOuter(on),
+            false => ast::JoinOperator::Right(on),
+        };
+        let sourced = one_row("true", SOURCED, SOURCED)?;
+        from.joins
+            .extend([join(sourced, always), join(relation, outer)]);
         Ok((from, identity))
     }
 
     /// The number of the first clause that applies to a row.
     fn choice(&mut self, clauses: &[ast::MergeClause]) -> Result<Expr> {
         let mut branches = Vec::new();
+        let mut kinds = clauses.iter().map(|it| it.clause_kind);
+        let is_outer = kinds.any(|kind| kind == MergeClauseKind::NotMatchedBySource);
         for (at, clause) in clauses.iter().enumerate() {
             let key = Box::new(Expr::Identifier(hidden(0)));
-            let (mut condition, own) = match clause.clause_kind {
-                ast::MergeClauseKind::Matched => (
-                    Expr::IsNotNull(key),
-                    clause
-                        .predicate
-                        .as_ref()
-                        .map(|own| self.over_both(own))
-                        .transpose()?,
-                ),
-                _ => (Expr::IsNull(key), clause.predicate.clone()),
+            let sourced = Box::new(Expr::Identifier(quoted(SOURCED)));
+            let kind = clause.clause_kind;
+            let mut condition = match kind {
+                MergeClauseKind::Matched if is_outer => Expr::BinaryOp {
+                    left: Box::new(Expr::IsNotNull(key)),
+                    op: ast::BinaryOperator::And,
+                    right: Box::new(Expr::IsNotNull(sourced)),
+                },
+                MergeClauseKind::Matched => Expr::IsNotNull(key),
+                MergeClauseKind::NotMatchedBySource => Expr::IsNull(sourced),
+                _ => Expr::IsNull(key),
+            };
+            let own = match &clause.predicate {
+                Some(own) if kind != MergeClauseKind::NotMatched => {
+                    Some(self.over_both(own, kind)?)
+                }
+                own => own.clone(),
             };
             if let Some(result) = own {
                 condition = case(None, vec![ast::CaseWhen { condition, result }]);
@@ -302,10 +364,11 @@ impl Join<'_> {
     fn change(
         &mut self,
         name: &ast::ObjectName,
-        action: &MergeAction,
+        clause: &ast::MergeClause,
         choice: &Expr,
         at: usize,
     ) -> Result<Option<ast::Statement>> {
+        let action = &clause.action;
         let text = match action {
             MergeAction::Update(update) if update.assignments.is_empty() => return Ok(None),
             MergeAction::Update(_) => format!("UPDATE {name} SET a = 1 WHERE CURRENT OF merged"),
@@ -319,7 +382,7 @@ impl Join<'_> {
             if !is_default(value) && !matches!(value, Expr::Value(_)) {
                 let result = match action {
                     MergeAction::Insert(_) => value.clone(),
-                    _ => self.over_both(value)?,
+                    _ => self.over_both(value, clause.clause_kind)?,
                 };
                 self.items.push(SelectItem::UnnamedExpr(case(
                     Some(choice),
@@ -374,14 +437,24 @@ impl Merge {
 
     pub async fn run<'a>(
         &'a self,
+        plan: &DmlPlan,
         writer: &mut Writer<'a>,
         runtime: &'a Runtime,
         params: &[Datum],
     ) -> Result<DmlResult> {
         let mut result = DmlResult::default();
-        for (action, row) in self.lock_found(writer, runtime, params).await? {
+        for (action, mut row) in self.lock_found(writer, runtime, params).await? {
             writer.ctx.pace().await?;
             let key = self.identity.key(&row);
+            // Another part of the statement may have changed it.
+            if let (Some(parts), Some(key)) = (&writer.ctx.parts, &key)
+                && !parts.write(key)
+            {
+                return Err(second_time());
+            }
+            if let Some(column) = self.action_column {
+                row[column] = Datum::Text(action.command.into());
+            }
             if let (Some(guard), Some(key)) = (&action.guard, &key)
                 && let Some(stored) = writer.txn.get(key).await?
             {
@@ -398,7 +471,7 @@ impl Merge {
                     )
                     .await?;
             }
-            let params: Vec<Datum> = params
+            let all: Vec<Datum> = params
                 .iter()
                 .take(self.own)
                 .cloned()
@@ -406,15 +479,19 @@ impl Merge {
                 .chain(key.map(Datum::Bytea))
                 .collect();
             writer.guard = action.guard.as_ref().map(|guard| (guard, runtime));
-            result.affected += match &action.work {
-                Work::Insert(insert) => {
-                    insert.run(action, writer, runtime, &params).await?.affected
-                }
-                Work::Change(change) => {
-                    change.run(action, writer, runtime, &params).await?.affected
-                }
+            let done = match &action.work {
+                Work::Insert(insert) => insert.run(action, writer, runtime, &all).await?,
+                Work::Change(change) => change.run(action, writer, runtime, &all).await?,
                 Work::Merge(_) => return Err(Error::internal("a MERGE as the action of another")),
             };
+            let Some([old, new]) = &done.merged else {
+                result.affected += done.affected;
+                continue;
+            };
+            let (old, new) = (old.as_deref(), new.as_deref());
+            let found = &all[self.own.min(params.len())..];
+            plan.give(&mut result, Changed { old, new }, found, params, writer)
+                .await?;
         }
         Ok(result)
     }
@@ -436,11 +513,7 @@ impl Merge {
                     continue;
                 };
                 if self.identity.key(&row).is_some_and(|key| !keys.insert(key)) {
-                    return Err(Error::new(
-                        SqlState::CARDINALITY_VIOLATION,
-                        "MERGE command cannot affect row a second time",
-                    )
-                    .hint("Ensure that not more than one source row matches any one target row."));
+                    return Err(second_time());
                 }
                 writer.keep(&row)?;
                 found.push((action, row));
@@ -468,4 +541,10 @@ impl Merge {
             "could not serialize access due to concurrent update",
         ))
     }
+}
+
+fn second_time() -> Error {
+    let message = "MERGE command cannot affect row a second time";
+    Error::new(SqlState::CARDINALITY_VIOLATION, message)
+        .hint("Ensure that not more than one source row matches any one target row.")
 }

@@ -19,10 +19,12 @@ mod constraint_modes;
 mod describe;
 mod fields;
 mod identity;
+mod images;
 mod insert;
 mod locked_parts;
 mod merge;
 mod part_rows;
+mod partitions;
 pub(crate) mod permission;
 pub mod prepared;
 mod returning;
@@ -48,6 +50,7 @@ use crate::query::planner::Planner;
 use crate::query::{KeptRows, Runtime};
 use crate::response::ResultColumn;
 pub use constraint_modes::ConstraintModes;
+use images::Changed;
 use prepared::{Prepared, PreparedSet};
 use returning::Returning;
 pub use row_locks::{TracedQuery, TracedRows};
@@ -78,6 +81,8 @@ pub struct DmlResult {
     unreturned: Many<(Row, Row)>,
     /// Written rows that WITH CHECK OPTION has yet to see.
     unchecked: Vec<Row>,
+    /// Of an action of MERGE: its row before and after.
+    merged: Option<[Option<Row>; 2]>,
     /// Of all these rows.
     pub memory: Option<KeptRows>,
     /// Of assignments whose query runs once for all rows.
@@ -169,6 +174,10 @@ pub struct DmlPlan {
     guard: Option<permission::Guard>,
     /// WITH CHECK OPTION of the views that it goes through.
     view_checks: Option<permission::RowChecks>,
+    /// Its target is partitioned, and it may begin without the locks of all leaves.
+    pruned: Option<partitions::Pruned>,
+    /// It is an action of a MERGE that has RETURNING.
+    keeps_images: bool,
 }
 
 /// Analyses an INSERT, UPDATE or DELETE. `declared` are the parameter types that the client gave.
@@ -242,6 +251,7 @@ impl DmlPlan {
             .await?;
         let mut writer = Writer::new(&self.set, txn, ctx);
         writer.guard = self.guard.as_ref().map(|guard| (guard, runtime));
+        writer.locks_partitions = self.pruned.is_some() && ctx.parts.is_none();
         if !self.target.triggers.is_empty() || self.target.routing.is_some() {
             for (event, columns) in self.events() {
                 Box::pin(writer.begin_event(&self.target, event, &columns)).await?;
@@ -249,7 +259,7 @@ impl DmlPlan {
         }
         let mut result = match &self.work {
             Work::Insert(insert) => insert.run(self, &mut writer, runtime, params).await?,
-            Work::Merge(merge) => Box::pin(merge.run(&mut writer, runtime, params)).await?,
+            Work::Merge(merge) => Box::pin(merge.run(self, &mut writer, runtime, params)).await?,
             Work::Change(change) => change.run(self, &mut writer, runtime, params).await?,
         };
         if let Some(checks) = &self.view_checks {
@@ -286,15 +296,18 @@ impl DmlPlan {
     async fn give(
         &self,
         result: &mut DmlResult,
-        row: &[Datum],
+        changed: Changed<'_>,
         joined: &[Datum],
         params: &[Datum],
         writer: &mut Writer<'_>,
     ) -> Result<()> {
         let ctx = writer.ctx;
         result.affected += 1;
+        if self.keeps_images {
+            result.merged = Some([changed.old, changed.new].map(|it| it.map(<[Datum]>::to_vec)));
+        }
         if self.view_checks.is_some() {
-            let row = row.to_vec();
+            let row = changed.row().to_vec();
             result
                 .memory
                 .get_or_insert_with(|| ctx.large_values.kept_rows())
@@ -305,15 +318,16 @@ impl DmlPlan {
             let memory = result
                 .memory
                 .get_or_insert_with(|| ctx.large_values.kept_rows());
+            let row = returned.written(changed);
             if returned.takes_queries() {
-                let (row, joined) = (row.to_vec(), joined.to_vec());
+                let (row, joined) = (row.into_owned(), joined.to_vec());
                 memory.add(std::slice::from_ref(&row))?;
                 memory.add(std::slice::from_ref(&joined))?;
                 result.unreturned.push((row, joined));
                 return Ok(());
             }
             let _loan = ctx.lend(writer.txn);
-            let row = returned.row(row, joined, params, ctx).await?;
+            let row = returned.row(&row, joined, params, ctx).await?;
             memory.add(std::slice::from_ref(&row))?;
             result.rows.push(row);
         }
@@ -329,12 +343,9 @@ impl DmlPlan {
         returned: Option<Returning>,
         mut tables: Vec<(ObjectId, u64)>,
     ) -> DmlPlan {
-        for (oid, version) in set.versions() {
-            if !tables.iter().any(|(known, _)| *known == oid) {
-                tables.push((oid, version));
-            }
-        }
-        DmlPlan {
+        let known: std::collections::BTreeSet<_> = tables.iter().map(|(oid, _)| *oid).collect();
+        tables.extend(set.versions().filter(|(oid, _)| !known.contains(oid)));
+        let mut plan = DmlPlan {
             parameter_types: declared.into_iter().map(known_or_text).collect(),
             returning: returned.as_ref().map(|r| r.columns.clone().into()),
             tables,
@@ -345,7 +356,11 @@ impl DmlPlan {
             returned,
             guard: None,
             view_checks: None,
-        }
+            pruned: None,
+            keeps_images: false,
+        };
+        plan.pruned = partitions::Pruned::of(&plan);
+        plan
     }
 
     fn guarded(mut self, guard: Option<permission::Guard>) -> DmlPlan {
@@ -523,9 +538,6 @@ fn target_table(planner: &Planner<'_>, name: &ast::ObjectName, event: Event) -> 
             SqlState::WRONG_OBJECT_TYPE,
             format!("cannot change materialized view \"{relation}\""),
         )),
-        Relation::Table(table) if table.partitioning.is_some() && syntax::is_only(name) => {
-            Err(Error::unsupported("ONLY with a partitioned table"))
-        }
         Relation::Table(table) => Ok(table),
         Relation::View(view) if view.has_instead_of(event) => Ok(Arc::new(view.as_target())),
         Relation::View(_) => Err(Error::new(

@@ -6,6 +6,7 @@
 //! Policies for stored rows become a part of the search. Those for new rows are [`RowChecks`], which the writer runs.
 
 use super::change::{Statement, each_assignment};
+use super::images::{Images, relation_names};
 use super::insert::table_factor;
 use super::prepared::Prepared;
 use super::row_query::RowQuery;
@@ -67,12 +68,11 @@ pub(super) fn of_change(
     if rights.is_superuser {
         return Ok(None);
     }
-    let mut items = assigned_values(planner, table, statement.assignments)?;
+    let items = assigned_values(planner, table, statement.assignments)?;
     let deletes = statement.assignments.is_empty();
     if deletes {
         rights.require(table.object(), Privileges::DELETE)?;
     }
-    items.extend(statement.returning.into_iter().flatten().cloned());
     let alias = statement
         .alias
         .map_or_else(|| table.name.clone(), names::fold);
@@ -81,7 +81,10 @@ pub(super) fn of_change(
     let condition = statement
         .selection
         .filter(|_| syntax::current_of(statement.selection).is_none());
-    let reads = reads_target(planner, table, &from, condition, &items, declared)?;
+    let mut reads = reads_target(planner, table, &from, condition, &items, declared)?;
+    if let Some(returned) = statement.returning {
+        reads |= returns_target(planner, table, &alias, &statement.from, returned, declared)?;
+    }
     if !rights.is_restricted(table) {
         return Ok(None);
     }
@@ -118,7 +121,7 @@ pub(super) fn of_insert(
         .map_or_else(|| table.name.clone(), |it| names::fold(&it.alias));
     let from = [alias.as_str(), "excluded"].map(|alias| target_item(planner.catalog, table, alias));
     let returned = insert.returning.as_deref().unwrap_or_default();
-    let mut reads = reads_target(planner, table, &from[..1], None, returned, declared)?;
+    let mut reads = returns_target(planner, table, &alias, &[], returned, declared)?;
     let mut guard = Guard::default();
     if let Some(ast::OnInsert::OnConflict(on)) = &insert.on
         && on.conflict_target.is_some()
@@ -162,6 +165,22 @@ fn assigned_values(
     Ok(values)
 }
 
+/// [`reads_target`] of a RETURNING clause. `others`: the statement's relations beside the target.
+pub(super) fn returns_target(
+    planner: &Planner<'_>,
+    table: &Table,
+    alias: &str,
+    others: &[ast::TableWithJoins],
+    items: &[ast::SelectItem],
+    declared: &[Option<SqlType>],
+) -> Result<bool> {
+    let (images, items) = Images::of(items, || relation_names(planner, alias, others, declared))?;
+    let mut from = vec![target_item(planner.catalog, table, alias)];
+    from.extend(images.items(&from[0].relation));
+    from.extend(others.iter().cloned());
+    reads_target(planner, table, &from, None, items, declared)
+}
+
 /// Checks that the target's columns may be read. `false`: none is, or it makes no difference.
 fn reads_target(
     planner: &Planner<'_>,
@@ -198,6 +217,15 @@ impl Guard {
                 _ => RowChecks::default(),
             },
             commands,
+        })
+    }
+
+    /// That of an INSERT whose rows are read.
+    pub(super) fn of_returned(planner: &Planner<'_>, table: &Table) -> Result<Guard> {
+        let commands = commands(Command::Insert, true);
+        Ok(Guard {
+            inserted: RowChecks::plan(planner, table, &commands, Rows::New)?,
+            ..Guard::default()
         })
     }
 

@@ -163,6 +163,8 @@ pub struct Prepared {
 #[derive(Default)]
 pub struct PreparedSet {
     tables: BTreeMap<ObjectId, Arc<Prepared>>,
+    /// One of them has a locality.
+    pub has_regions: bool,
 }
 
 impl PreparedSet {
@@ -182,6 +184,7 @@ impl PreparedSet {
             todo.extend(prepared.incoming.iter().map(|key| key.child.clone()));
             let leaves = prepared.routing.iter().flat_map(Routing::leaves);
             todo.extend(leaves.map(|leaf| leaf.table.clone()));
+            set.has_regions |= table.locality.is_some();
             set.tables.insert(table.oid, Arc::new(prepared));
         }
         Ok(set)

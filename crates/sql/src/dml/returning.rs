@@ -1,8 +1,10 @@
 //! RETURNING.
 
 use super::adopt;
+use super::images::{Changed, Images, relation_names};
 use super::prepared::Prepared;
 use super::row_query::RowQuery;
+use crate::catalog::descriptor::{Column as TableColumn, Table};
 use crate::context::StatementContext;
 use crate::direct::scalar::{Input, Scalar};
 use crate::query::planner::{AnalyzedQuery, Planner};
@@ -13,6 +15,7 @@ use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use sqlparser::ast;
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use types::{Datum, Error, Result, Row, SqlType};
 
@@ -37,6 +40,47 @@ pub struct Returning {
     queries: Vec<RowQuery>,
     /// Columns of the target, those that were dropped too.
     width: usize,
+    /// The written row has its old and its new image behind it.
+    has_images: bool,
+    /// The queries also take what was found with the row, from this column on.
+    queried_from: Option<usize>,
+}
+
+/// A RETURNING clause, and the relations that it may name.
+pub(super) struct Clause<'a> {
+    pub items: &'a [ast::SelectItem],
+    pub target: &'a Prepared,
+    /// The target as a FROM item.
+    pub relation: &'a ast::TableFactor,
+    pub from: &'a [ast::TableWithJoins],
+    /// The column of the query that the first of its items will be.
+    pub first: usize,
+}
+
+impl Clause<'_> {
+    fn shown(&self) -> String {
+        match self.relation {
+            ast::TableFactor::Table {
+                alias: Some(alias), ..
+            } => names::fold(&alias.name),
+            _ => self.target.table.name.clone(),
+        }
+    }
+
+    /// Each column of the other relations, with the name of its relation.
+    fn others(
+        &self,
+        planner: &Planner<'_>,
+        declared: &[Option<SqlType>],
+    ) -> Result<Vec<(String, ast::SelectItem)>> {
+        let quoted = |name: &str| ast::Ident::with_quote('"', name);
+        let item = |(relation, name): (String, String)| {
+            let name = ast::Expr::CompoundIdentifier(vec![quoted(&relation), quoted(&name)]);
+            (relation, ast::SelectItem::UnnamedExpr(name))
+        };
+        let columns = planner.columns_of(self.from, true, declared)?;
+        Ok(columns.into_iter().map(item).collect())
+    }
 }
 
 impl Returning {
@@ -47,6 +91,8 @@ impl Returning {
             waits: false,
             queries: Vec::new(),
             width: target.table.columns.len(),
+            has_images: false,
+            queried_from: None,
         }
     }
 
@@ -58,12 +104,8 @@ impl Returning {
         relation: &ast::TableFactor,
         declared: &mut Vec<Option<SqlType>>,
     ) -> Result<Option<Returning>> {
-        let Some(items) = items else {
-            return Ok(None);
-        };
-        let mut returning = Returning::empty(target);
-        returning.add(planner, items.clone(), target, relation, declared)?;
-        Ok(Some(returning))
+        let none = &mut Vec::new();
+        Returning::over_join(planner, items, target, relation, &[], 0, none, declared)
     }
 
     /// RETURNING of a statement with other relations (`from`). The items see the written row, and beside it the
@@ -86,28 +128,32 @@ impl Returning {
         let Some(items) = items else {
             return Ok(None);
         };
+        let clause = Clause {
+            items,
+            target,
+            relation,
+            from,
+            first,
+        };
+        let relations = || relation_names(planner, &clause.shown(), from, declared);
+        let (images, items) = Images::of(items, relations)?;
+        let clause = Clause { items, ..clause };
+        if !images.is_empty() {
+            return Returning::over_all(planner, &clause, &images, query_items, declared).map(Some);
+        }
         let mut returning = Returning::empty(target);
-        if !from.is_empty()
-            && returning.add_beside(
-                planner,
-                items,
-                target,
-                relation,
-                from,
-                first,
-                query_items,
-                declared,
-            )?
-        {
+        if from.is_empty() {
+            returning.add(planner, items.to_vec(), target, relation, declared)?;
+            return Ok(Some(returning));
+        }
+        if returning.add_beside(planner, &clause, &images, query_items, declared)? {
             return Ok(Some(returning));
         }
         // Items with subqueries: of the target's columns alone, or of the others' alone.
         for item in items {
             if let ast::SelectItem::Wildcard(_) = item {
                 returning.add(planner, vec![item.clone()], target, relation, declared)?;
-                if !from.is_empty() {
-                    returning.add_joined(planner, item, from, first, query_items, declared)?;
-                }
+                returning.add_joined(planner, item, from, first, query_items, declared)?;
                 continue;
             }
             let tried = declared.clone();
@@ -122,6 +168,55 @@ impl Returning {
             }
         }
         Ok(Some(returning))
+    }
+
+    /// Of a clause in which each item may name all relations, also from within a subquery.
+    pub(super) fn over_all(
+        planner: &Planner<'_>,
+        clause: &Clause<'_>,
+        images: &Images,
+        query_items: &mut Vec<ast::SelectItem>,
+        declared: &mut Vec<Option<SqlType>>,
+    ) -> Result<Returning> {
+        let mut returning = Returning {
+            has_images: true,
+            ..Returning::empty(clause.target)
+        };
+        if returning.add_beside(planner, clause, images, query_items, declared)? {
+            return Ok(returning);
+        }
+        // One query for each row, which is given all columns of all relations.
+        let (relations, items): (Vec<_>, Vec<_>) =
+            clause.others(planner, declared)?.into_iter().unzip();
+        let mut others: Vec<Table> = Vec::new();
+        if !items.is_empty() {
+            let found = select(items.clone(), clause.from.to_vec(), None)?;
+            let found = planner.query(&found, declared)?;
+            for (name, column) in relations.into_iter().zip(found.columns.iter()) {
+                if others.last().is_none_or(|last| last.name != name) {
+                    others.push(Table {
+                        name,
+                        ..Table::default()
+                    });
+                }
+                let columns = &mut others.last_mut().expect("there is one").columns;
+                columns.push(TableColumn::new(&column.name, column.sql_type.clone()));
+            }
+        }
+        query_items.extend(items);
+        let (shown, [old, new]) = (clause.shown(), images.aliases());
+        let own = [&shown, &old, &new].map(|alias| (alias.as_str(), &*clause.target.table));
+        let others = others.iter().map(|table| (table.name.as_str(), table));
+        let tables: Vec<(&str, &Table)> = own.into_iter().chain(others).collect();
+        let row_query = RowQuery::plan(planner, clause.items.to_vec(), &tables, declared)?;
+        returning.columns = row_query.query.columns.to_vec();
+        let columns = 0..returning.columns.len();
+        returning.values = columns
+            .map(|column| Value::Query { query: 0, column })
+            .collect();
+        returning.queries.push(row_query);
+        returning.queried_from = Some(clause.first);
+        Ok(returning)
     }
 
     fn add(
@@ -163,35 +258,29 @@ impl Returning {
     }
 
     /// Compiles all items over both. `false`: one needs a query of its own.
-    #[expect(
-        clippy::too_many_arguments,
-        reason = "two in-out lists beside the statement's parts"
-    )]
     fn add_beside(
         &mut self,
         planner: &Planner<'_>,
-        items: &[ast::SelectItem],
-        target: &Prepared,
-        relation: &ast::TableFactor,
-        from: &[ast::TableWithJoins],
-        first: usize,
+        clause: &Clause<'_>,
+        images: &Images,
         query_items: &mut Vec<ast::SelectItem>,
         declared: &mut Vec<Option<SqlType>>,
     ) -> Result<bool> {
-        let quoted = |name: &str| ast::Ident::with_quote('"', name);
-        let columns = planner.columns_of(from, true, declared)?;
-        let columns: Vec<_> = columns
-            .iter()
-            .map(|(relation, name)| {
-                let name = vec![quoted(relation), quoted(name)];
-                ast::SelectItem::UnnamedExpr(ast::Expr::CompoundIdentifier(name))
-            })
-            .collect();
+        let Clause {
+            items,
+            target,
+            relation,
+            first,
+            ..
+        } = *clause;
+        let columns = clause.others(planner, declared)?.into_iter();
+        let columns: Vec<_> = columns.map(|(_, item)| item).collect();
         let mut all = vec![ast::TableWithJoins {
             relation: relation.clone(),
             joins: Vec::new(),
         }];
-        all.extend(from.iter().cloned());
+        all.extend(clause.from.iter().cloned());
+        all.extend(images.items(relation));
         let shown = items.iter().chain(&columns).cloned().collect();
         let query = planner.query(&select(shown, all, None)?, declared)?;
         let LogicalPlan::Projection(projection) = &query.plan else {
@@ -201,12 +290,17 @@ impl Returning {
         let (items, beside) = projection.expr.split_at(count);
         let schema = projection.input.schema();
         let own = schema.iter().next().and_then(|(qualifier, _)| qualifier);
-        let width = self.width;
+        let (width, aliases) = (self.whole_width(), images.aliases());
         // Where each column is in a row of the target with all that the query finds behind it.
         let places = |wanted: &[usize]| -> Vec<usize> {
             let place = |(qualifier, field): (Option<&TableReference>, &FieldRef)| {
                 if qualifier == own {
                     return target.table.column_position(field.name());
+                }
+                let is_image = |alias: &String| qualifier.is_some_and(|it| it.table() == alias);
+                if let Some(image) = aliases.iter().position(is_image) {
+                    let position = target.table.column_position(field.name())?;
+                    return Some((image + 1) * target.table.columns.len() + position);
                 }
                 let column = Expr::Column(Column::new(qualifier.cloned(), field.name()));
                 let number = beside.iter().position(|e| e.clone().unalias() == column)?;
@@ -286,6 +380,18 @@ impl Returning {
         joined.count()
     }
 
+    fn whole_width(&self) -> usize {
+        self.width * if self.has_images { 3 } else { 1 }
+    }
+
+    /// What [`Returning::row`] takes of a change.
+    pub(super) fn written<'r>(&self, changed: Changed<'r>) -> Cow<'r, [Datum]> {
+        match self.has_images {
+            true => Cow::Owned(changed.side_by_side(self.width)),
+            false => Cow::Borrowed(changed.row()),
+        }
+    }
+
     pub async fn row(
         &self,
         row: &[Datum],
@@ -310,7 +416,7 @@ impl Returning {
         let mut both = Row::new();
         if let Some(Value::Both(_)) = self.values.first() {
             both.extend_from_slice(row);
-            both.resize(self.width, Datum::Null);
+            both.resize(self.whole_width(), Datum::Null);
             both.extend_from_slice(joined);
         }
         for value in &self.values {
@@ -327,7 +433,7 @@ impl Returning {
     /// It depends on what the session does between one row and the next.
     pub fn is_volatile(&self) -> bool {
         let mut values = self.values.iter();
-        values.any(|value| matches!(value, Value::Target(scalar) if scalar.is_volatile()))
+        values.any(|value| matches!(value, Value::Target(it) | Value::Both(it) if it.is_volatile()))
     }
 
     pub fn takes_queries(&self) -> bool {
@@ -345,8 +451,10 @@ impl Returning {
     ) -> Result<Row> {
         let mut out = self.row(row, joined, params, ctx).await?;
         let mut found = Vec::with_capacity(self.queries.len());
+        let beside = self.queried_from.and_then(|first| joined.get(first..));
+        let all = [row, beside.unwrap_or_default()].concat();
         for query in &self.queries {
-            found.push(query.run(row, params, ctx, runtime).await?);
+            found.push(query.run(&all, params, ctx, runtime).await?);
         }
         for (place, value) in out.iter_mut().zip(&self.values) {
             if let Value::Query { query, column } = value {

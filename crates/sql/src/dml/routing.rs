@@ -26,6 +26,8 @@ pub struct Routing {
     leaves: BTreeMap<ObjectId, Leaf>,
     /// By data id.
     owners: BTreeMap<u32, ObjectId>,
+    /// Some leaf has triggers.
+    pub has_triggers: bool,
 }
 
 /// A table that holds rows of a partitioned one.
@@ -38,25 +40,30 @@ pub struct Leaf {
     width: usize,
 }
 
+/// A partition key of `table`, over the rows of a table of its tree.
+pub fn key_over(
+    planner: &Planner<'_>,
+    table: &Table,
+    key: &IndexKey,
+    over: &Table,
+) -> Result<Scalar> {
+    let text = match key {
+        IndexKey::Column(position) => {
+            return Ok(Scalar::Column(over.position_of(table, *position)));
+        }
+        IndexKey::Expression(text, _) => text,
+    };
+    let schema = Planner::table_schema(over, &table.name)?;
+    let live: Vec<usize> = over.live_columns().map(|(at, _)| at).collect();
+    let expr = parse_expression(text)?;
+    compile_over(planner, &expr, &schema, &live, &mut Vec::new())?
+        .map(|(scalar, _)| scalar)
+        .ok_or_else(|| Error::internal("a partition key with a subquery"))
+}
+
 impl Level {
     fn new(planner: &Planner<'_>, table: &Arc<Table>, over: &Table) -> Result<Level> {
-        let compile = |key: &IndexKey| match key {
-            IndexKey::Column(position) => Ok(Scalar::Column(over.position_of(table, *position))),
-            IndexKey::Expression(text, _) => {
-                let schema = Planner::table_schema(over, &table.name)?;
-                let live: Vec<usize> = over.live_columns().map(|(at, _)| at).collect();
-                let compiled = compile_over(
-                    planner,
-                    &parse_expression(text)?,
-                    &schema,
-                    &live,
-                    &mut Vec::new(),
-                )?;
-                compiled
-                    .map(|(scalar, _)| scalar)
-                    .ok_or_else(|| Error::internal("a partition key with a subquery"))
-            }
-        };
+        let compile = |key| key_over(planner, table, key, over);
         let keys = table.partitioning.iter().flat_map(|it| &it.keys);
         Ok(Level {
             table: Arc::clone(table),
@@ -114,6 +121,7 @@ impl Routing {
             levels: BTreeMap::new(),
             leaves: BTreeMap::new(),
             owners: BTreeMap::new(),
+            has_triggers: false,
         };
         for member in planner.catalog.partition_tree(table) {
             if member.partitioning.is_some() {
@@ -131,6 +139,7 @@ impl Routing {
                 codec: TableCodec::new(Arc::clone(&member))?,
                 table: member,
             };
+            routing.has_triggers |= !leaf.table.triggers.is_empty();
             routing.owners.insert(leaf.table.data_id, leaf.table.oid);
             routing.leaves.insert(leaf.table.oid, leaf);
         }

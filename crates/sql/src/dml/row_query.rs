@@ -35,7 +35,7 @@ impl RowQuery {
         declared: &mut Vec<Option<SqlType>>,
     ) -> Result<RowQuery> {
         let own = items.iter().map(highest_parameter).max().unwrap_or(0);
-        RowQuery::over(planner, items, own, tables, "", declared)
+        RowQuery::over(planner, items, own, tables, None, declared)
     }
 
     /// The columns of a query that may name the tables' columns; it must give one row at most.
@@ -53,17 +53,18 @@ impl RowQuery {
         };
         let items = names.iter().map(item).collect();
         let names = names.join(", ");
-        let join = format!(" LEFT JOIN LATERAL ({query}) AS \"{VALUES}\" ({names}) ON true");
+        let join = format!(" LEFT JOIN LATERAL (SELECT) AS \"{VALUES}\" ({names}) ON true");
         let own = highest_parameter(query);
-        RowQuery::over(planner, items, own, tables, &join, declared)
+        RowQuery::over(planner, items, own, tables, Some((&join, query)), declared)
     }
 
+    /// `beside`: the text of a join, and the query that takes the place of its empty one.
     fn over(
         planner: &Planner<'_>,
         items: Vec<ast::SelectItem>,
         own: usize,
         tables: &[(&str, &Table)],
-        join: &str,
+        beside: Option<(&str, &ast::Query)>,
         declared: &mut Vec<Option<SqlType>>,
     ) -> Result<RowQuery> {
         let own = own.max(declared.len());
@@ -87,8 +88,13 @@ impl RowQuery {
             relations.push(format!("(SELECT {columns}) AS {}", quote_ident(alias)));
             offset += table.columns.len();
         }
+        let (join, inner) = beside.unzip();
+        let join = join.unwrap_or_default();
         let text = format!("SELECT 1 FROM {}{join}", relations.join(", "));
-        let from = syntax::query(&text)?;
+        let mut from = syntax::query(&text)?;
+        if let Some(inner) = inner {
+            put_last(&mut from, inner);
+        }
         let ast::SetExpr::Select(relations) = *from.body else {
             return Err(Error::internal("a SELECT that is none"));
         };
@@ -120,6 +126,17 @@ impl RowQuery {
             ));
         }
         found.ok_or_else(|| Error::internal("a row's query gave no row"))
+    }
+}
+
+/// Makes `inner` the subquery that FROM ends with. As text it would lose what is not printed, such as ONLY.
+pub(super) fn put_last(query: &mut ast::Query, inner: &ast::Query) {
+    if let ast::SetExpr::Select(select) = &mut *query.body
+        && let Some(item) = select.from.last_mut()
+        && let ast::TableFactor::Derived { subquery, .. } =
+            (item.joins.last_mut()).map_or(&mut item.relation, |join| &mut join.relation)
+    {
+        **subquery = inner.clone();
     }
 }
 

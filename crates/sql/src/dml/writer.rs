@@ -19,6 +19,7 @@ mod replicated;
 
 use entries::ordered_indexes;
 pub use firing::Begun;
+pub use partitions::is_partition_changed;
 use regions::Origin;
 
 use super::permission::Guard;
@@ -33,7 +34,7 @@ use crate::direct::cursor::Reader;
 use crate::query::KeptRows;
 use crate::query::Runtime;
 use crate::table_codec::{Access, IndexEntryKey};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 use txn::kv::{Isolation, Key, LockMode, ReadScope, Value, WaitPolicy};
@@ -114,6 +115,10 @@ pub struct Writer<'a> {
     /// Tells whether routines have run statements of their own since it began.
     statement: u32,
     claims: regions::Claims,
+    /// The partitions that rows have come to.
+    entered: BTreeSet<ObjectId>,
+    /// They may not have been locked when the statement began.
+    pub(super) locks_partitions: bool,
     /// Its changes of replicated tables are writes of this cluster, and not what states say already.
     is_origin: bool,
 }
@@ -150,6 +155,8 @@ impl<'a> Writer<'a> {
             memory: None,
             deferred: Vec::new(),
             claims: Default::default(),
+            entered: BTreeSet::new(),
+            locks_partitions: false,
         }
     }
 
@@ -765,7 +772,7 @@ impl<'a> Writer<'a> {
             self.pending
                 .retain(|it| matches!(it, Pending::Trigger { .. }));
         }
-        if self.set.tables().any(|it| it.table.locality.is_some()) {
+        if self.set.has_regions {
             Box::pin(self.settle_near()).await?;
         }
         if self

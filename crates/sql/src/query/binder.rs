@@ -217,6 +217,13 @@ impl<'p> Binder<'p> {
         }
     }
 
+    /// [`Binder::depends_on`] of tables that may be thousands.
+    pub fn depends_on_all(&mut self, tables: &[std::sync::Arc<crate::catalog::descriptor::Table>]) {
+        let known: BTreeSet<ObjectId> = self.tables.iter().map(|(oid, _)| *oid).collect();
+        let new = tables.iter().filter(|it| !known.contains(&it.oid));
+        self.tables.extend(new.map(|it| (it.oid, it.version)));
+    }
+
     pub fn saw_volatility(&mut self, volatility: Volatility) {
         self.volatility = match (self.volatility, volatility) {
             (Volatility::Volatile, _) | (_, Volatility::Volatile) => Volatility::Volatile,

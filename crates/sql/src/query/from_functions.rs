@@ -156,6 +156,7 @@ impl Binder<'_> {
             row: super::scope::WholeRow {
                 view: None,
                 nullable: has_records,
+                is_qualified: false,
             },
         })?;
         Ok(Factor {

@@ -109,12 +109,10 @@ impl Binder<'_> {
             self.naming_rights()
                 .relation(planner.database, &search_path, schema, relation)?;
         let factor = match found.clone() {
-            CatalogRelation::Table(table)
-                if table.partitioning.is_some() && syntax::is_only(name) =>
-            {
-                Err(Error::unsupported("ONLY with a partitioned table"))
+            CatalogRelation::Table(table) => {
+                let only = syntax::is_only(name) || marks.contains(&Mark::Only);
+                self.stored_table(&table, schema, alias, keyed, only)
             }
-            CatalogRelation::Table(table) => self.stored_table(&table, schema, alias, keyed),
             CatalogRelation::View(view) => self.view(&view, alias),
             CatalogRelation::Sequence(sequence) => self.sequence(&sequence, schema, alias),
             CatalogRelation::Index(..) => Err(Error::new(
@@ -154,6 +152,7 @@ impl Binder<'_> {
         schema: Option<&str>,
         alias: Option<&ast::TableAlias>,
         keyed: bool,
+        only: bool,
     ) -> Result<Factor> {
         self.depends_on(table.oid, table.version);
         let data = match keyed || self.shows_row_keys {
@@ -189,7 +188,7 @@ impl Binder<'_> {
             source,
             columns,
             alias,
-            Some(table.clone()),
+            Some((table.clone(), only)),
         )
     }
 
@@ -233,6 +232,7 @@ impl Binder<'_> {
         self.scan(table.name, schema, source, columns, alias, None)
     }
 
+    /// `table`: the stored one, and whether ONLY stands before it.
     fn scan(
         &mut self,
         name: &str,
@@ -240,20 +240,21 @@ impl Binder<'_> {
         source: Arc<dyn TableSource>,
         columns: Vec<(String, SqlType, u32, i16)>,
         alias: Option<&ast::TableAlias>,
-        table: Option<Arc<Table>>,
+        table: Option<(Arc<Table>, bool)>,
     ) -> Result<Factor> {
+        let (table, only) = table.unzip();
         let shown = alias.map_or_else(|| name.to_string(), |a| fold(&a.name));
         let qualifier = self.qualifier(&shown);
         let reference = TableReference::bare(qualifier.clone());
         let plan = match table.as_ref().filter(|it| it.partitioning.is_some()) {
             Some(partitioned) => {
                 let keyed = source.schema().column_with_name(super::ROW_KEY).is_some();
-                LogicalPlanBuilder::from(self.partition_rows(partitioned, keyed)?)
-                    .alias(reference.clone())
+                self.partition_rows(partitioned, &reference, keyed, only == Some(true))?
             }
-            None => LogicalPlanBuilder::scan(reference.clone(), source, None),
+            None => LogicalPlanBuilder::scan(reference.clone(), source, None)
+                .map_err(from_datafusion)?,
         };
-        let plan = plan.and_then(|b| b.build()).map_err(from_datafusion)?;
+        let plan = plan.build().map_err(from_datafusion)?;
         let hidden = table.as_ref().and_then(|it| it.hidden_column());
         let is_hidden = |attribute: i16| hidden.is_some_and(|at| at + 1 == attribute as usize);
         let count = columns.iter().filter(|it| !is_hidden(it.3)).count();

@@ -18,6 +18,11 @@ const FUNCTIONS: &[(&str, &str)] = &[
 ];
 
 pub(super) fn function(name: &str) -> Option<Error> {
+    if name == "merge_action" {
+        return Some(Error::syntax(
+            "MERGE_ACTION() can only be used in the RETURNING list of a MERGE command",
+        ));
+    }
     let has = |names: &str| names.split(' ').any(|known| known == name);
     let (feature, _) = FUNCTIONS.iter().find(|(_, names)| has(names))?;
     Some(Error::unsupported(format!("{feature} ({name})")))

@@ -93,7 +93,7 @@ mod ordering;
 mod outer_aggregates;
 pub(crate) mod output_columns;
 pub mod overload;
-mod partitions;
+pub(crate) mod partitions;
 mod pauses;
 pub mod permission;
 pub mod planner;
@@ -140,7 +140,7 @@ pub use planner::{AnalyzedQuery, LockStrength, LockWait, Locking, Planner};
 pub(crate) use provider::ROW_KEY;
 pub use provider::{TableData, table_of};
 pub use runtime::Runtime;
-pub(crate) use scope::HIDDEN;
+pub(crate) use scope::{HIDDEN, QUALIFIED};
 
 /// Whether a function runs a query, so that it needs more than its row.
 pub(crate) fn runs_a_query(function: &datafusion::logical_expr::ScalarUDF) -> bool {

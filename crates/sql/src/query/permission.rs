@@ -34,11 +34,14 @@ pub(crate) enum Mark {
     /// The table that is changed. Its privileges are checked by `dml::permission`, and only marked policies apply.
     Target,
     Policies(Command),
+    /// It is without its partitions.
+    Only,
     /// It is from the text of this view.
     OfView(ObjectId),
 }
 
-const MARKS: [(Mark, &str); 5] = [
+const MARKS: [(Mark, &str); 6] = [
+    (Mark::Only, "\u{1}only"),
     (Mark::Keys, ROW_KEY),
     (Mark::Target, "\u{1}target"),
     (Mark::Policies(Command::Select), "\u{1}select"),
@@ -324,7 +327,8 @@ impl<'p> Binder<'p> {
     fn watch(&mut self, object: Object<'_>, factor: &Factor, is_noted: bool) {
         let permission = &mut self.permission;
         let positions = self.planner.catalog.column_names(object.oid);
-        for ((position, _), visible) in positions.into_iter().zip(&factor.names.visible) {
+        let columns = factor.names.relations.iter().flat_map(|it| &it.columns);
+        for ((position, _), visible) in positions.into_iter().zip(columns) {
             if is_noted
                 || !permission
                     .rights

@@ -51,6 +51,9 @@ pub(crate) struct Visible {
 /// Before the name of a derived table's column that is to be hidden, and in the metadata of such a field. No client can write it.
 pub(crate) const HIDDEN: &str = "\u{1}hidden ";
 
+/// Before the alias of a relation that may have no row, and whose columns are found by qualified names only. No client can write it.
+pub(crate) const QUALIFIED: &str = "\u{1}qualified ";
+
 /// One item of a FROM clause.
 #[derive(Clone, Debug)]
 pub(crate) struct Relation {
@@ -79,6 +82,8 @@ pub(crate) struct WholeRow {
     pub view: Option<Arc<crate::catalog::descriptor::View>>,
     /// An outer join may find no row.
     pub nullable: bool,
+    /// See [`QUALIFIED`].
+    pub is_qualified: bool,
 }
 
 /// The names of one query level, with those of the enclosing levels behind `parent`.
@@ -100,7 +105,11 @@ impl<'p> Scope<'p> {
         }
     }
 
-    pub fn add(&mut self, relation: Relation) -> Result<()> {
+    pub fn add(&mut self, mut relation: Relation) -> Result<()> {
+        if let Some(alias) = relation.alias.strip_prefix(QUALIFIED) {
+            relation.alias = alias.to_owned();
+            (relation.row.nullable, relation.row.is_qualified) = (true, true);
+        }
         if self
             .relations
             .iter()
@@ -111,7 +120,9 @@ impl<'p> Scope<'p> {
                 format!("table name \"{}\" specified more than once", relation.alias),
             ));
         }
-        self.visible.extend(relation.columns.iter().cloned());
+        if !relation.row.is_qualified {
+            self.visible.extend(relation.columns.iter().cloned());
+        }
         self.relations.push(relation);
         Ok(())
     }
@@ -218,7 +229,8 @@ impl<'p> Scope<'p> {
                 return Ok(Some(at_depth(first, depth)));
             }
             if name == TABLE_OID {
-                let mut found = scope.relations.iter().filter_map(table_oid);
+                let named = scope.relations.iter().filter(|it| !it.row.is_qualified);
+                let mut found = named.filter_map(table_oid);
                 if let Some(first) = found.next() {
                     if found.next().is_some() {
                         return Err(Error::new(

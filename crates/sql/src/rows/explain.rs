@@ -104,6 +104,11 @@ pub(super) fn tree(
     .node(&plan.output.node)
 }
 
+/// Whether the statement has given a table this name.
+fn is_alias(name: &str, path: &crate::direct::AccessPath) -> bool {
+    name != path.named_table().name && !name.starts_with(syntax::MARK)
+}
+
 struct Tree<'a> {
     catalogs: &'a [Arc<VirtualTable>],
     answer: Option<&'a Answer>,
@@ -168,7 +173,7 @@ impl Tree<'_> {
         PlanNode::new(match &node.operator {
             Operator::Scan(scan) => {
                 let mut shown = scan.path.explain(scan.is_covered);
-                if *scan.alias != scan.path.codec.table().name {
+                if is_alias(&scan.alias, &scan.path) {
                     shown.label += &format!(" {}", scan.alias);
                 }
                 shown.properties.push(("Alias", scan.alias.to_string()));
@@ -178,7 +183,7 @@ impl Tree<'_> {
                 let mut path = nearest.scan.path.clone();
                 path.access = crate::table_codec::Access::Secondary(nearest.index);
                 let (mut shown, alias) = (path.explain(false), &*nearest.scan.alias);
-                if alias != path.codec.table().name {
+                if is_alias(alias, &path) {
                     shown.label += &format!(" {alias}");
                 }
                 shown.label += " (nearest, approximate)";

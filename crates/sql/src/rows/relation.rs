@@ -16,11 +16,12 @@ pub struct Relation {
 }
 
 pub enum Kind {
-    /// Its slots are the columns by position, then the row's key.
+    /// Its slots are the columns by position, then the row's key, and in a family the object id of its leaf.
     Table {
         codec: Arc<TableCodec>,
         statistics: Arc<TableStatistics>,
         alias: Arc<str>,
+        family: Option<Arc<crate::pruning::Family>>,
     },
     /// By its number among the plan's virtual tables. Its slots are the columns.
     Catalog(usize),

@@ -2,7 +2,7 @@
 
 use crate::catalog::descriptor::Table;
 use crate::pg_catalog::VirtualTable;
-use crate::query::{common_rows, nested, table_of, virtual_table};
+use crate::query::{common_rows, nested, partitions, table_of, virtual_table};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{LogicalPlan, TableScan};
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use std::sync::Arc;
 /// Each once, also those of subqueries and WITH queries.
 #[derive(Default)]
 pub struct Tables {
+    /// Of partitions, a sample.
     pub stored: Vec<Arc<Table>>,
     pub catalogs: Vec<Arc<VirtualTable>>,
     pub has_recursion: bool,
@@ -38,11 +39,17 @@ impl Tables {
         debug_assert!(walked.is_ok(), "the walk itself cannot fail");
     }
 
+    fn add_stored(&mut self, table: &Arc<Table>) {
+        if self.stored.iter().all(|it| it.data_id != table.data_id) {
+            self.stored.push(Arc::clone(table));
+        }
+    }
+
     fn add_scan(&mut self, scan: &TableScan) {
         if let Some(table) = table_of(&scan.source) {
-            if self.stored.iter().all(|it| it.data_id != table.data_id) {
-                self.stored.push(Arc::clone(table));
-            }
+            self.add_stored(table);
+        } else if let Some(family) = partitions::family_of(&scan.source) {
+            family.sample().for_each(|leaf| self.add_stored(leaf));
         } else if let Some(table) = virtual_table::table_of(&scan.source) {
             if !self.catalogs.iter().any(|it| Arc::ptr_eq(it, table)) {
                 self.catalogs.push(Arc::clone(table));

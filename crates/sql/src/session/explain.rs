@@ -47,9 +47,12 @@ impl Session {
             Datum::Null,
         );
         let mut explanation = Box::pin(self.planned(&prepared, &params, options)).await?;
+        let own = prepared.parameter_types.len();
         if options.analyze {
             Box::pin(self.measure(prepared, &params, options, &mut explanation)).await?;
         }
+        let ctx = self.context_without_rows();
+        explanation.plan.name_leaves(&params[..own], &ctx);
         let values = match options.json {
             true => vec![Datum::Json(explanation.json(options).into())],
             false => explanation

@@ -7,15 +7,17 @@ use crate::direct::{DirectQuery, compile_query};
 use crate::dml::with::WithPlan;
 use crate::dml::{self, DmlPlan};
 use crate::plan_cache::MAX_TEXT_BYTES;
+use crate::pruning::Pruning;
 use crate::query::KeptRows;
 use crate::query::returned::Surrounding;
 use crate::query::routine_calls::ProcedureCall;
 use crate::query::{AnalyzedQuery, Planner};
 use crate::response::ResultColumn;
 use crate::routines::PlannedCalls;
-use crate::table_codec::{Locked, prefix_span};
+use crate::table_codec::{Locked, prefix_span, writer_lock_key};
 use sqlparser::ast;
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use syntax::Statement;
 use txn::kv::Span;
@@ -37,6 +39,8 @@ pub struct Prepared {
     space: u64,
     /// The keys of its tables.
     spans: Box<[Span]>,
+    /// Of a query that locks rows: the lock keys of its tables, but for [`Prepared::locked_partitions`].
+    pub(super) query_locks: Box<[Vec<u8>]>,
     /// One of them is regional by row.
     pub(super) is_by_row: bool,
     /// A materialized view among them that has no data. It may be planned with, and not read.
@@ -103,13 +107,11 @@ impl Prepared {
         tables.collect()
     }
 
-    /// The lock keys of the tables of a query that locks rows.
-    pub fn tables_with_locked_rows(&self, region: Option<&str>) -> Vec<Vec<u8>> {
+    /// Of a query that locks rows in partitions: only those that an execution looks into are locked as tables.
+    pub(super) fn locked_partitions(&self) -> Option<&Pruning> {
         match &self.plan {
-            Plan::Query { analyzed, .. } if !analyzed.locking.is_empty() => {
-                analyzed.lock_keys(&self.catalog, region)
-            }
-            _ => Vec::new(),
+            Plan::Query { direct, .. } => direct.as_ref().filter(|it| it.locks_rows())?.pruning(),
+            _ => None,
         }
     }
 
@@ -149,6 +151,8 @@ impl Prepared {
 
 /// Bytes of the syntax tree and the plans for each word of a statement; measured with lists of values.
 const BYTES_PER_WORD: usize = 1200;
+/// Spans that a snapshot is taken for. Each execution looks for the shards of each.
+const MAX_SPANS: usize = 16;
 /// How often they hold a long constant.
 const TEXT_COPIES: usize = 4;
 
@@ -265,6 +269,7 @@ impl Session {
             catalog,
             space: self.plan_space,
             spans: Box::default(),
+            query_locks: Box::default(),
             is_by_row: false,
             unpopulated: None,
             is_small: false.into(),
@@ -281,15 +286,26 @@ impl Session {
         prepared.is_by_row = tables.clone().any(|table| table.is_by_row());
         let unpopulated = tables.clone().find(|table| !table.is_populated());
         prepared.unpopulated = unpopulated.map(|table| table.name.as_str().into());
-        let spans = tables.map(|table| prefix_span(&key::table_prefix(table.data_id)));
+        let spans = spans_of(tables.map(|table| table.data_id).collect());
         prepared.spans = match prepared.calls.shares_snapshot {
             true => [Span {
                 start: key::table_prefix(0).to_vec().into(),
                 end: key::table_prefix(u32::MAX).to_vec().into(),
             }]
             .into(),
-            false => spans.collect(),
+            false => spans,
         };
+        if let Plan::Query { analyzed, .. } = &prepared.plan
+            && !analyzed.locking.is_empty()
+        {
+            let region = self.expr_settings.region.as_deref();
+            let leaves = prepared.locked_partitions().into_iter();
+            let leaves = leaves.flat_map(|it| &it.family.leaves);
+            let later: BTreeSet<_> = leaves.map(|it| writer_lock_key(it, region)).collect();
+            let mut keys = analyzed.lock_keys(&prepared.catalog, region);
+            keys.retain(|key| !later.contains(key));
+            prepared.query_locks = keys.into();
+        }
         Ok(prepared)
     }
 
@@ -422,6 +438,24 @@ impl Session {
         let params = params.collect::<Result<Vec<_>>>()?;
         Ok((current, Cow::Owned(params)))
     }
+}
+
+/// The keys under these data ids. Of many tables, some spans also have what lies between them.
+fn spans_of(mut data_ids: Vec<u32>) -> Box<[Span]> {
+    let span = |data_id: u32| prefix_span(&key::table_prefix(data_id));
+    if data_ids.len() <= MAX_SPANS {
+        return data_ids.into_iter().map(span).collect();
+    }
+    data_ids.sort_unstable();
+    let mut gaps: Vec<u32> = data_ids.windows(2).map(|it| it[1] - it[0]).collect();
+    gaps.sort_unstable();
+    let bridged = gaps[gaps.len() - MAX_SPANS].max(1);
+    let runs = data_ids.chunk_by(|a, b| b - a <= bridged);
+    let joined = |run: &[u32]| Span {
+        start: span(run[0]).start,
+        end: span(run[run.len() - 1]).end,
+    };
+    runs.map(joined).collect()
 }
 
 /// Whether rows with these columns look the same to a client: names and types with their modifiers.

@@ -13,6 +13,7 @@ use crate::dml;
 use crate::query::AnalyzedQuery;
 use crate::response::{Response, RowSet, RowSource, RowsTag};
 use crate::rows::Outcome;
+use crate::table_codec::writer_lock_key;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
@@ -233,9 +234,19 @@ impl Session {
             if !self.stays(&prepared, attempt) {
                 (prepared, params) = self.current_with(prepared, params).await?;
             }
-            let lock_keys: SmallVec<[&[u8]; 4]> = match &prepared.plan {
-                Plan::Change(plan) => plan.lock_keys().collect(),
-                Plan::With(plan) => plan.lock_keys().collect(),
+            let pruned = match &prepared.plan {
+                Plan::Change(plan) if attempt == 0 && plan.is_pruned() => {
+                    // What routines have done cannot be undone by the statement alone.
+                    let may_repeat = !prepared.calls.needs_session || self.is_alone;
+                    let ctx = self.context_without_rows();
+                    (may_repeat || !plan.is_insert()).then(|| plan.first_lock_keys(&params, &ctx))
+                }
+                _ => None,
+            };
+            let lock_keys: SmallVec<[&[u8]; 4]> = match (pruned, &prepared.plan) {
+                (Some(keys), _) => keys,
+                (_, Plan::Change(plan)) => plan.lock_keys().collect(),
+                (_, Plan::With(plan)) => plan.lock_keys().collect(),
                 _ => return Err(Error::internal("a change was planned as something else")),
             };
             // Definitions wait for writers: once the lock is held, the catalog cannot change
@@ -284,7 +295,10 @@ impl Session {
                 }
                 Plan::Change(plan) => {
                     ctx.calls = Some(Arc::default());
-                    plan.execute(txn, &ctx, runtime, &params).await?
+                    match plan.execute(txn, &ctx, runtime, &params).await {
+                        Err(error) if dml::writer::is_partition_changed(&error) => continue,
+                        result => result?,
+                    }
                 }
                 _ => return Err(Error::internal("a change was planned as something else")),
             };
@@ -322,7 +336,7 @@ impl Session {
     ) -> Result<(Arc<Prepared>, Cow<'p, [Datum]>)> {
         let mut params = Cow::Borrowed(params);
         // Rows are locked in a table that nobody else has locked as a whole, as PostgreSQL's ROW SHARE has it.
-        let mut locked = prepared.tables_with_locked_rows(self.expr_settings.region.as_deref());
+        let mut locked = self.tables_with_locked_rows(&prepared, &params);
         let tables: SmallVec<[&[u8]; 4]> = locked.iter().map(|key| &key[..]).collect();
         if !(prepared.is_by_row && Box::pin(self.begin_near(&prepared, &params, &tables)).await?) {
             let row = self.point_of(&prepared, &params);
@@ -344,7 +358,7 @@ impl Session {
                 (prepared, params) = self.current_with(prepared, params).await?;
             }
             if !Arc::ptr_eq(&begun_for, &prepared) {
-                let keys = prepared.tables_with_locked_rows(self.expr_settings.region.as_deref());
+                let keys = self.tables_with_locked_rows(&prepared, &params);
                 if keys != locked {
                     locked = keys;
                     let tables: Vec<&[u8]> = locked.iter().map(|key| &key[..]).collect();
@@ -363,6 +377,17 @@ impl Session {
             }
         }
         Err(changed_too_often())
+    }
+
+    /// The lock keys of the tables of a query that locks rows.
+    fn tables_with_locked_rows(&mut self, prepared: &Prepared, params: &[Datum]) -> Vec<Vec<u8>> {
+        let mut keys = prepared.query_locks.to_vec();
+        if let Some(pruning) = prepared.locked_partitions() {
+            let ctx = self.context_without_rows();
+            let (leaves, region) = (pruning.select(params, &ctx).leaves(), &ctx.settings.region);
+            keys.extend(leaves.map(|leaf| writer_lock_key(leaf, region.as_deref())));
+        }
+        keys
     }
 
     /// Whether the snapshot holds what the plan's catalog promises: an index that was committed after it

@@ -8,6 +8,7 @@
 //! in until they are there.
 
 mod column;
+mod families;
 mod sample;
 pub(crate) mod store;
 pub(crate) mod views;

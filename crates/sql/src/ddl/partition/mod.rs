@@ -145,6 +145,7 @@ fn partitioning(d: &DdlContext<'_>, table: &Arc<Table>, by: &PartitionBy) -> Res
         strategy,
         keys: columns.into_iter().map(|it| it.key).collect(),
         partitions: Vec::new(),
+        listed: Default::default(),
     };
     let keyed = Table {
         partitioning: Some(partitioning.clone()),

@@ -393,6 +393,7 @@ pub(super) async fn find(
         return find_by(target, writer, conflict, &conflict.arbiters, row).await;
     };
     let (leaf, prepared) = writer.leaf_for(target, routing, row)?;
+    writer.enter(target, prepared).await?;
     let arbiters = conflict.in_leaf(&writer.ctx.catalog, &target.table, &leaf.table)?;
     let row = leaf.own_row(row);
     Box::pin(find_by(prepared, writer, conflict, &arbiters, &row)).await
@@ -442,7 +443,7 @@ async fn find_by(
     Ok(None)
 }
 
-/// Updates the row in the way; `None` if it is left alone.
+/// Updates the row in the way, and returns its key, itself before and itself after; `None` if it is left alone.
 #[expect(clippy::too_many_arguments, reason = "the parts of one step of a loop")]
 pub(super) async fn act(
     plan: &DmlPlan,
@@ -453,7 +454,7 @@ pub(super) async fn act(
     proposed: Row,
     params: &[Datum],
     touched: &BTreeSet<Key>,
-) -> Result<Option<(Key, Row)>> {
+) -> Result<Option<(Key, Row, Row)>> {
     let Action::Update {
         sets,
         condition,
@@ -525,5 +526,6 @@ pub(super) async fn act(
     {
         return Ok(None);
     }
-    writer.update(&plan.target, key, &old, new).await.map(Some)
+    let (key, new) = writer.update(&plan.target, key, &old, new).await?;
+    Ok(Some((key, old, new)))
 }

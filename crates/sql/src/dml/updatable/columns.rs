@@ -22,12 +22,14 @@ fn each_part(expr: &mut Expr, mut visit: impl FnMut(&mut Expr)) {
     });
 }
 
-/// Replaces the columns of the targets among `from` by `values`, and returns their positions.
+/// Replaces the columns of the targets among `from` by `values`, and returns their positions. `others`: what the target is also
+/// called, for other rows of it; these names stay.
 pub(in crate::dml) fn replace(
     planner: &Planner<'_>,
     expr: &mut Expr,
     from: &[ast::TableWithJoins],
     values: &[(String, Expr)],
+    others: &[&str],
     declared: &[Option<SqlType>],
 ) -> Result<Vec<usize>> {
     each_part(expr, set_column_apart);
@@ -54,15 +56,17 @@ pub(in crate::dml) fn replace(
             is_whole = true;
             return;
         };
-        let is_proposed =
-            matches!(part, Expr::CompoundIdentifier(path) if fold(&path[0]) == EXCLUDED);
+        let other = match part {
+            Expr::CompoundIdentifier(path) => Some(fold(&path[0])),
+            _ => None,
+        };
         *part = value.clone();
-        if is_proposed {
+        if let Some(other) = other.filter(|name| others.contains(&name.as_str())) {
             each_part(part, |inner| {
                 if let Expr::CompoundIdentifier(path) = inner
                     && path[0].value == BASE
                 {
-                    path[0] = quoted(EXCLUDED);
+                    path[0] = quoted(&other);
                 }
             });
         }

@@ -267,8 +267,8 @@ impl Flat {
         planner.surrounding.is_unchecked = true;
         Mark::Target.put_on(&mut simple.from[0].relation);
         let replace = |expr: &mut Expr| {
-            columns::replace(&planner, expr, &simple.from, &self.columns, &[]).map_err(|error| {
-                match error.state {
+            columns::replace(&planner, expr, &simple.from, &self.columns, &[], &[]).map_err(
+                |error| match error.state {
                     SqlState::GROUPING_ERROR => {
                         not_updatable(&view, event, "that return aggregate functions")
                     }
@@ -276,8 +276,8 @@ impl Flat {
                         not_updatable(&view, event, "that return window functions")
                     }
                     _ => error,
-                }
-            })
+                },
+            )
         };
         let sources = simple
             .values

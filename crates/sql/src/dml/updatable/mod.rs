@@ -11,6 +11,7 @@ pub(super) mod columns;
 mod flat;
 
 use super::DmlPlan;
+use super::images::{Images, relation_names};
 use super::permission::{RowChecks, target_item};
 use crate::access::Privileges;
 use crate::catalog::Relation;
@@ -46,6 +47,7 @@ pub(super) fn plan(
         view: &view,
         alias,
         flat: &flat,
+        event,
         declared,
     };
     let mut statement = statement.clone();
@@ -136,6 +138,7 @@ struct Through<'a> {
     view: &'a View,
     alias: String,
     flat: &'a Flat,
+    event: Event,
     declared: &'a [Option<SqlType>],
 }
 
@@ -145,17 +148,27 @@ impl Through<'_> {
     }
 
     fn expression(&self, expr: &mut Expr, beside: &[ast::TableWithJoins]) -> Result<()> {
+        self.over(expr, beside, &[columns::EXCLUDED]).map(drop)
+    }
+
+    /// Returns the positions of the columns that it names. `others`: see [`columns::replace`].
+    fn over(
+        &self,
+        expr: &mut Expr,
+        beside: &[ast::TableWithJoins],
+        others: &[&str],
+    ) -> Result<Vec<usize>> {
         let from: Vec<_> = [self.item(&self.alias)]
             .into_iter()
             .chain(beside.iter().cloned())
             .collect();
-        for position in
-            columns::replace(self.planner, expr, &from, &self.flat.columns, self.declared)?
-        {
+        let values = &self.flat.columns;
+        let positions = columns::replace(self.planner, expr, &from, values, others, self.declared)?;
+        for position in &positions {
             self.flat
-                .require(self.planner, Privileges::SELECT, position)?;
+                .require(self.planner, Privileges::SELECT, *position)?;
         }
-        Ok(())
+        Ok(positions)
     }
 
     /// Makes the name of one of the view's columns that of the table's.
@@ -253,7 +266,14 @@ impl Through<'_> {
                 quoted(&name),
             )
         };
-        for item in std::mem::take(items) {
+        let relations = || relation_names(self.planner, &self.alias, from, self.declared);
+        let (images, given) = Images::of(items, relations)?;
+        let given = given.to_vec();
+        // What names the images stays.
+        items.truncate(items.len() - given.len());
+        let others: Vec<&str> = images.names().collect();
+        let beside = [from, &images.items(&self.item(&self.alias).relation)[..]].concat();
+        for item in given {
             let values: Vec<(Expr, Ident)> = match item {
                 SelectItem::UnnamedExpr(expr) => vec![(expr.clone(), quoted(&output_name(&expr)))],
                 SelectItem::ExprWithAlias { expr, alias } => vec![(expr, alias)],
@@ -267,9 +287,11 @@ impl Through<'_> {
                     _,
                 ) => {
                     let wanted = object_name(&name).pop().unwrap_or_default();
-                    let all =
-                        own.clone()
-                            .chain(self.planner.columns_of(from, false, self.declared)?);
+                    let all = own.clone().chain(self.planner.columns_of(
+                        &beside,
+                        false,
+                        self.declared,
+                    )?);
                     let found: Vec<_> = all
                         .filter(|(relation, _)| *relation == wanted)
                         .map(named)
@@ -285,7 +307,18 @@ impl Through<'_> {
                 other => return Err(Error::unsupported(format!("RETURNING {other}"))),
             };
             for (mut expr, alias) in values {
-                self.expression(&mut expr, from)?;
+                let positions = self.over(&mut expr, &beside, &others)?;
+                // Where a row has no image, that would not be NULL.
+                let is_computed =
+                    |at: &usize| flat::plain_column(&self.flat.columns[*at].1).is_none();
+                if self.event != Event::Update
+                    && !others.is_empty()
+                    && positions.iter().any(is_computed)
+                {
+                    return Err(Error::unsupported(
+                        "a computed column of a view beside OLD or NEW in the RETURNING of an INSERT or DELETE",
+                    ));
+                }
                 items.push(SelectItem::ExprWithAlias { expr, alias });
             }
         }

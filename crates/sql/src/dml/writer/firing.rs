@@ -28,6 +28,8 @@ pub struct Begun {
     memory: KeptRows,
     /// In whose name it began.
     role: ObjectId,
+    /// Of a partitioned table whose leaves have triggers: the columns that are set. A leaf begins when its first row comes.
+    in_leaves: Option<Vec<usize>>,
 }
 
 impl Writer<'_> {
@@ -38,14 +40,48 @@ impl Writer<'_> {
         event: Event,
         columns: &[usize],
     ) -> Result<()> {
-        if let Some(routing) = &prepared.routing {
-            Box::pin(self.begin_in_leaves(prepared, routing, event, columns)).await?;
+        if prepared.routing.as_ref().is_some_and(|it| it.has_triggers) {
+            let begun = self.begin(prepared.table.oid, event);
+            let known = begun.in_leaves.get_or_insert_default();
+            known.extend(columns);
         }
         self.begin_triggers(prepared, event, columns, false).await
     }
 
+    /// Makes the row triggers of a leaf ready, for all that has begun in the partitioned table.
+    pub(super) async fn begin_in_leaf(&mut self, parent: &Prepared, leaf: &Prepared) -> Result<()> {
+        let own = self.events.iter().filter(|it| it.table == parent.table.oid);
+        let own = own.filter_map(|it| Some((it.event, it.in_leaves.clone()?)));
+        let own: Vec<(Event, Vec<usize>)> = own.collect();
+        for (event, columns) in own {
+            let columns = leaf.table.positions_of(&parent.table, &columns);
+            self.begin_triggers(leaf, event, &columns, true).await?;
+            // A row that moves is deleted and inserted.
+            if event == Event::Update {
+                self.begin_triggers(leaf, Event::Delete, &[], true).await?;
+                self.begin_triggers(leaf, Event::Insert, &[], true).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self, table: ObjectId, event: Event) -> &mut Begun {
+        if self.begun(table, event).is_none() {
+            self.events.push(Begun {
+                table,
+                event,
+                triggers: SmallVec::new(),
+                tables: Vec::new(),
+                memory: self.ctx.large_values.kept_rows(),
+                role: self.ctx.calling_role(),
+                in_leaves: None,
+            });
+        }
+        self.begun(table, event).expect("it was just added")
+    }
+
     /// `is_leaf`: the statement names a table above this one, whose statement triggers are the ones that fire.
-    pub(super) async fn begin_triggers(
+    async fn begin_triggers(
         &mut self,
         prepared: &Prepared,
         event: Event,
@@ -63,18 +99,7 @@ impl Writer<'_> {
             })
             .filter(|(_, it)| it.concerns(event, columns, is_replica));
         for (number, trigger) in concerned.collect::<SmallVec<[_; 4]>>() {
-            let table = prepared.table.oid;
-            if self.begun(table, event).is_none() {
-                self.events.push(Begun {
-                    table,
-                    event,
-                    triggers: SmallVec::new(),
-                    tables: Vec::new(),
-                    memory: self.ctx.large_values.kept_rows(),
-                    role: self.ctx.calling_role(),
-                });
-            }
-            let begun = self.begun(table, event).expect("it was just added");
+            let begun = self.begin(prepared.table.oid, event);
             let Err(place) = begun.triggers.binary_search(&number) else {
                 continue;
             };

@@ -2,15 +2,25 @@
 //!
 //! Policies and statement triggers are those of the table that the statement names. Constraints, indexes and row triggers
 //! are the leaf's. An UPDATE that takes a row out of its leaf is a DELETE there and an INSERT into another.
+//!
+//! A statement begins with the locks of the leaves in which it looks for rows. The leaf that a new row goes to is locked when the row
+//! comes. If a definition has changed that leaf since the statement was planned, the session undoes the statement and plans it again.
 
 use super::Writer;
+use crate::catalog::descriptor::Table;
 use crate::dml::prepared::{Outgoing, Prepared};
 use crate::dml::routing::{Leaf, Routing};
 use crate::dml::violations;
 use std::sync::Arc;
 use txn::kv::{Key, LockMode};
-use types::routine::Event;
 use types::{Datum, Error, Result, Row, SqlState};
+
+const CHANGED: &str = "could not serialize access due to a concurrent change of a partition";
+
+/// Whether a statement has failed because its plan does not fit a partition any more.
+pub fn is_partition_changed(error: &Error) -> bool {
+    error.state == SqlState::SERIALIZATION_FAILURE && error.message == CHANGED
+}
 
 impl<'a> Writer<'a> {
     /// The leaf for a row of a partitioned table; 23514 if there is none.
@@ -31,30 +41,41 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Makes the row triggers of the leaves ready.
-    pub(super) async fn begin_in_leaves(
-        &mut self,
-        parent: &Prepared,
-        routing: &Routing,
-        event: Event,
-        columns: &[usize],
-    ) -> Result<()> {
-        let events = match event {
-            Event::Update => &[Event::Update, Event::Delete, Event::Insert][..],
-            _ => &[event],
-        };
-        for leaf in routing.leaves() {
-            let prepared = self.set.get(leaf.table.oid)?;
-            if prepared.triggers.is_empty() {
-                continue;
-            }
-            let columns = leaf.table.positions_of(&parent.table, columns);
-            for event in events {
-                self.begin_triggers(prepared, *event, &columns, true)
-                    .await?;
-            }
+    /// To be called before anything is done in a leaf.
+    pub async fn enter(&mut self, parent: &Prepared, leaf: &Prepared) -> Result<()> {
+        if !self.entered.insert(leaf.table.oid) {
+            return Ok(());
+        }
+        if self.locks_partitions && !self.txn.holds(&leaf.lock_key, LockMode::KeyShare) {
+            self.lock_leaf(leaf).await?;
+        }
+        if !leaf.triggers.is_empty() {
+            Box::pin(self.begin_in_leaf(parent, leaf)).await?;
         }
         Ok(())
+    }
+
+    async fn lock_leaf(&mut self, leaf: &Prepared) -> Result<()> {
+        let (key, policy) = (&leaf.lock_key, self.ctx.wait_policy());
+        self.txn.lock(key, LockMode::KeyShare, policy).await?;
+        let Ok((instance, _)) = self.ctx.effects.session() else {
+            return Ok(());
+        };
+        match types::key::is_user_key(key) {
+            true => Box::pin(instance.see_definitions()).await?,
+            false => instance.catch_up().await?,
+        }
+        // A level above may have got a partition that takes rows from this one, or lost this one. What the transaction itself has changed is newer
+        // than what is committed.
+        let now = instance.catalog.current();
+        let is_old = |it: &Arc<Table>| {
+            now.table(it.oid)
+                .is_some_and(|new| new.version > it.version)
+        };
+        match self.ctx.catalog.with_ancestors(&leaf.table).any(is_old) {
+            true => Err(Error::new(SqlState::SERIALIZATION_FAILURE, CHANGED)),
+            false => Ok(()),
+        }
     }
 
     pub(super) async fn before_row_in_leaf(
@@ -70,6 +91,7 @@ impl<'a> Writer<'a> {
             (None, None) => return Ok(true),
         };
         let prepared = self.set.get(leaf.table.oid)?;
+        self.enter(parent, prepared).await?;
         let own_old = old.map(|(key, row)| (key, leaf.own_row(row)));
         let mut own_new = new.as_deref().map(|row| leaf.own_row(row));
         let before = own_old.as_ref().map(|(key, row)| (*key, row));
@@ -100,6 +122,7 @@ impl<'a> Writer<'a> {
         row: Row,
     ) -> Result<(Key, Row)> {
         let (leaf, prepared) = self.leaf_for(parent, routing, &row)?;
+        self.enter(parent, prepared).await?;
         let guard = self.guard.take();
         let written = self.insert(prepared, leaf.own_row(&row)).await;
         self.guard = guard;
@@ -136,6 +159,8 @@ impl<'a> Writer<'a> {
         let source = self.set.get(from.table.oid)?;
         let (own_old, own_new) = (from.own_row(old), from.own_row(&new));
         let (to, destination) = self.leaf_for(parent, routing, &new)?;
+        self.enter(parent, source).await?;
+        self.enter(parent, destination).await?;
         let stays = to.table.oid == from.table.oid;
         // The row was locked for the keys of the partitioned table; a leaf may have more.
         if !stays || !source.has_same_key(&own_old, &own_new) {
@@ -176,7 +201,9 @@ impl<'a> Writer<'a> {
         old: Row,
     ) -> Result<()> {
         let leaf = routing.holder(key)?;
-        self.delete_stored(self.set.get(leaf.table.oid)?, key, leaf.own_row(&old), None)
+        let prepared = self.set.get(leaf.table.oid)?;
+        self.enter(parent, prepared).await?;
+        self.delete_stored(prepared, key, leaf.own_row(&old), None)
             .await?;
         self.after_row(parent, Some(&old), None).await
     }

@@ -2,13 +2,14 @@
 
 use super::Bound;
 use crate::arrow_bridge::sql_type_of;
-use crate::query::{common_rows, provider, returned, virtual_table};
+use crate::query::{common_rows, partitions, provider, returned, virtual_table};
 use crate::rows::cost::{self, Estimate};
 use crate::rows::optimize::Demand;
 use crate::rows::plan::{Source, Step};
 use crate::rows::planner::{Origin, Planned, Planner, TOO_LARGE};
 use crate::rows::relation::Kind;
 use crate::rows::value::Slot;
+use crate::statistics::TableStatistics;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{LogicalPlan, RecursiveQuery, TableScan, Union, Unnest, Values};
 use std::sync::Arc;
@@ -28,13 +29,17 @@ impl Planner<'_> {
             return Err(UNKNOWN);
         }
         let first = self.next_slot();
-        if let Some(codec) = provider::codec_of(&scan.source) {
-            let table = codec.table();
-            let (_, statistics) = self
-                .statistics
-                .iter()
-                .find(|(id, _)| *id == table.data_id)
-                .ok_or(UNKNOWN)?;
+        let family = partitions::family_of(&scan.source);
+        if let Some(codec) = provider::codec_of(&scan.source).or(family.map(|it| &it.codec)) {
+            let (table, known) = (codec.table(), self.statistics);
+            let of = |data_id: u32| Some(&known.iter().find(|(id, _)| *id == data_id)?.1);
+            let statistics = &match family {
+                None => Arc::clone(of(table.data_id).ok_or(UNKNOWN)?),
+                Some(family) => {
+                    let sample = family.sample().filter_map(|leaf| of(leaf.data_id));
+                    Arc::new(TableStatistics::of_family(family, &Vec::from_iter(sample)))
+                }
+            };
             for (position, column) in table.columns.iter().enumerate() {
                 self.slot(
                     column.sql_type.clone(),
@@ -43,15 +48,18 @@ impl Planner<'_> {
             }
             let key = Some(self.slot(SqlType::Bytea, Origin::Computed))
                 .filter(|_| provider::has_keys(&scan.source));
+            let leaf = family.map(|_| self.slot(SqlType::Oid, Origin::Computed));
             let columns = table
                 .live_columns()
                 .map(|(position, _)| first + position)
+                .chain(leaf)
                 .chain(key)
                 .collect();
             let kind = Kind::Table {
                 codec: Arc::clone(codec),
                 statistics: Arc::clone(statistics),
                 alias: scan.table_name.table().into(),
+                family: family.cloned(),
             };
             return Ok((self.since(first, kind), columns));
         }

@@ -7,6 +7,7 @@
 mod estimates;
 mod joins;
 mod nearest;
+mod partitions;
 mod scans;
 mod steps;
 

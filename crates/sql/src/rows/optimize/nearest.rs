@@ -152,7 +152,7 @@ impl Planner<'_> {
         })
     }
 
-    /// Partitions, for example. They share the bound; one without the index is read whole.
+    /// Families of partitions, for example. They share the bound; one without the index is read whole.
     fn near_parts(
         &mut self,
         parts: &[(Relation, Vec<Slot>)],
@@ -196,6 +196,7 @@ impl Planner<'_> {
             codec,
             statistics,
             alias,
+            family,
             ..
         } = &relation.kind
         else {
@@ -227,9 +228,13 @@ impl Planner<'_> {
             start: lists * cost::PASS + LISTS_READ.min(lists) * (seeks + all / lists * cost::CODE),
             ..Estimate::default()
         };
+        let pruned = |family| super::partitions::pruned(family, relation, conditions, &[]);
         let nearest = Nearest {
             scan: Scan {
-                path: AccessPath::whole(Arc::clone(codec), None),
+                path: AccessPath {
+                    partitions: family.as_ref().map(pruned),
+                    ..AccessPath::whole(Arc::clone(codec), None)
+                },
                 alias: Arc::clone(alias),
                 first: own.start,
                 bounds: Vec::new(),

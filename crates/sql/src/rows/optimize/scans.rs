@@ -31,6 +31,7 @@ impl Planner<'_> {
                 codec,
                 statistics,
                 alias,
+                family,
             },
             own,
         ) = (&relation.kind, &relation.slots)
@@ -46,16 +47,27 @@ impl Planner<'_> {
             })
         });
         let order: Vec<OrderColumn> = order.collect::<Option<_>>()?;
-        let whole = AccessPath::whole(Arc::clone(codec), None);
+        let pruned = |bounds: &[Arc<Value>]| {
+            let family = family.as_ref()?;
+            Some(super::partitions::pruned(
+                family, relation, conditions, bounds,
+            ))
+        };
+        let whole = AccessPath {
+            partitions: pruned(&[]),
+            ..AccessPath::whole(Arc::clone(codec), None)
+        };
         let mut paths: Vec<(AccessPath, Vec<usize>)> = codec
             .usable_accesses()
             .filter_map(|access| {
                 let found = matching(codec, access, &terms, &order)?;
+                let bounds = found.used.iter().map(|at| Arc::clone(&conditions[*at]));
                 Some((
                     AccessPath {
                         access,
                         locator: found.locator,
                         reverse: found.reverse,
+                        partitions: pruned(&Vec::from_iter(bounds)),
                         ..whole.clone()
                     },
                     found.used,
@@ -89,10 +101,14 @@ impl Planner<'_> {
                 all * self.selectivity(&bounds, relation, all),
                 statistics.correlation(&path),
             );
+            if let Some(partitions) = &path.partitions {
+                estimate = self.in_partitions(partitions, relation, &bounds, estimate, all);
+            }
             let share = (matches / estimate.rows)
                 .min(1.0)
                 .max(self.selectivity(&rest, relation, all));
             if path.access == Access::Primary
+                && path.partitions.is_none()
                 && bounds.iter().all(|it| {
                     it.reads.iter().all(|slot| own.contains(slot)) && it.subqueries.is_empty()
                 })

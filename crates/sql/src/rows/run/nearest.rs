@@ -36,6 +36,17 @@ impl<'e> Execution<'e> {
         nearest: &Nearest,
         consumer: Consumer<'_, 'e>,
     ) -> Flow {
+        if let Some(partitions) = &nearest.scan.path.partitions {
+            // Each has lists of its own. They share the bound.
+            let (selection, mut own) = (
+                partitions.pruning.select(&self.slots, self.ctx),
+                nearest.clone(),
+            );
+            return selection.leaves().try_for_each(|leaf| {
+                own.scan.path = nearest.scan.path.in_leaf(leaf)?;
+                self.nearest(node, &own, consumer)
+            });
+        }
         let (scan, rows) = (&nearest.scan, self.range(&nearest.limit)?.end);
         let query = self.evaluate(&nearest.query)?;
         let Some(mut search) = self.search(nearest, &query, rows)? else {

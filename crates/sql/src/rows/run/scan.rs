@@ -112,7 +112,7 @@ impl<'e> Execution<'e> {
                 self.key_columns(node, scan, codec.key_columns(Access::Primary), value)?;
             }
             Access::Secondary(_) => {
-                let key = codec.row_key_of_suffix(value);
+                let key = codec.row_key_of_entry(key, value);
                 match self.get(&key)? {
                     Some(row) => self.row(node, scan, &key, &row)?,
                     None => return Ok(()),
@@ -129,7 +129,12 @@ impl<'e> Execution<'e> {
         for slot in &node.slots {
             self.slots[*slot] = match slot - scan.first {
                 position if position < width => codec.column(&view, position)?,
-                _ => Datum::Bytea(key.to_vec().into()),
+                position if position == width => Datum::Bytea(key.to_vec().into()),
+                _ => {
+                    let partitions = scan.path.partitions.as_ref();
+                    let leaf = partitions.and_then(|it| it.pruning.family.holder(key));
+                    Datum::Oid(leaf.unwrap_or(codec.table().oid))
+                }
             };
         }
         Ok(())
