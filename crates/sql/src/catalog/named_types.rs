@@ -118,8 +118,22 @@ impl Catalog {
 
     /// What `format_type` shows for such a row.
     pub fn listed_type_name(&self, settings: &ExprSettings, oid: u32) -> Option<String> {
+        self.modified_type_name(settings, oid, -1)
+    }
+
+    /// The same with a modifier, if it is an extension's type that takes one.
+    pub fn modified_type_name(
+        &self,
+        settings: &ExprSettings,
+        oid: u32,
+        modifier: i32,
+    ) -> Option<String> {
         let (named, is_array) = self.listed_type(settings, oid)?;
-        Some(self.type_name(&settings.search_path, &named) + if is_array { "[]" } else { "" })
+        let mut name = self.type_name(&settings.search_path, &named);
+        if SqlType::from_oid_typmod(oid, modifier).is_some_and(|own| own.typmod() != -1) {
+            name += &format!("({modifier})");
+        }
+        Some(name + if is_array { "[]" } else { "" })
     }
 
     /// A type's name, with its schema if the search path does not find it, and quoted where SQL needs it.

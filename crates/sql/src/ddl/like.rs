@@ -124,9 +124,11 @@ fn read(clause: &str) -> Result<(ast::ObjectName, Including)> {
 }
 
 fn column_text(d: &DdlContext<'_>, column: &Column, including: Including) -> Result<String> {
-    let declared = d
-        .catalog
-        .listed_type_name(&d.statement.settings, column.type_oid());
+    let declared = d.catalog.modified_type_name(
+        &d.statement.settings,
+        column.type_oid(),
+        column.sql_type.typmod(),
+    );
     let declared = declared.unwrap_or_else(|| column.sql_type.name());
     let mut text = format!("{} {declared}", quote_ident(&column.name));
     if column.not_null {

@@ -13,8 +13,11 @@ pub(super) fn definitions(to: &mut Register<'_>) {
             Some(Datum::Int4(modifier)) => Some(*modifier),
             _ => None,
         };
-        if let Some(name) = ctx.catalog.listed_type_name(&ctx.settings, *oid) {
-            return Ok(text(&with_modifier(name, *oid, modifier)));
+        if let Some(name) =
+            ctx.catalog
+                .modified_type_name(&ctx.settings, *oid, modifier.unwrap_or(-1))
+        {
+            return Ok(text(&name));
         }
         Ok(text(&format_type(*oid, modifier)))
     });
@@ -103,18 +106,6 @@ pub(super) fn definitions(to: &mut Register<'_>) {
     to.immutable("quote_ident", &[Text], Text, |_, args| {
         Ok(text(&quote_ident(text_at(args, 0)?)))
     });
-}
-
-/// The name of an extension's type, or of its arrays, with the modifier that it takes.
-fn with_modifier(name: String, oid: u32, modifier: Option<i32>) -> String {
-    let found = SqlType::from_oid_typmod(oid, modifier.unwrap_or(-1));
-    match found.map(|found| found.typmod()) {
-        None | Some(-1) => name,
-        Some(modifier) => match name.strip_suffix("[]") {
-            Some(element) => format!("{element}({modifier})[]"),
-            None => format!("{name}({modifier})"),
-        },
-    }
 }
 
 /// The type's SQL name: with its modifier, or, without one, as in error messages.
