@@ -35,6 +35,7 @@ mod parser;
 pub mod procedural;
 mod query;
 mod session;
+pub mod sql_json;
 mod statement;
 pub mod text;
 pub mod walk;

@@ -183,61 +183,10 @@ fn building(d: &mut Definitions<'_>) {
         }
         json_of(context, &args[0])
     });
-    d.nullable("json_build_array(variadic any) json", |context, args| {
-        let format = format_context(context);
-        let mut writer = JsonWriter {
-            format: &format,
-            out: b"[".to_vec(),
-        };
-        for (index, value) in args.iter().enumerate() {
-            if index > 0 {
-                writer.out.extend_from_slice(b", ");
-            }
-            writer.value(value)?;
-        }
-        writer.out.push(b']');
-        Ok(writer.finish())
-    });
-    d.nullable("json_build_object(variadic any) json", |context, args| {
-        let format = format_context(context);
-        let mut writer = JsonWriter {
-            format: &format,
-            out: b"{".to_vec(),
-        };
-        for (at, key, value) in pairs(args)? {
-            if key.is_null() {
-                return Err(Error::new(
-                    SqlState::NULL_VALUE_NOT_ALLOWED,
-                    "null value not allowed for object key",
-                ));
-            }
-            if at > 0 {
-                writer.out.extend_from_slice(b", ");
-            }
-            writer.key(key)?;
-            writer.out.extend_from_slice(b" : ");
-            writer.value(value)?;
-        }
-        writer.out.push(b'}');
-        Ok(writer.finish())
-    });
-    d.nullable("jsonb_build_array(variadic any) jsonb", |context, args| {
-        let format = format_context(context);
-        let items: Result<Vec<Jsonb>> = args.iter().map(|arg| to_jsonb(arg, &format)).collect();
-        Ok(Datum::Jsonb(Jsonb::array(items?)))
-    });
-    d.nullable("jsonb_build_object(variadic any) jsonb", |context, args| {
-        let format = format_context(context);
-        let mut members = Vec::with_capacity(args.len() / 2);
-        for (at, key, value) in pairs(args)? {
-            if key.is_null() {
-                return Err(null_key(at));
-            }
-            let key: Arc<str> = key_text(key, &format)?.into();
-            members.push((key, to_jsonb(value, &format)?));
-        }
-        Ok(Datum::Jsonb(Jsonb::object(members)))
-    });
+    d.nullable("json_build_array(variadic any) json", json_build_array);
+    d.nullable("json_build_object(variadic any) json", json_build_object);
+    d.nullable("jsonb_build_array(variadic any) jsonb", jsonb_build_array);
+    d.nullable("jsonb_build_object(variadic any) jsonb", jsonb_build_object);
     d.strict("jsonb_object(text[]) jsonb", |_, args| {
         Ok(Datum::Jsonb(Jsonb::object(object_of_array(args)?)))
     });
@@ -250,6 +199,65 @@ fn building(d: &mut Definitions<'_>) {
     d.strict("json_object(text[], text[]) json", |_, args| {
         Ok(json_object(object_of_arrays(args)?))
     });
+}
+
+pub(super) fn json_build_array(context: &StatementContext, args: &[Datum]) -> Result<Datum> {
+    let format = format_context(context);
+    let mut writer = JsonWriter {
+        format: &format,
+        out: b"[".to_vec(),
+    };
+    for (index, value) in args.iter().enumerate() {
+        if index > 0 {
+            writer.out.extend_from_slice(b", ");
+        }
+        writer.value(value)?;
+    }
+    writer.out.push(b']');
+    Ok(writer.finish())
+}
+
+pub(super) fn json_build_object(context: &StatementContext, args: &[Datum]) -> Result<Datum> {
+    let format = format_context(context);
+    let mut writer = JsonWriter {
+        format: &format,
+        out: b"{".to_vec(),
+    };
+    for (at, key, value) in pairs(args)? {
+        if key.is_null() {
+            return Err(Error::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                "null value not allowed for object key",
+            ));
+        }
+        if at > 0 {
+            writer.out.extend_from_slice(b", ");
+        }
+        writer.key(key)?;
+        writer.out.extend_from_slice(b" : ");
+        writer.value(value)?;
+    }
+    writer.out.push(b'}');
+    Ok(writer.finish())
+}
+
+pub(super) fn jsonb_build_array(context: &StatementContext, args: &[Datum]) -> Result<Datum> {
+    let format = format_context(context);
+    let items: Result<Vec<Jsonb>> = args.iter().map(|arg| to_jsonb(arg, &format)).collect();
+    Ok(Datum::Jsonb(Jsonb::array(items?)))
+}
+
+pub(super) fn jsonb_build_object(context: &StatementContext, args: &[Datum]) -> Result<Datum> {
+    let format = format_context(context);
+    let mut members = Vec::with_capacity(args.len() / 2);
+    for (at, key, value) in pairs(args)? {
+        if key.is_null() {
+            return Err(null_key(at));
+        }
+        let key: Arc<str> = key_text(key, &format)?.into();
+        members.push((key, to_jsonb(value, &format)?));
+    }
+    Ok(Datum::Jsonb(Jsonb::object(members)))
 }
 
 fn json_of(context: &StatementContext, value: &Datum) -> Result<Datum> {

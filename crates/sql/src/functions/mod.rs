@@ -32,6 +32,7 @@ mod records;
 mod regexp;
 pub(crate) mod session;
 pub mod sets;
+pub(crate) mod sql_json;
 pub(crate) mod streams;
 mod strings;
 pub(crate) mod text_format;
@@ -202,6 +203,7 @@ impl Registry {
         forms::register(&mut registry);
         json::register(&mut registry);
         jsonpath::register(&mut registry);
+        sql_json::register(&mut registry);
         arrays::register(&mut registry);
         enums::register(&mut registry);
         records::register(&mut registry);

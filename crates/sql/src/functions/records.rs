@@ -150,7 +150,12 @@ fn populate(
     Ok(row_type.record(values))
 }
 
-fn from_json(value: &str, to: &SqlType, base: &Datum, format: &FormatContext) -> Result<Datum> {
+pub(super) fn from_json(
+    value: &str,
+    to: &SqlType,
+    base: &Datum,
+    format: &FormatContext,
+) -> Result<Datum> {
     let Some(text) = json::written_text(value)? else {
         return Ok(Datum::Null);
     };

@@ -61,7 +61,7 @@ fn name_sequences(catalog: &Catalog, settings: &ExprSettings, mut expression: Ex
         }
         ControlFlow::<()>::Continue(())
     });
-    let text = expression.to_string();
+    let text = syntax::readable(&expression.to_string());
     text.replace("::REGCLASS", "::regclass")
 }
 

@@ -96,6 +96,9 @@ impl Binder<'_> {
             }
             None => None,
         };
+        if let Some(json) = syntax::sql_json::Form::of(function) {
+            return self.json_aggregate(&json, &inner, filter, form);
+        }
         let mut arguments = Vec::new();
         for argument in &call.arguments {
             arguments.push(match unnested(argument) {

@@ -105,6 +105,9 @@ impl Binder<'_> {
         {
             return self.array_subquery(query, site);
         }
+        if let Some(form) = syntax::sql_json::Form::of(function) {
+            return self.json_form(Some(function), &form, site);
+        }
         if let Some(value) = self.routine_in_expression(function, site)? {
             return Ok(value);
         }

@@ -176,6 +176,14 @@ impl Binder<'_> {
         alias: Option<&ast::TableAlias>,
         site: &Site<'_>,
     ) -> Result<(SetColumns, bool)> {
+        if let Some(form) = syntax::sql_json::Form::in_from(function, arguments) {
+            return Ok(match form.kind {
+                syntax::sql_json::Kind::Table => {
+                    (vec![(None, self.json_table(&form, site)?)], true)
+                }
+                _ => (vec![(None, self.json_form(None, &form, site)?)], false),
+            });
+        }
         if let Some(found) = self.routine_in_from(function, arguments, alias, site)? {
             return Ok(found);
         }

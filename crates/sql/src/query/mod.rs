@@ -121,6 +121,7 @@ mod set_functions;
 mod set_operations;
 mod single_rows;
 pub(crate) mod sleep;
+mod sql_json;
 pub mod statement;
 mod subexpressions;
 pub(crate) mod system_columns;

@@ -1,6 +1,7 @@
 //! The names PostgreSQL gives to output columns that have no alias, and identifiers.
 
 use sqlparser::ast;
+use syntax::sql_json::Kind;
 
 /// An identifier as the catalog knows it: folded to lower case unless quoted.
 pub fn fold(identifier: &ast::Ident) -> String {
@@ -23,6 +24,9 @@ pub fn object_name(name: &ast::ObjectName) -> Vec<String> {
 
 /// A function's name without its schema, and without the object id that definitions add.
 pub fn function_label(name: &ast::ObjectName) -> String {
+    if let Some(form) = Kind::of(name) {
+        return form.text().into();
+    }
     super::type_names::label(&ast::DataType::Custom(name.clone(), Vec::new())).unwrap_or_default()
 }
 
@@ -55,6 +59,7 @@ fn figure(expr: &ast::Expr) -> (Option<String>, u8) {
             }
             figure(root)
         }
+        Expr::Function(function) if Kind::of(&function.name) == Some(Kind::Is) => (None, 0),
         Expr::Function(function) => (Some(function_label(&function.name)), 2),
         Expr::Nested(inner) => figure(inner),
         Expr::Collate { expr, .. } => figure(expr),

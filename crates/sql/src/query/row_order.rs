@@ -30,7 +30,7 @@ const ORDERED: [&str; 6] = [
 pub(super) fn shows_order(expr: &Expr) -> bool {
     match expr {
         Expr::AggregateFunction(call) => {
-            ORDERED.contains(&call.func.name())
+            ORDERED.contains(&crate::functions::aggregates::plain_name(call.func.name()))
                 && call.params.order_by.is_empty()
                 && !call.params.distinct
                 && !crate::functions::aggregates::is_distinct(&call.func)

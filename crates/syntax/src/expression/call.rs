@@ -1,6 +1,6 @@
 //! Calls of functions, with what aggregates and windows have.
 
-use super::special::{known_function, refuse_foreign};
+use super::special::known_function;
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
 use crate::parser::Parser;
@@ -13,7 +13,6 @@ use types::Result;
 impl Parser<'_> {
     /// From the parenthesis after a function's name.
     pub(super) fn call(&mut self, name: ObjectName) -> Result<Expr> {
-        refuse_foreign(&name)?;
         let args = self.arguments()?;
         let function = call_of(name, FunctionArguments::List(args));
         if self.at_any(&[K::Within, K::Filter, K::Over]) {
@@ -23,7 +22,7 @@ impl Parser<'_> {
     }
 
     /// The call of a function that was read in a form of its own.
-    pub(super) fn behind_call(&mut self, mut function: Function) -> Result<Expr> {
+    pub(crate) fn behind_call(&mut self, mut function: Function) -> Result<Expr> {
         if self.eat_all(&[K::Within, K::Group]) {
             self.expect(Symbol::LeftParen)?;
             function.within_group = self.order_by()?;

@@ -13,8 +13,6 @@ pub(crate) use call::call_of;
 pub(crate) use call::function_of;
 pub use call::is_variadic;
 
-pub(crate) use special::refuse_foreign;
-
 use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, TokenKind};
 use crate::parser::Parser;
@@ -27,7 +25,10 @@ pub const SYMMETRIC: &str = "\u{1}symmetric";
 
 /// The text of a definition's query for people and dumps.
 pub fn readable(text: &str) -> String {
-    text.replace(&format!("\"{SYMMETRIC}\"("), "SYMMETRIC (")
+    crate::sql_json::in_own_words(text)
+        .as_deref()
+        .unwrap_or(text)
+        .replace(&format!("\"{SYMMETRIC}\"("), "SYMMETRIC (")
         .replace("VARIADIC => ", "VARIADIC ")
 }
 
@@ -438,7 +439,7 @@ impl Parser<'_> {
                 return Ok((whole, false));
             }
             K::Document => return Err(Error::unsupported("IS DOCUMENT")),
-            K::Json => return Err(Error::unsupported("IS JSON")),
+            K::Json => return Ok((self.json_test(*expr, negated)?, false)),
             _ => return Err(self.unexpected()),
         };
         self.next();

@@ -18,6 +18,9 @@ use types::Result;
 impl Parser<'_> {
     /// An operand without operators around it.
     pub fn simple_expression(&mut self) -> Result<Expr> {
+        if let Some(kind) = self.at_json_form() {
+            return self.json_form(kind);
+        }
         let token = self.peek();
         match token.kind {
             TokenKind::Symbol(Symbol::LeftParen) => {

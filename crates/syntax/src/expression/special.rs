@@ -7,9 +7,7 @@ use crate::literals;
 use crate::parser::Parser;
 use sqlparser::ast::{
     CastKind, CeilFloorKind, DateTimeField, Expr, ExtractSyntax, Function, FunctionArg,
-    FunctionArgExpr, FunctionArgOperator, FunctionArgumentClause, FunctionArgumentList,
-    FunctionArguments, Ident, JsonNullClause, JsonReturningClause, ObjectName, ObjectNamePart,
-    TrimWhereField, Value,
+    FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart, TrimWhereField, Value,
 };
 use types::{Error, Result};
 
@@ -47,9 +45,6 @@ impl Parser<'_> {
             K::Coalesce | K::Greatest | K::Least | K::Nullif | K::Grouping => {
                 let name = self.function_name()?;
                 return self.call(name).map(Some);
-            }
-            K::JsonObject | K::JsonObjectagg | K::JsonArray | K::JsonArrayagg => {
-                self.json_constructor()?
             }
             K::Normalize => self.normalize()?,
             K::Treat
@@ -262,113 +257,11 @@ impl Parser<'_> {
         })
     }
 
-    /// JSON_OBJECT and its like: `key: value` or `key VALUE value`, and clauses at the end.
-    fn json_constructor(&mut self) -> Result<Expr> {
-        let name = self.function_name()?;
-        self.expect(Symbol::LeftParen)?;
-        let mut list = FunctionArgumentList {
-            duplicate_treatment: None,
-            args: Vec::new(),
-            clauses: Vec::new(),
-        };
-        let ends = |p: &Self| {
-            p.at(Symbol::RightParen)
-                || p.at(K::Returning)
-                || p.at_all(&[K::Null, K::On])
-                || p.at_all(&[K::Absent, K::On])
-        };
-        if !ends(self) {
-            if self.at_query() {
-                return Err(Error::unsupported("JSON_ARRAY of a query"));
-            }
-            list.args = self.list(Self::json_item)?;
-        }
-        if self.at(K::Order) {
-            let order = self.order_by()?;
-            list.clauses.push(FunctionArgumentClause::OrderBy(order));
-        }
-        if let Some(null) = self.eat_any(&[K::Null, K::Absent]) {
-            self.expect_all(&[K::On, K::Null])?;
-            let clause = match null {
-                K::Null => JsonNullClause::NullOnNull,
-                _ => JsonNullClause::AbsentOnNull,
-            };
-            list.clauses
-                .push(FunctionArgumentClause::JsonNullClause(clause));
-        }
-        if self.at_all(&[K::With, K::Unique]) {
-            return Err(Error::unsupported("WITH UNIQUE KEYS"));
-        }
-        if self.eat_all(&[K::Without, K::Unique]) {
-            self.eat(K::Keys);
-        }
-        if self.eat(K::Returning) {
-            let data_type = self.data_type()?;
-            self.json_format()?;
-            list.clauses
-                .push(FunctionArgumentClause::JsonReturningClause(
-                    JsonReturningClause { data_type },
-                ));
-        }
-        self.expect(Symbol::RightParen)?;
-        self.behind_call(call_of(name, FunctionArguments::List(list)))
-    }
-
-    fn json_item(&mut self) -> Result<FunctionArg> {
-        let name = self.expression()?;
-        let operator = if self.eat(Symbol::Colon) {
-            FunctionArgOperator::Colon
-        } else if self.eat(K::Value) {
-            FunctionArgOperator::Value
-        } else {
-            self.json_format()?;
-            return Ok(FunctionArg::Unnamed(FunctionArgExpr::Expr(name)));
-        };
-        let arg = FunctionArgExpr::Expr(self.expression()?);
-        self.json_format()?;
-        Ok(FunctionArg::ExprNamed {
-            name,
-            arg,
-            operator,
-        })
-    }
-
-    fn json_format(&self) -> Result<()> {
-        match self.at_all(&[K::Format, K::Json]) {
-            true => Err(Error::unsupported("FORMAT JSON")),
-            false => Ok(()),
-        }
-    }
-
     /// Reads an ordinary call, from its name on again: nothing of it has been read but the parenthesis.
     fn call_again(&mut self, name: usize) -> Result<Expr> {
         self.back_to(name);
         let name = self.function_name()?;
         self.call(name)
-    }
-}
-
-/// Functions whose arguments have words of their own, and that are not here yet.
-const FOREIGN: &[&str] = &[
-    "json_exists",
-    "json_query",
-    "json_scalar",
-    "json_serialize",
-    "json_table",
-    "json_value",
-];
-
-/// Refuses a function that is called by an unquoted name and has a grammar of its own.
-pub(crate) fn refuse_foreign(name: &ObjectName) -> Result<()> {
-    let [ObjectNamePart::Identifier(name)] = name.0.as_slice() else {
-        return Ok(());
-    };
-    let foreign = |word: &&&str| name.value.eq_ignore_ascii_case(word);
-    match FOREIGN.iter().find(foreign) {
-        Some(word) if name.quote_style.is_none() => {
-            Err(Error::unsupported(word.to_ascii_uppercase()))
-        }
-        _ => Ok(()),
     }
 }
 

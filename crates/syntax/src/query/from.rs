@@ -187,7 +187,11 @@ impl Parser<'_> {
             }
             _ => {}
         }
-        if !self.at_column_id() {
+        if self.at_json_form() == Some(crate::sql_json::Kind::Table) {
+            let (name, args) = self.json_table()?;
+            return self.table_function(lateral, name, args);
+        }
+        if !self.at_column_id() || self.at_json_form().is_some() {
             return self.function_in_from(lateral);
         }
         let first = self.peek();
@@ -205,7 +209,6 @@ impl Parser<'_> {
             self.back_to(first.start());
             return self.function_in_from(lateral);
         }
-        crate::expression::refuse_foreign(&name)?;
         let args = self.arguments()?.args;
         self.table_function(lateral, name, args)
     }

@@ -4,6 +4,8 @@ use super::fold::Fold;
 use super::folded::FoldKind;
 use crate::functions::json::JsonWriter;
 use crate::functions::records::ON_A_NEW_LINE;
+use crate::functions::sql_json::duplicate_key;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use types::{Datum, Error, FormatContext, Jsonb, Result, SqlState, SqlType};
 
@@ -13,6 +15,12 @@ pub(super) enum Kind {
     JsonbArray,
     JsonObject,
     JsonbObject,
+    /// One of those four without the rows whose value is NULL if `strict`, and with no key twice if `unique`.
+    Sifted {
+        plain: &'static Kind,
+        strict: bool,
+        unique: bool,
+    },
     Any,
     CountPairs,
     Mode,
@@ -35,6 +43,7 @@ impl Kind {
             | Kind::JsonbArray
             | Kind::JsonObject
             | Kind::JsonbObject
+            | Kind::Sifted { .. }
             | Kind::Array => false,
             Kind::Joined => row.first().is_none_or(Datum::is_null),
             _ => row.iter().any(Datum::is_null),
@@ -59,18 +68,31 @@ impl Kind {
             return Ok(Datum::Null);
         };
         match self {
-            Kind::JsonArray => json_array(rows),
-            Kind::JsonbArray => {
-                let items: Result<Vec<Jsonb>> = rows.iter().map(|row| member(row, 0)).collect();
-                Ok(Datum::Jsonb(Jsonb::array(items?)))
+            Kind::JsonArray | Kind::JsonbArray | Kind::JsonObject | Kind::JsonbObject => {
+                self.document(rows)
             }
-            Kind::JsonObject => json_object(rows),
-            Kind::JsonbObject => {
-                let mut members = Vec::with_capacity(rows.len());
-                for row in rows {
-                    members.push((key(row)?, member(row, 1)?));
+            Kind::Sifted {
+                plain,
+                strict,
+                unique,
+            } => {
+                let mut keys = BTreeSet::new();
+                for key in rows
+                    .iter()
+                    .filter(|_| unique)
+                    .filter_map(|row| row[0].as_str())
+                {
+                    if !keys.insert(key) {
+                        return Err(duplicate_key((*plain == Kind::JsonObject).then_some(key)));
+                    }
                 }
-                Ok(Datum::Jsonb(Jsonb::object(members)))
+                // A key that is NULL stays an error.
+                let is_absent = |row: &Arguments| match row.as_slice() {
+                    [key, value] => !key.is_null() && value.is_null(),
+                    element => element.iter().any(Datum::is_null),
+                };
+                let shown = rows.iter().filter(|row| !(strict && is_absent(row)));
+                plain.document(&shown.cloned().collect::<Vec<_>>())
             }
             Kind::Any => value(first, 0),
             Kind::Mode => mode(rows),
@@ -99,6 +121,25 @@ impl Kind {
                 sum.finish()
             }
             Kind::CountPairs => Ok(Datum::Null),
+        }
+    }
+
+    /// The array or object of an aggregate of JSON.
+    fn document(self, rows: &[Arguments]) -> Result<Datum> {
+        match self {
+            Kind::JsonArray => json_array(rows),
+            Kind::JsonObject => json_object(rows),
+            Kind::JsonbArray => {
+                let items: Result<Vec<Jsonb>> = rows.iter().map(|row| member(row, 0)).collect();
+                Ok(Datum::Jsonb(Jsonb::array(items?)))
+            }
+            _ => {
+                let mut members = Vec::with_capacity(rows.len());
+                for row in rows {
+                    members.push((key(row)?, member(row, 1)?));
+                }
+                Ok(Datum::Jsonb(Jsonb::object(members)))
+            }
         }
     }
 }

@@ -38,10 +38,20 @@ pub struct OwnAggregate {
 /// Registry name of the function that makes a JSON member's name of any value.
 pub(super) const JSON_KEY: &str = "op json key";
 
+/// `json_agg` for `json_agg_strict`, and so for the others that leave NULLs out or want unique keys. Any other name as it is.
+pub fn plain_name(name: &str) -> &str {
+    let lax = name.strip_suffix("_strict").unwrap_or(name);
+    match (lax, lax.strip_suffix("_unique").unwrap_or(lax)) {
+        ("json_agg" | "jsonb_agg", plain)
+        | (_, plain @ ("json_object_agg" | "jsonb_object_agg")) => plain,
+        _ => name,
+    }
+}
+
 /// Whether `name` is one of ours.
 pub fn is_own(name: &str) -> bool {
     matches!(
-        name,
+        plain_name(name),
         "json_agg"
             | "jsonb_agg"
             | "json_object_agg"
@@ -62,7 +72,7 @@ pub fn is_ordered_set(name: &str) -> bool {
 /// The registry function that each argument goes through first, which may need the statement's
 /// context, such as its time zone.
 pub fn preparation(name: &str) -> &'static [Option<&'static str>] {
-    match name {
+    match plain_name(name) {
         "json_agg" => &[Some("json element")],
         "jsonb_agg" => &[Some("to_jsonb")],
         "json_object_agg" => &[Some(JSON_KEY), Some("to_json")],
@@ -101,11 +111,21 @@ pub fn resolve(name: &str, arguments: &[SqlType], distinct: bool) -> Result<Opti
         }));
     }
     let plain = element_type;
-    let (kind, arguments, returns) = match (name, arguments) {
-        ("json_agg", [_]) => (Kind::JsonArray, vec![T::Json], T::Json),
-        ("jsonb_agg", [_]) => (Kind::JsonbArray, vec![T::Jsonb], T::Jsonb),
-        ("json_object_agg", [_, _]) => (Kind::JsonObject, vec![T::Text, T::Json], T::Json),
-        ("jsonb_object_agg", [_, _]) => (Kind::JsonbObject, vec![T::Text, T::Jsonb], T::Jsonb),
+    let json = |plain: &'static Kind| match plain_name(name) == name {
+        true => *plain,
+        false => Kind::Sifted {
+            plain,
+            strict: name.ends_with("_strict"),
+            unique: name.contains("_unique"),
+        },
+    };
+    let (kind, arguments, returns) = match (plain_name(name), arguments) {
+        ("json_agg", [_]) => (json(&Kind::JsonArray), vec![T::Json], T::Json),
+        ("jsonb_agg", [_]) => (json(&Kind::JsonbArray), vec![T::Jsonb], T::Jsonb),
+        ("json_object_agg", [_, _]) => (json(&Kind::JsonObject), vec![T::Text, T::Json], T::Json),
+        ("jsonb_object_agg", [_, _]) => {
+            (json(&Kind::JsonbObject), vec![T::Text, T::Jsonb], T::Jsonb)
+        }
         ("any_value", [ty]) => (Kind::Any, vec![plain(ty)], plain(ty)),
         ("regr_count", [_, _]) => (Kind::CountPairs, vec![T::Float8; 2], T::Int8),
         ("mode", [ty]) => (Kind::Mode, vec![plain(ty)], plain(ty)),
