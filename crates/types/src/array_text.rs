@@ -168,7 +168,7 @@ impl<'a> Parser<'a> {
                     self.level(depth + 1)?;
                     count += 1;
                 }
-                ',' | '}' => {
+                _ if next == '}' || next == delimiter(self.element_type) => {
                     return Err(malformed(
                         self.text,
                         &format!("Unexpected \"{next}\" character."),
@@ -192,7 +192,7 @@ impl<'a> Parser<'a> {
             }
             self.rest = self.rest.trim_start_matches(is_sql_space);
             match self.rest.chars().next() {
-                Some(',') => self.rest = &self.rest[1..],
+                Some(next) if next == delimiter(self.element_type) => self.rest = &self.rest[1..],
                 Some('}') => {
                     self.rest = &self.rest[1..];
                     break;
@@ -243,7 +243,7 @@ impl<'a> Parser<'a> {
                         keep = value.len();
                         escaped = true;
                     }
-                    Some((i, ',' | '}')) => {
+                    Some((i, c)) if c == '}' || c == delimiter(self.element_type) => {
                         self.rest = &self.rest[i..];
                         break;
                     }
@@ -275,6 +275,15 @@ impl<'a> Parser<'a> {
     }
 }
 
+/// What stands between elements. The text of a box has commas outside of its parentheses.
+fn delimiter(element_type: &SqlType) -> char {
+    if crate::packed::geometry::BOX.is(element_type) {
+        ';'
+    } else {
+        ','
+    }
+}
+
 /// Appends an array's text form.
 pub fn write_array(array: &Array, element_type: &SqlType, ctx: &FormatContext, out: &mut Vec<u8>) {
     if array.dims.is_empty() {
@@ -303,7 +312,7 @@ fn write_level<'a>(
     out.push(b'{');
     for i in 0..dim.len {
         if i > 0 {
-            out.push(b',');
+            out.push(delimiter(element_type) as u8);
         }
         if inner.is_empty() {
             if let Some(element) = elements.next() {
@@ -323,8 +332,11 @@ fn write_element(element: &Datum, element_type: &SqlType, ctx: &FormatContext, o
     let start = out.len();
     element.write_text(element_type, ctx, out);
     let written = &out[start..];
-    let special =
-        |b: &u8| matches!(b, b'"' | b'\\' | b'{' | b'}' | b',') || is_sql_space(char::from(*b));
+    let special = |b: &u8| {
+        matches!(b, b'"' | b'\\' | b'{' | b'}')
+            || *b == delimiter(element_type) as u8
+            || is_sql_space(char::from(*b))
+    };
     let needs_quotes =
         written.is_empty() || written.iter().any(special) || written.eq_ignore_ascii_case(b"null");
     if !needs_quotes {

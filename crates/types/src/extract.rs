@@ -263,6 +263,20 @@ pub fn extract_time(name: &str, micros: i64) -> Result<Option<Numeric>> {
     }
 }
 
+/// `extract(field from timetz)`.
+pub fn extract_timetz(name: &str, time: &crate::packed::timetz::TimeTz) -> Result<Option<Numeric>> {
+    const NAME: &str = "time with time zone";
+    let field = Field::parse(name).ok_or_else(|| unknown_unit(name, NAME))?;
+    let east = i64::from(time.east_seconds);
+    Ok(match field {
+        Field::Epoch => Some(Numeric::from_i128(time.utc_micros().into(), 6)),
+        Field::Timezone => whole(east),
+        Field::TimezoneHour => whole(east / 3600),
+        Field::TimezoneMinute => whole(east / 60 % 60),
+        _ => Some(time_part(field, time.micros).ok_or_else(|| unsupported_unit(name, NAME))?),
+    })
+}
+
 /// `extract(field from interval)`.
 pub fn extract_interval(name: &str, value: &Interval) -> Result<Option<Numeric>> {
     const NAME: &str = "interval";

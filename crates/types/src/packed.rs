@@ -14,14 +14,15 @@ pub use crate::binary::Reader;
 
 pub mod bits;
 pub mod citext;
+pub mod geometry;
 pub mod hstore;
 pub mod inet;
 pub mod jsonpath;
 pub mod lsn;
 pub mod ltree;
 pub mod macaddr;
+pub mod macaddr8;
 pub mod money;
-pub mod point;
 pub mod range;
 pub mod refcursor;
 pub mod regconfig;
@@ -35,6 +36,13 @@ pub static KINDS: &[&Kind] = &[
     &bits::BIT,
     &bits::VARBIT,
     &citext::CITEXT,
+    &geometry::BOX,
+    &geometry::CIRCLE,
+    &geometry::LINE,
+    &geometry::LSEG,
+    &geometry::PATH,
+    &geometry::POINT,
+    &geometry::POLYGON,
     &hstore::HSTORE,
     &inet::CIDR,
     &inet::INET,
@@ -42,8 +50,8 @@ pub static KINDS: &[&Kind] = &[
     &lsn::PG_LSN,
     &ltree::LTREE,
     &macaddr::MACADDR,
+    &macaddr8::MACADDR8,
     &money::MONEY,
-    &point::POINT,
     &range::DATERANGE,
     &range::INT4RANGE,
     &range::INT8RANGE,
@@ -337,6 +345,13 @@ mod tests {
             "macaddr" => &["08:00:2b:01:02:03"],
             "money" => &["-$1.00", "$1,000.50"],
             "pg_lsn" => &["0/0", "F/FFFFFFFF", "16/B374D848"],
+            "macaddr8" => &["08:00:2b:01:02:03:04:05", "08:00:2b:ff:fe:01:02:03"],
+            "box" => &["(3,4),(1,-2)"],
+            "circle" => &["<(1,2),0.5>"],
+            "line" => &["{1,-1,0}"],
+            "lseg" => &["[(1,2),(3,4)]"],
+            "path" => &["[(1,2),(3,4)]", "((1,2))"],
+            "polygon" => &["((0,0),(0,1),(1,0))"],
             "point" => &["(1.5,-2)"],
             "daterange" => &["empty", "[2026-01-01,infinity)"],
             "int4range" | "int8range" => &["empty", "(,1)", "[-1,2)", "[-1,)"],

@@ -69,8 +69,7 @@ impl SqlType {
             "record" => SqlType::Record,
             "bit" if modifiers.is_empty() => return BIT.declared(&[1]),
             "\"bit\"" => return BIT.declared(modifiers),
-            "xml" | "macaddr8" | "line" | "lseg" | "box" | "path" | "polygon" | "circle"
-            | "int4multirange" | "int8multirange" | "nummultirange" | "tsmultirange"
+            "xml" | "int4multirange" | "int8multirange" | "nummultirange" | "tsmultirange"
             | "tstzmultirange" | "datemultirange" | "xid" | "xid8" | "cid" | "tid" | "anyrange"
             | "anymultirange" | "anycompatiblerange" | "event_trigger" => {
                 return Err(Error::unsupported(format!("type {name}")));

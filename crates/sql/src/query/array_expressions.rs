@@ -129,7 +129,10 @@ impl Binder<'_> {
 
     fn subscript(&mut self, value: Typed, index: Typed) -> Result<Typed> {
         if let SqlType::Packed(own) = &value.ty
-            && matches!(own.kind().name, "point" | "hstore")
+            && matches!(
+                own.kind().name,
+                "point" | "lseg" | "box" | "line" | "hstore"
+            )
         {
             return self.operator("[]", value, index);
         }

@@ -333,8 +333,12 @@ impl Binder<'_> {
             return self.coerce(integer, &SqlType::Bool, true);
         }
         // `int8(x)`, `text(x)`: a type's name called as a function is a cast.
-        if overloads.is_empty()
-            && let [argument] = arguments.as_slice()
+        let reads_shape = |argument: &Typed| {
+            argument.ty.is_string()
+                && types::packed::Kind::by_name(name).is_some_and(|kind| kind.category == 'G')
+        };
+        if let [argument] = arguments.as_slice()
+            && (overloads.is_empty() || reads_shape(argument))
             && let Ok(to) = SqlType::from_internal_name(name)
             && can_cast(&argument.ty, &to, CastContext::Explicit)
         {

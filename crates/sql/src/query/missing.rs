@@ -6,15 +6,20 @@ use types::{Error, SqlType};
 const FUNCTIONS: &[(&str, &str)] = &[
     (
         "full-text search",
-        " ts_rewrite ts_filter tsquery_phrase ts_stat ts_debug ts_lexize ts_parse json_to_tsvector jsonb_to_tsvector",
+        " ts_rewrite ts_filter tsquery_phrase ts_stat ts_debug ts_lexize ts_parse",
     ),
     (
         "a multirange type",
         "multirange range_agg range_intersect_agg  int4multirange int8multirange nummultirange datemultirange tsmultirange tstzmultirange",
     ),
-    ("a geometric type", "box circle line lseg polygon"),
     ("a file on the server", "lo_import lo_export"),
-    ("XML", "xpath xmlagg xmlcomment query_to_xml"),
+    (
+        "XML",
+        "xml xmlagg xmlcomment xmlconcat2 xmlexists xmltext xmlvalidate xpath xpath_exists xml_is_well_formed \
+         xml_is_well_formed_content xml_is_well_formed_document cursor_to_xml cursor_to_xmlschema database_to_xml \
+         database_to_xmlschema database_to_xml_and_xmlschema query_to_xml query_to_xmlschema query_to_xml_and_xmlschema \
+         schema_to_xml schema_to_xmlschema schema_to_xml_and_xmlschema table_to_xml table_to_xmlschema table_to_xml_and_xmlschema",
+    ),
 ];
 
 pub(super) fn function(name: &str) -> Option<Error> {

@@ -141,6 +141,17 @@ impl Binder<'_> {
             Operator::IsDistinctFrom | Operator::IsNotDistinctFrom => "=".to_string(),
             other => other.to_string(),
         };
+        // Shapes have no order: theirs are operators like any other, which compare areas or lengths.
+        let is_distinct_test = matches!(
+            operator,
+            Operator::IsDistinctFrom | Operator::IsNotDistinctFrom
+        );
+        if [&left, &right].iter().any(|side| side.ty.category() == 'G') {
+            return match is_distinct_test {
+                true => Err(Error::unsupported("IS DISTINCT FROM of a geometric type")),
+                false => self.operator(&symbol(), left, right),
+            };
+        }
         let common = comparison_type(&left.ty, &right.ty)
             .ok_or_else(|| undefined_operator(&symbol(), Some(&left.ty), &right.ty))?;
         if common == SqlType::Record {
@@ -239,6 +250,11 @@ impl Binder<'_> {
             U::PGPrefixFactorial => "!!",
             U::PGSquareRoot => "|/",
             U::PGCubeRoot => "||/",
+            U::Hash => "#",
+            U::AtDashAt => "@-@",
+            U::DoubleAt => "@@",
+            U::QuestionDash => "?-",
+            U::QuestionPipe => "?|",
             other => return Err(Error::unsupported(format!("operator {other}"))),
         };
         let value = self.expr(expr, site)?;

@@ -4,9 +4,9 @@ use super::define::Definitions;
 use super::{Registry, Volatility};
 
 mod bits;
+mod geometry;
 mod money;
 mod network;
-mod point;
 mod ranges;
 pub(super) mod search;
 mod timetz;
@@ -14,9 +14,9 @@ mod timetz;
 pub(super) fn register(registry: &mut Registry) {
     let d = &mut Definitions::new(registry, Volatility::Immutable);
     bits::register(d);
+    geometry::register(d);
     money::register(d);
     network::register(d);
-    point::register(d);
     ranges::register(d);
     search::register(d);
     timetz::register(d);

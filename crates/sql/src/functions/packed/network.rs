@@ -1,13 +1,14 @@
-//! `inet`, `cidr` and `macaddr` (PostgreSQL's manual, section 9.12).
+//! `inet`, `cidr`, `macaddr` and `macaddr8` (PostgreSQL's manual, section 9.12).
 
 use crate::functions::define::*;
 use crate::functions::typed::typed;
 use types::Result;
-use types::packed::{Value, inet::Inet, macaddr::MacAddress};
+use types::packed::{Value, inet::Inet, macaddr::MacAddress, macaddr8::MacAddress8};
 
 pub(super) fn register(d: &mut Definitions<'_>) {
     operators(d);
     hardware(d);
+    long_hardware(d);
     d.strict("host(inet) text", typed!(|a: Inet| a.host()));
     d.strict(
         "abbrev(inet) text",
@@ -101,6 +102,29 @@ fn operators(d: &mut Definitions<'_>) {
             let distance = a.address.wrapping_sub(beside(a, b, "subtract")?) as i128;
             i64::try_from(distance).map_err(|_| out_of_range("result is out of range"))?
         }),
+    );
+}
+
+fn long_hardware(d: &mut Definitions<'_>) {
+    d.strict(
+        "trunc(macaddr8) macaddr8",
+        typed!(|a: MacAddress8| MacAddress8(a.0 & !0xff_ffff_ffff)),
+    );
+    d.strict(
+        "macaddr8_set7bit(macaddr8) macaddr8",
+        typed!(|a: MacAddress8| MacAddress8(a.0 | 2 << 56)),
+    );
+    d.strict(
+        "op ~u(macaddr8) macaddr8",
+        typed!(|a: MacAddress8| MacAddress8(!a.0)),
+    );
+    d.strict(
+        "op &(macaddr8, macaddr8) macaddr8",
+        typed!(|a: MacAddress8, b: MacAddress8| MacAddress8(a.0 & b.0)),
+    );
+    d.strict(
+        "op |(macaddr8, macaddr8) macaddr8",
+        typed!(|a: MacAddress8, b: MacAddress8| MacAddress8(a.0 | b.0)),
     );
 }
 

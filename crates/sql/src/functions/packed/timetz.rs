@@ -1,13 +1,22 @@
-//! `time with time zone`: CURRENT_TIME, AT TIME ZONE, and sums with intervals.
+//! `time with time zone`: CURRENT_TIME, AT TIME ZONE, EXTRACT, and sums with intervals.
 
 use crate::functions::define::*;
 use crate::functions::typed::typed;
 use types::datetime::MICROS_PER_SECOND;
+use types::extract::extract_timetz;
 use types::interval::MICROS_PER_DAY;
 use types::packed::{Value, timetz::TimeTz};
-use types::{Interval, TimeZone};
+use types::{Datum, Interval, TimeZone};
 
 pub(super) fn register(d: &mut Definitions<'_>) {
+    d.strict(
+        "extract(text, timetz) numeric",
+        typed!(|field: &str, a: TimeTz| extract_timetz(field, &a)?.map(Datum::Numeric)),
+    );
+    d.strict(
+        "date_part(text, timetz) float8",
+        typed!(|field: &str, a: TimeTz| extract_timetz(field, &a)?.map(|part| part.to_f64())),
+    );
     d.strict(
         "op +(timetz, interval) timetz",
         typed!(|a: TimeTz, by: Interval| later(a, by.micros % MICROS_PER_DAY)),

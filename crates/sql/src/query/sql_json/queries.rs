@@ -6,8 +6,9 @@ use crate::functions::sql_json::queries::*;
 use crate::query::binder::{Binder, constant};
 use crate::query::coerce::{CastContext, can_cast};
 use crate::query::expressions::Site;
-use crate::query::records::template;
+use crate::query::records::{Fields, template};
 use crate::query::scope::Typed;
+use datafusion::logical_expr::Expr;
 use sqlparser::ast;
 use syntax::sql_json::{Clause, Form, Kind, name_in};
 use types::packed::Value;
@@ -37,10 +38,16 @@ fn behavior(clauses: Clauses<'_>, on: Clause) -> Option<(Clause, &ast::Expr)> {
         .copied()
 }
 
-/// Whether a value is a path with dates or times, or a time for one.
+/// A constant, or a parameter, which the constants of a statement's text become.
+fn is_given(path: &Typed) -> bool {
+    matches!(path.expr, Expr::Literal(..) | Expr::Placeholder(_))
+}
+
+/// Whether a value is a path that may have dates or times in it.
 fn may_use_zone(value: &Typed) -> bool {
-    let path = constant(value).filter(|_| JSONPATH.is(&value.ty));
-    path.is_some_and(|path| JsonPath::unpack(&path).is_ok_and(|path| path.expr.reads_times()))
+    let reads_times =
+        |path: Datum| JsonPath::unpack(&path).is_ok_and(|path| path.expr.reads_times());
+    JSONPATH.is(&value.ty) && (!is_given(value) || constant(value).is_some_and(reads_times))
 }
 
 impl Binder<'_> {
@@ -86,9 +93,7 @@ impl Binder<'_> {
                 ));
             }
         };
-        if constant(&path).is_none_or(|path| path.is_null())
-            && !matches!(path.expr, datafusion::logical_expr::Expr::Placeholder(_))
-        {
+        if !is_given(&path) {
             let message = "only string constants are supported in JSON_TABLE path specification";
             return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
@@ -129,7 +134,7 @@ impl Binder<'_> {
         &mut self,
         clauses: Clauses<'_>,
         site: &Site<'_>,
-    ) -> Result<(Typed, Typed, super::super::records::Fields)> {
+    ) -> Result<(Typed, Typed, Fields)> {
         let mut values = clauses.values();
         let document = self.json_operand(values.next().ok_or_else(incomplete)?, site)?;
         let document = self.explicit(document, &SqlType::Jsonb)?;

@@ -7,10 +7,12 @@ use crate::functions::typed::{Argument, Texts};
 use types::packed::regconfig::SearchConfig;
 use types::packed::tsquery::{Joint, TsQuery};
 use types::packed::tsvector::{self, TsVector};
-use types::{Datum, Error, Jsonb, Result, SqlState};
+use types::{Datum, Error, Result, SqlState};
 
 mod covers;
+mod documents;
 mod headline;
+mod languages;
 mod matching;
 mod queries;
 mod rank;
@@ -23,10 +25,7 @@ pub(super) fn register(d: &mut Definitions<'_>) {
         "to_tsvector(regconfig, text) tsvector",
         typed!(|config: SearchConfig, text: &str| words::vector(config, text)?),
     );
-    d.strict(
-        "to_tsvector(regconfig, jsonb) tsvector",
-        typed!(|config: SearchConfig, document: Jsonb| words::of_strings(config, &document)?),
-    );
+    documents::register(d);
     for signature in [
         "ts_headline(regconfig, text, tsquery) text",
         "ts_headline(regconfig, text, tsquery, text) text",
@@ -100,13 +99,7 @@ pub(in crate::functions) fn register_stable(d: &mut Definitions<'_>) {
         "to_tsvector(text) tsvector",
         typed!(context, |text: &str| words::vector(config(context)?, text)?),
     );
-    d.strict(
-        "to_tsvector(jsonb) tsvector",
-        typed!(context, |document: Jsonb| words::of_strings(
-            config(context)?,
-            &document
-        )?),
-    );
+    documents::register_stable(d);
     for signature in [
         "ts_headline(text, tsquery) text",
         "ts_headline(text, tsquery, text) text",

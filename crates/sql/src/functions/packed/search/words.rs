@@ -4,22 +4,13 @@
 //! token takes a position; a hyphenated word and a URL also give their parts.
 
 use regex::Regex;
-use rust_stemmers::{Algorithm, Stemmer};
 use std::sync::LazyLock;
+use types::Result;
 use types::packed::regconfig::SearchConfig;
 use types::packed::tsvector::TsVector;
-use types::{Jsonb, Result};
 
 /// Longer words are not indexed, as in PostgreSQL.
 const MAX_WORD_BYTES: usize = 2046;
-
-/// The English stop words of the Snowball project.
-const STOP_WORDS: &str = "a about above after again against all am an and any are as at be because been before being \
-    below between both but by can did do does doing don down during each few for from further had has have having he her \
-    here hers herself him himself his how i if in into is it its itself just me more most my myself no nor not now of off \
-    on once only or other our ours ourselves out over own s same she should so some such t than that the their theirs \
-    them themselves then there these they this those through to too under until up very was we were what when where \
-    which while who whom why will with you your yours yourself yourselves";
 
 static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
     let label = "[a-z0-9]+(?:[-_][a-z0-9]+)*";
@@ -41,17 +32,7 @@ static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
 
 /// The lexeme at each position; `None` for a stop word.
 pub(super) fn lexemes(config: SearchConfig, text: &str) -> Result<Vec<Option<String>>> {
-    static STOP: LazyLock<Vec<&str>> = LazyLock::new(|| STOP_WORDS.split(' ').collect());
-    let stemmer = Stemmer::create(Algorithm::English);
-    let of_word = |word: &str| match config == SearchConfig::Simple
-        || word.contains(|c: char| c.is_ascii_digit())
-    {
-        true => Some(word.to_string()),
-        false => STOP
-            .binary_search(&word)
-            .is_err()
-            .then(|| stemmer.stem(word).into_owned()),
-    };
+    let of_word = |word: &str| super::languages::lexeme(config, word);
     let mut all = Vec::new();
     for (done, token) in TOKEN.captures_iter(&text.to_lowercase()).enumerate() {
         types::long_work::check(done)?;
@@ -97,31 +78,6 @@ pub(in crate::functions) fn vector(config: SearchConfig, text: &str) -> Result<T
     for (lexeme, position) in lexemes(config, text)?.iter().zip(1..) {
         if let Some(lexeme) = lexeme {
             vector.add(lexeme, [(position, 0)]);
-        }
-    }
-    Ok(vector)
-}
-
-/// `to_tsvector` of the strings among a document's values. A position is left free between two, so that no phrase spans them.
-pub(super) fn of_strings(config: SearchConfig, document: &Jsonb) -> Result<TsVector> {
-    let (mut vector, mut position, mut left) = (TsVector::default(), 0, vec![document]);
-    while let Some(value) = left.pop() {
-        match value {
-            Jsonb::Array(items) => left.extend(items.iter().rev()),
-            Jsonb::Object(members) => left.extend(members.iter().rev().map(|(_, value)| value)),
-            Jsonb::String(text) => {
-                let words = lexemes(config, text)?;
-                for lexeme in &words {
-                    position += 1;
-                    if let Some(lexeme) = lexeme {
-                        vector.add(lexeme, [(position, 0)]);
-                    }
-                }
-                if words.iter().any(Option::is_some) {
-                    position += 1;
-                }
-            }
-            _ => {}
         }
     }
     Ok(vector)
