@@ -77,6 +77,14 @@ const DIFFERENT: &[(&str, &str)] = &[
     ),
     ("- - a", "the same"),
     ("interval(0) '", "the precision of a literal counts"),
+    (
+        "JSON_",
+        "a form of SQL/JSON is the call of a marked function",
+    ),
+    ("box '", "geometric types are names like others"),
+    ("circle '", "the same"),
+    ("path '", "the same"),
+    ("polygon '", "the same"),
     ("U&'", "what it says is text like any other"),
     ("'multi'", "a literal goes on in the next line"),
     (

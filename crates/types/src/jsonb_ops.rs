@@ -1,7 +1,7 @@
 //! The operators and functions of `jsonb`. Results are NULL where a function gives `None`.
 
 use crate::jsonb::compare_keys;
-use crate::packed::{Value, hstore, timetz};
+use crate::packed::{Value, hstore};
 use crate::{Error, Jsonb, Result, SqlState};
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -285,10 +285,6 @@ impl Jsonb {
             Datum::Jsonb(value) => value.clone(),
             Datum::Packed(own) if *own.kind == hstore::HSTORE => {
                 hstore::Hstore::unpack(datum)?.to_jsonb()
-            }
-            Datum::Packed(own) if *own.kind == timetz::TIMETZ => {
-                let is_whole = timetz::TimeTz::unpack(datum)?.east_seconds % 3600 == 0;
-                Jsonb::string(&(datum.to_text(sql_type, ctx) + if is_whole { ":00" } else { "" }))
             }
             Datum::Record(record) => {
                 let mut members = Vec::with_capacity(record.values.len());

@@ -60,8 +60,8 @@ pub fn shown_of_domain(text: &str, base: &SqlType, pretty: bool) -> String {
 }
 
 fn written(text: &str, writer: &Writer<'_>) -> String {
-    if let Some(with_json) = syntax::sql_json::in_own_words(text) {
-        return syntax::readable(&with_json);
+    if syntax::sql_json::in_own_words(text).is_some() {
+        return syntax::readable(text);
     }
     let pretty = writer.pretty;
     let part = parse_expression(text).ok();

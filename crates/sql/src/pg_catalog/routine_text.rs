@@ -98,9 +98,11 @@ pub fn result(ctx: &StatementContext, routine: &Routine) -> Option<String> {
 
 /// `None`: its body is a string.
 pub fn standard_body(ctx: &StatementContext, routine: &Routine) -> Option<String> {
-    (routine.language == Language::StandardSql).then(|| match with_types(ctx, &routine.body) {
-        body if body.is_empty() || body.ends_with(';') => format!("BEGIN ATOMIC\n {body}\nEND"),
-        body => body,
+    (routine.language == Language::StandardSql).then(|| {
+        match with_types(ctx, &syntax::readable(&routine.body)) {
+            body if body.is_empty() || body.ends_with(';') => format!("BEGIN ATOMIC\n {body}\nEND"),
+            body => body,
+        }
     })
 }
 

@@ -194,7 +194,9 @@ impl Binder<'_> {
             Some((value, is_set)) => Ok((vec![(None, value)], is_set)),
             None => self.built_in_columns(
                 &super::names::function_label(function),
-                arguments,
+                super::named_arguments::arguments_in_order(function, arguments)?
+                    .as_deref()
+                    .unwrap_or(arguments),
                 alias,
                 site,
             ),

@@ -70,11 +70,26 @@ pub(super) fn in_order(function: &ast::Function) -> Result<Option<ast::Function>
     let ast::FunctionArguments::List(list) = &function.args else {
         return Ok(None);
     };
-    let is_named = |argument: &ast::FunctionArg| !matches!(argument, ast::FunctionArg::Unnamed(_));
-    let Some(first) = list.args.iter().position(is_named) else {
+    let Some(args) = arguments_in_order(&function.name, &list.args)? else {
         return Ok(None);
     };
-    let name = object_name(&function.name).pop().unwrap_or_default();
+    let mut ordered = function.clone();
+    if let ast::FunctionArguments::List(list) = &mut ordered.args {
+        list.args = args;
+    }
+    Ok(Some(ordered))
+}
+
+/// The same for the arguments alone.
+pub(super) fn arguments_in_order(
+    function: &ast::ObjectName,
+    arguments: &[ast::FunctionArg],
+) -> Result<Option<Vec<ast::FunctionArg>>> {
+    let is_named = |argument: &ast::FunctionArg| !matches!(argument, ast::FunctionArg::Unnamed(_));
+    let Some(first) = arguments.iter().position(is_named) else {
+        return Ok(None);
+    };
+    let name = object_name(function).pop().unwrap_or_default();
     let signature = SIGNATURES.iter().find(|(known, _)| *known == name);
     let of_path = name.starts_with("jsonb_path_").then_some(&OF_PATHS);
     let Some(parameters) = signature.map(|(_, own)| own).or(of_path) else {
@@ -87,7 +102,7 @@ pub(super) fn in_order(function: &ast::Function) -> Result<Option<ast::Function>
         Error::new(SqlState::UNDEFINED_FUNCTION, message)
     };
     let mut values: Vec<Option<ast::FunctionArg>> = vec![None; parameters.len()];
-    for (at, argument) in list.args.iter().enumerate() {
+    for (at, argument) in arguments.iter().enumerate() {
         let (at, value) = match argument {
             ast::FunctionArg::Unnamed(value) if at < first => (at, value),
             ast::FunctionArg::Unnamed(_) => {
@@ -119,9 +134,5 @@ pub(super) fn in_order(function: &ast::Function) -> Result<Option<ast::Function>
             (None, None) => return Err(missing()),
         });
     }
-    let mut ordered = function.clone();
-    if let ast::FunctionArguments::List(list) = &mut ordered.args {
-        list.args = args;
-    }
-    Ok(Some(ordered))
+    Ok(Some(args))
 }

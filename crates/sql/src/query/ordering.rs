@@ -153,7 +153,9 @@ impl Binder<'_> {
             .map_err(from_datafusion)?;
         if distinct {
             for column in &columns {
-                if matches!(column.ty, SqlType::Json) {
+                if matches!(column.ty, SqlType::Json | SqlType::Packed(_))
+                    && !column.ty.is_orderable()
+                {
                     return Err(Error::new(
                         SqlState::UNDEFINED_FUNCTION,
                         format!(

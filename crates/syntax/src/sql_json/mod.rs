@@ -7,13 +7,12 @@
 mod grammar;
 mod table;
 
-use crate::{MARK, walk};
+use crate::MARK;
+use crate::lexer::{self, Symbol, TokenKind};
 use sqlparser::ast::{
     DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
-    FunctionArguments, Ident, ObjectName, OrderByExpr, TableFactor, Value, VisitorMut,
+    FunctionArguments, Ident, ObjectName, OrderByExpr, Value,
 };
-use std::convert::Infallible;
-use std::ops::ControlFlow;
 
 /// An enumeration with a text for each variant. Stored definitions have these texts, so they never change.
 macro_rules! written {
@@ -204,72 +203,37 @@ pub fn type_in(operand: &Expr) -> Option<&DataType> {
     }
 }
 
-/// The text of a query or an expression with the syntax of its forms. `None` if it has none.
+/// A text of SQL with the syntax of its forms. `None` if it has none.
 pub fn in_own_words(text: &str) -> Option<String> {
-    if !text.contains(&format!("\"{MARK}json")) {
+    let marked = format!("\"{MARK}json");
+    if !text.contains(&marked) {
         return None;
     }
-    if let Ok(mut expression) = crate::expression(text) {
-        let _ = walk::visit_mut(&mut expression, &mut OwnWords);
-        return Some(expression.to_string());
-    }
-    let mut query = crate::query(text).ok()?;
-    let _ = walk::visit_mut(&mut query, &mut OwnWords);
-    Some(query.to_string())
-}
-
-/// Makes a tree that is only good for printing: the clauses of a form become one name without quotes.
-struct OwnWords;
-
-fn printed(form: &Form<'_>) -> (ObjectName, Vec<FunctionArg>) {
-    let name = match form.kind {
-        Kind::Is => String::new(),
-        other => other.text().to_ascii_uppercase(),
-    };
-    let inside = Expr::Identifier(Ident::new(form.inside()));
-    (
-        vec![Ident::new(name)].into(),
-        vec![FunctionArg::Unnamed(inside.into())],
-    )
-}
-
-impl VisitorMut for OwnWords {
-    type Break = Infallible;
-
-    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
-        // IS JSON gets parentheses anyway.
-        if let Expr::Nested(inner) = expr
-            && matches!(&**inner, Expr::Function(call) if Kind::of(&call.name) == Some(Kind::Is))
-        {
-            *expr = (**inner).clone();
+    let (tokens, _) = lexer::tokens(text).ok()?;
+    let (mut out, mut copied) = (String::new(), 0);
+    for (at, name) in tokens.iter().enumerate() {
+        if name.start() < copied || !name.text(text).starts_with(&marked) {
+            continue;
         }
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
-        if let Expr::Function(call) = expr
-            && let Some((name, args)) = Form::of(call).as_ref().map(printed)
-            && let FunctionArguments::List(list) = &mut call.args
-        {
-            (call.name, list.args, list.clauses) = (name, args, Vec::new());
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Infallible> {
-        let (name, args) = match factor {
-            TableFactor::Table {
-                name,
-                args: Some(args),
-                ..
-            } => (name, &mut args.args),
-            TableFactor::Function { name, args, .. } => (name, args),
-            _ => return ControlFlow::Continue(()),
+        let mut depth = 0;
+        let last = tokens[at + 1..].iter().find(|token| {
+            depth += i32::from(token.kind == TokenKind::Symbol(Symbol::LeftParen));
+            depth -= i32::from(token.kind == TokenKind::Symbol(Symbol::RightParen));
+            depth == 0
+        })?;
+        let Ok(Expr::Function(call)) = crate::expression(&text[name.start()..last.end()]) else {
+            return None;
         };
-        let own = Form::in_from(name, args).as_ref().map(printed);
-        if let Some(own) = own {
-            (*name, *args) = own;
-        }
-        ControlFlow::Continue(())
+        let form = Form::of(&call)?;
+        let inside = form.inside();
+        let inside = in_own_words(&inside).unwrap_or(inside);
+        out.push_str(&text[copied..name.start()]);
+        copied = last.end();
+        out.push_str(&match form.kind {
+            Kind::Is if out.ends_with('(') && text[copied..].starts_with(')') => inside,
+            Kind::Is => format!("({inside})"),
+            kind => format!("{}({inside})", kind.text().to_ascii_uppercase()),
+        });
     }
+    Some(out + &text[copied..])
 }

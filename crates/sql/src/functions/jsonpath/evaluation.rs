@@ -35,6 +35,8 @@ pub(in crate::functions) struct Evaluation<'a> {
     pub(super) strict: bool,
     /// A missing member or element is no error: in lax mode, and behind `.**`.
     pub(super) forgiving: bool,
+    /// An error of the data will not be told: within a predicate, or because the caller says so.
+    pub silent: bool,
     root: Jsonb,
     current: Item,
     /// The last subscript of the innermost array.
@@ -85,6 +87,7 @@ impl<'a> Evaluation<'a> {
             with_zone,
             strict: false,
             forgiving: true,
+            silent: false,
             root: Jsonb::Null,
             current: Item::Json(Jsonb::Null),
             last: 0,
@@ -439,7 +442,12 @@ impl<'a> Evaluation<'a> {
         found: &mut Found<'_>,
     ) -> Outcome {
         if first == 0 {
-            self.follow(item, rest, found)?;
+            let has_children = matches!(item, Item::Json(value) if !value.is_scalar());
+            match self.follow(item, rest, found) {
+                // PostgreSQL forgets this error, so that `? (@.**.double() > 1)` is of use for an object of numbers.
+                Err(Fault::Data(_)) if self.silent && has_children => {}
+                outcome => outcome?,
+            }
         }
         let Item::Json(top) = item else {
             return Ok(());

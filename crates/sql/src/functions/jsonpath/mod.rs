@@ -139,7 +139,6 @@ struct Call<'a> {
     evaluation: Evaluation<'a>,
     document: Jsonb,
     path: Rc<JsonPath>,
-    silent: bool,
 }
 
 impl<'a> Call<'a> {
@@ -153,23 +152,24 @@ impl<'a> Call<'a> {
                 ));
             }
         };
+        let mut evaluation = Evaluation::new(context, variables, with_zone);
+        evaluation.silent = args.get(3) == Some(&Datum::Bool(true));
         Ok(Call {
-            evaluation: Evaluation::new(context, variables, with_zone),
+            evaluation,
             document: jsonb(args, 0)?,
             path: path_of(&args[1])?,
-            silent: args.get(3) == Some(&Datum::Bool(true)),
         })
     }
 
     fn of_operator(context: &'a StatementContext, args: &'a [Datum]) -> Result<Self> {
         let mut call = Call::of(context, args, false)?;
-        call.silent = true;
+        call.evaluation.silent = true;
         Ok(call)
     }
 
     fn exists(mut self) -> Result<Datum> {
         let exists = self.evaluation.exists(&self.path, &self.document);
-        Ok(silenced(exists, self.silent)?.map_or(Datum::Null, Datum::Bool))
+        Ok(silenced(exists, self.evaluation.silent)?.map_or(Datum::Null, Datum::Bool))
     }
 
     /// After an error that is silenced, those before it.
@@ -178,7 +178,7 @@ impl<'a> Call<'a> {
         let outcome = self
             .evaluation
             .query(&self.path, &self.document, &mut items);
-        silenced(outcome, self.silent)?;
+        silenced(outcome, self.evaluation.silent)?;
         Ok(items.into_iter().map(Item::into_jsonb))
     }
 
@@ -187,7 +187,7 @@ impl<'a> Call<'a> {
         match (items.next(), items.next()) {
             (Some(Jsonb::Bool(holds)), None) => Ok(Datum::Bool(holds)),
             (Some(Jsonb::Null), None) => Ok(Datum::Null),
-            _ if self.silent => Ok(Datum::Null),
+            _ if self.evaluation.silent => Ok(Datum::Null),
             _ => Err(Error::new(
                 SqlState(*b"22038"),
                 "single boolean result is expected",

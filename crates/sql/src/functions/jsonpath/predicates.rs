@@ -11,6 +11,13 @@ type Truth = Option<bool>;
 
 impl Evaluation<'_> {
     pub(super) fn holds(&mut self, predicate: &Predicate) -> Result<Truth> {
+        let outside = std::mem::replace(&mut self.silent, true);
+        let truth = self.test(predicate);
+        self.silent = outside;
+        truth
+    }
+
+    fn test(&mut self, predicate: &Predicate) -> Result<Truth> {
         Ok(match predicate {
             Predicate::And(left, right) => self.joined(left, right, false)?,
             Predicate::Or(left, right) => self.joined(left, right, true)?,

@@ -8,8 +8,9 @@ use crate::functions::operators::type_of_datum;
 use std::cmp::Ordering;
 use std::sync::LazyLock;
 use types::from_char::Template;
+use types::packed::Value;
 use types::packed::jsonpath::Method;
-use types::packed::timetz::TIMETZ;
+use types::packed::timetz::{TIMETZ, TimeTz};
 use types::time_precision::MOST_DIGITS;
 use types::{CastContext, Datum, Error, FormatContext, Jsonb, Result, SqlState, SqlType, TimeZone};
 
@@ -65,10 +66,14 @@ impl Moment {
             ..FormatContext::default()
         };
         let written = Jsonb::from_datum(&self.value, &self.sql_type(), &format);
-        written
+        let text = written
             .ok()
             .and_then(|own| own.as_text())
-            .unwrap_or_default()
+            .unwrap_or_default();
+        match TimeTz::unpack(&self.value) {
+            Ok(time) if time.east_seconds % 3600 == 0 => text + ":00",
+            _ => text,
+        }
     }
 }
 

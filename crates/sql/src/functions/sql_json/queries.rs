@@ -8,6 +8,7 @@ use crate::context::StatementContext;
 use crate::functions::define::*;
 use crate::functions::jsonpath::{Evaluation, Fault, Item, Variables, path_of, silenced};
 use crate::functions::records::from_json;
+use crate::query::casts::cast_datum;
 use std::sync::Arc;
 use types::{Array, Datum, Error, Jsonb, Result, SqlState, SqlType};
 
@@ -152,6 +153,7 @@ impl<'a> Run<'a> {
         give: &mut dyn FnMut(&[Datum]) -> Result<()>,
     ) -> Result<bool> {
         let mut items = Vec::new();
+        self.evaluation.silent = !list.rows.has(ERROR_ON_ERROR);
         let outcome = self
             .evaluation
             .query(&*path_of(list.rows.path)?, document, &mut items);
@@ -206,9 +208,12 @@ impl<'a> Run<'a> {
         };
         let converted = match value {
             Jsonb::Bool(flag) if part.has(EXISTS) => self.truth(*flag, ty),
-            other => self.converted(other, ty),
+            other => self.converted(part, other, ty),
         };
         converted.map_err(|error| {
+            if part.has(ERROR_ON_ERROR) {
+                return error;
+            }
             let words = match value {
                 Jsonb::Array(_) => "EMPTY ARRAY".to_string(),
                 Jsonb::Object(_) => "EMPTY OBJECT".to_string(),
@@ -229,6 +234,7 @@ impl<'a> Run<'a> {
         document: &Jsonb,
     ) -> Result<Option<Datum>, Fault> {
         let path = path_of(part.path)?;
+        self.evaluation.silent = !part.has(ERROR_ON_ERROR);
         if part.has(EXISTS) {
             let exists = self.evaluation.exists(&path, document)?;
             return self.truth(exists, ty).map(Some).map_err(of_conversion);
@@ -253,13 +259,14 @@ impl<'a> Run<'a> {
                 if part.has(WRAP_ALL) || part.has(WRAP_SEVERAL) && !more.is_empty() =>
             {
                 self.converted(
+                    part,
                     &Jsonb::array(items.iter().cloned().map(Item::into_jsonb).collect()),
                     ty,
                 )
             }
             ([item], true) => match item.clone().into_jsonb() {
                 Jsonb::String(text) if part.has(OMIT_QUOTES) => self.read(&text, ty),
-                other => self.converted(&other, ty),
+                other => self.converted(part, &other, ty),
             },
             (_, true) => {
                 return Err(must_return(
@@ -272,7 +279,7 @@ impl<'a> Run<'a> {
             ([Item::Json(Jsonb::Array(_) | Jsonb::Object(_))], false) => {
                 return Err(must_return(b"2203F", "JSON_VALUE", "scalar item"));
             }
-            ([item], false) if is_json => self.converted(&item.clone().into_jsonb(), ty),
+            ([item], false) if is_json => self.converted(part, &item.clone().into_jsonb(), ty),
             ([Item::Json(Jsonb::Bool(flag))], false) => {
                 self.read(if *flag { "t" } else { "f" }, ty)
             }
@@ -288,21 +295,30 @@ impl<'a> Run<'a> {
         match ty {
             SqlType::Bool => Ok(Datum::Bool(holds)),
             SqlType::Int4 => Ok(Datum::Int4(holds.into())),
-            _ => self.converted(&Jsonb::Bool(holds), ty),
+            _ => self.read(&holds.to_string(), ty),
         }
     }
 
     fn read(&self, text: &str, ty: &SqlType) -> Result<Datum> {
         match ty {
             SqlType::Text => Ok(text.into()),
+            _ if ty.is_oid() => cast_datum(
+                &text.into(),
+                &SqlType::Text,
+                ty,
+                true,
+                &format_context(self.context),
+                self.context,
+            ),
             _ => Datum::parse_text(text, ty, &format_context(self.context)),
         }
     }
 
     /// Arrays and records are filled from their JSON; other types read its text.
-    fn converted(&self, value: &Jsonb, ty: &SqlType) -> Result<Datum> {
+    fn converted(&self, part: &Part<'_>, value: &Jsonb, ty: &SqlType) -> Result<Datum> {
         match (value, ty) {
             (_, SqlType::Jsonb) => Ok(Datum::Jsonb(value.clone())),
+            _ if part.has(OMIT_QUOTES) => self.read(&written(value), ty),
             (Jsonb::String(_), SqlType::Array(_) | SqlType::Composite(_)) => {
                 self.read(&written(value), ty)
             }
