@@ -33,6 +33,18 @@ pub struct ReadView {
 
 impl ReadView {
     pub fn get(&self, key: &[u8]) -> MaybeReady<Result<Option<Value>>> {
+        match self.get_version(key) {
+            MaybeReady::Ready(result) => {
+                MaybeReady::Ready(result.map(|r| r.map(|found| found.map(|(value, _)| value))))
+            }
+            MaybeReady::Pending(future) => MaybeReady::pending(async move {
+                future.await.map(|found| found.map(|(value, _)| value))
+            }),
+        }
+    }
+
+    /// With the timestamp of its commit; [`Timestamp::MAX`] for the transaction's own write.
+    pub fn get_version(&self, key: &[u8]) -> MaybeReady<Result<Option<(Value, Timestamp)>>> {
         if let Some(reads) = &self.reads {
             let start = Bytes::copy_from_slice(key);
             let mut end = Vec::with_capacity(key.len() + 1);
@@ -44,16 +56,9 @@ impl ReadView {
             });
         }
         if let Some(own) = self.overlay.as_ref().and_then(|o| o.get(key).transpose()) {
-            return MaybeReady::ready(own);
+            return MaybeReady::ready(own.map(|own| own.map(|value| (value, Timestamp::MAX))));
         }
-        match self.shards.get(key, self.at) {
-            MaybeReady::Ready(result) => {
-                MaybeReady::Ready(result.map(|r| r.map(|found| found.map(|(value, _)| value))))
-            }
-            MaybeReady::Pending(future) => MaybeReady::pending(async move {
-                future.await.map(|found| found.map(|(value, _)| value))
-            }),
-        }
+        self.shards.get(key, self.at)
     }
 
     /// Whether the transaction's own writes change what a span holds.

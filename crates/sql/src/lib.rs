@@ -20,6 +20,7 @@ pub mod dml;
 pub mod explain;
 pub mod functions;
 pub mod instance;
+pub mod inverted;
 pub mod jobs;
 mod large_objects;
 pub mod notify;

@@ -6,6 +6,8 @@
 //! | unique index | data id · index id · columns | the row key's part behind its prefix |
 //! | other index | data id · index id · columns · the row key's part | the same |
 //!
+//! Those are the entries of ordered indexes; for other kinds see `entries`.
+//!
 //! A unique index entry with a NULL in it is keyed like one of a non-unique index (NULLs are
 //! distinct), unless the index is `NULLS NOT DISTINCT`. A row's own value always holds its key
 //! columns too, so only an index-only scan decodes keys.
@@ -175,7 +177,18 @@ impl TableCodec {
         let secondary = table
             .indexes
             .iter()
-            .map(|index| index.columns.iter().map(index_column).collect())
+            .map(|index| {
+                let included = index
+                    .stored_includes()
+                    .iter()
+                    .map(|at| key_column(&table, *at));
+                index
+                    .columns
+                    .iter()
+                    .map(index_column)
+                    .chain(included)
+                    .collect()
+            })
             .collect::<Result<_>>()?;
         let buckets = Buckets::of(&table)?;
         let indexes = table.indexes.iter();

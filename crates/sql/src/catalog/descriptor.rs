@@ -231,7 +231,7 @@ pub struct PrimaryKey {
     pub columns: Vec<usize>,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Index {
     pub oid: ObjectId,
     pub id: u16,
@@ -263,7 +263,7 @@ pub struct Index {
     pub kind: IndexKind,
     #[serde(default)]
     pub tuning: IndexTuning,
-    /// Positions of INCLUDE columns; shown, not stored in the index.
+    /// Positions of INCLUDE columns; see [`Index::stored_includes`].
     #[serde(default)]
     pub include: Vec<usize>,
     #[serde(default)]
@@ -278,7 +278,15 @@ impl Index {
 
     /// Its entries are in the order of its columns' values, one for each row.
     pub fn is_ordered(&self) -> bool {
-        self.kind == IndexKind::Ordered
+        matches!(self.kind, IndexKind::Ordered | IndexKind::Covering)
+    }
+
+    /// The positions of the columns that its entries have behind its own.
+    pub fn stored_includes(&self) -> &[usize] {
+        match self.kind {
+            IndexKind::Covering => &self.include,
+            _ => &[],
+        }
     }
 }
 
@@ -289,6 +297,10 @@ pub enum IndexKind {
     /// One, under the values of the index's columns. Only these can be unique.
     #[default]
     Ordered,
+    /// The same with the INCLUDE columns behind those.
+    Covering,
+    /// One for each term of its values: see [`crate::inverted`].
+    Inverted,
     /// One, in the list of the vectors that are near its own.
     Vector(crate::vectors::VectorIndex),
 }

@@ -172,10 +172,14 @@ fn positions(table: &Table, columns: &[String], what: &str) -> Result<Vec<usize>
 
 /// Only types with an order can be in a key.
 pub(super) fn must_have_class(sql_type: &SqlType, method: &str) -> Result<()> {
-    if sql_type.is_orderable() {
-        return Ok(());
+    match sql_type.is_orderable() {
+        true => Ok(()),
+        false => Err(no_default_class(sql_type, method)),
     }
-    Err(Error::new(
+}
+
+pub(super) fn no_default_class(sql_type: &SqlType, method: &str) -> Error {
+    Error::new(
         SqlState::UNDEFINED_OBJECT,
         format!(
             "data type {} has no default operator class for access method \"{method}\"",
@@ -185,7 +189,7 @@ pub(super) fn must_have_class(sql_type: &SqlType, method: &str) -> Result<()> {
     .hint(
         "You must specify an operator class for the index or define a default operator class \
          for the data type.",
-    ))
+    )
 }
 
 fn refuse_duplicate(table: &Table, name: &str) -> Result<()> {

@@ -129,7 +129,14 @@ pub(super) async fn create_index(
     Ok("CREATE INDEX")
 }
 
-/// Builds the indexes of a table, or one of them, whose build has failed before. Vector indexes get new centroids.
+/// The kind that REINDEX builds an index as. `None`: it leaves it alone, as an ordered one whose build has not failed.
+pub fn rebuilt_as(table: &Table, index: &Index) -> Option<IndexKind> {
+    let kind = super::index_method::kind_of(table, index)?;
+    let is_in_order = index.is_usable() && index.is_ordered() && kind == index.kind;
+    (!is_in_order && !index.becomes_primary).then_some(kind)
+}
+
+/// Builds the indexes of a table anew, or one of them, where that changes anything. Vector indexes get new centroids.
 pub async fn complete_indexes(
     d: &mut DdlContext<'_>,
     table: ObjectId,
@@ -144,11 +151,16 @@ pub async fn complete_indexes(
             table = online::vectors::rebuild(d, table, at, is_large).await?;
             continue;
         }
-        if index.valid || index.becomes_primary || only.is_some_and(|only| only != index.oid) {
+        let is_wanted = only.is_none_or(|only| only == index.oid);
+        let Some(kind) = rebuilt_as(&table, index).filter(|_| is_wanted) else {
             continue;
+        };
+        // What a failed build has left waits for deletion already.
+        if index.ready {
+            rows::delete_index_entries(d, &table, index).await?;
         }
         let mut changed = (*table).clone();
-        // What is left of the old entries waits for deletion.
+        changed.indexes[at].kind = kind;
         let id = take_index_id(&mut changed)?;
         changed.indexes[at].id = id;
         changed.indexes[at].ready = true;

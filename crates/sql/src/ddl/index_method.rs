@@ -1,12 +1,13 @@
 //! Access methods and operator classes of CREATE INDEX.
 //!
-//! There is one kind of index, an ordered one. It serves for `btree` and `hash`. An index of another method is a definition
+//! An ordered index serves for `btree` and `hash`, an inverted one for `gin` and for `gist` where values have terms. Any other index is a definition
 //! without entries: it is shown and dumped, writers and queries pass it by, and a notice says so. No such index can be unique, so
 //! only speed depends on it.
 
 use super::DdlContext;
 use super::names::ident;
 use crate::catalog::descriptor::{Index, IndexColumn, IndexKey, IndexKind, IndexTuning, Table};
+use crate::inverted::Class;
 use crate::pg_catalog::operator_classes;
 use crate::query::names::object_name;
 use sqlparser::ast::{self, Expr, IndexType};
@@ -95,8 +96,31 @@ impl Method {
             {
                 tuning.classes.insert(at, class);
             }
+            if self.name == "gin" {
+                self.must_accept(tuning.classes.get(&at), sql_type)?;
+            }
         }
         Ok(tuning)
+    }
+
+    /// Whether a class that is built in, or else the default one, takes the type.
+    fn must_accept(&self, class: Option<&String>, sql_type: &SqlType) -> Result<()> {
+        let Some(name) = class else {
+            return match Class::of(&self.name, None, sql_type) {
+                Some(_) => Ok(()),
+                None => Err(super::constraints::no_default_class(sql_type, &self.name)),
+            };
+        };
+        match operator_classes::by_name(self.oid, name) {
+            Some(class) if class.input != sql_type.oid() => Err(Error::new(
+                SqlState::DATATYPE_MISMATCH,
+                format!(
+                    "operator class \"{name}\" does not accept data type {}",
+                    sql_type.bare_name()
+                ),
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// An operator class as it is shown; `None` for the type's default. In collation C all of a type order alike.
@@ -134,8 +158,16 @@ impl Method {
 }
 
 /// The kind that serves for an index's method and operator classes. `None`: it is only recorded.
-pub(crate) fn kind_of(_table: &Table, index: &Index) -> Option<IndexKind> {
-    is_ordered(&index.method).then_some(IndexKind::Ordered)
+pub(crate) fn kind_of(table: &Table, index: &Index) -> Option<IndexKind> {
+    if Class::of_columns(table, index).iter().any(Option::is_some) {
+        return Some(IndexKind::Inverted);
+    }
+    // The key of a unique entry can have nothing but what is to be unique.
+    let is_unique = index.unique || index.constraint_oid.is_some();
+    is_ordered(&index.method).then_some(match is_unique || index.include.is_empty() {
+        true => IndexKind::Ordered,
+        false => IndexKind::Covering,
+    })
 }
 
 fn is_ordered(method: &str) -> bool {

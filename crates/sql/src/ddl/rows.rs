@@ -9,6 +9,7 @@ use crate::access::Actor;
 use crate::catalog::descriptor::*;
 use crate::catalog::store::span_of;
 use crate::context::{ReadView, StatementContext};
+use crate::jobs::work::TableRead;
 use crate::table_codec::{Access, TableCodec};
 use crate::waiting::settled;
 use std::collections::VecDeque;
@@ -175,6 +176,7 @@ impl IndexExpressions {
                 (IndexKey::Expression(..), None) => Datum::Null,
             });
         }
+        values.extend(index.stored_includes().iter().map(|at| row[*at].clone()));
         Ok(Some(values))
     }
 }
@@ -193,6 +195,13 @@ pub(super) async fn build_index(
     let codec = TableCodec::new(Arc::clone(table))?;
     let index = &table.indexes[at];
     let expressions = IndexExpressions::new(d, table, index)?;
+    if index.kind == IndexKind::Inverted {
+        let mut read = TableRead::default();
+        while !read.is_over {
+            super::inverted::add_segment(d, &codec, at, &expressions, &mut read).await?;
+        }
+        return Ok(());
+    }
     while !page.is_empty() {
         let mut entries = NewRows::with_capacity(page.len());
         let mut indexed = Vec::with_capacity(page.len());

@@ -8,9 +8,11 @@
 use super::bounds::{Converted, evaluate_bound, evaluate_equal, least_value, tighter, to_key_type};
 use super::choice::{Match, matching, order_of};
 use super::cursor::{Cursor, Target};
+use super::derived::Definitions;
 use super::partitions::{Leaves, Partitions};
 use super::scalar::Scalar;
 use crate::context::StatementContext;
+use crate::inverted::Lookup;
 use crate::table_codec::{Access, TableCodec};
 use std::borrow::Cow;
 use std::ops::Bound;
@@ -57,6 +59,8 @@ pub enum Locator {
         lower: Vec<KeyBound>,
         upper: Vec<KeyBound>,
     },
+    /// Terms of an inverted index. Its cursor may give rows that do not meet the lookup's test.
+    Search(Arc<Lookup>),
 }
 
 #[derive(Clone)]
@@ -75,6 +79,8 @@ pub struct AccessPath {
     pub others: Vec<AccessPath>,
     /// The codec is that of a family of partitions, and the rows are those of these leaves.
     pub partitions: Option<Partitions>,
+    /// What further ways are derived from for each execution, and the order that they must give.
+    pub deriving: Option<(Definitions, Vec<OrderColumn>)>,
 }
 
 /// A wish for an order of rows: column position, ascending, NULLs first.
@@ -89,6 +95,19 @@ pub fn conjuncts(condition: &Scalar) -> &[Scalar] {
     match condition {
         Scalar::And(list) => list,
         other => std::slice::from_ref(other),
+    }
+}
+
+/// The terms but for those with these numbers, as one condition.
+pub(super) fn without(terms: &[Scalar], used: &[usize]) -> Option<Scalar> {
+    let left = terms
+        .iter()
+        .enumerate()
+        .filter(|(number, _)| !used.contains(number));
+    let mut left: Vec<Scalar> = left.map(|(_, term)| term.clone()).collect();
+    match left.len() {
+        0 | 1 => left.pop(),
+        _ => Some(Scalar::And(left)),
     }
 }
 
@@ -110,6 +129,7 @@ impl AccessPath {
             condition,
             others: Vec::new(),
             partitions,
+            deriving: None,
         }
     }
 
@@ -125,27 +145,17 @@ impl AccessPath {
             .filter_map(|access| Some((access, matching(&codec, access, terms, order)?)))
             .collect();
         matches.sort_by_key(|(_, found)| found.merit);
-        let path = |(access, found): (Access, Match)| {
-            let left = terms
-                .iter()
-                .enumerate()
-                .filter(|(number, _)| !found.used.contains(number));
-            let left: Vec<Scalar> = left.map(|(_, term)| term.clone()).collect();
-            AccessPath {
-                codec: codec.clone(),
-                access,
-                locator: found.locator,
-                reverse: found.reverse,
-                merged: found.merged,
-                residual: match left.len() {
-                    0 => None,
-                    1 => left.into_iter().next(),
-                    _ => Some(Scalar::And(left)),
-                },
-                condition: condition.clone(),
-                others: Vec::new(),
-                partitions: None,
-            }
+        let path = |(access, found): (Access, Match)| AccessPath {
+            codec: codec.clone(),
+            access,
+            locator: found.locator,
+            reverse: found.reverse,
+            merged: found.merged,
+            residual: without(terms, &found.used),
+            condition: condition.clone(),
+            others: Vec::new(),
+            deriving: None,
+            partitions: None,
         };
         let Some(mut best) = matches.pop().map(path) else {
             return AccessPath::whole(codec, condition);
@@ -160,6 +170,15 @@ impl AccessPath {
         best
     }
 
+    /// Lets [`AccessPath::cheapest`] look at the paths of [`super::derived`] that give this order.
+    pub fn or_derived(mut self, definitions: Definitions, order: &[OrderColumn]) -> AccessPath {
+        let terms = self.condition.as_ref().map_or(&[][..], conjuncts);
+        if !self.is_point() && definitions.may_serve(terms) {
+            self.deriving = Some((definitions, order.to_vec()));
+        }
+        self
+    }
+
     /// The path with what one execution makes of its condition: rows are not compared with each value of a long list.
     pub fn for_execution(&self, params: &[Datum], ctx: &StatementContext) -> Cow<'_, AccessPath> {
         match &self.residual {
@@ -170,6 +189,7 @@ impl AccessPath {
                 condition: self.condition.clone(),
                 others: Vec::new(),
                 partitions: self.partitions.clone(),
+                deriving: None,
                 ..*self
             }),
             _ => Cow::Borrowed(self),
@@ -186,6 +206,7 @@ impl AccessPath {
         let named = match &self.locator {
             Locator::Points { equal, .. } => equal.len() + 1,
             Locator::Range { equal, .. } => equal.len(),
+            Locator::Search(_) => 0,
         };
         let is_unique_over = |it| self.is_unique_over(it);
         unique && columns > 0 && named == columns && self.partitions.iter().all(is_unique_over)
@@ -194,7 +215,7 @@ impl AccessPath {
     /// The bounds keep the number of rows down: a key, or both ends of a range.
     pub fn is_narrow(&self) -> bool {
         match &self.locator {
-            Locator::Points { .. } => true,
+            Locator::Points { .. } | Locator::Search(_) => true,
             Locator::Range {
                 equal,
                 lower,
@@ -205,7 +226,7 @@ impl AccessPath {
 
     pub fn is_bounded(&self) -> bool {
         match &self.locator {
-            Locator::Points { .. } => true,
+            Locator::Points { .. } | Locator::Search(_) => true,
             Locator::Range {
                 equal,
                 lower,
@@ -216,6 +237,11 @@ impl AccessPath {
 
     /// Whether rows come in this order, `reverse` being as it is.
     pub fn gives_order(&self, order: &[OrderColumn]) -> bool {
+        if let Locator::Search(_) = self.locator {
+            let by_key = order_of(&self.codec, Access::Primary, 0, order) == Some(false);
+            return order.is_empty()
+                || by_key && self.codec.buckets() == 0 && self.partitions.is_none();
+        }
         let Locator::Range { equal, .. } = &self.locator else {
             return order.is_empty();
         };
@@ -230,6 +256,7 @@ impl AccessPath {
         let known = match &self.locator {
             Locator::Points { equal, .. } => equal.len() + 1,
             Locator::Range { equal, .. } => equal.len(),
+            Locator::Search(_) => 0,
         };
         match self.codec.buckets_read(self.access, known) {
             0 => None,
@@ -319,6 +346,13 @@ impl AccessPath {
         let mut cursor = Cursor::new(self.codec.clone(), self.access, self.reverse, rows);
         let columns = self.codec.key_columns(self.access);
         match &self.locator {
+            Locator::Search(lookup) => {
+                cursor.push(Target::Search(Box::new(lookup.open(
+                    &self.codec,
+                    params,
+                    ctx,
+                )?)));
+            }
             Locator::Points { equal, list } => {
                 let Some(mut values) = evaluate_equal(columns, equal, params, ctx)? else {
                     return Ok(cursor);

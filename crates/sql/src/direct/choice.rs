@@ -4,9 +4,13 @@ use super::access::{KeyBound, List, Locator, OrderColumn};
 use super::scalar::{Scalar, Truth};
 use super::sets::alternatives;
 use crate::functions::comparison::Comparison;
+use crate::query::casts::CastUdf;
 use crate::query::comparisons::BESIDE_CHAR;
 use crate::table_codec::{Access, TableCodec};
 use types::SqlType;
+
+/// In terms, the expression that is an index's nth column stands as the column with this number and n more. No row is as wide.
+pub(super) const FIRST_EXPRESSION: usize = 1 << 30;
 
 /// How well a path suits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,7 +56,7 @@ pub(crate) fn matching(
         primary: access == Access::Primary,
     };
     for key in columns {
-        let Some(column) = key.column else { break };
+        let column = key.column.unwrap_or(FIRST_EXPRESSION + equal.len());
         let found = terms
             .iter()
             .enumerate()
@@ -84,7 +88,8 @@ pub(crate) fn matching(
         break;
     }
     let (mut lower, mut upper) = (Vec::new(), Vec::new());
-    if let Some(column) = columns.get(equal.len()).and_then(|key| key.column) {
+    if let Some(key) = columns.get(equal.len()) {
+        let column = key.column.unwrap_or(FIRST_EXPRESSION + equal.len());
         for (number, term) in terms.iter().enumerate() {
             if let Scalar::Between {
                 negated: false,
@@ -208,24 +213,7 @@ pub(super) fn order_of(
 pub(crate) fn plain_column(scalar: &Scalar) -> Option<usize> {
     match scalar {
         Scalar::Column(column) => Some(*column),
-        Scalar::Cast { operand, cast } if cast.rules.is_none() => {
-            let widens = match (&cast.from, &cast.to) {
-                (SqlType::Int2, SqlType::Int4 | SqlType::Int8) => true,
-                (SqlType::Int4, SqlType::Int8) => true,
-                (SqlType::Char(short), SqlType::Char(long)) => long >= short,
-                (SqlType::Numeric(_), SqlType::Numeric(None)) => true,
-                (from, to) if from.is_datetime() && from.same_base(to) => to.typmod() == -1,
-                (SqlType::Numeric(Some((p, s))), SqlType::Numeric(Some((wide_p, wide_s)))) => {
-                    wide_s >= s
-                        && i32::from(*wide_p) - i32::from(*wide_s) >= i32::from(*p) - i32::from(*s)
-                }
-                (from, SqlType::Text | SqlType::Varchar(None)) => {
-                    matches!(from, SqlType::Varchar(_) | SqlType::Text)
-                }
-                _ => false,
-            };
-            if widens { plain_column(operand) } else { None }
-        }
+        Scalar::Cast { operand, cast } if widens(cast) => plain_column(operand),
         // Keys have no blanks at the end.
         Scalar::Call {
             function,
@@ -236,8 +224,28 @@ pub(crate) fn plain_column(scalar: &Scalar) -> Option<usize> {
     }
 }
 
+/// Whether a cast keeps the identity and the order of values.
+pub(super) fn widens(cast: &CastUdf) -> bool {
+    cast.rules.is_none()
+        && match (&cast.from, &cast.to) {
+            (SqlType::Int2, SqlType::Int4 | SqlType::Int8) => true,
+            (SqlType::Int4, SqlType::Int8) => true,
+            (SqlType::Char(short), SqlType::Char(long)) => long >= short,
+            (SqlType::Numeric(_), SqlType::Numeric(None)) => true,
+            (from, to) if from.is_datetime() && from.same_base(to) => to.typmod() == -1,
+            (SqlType::Numeric(Some((p, s))), SqlType::Numeric(Some((wide_p, wide_s)))) => {
+                wide_s >= s
+                    && i32::from(*wide_p) - i32::from(*wide_s) >= i32::from(*p) - i32::from(*s)
+            }
+            (from, SqlType::Text | SqlType::Varchar(None)) => {
+                matches!(from, SqlType::Varchar(_) | SqlType::Text)
+            }
+            _ => false,
+        }
+}
+
 /// A value that can be known before any row is read.
-fn is_bound_value(scalar: &Scalar) -> bool {
+pub(super) fn is_bound_value(scalar: &Scalar) -> bool {
     scalar.is_row_independent() && !scalar.is_volatile()
 }
 

@@ -1,6 +1,7 @@
 //! From an analysed plan to a direct query, if it has one.
 
 use super::access::{AccessPath, OrderColumn};
+use super::derived::Definitions;
 use super::query::{DirectQuery, RowLock, Source};
 use super::scalar::{Input, Scalar, Truth};
 use super::steps::{Aggregate, AggregateKind, SortKey, Step, can_sum};
@@ -87,6 +88,7 @@ struct Builder<'p> {
     table: Option<Arc<Table>>,
     /// That table stands for these.
     family: Option<Arc<Family>>,
+    definitions: Definitions,
     steps: Vec<Step>,
     /// See [`compile_repeated`].
     repeated: bool,
@@ -209,6 +211,7 @@ impl<'p> Builder<'p> {
             return None;
         }
         self.table = Some(table.clone());
+        self.definitions = crate::query::provider::definitions_of(&scan.source);
         if let Some(projection) = &scan.projection {
             let live: Vec<usize> = table.live_columns().map(|(position, _)| position).collect();
             let columns = projection
@@ -368,6 +371,7 @@ impl<'p> Builder<'p> {
             None => AccessPath::choose(codec, condition, order),
         };
         let ordered = sort.is_some() && path.gives_order(order);
+        let path = path.or_derived(self.definitions.clone(), if ordered { order } else { &[] });
         if let Some((step, _)) = sort
             && ordered
         {

@@ -3,6 +3,7 @@
 use super::merge::Merge;
 use super::partitions::InLeaves;
 use crate::context::ReadView;
+use crate::inverted::{Search, Step};
 use crate::table_codec::{Access, Spans, TableCodec};
 use futures::future::try_join_all;
 use smallvec::smallvec;
@@ -54,6 +55,7 @@ pub(crate) enum Target {
     Span(Span),
     /// Of several buckets, in the order of what stands behind the bucket.
     Merged(Spans),
+    Search(Box<Search>),
 }
 
 impl Target {
@@ -63,6 +65,9 @@ impl Target {
             Target::Merged(spans) => spans,
             Target::Key(key) => smallvec![Span::of_key(&key)],
             Target::OneOf(keys) => keys.iter().map(|key| Span::of_key(key)).collect(),
+            Target::Search(_) => {
+                unreachable!("no order is taken from a search of several partitions")
+            }
         }
     }
 }
@@ -171,6 +176,10 @@ impl Cursor {
                 let mut spans = spans.into_iter();
                 spans.find(|span| is_inside(&span.start)).map(Target::Span)
             }
+            Target::Search(mut search) => {
+                search.keep_within(bucket);
+                Some(Target::Search(search))
+            }
         });
         self.points = kept.collect();
     }
@@ -241,6 +250,7 @@ impl Cursor {
                 Some(Target::Merged(spans)) => {
                     self.merge = Some(Merge::new(spans, self.reverse, self.page_rows));
                 }
+                Some(Target::Search(search)) => Box::pin(self.search(search, reader)).await?,
                 Some(Target::OneOf(places)) => {
                     self.page = Box::pin(self.get_scattered(places, reader))
                         .await?
@@ -280,15 +290,53 @@ impl Cursor {
         self.points.into_iter().chain(in_leaves)
     }
 
-    /// The spans that are not read yet, keys included.
-    pub fn into_spans(mut self) -> impl Iterator<Item = Span> {
-        let merging = self.merge.take().into_iter().flat_map(Merge::into_spans);
-        merging.chain(self.into_targets().flat_map(Target::into_spans))
-    }
-
     /// Rows and index entries read so far.
     pub fn rows_read(&self) -> usize {
         self.read
+    }
+
+    /// Goes on with a search until it has a page of entries or of rows, or has read once.
+    async fn search(&mut self, mut search: Box<Search>, reader: &mut Reader<'_>) -> Result<()> {
+        crate::cancel::check()?;
+        let (mut entries, place) = (Vec::new(), search.place());
+        let is_over = loop {
+            match search.step()? {
+                Step::End => break true,
+                Step::Row(row, _) => {
+                    entries.push((
+                        place.clone(),
+                        Value::copy_from_slice(row),
+                        types::Timestamp::ZERO,
+                    ));
+                    if entries.len() >= self.page_rows {
+                        self.page_rows = (self.page_rows * 2).min(MAX_PAGE_ROWS);
+                        break false;
+                    }
+                }
+                // They follow a read, so no entries come before them.
+                Step::Rows(page) => {
+                    self.read += page.rows.len();
+                    let rows = page
+                        .rows
+                        .iter()
+                        .map(|(key, row, _)| (key.clone(), row.clone()));
+                    self.rows = rows.collect::<Vec<_>>().into_iter();
+                    break false;
+                }
+                Step::Read(wanted) => {
+                    for (number, (span, keys)) in wanted {
+                        let page = reader.scan(span, false, keys).await?;
+                        search.supply(number, Arc::new(page), false)?;
+                    }
+                    break false;
+                }
+            }
+        };
+        self.page = entries.into_iter();
+        if !is_over {
+            self.points.push_front(Target::Search(search));
+        }
+        Ok(())
     }
 
     fn next_keys(&mut self) -> Vec<Vec<u8>> {

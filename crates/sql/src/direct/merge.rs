@@ -105,9 +105,4 @@ impl Merge {
             }
         }
     }
-
-    /// What is not read yet.
-    pub(super) fn into_spans(self) -> impl Iterator<Item = Span> {
-        self.buckets.into_iter().filter_map(|bucket| bucket.rest)
-    }
 }

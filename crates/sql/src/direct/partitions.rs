@@ -49,6 +49,14 @@ impl Partitions {
         }
     }
 
+    /// The same leaves, one after the other.
+    pub(super) fn in_turn(&self) -> Partitions {
+        Partitions {
+            merged: false,
+            ..self.clone()
+        }
+    }
+
     /// Without conditions. `None`: the codec is that of a table.
     pub(super) fn all_of(codec: &TableCodec) -> Option<Partitions> {
         Some(Partitions::new(Pruning::new(&codec.family.upgrade()?, &[])))
@@ -236,6 +244,7 @@ impl Iterator for InLeaves {
             Target::OneOf(places) => Target::OneOf(places.iter().map(key).collect()),
             Target::Span(own) => Target::Span(span(own)),
             Target::Merged(spans) => Target::Merged(spans.iter().map(span).collect()),
+            Target::Search(search) => Target::Search(Box::new(search.moved(span))),
         })
     }
 }

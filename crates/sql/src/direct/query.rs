@@ -9,6 +9,7 @@ use crate::dml::MAX_RESTARTS;
 use crate::query::planner::LockWait;
 use crate::table_codec::{Access, TableCodec};
 use crate::waiting::settled;
+use std::borrow::Cow;
 use txn::kv::{Key, LockMode, Value, WaitPolicy};
 use txn::{LockedRow, Transaction};
 use types::{Datum, Result, Row};
@@ -258,8 +259,8 @@ impl DirectQuery {
         let enough = self.rows_needed(done, ctx, params)?;
         // The head of a queue is known for one index only.
         let is_queue = order.is_none() && enough.is_some();
-        let path = match is_queue || path.others.is_empty() {
-            true => path,
+        let path = match is_queue && path.deriving.is_none() || !path.has_rivals() {
+            true => Cow::Borrowed(path),
             false => Box::pin(path.cheapest(params, ctx)).await,
         };
         let path = &*path.for_execution(params, ctx);

@@ -16,6 +16,7 @@ use crate::catalog::descriptor::{Identity, Table};
 use crate::context::{ReadView, StatementContext};
 use crate::direct::access::AccessPath;
 use crate::direct::cursor::Reader;
+use crate::direct::derived::Definitions;
 use crate::direct::query::{decode_wanted, matches};
 use crate::direct::{Input, Scalar, convert};
 use crate::pruning::Family;
@@ -27,6 +28,7 @@ use crate::query::permission::Mark;
 use crate::query::planner::{AnalyzedQuery, Planner};
 use datafusion::common::DFSchema;
 use sqlparser::ast;
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use syntax::current_of;
@@ -449,6 +451,8 @@ pub(super) fn plan_one(
             Some(family) => AccessPath::choose_in(family, condition, &[]),
             None => AccessPath::choose(target.codec.clone(), condition, &[]),
         };
+        let definitions = Definitions::of(planner, path.codec.table());
+        let path = path.or_derived(definitions, &[]);
         (Find::Direct { path, wanted }, returned)
     };
     let changed: Vec<usize> = sets.iter().map(|(position, _)| *position).collect();
@@ -619,9 +623,9 @@ impl Change {
         result: &mut DmlResult,
     ) -> Result<()> {
         let ctx = writer.ctx;
-        let path = match path.others.is_empty() {
-            true => path,
-            false => Box::pin(path.cheapest(params, ctx)).await,
+        let path = match path.has_rivals() {
+            true => Box::pin(path.cheapest(params, ctx)).await,
+            false => Cow::Borrowed(path),
         };
         let path = &*path.for_execution(params, ctx);
         if ctx.parts.is_none()

@@ -357,6 +357,7 @@ impl Prepared {
                     IndexKey::Expression(text, _) => over(text, "index expression")?,
                 });
             }
+            values.extend(index.stored_includes().iter().copied().map(Scalar::Column));
             let predicate = match &index.predicate {
                 // It has no entries.
                 _ if !index.ready => Some(Scalar::Constant(Datum::Bool(false))),

@@ -1,6 +1,6 @@
 //! What jobs do, and how far they are. How it is done is in `ddl::online`.
 
-use crate::catalog::descriptor::ObjectId;
+use crate::catalog::descriptor::{ObjectId, Table};
 use crate::catalog::sharding::Sharding;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::time::Duration;
@@ -23,6 +23,9 @@ pub enum Work {
 pub struct IndexBuild {
     pub table: ObjectId,
     pub index: ObjectId,
+    /// What its keys have. REINDEX gives it another id, and the build is then that of another job.
+    #[serde(default)]
+    pub index_id: Option<u16>,
     /// CONCURRENTLY: if the build fails, the index stays, and is not valid.
     pub concurrently: bool,
     /// The object id of the constraint, if it is to become the primary key's index.
@@ -132,6 +135,14 @@ const LOCKING_STEPS: u32 = 25;
 const MOST_BATCHES: usize = 32;
 /// How long a step is to take before its commit: a writer may have to wait for all of it.
 const STEP_TIME: Duration = Duration::from_millis(100);
+
+impl IndexBuild {
+    /// Whether REINDEX has begun the index anew since.
+    pub fn is_superseded(&self, table: &Table) -> bool {
+        let mut own = table.indexes.iter().filter(|index| index.oid == self.index);
+        own.any(|index| self.index_id.is_some_and(|id| id != index.id))
+    }
+}
 
 impl TableRead {
     /// How much of the table has been read, from 0 to 1, as far as keys tell.

@@ -21,7 +21,7 @@ pub struct OperatorClass {
     pub oid: u32,
     method: u32,
     name: &'static str,
-    input: u32,
+    pub input: u32,
     is_default: bool,
 }
 

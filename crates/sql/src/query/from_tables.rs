@@ -159,7 +159,7 @@ impl Binder<'_> {
             true => TableData::with_keys(table.clone()),
             false => TableData::new(table.clone()),
         };
-        let source = provider_as_source(Arc::new(data));
+        let source = provider_as_source(Arc::new(data.with_definitions(self.planner)));
         let known = self.known_columns(table.oid);
         let columns = table
             .live_columns()

@@ -7,6 +7,7 @@ use super::provider::{ROW_KEY, TableData, arrow_schema};
 use super::statement::Statement;
 use crate::arrow_bridge::{field, scalar_value, sql_type_of};
 use crate::catalog::descriptor::Table;
+use crate::direct::derived::Definitions;
 use crate::direct::{Input, Scalar};
 use crate::pruning::{Family, Pruning};
 use async_trait::async_trait;
@@ -43,13 +44,22 @@ struct FamilyData {
     schema: SchemaRef,
     /// The positions of those columns.
     positions: Vec<usize>,
+    definitions: Definitions,
 }
 
 /// The family behind a scan's source, if it is one.
 pub(crate) fn family_of(source: &Arc<dyn TableSource>) -> Option<&Arc<Family>> {
+    Some(&data_of(source)?.family)
+}
+
+pub(super) fn definitions_of(source: &Arc<dyn TableSource>) -> Option<&Definitions> {
+    Some(&data_of(source)?.definitions)
+}
+
+fn data_of(source: &Arc<dyn TableSource>) -> Option<&FamilyData> {
     let source = source.as_ref().downcast_ref::<DefaultTableSource>()?;
     let provider: &dyn std::any::Any = source.table_provider.as_ref();
-    Some(&provider.downcast_ref::<FamilyData>()?.family)
+    provider.downcast_ref()
 }
 
 impl Binder<'_> {
@@ -69,8 +79,9 @@ impl Binder<'_> {
         for family in &families {
             self.depends_on_all(&family.leaves);
         }
+        let planner = self.planner;
         let scan = |family: &Arc<Family>, reference: &TableReference| {
-            let source = provider_as_source(Arc::new(FamilyData::new(family, keyed)));
+            let source = provider_as_source(Arc::new(FamilyData::new(planner, family, keyed)));
             LogicalPlanBuilder::scan(reference.clone(), source, None)
         };
         if let [family] = &families[..] {
@@ -100,13 +111,14 @@ impl std::fmt::Debug for FamilyData {
 }
 
 impl FamilyData {
-    fn new(family: &Arc<Family>, keyed: bool) -> FamilyData {
+    fn new(planner: &super::Planner<'_>, family: &Arc<Family>, keyed: bool) -> FamilyData {
         let table = family.codec.table();
         let mut fields = arrow_schema(table).fields().to_vec();
         fields.push(Arc::new(field(LEAF, &SqlType::Oid, false)));
         fields.extend(keyed.then(|| Arc::new(field(ROW_KEY, &SqlType::Bytea, false))));
         FamilyData {
             family: Arc::clone(family),
+            definitions: Definitions::of(planner, table),
             schema: Arc::new(Schema::new(fields)),
             positions: table.live_columns().map(|(position, _)| position).collect(),
         }

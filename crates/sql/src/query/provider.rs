@@ -13,6 +13,7 @@ use crate::arrow_bridge::field;
 use crate::catalog::descriptor::Table;
 use crate::context::{ReadView, StatementContext};
 use crate::cross_shard::{self, Placement, Quota};
+use crate::direct::derived::Definitions;
 use crate::table_codec::TableCodec;
 use async_trait::async_trait;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
@@ -40,6 +41,7 @@ pub struct TableData {
     codec: types::Result<Arc<TableCodec>>,
     /// Positions in the stored row of the schema's columns. [`ROW_KEY`], if it is there, comes after them.
     positions: Vec<usize>,
+    definitions: Definitions,
 }
 
 /// What a scan reads of a table.
@@ -83,6 +85,12 @@ pub(crate) fn codec_of(source: &Arc<dyn TableSource>) -> Option<&Arc<TableCodec>
     data_of(source)?.codec.as_ref().ok()
 }
 
+pub(crate) fn definitions_of(source: &Arc<dyn TableSource>) -> Definitions {
+    let own = data_of(source).map(|data| &data.definitions);
+    let found = own.or(super::partitions::definitions_of(source));
+    found.cloned().unwrap_or_default()
+}
+
 fn data_of(source: &Arc<dyn TableSource>) -> Option<&TableData> {
     let source = source.as_ref();
     let provider = source.downcast_ref::<DefaultTableSource>()?;
@@ -105,6 +113,7 @@ impl TableData {
             schema: Arc::new(arrow_schema(&table)),
             codec: TableCodec::new(table.clone()).map(Arc::new),
             positions: table.live_columns().map(|(position, _)| position).collect(),
+            definitions: Definitions::default(),
             table,
         }
     }
@@ -116,6 +125,14 @@ impl TableData {
         TableData {
             schema: Arc::new(Schema::new(fields)),
             ..TableData::new(table)
+        }
+    }
+
+    /// The same with what it takes to use all of the table's indexes.
+    pub(super) fn with_definitions(self, planner: &super::Planner<'_>) -> Self {
+        TableData {
+            definitions: Definitions::of(planner, &self.table),
+            ..self
         }
     }
 

@@ -256,6 +256,7 @@ impl RowPlans {
             let kept = match known
                 .take()
                 .filter(|kept| params.is_empty() || kept.is_cheaper(ctx))
+                .filter(|kept| kept.plan.fits(params, ctx))
             {
                 Some(kept) => kept,
                 None => match Box::pin(self.plan(&request, &given, is_second)).await {

@@ -15,6 +15,8 @@ pub const BYTE: f64 = 0.0005;
 pub const KEEP: f64 = 0.15;
 /// Handing on a row that is in memory.
 pub const PASS: f64 = 0.05;
+/// Testing a document, an array or a text for what an inverted index would know.
+pub const SEARCH_TEST: f64 = 1.0;
 /// DataFusion: planning for each step of a query, and reading a row that is likely to be in the column cache.
 pub const BATCH_STEP: f64 = 200.0;
 pub const BATCH_ROW: f64 = 0.03;

@@ -5,6 +5,7 @@ use super::value::Slot;
 use super::{cost, optimize::Demand};
 use crate::context::StatementContext;
 use crate::direct::Scalar;
+use crate::direct::implication::Assumption;
 use crate::query::catalog_cache::CatalogRows;
 use crate::statistics::TableStatistics;
 use datafusion::common::DFSchemaRef;
@@ -18,7 +19,7 @@ pub type Planned<T> = Result<T, &'static str>;
 
 pub const TOO_LARGE: &str = "too many parts";
 
-/// Good for any number of executions, with any parameters.
+/// Good for any number of executions, with any parameters that it [fits](Plan::fits).
 pub struct Plan {
     pub output: Output,
     /// Of each slot.
@@ -30,6 +31,15 @@ pub struct Plan {
     /// What it is expected to take, and what DataFusion would.
     pub work: f64,
     pub batch_work: f64,
+    assumed: Vec<Assumption>,
+}
+
+impl Plan {
+    /// Whether these parameters allow just the indexes that those did which it was made for.
+    pub fn fits(&self, params: &[Datum], ctx: &StatementContext) -> bool {
+        let mut assumed = self.assumed.iter();
+        assumed.all(|it| it.holds(&params[..self.parameters], ctx))
+    }
 }
 
 /// Where a slot's values come from, for estimates.
@@ -45,7 +55,7 @@ pub type Scope = (DFSchemaRef, Vec<Slot>);
 
 pub struct Planner<'a> {
     pub ctx: &'a StatementContext,
-    /// Those of one execution, for estimates only.
+    /// Those of one execution, for estimates and for what is [`Made::assumed`].
     pub params: &'a [Datum],
     /// By data id.
     pub statistics: &'a [(u32, Arc<TableStatistics>)],
@@ -74,6 +84,10 @@ pub struct Made {
     pub batch_rows: BTreeMap<Slot, f64>,
     /// Pairs of rows that it would try in a join without an equality, by the join's first slot.
     pub batch_pairs: BTreeMap<Slot, f64>,
+    /// Its work for each row of a table in conditions that an index would spare, by the table's first slot.
+    pub batch_tests: BTreeMap<Slot, f64>,
+    /// What the choice of indexes has found of the parameters.
+    pub assumed: Vec<Assumption>,
 }
 
 impl Planner<'_> {
@@ -108,10 +122,14 @@ impl Planner<'_> {
             steps,
             batch_rows,
             batch_pairs,
+            batch_tests,
+            assumed,
             ..
         } = self.made;
+        let tested = |(table, work): (&Slot, &f64)| Some(batch_rows.get(table)? * work);
         let batch_work = steps as f64 * cost::BATCH_STEP
             + batch_rows.values().sum::<f64>() * cost::BATCH_ROW
+            + batch_tests.iter().filter_map(tested).sum::<f64>()
             + batch_pairs.values().sum::<f64>() * cost::BATCH_PAIR;
         Ok(Plan {
             output,
@@ -121,6 +139,7 @@ impl Planner<'_> {
             growing,
             work: estimate.once + estimate.until(rows),
             batch_work,
+            assumed,
         })
     }
 

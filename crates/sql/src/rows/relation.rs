@@ -2,6 +2,7 @@
 
 use super::plan::{Order, Source, Step};
 use super::value::{Conditions, Slot};
+use crate::direct::derived::Definitions;
 use crate::statistics::TableStatistics;
 use crate::table_codec::TableCodec;
 use std::ops::Range;
@@ -22,6 +23,7 @@ pub enum Kind {
         statistics: Arc<TableStatistics>,
         alias: Arc<str>,
         family: Option<Arc<crate::pruning::Family>>,
+        definitions: Definitions,
     },
     /// By its number among the plan's virtual tables. Its slots are the columns.
     Catalog(usize),

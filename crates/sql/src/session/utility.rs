@@ -640,7 +640,7 @@ impl Session {
         }
     }
 
-    /// Indexes are always in order, but for those whose build has failed.
+    /// Ordered indexes are always in order, but for those whose build has failed.
     async fn run_reindex(&mut self, relation: Relation) -> Result<()> {
         let (table, index) = match relation {
             Relation::Table(table) => (table, None),
@@ -652,7 +652,8 @@ impl Session {
             .rights(&self.catalog())
             .require(table.object(), Privileges::MAINTAIN)?;
         let wanted = |found: &Index| {
-            (!found.valid || found.vector().is_some()) && index.is_none_or(|oid| oid == found.oid)
+            let is_rebuilt = found.vector().is_some() || ddl::rebuilt_as(&table, found).is_some();
+            is_rebuilt && index.is_none_or(|oid| oid == found.oid)
         };
         if !table.indexes.iter().any(wanted) {
             return Ok(());

@@ -16,10 +16,11 @@ impl TableCodec {
     /// The entries of the row with this key, which has these values in the index's columns.
     pub fn index_entries(&self, index: usize, values: &[Datum], row_key: &[u8]) -> Result<Entries> {
         Ok(match &self.index_descriptor(index).kind {
-            IndexKind::Ordered => {
+            IndexKind::Ordered | IndexKind::Covering => {
                 let key = self.index_key(index, values, row_key).key;
                 vec![(key.into(), Value::copy_from_slice(self.row_suffix(row_key)))]
             }
+            IndexKind::Inverted => crate::inverted::entries(self, index, values, row_key)?,
             IndexKind::Vector(vectors) => {
                 let (list, code) = vectors.entry(&values[0]);
                 let mut key = self.entry_prefix(index, row_key);

@@ -5,7 +5,7 @@ use super::super::context::gone;
 use super::super::new_rows::NewRows;
 use super::super::rows::{self, IndexExpressions, duplicate};
 use super::reading::{STEP_ROWS, hold, left_of, try_lock};
-use crate::catalog::descriptor::{IndexKey, ObjectId, Table};
+use crate::catalog::descriptor::{IndexKey, IndexKind, ObjectId, Table};
 use crate::dml::writer::found;
 use crate::jobs::work::{
     BuildPhase, Change, IndexBuild, LockedRead, OldEntries, StoredKey, TableCopy, Work,
@@ -40,6 +40,9 @@ pub(super) async fn step(d: &mut DdlContext<'_>, mut build: IndexBuild) -> Resul
         }
         BuildPhase::Entries => {
             let table = hold(d, build.table).await?;
+            if build.is_superseded(&table) {
+                return Ok(None);
+            }
             let at = place_of(&table, build.index)?;
             if add_entries(d, &table, at, &mut build).await? {
                 build.phase = match table.indexes[at].deferred_unique {
@@ -62,6 +65,9 @@ pub(super) async fn step(d: &mut DdlContext<'_>, mut build: IndexBuild) -> Resul
             super::vectors::keep_writers_out(d, &build).await?;
             let table = d.lock_definition(build.table).await?;
             let table = table.ok_or_else(|| gone(build.table))?;
+            if build.is_superseded(&table) {
+                return Ok(None);
+            }
             let at = place_of(&table, build.index)?;
             if table.data_id == build.rows.read.data_id {
                 let mut table = (*table).clone();
@@ -92,6 +98,11 @@ async fn add_entries(
     let codec = TableCodec::new(Arc::clone(table))?;
     let index = &table.indexes[at];
     let expressions = IndexExpressions::new(d, table, index)?;
+    if index.kind == IndexKind::Inverted {
+        let read = &mut build.rows.read;
+        super::super::inverted::add_segment(d, &codec, at, &expressions, read).await?;
+        return Ok(read.is_over);
+    }
     let is_scattered = codec.is_scattered(Access::Secondary(at));
     let progress = &mut build.rows;
     // The first step takes locks, and may meet writers before any work is in vain. A primary key has

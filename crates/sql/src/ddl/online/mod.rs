@@ -134,6 +134,7 @@ fn index_for_key(table: ObjectId, index: ObjectId, constraint: ObjectId) -> Work
     Work::Index(IndexBuild {
         table,
         index,
+        index_id: None,
         concurrently: false,
         primary_key: Some(constraint),
         phase: BuildPhase::Entries,
@@ -174,6 +175,8 @@ pub(super) async fn build_index(
     let build = IndexBuild {
         table: table.oid,
         index: index.oid,
+        // The build of a vector index gives it another one itself.
+        index_id: index.vector().is_none().then_some(index.id),
         concurrently,
         primary_key: None,
         phase: match index.vector() {
@@ -269,6 +272,7 @@ pub(crate) async fn abandon(d: &mut DdlContext<'_>, work: &Work) -> Result<()> {
     };
     let mut changed = (*table).clone();
     match work {
+        Work::Index(build) if build.is_superseded(&table) => return Ok(()),
         Work::Index(build) => {
             let mut known = table.indexes.iter();
             let Some(at) = known.position(|known| known.oid == build.index) else {

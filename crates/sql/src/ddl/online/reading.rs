@@ -63,7 +63,7 @@ pub(super) fn left_of(
 
 impl TableRead {
     /// Begins, also if the table's rows have got another place since. `false`: it goes on.
-    pub(super) fn begin(&mut self, table: &Table) -> bool {
+    pub(in crate::ddl) fn begin(&mut self, table: &Table) -> bool {
         let begins = self.data_id != table.data_id;
         if begins {
             *self = TableRead {
@@ -75,7 +75,7 @@ impl TableRead {
     }
 
     /// The next rows; none at the end.
-    pub(super) async fn page(
+    pub(in crate::ddl) async fn page(
         &mut self,
         d: &DdlContext<'_>,
         codec: &TableCodec,

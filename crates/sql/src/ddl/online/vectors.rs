@@ -203,6 +203,7 @@ fn training(table: &Table, index: &Index) -> Work {
     Work::Index(IndexBuild {
         table: table.oid,
         index: index.oid,
+        index_id: None,
         concurrently: false,
         primary_key: None,
         phase: BuildPhase::Training,

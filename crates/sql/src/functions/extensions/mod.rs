@@ -13,7 +13,7 @@ mod fuzzy;
 mod hstore;
 mod intarray;
 mod ltree;
-mod trigrams;
+pub(crate) mod trigrams;
 mod unaccent;
 mod uuids;
 pub mod vector;

@@ -1,4 +1,4 @@
-//! `pg_trgm`: how alike two texts are, by the groups of three characters that they share. No index helps.
+//! `pg_trgm`: how alike two texts are, by the groups of three characters that they share.
 
 use crate::context::StatementContext;
 use crate::functions::Volatility;
@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use types::{Datum, Result};
 
 /// Settings, with their defaults.
-const THRESHOLD: (&str, f64) = ("pg_trgm.similarity_threshold", 0.3);
-const WORD_THRESHOLD: (&str, f64) = ("pg_trgm.word_similarity_threshold", 0.6);
+pub(crate) const THRESHOLD: (&str, f64) = ("pg_trgm.similarity_threshold", 0.3);
+pub(crate) const WORD_THRESHOLD: (&str, f64) = ("pg_trgm.word_similarity_threshold", 0.6);
 
-type Trigram = [char; 3];
+pub(crate) type Trigram = [char; 3];
 
 pub(super) fn register(d: &mut Definitions<'_>) {
     d.strict(
@@ -77,7 +77,7 @@ fn with_thresholds(d: &mut Definitions<'_>) {
         });
 }
 
-fn setting(context: &StatementContext, (name, default): (&str, f64)) -> f64 {
+pub(crate) fn setting(context: &StatementContext, (name, default): (&str, f64)) -> f64 {
     context
         .effects
         .setting(name)
@@ -86,8 +86,8 @@ fn setting(context: &StatementContext, (name, default): (&str, f64)) -> f64 {
 }
 
 /// In their order. Each word has two blanks before it and one after.
-fn trigrams(text: &str) -> Vec<Trigram> {
-    let mut all = Vec::new();
+pub(crate) fn trigrams(text: &str) -> Vec<Trigram> {
+    let mut all = Vec::with_capacity(text.len() + 1);
     for word in text
         .split(|c: char| !c.is_alphanumeric())
         .filter(|word| !word.is_empty())
@@ -101,8 +101,12 @@ fn trigrams(text: &str) -> Vec<Trigram> {
     all
 }
 
-fn distinct(text: &str) -> BTreeSet<Trigram> {
-    trigrams(text).into_iter().collect()
+/// Sorted.
+pub(crate) fn distinct(text: &str) -> Vec<Trigram> {
+    let mut all = trigrams(text);
+    all.sort_unstable();
+    all.dedup();
+    all
 }
 
 fn share(common: usize, a: usize, b: usize) -> f32 {
@@ -111,17 +115,19 @@ fn share(common: usize, a: usize, b: usize) -> f32 {
 
 fn similarity(a: &str, b: &str) -> f32 {
     let (a, b) = (distinct(a), distinct(b));
-    share(a.intersection(&b).count(), a.len(), b.len())
+    let common = a.iter().filter(|own| b.binary_search(own).is_ok());
+    share(common.count(), a.len(), b.len())
 }
 
 /// The greatest similarity of `a` to a stretch of the trigrams of `b`.
 fn word_similarity(a: &str, b: &str) -> Result<f32> {
     let (a, b, mut best) = (distinct(a), trigrams(b), 0.0_f32);
-    for start in (0..b.len()).filter(|at| a.contains(&b[*at])) {
+    let is_common = |trigram: &Trigram| a.binary_search(trigram).is_ok();
+    for start in (0..b.len()).filter(|at| is_common(&b[*at])) {
         crate::cancel::check()?;
         let (mut seen, mut common) = (BTreeSet::new(), 0);
         for trigram in &b[start..] {
-            common += usize::from(seen.insert(trigram) && a.contains(trigram));
+            common += usize::from(seen.insert(trigram) && is_common(trigram));
             best = best.max(share(common, a.len(), seen.len()));
             // Not even all of the rest of `a` would make it better.
             if share(a.len(), a.len(), a.len() + seen.len() - common) <= best {

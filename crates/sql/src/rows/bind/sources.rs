@@ -60,6 +60,7 @@ impl Planner<'_> {
                 statistics: Arc::clone(statistics),
                 alias: scan.table_name.table().into(),
                 family: family.cloned(),
+                definitions: provider::definitions_of(&scan.source),
             };
             return Ok((self.since(first, kind), columns));
         }

@@ -4,6 +4,7 @@
 //! sets, and go down through all steps that allow it until they meet an index. So a join looks rows up in a view, a union or a
 //! grouped subquery as it does in a table.
 
+mod derived;
 mod estimates;
 mod joins;
 mod nearest;

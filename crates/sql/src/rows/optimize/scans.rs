@@ -1,5 +1,6 @@
 //! The way into one table.
 
+use super::derived::Candidate;
 use super::{Demand, evaluating, filter, split};
 use crate::direct::access::{List, OrderColumn, conjuncts};
 use crate::direct::choice::{matching, plain_column};
@@ -32,6 +33,7 @@ impl Planner<'_> {
                 statistics,
                 alias,
                 family,
+                ..
             },
             own,
         ) = (&relation.kind, &relation.slots)
@@ -57,7 +59,7 @@ impl Planner<'_> {
             partitions: pruned(&[]),
             ..AccessPath::whole(Arc::clone(codec), None)
         };
-        let mut paths: Vec<(AccessPath, Vec<usize>)> = codec
+        let mut paths: Vec<Candidate> = codec
             .usable_accesses()
             .filter_map(|access| {
                 let found = matching(codec, access, &terms, &order)?;
@@ -71,25 +73,36 @@ impl Planner<'_> {
                         ..whole.clone()
                     },
                     found.used,
+                    None,
                 ))
             })
             .collect();
+        if !paths.iter().any(|(path, ..)| is_single(path)) {
+            paths.extend(self.derived_paths(relation, conditions, &terms, &order));
+        }
+        let least = paths
+            .iter()
+            .filter_map(|(.., share)| *share)
+            .reduce(f64::min);
         // A key is taken also where the table is small: it may have grown since, and fewer writes conflict with the read.
-        if paths.iter().any(|(path, _)| is_single(path)) {
-            paths.retain(|(path, _)| is_single(path));
+        if paths.iter().any(|(path, ..)| is_single(path)) {
+            paths.retain(|(path, ..)| is_single(path));
         } else if !paths
             .iter()
-            .any(|(path, _)| path.is_narrow() && statistics.is_exact)
+            .any(|(path, ..)| path.is_narrow() && statistics.is_exact)
         {
-            paths.push((whole, Vec::new()));
+            paths.push((whole, Vec::new(), None));
         }
         let all = statistics.rows.max(1.0);
-        let matches = all * self.selectivity(conditions, relation, all);
+        let matches = all
+            * self
+                .selectivity(conditions, relation, all)
+                .min(least.unwrap_or(1.0));
         self.made.batch_rows.entry(own.start).or_insert(all);
         let mut nodes = Vec::new();
-        for (path, used) in paths
+        for (path, used, read) in paths
             .into_iter()
-            .filter(|(path, _)| is_single(path) || path.gives_order(&order))
+            .filter(|(path, ..)| is_single(path) || path.gives_order(&order))
         {
             let bounds: Conditions = used.iter().map(|at| Arc::clone(&conditions[*at])).collect();
             let (_, rest) = split(conditions, |it| {
@@ -98,17 +111,20 @@ impl Planner<'_> {
 
             let mut estimate = self.reading(
                 &path,
-                all * self.selectivity(&bounds, relation, all),
+                all * read.unwrap_or_else(|| self.selectivity(&bounds, relation, all)),
                 statistics.correlation(&path),
             );
             if let Some(partitions) = &path.partitions {
                 estimate = self.in_partitions(partitions, relation, &bounds, estimate, all);
             }
+            // What another index would find is among the rest, and no more frequent for that.
+            let most = least.filter(|_| read.is_none()).unwrap_or(1.0);
             let share = (matches / estimate.rows)
                 .min(1.0)
-                .max(self.selectivity(&rest, relation, all));
+                .max(self.selectivity(&rest, relation, all).min(most));
             if path.access == Access::Primary
                 && path.partitions.is_none()
+                && read.is_none()
                 && bounds.iter().all(|it| {
                     it.reads.iter().all(|slot| own.contains(slot)) && it.subqueries.is_empty()
                 })
@@ -206,7 +222,7 @@ impl Planner<'_> {
                 list: List::Array(array),
                 ..
             } => self.elements(array),
-            Locator::Range { .. } => 1.0,
+            Locator::Range { .. } | Locator::Search(_) => 1.0,
         };
         let fetch = if path.access == Access::Primary {
             0.0

@@ -8,6 +8,7 @@ mod kept;
 mod nearest;
 pub mod reads;
 mod scan;
+mod search;
 mod sort;
 mod sources;
 mod values;

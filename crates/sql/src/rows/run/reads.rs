@@ -16,7 +16,7 @@ use futures::{FutureExt, TryFutureExt, TryStreamExt};
 use rustc_hash::{FxHashMap, FxHashSet};
 use std::sync::Arc;
 use txn::kv::{Key, ScanPage, ScanRequest, Span, Value};
-use types::{MaybeReady, Result};
+use types::{MaybeReady, Result, Timestamp};
 
 /// Reads in one exchange: at first, and after exchanges that were full. A LIMIT may need few of them.
 const FIRST_READS: usize = 128;
@@ -26,15 +26,18 @@ const PAGE_BYTES: usize = 256 << 10;
 /// A span, whether it is read backwards, and the most rows.
 type PageName = (Span, bool, usize);
 
+/// See [`ReadView::get_version`].
+type Version = (Value, Timestamp);
+
 enum Found {
-    Value(Vec<u8>, Option<Value>),
+    Value(Vec<u8>, Option<Version>),
     Page(PageName, ScanPage),
 }
 
 #[derive(Default)]
 pub struct Reads {
     /// What is still waited for is in these as empty.
-    values: FxHashMap<Vec<u8>, Option<Value>>,
+    values: FxHashMap<Vec<u8>, Option<Version>>,
     pages: FxHashMap<PageName, Arc<ScanPage>>,
     waiting: Vec<BoxFuture<'static, Result<Found>>>,
     /// Keys of [`Reads::get_answered`] among what is waiting.
@@ -46,7 +49,9 @@ pub struct Reads {
 
 impl Reads {
     pub fn knowing(row: Option<&(Key, Option<Value>)>) -> Reads {
-        let values = row.iter().map(|(key, value)| (key.to_vec(), value.clone()));
+        let values = row
+            .iter()
+            .map(|(key, value)| (key.to_vec(), value.clone().map(|it| (it, Timestamp::MAX))));
         Reads {
             values: values.collect(),
             ..Reads::default()
@@ -72,7 +77,7 @@ impl Reads {
             let bytes;
             match found {
                 Found::Value(key, value) => {
-                    bytes = key.len() + value.as_ref().map_or(0, Value::len);
+                    bytes = key.len() + value.as_ref().map_or(0, |(value, _)| value.len());
                     self.values.insert(key, value);
                 }
                 Found::Page(name, page) => {
@@ -96,10 +101,14 @@ impl Reads {
     }
 
     pub(super) fn get(&mut self, view: &ReadView, key: &[u8]) -> Flow<Option<Value>> {
+        Ok(self.get_version(view, key)?.map(|(value, _)| value))
+    }
+
+    pub(super) fn get_version(&mut self, view: &ReadView, key: &[u8]) -> Flow<Option<Version>> {
         if let Some(known) = self.values.get(key) {
             return Ok(known.clone());
         }
-        match view.get(key) {
+        match view.get_version(key) {
             MaybeReady::Ready(Some(value)) => Ok(value?),
             later => {
                 let key = key.to_vec();
@@ -170,6 +179,11 @@ impl Reads {
             show(key, value)?;
         }
         Ok(page.resume.clone())
+    }
+
+    /// Whether a page that was asked for has had to be waited for.
+    pub(super) fn is_far(&self, name: &PageName) -> bool {
+        self.pages.contains_key(name)
     }
 
     fn wait_for<T: Default>(&mut self, answer: BoxFuture<'static, Result<Found>>) -> Flow<T> {

@@ -27,6 +27,7 @@ impl<'e> Execution<'e> {
                 Target::Key(key) => self.point(node, scan, key, consumer),
                 Target::OneOf(places) => self.one_of(node, scan, places, consumer),
                 Target::Span(span) => self.span(node, scan, span, consumer),
+                Target::Search(search) => self.search_terms(node, scan, *search, consumer),
                 Target::Merged(_) => unreachable!("no path of this executor merges buckets"),
             })
     }
@@ -169,7 +170,8 @@ impl Scan {
                     .any(|(it, _)| it == *slot)
             })
         };
-        access != Access::Primary && codec.buckets() == 0 && slots.iter().all(tells)
+        let is_ordered = matches!(access, Access::Secondary(index) if codec.index_descriptor(index).is_ordered());
+        is_ordered && codec.buckets() == 0 && slots.iter().all(tells)
     }
 
     /// The first columns of a key, as far as it has their values whole: it lacks the scale of a numeric, for example.

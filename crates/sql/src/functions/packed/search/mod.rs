@@ -1,4 +1,4 @@
-//! Text search (PostgreSQL's manual, chapter 12), without an index: `@@` looks at each row.
+//! Text search (PostgreSQL's manual, chapter 12).
 
 use crate::context::StatementContext;
 use crate::functions::define::*;

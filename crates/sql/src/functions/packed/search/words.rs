@@ -33,9 +33,18 @@ static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
 /// The lexeme at each position; `None` for a stop word.
 pub(super) fn lexemes(config: SearchConfig, text: &str) -> Result<Vec<Option<String>>> {
     let of_word = |word: &str| super::languages::lexeme(config, word);
-    let mut all = Vec::new();
-    for (done, token) in TOKEN.captures_iter(&text.to_lowercase()).enumerate() {
+    let (text, mut at, mut all) = (text.to_lowercase(), 0, Vec::new());
+    for done in 1.. {
         types::long_work::check(done)?;
+        if let Some(word) = plain_word(&text, at) {
+            at = word.end;
+            all.push(of_word(&text[word]));
+            continue;
+        }
+        let Some(token) = TOKEN.captures_at(&text, at) else {
+            break;
+        };
+        at = token.get(0).map_or(text.len(), |whole| whole.end());
         let whole = &token[0];
         if token.name("markup").is_some() || whole.len() > MAX_WORD_BYTES {
             continue;
@@ -50,6 +59,24 @@ pub(super) fn lexemes(config: SearchConfig, text: &str) -> Result<Vec<Option<Str
         }
     }
     Ok(all)
+}
+
+/// The next token if it is a word of ASCII letters and digits that no other kind of token can begin with. Most are, and the regular
+/// expression takes ten times as long.
+fn plain_word(text: &str, from: usize) -> Option<std::ops::Range<usize>> {
+    let bytes = text.as_bytes();
+    let is_gap = |byte: &u8| byte.is_ascii_whitespace() || b",;!?()\"'".contains(byte);
+    let ends_word = |at: usize| match bytes.get(at) {
+        Some(b'.') => bytes.get(at + 1).is_none_or(is_gap),
+        other => other.is_none_or(is_gap),
+    };
+    let start = (from..bytes.len()).find(|at| !ends_word(*at))?;
+    let length = bytes[start..]
+        .iter()
+        .take_while(|it| it.is_ascii_alphanumeric())
+        .count();
+    let is_plain = (1..=MAX_WORD_BYTES).contains(&length) && ends_word(start + length);
+    is_plain.then_some(start..start + length)
 }
 
 /// The bytes of each word of a text, with the parts of a hyphenated one by themselves, and those of each tag.

@@ -1,0 +1,331 @@
+//! Access paths that do not follow from the form of a condition alone: by expression indexes, partial indexes, inverted indexes, and the
+//! prefixes of patterns. Whether they may be taken depends on parameters: see [`super::implication`].
+
+use super::access::{AccessPath, Locator, OrderColumn, conjuncts};
+use super::choice::{FIRST_EXPRESSION, matching, plain_column};
+use super::implication::{Judge, bare, is_known};
+use super::prefixes;
+use super::scalar::{LikeKind, Scalar};
+use crate::catalog::descriptor::{Index, IndexKey, IndexKind, Table};
+use crate::dml::prepared::{compile_over, parse_expression};
+use crate::functions::comparison::Comparison;
+use crate::inverted::{Class, Condition, Lookup, Operator};
+use crate::query::Planner;
+use crate::table_codec::{Access, TableCodec};
+use std::sync::Arc;
+use types::SqlType;
+
+/// The compiled definitions of those of a table's indexes that need any to be used.
+#[derive(Clone, Default)]
+pub struct Definitions(Option<Arc<[Definition]>>);
+
+/// Over the table's columns by position.
+struct Definition {
+    index: usize,
+    keys: Vec<Scalar>,
+    predicate: Option<Scalar>,
+}
+
+/// A path without conditions, and what it does for the terms of one, by their numbers.
+pub struct Derived {
+    pub path: AccessPath,
+    /// Those that hold for all of its rows, or that are in the test of its [`Lookup`].
+    pub used: Vec<usize>,
+    /// Those that it has made use of and that are still to be tested.
+    pub narrowing: Vec<usize>,
+}
+
+impl Definitions {
+    /// An index whose expressions cannot be compiled here, or call routines, is left out.
+    pub fn of(planner: &Planner<'_>, table: &Table) -> Definitions {
+        let is_plain = |index: &Index| {
+            let mut keys = index.columns.iter().map(|column| &column.key);
+            index.is_ordered()
+                && index.predicate.is_none()
+                && keys.all(|key| matches!(key, IndexKey::Column(_)))
+        };
+        let indexes = table.indexes.iter().enumerate();
+        let mut indexes = indexes
+            .filter(|(_, it)| it.is_usable() && it.vector().is_none() && !is_plain(it))
+            .peekable();
+        if indexes.peek().is_none() || planner.surrounding.is_definition {
+            return Definitions::default();
+        }
+        let mut planner = planner.for_definitions();
+        // The statement makes none of these calls.
+        planner.surrounding.calls = None;
+        let live: Vec<usize> = table.live_columns().map(|(position, _)| position).collect();
+        let compile = |text: &str| {
+            let schema = Planner::table_schema(table, &table.name).ok()?;
+            let expr = parse_expression(text).ok()?;
+            let (scalar, _) =
+                compile_over(&planner, &expr, &schema, &live, &mut Vec::new()).ok()??;
+            Some(scalar).filter(|it| !it.waits())
+        };
+        let defined = indexes.filter_map(|(index, descriptor)| {
+            let keys = descriptor.columns.iter().map(|column| match &column.key {
+                IndexKey::Column(position) => Some(Scalar::Column(*position)),
+                IndexKey::Expression(text, _) => compile(text),
+            });
+            let predicate = match &descriptor.predicate {
+                Some(text) => Some(compile(text)?),
+                None => None,
+            };
+            Some(Definition {
+                index,
+                keys: keys.collect::<Option<_>>()?,
+                predicate,
+            })
+        });
+        Definitions(Some(defined.collect()))
+    }
+
+    /// Whether [`Definitions::paths`] may find any for these terms.
+    pub fn may_serve(&self, terms: &[Scalar]) -> bool {
+        self.0.is_some() && !terms.is_empty()
+            || terms.iter().any(|it| prefixes::like_of(it).is_some())
+    }
+
+    /// The paths for terms that all must hold. They need not give the order, and do where they can.
+    pub fn paths(
+        &self,
+        codec: &Arc<TableCodec>,
+        terms: &[Scalar],
+        order: &[OrderColumn],
+        judge: &mut Judge<'_>,
+    ) -> Vec<Derived> {
+        if !self.may_serve(terms) {
+            return Vec::new();
+        }
+        let defined = self.0.as_deref().unwrap_or_default();
+        let is_defined = |access| {
+            defined
+                .iter()
+                .any(|it| Access::Secondary(it.index) == access)
+        };
+        let mut found = Vec::new();
+        for access in codec.usable_accesses().filter(|it| !is_defined(*it)) {
+            let path = ordered(codec, access, terms.to_vec(), order, judge);
+            found.extend(path.filter(|it| !it.narrowing.is_empty()));
+        }
+        found.extend(
+            defined
+                .iter()
+                .filter_map(|it| it.path(codec, terms, order, judge)),
+        );
+        found
+    }
+}
+
+impl Definition {
+    fn path(
+        &self,
+        codec: &Arc<TableCodec>,
+        terms: &[Scalar],
+        order: &[OrderColumn],
+        judge: &mut Judge<'_>,
+    ) -> Option<Derived> {
+        let (mut used, mut narrowing) = (Vec::new(), Vec::new());
+        for part in self.predicate.iter().flat_map(conjuncts) {
+            // It would pass for any term that reads no column.
+            if part.is_row_independent() {
+                return None;
+            }
+            match terms.iter().position(|term| judge.is_same(term, part)) {
+                Some(number) => used.push(number),
+                None => match terms.iter().position(|term| judge.implies(term, part)) {
+                    Some(number) => narrowing.push(number),
+                    None if judge.implies(&Scalar::And(terms.to_vec()), part) => {}
+                    None => return None,
+                },
+            }
+        }
+        let access = Access::Secondary(self.index);
+        let mut found = match codec.index_descriptor(self.index).kind {
+            IndexKind::Inverted => self.inverted(codec, terms, judge)?,
+            IndexKind::Vector(_) => return None,
+            IndexKind::Ordered | IndexKind::Covering => {
+                let terms = terms.iter().map(|term| self.by_keys(term, judge)).collect();
+                let whole = || Derived {
+                    path: AccessPath {
+                        access,
+                        ..AccessPath::whole(Arc::clone(codec), None)
+                    },
+                    used: Vec::new(),
+                    narrowing: Vec::new(),
+                };
+                let bounded = ordered(codec, access, terms, order, judge);
+                bounded.or_else(|| self.predicate.is_some().then(whole))?
+            }
+        };
+        used.retain(|number| !found.used.contains(number));
+        found.used.extend(used);
+        found.narrowing.extend(narrowing);
+        found
+            .narrowing
+            .retain(|number| !found.used.contains(number));
+        Some(found)
+    }
+
+    /// The term with columns in the place of the index's expressions, as [`matching`] takes it.
+    fn by_keys(&self, term: &Scalar, judge: &mut Judge<'_>) -> Scalar {
+        let mut term = term.clone();
+        term.rewrite(&mut |part| {
+            let is_expression =
+                |key: &Scalar| !matches!(key, Scalar::Column(_)) && !key.is_row_independent();
+            let at = self
+                .keys
+                .iter()
+                .position(|key| is_expression(key) && judge.is_same(part, key))?;
+            Some(Scalar::Column(FIRST_EXPRESSION + at))
+        });
+        term
+    }
+
+    fn inverted(
+        &self,
+        codec: &Arc<TableCodec>,
+        terms: &[Scalar],
+        judge: &mut Judge<'_>,
+    ) -> Option<Derived> {
+        let classes = Class::of_columns(codec.table(), codec.index_descriptor(self.index));
+        let (mut used, mut conditions) = (Vec::new(), Vec::new());
+        for (number, term) in terms.iter().enumerate() {
+            let Some((operand, operator, argument)) = operation(term) else {
+                continue;
+            };
+            let mut columns = self.keys.iter().zip(&classes).enumerate();
+            let found = columns.find_map(|(column, (key, class))| {
+                let class = class.filter(|class| class.serves(operator))?;
+                judge
+                    .is_same(with_same_terms(operand), with_same_terms(key))
+                    .then(|| Condition {
+                        column,
+                        class,
+                        operator,
+                        argument: argument.clone(),
+                    })
+            });
+            used.extend(found.is_some().then_some(number));
+            conditions.extend(found);
+        }
+        if conditions.is_empty() {
+            return None;
+        }
+        let test = self
+            .predicate
+            .iter()
+            .chain(used.iter().map(|number| &terms[*number]));
+        let lookup = Lookup {
+            index: self.index,
+            conditions,
+            test: Scalar::And(test.cloned().collect()),
+        };
+        let path = AccessPath {
+            access: Access::Secondary(self.index),
+            locator: Locator::Search(Arc::new(lookup)),
+            ..AccessPath::whole(Arc::clone(codec), None)
+        };
+        Some(Derived {
+            path,
+            used,
+            narrowing: Vec::new(),
+        })
+    }
+}
+
+/// The path by a key order, for the terms and the bounds that their patterns give.
+fn ordered(
+    codec: &Arc<TableCodec>,
+    access: Access,
+    mut terms: Vec<Scalar>,
+    order: &[OrderColumn],
+    judge: &mut Judge<'_>,
+) -> Option<Derived> {
+    let is_text_key = |text: &Scalar| {
+        let mut keys = codec.key_columns(access).iter().enumerate();
+        keys.any(|(at, key)| {
+            plain_column(text) == Some(key.column.unwrap_or(FIRST_EXPRESSION + at))
+                && matches!(key.sql_type, SqlType::Text | SqlType::Varchar(_))
+        })
+    };
+    let (given, mut origins) = (terms.len(), Vec::new());
+    for number in 0..given {
+        let like = prefixes::like_of(&terms[number]).filter(|(text, _)| is_text_key(text));
+        if let Some(bounds) =
+            like.and_then(|(text, pattern)| prefixes::bounds(text, pattern, judge))
+        {
+            origins.extend([number; 2]);
+            terms.extend(bounds);
+        }
+    }
+    let found = matching(codec, access, &terms, order)?;
+    let (used, added): (Vec<usize>, Vec<usize>) = found.used.iter().partition(|it| **it < given);
+    let mut narrowing: Vec<usize> = added.iter().map(|number| origins[number - given]).collect();
+    narrowing.dedup();
+    let path = AccessPath {
+        access,
+        locator: found.locator,
+        reverse: found.reverse,
+        merged: found.merged,
+        ..AccessPath::whole(Arc::clone(codec), None)
+    };
+    Some(Derived {
+        path,
+        used,
+        narrowing,
+    })
+}
+
+/// `operand operator argument`, whichever way round it is written, with an argument that is the same for all rows.
+fn operation(term: &Scalar) -> Option<(&Scalar, Operator, &Scalar)> {
+    let (name, left, right): (_, &Scalar, &Scalar) = match term {
+        Scalar::Call {
+            function,
+            arguments,
+            ..
+        } if function.callee.is_none() && arguments.len() == 2 => {
+            (function.name, &arguments[0], &arguments[1])
+        }
+        Scalar::Like {
+            kind,
+            negated: false,
+            escape: Some('\\'),
+            text,
+            pattern,
+        } => match kind {
+            LikeKind::Sensitive => ("op ~~", text, pattern),
+            LikeKind::Insensitive => ("op ~~*", text, pattern),
+        },
+        Scalar::Compare {
+            comparison: Comparison::Eq,
+            blank_padded: false,
+            left,
+            right,
+        } => ("op =", left, right),
+        _ => return None,
+    };
+    match is_known(right) {
+        true => Some((left, Operator::named(name, true)?, right)),
+        false => is_known(left).then_some((right, Operator::named(name, false)?, left)),
+    }
+}
+
+/// Without casts that leave the terms of its values as they are.
+fn with_same_terms(scalar: &Scalar) -> &Scalar {
+    use SqlType::{Array, Int2, Int4, Int8, Text, Varchar};
+    match bare(scalar) {
+        Scalar::Cast { operand, cast } if cast.rules.is_none() => match (&cast.from, &cast.to) {
+            (Array(from), Array(to))
+                if matches!(
+                    (&**from, &**to),
+                    (Text | Varchar(_), Text | Varchar(None)) | (Int2, Int4) | (Int2 | Int4, Int8)
+                ) =>
+            {
+                operand
+            }
+            _ => bare(scalar),
+        },
+        other => other,
+    }
+}

@@ -1,0 +1,76 @@
+//! Estimates for the paths of [`crate::direct::derived`].
+
+use crate::direct::access::OrderColumn;
+use crate::direct::implication::Judge;
+use crate::direct::{AccessPath, Locator, Scalar};
+use crate::rows::cost;
+use crate::rows::planner::Planner;
+use crate::rows::relation::{Kind, Relation};
+use crate::rows::value::{Conditions, Value};
+use std::sync::Arc;
+
+/// A path, the numbers of the conditions that it stands for, and the share of the table's rows that it reads, where those do not tell.
+pub(super) type Candidate = (AccessPath, Vec<usize>, Option<f64>);
+
+impl Planner<'_> {
+    /// `terms`: the conditions over the table's columns by position.
+    pub(super) fn derived_paths(
+        &mut self,
+        relation: &Relation,
+        conditions: &[Arc<Value>],
+        terms: &[Scalar],
+        order: &[OrderColumn],
+    ) -> Vec<Candidate> {
+        let Kind::Table {
+            codec,
+            statistics,
+            definitions,
+            family,
+            ..
+        } = &relation.kind
+        else {
+            return Vec::new();
+        };
+        let (params, ctx, assumed) = (self.params, self.ctx, &mut self.made.assumed);
+        let found = definitions.paths(
+            codec,
+            terms,
+            order,
+            &mut Judge {
+                params,
+                ctx,
+                assumed,
+            },
+        );
+        let mut candidates = Vec::with_capacity(found.len());
+        for mut found in found {
+            let numbers = found.used.iter().chain(&found.narrowing);
+            let own: Conditions = numbers.map(|at| Arc::clone(&conditions[*at])).collect();
+            let by_conditions = self.selectivity(&own, relation, statistics.rows.max(1.0));
+            let share = by_conditions.min(found.path.share(statistics, params, ctx));
+            let spared = own
+                .iter()
+                .map(|it| match (&found.path.locator, &it.scalar) {
+                    (Locator::Search(_), Scalar::Call { .. }) => cost::SEARCH_TEST + it.work,
+                    _ => it.work,
+                });
+            let tests = self
+                .made
+                .batch_tests
+                .entry(relation.slots.start)
+                .or_default();
+            *tests = tests.max(spared.sum());
+            // This executor does not merge buckets.
+            found.path.merged = false;
+            let bounds: Conditions = found
+                .used
+                .iter()
+                .map(|at| Arc::clone(&conditions[*at]))
+                .collect();
+            let pruned = |family| super::partitions::pruned(family, relation, conditions, &bounds);
+            found.path.partitions = family.as_ref().map(pruned);
+            candidates.push((found.path, found.used, Some(share)));
+        }
+        candidates
+    }
+}
