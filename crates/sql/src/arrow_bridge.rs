@@ -16,12 +16,15 @@
 //! | jsonb | LargeBinary, the stored canonical form |
 //! | records, packed types | LargeBinary too, see [`types::described`] |
 //! | oid, reg* | UInt32 |
-//! | T[] | List(T); of an enum, see `query::enum_lists` |
+//! | T[] | Struct of the elements as List(T), and their shape: see [`arrays`] |
+//! | int2vector, oidvector | List |
 //! | unknown | Utf8; bare NULL is Null |
 //!
 //! The Arrow type alone tells the SQL type up to its modifier; field metadata [`TYPE_KEY`] keeps the
 //! modifier and the distinctions that Arrow lacks (varchar(n), name, regclass …) for columns that
 //! come straight from a table.
+
+pub mod arrays;
 
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BinaryBuilder, BinaryViewArray, BinaryViewBuilder,
@@ -68,12 +71,13 @@ fn decimal_type(precision: u16, scale: i16) -> DataType {
     }
 }
 
-fn list_of(element: &SqlType) -> DataType {
+/// Elements without a shape.
+pub fn list_of(element: &SqlType) -> DataType {
     DataType::List(Arc::new(item_field(element)))
 }
 
 /// What the elements of a list are. DataFusion shows lists and would read an enum's time zone, so the field's name has the type
-/// there. See [`crate::query::enum_lists`].
+/// there. See [`crate::query::array_forms`].
 fn item_field(element: &SqlType) -> Field {
     match element {
         SqlType::Enum(own) => {
@@ -89,7 +93,7 @@ pub fn list_of_whole(element: &SqlType) -> DataType {
     DataType::List(Arc::new(Field::new(ITEM, arrow_type(element), true)))
 }
 
-/// The same enums, or lists of them, under another Arrow type of theirs; `None` for other values.
+/// The same enums, lists or arrays under another Arrow type of theirs; `None` for other values.
 pub fn relabelled(array: &ArrayRef, to: &DataType) -> Result<Option<ArrayRef>> {
     let is_enum = |zone: &Option<Arc<str>>| zone.as_deref().and_then(EnumType::read).is_some();
     match (array.data_type(), to) {
@@ -100,9 +104,27 @@ pub fn relabelled(array: &ArrayRef, to: &DataType) -> Result<Option<ArrayRef>> {
             let same = array.as_primitive::<TimestampMicrosecondType>().clone();
             Ok(Some(Arc::new(same.with_timezone_opt(zone.clone()))))
         }
+        (DataType::Struct(_), DataType::List(_)) => match arrays::elements(array)? {
+            Some(list) if list.data_type() != to => relabelled(&list, to),
+            list => Ok(list),
+        },
+        (DataType::List(_), DataType::Struct(_)) => {
+            let Some(wanted) = arrays::list_type(to) else {
+                return Ok(None);
+            };
+            let list = match array.data_type() == wanted {
+                true => Some(Arc::clone(array)),
+                false => relabelled(array, wanted)?,
+            };
+            list.map(|list| arrays::shaped(list, None)).transpose()
+        }
         (DataType::List(_), DataType::List(item)) => {
             let list = array.as_list::<i32>();
-            let Some(values) = relabelled(list.values(), item.data_type())? else {
+            let values = match list.values().data_type() == item.data_type() {
+                true => Some(Arc::clone(list.values())),
+                false => relabelled(list.values(), item.data_type())?,
+            };
+            let Some(values) = values else {
                 return Ok(None);
             };
             let (offsets, nulls) = (list.offsets().clone(), list.nulls().cloned());
@@ -156,7 +178,7 @@ pub fn arrow_type(sql_type: &SqlType) -> DataType {
         SqlType::Int2Vector => list_of(&SqlType::Int2),
         SqlType::OidVector => list_of(&SqlType::Oid),
         SqlType::Void => DataType::Null,
-        SqlType::Array(element) => list_of(element),
+        SqlType::Array(element) => arrays::with_shape(list_of(element)),
     }
 }
 
@@ -211,6 +233,9 @@ pub fn sql_type_of_arrow(data_type: &DataType) -> SqlType {
         DataType::FixedSizeBinary(16) => SqlType::Uuid,
         DataType::LargeUtf8 => SqlType::Json,
         DataType::LargeBinary => SqlType::Jsonb,
+        DataType::Struct(_) => {
+            arrays::list_type(data_type).map_or(SqlType::Text, sql_type_of_arrow)
+        }
         DataType::List(item) | DataType::LargeList(item) => {
             SqlType::Array(Box::new(match EnumType::read(item.name()) {
                 Some(own) => SqlType::Enum(own),
@@ -260,9 +285,6 @@ pub fn datum_from_scalar(scalar: &ScalarValue, sql_type: &SqlType) -> Result<Dat
 }
 
 fn unexpected(array: &dyn Array, sql_type: &SqlType) -> Error {
-    if matches!(array.data_type(), DataType::List(_)) && !sql_type.is_array() {
-        return Error::unsupported("multidimensional array in this kind of query");
-    }
     Error::internal(format!(
         "a column of Arrow type {} came back for {sql_type:?}",
         array.data_type()
@@ -414,7 +436,8 @@ fn list_at(
     sql_type: &SqlType,
     lower_bound: i32,
 ) -> Result<Datum> {
-    let items = cast_ref::<ListArray>(array, sql_type)?.value(row);
+    let (list, shape) = arrays::parts_at(array, row);
+    let items = cast_ref::<ListArray>(list, sql_type)?.value(row);
     let elements = (0..items.len())
         .map(|i| datum_at(&items, i, element))
         .collect::<Result<Vec<_>>>()?;
@@ -426,6 +449,9 @@ fn list_at(
     let mut value = types::Array::from_elements(element, elements);
     for dim in &mut value.dims {
         dim.lower_bound = lower_bound;
+    }
+    if let Some(dims) = shape {
+        value.dims = dims;
     }
     Ok(Datum::Array(Arc::new(value)))
 }
@@ -644,9 +670,12 @@ pub fn array_from_datums<'a>(
             primitive_column!(data, sql_type, UInt32Array, Datum::Oid(v) => *v)
         }
         SqlType::Void => Arc::new(NullArray::new(data.count())),
-        SqlType::Int2Vector => list_column(data, &SqlType::Int2, sql_type)?,
-        SqlType::OidVector => list_column(data, &SqlType::Oid, sql_type)?,
-        SqlType::Array(element) => list_column(data, element, sql_type)?,
+        SqlType::Int2Vector => list_column(&data.collect::<Vec<_>>(), &SqlType::Int2, sql_type)?,
+        SqlType::OidVector => list_column(&data.collect::<Vec<_>>(), &SqlType::Oid, sql_type)?,
+        SqlType::Array(element) => {
+            let data: Vec<&Datum> = data.collect();
+            arrays::shaped(list_column(&data, element, sql_type)?, Some(&data))?
+        }
     })
 }
 
@@ -701,11 +730,7 @@ fn numeric_column<'a>(
     }
 }
 
-fn list_column<'a>(
-    data: impl Iterator<Item = &'a Datum>,
-    element: &SqlType,
-    sql_type: &SqlType,
-) -> Result<ArrayRef> {
+fn list_column(data: &[&Datum], element: &SqlType, sql_type: &SqlType) -> Result<ArrayRef> {
     let mut items: Vec<&Datum> = Vec::new();
     let mut lengths = Vec::new();
     let mut valid = Vec::new();
@@ -716,11 +741,6 @@ fn list_column<'a>(
                 valid.push(false);
             }
             Datum::Array(value) => {
-                if value.dims.len() > 1 {
-                    return Err(Error::unsupported(
-                        "multidimensional array in this kind of query",
-                    ));
-                }
                 lengths.push(value.elements.len());
                 valid.push(true);
                 items.extend(value.elements.iter());

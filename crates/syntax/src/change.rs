@@ -23,6 +23,8 @@ pub const OVERRIDING_SYSTEM: &str = "\u{1}overriding system value";
 pub const OVERRIDING_USER: &str = "\u{1}overriding user value";
 /// The function that stands for an assignment to an element: of the whole, the new value, and the subscripts.
 pub const WITH_ELEMENT: &str = "\u{1}with element";
+/// The same for a slice, with two bounds for each subscript. The least and the greatest integer stand for those that are left out.
+pub const WITH_SLICE: &str = "\u{1}with slice";
 /// What the cursor's name of WHERE CURRENT OF is qualified with.
 const CURRENT_OF: &str = "\u{1}current of";
 
@@ -357,11 +359,27 @@ impl Parser<'_> {
         let column = self.column_id()?;
         let mut subscripts = Vec::new();
         while self.eat(Symbol::LeftBracket) {
-            let Subscript::Index { index } = self.subscript()? else {
-                return Err(Error::unsupported("assignment to a slice of an array"));
-            };
-            subscripts.push(index);
+            subscripts.push(self.subscript()?);
         }
+        let is_slice = subscripts
+            .iter()
+            .any(|it| matches!(it, Subscript::Slice { .. }));
+        let number = |number: i32| Expr::value(crate::string_constant(number.to_string()));
+        let subscripts = subscripts
+            .into_iter()
+            .flat_map(|subscript| match subscript {
+                Subscript::Index { index } if is_slice => vec![number(1), index],
+                Subscript::Index { index } => vec![index],
+                Subscript::Slice {
+                    lower_bound,
+                    upper_bound,
+                    ..
+                } => vec![
+                    lower_bound.unwrap_or(number(i32::MIN)),
+                    upper_bound.unwrap_or(number(i32::MAX)),
+                ],
+            });
+        let function = if is_slice { WITH_SLICE } else { WITH_ELEMENT };
         if self.at(Symbol::Dot) {
             return Err(Error::unsupported(
                 "assignment to a field of an array's element",
@@ -379,9 +397,9 @@ impl Parser<'_> {
             }
         };
         let arguments = [whole, self.expression()?].into_iter().chain(subscripts);
-        let mut call = crate::expression::function_of(WITH_ELEMENT, arguments.collect());
+        let mut call = crate::expression::function_of(function, arguments.collect());
         if let Expr::Function(call) = &mut call {
-            call.name = vec![Ident::with_quote('"', WITH_ELEMENT)].into();
+            call.name = vec![Ident::with_quote('"', function)].into();
         }
         earlier.push((column, call));
         Ok(())

@@ -40,10 +40,14 @@ mod statement;
 pub mod text;
 pub mod walk;
 
-pub use change::{MARK, OVERRIDING_SYSTEM, OVERRIDING_USER, WITH_ELEMENT, current_of, image_names};
+pub use change::{
+    MARK, OVERRIDING_SYSTEM, OVERRIDING_USER, WITH_ELEMENT, WITH_SLICE, current_of, image_names,
+};
 pub use copy::{CopyDirection, CopyKind, CopyOptions, CopySource, CopyStatement};
 pub use cursor::{FetchCount, FetchStatement};
+pub use definition::ExclusionClause;
 pub use definition::access;
+pub use definition::collation;
 pub use definition::publication;
 pub use definition::routine::{
     CreateRoutine, Parameter, RoutineName, RoutineOption, RoutineStatement,

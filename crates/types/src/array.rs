@@ -254,6 +254,80 @@ impl Array {
         Ok(result)
     }
 
+    /// `UPDATE … SET a[l:u] = source`; a missing bound is the array's own. One of one dimension grows where needed.
+    pub fn assign_slice(
+        &self,
+        bounds: &[(Option<i32>, Option<i32>)],
+        source: &Array,
+    ) -> Result<Array> {
+        let mut wanted = Vec::with_capacity(bounds.len());
+        if bounds.len()
+            > if self.is_empty() {
+                MAX_DIMENSIONS
+            } else {
+                self.dims.len()
+            }
+        {
+            return Err(subscript_error("wrong number of array subscripts"));
+        }
+        for at in 0..bounds.len().max(self.dims.len()) {
+            let ((lower, upper), own) = (
+                bounds.get(at).copied().unwrap_or_default(),
+                self.dims.get(at),
+            );
+            let (Some(lower), Some(upper)) = (
+                lower.or(own.map(|it| it.lower_bound)),
+                upper.or(own.map(ArrayDim::upper_bound)),
+            ) else {
+                return Err(subscript_error("array slice subscript must provide both boundaries")
+.detail("When assigning to a slice of an empty array value, slice boundaries must be fully specified."));
+            };
+            if lower > upper {
+                return Err(subscript_error(
+                    "upper bound cannot be less than lower bound",
+                ));
+            }
+            let is_outside = |own: &ArrayDim| lower < own.lower_bound || upper > own.upper_bound();
+            if self.dims.len() > 1 && own.is_some_and(is_outside) {
+                return Err(subscript_error("array subscript out of range"));
+            }
+            let len =
+                i32::try_from(i64::from(upper) - i64::from(lower) + 1).map_err(|_| too_large())?;
+            wanted.push(ArrayDim {
+                len,
+                lower_bound: lower,
+            });
+        }
+        let count = wanted
+            .iter()
+            .fold(1usize, |all, dim| all.saturating_mul(dim.len as usize));
+        let values = source
+            .elements
+            .get(..count)
+            .ok_or_else(|| subscript_error("source array too small"))?;
+        let mut result = match wanted[..] {
+            _ if self.is_empty() => {
+                return Array::with_dims(self.element_type.clone(), wanted.into(), values.to_vec());
+            }
+            [only] => self
+                .assign(&[only.lower_bound], Datum::Null)?
+                .assign(&[only.upper_bound()], Datum::Null)?,
+            _ => self.clone(),
+        };
+        let mut places = vec![0usize];
+        for (dim, part) in result.dims.iter().zip(&wanted) {
+            let first = (part.lower_bound - dim.lower_bound) as usize;
+            let within = |base: usize| {
+                (first..first + part.len as usize).map(move |at| base * dim.len as usize + at)
+            };
+            places = places.into_iter().flat_map(within).collect();
+        }
+        for (place, value) in places.into_iter().zip(values) {
+            result.elements[place] = value.clone();
+        }
+        Ok(result)
+    }
+
     /// `array_append`.
     pub fn append(&self, value: Datum) -> Result<Array> {
         if self.dims.len() > 1 {
@@ -291,10 +365,9 @@ impl Array {
             return Ok(other.clone());
         }
         let (a, b) = (self.dims.len(), other.dims.len());
-        let lens = |dims: &[ArrayDim]| dims.iter().map(|d| d.len).collect::<Vec<_>>();
         let added;
         let mut dims = if a == b {
-            if lens(&self.dims[1..]) != lens(&other.dims[1..]) {
+            if self.dims[1..] != other.dims[1..] {
                 return Err(incompatible(
                     "Arrays with differing element dimensions are not compatible for concatenation.",
                 ));
@@ -302,7 +375,7 @@ impl Array {
             added = other.dims[0].len;
             self.dims.clone()
         } else if a == b + 1 {
-            if lens(&self.dims[1..]) != lens(&other.dims) {
+            if self.dims[1..] != other.dims[..] {
                 return Err(incompatible(
                     "Arrays with differing dimensions are not compatible for concatenation.",
                 ));
@@ -310,7 +383,7 @@ impl Array {
             added = 1;
             self.dims.clone()
         } else if b == a + 1 {
-            if lens(&other.dims[1..]) != lens(&self.dims) {
+            if other.dims[1..] != self.dims[..] {
                 return Err(incompatible(
                     "Arrays with differing dimensions are not compatible for concatenation.",
                 ));

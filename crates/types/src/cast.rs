@@ -30,6 +30,9 @@ pub fn can_cast(from: &SqlType, to: &SqlType) -> Option<CastContext> {
     if from.same_base(to) || matches!(from, T::Unknown) {
         return Some(Implicit);
     }
+    if from.collation().or(to.collation()).is_some() {
+        return can_cast(&from.uncollated(), &to.uncollated());
+    }
     // Whether the fields fit is seen when they are converted.
     if from.is_record() && to.is_record() {
         return (from.same_base(&T::Record) || to.same_base(&T::Record)).then_some(Implicit);
@@ -143,6 +146,24 @@ fn cast_value(
     }
     if from == to {
         return Ok(datum);
+    }
+    // A collation changes nothing in a cast.
+    if let Datum::Packed(own) = &datum
+        && let Some(text) = own.collated_text()
+    {
+        return cast_value(
+            text.into(),
+            &own.kind.sql_type().uncollated(),
+            to,
+            context,
+            ctx,
+        );
+    }
+    if let (SqlType::Packed(own), Some(_)) = (to, to.collation()) {
+        let text = cast_value(datum, from, &to.uncollated(), context, ctx)?;
+        return Ok(own
+            .kind()
+            .datum(text.as_str().unwrap_or_default().as_bytes()));
     }
     if matches!(datum, Datum::Packed(_)) || matches!(to, SqlType::Packed(_)) {
         return cast_packed(datum, from, to, context, ctx);

@@ -1,7 +1,7 @@
 //! The order of SQL values: what `ORDER BY`, b-tree keys and `DISTINCT` see.
 //!
 //! NaN is equal to itself and above all other numbers, -0 equals 0, text is ordered by its bytes
-//! (collation C), NULL is above everything. Numbers of different types compare as PostgreSQL's
+//! (collation C) unless its type has another, NULL is above everything. Numbers of different types compare as PostgreSQL's
 //! implicit casts would have it: through `float8` if one is a float, else exactly.
 
 use crate::{Array, Datum, Numeric, SqlType};
@@ -67,7 +67,7 @@ impl Datum {
             (Datum::Json(a), Datum::Json(b)) => a.cmp(b),
             (Datum::Jsonb(a), Datum::Jsonb(b)) => a.cmp(b),
             (Datum::Array(a), Datum::Array(b)) => a.compare(b),
-            (Datum::Packed(a), Datum::Packed(b)) => a.key().cmp(&b.key()),
+            (Datum::Packed(a), Datum::Packed(b)) => a.compare(b),
             (Datum::Record(a), Datum::Record(b)) => a.compare(b),
             _ => match (self.as_number(), other.as_number()) {
                 (Some(a), Some(b)) => compare_numbers(a, b),

@@ -67,6 +67,7 @@ impl Datum {
     pub fn as_str(&self) -> Option<&str> {
         match self {
             Datum::Text(v) | Datum::Json(v) => Some(v),
+            Datum::Packed(v) => v.collated_text(),
             _ => None,
         }
     }

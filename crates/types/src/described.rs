@@ -3,20 +3,26 @@
 //! Arrow has fewer types than SQL, and DataFusion keeps nothing of a column but its Arrow type. So `jsonb` shares its Arrow
 //! type with all types that have none of their own, and the first byte of a value tells them apart.
 
-use crate::packed::Kind;
+use crate::collation::Collation;
+use crate::packed::{Kind, collated};
+use crate::stored::{put_counted, take_text};
 use crate::{Datum, Error, Jsonb, Result, record};
 
 /// No stored `jsonb` begins with these.
 const RECORD: u8 = 0xff;
 const PACKED: u8 = 0xfe;
+const COLLATED: u8 = 0xfd;
 
 /// Appends a value that is not NULL.
 pub fn encode(datum: &Datum, out: &mut Vec<u8>) -> Result<()> {
     match datum {
         Datum::Jsonb(value) => value.encode(out),
         Datum::Packed(value) => {
-            out.push(PACKED);
+            out.push(value.kind.collation.map_or(PACKED, |_| COLLATED));
             out.extend((value.kind.oid as u16).to_be_bytes());
+            if let Some(collation) = value.kind.collation {
+                put_counted(collation.written().as_bytes(), out);
+            }
             out.extend_from_slice(&value.bytes);
         }
         Datum::Record(value) => {
@@ -42,6 +48,13 @@ pub fn decode(bytes: &[u8]) -> Result<Datum> {
         [PACKED, high, low, rest @ ..] => Kind::by_oid(u16::from_be_bytes([*high, *low]).into())
             .map(|kind| kind.datum(rest))
             .ok_or_else(|| Error::internal("a value of an unknown type")),
+        [COLLATED, high, low, rest @ ..] => {
+            let mut rest = rest;
+            let collation = Collation::read(take_text(&mut rest)?)?;
+            collated::kind_of(collation, u16::from_be_bytes([*high, *low]).into())
+                .map(|kind| kind.datum(rest))
+                .ok_or_else(|| Error::internal("a value of an unknown type"))
+        }
         [RECORD, rest @ ..] => record::stored::decode_described(rest),
         _ => Jsonb::decode(bytes).map(Datum::Jsonb),
     }

@@ -9,6 +9,7 @@ pub mod array_text;
 pub mod binary;
 pub mod cast;
 pub mod codec;
+pub mod collation;
 pub mod compare;
 pub mod datetime;
 pub mod datetime_fn;

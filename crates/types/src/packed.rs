@@ -6,6 +6,7 @@
 //!
 //! To add a type, implement [`Value`], describe it in a `static` [`Kind`], and list that in [`KINDS`].
 
+use crate::collation::Collation;
 use crate::{CastContext, Datum, Error, FormatContext, Result, SqlState, SqlType};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::sync::Arc;
@@ -14,6 +15,7 @@ pub use crate::binary::Reader;
 
 pub mod bits;
 pub mod citext;
+pub mod collated;
 pub mod geometry;
 pub mod hstore;
 pub mod inet;
@@ -23,6 +25,7 @@ pub mod ltree;
 pub mod macaddr;
 pub mod macaddr8;
 pub mod money;
+pub mod multirange;
 pub mod range;
 pub mod refcursor;
 pub mod regconfig;
@@ -52,6 +55,12 @@ pub static KINDS: &[&Kind] = &[
     &macaddr::MACADDR,
     &macaddr8::MACADDR8,
     &money::MONEY,
+    &multirange::DATEMULTIRANGE,
+    &multirange::INT4MULTIRANGE,
+    &multirange::INT8MULTIRANGE,
+    &multirange::NUMMULTIRANGE,
+    &multirange::TSMULTIRANGE,
+    &multirange::TSTZMULTIRANGE,
     &range::DATERANGE,
     &range::INT4RANGE,
     &range::INT8RANGE,
@@ -129,6 +138,8 @@ pub struct Kind {
     pub ordered: bool,
     /// Its name is found only where the extension of that name is installed. Its object ids are the same in all databases.
     pub of_extension: bool,
+    /// Of the kinds of [`collated`], which are not in [`KINDS`].
+    pub collation: Option<&'static Collation>,
     /// Checks the number in parentheses after its name, if it takes one.
     modifier: Option<fn(i64) -> Result<u32>>,
     /// Its casts from and to other types, beside those through the text form.
@@ -144,7 +155,7 @@ pub struct Kind {
 /// A packed type with its modifier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct PackedType {
-    oid: u32,
+    kind: &'static Kind,
     pub modifier: Option<u32>,
 }
 
@@ -167,6 +178,7 @@ impl Kind {
             preferred: false,
             ordered: true,
             of_extension: false,
+            collation: None,
             modifier: None,
             casts: |_, _| None,
             parse: |text, kind, format| Ok(T::parse(text, kind, format)?.pack()),
@@ -190,20 +202,20 @@ impl Kind {
     }
 
     /// Without a modifier.
-    pub fn sql_type(&self) -> SqlType {
+    pub fn sql_type(&'static self) -> SqlType {
         SqlType::Packed(PackedType {
-            oid: self.oid,
+            kind: self,
             modifier: None,
         })
     }
 
     /// Whether a type is of this kind.
     pub fn is(&self, sql_type: &SqlType) -> bool {
-        matches!(sql_type, SqlType::Packed(own) if own.oid == self.oid)
+        matches!(sql_type, SqlType::Packed(own) if own.kind == self)
     }
 
     /// The type with the numbers in parentheses after its name.
-    pub fn declared(&self, modifiers: &[i64]) -> Result<SqlType> {
+    pub fn declared(&'static self, modifiers: &[i64]) -> Result<SqlType> {
         match (modifiers, self.modifier) {
             ([], _) => Ok(self.sql_type()),
             ([number], Some(check)) => Ok(self.sql_type().with_typmod(check(*number)? as i32)),
@@ -232,7 +244,7 @@ impl Kind {
 
 impl PackedType {
     pub fn kind(self) -> &'static Kind {
-        Kind::by_oid(self.oid).expect("a packed type is made from its kind")
+        self.kind
     }
 
     pub(crate) fn with_typmod(self, typmod: i32) -> PackedType {
@@ -249,7 +261,7 @@ impl PackedType {
         match self.modifier {
             Some(modifier) => format!("{head}({modifier}){tail}"),
             // The keyword alone means bit(1).
-            None if self.oid == bits::BIT.oid => format!("\"{display}\""),
+            None if *self.kind == bits::BIT => format!("\"{display}\""),
             None => display.to_string(),
         }
     }
@@ -299,7 +311,15 @@ pub(crate) fn cast_between(from: &SqlType, to: &SqlType) -> Option<Cast> {
 
 impl PartialEq for Kind {
     fn eq(&self, other: &Kind) -> bool {
-        self.oid == other.oid
+        self.oid == other.oid && self.collation == other.collation
+    }
+}
+
+impl Eq for Kind {}
+
+impl std::hash::Hash for Kind {
+    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+        state.write_u32(self.oid);
     }
 }
 
@@ -309,21 +329,36 @@ impl std::fmt::Debug for Kind {
     }
 }
 
+/// Between the object id of a type and its collation.
+const COLLATE: &str = " collate ";
+
 impl Serialize for PackedType {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        (self.kind().name, self.modifier).serialize(serializer)
+        match self.kind.collation {
+            Some(collation) => (
+                format!("{}{COLLATE}{}", self.kind.oid, collation.written()),
+                self.modifier,
+            )
+                .serialize(serializer),
+            None => (self.kind.name, self.modifier).serialize(serializer),
+        }
     }
 }
 
 impl<'de> Deserialize<'de> for PackedType {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (name, modifier) = <(String, Option<u32>)>::deserialize(deserializer)?;
-        let kind = Kind::by_name(&name)
-            .ok_or_else(|| serde::de::Error::custom(format!("unknown type {name}")))?;
-        Ok(PackedType {
-            oid: kind.oid,
-            modifier,
-        })
+        let kind = match name.split_once(COLLATE) {
+            Some((oid, written)) => {
+                let collation = Collation::read(written).map_err(serde::de::Error::custom)?;
+                oid.parse()
+                    .ok()
+                    .and_then(|oid| collated::kind_of(collation, oid))
+            }
+            None => Kind::by_name(&name),
+        };
+        let kind = kind.ok_or_else(|| serde::de::Error::custom(format!("unknown type {name}")))?;
+        Ok(PackedType { kind, modifier })
     }
 }
 
@@ -355,6 +390,10 @@ mod tests {
             "point" => &["(1.5,-2)"],
             "daterange" => &["empty", "[2026-01-01,infinity)"],
             "int4range" | "int8range" => &["empty", "(,1)", "[-1,2)", "[-1,)"],
+            "datemultirange" | "tsmultirange" | "tstzmultirange" => &["{}", "{(,)}"],
+            "int4multirange" | "int8multirange" | "nummultirange" => {
+                &["{}", "{(,1)}", "{(,1),[3,4)}", "{[-1,)}"]
+            }
             "numrange" => &["[1,2)", "[1,2]", "(1,1.50)"],
             "tsrange" | "tstzrange" => &["empty", "(,)"],
             "refcursor" => &["<unnamed portal 1>", "c"],

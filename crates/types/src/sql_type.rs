@@ -324,6 +324,7 @@ impl SqlType {
     pub fn name(&self) -> String {
         match self {
             SqlType::Varchar(Some(n)) => format!("character varying({n})"),
+            SqlType::Packed(_) if self.collation().is_some() => self.uncollated().name(),
             SqlType::Packed(own) => own.name(),
             SqlType::Char(0) => "bpchar".into(),
             SqlType::Char(n) => format!("character({n})"),
@@ -470,9 +471,9 @@ impl SqlType {
         }
     }
 
-    /// The same type apart from modifiers.
+    /// The same type apart from modifiers. With another collation it is another.
     pub fn same_base(&self, other: &SqlType) -> bool {
-        self.oid() == other.oid()
+        self.oid() == other.oid() && self.collation() == other.collation()
     }
 
     /// Whether values of the type can be ordered (`json` cannot).

@@ -69,9 +69,8 @@ impl SqlType {
             "record" => SqlType::Record,
             "bit" if modifiers.is_empty() => return BIT.declared(&[1]),
             "\"bit\"" => return BIT.declared(modifiers),
-            "xml" | "int4multirange" | "int8multirange" | "nummultirange" | "tsmultirange"
-            | "tstzmultirange" | "datemultirange" | "xid" | "xid8" | "cid" | "tid" | "anyrange"
-            | "anymultirange" | "anycompatiblerange" | "event_trigger" => {
+            "xml" | "xid" | "xid8" | "cid" | "tid" | "anyrange" | "anymultirange"
+            | "anycompatiblerange" | "event_trigger" => {
                 return Err(Error::unsupported(format!("type {name}")));
             }
             _ if name.starts_with("interval ") => {

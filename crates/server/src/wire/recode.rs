@@ -97,6 +97,7 @@ pub fn is_binary_text(datum: &Datum, sql_type: &SqlType, encoding: &Encoding) ->
         let ascii = |element: &Datum| match element {
             Datum::Text(text) | Datum::Json(text) => text.is_ascii(),
             Datum::Jsonb(_) => false,
+            Datum::Packed(own) => own.collated_text().is_none_or(str::is_ascii),
             _ => true,
         };
         return match array.elements.iter().all(ascii) {
@@ -108,5 +109,6 @@ pub fn is_binary_text(datum: &Datum, sql_type: &SqlType, encoding: &Encoding) ->
             .hint("Ask for text format, or SET client_encoding TO 'UTF8'.")),
         };
     }
-    Ok(sql_type.is_string() || matches!(datum, Datum::Text(_) | Datum::Json(_) | Datum::Jsonb(_)))
+    Ok(sql_type.uncollated().is_string()
+        || matches!(datum, Datum::Text(_) | Datum::Json(_) | Datum::Jsonb(_)))
 }

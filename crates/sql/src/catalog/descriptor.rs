@@ -97,6 +97,8 @@ pub struct Database {
     #[serde(default)]
     pub extensions: super::extensions::Extensions,
     #[serde(default)]
+    pub collations: Vec<super::collations::NamedCollation>,
+    #[serde(default)]
     pub publications: Vec<super::publications::Publication>,
     /// Copies of the shards of its tables; `None`: as the cluster says.
     #[serde(default)]
@@ -310,6 +312,9 @@ pub enum IndexKind {
 pub struct IndexTuning {
     /// Operator classes other than the default ones, as SQL, by the place of their column in the index.
     pub classes: BTreeMap<usize, String>,
+    /// The index is that of an EXCLUDE constraint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exclusion: Option<super::exclusion::Exclusion>,
     /// `WITH (…)`.
     pub options: Vec<(String, String)>,
 }

@@ -4,8 +4,10 @@
 //! sessions; a transaction that runs DDL works on a copy of its own, which replaces the shared one
 //! when it commits. Descriptors are `Arc`s, so a copy costs a pointer for each object.
 
+pub mod collations;
 pub mod descriptor;
 pub mod domains;
+pub mod exclusion;
 pub mod extensions;
 pub mod ids;
 pub mod locality;

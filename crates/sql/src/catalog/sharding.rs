@@ -133,12 +133,12 @@ impl Table {
     }
 
     /// Whether an index lies beside the buckets, not in them: a unique one whose columns do not decide a row's bucket, so that
-    /// equal keys meet all the same. In a table that is regional by row only those of deferrable constraints do; the others are
+    /// equal keys meet all the same. In a table that is regional by row only those of deferrable and exclusion constraints do; the others are
     /// scattered (`table_codec::regions`).
     pub fn is_beside_buckets(&self, index: &Index) -> bool {
-        let is_unique = index.unique && !self.is_by_row() || index.deferred_unique.is_some();
+        let is_unique = index.unique && !self.is_by_row() || index.is_searched();
         let holds = |column: &usize| {
-            let mut keys = index.columns.iter().map(|column| &column.key);
+            let mut keys = index.equal_columns().iter().map(|column| &column.key);
             keys.any(|key| *key == IndexKey::Column(*column))
         };
         is_unique && !self.sharding.columns().iter().all(holds)

@@ -394,6 +394,7 @@ fn built_in() -> Vec<Descriptor> {
             comment: Some(comment.into()),
             template,
             extensions: Default::default(),
+            collations: Vec::new(),
             publications: Vec::new(),
             replication_factor: None,
             regions: Default::default(),

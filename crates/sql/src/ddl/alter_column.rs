@@ -133,7 +133,11 @@ async fn set_data_type(
     using: Option<&Expr>,
 ) -> Result<()> {
     let old = &table.columns[position];
-    let sql_type = column_type(d, &old.name, data_type).await?;
+    let (collation, using) = syntax::collation::collation_and_using(using);
+    let mut sql_type = column_type(d, &old.name, data_type).await?;
+    if let Some(name) = &collation {
+        sql_type = super::collation::resolve(d, name)?.applied_to(&sql_type)?;
+    }
     if old.generated.is_some() && using.is_some() {
         return Err(Error::new(
             SqlState::INVALID_COLUMN_DEFINITION,
@@ -184,6 +188,10 @@ async fn set_data_type(
     recheck_expressions(d, &mut changed, position)?;
     for index in changed.indexes.iter().filter(|it| it.vector().is_some()) {
         super::vector_index::check_column(&changed, index)?;
+    }
+    let shared = Arc::new(changed.clone());
+    for at in 0..shared.indexes.len() {
+        super::exclusion::excluder(d, &shared, at)?;
     }
     let only_wider = using.is_none() && is_widening(&old.sql_type, &sql_type);
     let in_place = only_wider && same_storage(&old.sql_type, &sql_type);

@@ -6,12 +6,12 @@
 use super::DdlContext;
 use super::constraints::parse_expression;
 use super::context::wrong_kind;
-use super::create_table::{check_collation, column_type};
+use super::create_table::column_type;
 use super::names::{ident, no_column};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Column, Descriptor, IndexKey, NamedType, ObjectId, Table};
 use crate::catalog::row_types::of_columns;
-use sqlparser::ast::{ColumnDef, ColumnOption, ObjectName};
+use sqlparser::ast::{ColumnDef, ObjectName};
 use std::sync::Arc;
 use syntax::AttributeChange;
 use types::row::MAX_COLUMNS;
@@ -75,11 +75,7 @@ pub(super) async fn part(
         );
         return Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message));
     }
-    for option in &definition.options {
-        if let ColumnOption::Collation(collation) = &option.option {
-            check_collation(collation)?;
-        }
-    }
+    column.sql_type = super::collation::of_column(d, column.sql_type, &definition.options)?;
     Ok(column)
 }
 

@@ -51,6 +51,15 @@ pub(super) async fn add(
     not_valid: bool,
     pending: &mut Pending,
 ) -> Result<Added> {
+    if let Some(clause) = syntax::ExclusionClause::of(constraint)? {
+        if not_valid {
+            return Err(Error::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "EXCLUDE constraints cannot be marked NOT VALID",
+            ));
+        }
+        return Box::pin(super::exclusion::add(d, table, clause, pending)).await;
+    }
     match constraint {
         TableConstraint::PrimaryKey(key) => {
             let columns = key_columns(&key.columns)?;
@@ -192,7 +201,7 @@ pub(super) fn no_default_class(sql_type: &SqlType, method: &str) -> Error {
     )
 }
 
-fn refuse_duplicate(table: &Table, name: &str) -> Result<()> {
+pub(super) fn refuse_duplicate(table: &Table, name: &str) -> Result<()> {
     if table.has_constraint(name) {
         return Err(Error::new(
             SqlState::DUPLICATE_OBJECT,
@@ -422,6 +431,13 @@ async fn add_foreign_key(
     refuse_duplicate(table, &name)?;
     for (from, to) in positions.iter().zip(&referenced_columns) {
         let (from, to) = (&table.columns[*from], &referenced.columns[*to]);
+        if from.sql_type.collation() != to.sql_type.collation()
+            && keys_compare(&from.sql_type.uncollated(), &to.sql_type.uncollated())
+        {
+            return Err(Error::unsupported(
+                "a foreign key between columns of different collations",
+            ));
+        }
         if !keys_compare(&from.sql_type, &to.sql_type) {
             return Err(Error::new(
                 SqlState::DATATYPE_MISMATCH,
@@ -546,6 +562,9 @@ pub(super) fn index_positions(index: &Index) -> Option<Vec<usize>> {
 /// Types whose values can be looked up in each other's keys.
 pub(super) fn keys_compare(from: &SqlType, to: &SqlType) -> bool {
     let text = |t: &SqlType| matches!(t, SqlType::Text | SqlType::Varchar(_) | SqlType::Name);
+    if from.collation().is_some() && from.collation() == to.collation() {
+        return keys_compare(&from.uncollated(), &to.uncollated());
+    }
     from.same_base(to) || (from.is_integer() && to.is_integer()) || (text(from) && text(to))
 }
 

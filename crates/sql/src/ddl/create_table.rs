@@ -334,6 +334,13 @@ fn storable(column: &str, sql_type: SqlType) -> Result<SqlType> {
             format!("column \"{column}\" has pseudo-type {sql_type}"),
         ));
     }
+    if sql_type.collation().is_some_and(|it| it.is_indeterminate()) {
+        let message = format!(
+            "no collation was derived for column \"{column}\" with collatable type {}",
+            sql_type.bare_name()
+        );
+        return Err(crate::query::collations::indeterminate(message));
+    }
     if sql_type.user_type() >= Some(crate::catalog::row_types::DERIVED_ID_STEP) {
         return Err(Error::unsupported("a column of a table's row type"));
     }
@@ -353,6 +360,7 @@ pub(super) async fn define_column(
         Some(sql_type) => sql_type.clone(),
         None => column_type(d, &name, &definition.data_type).await?,
     };
+    let sql_type = super::collation::of_column(d, sql_type, &definition.options)?;
     let position = push_column(table, Column::new(name.clone(), sql_type.clone()))?;
     if serial.is_none() {
         table.columns[position].domain = d.domain(&definition.data_type).await?;
@@ -402,7 +410,7 @@ pub(super) async fn define_column(
                     identity = Some((kind, sequence_options.clone().unwrap_or_default()));
                 }
             }
-            ColumnOption::Collation(collation) => check_collation(collation)?,
+            ColumnOption::Collation(_) => {}
             ColumnOption::Comment(text) if text.starts_with(MARK) => {
                 pending.sequence_name = Some(text[MARK.len_utf8()..].to_string());
             }
@@ -484,14 +492,6 @@ async fn add_column(
         .into_iter()
         .map(|(name, option)| Todo::Column(position, name, option))
         .collect())
-}
-
-pub(super) fn check_collation(collation: &ast::ObjectName) -> Result<()> {
-    let name = collation.to_string().replace('"', "");
-    match name.rsplit('.').next() {
-        Some("C" | "POSIX" | "default" | "ucs_basic") => Ok(()),
-        _ => Err(Error::unsupported(format!("collation {collation}"))),
-    }
 }
 
 /// Checks a DEFAULT and returns the text to keep; `None` for `DEFAULT NULL`.

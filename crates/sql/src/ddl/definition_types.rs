@@ -84,6 +84,15 @@ impl VisitorMut for Binder<'_, '_> {
             Expr::Cast { data_type, .. } => self.bind(data_type),
             Expr::Function(call) => self.bind_function(&mut call.name),
             Expr::TypedString(typed) => self.bind(&mut typed.data_type),
+            Expr::Collate { collation, .. } => {
+                if let Some(own) = super::collation::resolve(self.d, collation)
+                    .ok()
+                    .filter(|own| !own.is_built_in() && collation.0.len() < 3)
+                {
+                    let kept = kept_name(&own.name, own.oid);
+                    *collation = vec![Ident::with_quote('"', kept.trim_matches('"'))].into();
+                }
+            }
             _ => {}
         }
         ControlFlow::Continue(())

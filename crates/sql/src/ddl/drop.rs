@@ -666,6 +666,17 @@ pub(super) async fn remove_schema(
         ));
         of_types.add_extension(d, extension, &mut plan)?;
     }
+    for own in d
+        .catalog
+        .collations(d.database)
+        .iter()
+        .filter(|own| own.schema == schema.oid)
+    {
+        plan.cascaded.push(format!("collation {}", own.name));
+        plan.details
+            .push(format!("collation {} depends on schema {name}", own.name));
+        of_types.add_collation(d, own, &mut plan)?;
+    }
     for named in &types {
         let shown = d
             .catalog

@@ -18,6 +18,7 @@ use types::{Error, Result, SqlState, SqlType};
 #[derive(Default)]
 pub(super) struct OfTypes {
     types: Vec<ObjectId>,
+    collations: Vec<ObjectId>,
     /// Those that the statement names.
     named: Vec<ObjectId>,
     /// Composite type and name.
@@ -111,8 +112,14 @@ impl OfTypes {
             plan.cascaded.push(what);
         };
 
+        let is_collated = |sql_type: &SqlType| sql_type.collation().is_some_and(|it| it.oid == oid);
         let is_own = |sql_type: &SqlType| {
-            named.is_some_and(|it| sql_type.without_array().oid() == it.type_oids().0)
+            is_collated(sql_type)
+                || named.is_some_and(|it| sql_type.without_array().oid() == it.type_oids().0)
+        };
+        let is_of = |column: &Column| {
+            !column.dropped && is_collated(&column.sql_type)
+                || named.is_some_and(|named| column.is_of(named))
         };
         let uses = |text: &str| mentions(text, oid);
         let listed = named.map(NamedType::type_oids);
@@ -125,11 +132,7 @@ impl OfTypes {
             if self.named.contains(&other.oid) || self.types.contains(&other.oid) {
                 continue;
             }
-            for attribute in other
-                .attributes
-                .iter()
-                .filter(|own| named.is_some_and(|named| own.is_of(named)))
-            {
+            for attribute in other.attributes.iter().filter(|own| is_of(own)) {
                 found(
                     plan,
                     format!(
@@ -143,9 +146,7 @@ impl OfTypes {
             let Some(domain) = &other.domain else {
                 continue;
             };
-            if other
-                .parts()
-                .any(|value| named.is_some_and(|named| value.is_of(named)))
+            if other.parts().any(|value| is_of(&value))
                 || domain.default.as_deref().is_some_and(uses)
             {
                 found(plan, format!("type {}", shown(d, other)));
@@ -166,7 +167,7 @@ impl OfTypes {
             for (position, column) in table.live_columns() {
                 let name = &column.name;
                 let generated = column.generated.as_deref().is_some_and(uses);
-                if named.is_some_and(|named| column.is_of(named)) || generated {
+                if is_of(column) || generated {
                     found(plan, format!("column {name} {of_table}"));
                     self.columns.push((table.oid, name.clone()));
                     let over = d
@@ -222,6 +223,17 @@ impl OfTypes {
         self.add(d, &own, plan)
     }
 
+    /// The same for a collation.
+    pub(super) fn add_collation(
+        &mut self,
+        d: &DdlContext<'_>,
+        own: &crate::catalog::collations::NamedCollation,
+        plan: &mut Plan,
+    ) -> Result<()> {
+        self.collations.push(own.oid);
+        self.add_users(d, own.oid, None, &format!("collation {}", own.name), plan)
+    }
+
     /// After the plan has dropped the views.
     pub(super) async fn drop(self, d: &mut DdlContext<'_>) -> Result<()> {
         for (table, oid) in self.checks {
@@ -253,6 +265,9 @@ impl OfTypes {
                 domain.checks.retain(|own| own.oid != check);
             }
             d.put(crate::catalog::descriptor::Descriptor::Type(named))?;
+        }
+        for oid in self.collations {
+            super::collation::replace(d, oid, None).await?;
         }
         for oid in self.types {
             if d.catalog.extension(oid).is_some() {

@@ -28,6 +28,7 @@ async fn run(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Result<Strin
     let tag = match statement {
         ExtraStatement::Routine(statement) => return super::routine::execute(d, statement).await,
         ExtraStatement::Trigger(statement) => super::trigger::execute(d, statement).await?,
+        ExtraStatement::Collation(it) => Box::pin(super::collation::execute(d, it)).await?,
         ExtraStatement::Publication(it) => Box::pin(super::publication::execute(d, it)).await?,
         ExtraStatement::CreateSequence {
             name,

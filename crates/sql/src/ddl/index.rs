@@ -174,7 +174,7 @@ pub async fn complete_indexes(
     Ok(())
 }
 
-fn missing_column(name: &str) -> Error {
+pub(super) fn missing_column(name: &str) -> Error {
     Error::new(
         SqlState::UNDEFINED_COLUMN,
         format!("column \"{name}\" does not exist"),
@@ -195,12 +195,18 @@ pub(super) fn index_columns(
     let mut out = Vec::with_capacity(given.len());
     for column in given {
         let mut expr = &column.column.expr;
+        let mut named = None;
         while let Expr::Nested(inner) | Expr::Collate { expr: inner, .. } = expr {
             if let Expr::Collate { collation, .. } = expr {
-                super::create_table::check_collation(collation)?;
+                named = named.or(Some(collation));
             }
             expr = inner;
         }
+        let collated = named
+            .map(|name| with_collation(d, table, expr, name))
+            .transpose()?
+            .flatten();
+        let expr = collated.as_ref().unwrap_or(expr);
         let key = match expr {
             Expr::Identifier(name) => {
                 let name = ident(name);
@@ -244,7 +250,33 @@ pub(super) fn index_columns(
     Ok(out)
 }
 
-fn predicate(d: &DdlContext<'_>, table: &Arc<Table>, condition: &Expr) -> Result<String> {
+/// A key with a collation that it does not have by itself is an expression; `None` if it has that one.
+fn with_collation(
+    d: &DdlContext<'_>,
+    table: &Arc<Table>,
+    key: &Expr,
+    name: &ast::ObjectName,
+) -> Result<Option<Expr>> {
+    let own = d
+        .analyser
+        .expression(d.catalog, Some(table), key, None)?
+        .sql_type;
+    let differs = super::collation::resolve(d, name)?.applied_to(&own)? != own;
+    let expr = Box::new(match key {
+        Expr::Identifier(_) | Expr::Function(_) => key.clone(),
+        other => Expr::Nested(Box::new(other.clone())),
+    });
+    Ok(differs.then(|| Expr::Collate {
+        expr,
+        collation: name.clone(),
+    }))
+}
+
+pub(super) fn predicate(
+    d: &DdlContext<'_>,
+    table: &Arc<Table>,
+    condition: &Expr,
+) -> Result<String> {
     if has_subquery(condition) {
         return Err(Error::new(
             SqlState::FEATURE_NOT_SUPPORTED,
@@ -265,6 +297,19 @@ fn predicate(d: &DdlContext<'_>, table: &Arc<Table>, condition: &Expr) -> Result
 
 /// `table_column_…_idx`; an expression is called as a column of a query would be, or `expr`.
 pub(super) fn automatic_name(d: &DdlContext<'_>, table: &Table, columns: &[IndexColumn]) -> String {
+    let keys = key_names(table, columns);
+    choose_relation_name(
+        d,
+        table.schema,
+        &table.name,
+        Some(&keys),
+        "idx",
+        &BTreeSet::new(),
+    )
+}
+
+/// What such a name has of the columns.
+pub(super) fn key_names(table: &Table, columns: &[IndexColumn]) -> String {
     let mut names: Vec<String> = Vec::new();
     for column in columns {
         let base = match &column.key {
@@ -279,15 +324,7 @@ pub(super) fn automatic_name(d: &DdlContext<'_>, table: &Table, columns: &[Index
         }
         names.push(name);
     }
-    let joined = join_columns(names.iter().map(String::as_str));
-    choose_relation_name(
-        d,
-        table.schema,
-        &table.name,
-        Some(&joined),
-        "idx",
-        &BTreeSet::new(),
-    )
+    join_columns(names.iter().map(String::as_str))
 }
 
 /// Renames an index, and with it the constraint that it serves.

@@ -123,7 +123,7 @@ impl Method {
         }
     }
 
-    /// An operator class as it is shown; `None` for the type's default. In collation C all of a type order alike.
+    /// An operator class as it is shown; `None` for the type's default. All of a type order alike here.
     fn class(
         &self,
         d: &DdlContext<'_>,
@@ -159,6 +159,9 @@ impl Method {
 
 /// The kind that serves for an index's method and operator classes. `None`: it is only recorded.
 pub(crate) fn kind_of(table: &Table, index: &Index) -> Option<IndexKind> {
+    if index.exclusion().is_some() {
+        return Some(IndexKind::Ordered);
+    }
     if Class::of_columns(table, index).iter().any(Option::is_some) {
         return Some(IndexKind::Inverted);
     }

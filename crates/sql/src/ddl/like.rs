@@ -64,14 +64,19 @@ pub(super) fn expand(
                         after.column_comments.push(comment);
                     }
                 }
-                constraint_texts(&table, including, &mut texts);
+                constraint_texts(d.catalog, &table, including, &mut texts);
                 if including.indexes {
                     indexes(d.catalog, &table, &create.name, &mut after.indexes)?;
                 }
             }
             Relation::View(view) => {
                 for (name, sql_type) in &view.columns {
-                    texts.push(format!("{} {}", quote_ident(name), sql_type.name()));
+                    texts.push(format!(
+                        "{} {}{}",
+                        quote_ident(name),
+                        sql_type.name(),
+                        collate(sql_type)
+                    ));
                 }
             }
             _ => return Err(wrong_kind(&name, "a table or view")),
@@ -130,7 +135,11 @@ fn column_text(d: &DdlContext<'_>, column: &Column, including: Including) -> Res
         column.sql_type.typmod(),
     );
     let declared = declared.unwrap_or_else(|| column.sql_type.name());
-    let mut text = format!("{} {declared}", quote_ident(&column.name));
+    let mut text = format!(
+        "{} {declared}{}",
+        quote_ident(&column.name),
+        collate(&column.sql_type)
+    );
     if column.not_null {
         text.push_str(" NOT NULL");
     }
@@ -160,6 +169,13 @@ fn column_text(d: &DdlContext<'_>, column: &Column, including: Including) -> Res
     Ok(text)
 }
 
+fn collate(sql_type: &types::SqlType) -> String {
+    let named = sql_type
+        .collation()
+        .map(|it| crate::query::type_names::kept_name("collation", it.oid));
+    named.map_or_else(String::new, |name| format!(" COLLATE {name}"))
+}
+
 fn column_list(table: &Table, positions: &[usize]) -> String {
     let names = positions
         .iter()
@@ -167,7 +183,12 @@ fn column_list(table: &Table, positions: &[usize]) -> String {
     names.collect::<Vec<_>>().join(", ")
 }
 
-fn constraint_texts(table: &Table, including: Including, texts: &mut Vec<String>) {
+fn constraint_texts(
+    catalog: &crate::catalog::Catalog,
+    table: &Table,
+    including: Including,
+    texts: &mut Vec<String>,
+) {
     if including.constraints {
         for check in &table.checks {
             let name = quote_ident(&check.name);
@@ -185,6 +206,12 @@ fn constraint_texts(table: &Table, including: Including, texts: &mut Vec<String>
     }
     let valid = table.indexes.iter().filter(|index| index.valid);
     for index in valid.filter(|i| i.constraint_oid.is_some()) {
+        if let Some(text) =
+            crate::pg_catalog::deparse::exclusion_definition(catalog, &[], table, index, false)
+        {
+            texts.push(text);
+            continue;
+        }
         let positions = index.columns.iter().filter_map(|column| match column.key {
             IndexKey::Column(position) => Some(position),
             IndexKey::Expression(..) => None,

@@ -161,6 +161,7 @@ pub(super) async fn make_database(
         comment: None,
         template: false,
         extensions: Default::default(),
+        collations: Vec::new(),
         publications: Vec::new(),
         replication_factor: None,
         regions: Default::default(),

@@ -137,6 +137,11 @@ pub(crate) fn check(catalog: &Catalog, table: &Table) -> Result<()> {
             "has a deferrable unique constraint",
             "Make it NOT DEFERRABLE.",
         )
+    } else if table.indexes.iter().any(|it| it.exclusion().is_some()) {
+        (
+            "has an exclusion constraint",
+            "Clusters could take rows that conflict.",
+        )
     } else {
         return Ok(());
     };

@@ -229,18 +229,21 @@ pub(super) async fn build_index(
         }
         page = rows.next(d.statement).await?;
     }
-    if index.deferred_unique.is_some() {
+    if index.is_searched() {
         refuse_same_keys(d, table, at).await?;
     }
     Ok(())
 }
 
-/// An error if two entries of an index that is to be unique have the same key.
+/// An error if two entries of an index that is to be unique have the same key, or break its EXCLUDE constraint.
 pub(super) async fn refuse_same_keys(
     d: &DdlContext<'_>,
     table: &Arc<Table>,
     at: usize,
 ) -> Result<()> {
+    if let Some(excluder) = super::exclusion::excluder(d, table, at)? {
+        return super::exclusion::check_rows(d, table, at, &excluder).await;
+    }
     let index = &table.indexes[at];
     let codec = TableCodec::new(Arc::clone(table))?;
     let expressions = IndexExpressions::new(d, table, index)?;

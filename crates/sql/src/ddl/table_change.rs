@@ -1,6 +1,6 @@
 //! The actions of ALTER TABLE that `sqlparser`'s tree cannot say: identities, generation expressions, options.
 
-use super::create_table::{check_collation, check_generated, table_options};
+use super::create_table::{check_generated, table_options};
 use super::names::{ident, no_column, object_name};
 use super::rewrite::{self, NewValue};
 use super::view::quoted_ident;
@@ -155,7 +155,7 @@ async fn change_column(
     let schema = schema_name(d.catalog, table.schema);
     match change {
         ColumnChange::Tuning => Ok(()),
-        ColumnChange::Collation(collation) => check_collation(collation),
+
         ColumnChange::AddIdentity {
             kind,
             options,

@@ -140,6 +140,7 @@ impl Compiler<'_> {
                     });
                 }
                 match (call.func.name(), call.args.as_slice()) {
+                    (crate::query::array_forms::NAME, [array]) => *self.boxed(array, depth)?,
                     ("coalesce", args) => Scalar::Coalesce(self.all(args, depth)?),
                     ("nullif", [left, right]) if !self.blank_padded(left) => {
                         Scalar::NullIf(self.boxed(left, depth)?, self.boxed(right, depth)?)

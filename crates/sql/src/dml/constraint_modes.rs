@@ -28,7 +28,7 @@ impl ConstraintModes {
 
     /// The same of an index that belongs to a constraint.
     pub fn defers_unique(&self, index: &Index) -> bool {
-        let constraint = index.constraint_oid.zip(index.deferred_unique);
+        let constraint = index.constraint_oid.zip(index.deferral());
         constraint.is_some_and(|(oid, initially)| self.is_deferred(oid, initially))
     }
 

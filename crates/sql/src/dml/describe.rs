@@ -92,7 +92,7 @@ impl DmlPlan {
             && table
                 .indexes
                 .iter()
-                .all(|index| index.valid && index.deferred_unique.is_none())
+                .all(|index| index.valid && !index.is_searched())
             && !self.returned.as_ref().is_some_and(Returning::takes_queries)
     }
 

@@ -407,7 +407,7 @@ fn plan_query(
                 Some(Arc::new(CastUdf::new(
                     SqlType::Text,
                     column.sql_type.clone(),
-                    !column.sql_type.is_string(),
+                    !column.sql_type.uncollated().is_string(),
                 )))
             } else {
                 assignment_cast(&found.sql_type, column)?

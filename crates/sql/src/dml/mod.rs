@@ -17,6 +17,7 @@
 mod change;
 mod constraint_modes;
 mod describe;
+pub mod exclusion;
 mod fields;
 mod identity;
 mod images;

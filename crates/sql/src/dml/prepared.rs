@@ -94,6 +94,7 @@ pub struct PreparedIndex {
     predicate: Option<Scalar>,
     /// The positions that these read.
     pub reads: Vec<usize>,
+    pub excluder: Option<super::exclusion::Excluder>,
 }
 
 /// A foreign key of this table, with the way to the row it points to. The key's values are the
@@ -368,10 +369,12 @@ impl Prepared {
             for scalar in values.iter().chain(&predicate) {
                 scalar.collect_columns(&mut reads);
             }
+            let excluder = super::exclusion::Excluder::of(planner, &codec, indexes.len())?;
             indexes.push(PreparedIndex {
                 values,
                 predicate,
                 reads,
+                excluder,
             });
         }
         let catalog = planner.catalog;

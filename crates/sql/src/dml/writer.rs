@@ -12,6 +12,7 @@
 
 mod early;
 mod entries;
+mod excluding;
 mod firing;
 mod partitions;
 mod regions;
@@ -73,7 +74,7 @@ pub enum Pending {
         key: usize,
         at: Key,
     },
-    /// No other row may have the key of the row under `at` in an index whose constraint is deferrable.
+    /// No other row may conflict with the row under `at` in an index whose constraint is deferrable.
     Unique {
         table: ObjectId,
         index: usize,
@@ -309,9 +310,9 @@ impl<'a> Writer<'a> {
         mut rows: Vec<Row>,
     ) -> Result<Vec<Row>> {
         let mut indexes = prepared.table.indexes.iter();
-        let deferrable = indexes.any(|index| index.deferred_unique.is_some());
+        let is_searched = indexes.any(|index| index.is_searched());
         if rows.len() >= FRESH_ROWS_MIN
-            && !deferrable
+            && !is_searched
             && self.guard.is_none()
             && !prepared.waits
             && self.events.is_empty()
@@ -516,7 +517,7 @@ impl<'a> Writer<'a> {
                     codec.behind_prefix(&a.key) == codec.behind_prefix(&b.key)
                 });
             if let Some(before) = before {
-                self.delete_entry(prepared, index, before, key).await?;
+                self.delete_entry(prepared, index, before, old, key).await?;
             }
             if after.is_some() {
                 self.insert_entry(prepared, index, &new, &new_key, Origin::of_update(was_own))
@@ -569,7 +570,7 @@ impl<'a> Writer<'a> {
         self.change_entries(prepared, Some((key, &old)), None)?;
         for index in ordered_indexes(prepared) {
             if let Some(entry) = prepared.index_entry(index, &old, key, self.ctx)? {
-                self.delete_entry(prepared, index, entry, key).await?;
+                self.delete_entry(prepared, index, entry, &old, key).await?;
             }
         }
         self.change_successor(prepared, Some(&old), None)?;
@@ -628,8 +629,12 @@ impl<'a> Writer<'a> {
         prepared: &Prepared,
         index: usize,
         entry: IndexEntryKey,
+        row: &Row,
         key: &Key,
     ) -> Result<()> {
+        if prepared.indexes[index].excluder.is_some() {
+            Box::pin(self.leave_group(prepared, index, row, &entry.key)).await?;
+        }
         if entry.unique {
             let stored = self.lock_and_get(&entry.key, LockMode::Exclusive).await?;
             if found(stored).is_none_or(|row| row[..] != *prepared.codec.row_suffix(key)) {
@@ -667,6 +672,9 @@ impl<'a> Writer<'a> {
                 at: key.clone(),
             });
         }
+        if let Some(excluder) = &prepared.indexes[index].excluder {
+            Box::pin(self.enter_group(prepared, index, excluder, &values, key)).await?;
+        }
         let suffix = Value::copy_from_slice(prepared.codec.row_suffix(key));
         self.txn.put(entry.key, suffix)
     }
@@ -697,6 +705,10 @@ impl<'a> Writer<'a> {
         let Some(values) = prepared.index_values(index, &row, self.ctx)? else {
             return Ok(());
         };
+        if let Some(excluder) = &prepared.indexes[index].excluder {
+            return Box::pin(self.require_no_conflict(prepared, index, excluder, &values, at))
+                .await;
+        }
         let has_null = values.iter().any(Datum::is_null);
         if has_null && !prepared.table.indexes[index].nulls_not_distinct {
             return Ok(());
@@ -827,7 +839,7 @@ impl<'a> Writer<'a> {
                 let index = &self.set.get(*table)?.table.indexes[*index];
                 match &self.ctx.constraints {
                     Some(modes) => modes.defers_unique(index),
-                    None => index.deferred_unique == Some(true),
+                    None => index.deferral() == Some(true),
                 }
             }
             Pending::Parent {
@@ -1072,9 +1084,14 @@ impl<'a> Writer<'a> {
 
     /// What is committed in the table by now, with the transaction's own writes.
     async fn newest_view(&self, table: &Table) -> Result<ReadView> {
-        let rows = span_of(&table_prefix(table.data_id));
+        self.newest_view_of(&[span_of(&table_prefix(table.data_id))])
+            .await
+    }
+
+    /// The same for some spans.
+    async fn newest_view_of(&self, spans: &[txn::kv::Span]) -> Result<ReadView> {
         let shards = Arc::clone(&self.ctx.view.shards);
-        let at = shards.read_timestamp(ReadScope::Spans(&[rows])).await?;
+        let at = shards.read_timestamp(ReadScope::Spans(spans)).await?;
         Ok(ReadView {
             shards,
             at,

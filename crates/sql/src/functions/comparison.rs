@@ -75,6 +75,65 @@ pub fn ilike(text: &str, pattern: &str, escape: Option<char>) -> Result<bool> {
     like(&text.to_lowercase(), &pattern.to_lowercase(), escape)
 }
 
+/// LIKE of a text with a nondeterministic collation. What stands between two wildcards matches all that is equal to it.
+pub fn collated_like() -> super::ScalarFunction {
+    super::ScalarFunction {
+        evaluate: |context, args| {
+            let [Datum::Packed(value), Datum::Text(pattern)] = args else {
+                return Err(wrong_arguments("op ~~"));
+            };
+            let (Some(collation), Some(text)) = (value.kind.collation, value.collated_text())
+            else {
+                return Err(wrong_arguments("op ~~"));
+            };
+            let places: Vec<usize> = text
+                .char_indices()
+                .map(|(at, _)| at)
+                .chain([text.len()])
+                .collect();
+            // The places up to which the pattern so far can match.
+            let mut reached = vec![false; places.len()];
+            reached[0] = true;
+            let is_character = |token: &LikeToken| matches!(token, LikeToken::Character(_));
+            for run in compile_like(pattern, Some('\\'))?
+                .chunk_by(|a, b| is_character(a) && is_character(b))
+            {
+                let part: String = run
+                    .iter()
+                    .filter_map(|token| match token {
+                        LikeToken::Character(c) => Some(*c),
+                        _ => None,
+                    })
+                    .collect();
+                let mut next = vec![false; places.len()];
+                for from in (0..places.len()).filter(|from| reached[*from]) {
+                    context.cancel.check()?;
+                    match run[0] {
+                        LikeToken::AnyString => {
+                            next[from..].fill(true);
+                            break;
+                        }
+                        LikeToken::AnyCharacter => next[from + 1..]
+                            .iter_mut()
+                            .take(1)
+                            .for_each(|it| *it = true),
+                        LikeToken::Character(_) => {
+                            for (to, is_reached) in next.iter_mut().enumerate().skip(from) {
+                                let piece = &text.as_bytes()[places[from]..places[to]];
+                                *is_reached = *is_reached
+                                    || collation.compare(piece, part.as_bytes()).is_eq();
+                            }
+                        }
+                    }
+                }
+                reached = next;
+            }
+            Ok(Datum::Bool(reached.last() == Some(&true)))
+        },
+        ..super::define::constant("collated like(any, text) bool")
+    }
+}
+
 enum LikeToken {
     AnyString,
     AnyCharacter,

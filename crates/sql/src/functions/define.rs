@@ -32,15 +32,20 @@ impl<'a> Definitions<'a> {
         self.add(signature, true, evaluate, None);
     }
 
-    /// A strict function for each built-in range type. The signature is that for `int4range`, with `int4` for its bounds.
+    /// A strict function for each built-in range type. The signature is that for `int4range`, with `int4` for its bounds and
+    /// `int4multirange` for its multirange.
     pub fn of_ranges(&mut self, signature: &'static str, evaluate: Evaluate) {
-        use types::packed::{KINDS, range};
-        for kind in KINDS.iter().filter(|kind| kind.category == 'R') {
+        use types::packed::{multirange, range};
+        for (kind, many) in multirange::PAIRS {
             let mut function = ScalarFunction {
                 evaluate,
                 ..constant(signature)
             };
             let replace = |own: &mut SqlType| match own {
+                SqlType::Packed(it) if *it.kind() == multirange::INT4MULTIRANGE => {
+                    *own = many.sql_type()
+                }
+                SqlType::Array(element) => **element = kind.sql_type(),
                 SqlType::Packed(_) => *own = kind.sql_type(),
                 SqlType::Int4 => *own = range::subtype(kind),
                 _ => {}

@@ -10,6 +10,8 @@ use types::{Array, Datum, Error, Jsonb, Result, SqlState};
 pub(crate) const SAMPLED: &str = "is sampled";
 /// An array with the one element of another at the subscripts.
 pub(crate) const WITH_ELEMENT: &str = "with element";
+/// An array with the elements of another between the bounds: see [`syntax::WITH_SLICE`].
+pub(crate) const WITH_SLICE: &str = "with slice";
 /// A document with a value at the end of a path, which is made as far as it is missing.
 pub(crate) const WITH_MEMBER: &str = "with member";
 
@@ -40,6 +42,30 @@ pub(super) fn register(registry: &mut Registry) {
             Ok(Datum::Array(Arc::new(
                 whole.assign(&subscripts, value.subscript(&[1]))?,
             )))
+        },
+    );
+    d.nullable(
+        "with slice(anyarray, anyarray, variadic int4) anyarray",
+        |_, args| {
+            let bound = |at: usize, open: i32| {
+                int4(args, at)
+                    .map(|it| (it != open).then_some(it))
+                    .map_err(|_| null_subscript("array"))
+            };
+            let bounds = (2..args.len())
+                .step_by(2)
+                .map(|at| Ok((bound(at, i32::MIN)?, bound(at + 1, i32::MAX)?)));
+            let bounds = bounds.collect::<Result<Vec<_>>>()?;
+            let empty = |element| Arc::new(Array::from_elements(element, Vec::new()));
+            Ok(Datum::Array(
+                match (array(args, 0).ok(), array(args, 1).ok()) {
+                    (whole, Some(source)) => {
+                        let whole = whole.unwrap_or_else(|| empty(source.element_type.clone()));
+                        Arc::new(whole.assign_slice(&bounds, &source)?)
+                    }
+                    (whole, None) => whole.unwrap_or_else(|| empty(types::SqlType::Text)),
+                },
+            ))
         },
     );
     d.nullable(

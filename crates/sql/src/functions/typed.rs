@@ -75,6 +75,7 @@ plain!(packed::ltree::Ltree, unpack, pack);
 plain!(packed::macaddr::MacAddress, unpack, pack);
 plain!(packed::macaddr8::MacAddress8, unpack, pack);
 plain!(packed::money::Money, unpack, pack);
+plain!(packed::multirange::Multirange, ranges, pack);
 plain!(packed::range::Range, unpack, pack);
 plain!(packed::regconfig::SearchConfig, unpack, pack);
 plain!(packed::timetz::TimeTz, unpack, pack);
@@ -84,6 +85,11 @@ plain!(packed::vector::Vector, unpack, pack);
 
 fn unpack<T: Value>(args: &[Datum], index: usize) -> Result<T> {
     T::unpack(Argument::read(args, index)?)
+}
+
+/// A range will do, too.
+fn ranges(args: &[Datum], index: usize) -> Result<packed::multirange::Multirange> {
+    packed::multirange::Multirange::of(Argument::read(args, index)?)
 }
 
 fn pack(value: impl Value) -> Datum {

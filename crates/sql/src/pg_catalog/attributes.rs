@@ -2,7 +2,7 @@
 
 use super::definitions::{RowBuilder, definitions};
 use super::indexes::indexes;
-use super::relations::{DEFAULT_COLLATION, database};
+use super::relations::database;
 use super::value::{bool, character, int2, int4, oid, text};
 use super::{deparse, expression_text, with_types};
 use crate::catalog::descriptor::*;
@@ -24,11 +24,7 @@ pub(super) fn type_columns(sql_type: &SqlType) -> [(&'static str, Datum); 6] {
         _ if len < 0 => 'x',
         _ => 'p',
     };
-    let collation = if sql_type.is_string() && *sql_type != SqlType::InternalChar {
-        DEFAULT_COLLATION
-    } else {
-        0
-    };
+    let collation = crate::catalog::collations::collation_oid(sql_type);
     [
         ("atttypid", oid(sql_type.oid())),
         ("attlen", Datum::Int2(len)),

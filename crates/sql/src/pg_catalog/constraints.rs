@@ -100,23 +100,20 @@ pub fn pg_constraint(ctx: &StatementContext) -> Result<Vec<Row>> {
             let Some(constraint) = index.constraint_oid else {
                 continue;
             };
-            let columns: Vec<usize> = index
-                .columns
-                .iter()
-                .filter_map(|column| match column.key {
-                    IndexKey::Column(position) => Some(position),
-                    IndexKey::Expression(..) => None,
-                })
-                .collect();
+            let shown = index.as_written();
+            let columns = shown.columns.iter().map(|column| match column.key {
+                IndexKey::Column(position) => (position + 1) as i16,
+                IndexKey::Expression(..) => 0,
+            });
             add(
                 constraint,
                 &index.name,
-                'u',
+                index.exclusion().map_or('u', |_| 'x'),
                 &[
-                    ("condeferrable", bool(index.deferred_unique.is_some())),
-                    ("condeferred", bool(index.deferred_unique == Some(true))),
+                    ("condeferrable", bool(index.deferral().is_some())),
+                    ("condeferred", bool(index.deferral() == Some(true))),
                     ("conindid", oid(index.oid)),
-                    ("conkey", numbers(&columns)),
+                    ("conkey", int2_array(columns)),
                 ],
             )?;
         }

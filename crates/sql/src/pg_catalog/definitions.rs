@@ -175,7 +175,7 @@ macro_rules! fixed_tables {
 pub type RowsFunction = fn(&StatementContext) -> Result<Vec<Row>>;
 
 fixed_tables! {
-    pg_am pg_cast pg_collation pg_language pg_opclass pg_operator pg_opfamily pg_proc pg_range pg_tablespace
+    pg_am pg_cast pg_language pg_opclass pg_operator pg_opfamily pg_proc pg_range pg_tablespace
     pg_type
 }
 
@@ -220,7 +220,6 @@ mod tests {
         for (name, text) in [
             ("pg_am", include_str!("data/pg_am.tsv")),
             ("pg_cast", include_str!("data/pg_cast.tsv")),
-            ("pg_collation", include_str!("data/pg_collation.tsv")),
             ("pg_language", include_str!("data/pg_language.tsv")),
             ("pg_opclass", include_str!("data/pg_opclass.tsv")),
             ("pg_operator", include_str!("data/pg_operator.tsv")),

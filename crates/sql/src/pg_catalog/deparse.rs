@@ -150,22 +150,7 @@ pub fn index_definition(
         ));
     }
     let index = table.indexes.iter().find(|index| index.oid == oid)?;
-    let columns: Vec<String> = index
-        .columns
-        .iter()
-        .enumerate()
-        .map(|(at, column)| {
-            let key = match &column.key {
-                // An expression that is no function call stands in parentheses of its own.
-                IndexKey::Expression(text, _) => match crate::ddl::parse_expression(text) {
-                    Ok(Expr::Function(_)) => index_column(table, column, pretty),
-                    _ => format!("({})", index_column(table, column, pretty)),
-                },
-                IndexKey::Column(_) => index_column(table, column, pretty),
-            };
-            format!("{key}{}", key_options(catalog, path, table, index, at))
-        })
-        .collect();
+    let columns = key_texts(catalog, path, table, index, pretty);
     let mut out = format!(
         "CREATE {}INDEX {} ON {on} USING {} ({})",
         match index.unique || index.deferred_unique.is_some() {
@@ -176,6 +161,47 @@ pub fn index_definition(
         index.method,
         columns.join(", ")
     );
+    out.push_str(&after_keys(table, index));
+    if let Some(predicate) = &index.predicate {
+        out.push_str(&format!(
+            " WHERE {}",
+            expression_text::shown_as(predicate, Some(table), pretty)
+        ));
+    }
+    Some(out)
+}
+
+/// The key columns of an index with their options.
+fn key_texts(
+    catalog: &Catalog,
+    path: &[String],
+    table: &Table,
+    index: &Index,
+    pretty: bool,
+) -> Vec<String> {
+    let index = &*index.as_written();
+    index
+        .columns
+        .iter()
+        .enumerate()
+        .map(|(at, column)| {
+            let key = match &column.key {
+                // An expression that is no function call stands in parentheses of its own.
+                IndexKey::Expression(text, _) => match crate::ddl::parse_expression(text) {
+                    Ok(Expr::Function(_)) => index_column(table, column, pretty),
+                    Ok(Expr::Collate { .. }) => index_column(table, column, true),
+                    _ => format!("({})", index_column(table, column, pretty)),
+                },
+                IndexKey::Column(_) => index_column(table, column, pretty),
+            };
+            format!("{key}{}", key_options(catalog, path, table, index, at))
+        })
+        .collect()
+}
+
+/// What stands between the keys of an index and its predicate.
+fn after_keys(table: &Table, index: &Index) -> String {
+    let mut out = String::new();
     if !index.include.is_empty() {
         out.push_str(&format!(" INCLUDE ({})", names(table, &index.include)));
     }
@@ -197,13 +223,44 @@ pub fn index_definition(
             options.collect::<Vec<_>>().join(", ")
         ));
     }
-    if let Some(predicate) = &index.predicate {
-        out.push_str(&format!(
-            " WHERE {}",
-            expression_text::shown_as(predicate, Some(table), pretty)
-        ));
+    out
+}
+
+/// `EXCLUDE USING …`; `None` if the index has no such constraint.
+pub fn exclusion_definition(
+    catalog: &Catalog,
+    path: &[String],
+    table: &Table,
+    index: &Index,
+    pretty: bool,
+) -> Option<String> {
+    let exclusion = index.exclusion()?;
+    let keys = key_texts(catalog, path, table, index, pretty).into_iter();
+    let keys = keys.zip(exclusion.as_written(&exclusion.operators));
+    let keys: Vec<String> = keys
+        .map(|(key, operator)| format!("{key} WITH {operator}"))
+        .collect();
+    let predicate = index.predicate.as_ref().map_or_else(String::new, |text| {
+        format!(
+            " WHERE ({})",
+            expression_text::shown_as(text, Some(table), pretty)
+        )
+    });
+    Some(format!(
+        "EXCLUDE USING {} ({}){}{predicate}{}",
+        index.method,
+        keys.join(", "),
+        after_keys(table, index),
+        deferral(index)
+    ))
+}
+
+fn deferral(index: &Index) -> &'static str {
+    match index.deferral() {
+        None => "",
+        Some(false) => " DEFERRABLE",
+        Some(true) => " DEFERRABLE INITIALLY DEFERRED",
     }
-    Some(out)
 }
 
 fn action(action: ReferentialAction) -> &'static str {
@@ -234,6 +291,9 @@ pub fn constraint_definition(
         .iter()
         .find(|index| index.constraint_oid == Some(oid))
     {
+        if index.exclusion().is_some() {
+            return exclusion_definition(catalog, &settings.search_path, table, index, pretty);
+        }
         let columns: Vec<String> = index
             .columns
             .iter()
@@ -244,11 +304,7 @@ pub fn constraint_definition(
         } else {
             ""
         };
-        let deferral = match index.deferred_unique {
-            None => "",
-            Some(false) => " DEFERRABLE",
-            Some(true) => " DEFERRABLE INITIALLY DEFERRED",
-        };
+        let deferral = deferral(index);
         return Some(format!(
             "UNIQUE{distinct} ({}){deferral}",
             columns.join(", ")

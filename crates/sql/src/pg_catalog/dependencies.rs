@@ -88,6 +88,14 @@ pub fn pg_description(ctx: &StatementContext) -> Result<Vec<Row>> {
     for schema in ctx.catalog.schemas(database) {
         add(schema.oid, PG_NAMESPACE, 0, &schema.comment)?;
     }
+    for collation in ctx.catalog.collations(database) {
+        add(
+            collation.oid,
+            super::collations::PG_COLLATION,
+            0,
+            &collation.comment,
+        )?;
+    }
     for extension in super::extensions::installed(ctx) {
         add(
             extension.oid,

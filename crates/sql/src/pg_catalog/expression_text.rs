@@ -248,9 +248,11 @@ impl Writer<'_> {
         let simple = |text: String, sql_type| Part::new(Kind::Simple, text, Some(sql_type));
         Some(match expression {
             Expr::Nested(inner) => self.write(inner)?,
-            Expr::Identifier(_) if self.value.is_some() => {
-                Part::new(Kind::Simple, "VALUE".into(), self.value.cloned())
-            }
+            Expr::Identifier(_) if self.value.is_some() => Part::new(
+                Kind::Simple,
+                "VALUE".into(),
+                self.value.map(SqlType::uncollated),
+            ),
             // OLD and NEW in the condition of a trigger.
             Expr::CompoundIdentifier(parts) if self.table.is_none() => {
                 let parts: Vec<String> = parts.iter().map(|it| quote_ident(&fold(it))).collect();
@@ -260,7 +262,7 @@ impl Writer<'_> {
                 let name = fold(name);
                 let column = self.table.and_then(|table| {
                     let position = table.column_position(&name)?;
-                    Some(table.columns[position].sql_type.clone())
+                    Some(table.columns[position].sql_type.uncollated())
                 });
                 Part::new(Kind::Simple, quote_ident(&name), column)
             }
@@ -397,6 +399,12 @@ impl Writer<'_> {
                 let root = self.write(root)?.sql_type;
                 let element = root.and_then(|root| root.element_type());
                 Part::new(Kind::Simple, expression.to_string(), element)
+            }
+            Expr::Collate { expr, collation } => {
+                let value = self.write(expr)?.among_texts();
+                let sql_type = value.sql_type.clone();
+                let text = format!("{} COLLATE {collation}", self.inside(value, Place::Operand));
+                Part::new(Kind::Quantified, text, sql_type)
             }
             // As it was written.
             other => Part::new(Kind::Quantified, other.to_string(), None::<SqlType>),

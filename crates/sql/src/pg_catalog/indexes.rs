@@ -3,7 +3,7 @@
 use super::definitions::RowBuilder;
 use super::expression_text;
 use super::operator_classes;
-use super::relations::{DEFAULT_COLLATION, database};
+use super::relations::database;
 use super::value::{bool, int2, int2_vector, oid, oid_vector, text};
 use crate::catalog::descriptor::*;
 use crate::context::StatementContext;
@@ -29,7 +29,7 @@ impl IndexView<'_> {
 
     fn class(&self, at: usize, sql_type: &SqlType) -> u32 {
         let given = self.index.and_then(|index| {
-            operator_classes::by_name(self.method(), index.tuning.classes.get(&at)?)
+            operator_classes::by_name(self.method(), index.as_written().tuning.classes.get(&at)?)
         });
         let class = given.or_else(|| operator_classes::default_for(self.method(), sql_type));
         class.map_or_else(|| operator_class(sql_type), |class| class.oid)
@@ -57,7 +57,7 @@ pub fn indexes(table: &Table) -> Vec<IndexView<'_>> {
         out.push(IndexView {
             oid: index.oid,
             name: &index.name,
-            columns: index.columns.clone(),
+            columns: index.as_written().columns.clone(),
             unique: index.unique || index.deferred_unique.is_some(),
             primary: false,
             index: Some(index),
@@ -115,12 +115,8 @@ pub fn pg_index(ctx: &StatementContext) -> Result<Vec<Row>> {
                         sql_type.clone()
                     }
                 };
-                classes.push(view.class(classes.len(), &sql_type));
-                collations.push(if sql_type.is_string() {
-                    DEFAULT_COLLATION
-                } else {
-                    0
-                });
+                classes.push(view.class(classes.len(), &sql_type.uncollated()));
+                collations.push(crate::catalog::collations::collation_oid(&sql_type));
                 options.push(i16::from(column.descending) | (i16::from(column.nulls_first) << 1));
             }
             let key_columns = keys.len();
@@ -140,8 +136,12 @@ pub fn pg_index(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ),
                 ("indisprimary", bool(view.primary)),
                 (
+                    "indisexclusion",
+                    bool(view.index.is_some_and(|i| i.exclusion().is_some())),
+                ),
+                (
                     "indimmediate",
-                    bool(view.index.is_none_or(|i| i.deferred_unique.is_none())),
+                    bool(view.index.is_none_or(|i| i.deferral().is_none())),
                 ),
                 (
                     "indisvalid",

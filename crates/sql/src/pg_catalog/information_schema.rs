@@ -102,6 +102,18 @@ pub fn tables(ctx: &StatementContext) -> Result<Vec<Row>> {
 pub(super) fn type_facts(ctx: &StatementContext, sql_type: &SqlType) -> Vec<(&'static str, Datum)> {
     let number = |value: i32| Datum::Int4(value);
     let mut facts = Vec::new();
+    if let Some(own) = sql_type.collation().and_then(|it| {
+        ctx.catalog
+            .collation(super::relations::database(ctx), it.oid)
+    }) {
+        facts.push(("collation_catalog", catalog_name(ctx)));
+        facts.push((
+            "collation_schema",
+            text(&schema_name(&ctx.catalog, own.schema)),
+        ));
+        facts.push(("collation_name", text(&own.name)));
+    }
+    let sql_type = &sql_type.uncollated();
     let named = ctx.catalog.listed_type(&ctx.settings, sql_type.oid());
     let shown = match sql_type {
         SqlType::Array(_) | SqlType::Int2Vector | SqlType::OidVector => "ARRAY".to_string(),
@@ -272,7 +284,10 @@ struct Constraint<'a> {
 fn constraints(table: &Table) -> Vec<Constraint<'_>> {
     let mut out = Vec::new();
     for index in indexes(table) {
-        let constraint = index.primary || index.index.is_some_and(|i| i.constraint_oid.is_some());
+        let constraint = index.primary
+            || index
+                .index
+                .is_some_and(|i| i.constraint_oid.is_some() && i.exclusion().is_none());
         if !constraint {
             continue;
         }

@@ -2,6 +2,7 @@
 
 pub(crate) mod activity;
 mod attributes;
+pub(crate) mod collations;
 mod constraints;
 pub mod definitions;
 pub mod deparse;
@@ -208,6 +209,7 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
         grants::routines::<false>,
     ),
     ("pg_catalog", "pg_shdescription", server::pg_shdescription),
+    ("pg_catalog", "pg_collation", collations::pg_collation),
     ("pg_catalog", "pg_extension", extensions::pg_extension),
     (
         "pg_catalog",

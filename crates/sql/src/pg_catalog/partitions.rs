@@ -53,13 +53,7 @@ pub(super) fn pg_partitioned_table(ctx: &StatementContext) -> Result<Vec<Row>> {
         let class = |it: &SqlType| {
             Some(operator_classes::default_for(operator_classes::method_oid(method)?, it)?.oid)
         };
-        let collation = |it: &SqlType| {
-            if it.is_string() {
-                super::relations::DEFAULT_COLLATION
-            } else {
-                0
-            }
-        };
+
         out.push(&[
             ("partrelid", oid(table.oid)),
             ("partstrat", character(letter)),
@@ -77,7 +71,9 @@ pub(super) fn pg_partitioned_table(ctx: &StatementContext) -> Result<Vec<Row>> {
             ),
             (
                 "partcollation",
-                oid_vector(Vec::from_iter(types.iter().map(collation))),
+                oid_vector(Vec::from_iter(
+                    types.iter().map(crate::catalog::collations::collation_oid),
+                )),
             ),
             (
                 "partexprs",

@@ -21,8 +21,6 @@ pub const PG_DATABASE: u32 = 1262;
 pub const PG_AUTHID: u32 = 1260;
 pub const PG_CONSTRAINT: u32 = 2606;
 pub const PG_ATTRDEF: u32 = 2604;
-/// The default collation.
-pub const DEFAULT_COLLATION: u32 = 100;
 
 pub fn database(ctx: &StatementContext) -> ObjectId {
     ctx.catalog

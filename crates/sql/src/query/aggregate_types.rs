@@ -162,7 +162,7 @@ pub(crate) fn resolve(name: &str, types: &[SqlType], distinct: bool) -> Result<R
             returns: T::Text,
             distinct_within: false,
         },
-        ("array_agg", [ty]) if !ty.is_array() => {
+        ("array_agg", [ty]) => {
             let ty = crate::functions::aggregates::element_type(ty);
             Resolved {
                 udaf: df::array_agg::array_agg_udaf(),

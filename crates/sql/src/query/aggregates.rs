@@ -167,6 +167,11 @@ impl Binder<'_> {
             ));
         }
         let types: Vec<SqlType> = arguments.iter().map(|a| a.ty.clone()).collect();
+        if matches!(call.name.as_str(), "min" | "max") {
+            types
+                .iter()
+                .try_for_each(super::collations::check_determined)?;
+        }
         if call.name == "avg"
             && let [
                 SqlType::Int2
@@ -201,7 +206,7 @@ impl Binder<'_> {
             ("string_agg", [value, separator], _) => {
                 let constant = matches!(separator.expr, Expr::Literal(..) | Expr::Placeholder(_));
                 let plain = constant && order_by.is_empty() && !call.distinct;
-                match plain && value.ty != SqlType::Bytea {
+                match plain && value.ty != SqlType::Bytea && value.ty.collation().is_none() {
                     true => None,
                     false => crate::functions::aggregates::joined(&types, call.distinct),
                 }
@@ -263,9 +268,10 @@ impl Binder<'_> {
             // PostgreSQL finds the distinct values by sorting them, and so they come.
             order_by.push(value.clone().sort(true, false));
         }
+        let makes_list = resolved.udaf == df::array_agg::array_agg_udaf();
         let expr = make(resolved.udaf, bound, distinct, filter, order_by, form)?;
-        let expr = if resolved.produces == resolved.returns {
-            super::enum_lists::collected(expr, &resolved.returns)
+        let expr = if makes_list {
+            super::array_forms::collected(expr, &resolved.returns)
         } else {
             cast_expr(expr, &resolved.produces, &resolved.returns, false)
         };
@@ -314,7 +320,7 @@ impl Binder<'_> {
     pub fn sort_list(&mut self, items: &[ast::OrderByExpr], site: &Site<'_>) -> Result<Vec<Sort>> {
         let mut sorts = Vec::with_capacity(items.len());
         for item in items {
-            let typed = self.settled_expr(&item.expr, site)?;
+            let typed = self.apart(|binder| binder.settled_expr(&item.expr, site))?;
             sorts.push(sort(typed, &item.options)?);
         }
         Ok(sorts)
@@ -333,6 +339,7 @@ pub(crate) fn sort(typed: Typed, options: &ast::OrderByOptions) -> Result<Sort> 
         )
         .hint("Use an explicit ordering operator or modify the query."));
     }
+    super::collations::check_sortable(&typed.ty)?;
     let ascending = options.asc.unwrap_or(true);
     Ok(Sort {
         expr: typed.expr,
@@ -352,7 +359,7 @@ pub(crate) fn array_agg(value: Expr, order: Vec<Sort>) -> Expr {
     )
 }
 
-fn aggregate(
+pub(super) fn aggregate(
     udaf: Arc<AggregateUDF>,
     arguments: Vec<Expr>,
     distinct: bool,

@@ -90,6 +90,8 @@ pub(crate) struct Binder<'p> {
     pub acts: Option<&'static Action>,
     /// Aggregates in subqueries that are over the rows of a query around.
     pub moved_out: Vec<MovedOut>,
+    /// The collations other than the default of the operands of the expressions that are being bound.
+    pub operands: Vec<super::collations::Derived>,
     depth: usize,
 }
 
@@ -121,6 +123,7 @@ impl<'p> Binder<'p> {
             shows_row_keys: false,
             acts: None,
             moved_out: Vec::new(),
+            operands: Vec::new(),
             depth: 0,
         }
     }
@@ -194,7 +197,7 @@ impl<'p> Binder<'p> {
     pub fn expression_query(&mut self, query: &ast::Query, scope: &Scope<'_>) -> Result<Bound> {
         let outside = std::mem::replace(&mut self.unique_outputs, true);
         let locked = self.permission.locked.take();
-        let bound = self.deeper(|binder| binder.query(query, Some(scope)));
+        let bound = self.apart(|binder| binder.deeper(|binder| binder.query(query, Some(scope))));
         self.permission.locked = locked;
         self.unique_outputs = outside;
         bound
@@ -304,7 +307,7 @@ impl<'p> Binder<'p> {
                         self.coerce(known, to, explicit)
                     }
                     _ => {
-                        let base = to.without_typmod();
+                        let base = to.uncollated().without_typmod();
                         self.parameters[number - 1] = Some(base.clone());
                         let typed = placeholder(number, base);
                         if typed.ty == *to {
@@ -329,15 +332,6 @@ impl<'p> Binder<'p> {
                     return Ok(Typed::new(expr, to.clone()));
                 }
                 let (value, to) = self.read_literal(text, to, explicit)?;
-                // A plan's constant has one dimension that begins at 1; the executors of rows can read any array.
-                if let (Datum::Array(array), SqlType::Array(_)) = (&value, &to)
-                    && (array.dims.len() > 1 || array.dims.iter().any(|dim| dim.lower_bound != 1))
-                {
-                    return Ok(Typed::new(
-                        cast_expr(typed.expr, &SqlType::Text, &to, true),
-                        to,
-                    ));
-                }
                 Ok(Typed::new(literal(&value, &to)?, to))
             }
             // A column of unknown type, from a subquery's literal.
@@ -452,8 +446,8 @@ fn reads_settings(from: &SqlType, to: &SqlType) -> bool {
             || t.is_array()
             || super::casts::holds_times(t)
     };
-    let styled = to.is_string() && super::casts::is_styled(from);
-    stable(from) || stable(to) || styled || (from.is_string() && to.is_datetime())
+    let styled = to.uncollated().is_string() && super::casts::is_styled(from);
+    stable(from) || stable(to) || styled || (from.uncollated().is_string() && to.is_datetime())
 }
 
 /// A numeric constant's own precision and scale.

@@ -64,7 +64,8 @@ impl Binder<'_> {
         ))
     }
 
-    pub fn coalesce(&mut self, arguments: Vec<Typed>, name: &str) -> Result<Vec<Typed>> {
+    pub fn coalesce(&mut self, mut arguments: Vec<Typed>, name: &str) -> Result<Vec<Typed>> {
+        self.collate_alike(&mut arguments)?;
         let common = common_type(arguments.iter().map(|a| &a.ty), name)?;
         let mut bound = Vec::with_capacity(arguments.len());
         for argument in arguments {

@@ -190,6 +190,7 @@ impl Binder<'_> {
                 Ok(Typed::new(call, SqlType::Void))
             }
             syntax::WITH_ELEMENT => self.with_element(arguments),
+            syntax::WITH_SLICE => self.with_slice(arguments),
             "pg_sleep_for" | "pg_sleep_until" if arguments.len() == 1 => {
                 let mut time = arguments[0].clone();
                 if name == "pg_sleep_until" {
@@ -256,6 +257,7 @@ impl Binder<'_> {
             }
             "json_populate_record" | "jsonb_populate_record" => self.populate(name, arguments),
             "enum_first" | "enum_last" | "enum_range" => self.enum_function(name, arguments),
+            "pg_collation_for" if arguments.len() == 1 => self.collation_for(&arguments[0]),
             // Only here is the declared type known.
             "pg_typeof" if arguments.len() == 1 => {
                 let argument = &arguments[0];
@@ -338,7 +340,9 @@ impl Binder<'_> {
                 && types::packed::Kind::by_name(name).is_some_and(|kind| kind.category == 'G')
         };
         if let [argument] = arguments.as_slice()
-            && (overloads.is_empty() || reads_shape(argument))
+            && (overloads.is_empty()
+                || reads_shape(argument)
+                || argument.is_unknown() && name.ends_with("multirange"))
             && let Ok(to) = SqlType::from_internal_name(name)
             && can_cast(&argument.ty, &to, CastContext::Explicit)
         {
@@ -367,6 +371,7 @@ impl Binder<'_> {
         arguments: Vec<Typed>,
     ) -> Result<Typed> {
         self.saw_volatility(function.volatility);
+        self.check_search(function.name, &arguments)?;
         let writes_text = matches!(
             function.returns,
             ReturnType::Exact(SqlType::Text | SqlType::Json | SqlType::Jsonb)
@@ -419,21 +424,33 @@ impl Binder<'_> {
         let [column] = bound.columns.as_slice() else {
             return Err(Error::syntax("subquery must return only one column"));
         };
-        let ty = SqlType::Array(Box::new(column.ty.clone()));
+        let nested = column
+            .ty
+            .is_array()
+            .then(|| crate::functions::aggregates::nesting(&column.ty, false));
+        let ty = nested.as_ref().map_or_else(
+            || SqlType::array_of(column.ty.clone()),
+            |it| it.returns.clone(),
+        );
         let value = Expr::Column(datafusion::common::Column::new_unqualified(
             &column.internal,
         ));
         let (input, order) = into_ordered(bound.plan);
-        let aggregate = super::aggregates::array_agg(value, order);
+        let aggregate = match nested {
+            Some(nested) => {
+                super::aggregates::aggregate(nested.udaf, vec![value], false, None, order)
+            }
+            None => super::aggregates::array_agg(value, order),
+        };
         let plan = datafusion::logical_expr::LogicalPlanBuilder::from(input)
             .aggregate(Vec::<Expr>::new(), vec![aggregate])
             .and_then(|b| b.build())
-            .and_then(|plan| super::enum_lists::collected_in(plan, &column.ty))
+            .and_then(|plan| super::array_forms::collected_in(plan, &column.ty))
             .map_err(super::errors::from_datafusion)?;
         let subquery = super::quantified::subquery_of(plan);
         // No rows make an empty array, where array_agg gives NULL.
         let empty = Datum::Array(Arc::new(types::Array::from_elements(
-            column.ty.clone(),
+            ty.without_array().clone(),
             Vec::new(),
         )));
         let scalar = Expr::ScalarSubquery(subquery);
@@ -441,7 +458,7 @@ impl Binder<'_> {
             None,
             vec![(
                 Box::new(Expr::IsNotNull(Box::new(scalar.clone()))),
-                Box::new(scalar),
+                Box::new(super::array_forms::collected(scalar, &ty)),
             )],
             Some(Box::new(super::binder::literal(&empty, &ty)?)),
         );

@@ -123,6 +123,9 @@ fn is_relabelling(from: &SqlType, to: &SqlType) -> bool {
             matches!(from, SqlType::Text | SqlType::Varchar(_) | SqlType::Name)
         }
         _ if from.is_oid() && to.is_oid() => true,
+        (SqlType::Packed(_), _) if from.collation().is_some() => {
+            from.same_base(to) && to.typmod() == -1
+        }
         (SqlType::Composite(_), SqlType::Record) => true,
         (SqlType::Interval(_), SqlType::Interval(None)) => true,
         (SqlType::Packed(_), SqlType::Packed(own)) => own.modifier.is_none() && from.same_base(to),
@@ -196,15 +199,18 @@ impl CastUdf {
             let t = t.without_array();
             holds_times(t) || matches!(t, SqlType::TimestampTz(_)) || t.is_oid()
         };
-        let reads_clock = from.is_string() && to.without_array().is_datetime();
-        let has_style = to.is_string() && is_styled(&from);
+        let reads_clock = from.uncollated().is_string() && to.without_array().is_datetime();
+        let has_style = to.uncollated().is_string() && is_styled(&from);
         let volatility = if stable(&from) || stable(&to) || reads_clock || has_style {
             Volatility::Stable
         } else {
             Volatility::Immutable
         };
         CastUdf {
-            name: format!("cast to {}", to.name()),
+            name: match to.collation() {
+                Some(collation) => format!("cast to {} collate {}", to.name(), collation.oid),
+                None => format!("cast to {}", to.name()),
+            },
             from,
             to,
             explicit,
@@ -352,6 +358,16 @@ pub fn cast_datum(
 ) -> Result<Datum> {
     match value {
         Datum::Null => Ok(Datum::Null),
+        Datum::Packed(own)
+            if own.collated_text().is_some() && super::object_names::are_read_for(to) =>
+        {
+            super::object_names::parse(
+                own.collated_text().unwrap_or_default(),
+                to,
+                &context.catalog,
+                &context.settings,
+            )
+        }
         Datum::Text(text) if super::object_names::are_read_for(to) => {
             super::object_names::parse(text, to, &context.catalog, &context.settings)
         }
@@ -371,12 +387,12 @@ pub fn cast_datum(
             }
             Ok(Datum::Array(Arc::new(converted)))
         }
-        Datum::Array(_) | Datum::Record(_) if to.is_string() => {
+        Datum::Array(_) | Datum::Record(_) if to.uncollated().is_string() => {
             let text = value.to_text(from, &format_with_names(context));
             let text = Datum::Text(text.into());
             types::cast::cast(text, &SqlType::Text, to, cast_context(explicit), format)
         }
-        Datum::Oid(oid) if to.is_string() && *from != SqlType::Oid => {
+        Datum::Oid(oid) if to.uncollated().is_string() && *from != SqlType::Oid => {
             let text = super::object_names::show(*oid, from, &context.catalog, &context.settings);
             types::cast::cast(
                 Datum::Text(text.into()),

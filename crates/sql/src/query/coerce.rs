@@ -61,6 +61,19 @@ pub fn numeric_of(precision: i32, scale: i32) -> SqlType {
 /// The type in which two types are compared, if they can be.
 pub(crate) fn comparison_type(left: &SqlType, right: &SqlType) -> Option<SqlType> {
     use SqlType as T;
+    if let Some(collation) = super::collations::merged(left.collation(), right.collation()) {
+        let plain = [left.uncollated(), right.uncollated()];
+        // A column that needs no cast can be looked up in its index.
+        let is_varchar = |at: usize| {
+            matches!(plain[at], T::Varchar(_)) && [left, right][at].collation().is_some()
+        };
+        let common = match (&plain, comparison_type(&plain[0], &plain[1])?) {
+            ([T::Char(_), T::Varchar(_)] | [T::Varchar(_), T::Char(_)], _) => T::BPCHAR,
+            (_, T::Text) if is_varchar(0) || is_varchar(1) => T::Varchar(None),
+            (_, common) => common,
+        };
+        return Some(common.collated(Some(collation)));
+    }
     let comparable = |t: &SqlType| t.is_orderable();
     let common = match (left, right) {
         (T::Unknown, T::Unknown) => T::Text,
@@ -142,7 +155,11 @@ pub fn common_type<'a>(
 ) -> Result<SqlType> {
     let mut chosen: Option<SqlType> = None;
     let mut has_literal = false;
+    let mut collation = None;
     for next in types {
+        collation = super::collations::merged(collation, next.collation());
+        let plain = next.collation().map(|_| next.uncollated());
+        let next = plain.as_ref().unwrap_or(next);
         if matches!(next, SqlType::Unknown) {
             has_literal = true;
             continue;
@@ -213,11 +230,15 @@ pub fn common_type<'a>(
             chosen = Some(current.clone());
         }
     }
-    Ok(match chosen {
+    let common = match chosen {
         None => SqlType::Text,
         // A literal knows no length: beside it a column's `varchar(5)` is a varchar.
         Some(chosen) if has_literal => chosen.without_typmod(),
         Some(chosen) => chosen,
+    };
+    Ok(match collation {
+        Some(_) => common.collated(collation),
+        None => common,
     })
 }
 

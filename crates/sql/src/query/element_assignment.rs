@@ -3,7 +3,7 @@
 use super::binder::Binder;
 use super::coerce::can_cast;
 use super::scope::Typed;
-use crate::functions::forms::{WITH_ELEMENT, WITH_MEMBER};
+use crate::functions::forms::{WITH_ELEMENT, WITH_MEMBER, WITH_SLICE};
 use types::cast::CastContext;
 use types::{Error, Result, SqlState, SqlType};
 
@@ -40,6 +40,28 @@ impl Binder<'_> {
             all.push(self.assigned(subscript, &SqlType::Int4)?);
         }
         self.call(WITH_ELEMENT, all)
+    }
+
+    pub(super) fn with_slice(&mut self, arguments: Vec<Typed>) -> Result<Typed> {
+        let array = match arguments.first().map(|whole| &whole.ty) {
+            Some(array @ SqlType::Array(_)) => array.clone(),
+            Some(SqlType::Jsonb) => {
+                return Err(Error::new(
+                    SqlState::DATATYPE_MISMATCH,
+                    "jsonb subscript does not support slices",
+                ));
+            }
+            other => {
+                return Err(super::array_expressions::not_subscripted(
+                    other.unwrap_or(&SqlType::Unknown),
+                ));
+            }
+        };
+        let mut all = Vec::with_capacity(arguments.len());
+        for (at, argument) in arguments.into_iter().enumerate() {
+            all.push(self.assigned(argument, if at < 2 { &array } else { &SqlType::Int4 })?);
+        }
+        self.call(WITH_SLICE, all)
     }
 
     fn assigned(&mut self, value: Typed, to: &SqlType) -> Result<Typed> {

@@ -16,7 +16,7 @@
 use super::casts::CastUdf;
 use super::functions::FunctionUdf;
 use super::key_function::{is_keyed, is_keyed_field, sort_key};
-use datafusion::arrow::array::Array;
+use datafusion::arrow::array::{Array, AsArray};
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
@@ -354,10 +354,14 @@ fn listed(expr: Expr, schema: &DFSchema) -> Result<Expr> {
         Some("op <> all") => true,
         _ => return Ok(expr),
     };
-    let [value, Expr::Literal(ScalarValue::List(array), _)] = call.args.as_slice() else {
+    let [value, Expr::Literal(ScalarValue::Struct(whole), _)] = call.args.as_slice() else {
         return Ok(expr);
     };
-    if array.is_null(0) || array.value_type() != value.get_type(schema)? {
+    let Some(array) = crate::arrow_bridge::arrays::lists(whole.as_ref()).as_list_opt::<i32>()
+    else {
+        return Ok(expr);
+    };
+    if whole.is_null(0) || array.value_type() != value.get_type(schema)? {
         return Ok(expr);
     }
     let elements = array.value(0);

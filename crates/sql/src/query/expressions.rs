@@ -4,7 +4,7 @@ use super::binder::{Binder, literal, unnested};
 use super::coerce::{CastContext, can_cast};
 use super::interval_fields::Cut;
 use super::literals::{string_value, text_literal, unknown_text};
-use super::names::{fold, object_name};
+use super::names::fold;
 use super::scope::{Scope, Typed};
 use datafusion::logical_expr::expr::Exists;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
@@ -69,7 +69,8 @@ impl Binder<'_> {
         {
             return self.logical_chain(expr, op, site);
         }
-        let typed = self.deeper(|binder| binder.expr_at_level(expr, site))?;
+        let typed =
+            self.deeper(|binder| binder.deriving(expr, |binder| binder.expr_at_level(expr, site)))?;
         self.permission.uses_as(expr, &typed.expr)?;
         Ok(typed)
     }
@@ -410,16 +411,7 @@ impl Binder<'_> {
                 }
                 self.call("overlay", arguments)
             }
-            E::Collate { expr, collation } => {
-                let name = object_name(collation).pop().unwrap_or_default();
-                if !matches!(
-                    name.as_str(),
-                    "c" | "C" | "posix" | "POSIX" | "default" | "ucs_basic"
-                ) {
-                    return Err(Error::unsupported(format!("collation \"{name}\"")));
-                }
-                self.settled_expr(expr, site)
-            }
+            E::Collate { expr, collation } => self.collate(expr, collation, site),
             E::Tuple(items) => self.row(&items.iter().collect::<Vec<_>>(), None, site),
             E::QualifiedWildcard(name, _) => self.whole_row(super::records::starred(name, site)?),
             other => Err(Error::unsupported(format!("the expression {other}"))),

@@ -76,7 +76,9 @@ impl Binder<'_> {
                 format!("set-returning functions are not allowed in {}", site.clause),
             )),
             Some((set, true)) => Ok(Some(Typed::new(
-                Expr::Unnest(Unnest::new(set.expr)),
+                Expr::Unnest(Unnest::new(super::array_forms::to_unnest(
+                    set.expr, &set.ty,
+                ))),
                 set.ty.without_array().clone(),
             ))),
             value => Ok(value.map(|(value, _)| value)),

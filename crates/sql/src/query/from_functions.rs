@@ -1,5 +1,6 @@
 //! Functions in FROM, with ordinality, over columns of the items to their left.
 
+use super::array_forms::to_unnest;
 use super::binder::Binder;
 use super::errors::from_datafusion;
 use super::expressions::Site;
@@ -63,7 +64,11 @@ impl Binder<'_> {
                     .ok_or_else(|| Error::internal("a set that is no array"))?,
                 false => value.ty.clone(),
             };
-            exprs.push(value.expr.clone().alias(internal(columns.len())));
+            let expr = match returns_set {
+                true => to_unnest(value.expr.clone(), &value.ty),
+                false => value.expr.clone(),
+            };
+            exprs.push(expr.alias(internal(columns.len())));
             // A column without a name of its own is called like the function's alias.
             columns.push((column.clone().unwrap_or_else(|| shown.clone()), element));
         }
@@ -370,7 +375,10 @@ fn ordinals(arrays: &[Typed]) -> Expr {
     let ty = SqlType::Array(Box::new(SqlType::Int8));
     let types = arrays.iter().map(|array| array.ty.clone()).collect();
     let values = arrays.iter().map(|array| array.expr.clone()).collect();
-    FunctionUdf::new(Arc::new(function), types, ty).call(values)
+    to_unnest(
+        FunctionUdf::new(Arc::new(function), types, ty.clone()).call(values),
+        &ty,
+    )
 }
 
 pub(super) fn plain_arguments(arguments: &[ast::FunctionArg]) -> Result<Vec<&ast::Expr>> {

@@ -1,6 +1,7 @@
 //! GROUP BY: keys, grouping sets, and what may stand above the grouped rows.
 
 use super::binder::{Binder, unnested};
+use super::collations::check_sortable;
 use super::errors::from_datafusion;
 use super::expressions::Site;
 use super::functions::FunctionUdf;
@@ -34,6 +35,7 @@ struct Keys<'i> {
 impl Keys<'_> {
     fn item(&mut self, index: usize, binder: &mut Binder<'_>) -> Result<Expr> {
         let items = self.items;
+        check_sortable(&items[index].value.ty)?;
         let value = &items[index].value.expr;
         if !collect(std::iter::once(value), |e| {
             matches!(e, Expr::AggregateFunction(_))
@@ -205,7 +207,9 @@ impl Binder<'_> {
             sets: true,
             ..Site::plain(scope, "GROUP BY")
         };
-        let value = self.settled_expr(expr, &site)?.expr;
+        let value = self.settled_expr(expr, &site)?;
+        check_sortable(&value.ty)?;
+        let value = value.expr;
         let item = keys.items.iter().position(|item| item.value.expr == value);
         keys.named.push((value.clone(), item));
         Ok(value)

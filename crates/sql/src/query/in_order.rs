@@ -589,7 +589,11 @@ impl InOrder {
             })?);
             let (_, own) = expr.to_field(&narrow)?;
             let sql_type = sql_type_of(&own);
-            fields.push(field(&number.to_string(), &sql_type, true));
+            fields.push(match own.data_type() {
+                // What Unnest takes apart stays a list.
+                list @ DataType::List(_) => Field::new(number.to_string(), list.clone(), true),
+                _ => field(&number.to_string(), &sql_type, true),
+            });
             result_types.push(sql_type);
         }
         let fields = Fields::from(fields);
@@ -696,6 +700,10 @@ impl AsyncScalarUDFImpl for InOrder {
                 "values in order that are no struct",
             ));
         };
+        let columns = columns.into_iter().zip(fields.iter());
+        let columns =
+            columns.map(|(column, field)| super::kernels::as_type(column, field.data_type()));
+        let columns = columns.collect::<Result<_>>().map_err(external)?;
         let all = StructArray::try_new_with_length(fields.clone(), columns, None, rows)?;
         Ok(ColumnarValue::Array(Arc::new(all)))
     }

@@ -34,6 +34,7 @@ pub(crate) fn is_keyed(data_type: &DataType) -> bool {
             | DataType::Float64
             | DataType::Interval(_)
             | DataType::List(_)
+            | DataType::Struct(_)
     )
 }
 

@@ -123,7 +123,10 @@ impl LargeValues {
         column: &dyn Array,
         row: usize,
     ) -> types::Result<Option<MemoryReservation>> {
-        match column.as_any().downcast_ref::<ListArray>() {
+        match crate::arrow_bridge::arrays::lists(column)
+            .as_any()
+            .downcast_ref::<ListArray>()
+        {
             Some(lists) => {
                 let items = usize::try_from(lists.value_length(row)).unwrap_or(0);
                 self.hold(2 * items * size_of::<Datum>())

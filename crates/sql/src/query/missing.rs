@@ -8,10 +8,6 @@ const FUNCTIONS: &[(&str, &str)] = &[
         "full-text search",
         " ts_rewrite ts_filter tsquery_phrase ts_stat ts_debug ts_lexize ts_parse",
     ),
-    (
-        "a multirange type",
-        "multirange range_agg range_intersect_agg  int4multirange int8multirange nummultirange datemultirange tsmultirange tstzmultirange",
-    ),
     ("a file on the server", "lo_import lo_export"),
     (
         "XML",

@@ -17,7 +17,7 @@ use super::expressions::binary_expr;
 use super::functions::FunctionUdf;
 use super::nested_function::{ListOf, NestedQuery, Shape, SingleRow, Slot};
 use super::quantified::subquery_of;
-use crate::arrow_bridge::{field, sql_type_of};
+use crate::arrow_bridge::{field, list_of, sql_type_of};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ExprSchema, Result as DfResult, UnnestOptions};
@@ -645,7 +645,7 @@ fn rows_as_array(
     let plan = LogicalPlanBuilder::from(plan.clone())
         .aggregate(Vec::<Expr>::new(), vec![rows])?
         .build()?;
-    let plan = super::enum_lists::collected_in(plan, &sql_type_of(returns))?;
+    let plan = super::array_forms::collected_in(plan, &sql_type_of(returns))?;
     let rows = Expr::ScalarSubquery(subquery_of(plan));
     Ok(scalar_runs(&rows, node).then(|| SingleRow::call(rows, returns.clone())))
 }
@@ -683,7 +683,7 @@ fn with_rows(
         Err(_) => sql_type_of(&element),
     };
     let list = SqlType::Array(Box::new(sql_type_of(&element)));
-    let returns = Arc::new(field("rows", &list, false));
+    let returns = Arc::new(Field::new("rows", list_of(&sql_type_of(&element)), false));
     let rows = nested(&subquery.subquery, Shape::Array, returns, input, wanted);
     let function = array_comparison(operator, all);
     let call = FunctionUdf::new(Arc::new(function), vec![value_type, list], SqlType::Bool);
@@ -775,10 +775,7 @@ pub(super) fn rows_beside(
         .schema()
         .fields()
         .iter()
-        .map(|own| {
-            let list = SqlType::Array(Box::new(sql_type_of(own)));
-            Arc::new(field(own.name(), &list, true))
-        })
+        .map(|own| Arc::new(Field::new(own.name(), list_of(&sql_type_of(own)), true)))
         .collect();
     let returns = DataType::Struct(lists.iter().cloned().collect());
     let returns = Arc::new(Field::new("rows", returns, false));

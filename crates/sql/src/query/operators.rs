@@ -19,6 +19,16 @@ impl Binder<'_> {
         site: &Site<'_>,
     ) -> Result<Typed> {
         if let Some(operator) = is_comparison(op) {
+            // `~<~` and its like compare bytes.
+            if matches!(
+                op,
+                ast::BinaryOperator::Custom(_) | ast::BinaryOperator::PGCustomBinaryOperator(_)
+            ) && operator_symbol(op)?.starts_with('~')
+            {
+                let (left, right) = (self.expr(left, site)?, self.expr(right, site)?);
+                let (left, right) = (self.uncollated(left)?, self.uncollated(right)?);
+                return self.compare(left, operator, right);
+            }
             return self.row_or_scalar_comparison(left, operator, right, site);
         }
         if let (ast::Expr::Tuple(left), ast::BinaryOperator::Overlaps, ast::Expr::Tuple(right)) =
@@ -129,7 +139,13 @@ impl Binder<'_> {
     }
 
     /// A comparison whose sides get one type.
-    pub fn compare(&mut self, left: Typed, operator: Operator, right: Typed) -> Result<Typed> {
+    pub fn compare(
+        &mut self,
+        mut left: Typed,
+        operator: Operator,
+        mut right: Typed,
+    ) -> Result<Typed> {
+        self.collate_alike([&mut left, &mut right])?;
         // Beside a char(n) a varchar loses its blanks at the end too; a text does not.
         let (left, right) = match (&left.ty, &right.ty) {
             (SqlType::Char(_), SqlType::Varchar(_)) => (left, self.padded(right)?),
@@ -154,6 +170,7 @@ impl Binder<'_> {
         }
         let common = comparison_type(&left.ty, &right.ty)
             .ok_or_else(|| undefined_operator(&symbol(), Some(&left.ty), &right.ty))?;
+        super::collations::check_determined(&common)?;
         if common == SqlType::Record {
             super::records::check_comparable(&left.ty, &right.ty)?;
         }
@@ -312,13 +329,10 @@ impl Binder<'_> {
             ),
             other => matches!(other, SqlType::Jsonb | SqlType::Bytea),
         };
-        let text = |t: &SqlType| t.is_string();
+        let text = |t: &SqlType| t.uncollated().is_string();
         let unknown = left.is_unknown() || right.is_unknown();
         let other = |t: &SqlType| {
-            !(types::packed::ltree::LTREE.is(t)
-                || t.is_string()
-                || t.is_array()
-                || own(t) && unknown)
+            !(types::packed::ltree::LTREE.is(t) || text(t) || t.is_array() || own(t) && unknown)
         };
         Ok(if text(&left.ty) && other(&right.ty) {
             (left, self.coerce(right, &SqlType::Text, true)?)

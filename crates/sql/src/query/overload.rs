@@ -32,7 +32,7 @@ fn takes(function: &ScalarFunction, count: usize) -> bool {
 
 fn matches_exactly(parameter: &ArgType, argument: &SqlType) -> bool {
     match parameter {
-        ArgType::Exact(wanted) => wanted.same_base(argument),
+        ArgType::Exact(wanted) => wanted.oid() == argument.oid(),
         _ => false,
     }
 }
@@ -80,7 +80,7 @@ fn resolve<'a>(function: &'a ScalarFunction, arguments: &[SqlType]) -> Option<Ch
     let mut bound = Vec::with_capacity(arguments.len());
     for (index, argument) in arguments.iter().enumerate() {
         bound.push(match parameter(function, index)? {
-            ArgType::Exact(wanted) if wanted.same_base(argument) => argument.clone(),
+            ArgType::Exact(wanted) if wanted.oid() == argument.oid() => argument.uncollated(),
             ArgType::Exact(SqlType::Numeric(None)) => {
                 match super::coerce::numeric_shape(argument) {
                     // Integers keep their bounds, so that sums and products stay narrow.
@@ -90,7 +90,7 @@ fn resolve<'a>(function: &'a ScalarFunction, arguments: &[SqlType]) -> Option<Ch
             }
             ArgType::Exact(wanted) => wanted.clone(),
             ArgType::Any if matches!(argument, SqlType::Unknown) => SqlType::Text,
-            ArgType::Any => argument.clone(),
+            ArgType::Any => argument.uncollated(),
             ArgType::AnyElement => element.clone()?,
             ArgType::AnyArray => SqlType::Array(Box::new(element.clone()?)),
         });

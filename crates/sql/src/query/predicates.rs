@@ -115,11 +115,12 @@ impl Binder<'_> {
             };
             return Ok(Typed::new(expr, SqlType::Bool));
         }
-        let value = self.expr(value, site)?;
+        let mut value = self.expr(value, site)?;
         let mut items = Vec::with_capacity(list.len());
         for item in list {
             items.push(self.expr(item, site)?);
         }
+        self.collate_alike(std::iter::once(&mut value).chain(&mut items))?;
         let types = || std::iter::once(&value.ty).chain(items.iter().map(|i| &i.ty));
         let common = match common_type(types(), "IN") {
             // Only worth counts here, so numerics of several scales take the widest.
@@ -137,6 +138,7 @@ impl Binder<'_> {
             // No one type: compare item by item, as PostgreSQL does.
             _ => return self.in_list_one_by_one(value, items, negated),
         };
+        super::collations::check_determined(&common)?;
         let value = self.coerce_exactly(value, &common)?;
         let mut bound = Vec::with_capacity(items.len());
         for item in items {
@@ -191,7 +193,8 @@ impl Binder<'_> {
         symbol: &str,
         all: bool,
     ) -> Result<Typed> {
-        if !value.ty.is_string() {
+        self.check_search(symbol, [&value, &patterns])?;
+        if !value.ty.uncollated().is_string() {
             return Err(undefined_operator(symbol, Some(&value.ty), &SqlType::Text));
         }
         if !patterns.is_unknown() && !patterns.ty.is_array() {
@@ -222,6 +225,12 @@ impl Binder<'_> {
         case_insensitive: bool,
     ) -> Result<Typed> {
         let symbol = like_symbol(negated, case_insensitive);
+        let collation = self.nondeterministic([&value, &pattern])?;
+        if case_insensitive {
+            self.check_search(symbol, [&value, &pattern])?;
+        }
+        let value = self.uncollated(value)?;
+        pattern = self.uncollated(pattern)?;
         let mut default_escape = true;
         if let Some(escape) = escape {
             let text = super::literals::string_value(&escape.value);
@@ -239,6 +248,9 @@ impl Binder<'_> {
             }
         }
         let text = |t: &SqlType| t.is_string() || matches!(t, SqlType::Unknown);
+        if let Some(collation) = collation.filter(|_| text(&value.ty) && text(&pattern.ty)) {
+            return self.like_by(collation, value, pattern, negated);
+        }
         if default_escape && text(&value.ty) && text(&pattern.ty) {
             // LIKE sees the blanks of a char(n).
             let value = match value.ty {

@@ -66,7 +66,7 @@ impl Binder<'_> {
                 "subquery has too few columns"
             }));
         };
-        let common = match membership_type(&value.ty, &column.ty) {
+        let common = match membership_type(&value.ty, &beside(&value, &column.ty)) {
             Some(common) => common,
             None => {
                 return Err(super::overload::undefined_operator(
@@ -101,6 +101,7 @@ impl Binder<'_> {
         mut rows: Bound,
         common: &SqlType,
     ) -> Result<(Expr, Subquery)> {
+        super::collations::check_determined(common)?;
         let written = rows.columns[0].ty.clone();
         // Beside a `char(n)`, the blanks at the end of a `varchar` do not count.
         match (&value.ty, &written) {
@@ -228,9 +229,14 @@ impl Binder<'_> {
             let [column] = bound.columns.as_slice() else {
                 return Err(Error::syntax("subquery has too many columns"));
             };
-            let common = membership_type(&value.ty, &column.ty).ok_or_else(|| {
-                super::overload::undefined_operator(&op.to_string(), Some(&value.ty), &column.ty)
-            })?;
+            let common =
+                membership_type(&value.ty, &beside(&value, &column.ty)).ok_or_else(|| {
+                    super::overload::undefined_operator(
+                        &op.to_string(),
+                        Some(&value.ty),
+                        &column.ty,
+                    )
+                })?;
             let (value, subquery) = self.comparable(value, bound, &common)?;
             let expr = Expr::SetComparison(SetComparison {
                 expr: Box::new(value),
@@ -244,8 +250,9 @@ impl Binder<'_> {
             });
             return Ok(Typed::new(expr, SqlType::Bool));
         }
-        let value = self.expr(left, site)?;
-        let list = self.expr(right, site)?;
+        let mut value = self.expr(left, site)?;
+        let mut list = self.expr(right, site)?;
+        self.collate_alike([&mut value, &mut list])?;
         let element = match list.ty.element_type() {
             Some(element) => element,
             None if list.is_unknown() && value.is_unknown() => SqlType::Text,
@@ -323,6 +330,14 @@ impl Binder<'_> {
             call.call(vec![value.expr, list.expr]),
             SqlType::Bool,
         ))
+    }
+}
+
+/// The type of a subquery's column as a value is compared with it: an explicit collation goes before the column's.
+fn beside(value: &Typed, column: &SqlType) -> SqlType {
+    match value.explicit {
+        Some(_) => column.uncollated(),
+        None => column.clone(),
     }
 }
 

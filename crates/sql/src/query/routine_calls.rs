@@ -166,7 +166,7 @@ impl Binder<'_> {
             false => Ok(Some(value)),
             true if site.sets => {
                 let set = datafusion::logical_expr::expr::Unnest::new(
-                    super::enum_lists::to_unnest(value.expr, &value.ty),
+                    super::array_forms::to_unnest(value.expr, &value.ty),
                 );
                 Ok(Some(Typed::new(Expr::Unnest(set), element)))
             }
@@ -295,10 +295,7 @@ impl Binder<'_> {
             }
             (false, true) => {}
         }
-        let mut value = self.routine_call(resolved, site)?;
-        if routine.returns_set {
-            value.expr = super::enum_lists::to_unnest(value.expr, &value.ty);
-        }
+        let value = self.routine_call(resolved, site)?;
         let column = routine
             .outputs()
             .map(|(_, it)| it.name.clone())

@@ -17,11 +17,17 @@ use crate::catalog::descriptor::{FIRST_USER_OBJECT_ID, Table};
 pub(crate) struct Typed {
     pub expr: Expr,
     pub ty: SqlType,
+    /// The object id of its collation, if that was written with COLLATE, on it or on an operand.
+    pub explicit: Option<u32>,
 }
 
 impl Typed {
     pub fn new(expr: Expr, ty: SqlType) -> Self {
-        Typed { expr, ty }
+        Typed {
+            expr,
+            ty,
+            explicit: None,
+        }
     }
 
     /// A parameter of type `void`, which JDBC passes in the place of each output of a function.

@@ -167,7 +167,12 @@ impl SeriesExec {
         let [only] = projection.expr() else {
             return None;
         };
-        let call = only.expr.downcast_ref::<ScalarFunctionExpr>()?;
+        let list = only.expr.downcast_ref::<ScalarFunctionExpr>()?;
+        let array = list
+            .args()
+            .first()
+            .filter(|_| list.name() == super::array_forms::NAME)?;
+        let call = array.downcast_ref::<ScalarFunctionExpr>()?;
         let function = FunctionUdf::of(call.fun())?;
         if function.function.name != NAME {
             return None;

@@ -111,7 +111,7 @@ impl Binder<'_> {
             .ok_or_else(|| Error::internal("a set that is no array"))?;
         Ok(Typed::new(
             Expr::Unnest(Unnest {
-                expr: Box::new(array.expr),
+                expr: Box::new(super::array_forms::to_unnest(array.expr, &array.ty)),
                 outer: false,
             }),
             element,
@@ -188,11 +188,10 @@ impl Binder<'_> {
     pub fn set_array(&mut self, name: &str, mut arguments: Vec<Typed>) -> Result<Typed> {
         let types: Vec<SqlType> = arguments.iter().map(|a| a.ty.clone()).collect();
         match (name, types.len()) {
-            ("json_populate_recordset" | "jsonb_populate_recordset", _) => self.populate(name, arguments), ("unnest", 1) => {
+            ("json_populate_recordset" | "jsonb_populate_recordset", _) => self.populate(name, arguments), ("unnest", 1) if !matches!(types[0], SqlType::Packed(_)) => {
                 let array = arguments.remove(0);
                 if array.ty.is_array() {
-                    let expr = super::enum_lists::to_unnest(array.expr, &array.ty);
-                    Ok(Typed::new(expr, array.ty))
+                    Ok(array)
                 } else if array.is_unknown() {
                     Err(Error::new(
                         SqlState::AMBIGUOUS_FUNCTION,

@@ -76,6 +76,12 @@ impl Binder<'_> {
         let mut common = Vec::with_capacity(left.columns.len());
         for (l, r) in left.columns.iter().zip(&right.columns) {
             common.push(common_type([&l.ty, &r.ty], word)?);
+            if let (Some(a), Some(b)) = (l.ty.collation(), r.ty.collation())
+                && a != b
+                && !(all && op == ast::SetOperator::Union)
+            {
+                return Err(self.mismatch("implicit", [a.oid, b.oid]));
+            }
         }
         let left = self.coerce_columns(left, &common)?;
         let right = self.coerce_columns(right, &common)?;

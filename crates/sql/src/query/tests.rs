@@ -85,6 +85,7 @@ impl World {
             comment: None,
             template: false,
             extensions: Default::default(),
+            collations: Vec::new(),
             publications: Vec::new(),
             replication_factor: None,
             regions: Default::default(),

@@ -268,7 +268,12 @@ pub fn shown(text: &str, catalog: &Catalog, database: ObjectId, search_path: &[S
         }
         let named = oid.and_then(|oid| match catalog.routine(oid) {
             Some(routine) => Some(catalog.routine_name(search_path, routine)),
-            None => Some(catalog.type_name(search_path, &*catalog.any_type(oid)?)),
+            None => Some(match catalog.any_type(oid) {
+                Some(named) => catalog.type_name(search_path, &named),
+                None => {
+                    catalog.collation_name(database, search_path, catalog.collation(database, oid)?)
+                }
+            }),
         });
         match (named, rest[..at].rfind('"')) {
             (Some(named), Some(open)) if after[digits..].starts_with('"') => {

@@ -255,7 +255,7 @@ impl Binder<'_> {
         };
         let mut partition_by = Vec::new();
         for expr in &spec.partition_by {
-            partition_by.push(self.settled_expr(expr, &inner)?.expr);
+            partition_by.push(self.apart(|binder| binder.settled_expr(expr, &inner))?.expr);
         }
         let mut order_by = self.sort_list(&spec.order_by, &inner)?;
         let frame = match &spec.window_frame {

@@ -75,7 +75,7 @@ impl Session {
                 let key = table.foreign_keys.iter().find(|key| key.name == name);
                 let key = key.filter(|key| key.deferrable).map(|key| key.oid);
                 let unique = table.indexes.iter().find(|index| index.name == name);
-                let unique = unique.filter(|index| index.deferred_unique.is_some());
+                let unique = unique.filter(|index| index.deferral().is_some());
                 let trigger = table
                     .triggers
                     .iter()

@@ -32,6 +32,7 @@ impl Parser<'_> {
             K::Publication => Self::alter_publication,
             K::Database => Self::alter_database,
             K::Type => Self::alter_type,
+            K::Collation => Self::alter_collation,
             K::Domain => Self::alter_domain,
             K::Extension => Self::alter_extension,
             K::Large => Self::alter_large_object,

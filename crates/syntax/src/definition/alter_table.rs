@@ -1,6 +1,6 @@
 //! ALTER TABLE.
 
-use super::{ColumnChange, TableChange};
+use super::TableChange;
 use super::{ExtraStatement, define, define_extra};
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
@@ -235,7 +235,6 @@ impl Parser<'_> {
         if let Some(change) = self.column_change()? {
             return Ok(vec![TableChange::Column(column, change)]);
         }
-        let mut changes = Vec::new();
         let op = if self.eat_all(&[K::Set, K::Not, K::Null]) {
             AlterColumnOperation::SetNotNull
         } else if self.eat_all(&[K::Drop, K::Not, K::Null]) {
@@ -251,27 +250,22 @@ impl Parser<'_> {
             self.eat(K::Data);
             self.next();
             let data_type = self.data_type()?;
-            if self.eat(K::Collate) {
-                changes.push(TableChange::Column(
-                    column.clone(),
-                    ColumnChange::Collation(self.any_name()?),
-                ));
-            }
+            let collation = self.eat(K::Collate).then(|| self.any_name()).transpose()?;
+            let using = self.eat(K::Using).then(|| self.expression()).transpose()?;
             AlterColumnOperation::SetDataType {
                 data_type,
-                using: match self.eat(K::Using) {
-                    true => Some(self.expression()?),
-                    false => None,
+                using: match collation {
+                    Some(collation) => Some(super::collation::around_using(collation, using)),
+                    None => using,
                 },
                 had_set,
             }
         } else {
             return Err(self.unsupported_action("ALTER COLUMN"));
         };
-        changes.push(TableChange::Known(Operation::AlterColumn {
+        Ok(vec![TableChange::Known(Operation::AlterColumn {
             column_name: column,
             op,
-        }));
-        Ok(changes)
+        })])
     }
 }

@@ -27,6 +27,7 @@ impl Parser<'_> {
 
     /// A constraint, and whether it says NOT VALID.
     pub(super) fn table_constraint(&mut self) -> Result<(TableConstraint, bool)> {
+        let start = self.peek();
         let name = match self.eat(K::Constraint) {
             true => Some(self.column_id()?),
             false => None,
@@ -81,7 +82,7 @@ impl Parser<'_> {
                 })
             }
         } else if self.at(K::Exclude) {
-            return Err(Error::unsupported("EXCLUDE constraints"));
+            self.exclusion(start)?
         } else if self.at_all(&[K::Not, K::Null]) {
             return Err(Error::unsupported("NOT NULL as a constraint of the table"));
         } else {
@@ -112,7 +113,15 @@ impl Parser<'_> {
     }
 
     fn key_columns(&mut self) -> Result<Vec<IndexColumn>> {
-        let columns = self.columns()?;
+        let columns = self.in_parens(|p| {
+            let name = p.column_id()?;
+            match p.at_all(&[K::Without, K::Overlaps]) {
+                true => {
+                    Err(Error::unsupported("WITHOUT OVERLAPS").hint("Use an EXCLUDE constraint."))
+                }
+                false => Ok(name),
+            }
+        })?;
         if self.at(K::Include) {
             return Err(Error::unsupported("INCLUDE in a constraint"));
         }

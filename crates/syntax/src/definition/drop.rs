@@ -26,6 +26,7 @@ impl Parser<'_> {
             K::Schema => ObjectType::Schema,
             K::Type => ObjectType::Type,
             K::Domain => return self.drop_domain(),
+            K::Collation => return self.drop_collation(),
             K::Database => ObjectType::Database,
             K::Role | K::Group => ObjectType::Role,
             K::Owned => return self.drop_owned(),

@@ -17,7 +17,6 @@ pub(super) const COMMENT: Verbs = 16;
 const KINDS: &[(&str, Verbs)] = &[
     ("access method", CREATE | DROP | COMMENT),
     ("cast", CREATE | DROP | COMMENT),
-    ("collation", CREATE | ALTER | DROP | COMMENT),
     ("conversion", CREATE | ALTER | DROP | COMMENT),
     ("default conversion", CREATE),
     ("event trigger", CREATE | ALTER | DROP | COMMENT),

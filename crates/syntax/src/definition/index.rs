@@ -21,24 +21,7 @@ impl Parser<'_> {
         };
         self.expect(K::On)?;
         let table_name = self.relation()?;
-        let mut using = None;
-        if self.eat(K::Using) {
-            let method = self.column_id()?;
-            let named = match method.quote_style {
-                Some(_) => String::new(),
-                None => method.value.to_ascii_lowercase(),
-            };
-            using = Some(match named.as_str() {
-                "btree" => IndexType::BTree,
-                "hash" => IndexType::Hash,
-                "gin" => IndexType::GIN,
-                "gist" => IndexType::GiST,
-                "spgist" => IndexType::SPGiST,
-                "brin" => IndexType::BRIN,
-                "bloom" => IndexType::Bloom,
-                _ => IndexType::Custom(method),
-            });
-        }
+        let using = self.index_method()?;
         let columns = self.index_elements()?;
         let include = match self.eat(K::Include) {
             true => self.columns()?,
@@ -72,12 +55,35 @@ impl Parser<'_> {
         })))
     }
 
+    /// `USING method`, if it is there.
+    pub(super) fn index_method(&mut self) -> Result<Option<IndexType>> {
+        let mut using = None;
+        if self.eat(K::Using) {
+            let method = self.column_id()?;
+            let named = match method.quote_style {
+                Some(_) => String::new(),
+                None => method.value.to_ascii_lowercase(),
+            };
+            using = Some(match named.as_str() {
+                "btree" => IndexType::BTree,
+                "hash" => IndexType::Hash,
+                "gin" => IndexType::GIN,
+                "gist" => IndexType::GiST,
+                "spgist" => IndexType::SPGiST,
+                "brin" => IndexType::BRIN,
+                "bloom" => IndexType::Bloom,
+                _ => IndexType::Custom(method),
+            });
+        }
+        Ok(using)
+    }
+
     /// `(a, lower(b) text_ops DESC, (c + 1))`
     pub fn index_elements(&mut self) -> Result<Vec<IndexColumn>> {
         self.in_parens(Self::index_element)
     }
 
-    fn index_element(&mut self) -> Result<IndexColumn> {
+    pub(super) fn index_element(&mut self) -> Result<IndexColumn> {
         let first = self.peek();
         let mut expr = match self.at(Symbol::LeftParen) {
             true => self.parenthesised()?,
@@ -96,7 +102,7 @@ impl Parser<'_> {
                 collation: self.any_name()?,
             };
         }
-        let named = !self.at_element_end() && !self.at_any(&[K::Asc, K::Desc, K::Nulls]);
+        let named = !self.at_element_end() && !self.at_any(&[K::Asc, K::Desc, K::Nulls, K::With]);
         let operator_class = match named {
             true => Some(self.any_name()?),
             false => None,

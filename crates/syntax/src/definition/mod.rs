@@ -6,10 +6,12 @@
 pub mod access;
 mod alter;
 mod alter_table;
+pub mod collation;
 mod column;
 mod constraint;
 mod domain;
 mod drop;
+mod exclusion;
 mod extra;
 mod foreign;
 mod grant;
@@ -27,6 +29,7 @@ pub(crate) mod trigger;
 mod user_type;
 mod view;
 
+pub use exclusion::ExclusionClause;
 pub use extra::{
     AlterSequence, AttributeChange, DomainChange, ExtraStatement, RoleChange, TypeChange,
 };
@@ -87,6 +90,7 @@ impl Parser<'_> {
                 self.create_index(unique)
             }
             K::Policy => self.create_policy(),
+            K::Collation => self.create_collation(),
             K::Publication => self.create_publication(),
             K::Schema => {
                 self.next();
@@ -187,6 +191,9 @@ impl Parser<'_> {
     /// After COMMENT.
     pub fn comment(&mut self) -> Result<Statement> {
         self.expect(K::On)?;
+        if self.eat(K::Collation) {
+            return self.comment_on_collation();
+        }
         if self.eat(K::Policy) {
             return self.comment_on_policy();
         }

@@ -199,7 +199,7 @@ impl Parser<'_> {
                         );
                     }
                 }
-                // There is one collation, C.
+                // The collation of a database is C.
                 "locale" | "lc_collate" | "lc_ctype" | "tablespace" | "strategy"
                 | "locale_provider" | "icu_locale" | "icu_rules" | "builtin_locale"
                 | "collation_version" | "allow_connections" | "is_template" | "oid" => {

@@ -54,7 +54,6 @@ pub enum ColumnChange {
     DropExpression {
         if_exists: bool,
     },
-    Collation(ObjectName),
     /// Statistics target, storage, compression, planner's options. They change nothing here.
     Tuning,
 }

@@ -39,6 +39,13 @@ pub struct Range {
     pub cuts: Option<(Cut, Cut)>,
 }
 
+/// Whether a type is one of the ranges.
+pub fn is_range(sql_type: &SqlType) -> bool {
+    super::multirange::PAIRS
+        .iter()
+        .any(|(kind, _)| kind.is(sql_type))
+}
+
 /// The type of a range's bounds.
 pub fn subtype(kind: &Kind) -> SqlType {
     match kind.name {

@@ -18,6 +18,7 @@ const BUILT_IN: u64 = 0;
 const ARRAY: u64 = 1;
 const ENUM: u64 = 2;
 const COMPOSITE: u64 = 3;
+const COLLATED: u64 = 4;
 
 thread_local! {
     static REMEMBERED: RefCell<Vec<(Vec<u8>, CompositeType)>> = const { RefCell::new(Vec::new()) };
@@ -102,6 +103,10 @@ fn put_type(sql_type: &SqlType, out: &mut Vec<u8>) {
             put_composite(own, out);
         }
         other => {
+            if let Some(collation) = other.collation() {
+                put_varint(COLLATED, out);
+                put_counted(collation.written().as_bytes(), out);
+            }
             put_varint(BUILT_IN, out);
             put_varint(other.oid().into(), out);
             put_varint((other.typmod() + 1) as u64, out);
@@ -129,6 +134,10 @@ fn take_type(bytes: &mut &[u8]) -> Result<SqlType> {
         ARRAY => Some(SqlType::array_of(take_type(bytes)?)),
         ENUM => EnumType::read(take_text(bytes)?).map(SqlType::Enum),
         COMPOSITE => Some(SqlType::Composite(take_composite(bytes)?)),
+        COLLATED => {
+            let collation = crate::collation::Collation::read(take_text(bytes)?)?;
+            Some(take_type(bytes)?.collated(Some(collation)))
+        }
         _ => {
             let oid = take_varint(bytes)? as u32;
             SqlType::from_oid_typmod(oid, take_varint(bytes)? as i32 - 1)

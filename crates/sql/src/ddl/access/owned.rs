@@ -29,6 +29,7 @@ const DROP_ORDER: [&str; 9] = [
 /// Lines for the detail of DROP ROLE's refusal.
 pub(in crate::ddl) fn dependents(catalog: &Catalog, role: ObjectId) -> Vec<String> {
     let mut lines: Vec<String> = crate::ddl::publication::owned_by(catalog, role).collect();
+    lines.extend(crate::ddl::collation::owned_by(catalog, role));
     for object in catalog.objects() {
         let Object { noun, name, .. } = object;
         if object.owner == role {
@@ -115,6 +116,7 @@ pub(super) async fn reassign(d: &mut DdlContext<'_>, names: &[Ident], to: &Ident
     }
     crate::ddl::sagas::hand_over(d, d.database, |owner| roles.contains(&owner), Some(to)).await?;
     crate::ddl::publication::hand_over(d, &roles, Some(to)).await?;
+    crate::ddl::collation::hand_over(d, &roles, Some(to), false).await?;
     crate::ddl::large_objects::hand_over(d, d.database, |owner| roles.contains(&owner), Some(to))
         .await
 }
@@ -155,6 +157,7 @@ pub(super) async fn drop_owned(
             _ => return Err(Error::internal("a DROP is no definition")),
         };
     }
+    Box::pin(crate::ddl::collation::hand_over(d, &roles, None, cascade)).await?;
     if cascade {
         return Ok(());
     }
@@ -164,7 +167,7 @@ pub(super) async fn drop_owned(
         .changes
         .keys()
         .filter_map(|oid| before.object(*oid))
-        .filter(|it| !is_owned(it));
+        .filter(|it| !is_owned(it) && it.oid != d.database);
     let changed = others.filter(|it| before.descriptor(it.oid) != d.catalog.descriptor(it.oid));
     let lines: Vec<String> = changed
         .map(|it| format!("{} {} depends on them", it.noun, it.name))

@@ -45,9 +45,9 @@ pub(super) async fn step(d: &mut DdlContext<'_>, mut build: IndexBuild) -> Resul
             }
             let at = place_of(&table, build.index)?;
             if add_entries(d, &table, at, &mut build).await? {
-                build.phase = match table.indexes[at].deferred_unique {
-                    Some(_) => BuildPhase::Writers,
-                    None => BuildPhase::Definition,
+                build.phase = match table.indexes[at].is_searched() {
+                    true => BuildPhase::Writers,
+                    false => BuildPhase::Definition,
                 };
             }
         }

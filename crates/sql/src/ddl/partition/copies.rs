@@ -400,6 +400,18 @@ async fn copy_index(
         }
     }
     copy.name = match original.constraint_oid {
+        Some(_) if copy.exclusion().is_some() => {
+            copy.constraint_oid = Some(d.ids.object_id().await?);
+            let keys = index::key_names(table, &copy.as_written().columns);
+            choose_relation_name(
+                d,
+                table.schema,
+                &table.name,
+                Some(&keys),
+                "excl",
+                &Default::default(),
+            )
+        }
         Some(_) => {
             copy.constraint_oid = Some(d.ids.object_id().await?);
             choose_relation_name(

@@ -260,10 +260,10 @@ pub(super) fn check(catalog: &Catalog, table: &Table) -> Result<()> {
     let unique = table
         .indexes
         .iter()
-        .filter(|it| it.unique || it.deferred_unique.is_some());
+        .filter(|it| it.unique || it.is_searched());
     let plain = |index: &Index| {
         index
-            .columns
+            .equal_columns()
             .iter()
             .filter_map(|it| match it.key {
                 IndexKey::Column(at) => Some(at),
@@ -271,7 +271,8 @@ pub(super) fn check(catalog: &Catalog, table: &Table) -> Result<()> {
             })
             .collect()
     };
-    for (kind, columns) in primary.chain(unique.map(|it| ("UNIQUE", plain(it)))) {
+    let kind = |index: &Index| index.exclusion().map_or("UNIQUE", |_| "EXCLUDE");
+    for (kind, columns) in primary.chain(unique.map(|it| (kind(it), plain(it)))) {
         for key in &partitioning.keys {
             let refused = |message: String| Error::new(SqlState::FEATURE_NOT_SUPPORTED, message);
             let IndexKey::Column(position) = key else {

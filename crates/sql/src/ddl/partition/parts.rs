@@ -95,6 +95,7 @@ impl<'t> Inheritable<'t> {
                     && (&wanted.method, &wanted.tuning.classes)
                         == (&own.method, &own.tuning.classes)
                     && (wanted.constraint_oid.is_none() || own.constraint_oid.is_some())
+                    && wanted.exclusion() == own.exclusion()
                     && here(&wanted.include) == own.include
                     && wanted.columns.iter().zip(&own.columns).all(same_key)
                     && wanted

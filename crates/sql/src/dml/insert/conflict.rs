@@ -2,7 +2,7 @@
 
 use super::assignment_cast;
 use crate::access::policy::Rows;
-use crate::catalog::descriptor::{IndexKey, Table};
+use crate::catalog::descriptor::{Index, IndexKey, Table};
 use crate::direct::{Input, Scalar, convert};
 use crate::dml::change;
 use crate::dml::prepared::{Assigned, Prepared, assigned, parse_expression};
@@ -68,7 +68,7 @@ impl Conflict {
         let oid_of = |table: &Table, arbiter: &Option<usize>| match arbiter {
             None => table.primary_key.as_ref().map(|key| key.oid),
             Some(at) => Some(&table.indexes[*at])
-                .filter(|it| it.unique && it.valid)
+                .filter(|it| is_arbiter(it) && it.valid)
                 .map(|it| it.oid),
         };
         let original = |own: u32| {
@@ -142,7 +142,7 @@ pub(super) fn plan(
     declared: &mut Vec<Option<SqlType>>,
 ) -> Result<Conflict> {
     let table = &target.table;
-    let arbiters = match &on.conflict_target {
+    let arbiters: Vec<Option<usize>> = match &on.conflict_target {
         None => {
             if let ast::OnConflictAction::DoUpdate(_) = on.action {
                 return Err(Error::syntax(
@@ -155,7 +155,7 @@ pub(super) fn plan(
                 .indexes
                 .iter()
                 .enumerate()
-                .filter(|(_, index)| index.unique);
+                .filter(|(_, index)| is_arbiter(index));
             primary
                 .chain(unique.map(|(number, _)| Some(number)))
                 .collect()
@@ -184,6 +184,16 @@ pub(super) fn plan(
     let action = match &on.action {
         ast::OnConflictAction::DoNothing => Action::Nothing,
         ast::OnConflictAction::DoUpdate(update) => {
+            if arbiters
+                .iter()
+                .flatten()
+                .any(|at| table.indexes[*at].exclusion().is_some())
+            {
+                return Err(Error::new(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    "ON CONFLICT DO UPDATE not supported with exclusion constraints",
+                ));
+            }
             let stored = Planner::table_schema(table, alias)?;
             let proposed = Planner::table_schema(table, "excluded")?;
             let schema = stored
@@ -358,6 +368,10 @@ fn infer(table: &Table, wanted: &BTreeSet<usize>) -> Result<Vec<Option<usize>>> 
     some_arbiter(found)
 }
 
+fn is_arbiter(index: &Index) -> bool {
+    index.unique || index.exclusion().is_some()
+}
+
 fn named_constraint(table: &Table, name: &str) -> Result<Option<usize>> {
     if table
         .primary_key
@@ -367,7 +381,7 @@ fn named_constraint(table: &Table, name: &str) -> Result<Option<usize>> {
         return Ok(None);
     }
     let index = table.indexes.iter().position(|index| {
-        index.name == name && index.unique && index.valid && index.constraint_oid.is_some()
+        index.name == name && is_arbiter(index) && index.valid && index.constraint_oid.is_some()
     });
     index.map(Some).ok_or_else(|| {
         Error::new(
@@ -409,6 +423,13 @@ async fn find_by(
     let ctx = writer.ctx;
     let before = writer.txn.locks_asked();
     for arbiter in arbiters {
+        if let Some(index) = arbiter.filter(|at| target.indexes[*at].excluder.is_some())
+            && let Some(key) = Box::pin(writer.excluding_row(target, index, row)).await?
+        {
+            writer.forget_claims();
+            writer.txn.unlock_since(before);
+            return Ok(Some(key));
+        }
         let access = arbiter.map_or(Access::Primary, Access::Secondary);
         let Some(mut key) = target.unique_key(access, row, ctx)? else {
             continue;

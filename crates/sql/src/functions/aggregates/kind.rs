@@ -7,6 +7,7 @@ use crate::functions::records::ON_A_NEW_LINE;
 use crate::functions::sql_json::duplicate_key;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use types::packed::{Value, multirange::Multirange};
 use types::{Datum, Error, FormatContext, Jsonb, Result, SqlState, SqlType};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -27,6 +28,10 @@ pub(super) enum Kind {
     Discrete,
     Continuous,
     Array,
+    /// `array_agg` of arrays.
+    Nested,
+    RangeUnion,
+    RangeIntersection,
     /// `string_agg`: each value but the first with its separator before it.
     Joined,
     Sum(FoldKind),
@@ -44,6 +49,7 @@ impl Kind {
             | Kind::JsonObject
             | Kind::JsonbObject
             | Kind::Sifted { .. }
+            | Kind::Nested
             | Kind::Array => false,
             Kind::Joined => row.first().is_none_or(Datum::is_null),
             _ => row.iter().any(Datum::is_null),
@@ -96,6 +102,12 @@ impl Kind {
             }
             Kind::Any => value(first, 0),
             Kind::Mode => mode(rows),
+            Kind::Nested => nested(rows),
+            Kind::RangeUnion => {
+                let values = rows.iter().skip(1).flatten();
+                Ok(Multirange::of(&value(first, 0)?)?.with_all(values)?.pack())
+            }
+            Kind::RangeIntersection => intersection(value(first, 0)?, rows),
             Kind::Discrete => percentiles(value(first, 0)?, returns, &|fraction| {
                 let at = (fraction * rows.len() as f64).ceil() as usize;
                 value(rows.get(at.max(1) - 1).unwrap_or(last), 1)
@@ -221,6 +233,7 @@ fn joined(rows: &[Arguments], returns: &SqlType) -> Result<Datum> {
             match value(row, *part)? {
                 Datum::Text(text) => whole.extend_from_slice(text.as_bytes()),
                 Datum::Bytea(bytes) => whole.extend_from_slice(&bytes),
+                Datum::Packed(text) => whole.extend_from_slice(&text.bytes),
                 _ => {}
             }
         }
@@ -237,6 +250,42 @@ fn null_key() -> Error {
         SqlState::NULL_VALUE_NOT_ALLOWED,
         "null value not allowed for object key",
     )
+}
+
+/// Of ranges a range, of multiranges a multirange.
+fn intersection(first: Datum, rows: &[Arguments]) -> Result<Datum> {
+    let mut common = Multirange::of(&first)?;
+    for other in rows.iter().flatten() {
+        common = common.intersection(&Multirange::of(other)?);
+    }
+    Ok(match &first {
+        Datum::Packed(own) if own.kind != common.kind() => common.hull().pack(),
+        _ => common.pack(),
+    })
+}
+
+fn nested(rows: &[Arguments]) -> Result<Datum> {
+    let unfit = |state, what: &str| Err(Error::new(state, format!("cannot accumulate {what}")));
+    let mut parts: Vec<&types::Array> = Vec::with_capacity(rows.len());
+    for part in rows.iter().flatten() {
+        match (part, parts.first()) {
+            (Datum::Array(part), None) if part.is_empty() => {
+                return unfit(SqlState::ARRAY_SUBSCRIPT_ERROR, "empty arrays");
+            }
+            (Datum::Array(part), Some(first)) if part.dims != first.dims => {
+                return unfit(
+                    SqlState::ARRAY_SUBSCRIPT_ERROR,
+                    "arrays of different dimensionality",
+                );
+            }
+            (Datum::Array(part), _) => parts.push(part),
+            _ => return unfit(SqlState::NULL_VALUE_NOT_ALLOWED, "null arrays"),
+        }
+    }
+    let element = parts
+        .first()
+        .map_or(SqlType::Unknown, |first| first.element_type.clone());
+    Ok(Datum::Array(Arc::new(types::Array::nest(element, &parts)?)))
 }
 
 /// The most frequent value, the first of them in order. Rows are sorted.

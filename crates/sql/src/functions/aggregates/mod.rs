@@ -57,6 +57,8 @@ pub fn is_own(name: &str) -> bool {
             | "json_object_agg"
             | "jsonb_object_agg"
             | "any_value"
+            | "range_agg"
+            | "range_intersect_agg"
             | "regr_count"
             | "percentile_cont"
             | "percentile_disc"
@@ -127,6 +129,13 @@ pub fn resolve(name: &str, arguments: &[SqlType], distinct: bool) -> Result<Opti
             (json(&Kind::JsonbObject), vec![T::Text, T::Jsonb], T::Jsonb)
         }
         ("any_value", [ty]) => (Kind::Any, vec![plain(ty)], plain(ty)),
+        ("range_agg" | "range_intersect_agg", [ty]) => {
+            match types::packed::multirange::type_over(ty) {
+                Some(many) if name == "range_agg" => (Kind::RangeUnion, vec![ty.clone()], many),
+                Some(_) => (Kind::RangeIntersection, vec![ty.clone()], ty.clone()),
+                None => return Ok(None),
+            }
+        }
         ("regr_count", [_, _]) => (Kind::CountPairs, vec![T::Float8; 2], T::Int8),
         ("mode", [ty]) => (Kind::Mode, vec![plain(ty)], plain(ty)),
         ("percentile_disc" | "percentile_cont", [T::Array(_), ty]) => {
@@ -146,7 +155,8 @@ pub fn resolve(name: &str, arguments: &[SqlType], distinct: bool) -> Result<Opti
             T::Interval(None),
         ),
         ("percentile_cont", [_, _]) => (Kind::Continuous, vec![T::Float8; 2], T::Float8),
-        ("array_agg", [ty]) if distinct && !ty.is_array() => {
+        ("array_agg", [ty]) if ty.is_array() => return Ok(Some(nesting(ty, distinct))),
+        ("array_agg", [ty]) if distinct => {
             (Kind::Array, vec![plain(ty)], T::Array(Box::new(plain(ty))))
         }
         ("sum" | "avg", [ty]) if distinct => match fold_of(name, ty) {
@@ -157,7 +167,7 @@ pub fn resolve(name: &str, arguments: &[SqlType], distinct: bool) -> Result<Opti
     };
     let values = match kind {
         Kind::Discrete | Kind::Continuous => &arguments[1..],
-        _ => &arguments[..],
+        _ => &[],
     };
     if values.iter().any(SqlType::is_array) {
         return Err(Error::unsupported(format!("{name} over arrays")));
@@ -171,15 +181,37 @@ pub fn resolve(name: &str, arguments: &[SqlType], distinct: bool) -> Result<Opti
     }))
 }
 
+/// `array_agg` of arrays, which gives one of a dimension more.
+pub fn nesting(array: &SqlType, distinct: bool) -> OwnAggregate {
+    let returns = array
+        .element_type()
+        .map_or_else(|| array.clone(), SqlType::array_of);
+    let arguments = vec![array.clone()];
+    let nested = Collected::new(
+        "array_agg",
+        Kind::Nested,
+        arguments.clone(),
+        returns.clone(),
+        distinct,
+    );
+    OwnAggregate {
+        udaf: Arc::new(AggregateUDF::new_from_impl(nested)),
+        arguments,
+        returns,
+        distinct: true,
+    }
+}
+
 /// `string_agg` with an order, with DISTINCT, of bytes, or with separators that differ. DataFusion's has none of these
 /// twice in one query, and is for the others.
 pub fn joined(arguments: &[SqlType], distinct: bool) -> Option<OwnAggregate> {
     let ty = match arguments {
         [SqlType::Bytea, _] => SqlType::Bytea,
-        [value, _] if value.is_string() => SqlType::Text,
+        [value, _] if value.uncollated().is_string() => SqlType::Text,
         _ => return None,
     };
-    let arguments = vec![ty.clone(); 2];
+    // DISTINCT goes by the collation.
+    let arguments = vec![ty.collated(arguments[0].collation()), ty.clone()];
     let joined = Collected::new(
         "string_agg",
         Kind::Joined,

@@ -22,6 +22,13 @@ pub(super) fn comments(to: &mut Register<'_>) {
             "pg_proc" => crate::pg_catalog::routines::PG_PROC,
             "pg_trigger" => crate::pg_catalog::routines::PG_TRIGGER,
             "pg_extension" => PG_EXTENSION,
+            "pg_collation" => {
+                let own = ctx.catalog.collation(
+                    crate::pg_catalog::relations::database(ctx),
+                    oid_at(args, 0)?,
+                );
+                return Ok(optional_text(own.and_then(|own| own.comment.as_deref())));
+            }
             _ => return Ok(Datum::Null),
         };
         Ok(comment_of(ctx, oid_at(args, 0)?, class))

@@ -22,12 +22,18 @@ pub(super) fn visibility(to: &mut Register<'_>) {
             },
         ))
     });
+    to.add("pg_collation_is_visible", &[Oid], Bool, |ctx, args| {
+        let (catalog, database) = (&ctx.catalog, crate::pg_catalog::relations::database(ctx));
+        let own = catalog.collation(database, oid_at(args, 0)?);
+        Ok(own.map_or(Datum::Null, |own| {
+            Datum::Bool(catalog.is_collation_visible(database, &search_path(ctx), own))
+        }))
+    });
     // What these are about is all in pg_catalog.
     for name in [
         "pg_operator_is_visible",
         "pg_opclass_is_visible",
         "pg_opfamily_is_visible",
-        "pg_collation_is_visible",
         "pg_conversion_is_visible",
         "pg_statistics_obj_is_visible",
         "pg_ts_config_is_visible",

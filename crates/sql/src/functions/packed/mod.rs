@@ -6,6 +6,7 @@ use super::{Registry, Volatility};
 mod bits;
 mod geometry;
 mod money;
+mod multiranges;
 mod network;
 mod ranges;
 pub(super) mod search;
@@ -16,6 +17,7 @@ pub(super) fn register(registry: &mut Registry) {
     bits::register(d);
     geometry::register(d);
     money::register(d);
+    multiranges::register(d);
     network::register(d);
     ranges::register(d);
     search::register(d);

@@ -152,7 +152,7 @@ fn construct(kind: &'static Kind, args: &[Datum]) -> Result<Datum> {
 }
 
 /// False if either is empty.
-fn both(a: &Range, b: &Range, test: impl Fn(&(Cut, Cut), &(Cut, Cut)) -> bool) -> bool {
+pub(super) fn both(a: &Range, b: &Range, test: impl Fn(&(Cut, Cut), &(Cut, Cut)) -> bool) -> bool {
     a.cuts
         .as_ref()
         .zip(b.cuts.as_ref())

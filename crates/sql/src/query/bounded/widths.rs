@@ -61,6 +61,11 @@ fn add_values(array: &dyn Array, bytes: &mut [usize]) {
         DataType::LargeBinary => add(bytes, lengths(array.as_binary::<i64>().value_offsets())),
         DataType::Utf8View => add(bytes, array.as_string_view().lengths().map(|n| n as usize)),
         DataType::BinaryView => add(bytes, array.as_binary_view().lengths().map(|n| n as usize)),
+        DataType::Struct(_) => {
+            for part in array.as_struct().columns() {
+                add_values(part.as_ref(), bytes);
+            }
+        }
         DataType::List(_) => {
             let lists = array.as_list::<i32>();
             let offsets = lists.value_offsets();
@@ -77,7 +82,13 @@ fn may_be_long(data_type: &DataType) -> bool {
     use DataType as T;
     matches!(
         data_type,
-        T::Utf8 | T::LargeUtf8 | T::Utf8View | T::Binary | T::LargeBinary | T::List(_)
+        T::Utf8
+            | T::LargeUtf8
+            | T::Utf8View
+            | T::Binary
+            | T::LargeBinary
+            | T::List(_)
+            | T::Struct(_)
     )
 }
 

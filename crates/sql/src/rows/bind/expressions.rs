@@ -26,7 +26,7 @@ const WITHOUT_EFFECTS: [&str; 6] = [
 ];
 
 /// Functions that only change how Arrow holds or compares a value.
-const FOR_ARROW: [&str; 3] = ["enum_list", "float_order", "maybe_null"];
+const FOR_ARROW: [&str; 2] = ["float_order", "maybe_null"];
 
 /// How often a correlated subquery is taken to run.
 const SUBQUERY_LOOPS: f64 = 20.0;

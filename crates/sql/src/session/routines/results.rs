@@ -165,8 +165,8 @@ fn require_alike(found: &CompositeType, wanted: &CompositeType, message: &str) -
         ));
     }
     for ((found, wanted), column) in found.field_types().zip(wanted.field_types()).zip(1..) {
-        if !(found.same_base(wanted)
-            || found.is_string() && wanted.is_string()
+        if !(found.oid() == wanted.oid()
+            || found.uncollated().is_string() && wanted.uncollated().is_string()
             || *found == SqlType::Unknown)
         {
             return mismatch(format!(

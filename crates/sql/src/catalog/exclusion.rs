@@ -1,0 +1,66 @@
+//! What an index has of its EXCLUDE constraint. How that is kept: [`crate::dml::exclusion`].
+
+use super::descriptor::{Index, IndexColumn};
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+
+/// The columns of such an index are not in the order in which they were written: those that are compared by `=` come first.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Exclusion {
+    /// One for each column of the index.
+    pub operators: Vec<String>,
+    /// The places of the columns in the index, in the order in which they were written.
+    pub written: Vec<usize>,
+    /// Of a DEFERRABLE one: whether it is INITIALLY DEFERRED.
+    pub deferred: Option<bool>,
+}
+
+impl Exclusion {
+    /// How many columns are compared by `=`.
+    pub fn equal(&self) -> usize {
+        self.operators.iter().take_while(|it| *it == "=").count()
+    }
+
+    /// What there is for each column of the index, in the order in which they were written.
+    pub fn as_written<T: Clone>(&self, items: &[T]) -> Vec<T> {
+        self.written.iter().map(|at| items[*at].clone()).collect()
+    }
+}
+
+impl Index {
+    pub fn exclusion(&self) -> Option<&Exclusion> {
+        self.tuning.exclusion.as_ref()
+    }
+
+    /// If its constraint is DEFERRABLE: whether that is INITIALLY DEFERRED.
+    pub fn deferral(&self) -> Option<bool> {
+        self.deferred_unique
+            .or(self.exclusion().and_then(|it| it.deferred))
+    }
+
+    /// Its constraint is kept by looking at other entries, not by the lock of one key.
+    pub fn is_searched(&self) -> bool {
+        self.deferred_unique.is_some() || self.exclusion().is_some()
+    }
+
+    /// The columns in which two rows that break its constraint are equal.
+    pub fn equal_columns(&self) -> &[IndexColumn] {
+        &self.columns[..self
+            .exclusion()
+            .map_or(self.columns.len(), Exclusion::equal)]
+    }
+
+    /// The index as catalogs show it.
+    pub fn as_written(&self) -> Cow<'_, Index> {
+        let Some(exclusion) = self.exclusion() else {
+            return Cow::Borrowed(self);
+        };
+        let mut shown = self.clone();
+        shown.columns = exclusion.as_written(&self.columns);
+        let classes = exclusion.written.iter().enumerate();
+        shown.tuning.classes = classes
+            .filter_map(|(place, at)| Some((place, self.tuning.classes.get(at)?.clone())))
+            .collect();
+        Cow::Owned(shown)
+    }
+}

@@ -1,0 +1,230 @@
+//! EXCLUDE constraints: their definition, and the look at the rows that are there.
+
+use super::DdlContext;
+use super::constraints::{Added, Pending, deferral, refuse_duplicate, take_index_id};
+use super::index::{index_columns, key_names, missing_column, predicate};
+use super::index_method::Method;
+use super::names::{choose_relation_name, ident};
+use super::rows::IndexExpressions;
+use crate::access::Actor;
+use crate::catalog::descriptor::*;
+use crate::catalog::exclusion::Exclusion;
+use crate::catalog::store::NameKind;
+use crate::dml::exclusion::{Excluder, test};
+use crate::table_codec::TableCodec;
+use std::sync::Arc;
+use syntax::ExclusionClause;
+use types::{Error, Result, SqlState, SqlType};
+
+/// Operators whose sides may change places.
+const COMMUTATIVE: [&str; 5] = ["=", "<>", "&&", "-|-", "~="];
+
+/// Adds the constraint to `table`, which the caller writes.
+pub(super) async fn add(
+    d: &mut DdlContext<'_>,
+    table: &mut Table,
+    mut clause: ExclusionClause,
+    pending: &mut Pending,
+) -> Result<Added> {
+    super::definition_types::bind_expression(d, &mut clause.index);
+    let (create, shared) = (&clause.index, Arc::new(table.clone()));
+    let method = Method::of(d, create)?;
+    if !matches!(method.name.as_str(), "btree" | "hash" | "gist" | "spgist") {
+        let message = format!(
+            "access method \"{}\" does not support exclusion constraints",
+            method.name
+        );
+        return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    let columns = index_columns(d, &shared, &create.columns)?;
+    let mut tuning = method.tuning(d, create, table, &columns)?;
+    for (at, (column, operator)) in columns.iter().zip(&clause.operators).enumerate() {
+        let sql_type = match &column.key {
+            IndexKey::Column(position) => &table.columns[*position].sql_type,
+            IndexKey::Expression(_, sql_type) => sql_type,
+        };
+        check_operator(d, &method.name, tuning.classes.get(&at), sql_type, operator)?;
+    }
+    let predicate = create
+        .predicate
+        .as_ref()
+        .map(|it| predicate(d, &shared, it))
+        .transpose()?;
+    let position = |name: String| {
+        table
+            .column_position(&name)
+            .ok_or_else(|| missing_column(&name))
+    };
+    let include = create
+        .include
+        .iter()
+        .map(ident)
+        .map(position)
+        .collect::<Result<_>>()?;
+    let name = match &clause.name {
+        Some(name) => ident(name),
+        None => {
+            let keys = key_names(table, &columns);
+            choose_relation_name(
+                d,
+                table.schema,
+                &table.name,
+                Some(&keys),
+                "excl",
+                &pending.names,
+            )
+        }
+    };
+    let oid = d.ids.object_id().await?;
+    d.claim_name(NameKind::Relation, table.schema, &name, oid)
+        .await?;
+    refuse_duplicate(table, &name)?;
+    pending.names.insert(name.clone());
+
+    // For each column of the index, where it was written.
+    let mut order: Vec<usize> = (0..columns.len()).collect();
+    order.sort_by_key(|at| clause.operators[*at] != "=");
+    let mut written: Vec<usize> = (0..columns.len()).collect();
+    written.sort_by_key(|place| order[*place]);
+    let classes = std::mem::take(&mut tuning.classes).into_iter();
+    tuning.classes = classes.map(|(at, class)| (written[at], class)).collect();
+    let (deferrable, deferred) = deferral(clause.characteristics.as_ref());
+    tuning.exclusion = Some(Exclusion {
+        operators: order
+            .iter()
+            .map(|at| clause.operators[*at].clone())
+            .collect(),
+        written,
+        deferred: deferrable.then_some(deferred),
+    });
+    let id = take_index_id(table)?;
+    table.indexes.push(Index {
+        oid,
+        id,
+        name,
+        columns: order.iter().map(|at| columns[*at].clone()).collect(),
+        unique: false,
+        nulls_not_distinct: false,
+        deferred_unique: None,
+        constraint_oid: Some(d.ids.object_id().await?),
+        valid: true,
+        ready: true,
+        becomes_primary: false,
+        kind: IndexKind::Ordered,
+        predicate,
+        method: method.name.clone(),
+        tuning,
+        include,
+        comment: None,
+    });
+    Ok(Added::Index(table.indexes.len() - 1))
+}
+
+/// Any commutative operator would do here. Those are taken that PostgreSQL takes, so that a dump can be restored there.
+fn check_operator(
+    d: &DdlContext<'_>,
+    method: &str,
+    class: Option<&String>,
+    sql_type: &SqlType,
+    operator: &str,
+) -> Result<()> {
+    let (family, members) = family(d, method, class, sql_type)
+        .ok_or_else(|| super::constraints::no_default_class(sql_type, method))?;
+    test(&d.analyser.planner_for(d.catalog)?, operator, sql_type)?;
+    let side = match sql_type.category() {
+        'R' if types::packed::range::is_range(sql_type) => "anyrange".into(),
+        'R' => "anymultirange".into(),
+        _ => sql_type.bare_name(),
+    };
+    let (wrong, detail) = match operator {
+        _ if !COMMUTATIVE.contains(&operator) => (
+            "is not commutative".to_string(),
+            "Only commutative operators can be used in exclusion constraints.",
+        ),
+        _ if !members.contains(&operator) => (
+            format!("is not a member of operator family \"{family}\""),
+            "The exclusion operator must be related to the index operator class for the constraint.",
+        ),
+        _ => return Ok(()),
+    };
+    let message = format!("operator {operator}({side},{side}) {wrong}");
+    Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message).detail(detail))
+}
+
+/// The name of a column's operator family, and its commutative operators.
+fn family(
+    d: &DdlContext<'_>,
+    method: &str,
+    class: Option<&String>,
+    sql_type: &SqlType,
+) -> Option<(String, &'static [&'static str])> {
+    let has = |extension: &str| d.catalog.extension_by_name(d.database, extension).is_some();
+    let name = sql_type.uncollated().internal_name();
+    let (family, members): (String, &'static [&'static str]) = match (method, sql_type.category()) {
+        ("btree" | "hash", _) if sql_type.is_integer() => ("integer_ops".into(), &["="]),
+        ("btree" | "hash", _) => (format!("{name}_ops"), &["="]),
+        (_, 'R') if types::packed::range::is_range(sql_type) => {
+            ("range_ops".into(), &["=", "&&", "-|-"])
+        }
+        ("gist", 'R') => ("multirange_ops".into(), &["=", "&&", "-|-"]),
+        (_, 'I') if method == "spgist" || class.is_some() => {
+            ("network_ops".into(), &["=", "<>", "&&"])
+        }
+        (_, 'G') => (format!("{name}_ops"), &["&&", "~="]),
+        ("spgist", 'S') => ("text_ops".into(), &["="]),
+        ("gist", 'A') if name == "_int4" && has("intarray") => {
+            ("gist__int_ops".into(), &["=", "&&"])
+        }
+        ("gist", _) if name == "ltree" => ("gist_ltree_ops".into(), &["="]),
+        ("gist", 'A' | 'C' | 'P') => return None,
+        ("gist", _) if matches!(name.as_str(), "json" | "jsonb" | "hstore") => return None,
+        ("gist", _) if has("btree_gist") && sql_type.is_orderable() => {
+            (format!("gist_{name}_ops"), &["=", "<>"])
+        }
+        _ => return None,
+    };
+    Some((family, members))
+}
+
+/// The constraint of an index, which is in `table`; 42883 if a type lacks its operator.
+pub(super) fn excluder(
+    d: &DdlContext<'_>,
+    table: &Arc<Table>,
+    at: usize,
+) -> Result<Option<Excluder>> {
+    if table.indexes[at].exclusion().is_none() {
+        return Ok(None);
+    }
+    let codec = Arc::new(TableCodec::new(Arc::clone(table))?);
+    Excluder::of(&d.analyser.planner_for(d.catalog)?, &codec, at)
+}
+
+/// 23P01 if two rows conflict. The index has all of its entries.
+pub(super) async fn check_rows(
+    d: &DdlContext<'_>,
+    table: &Arc<Table>,
+    at: usize,
+    excluder: &Excluder,
+) -> Result<()> {
+    let view = d.newest_view().await?;
+    let Some((one, other)) = excluder.any_conflict(&view, d.statement).await? else {
+        return Ok(());
+    };
+    let (codec, index) = (TableCodec::new(Arc::clone(table))?, &table.indexes[at]);
+    let expressions = IndexExpressions::new(d, table, index)?;
+    let mut shown = Vec::new();
+    for key in [one, other] {
+        let stored = view.get(&key).await?;
+        let row = codec.decode_whole_row(
+            &stored.ok_or_else(|| Error::internal("an entry without its row"))?,
+        )?;
+        let _actor = d.statement.call_as(Actor::Owner(table.owner));
+        shown.push(
+            expressions
+                .settled_values(index, &row, d.statement)
+                .await?
+                .unwrap_or_default(),
+        );
+    }
+    Err(excluder.unmet(&shown[0], &shown[1], d.statement))
+}
