@@ -10,7 +10,7 @@
 use super::count_before;
 use types::{Error, Result, Timestamp};
 
-/// Most rows of a block, and most bytes of whole rows. A search reads a block in about a microsecond.
+/// Most rows of a block, and most bytes of whole rows. A search that wants one row reads them all.
 const MAX_ROWS: usize = 512;
 const MAX_BYTES: usize = 8 << 10;
 

@@ -11,7 +11,7 @@ use types::{Result, Timestamp};
 /// Keys in the first page, and the fewest in any.
 const FIRST_PAGE_KEYS: usize = 16;
 const LEAST_PAGE_KEYS: usize = 4;
-/// The next page is so many times as long if this one was of use for more than one row, or had to be waited for.
+/// The next page is so many times as long if a row was found in the second half of this one, or had to be waited for.
 const GROWTH: usize = 4;
 
 /// A page that is needed: its span, and its most keys.
@@ -149,7 +149,7 @@ impl Part {
         let passed = count_before(left.len(), |at| left[at].0.get(skip..) < Some(target));
         self.at += passed;
         if self.at < self.end {
-            self.was_of_use |= passed > 0;
+            self.was_of_use |= passed > 0 && 2 * self.at >= self.end;
             return None;
         }
         let resume = self.resume.take()?;

@@ -72,7 +72,6 @@ enum Place {
     Waiting,
 }
 
-#[expect(clippy::large_enum_variant, reason = "most are the large one")]
 enum Source {
     Term(List),
     Prefix(Gathered),

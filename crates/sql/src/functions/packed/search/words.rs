@@ -62,7 +62,7 @@ pub(super) fn lexemes(config: SearchConfig, text: &str) -> Result<Vec<Option<Str
 }
 
 /// The next token if it is a word of ASCII letters and digits that no other kind of token can begin with. Most are, and the regular
-/// expression takes ten times as long.
+/// expression is slow to tell which kind a token is.
 fn plain_word(text: &str, from: usize) -> Option<std::ops::Range<usize>> {
     let bytes = text.as_bytes();
     let is_gap = |byte: &u8| byte.is_ascii_whitespace() || b",;!?()\"'".contains(byte);
