@@ -203,3 +203,26 @@ async fn a_fixed_snapshot_refers_to_rows_that_others_have_changed() {
     assert_eq!(b.fails("DELETE FROM p").await, "23503");
     World { store, a, b }.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_database_is_dropped_while_its_temporary_objects_are() {
+    let world = crate::gateways::World::new().await;
+    let mut client = world.client(0).await;
+    for _ in 0..20 {
+        client.ok("CREATE DATABASE other").await;
+        let parameters = sql::instance::StartupParams {
+            user: "phantom".into(),
+            database: "other".into(),
+            ..Default::default()
+        };
+        let session = world.gateways[0].connect(parameters).await;
+        let session = session.expect("a session");
+        let mut other = Client { session };
+        let temporary =
+            "CREATE TEMP TABLE t (a int); CREATE FUNCTION pg_temp.f() RETURNS int RETURN 1";
+        other.ok(temporary).await;
+        drop(other);
+        client.ok("DROP DATABASE other").await;
+    }
+    world.end().await;
+}

@@ -7,6 +7,7 @@ use crate::access::{Grants, Privileges};
 use crate::catalog::descriptor::*;
 use crate::catalog::store::{self, NameKind};
 use sqlparser::ast::{self, AlterSchemaOperation, Owner, SchemaName};
+use txn::kv::LockMode;
 use types::{Error, Result, SqlState};
 
 pub(super) async fn create_schema(
@@ -207,6 +208,14 @@ pub(super) async fn drop_database(
     }
     d.must_own(database.owner, "database", name)?;
     let database = d.lock_database(database.oid).await?;
+    // Temporary objects of sessions that have just ended are being dropped in the background, under their schema's lock.
+    let schemas: Vec<ObjectId> = d.catalog.schemas(database.oid).map(|it| it.oid).collect();
+    for schema in schemas {
+        if !d.refresh(schema, LockMode::Update).await? {
+            let message = "a schema of the database was dropped by another transaction";
+            return Err(Error::new(SqlState::SERIALIZATION_FAILURE, message));
+        }
+    }
     super::large_objects::hand_over(d, database.oid, |_| true, None).await?;
     super::sagas::hand_over(d, database.oid, |_| true, None).await?;
     let tables: Vec<ObjectId> = d.catalog.tables(database.oid).map(|t| t.oid).collect();
