@@ -66,10 +66,10 @@ impl<'r> Changed<'r> {
 
 impl Images {
     /// Those of a clause, and its items without `WITH (…)`. `relations`: the statement's own, whose names hide `old` and `new`.
-    pub fn of<'i>(
-        items: &'i [SelectItem],
+    pub fn of(
+        items: &[SelectItem],
         relations: impl FnOnce() -> Result<Vec<String>>,
-    ) -> Result<(Images, &'i [SelectItem])> {
+    ) -> Result<(Images, &[SelectItem])> {
         let (given, items) = syntax::image_names(items);
         let used = first_names(items);
         let defaults = ["old", "new"];
