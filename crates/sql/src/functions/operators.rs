@@ -183,13 +183,6 @@ fn array_contains(a: &Array, b: &Array) -> bool {
     b.elements.iter().all(|element| array_has(a, element))
 }
 
-fn incompatible() -> Error {
-    Error::new(
-        SqlState::ARRAY_SUBSCRIPT_ERROR,
-        "cannot concatenate incompatible arrays",
-    )
-}
-
 /// Arrays of equal shape join along their first dimension; one with a dimension less is one element
 /// of the other.
 pub fn concatenate(a: &Arc<Array>, b: &Arc<Array>) -> Result<Arc<Array>> {
@@ -199,37 +192,7 @@ pub fn concatenate(a: &Arc<Array>, b: &Arc<Array>) -> Result<Arc<Array>> {
     if b.dims.is_empty() {
         return Ok(a.clone());
     }
-    let lens = |dims: &[ArrayDim]| dims.iter().map(|dim| dim.len).collect::<Vec<_>>();
-    let mut dims = if a.dims.len() >= b.dims.len() {
-        a.dims.clone()
-    } else {
-        b.dims.clone()
-    };
-    let added = if a.dims.len() == b.dims.len() {
-        if lens(&a.dims[1..]) != lens(&b.dims[1..]) {
-            return Err(incompatible());
-        }
-        b.dims[0].len
-    } else if a.dims.len() == b.dims.len() + 1 {
-        if lens(&a.dims[1..]) != lens(&b.dims) {
-            return Err(incompatible());
-        }
-        1
-    } else if b.dims.len() == a.dims.len() + 1 {
-        if lens(&b.dims[1..]) != lens(&a.dims) {
-            return Err(incompatible());
-        }
-        1
-    } else {
-        return Err(incompatible());
-    };
-    dims[0].len = dims[0].len.checked_add(added).ok_or_else(incompatible)?;
-    let elements = a.elements.iter().chain(&b.elements).cloned().collect();
-    Ok(Arc::new(Array {
-        element_type: a.element_type.clone(),
-        dims,
-        elements,
-    }))
+    a.concat(b).map(Arc::new)
 }
 
 fn one_dimension(array: &Array) -> Result<()> {
