@@ -3,7 +3,7 @@
 use super::alter_table::{current, settle};
 use super::constraints::{self, Pending, parse_expression};
 use super::context::DdlContext;
-use super::create_table::{check_generated, define_column, settle_defaults};
+use super::create_table::{define_column, settle_defaults, settle_generated};
 use super::names::ident;
 use super::replicated::refuse_computed;
 use super::{rewrite, rows};
@@ -37,7 +37,7 @@ pub(super) async fn add_column(
     let mut pending = Pending::default();
     let (position, rest) = define_column(d, &mut changed, definition, &mut pending).await?;
     settle_defaults(d, &mut changed, &mut pending)?;
-    check_generated(d, &changed)?;
+    settle_generated(d, &mut changed)?;
     // Keys and checks of the column come after its values.
     let filled = fill_column(d, table, changed, position).await?;
     super::domain::check_column(d, filled.oid, position).await?;

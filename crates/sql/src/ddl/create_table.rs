@@ -59,7 +59,7 @@ pub(super) async fn create_table(
             add_constraint(d, &mut table, constraint, &mut pending).await?;
         }
     }
-    check_generated(d, &table)?;
+    settle_generated(d, &mut table)?;
     like::set_comments(&mut table, after.column_comments);
     settle_shards(d, &mut table, parent).await?;
     d.put(Descriptor::Table(table))?;
@@ -537,11 +537,13 @@ pub(super) fn default_text(
             }
             _ => error,
         })?;
-    Ok(Some(value.to_string()))
+    let text = super::time_literals::kept_text(d, None, &value, Some(&column.sql_type));
+    Ok(Some(text))
 }
 
-/// Generated columns may use other columns, but no generated ones, and only immutable functions.
-pub(super) fn check_generated(d: &DdlContext<'_>, table: &Table) -> Result<()> {
+/// Generated columns may use other columns, but no generated ones, and only immutable functions. Their texts get the form
+/// in which they are kept.
+pub(super) fn settle_generated(d: &DdlContext<'_>, table: &mut Table) -> Result<()> {
     if table
         .columns
         .iter()
@@ -550,7 +552,7 @@ pub(super) fn check_generated(d: &DdlContext<'_>, table: &Table) -> Result<()> {
         return Ok(());
     }
     let shared = Arc::new(table.clone());
-    for (_, column) in table.live_columns() {
+    for (position, column) in shared.live_columns() {
         let Some(text) = &column.generated else {
             continue;
         };
@@ -579,6 +581,9 @@ pub(super) fn check_generated(d: &DdlContext<'_>, table: &Table) -> Result<()> {
                 "generation expression is not immutable",
             ));
         }
+        let target = Some(&column.sql_type);
+        let text = super::time_literals::kept_text(d, Some(&shared), &expression, target);
+        table.columns[position].generated = Some(text);
     }
     Ok(())
 }

@@ -237,7 +237,8 @@ pub(super) fn index_columns(
                     known => known,
                 };
 
-                IndexKey::Expression(expression.to_string(), sql_type)
+                let text = super::time_literals::kept_text(d, Some(table), expression, None);
+                IndexKey::Expression(text, sql_type)
             }
         };
         let descending = column.column.options.asc == Some(false);
@@ -292,7 +293,8 @@ pub(super) fn predicate(
             "functions in index predicate must be marked IMMUTABLE",
         ));
     }
-    Ok(condition.to_string())
+    let text = super::time_literals::kept_text(d, Some(table), condition, None);
+    Ok(text)
 }
 
 /// `table_column_…_idx`; an expression is called as a column of a query would be, or `expr`.

@@ -76,6 +76,7 @@ mod table_change;
 pub(crate) mod temporary;
 #[cfg(test)]
 mod tests;
+mod time_literals;
 mod trigger;
 mod truncate;
 mod vector_index;

@@ -1,6 +1,6 @@
 //! The actions of ALTER TABLE that `sqlparser`'s tree cannot say: identities, generation expressions, options.
 
-use super::create_table::{check_generated, table_options};
+use super::create_table::{settle_generated, table_options};
 use super::names::{ident, no_column, object_name};
 use super::rewrite::{self, NewValue};
 use super::view::quoted_ident;
@@ -235,7 +235,7 @@ async fn set_expression(
 ) -> Result<()> {
     let mut changed = (**table).clone();
     changed.columns[position].generated = Some(expression.to_string());
-    check_generated(d, &changed)?;
+    settle_generated(d, &mut changed)?;
     let value = d.analyser.expression(
         d.catalog,
         Some(table),
