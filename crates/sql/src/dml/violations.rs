@@ -89,6 +89,7 @@ pub fn no_partition(
     ctx: &StatementContext,
 ) -> Error {
     let names = crate::pg_catalog::partitions::key_texts(level).join(", ");
+    let names = crate::pg_catalog::with_types(ctx, &names);
     let values: Vec<String> = keys
         .iter()
         .zip(level.partition_key_types())

@@ -137,6 +137,13 @@ pub fn same_values(a: &[Datum], b: &[Datum], positions: &[usize]) -> bool {
         .all(|position| crate::functions::comparison::same(&a[*position], &b[*position], false))
 }
 
+/// Whether a value is written differently, though it may be equal: by `citext` or a nondeterministic collation.
+fn is_respelled(a: &[Datum], b: &[Datum], positions: &[usize]) -> bool {
+    positions.iter().any(
+        |at| matches!((&a[*at], &b[*at]), (Datum::Packed(a), Datum::Packed(b)) if a.bytes != b.bytes),
+    )
+}
+
 impl<'a> Writer<'a> {
     pub fn new(
         set: &'a PreparedSet,
@@ -530,7 +537,11 @@ impl<'a> Writer<'a> {
         }
         self.queue_children(prepared, Some((old, moved)), &new, &new_key);
         for (number, incoming) in prepared.incoming.iter().enumerate() {
-            if !same_values(old, &new, &incoming.key.referenced_columns) {
+            let columns = &incoming.key.referenced_columns;
+            if !same_values(old, &new, columns)
+                || incoming.key.on_update == ReferentialAction::Cascade
+                    && is_respelled(old, &new, columns)
+            {
                 self.pending.push_back(Pending::Parent {
                     table: prepared.table.oid,
                     key: number,

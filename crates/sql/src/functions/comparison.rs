@@ -5,6 +5,7 @@
 
 use super::Registry;
 use super::arithmetic::{add, wrong_arguments};
+use super::strings::{map_case, one_case};
 use std::cmp::Ordering;
 use types::{Datum, Error, Result, SqlState, SqlType};
 
@@ -71,8 +72,8 @@ pub fn like(text: &str, pattern: &str, escape: Option<char>) -> Result<bool> {
 
 /// As [`like`] with letter case ignored.
 pub fn ilike(text: &str, pattern: &str, escape: Option<char>) -> Result<bool> {
-    let escape = escape.and_then(|c| c.to_lowercase().next());
-    like(&text.to_lowercase(), &pattern.to_lowercase(), escape)
+    let escape = escape.map(|c| one_case(c, false));
+    like(&map_case(text, false), &map_case(pattern, false), escape)
 }
 
 /// LIKE of a text with a nondeterministic collation. What stands between two wildcards matches all that is equal to it.

@@ -5,6 +5,7 @@ use super::{Registry, Volatility};
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::{Catalog, Relation};
 use crate::pg_catalog::partitions::key_definition;
+use crate::pg_catalog::with_types;
 use std::sync::Arc;
 use types::{Array, Datum, Result, SqlType};
 
@@ -14,7 +15,8 @@ pub(super) fn register(registry: &mut Registry) {
         let shown = ctx
             .catalog
             .table(oid(args, 0)?)
-            .and_then(|it| key_definition(it));
+            .and_then(|it| key_definition(it))
+            .map(|it| with_types(ctx, &it));
         shown.map_or(Ok(Datum::Null), text_datum)
     });
     d.strict("pg_partition_root(regclass) regclass", |ctx, args| {

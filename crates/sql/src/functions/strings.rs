@@ -72,7 +72,7 @@ fn cases(d: &mut Definitions<'_>) {
 }
 
 /// Simple case mapping, one character for one, as C libraries do it.
-fn one_case(c: char, upper: bool) -> char {
+pub(super) fn one_case(c: char, upper: bool) -> char {
     fn single(mut mapped: impl Iterator<Item = char>, c: char) -> char {
         match (mapped.next(), mapped.next()) {
             (Some(one), None) => one,
@@ -86,7 +86,7 @@ fn one_case(c: char, upper: bool) -> char {
     }
 }
 
-fn map_case(text: &str, upper: bool) -> String {
+pub(super) fn map_case(text: &str, upper: bool) -> String {
     match (text.is_ascii(), upper) {
         (true, true) => text.to_ascii_uppercase(),
         (true, false) => text.to_ascii_lowercase(),

@@ -9,6 +9,7 @@ use crate::catalog::partitions::{Bound, Edge, MAXVALUE, MINVALUE, Strategy};
 use crate::catalog::{Catalog, table_index_names};
 use crate::context::StatementContext;
 use crate::query::casts::format_context;
+use sqlparser::ast::Expr;
 use types::{Datum, Result, Row, SqlType, key};
 
 pub(super) fn pg_inherits(ctx: &StatementContext) -> Result<Vec<Row>> {
@@ -132,15 +133,12 @@ pub fn key_texts(table: &Table) -> Vec<String> {
         };
         let shown = deparse::index_column(table, &column, false);
         match key {
-            IndexKey::Expression(text, _)
-                if !matches!(
-                    syntax::expression(text),
-                    Ok(sqlparser::ast::Expr::Function(_))
-                ) =>
-            {
-                format!("({shown})")
-            }
-            _ => shown,
+            IndexKey::Expression(text, _) => match syntax::expression(text) {
+                Ok(Expr::Function(_)) => shown,
+                Ok(Expr::Collate { .. }) => deparse::index_column(table, &column, true),
+                _ => format!("({shown})"),
+            },
+            IndexKey::Column(_) => shown,
         }
     })
     .collect()

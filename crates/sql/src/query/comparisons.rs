@@ -182,6 +182,14 @@ fn build_array(_: &StatementContext, arguments: &[Datum]) -> Result<Datum> {
         })
         .collect();
     if let Some(first) = nested.first() {
+        // A NULL counts as an empty array.
+        let has_null = nested.len() < arguments.len();
+        if has_null && !first.is_empty() || nested.iter().any(|it| it.dims != first.dims) {
+            return Err(Error::new(
+                types::SqlState::ARRAY_SUBSCRIPT_ERROR,
+                "multidimensional arrays must have array expressions with matching dimensions",
+            ));
+        }
         let element = first.element_type.clone();
         return Ok(Datum::Array(Arc::new(types::Array::nest(
             element, &nested,

@@ -493,11 +493,19 @@ impl Binder<'_> {
                     bound.clear();
                     break;
                 }
-                let value = self.expr(item, site)?;
-                bound.push(self.explicit(value, &element)?);
+                bound.push(self.expr(item, site)?);
             }
             if bound.len() == array.elem.len() {
-                return self.make_array(bound, element);
+                // Items that are arrays make one dimension more.
+                let item_type = match bound.iter().any(|it| matches!(it.ty, SqlType::Array(_))) {
+                    true => to.clone(),
+                    false => element,
+                };
+                let items = bound
+                    .into_iter()
+                    .map(|value| self.explicit(value, &item_type))
+                    .collect::<Result<Vec<_>>>()?;
+                return self.make_array(items, item_type);
             }
         }
         let value = self.expr(inner, site)?;

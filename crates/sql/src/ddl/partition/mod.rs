@@ -130,7 +130,11 @@ fn partitioning(d: &DdlContext<'_>, table: &Arc<Table>, by: &PartitionBy) -> Res
             ));
         }
     }
-    let columns = index::index_columns(d, table, &by.keys).map_err(|mut error| {
+    let mut keys = by.keys.clone();
+    for key in &mut keys {
+        definition_types::bind_expression(d, &mut key.column.expr);
+    }
+    let columns = index::index_columns(d, table, &keys).map_err(|mut error| {
         error.message = match error.state {
             SqlState::UNDEFINED_COLUMN => error
                 .message
@@ -160,6 +164,12 @@ fn partitioning(d: &DdlContext<'_>, table: &Arc<Table>, by: &PartitionBy) -> Res
     for sql_type in keyed.partition_key_types() {
         use SqlType as T;
         must_have_class(&sql_type, "btree")?;
+        // Bounds are kept as keys, and those of such a collation do not tell their texts.
+        if sql_type.collation().is_some_and(|it| !it.is_deterministic) {
+            return Err(Error::unsupported(
+                "a nondeterministic collation in a partition key",
+            ));
+        }
         let has_hash = sql_type.is_integer()
             || matches!(
                 sql_type,
