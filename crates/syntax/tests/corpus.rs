@@ -67,9 +67,13 @@ const DIFFERENT: &[(&str, &str)] = &[
     (".*)", "a whole row as an argument is an expression"),
     ("(LIKE post)", "LIKE stands among the columns"),
     ("(LIKE t)", "the same"),
+    ("(LIKE items)", "the same"),
+    ("(LIKE words)", "the same"),
+    ("MATCHED BY TARGET", "BY TARGET says nothing more"),
     ("EXISTS (SELECT FROM", "a query without columns has one"),
     ("ROW(", "ROW says nothing about a row of several items"),
     ("row(1, 2)", "the same"),
+    ("row(en, sv)", "the same"),
     ("-2 ^ 2", "a sign binds tighter than a power"),
     (
         "@ -5",
@@ -98,6 +102,7 @@ const DIFFERENT: &[(&str, &str)] = &[
         "the form is a string for the function behind it",
     ),
     ("ONLY events", "ONLY is a mark on the name"),
+    ("ONLY r", "the same"),
     ("LIKE ANY", "LIKE is an operator like others"),
     (
         "(VALUES (7))",
@@ -139,6 +144,10 @@ const NOT_WRITTEN: &[(&str, &str)] = &[
         "stands in MERGE as an UPDATE of no column",
     ),
     ("text_pattern_ops DESC", "is printed in another order"),
+    ("EXCLUDE USING", "stands as an index of another dialect"),
+    ("EXCLUDE (", "the same"),
+    ("TYPE text COLLATE", "the collation stands as USING"),
+    ("TYPE varchar(20) COLLATE", "the same"),
     ("SEQUENCE NAME", "stands as a comment"),
     ("CREATE UNLOGGED", "stands as another dialect's word"),
 ];
