@@ -17,7 +17,7 @@ use tokio_postgres::types::{Format, IsNull, ToSql, Type, to_sql_checked};
 
 use super::plan::{Target as Goal, Unit};
 use super::result::{Measured, Side, table};
-use crate::peer::{Peer, Session, Shape, Target, connect, describe};
+use crate::peer::{Peer, Session, Shape, Target, connect, describe, sqlstate};
 use crate::{progress, report};
 use data::{DIMENSIONS, Data};
 
@@ -42,6 +42,7 @@ const ROUNDS: usize = 3;
 const ROUND: Duration = Duration::from_secs(1);
 /// Rows of one COPY.
 const PIECE_ROWS: usize = 10_000;
+const COPY_TRIES: u32 = 5;
 
 /// An index on the documents, and a condition that it serves.
 struct Search {
@@ -238,9 +239,9 @@ impl Run {
             let lines = ids.map(|id| format!("{id}\t{}\n", columns(&mut self.data)));
             let lines = Bytes::from(lines.collect::<String>());
             for session in &self.sessions {
-                let mut sink = pin!(session.copy_in(&copy).await.map_err(failed(&copy))?);
-                sink.send(lines.clone()).await.map_err(failed(&copy))?;
-                sink.finish().await.map_err(failed(&copy))?;
+                copy_in(session, &copy, &lines)
+                    .await
+                    .map_err(failed(&copy))?;
             }
         }
         bar.finish_and_clear();
@@ -288,6 +289,26 @@ impl Run {
         self.measured.push(result);
         Ok(answers)
     }
+}
+
+/// A COPY that meets the move of a lease fails with 40001, and is sent again.
+async fn copy_in(
+    session: &Session,
+    copy: &str,
+    lines: &Bytes,
+) -> Result<u64, tokio_postgres::Error> {
+    let once = async || {
+        let mut sink = pin!(session.copy_in(copy).await?);
+        sink.send(lines.clone()).await?;
+        sink.finish().await
+    };
+    for _ in 1..COPY_TRIES {
+        match once().await {
+            Err(error) if sqlstate(&error) == Some("40001") => {}
+            outcome => return outcome,
+        }
+    }
+    once().await
 }
 
 async fn ask(session: &Session, query: &str, questions: &[String]) -> Result<Answers> {
