@@ -77,7 +77,7 @@ spec:
             matchLabels: { app: phantomdb }
       containers:
         - name: phantomdb
-          image: phantomdb:0.1.0
+          image: phantomdb:0.2.0
           command: [phantomdb, start]
           args:
             - --data=/data/store
