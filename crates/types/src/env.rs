@@ -116,7 +116,7 @@ pub trait Transport: Send + Sync {
     /// The same of whoever listens at `address`: for a node that has no peers yet.
     fn call_address(&self, address: &str, request: Bytes) -> BoxFuture<Result<Bytes, CallError>>;
 
-    /// Where a peer is from now on.
+    /// Where a peer is said to be. A connection to it that stands is kept.
     fn learn(&self, peer: StoreId, address: &str);
 }
 

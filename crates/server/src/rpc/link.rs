@@ -7,6 +7,9 @@
 //!     └── failed ─────────────────▲                                  └───┴─► dialling
 //! ```
 //!
+//! What others say of the peer's address may be older than what the peer has said itself. So it never ends a connection that
+//! stands, and the link tries both addresses in turn while neither answers.
+//!
 //! While dialling, the outbox takes things in already; while waiting, it takes nothing. For a peer in another region it
 //! takes nothing until the connection stands again: a call would wait for the whole handshake of a region that is cut off.
 
@@ -43,8 +46,33 @@ pub struct Link {
 /// Where the peer is.
 struct Target {
     address: String,
+    /// Where else it is said to be, or was.
+    other: Option<String>,
+    /// A connection to `address` stands.
+    is_reached: bool,
     /// Grows with each sign that the peer is there: no need to wait before the next attempt.
     signs: u64,
+}
+
+impl Target {
+    /// Whether `address` is to be tried at once.
+    fn aim(&mut self, address: &str) -> bool {
+        if self.address == address {
+            self.other.take_if(|_| self.is_reached);
+            return false;
+        }
+        self.other = Some(address.to_string());
+        if !self.is_reached {
+            self.turn();
+        }
+        !self.is_reached
+    }
+
+    fn turn(&mut self) {
+        if let Some(other) = &mut self.other {
+            std::mem::swap(&mut self.address, other);
+        }
+    }
 }
 
 /// Why an attempt or a connection ended.
@@ -65,6 +93,8 @@ impl Link {
             meter: Arc::new(Meter::new(Some(peer))),
             target: watch::Sender::new(Target {
                 address: address.to_string(),
+                other: None,
+                is_reached: false,
                 signs: 0,
             }),
             complaints: Quiet::default(),
@@ -95,22 +125,25 @@ impl Link {
         })
     }
 
-    /// Where the peer is from now on. A connection to another place ends.
+    /// Where the peer is said to be.
     pub fn aim(&self, address: &str) {
-        self.target.send_if_modified(|target| {
-            let moved = target.address != address;
-            if moved {
-                target.address = address.to_string();
-            }
-            moved
-        });
+        self.target.send_if_modified(|target| target.aim(address));
     }
 
-    /// The peer was heard of, at this address.
+    /// The peer itself says where it is. A connection to another place ends.
     pub fn sign(&self, address: &str) {
         self.target.send_modify(|target| {
             target.address = address.to_string();
+            target.other = None;
             target.signs += 1;
+        });
+    }
+
+    /// Changes the target without waking the link's task.
+    fn note(&self, change: impl FnOnce(&mut Target)) {
+        self.target.send_if_modified(|target| {
+            change(target);
+            false
         });
     }
 
@@ -138,6 +171,12 @@ impl Link {
             };
             // The attempt may have been dropped in the middle of a connection.
             presence.there(self.peer, false);
+            self.note(|target| {
+                target.is_reached = false;
+                if matches!(end, End::Failed(_)) && target.address == address {
+                    target.turn();
+                }
+            });
             self.ended(&address, &end);
             if matches!(end, End::Outdated(_)) {
                 continue;
@@ -174,6 +213,7 @@ impl Link {
         if self.was_far.swap(agreed.is_far, Ordering::Relaxed) {
             self.outbox.open();
         }
+        self.note(|target| target.is_reached = true);
         self.complaints.forget();
         self.meter.connections.increment(1);
         presence.there(self.peer, true);

@@ -140,6 +140,23 @@ async fn a_new_address_is_tried_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_outdated_address_does_not_lose_a_peer() {
+    // Port 1 is nobody's.
+    let outdated = "127.0.0.1:1";
+    let (one, two) = pair(store(1), store(2)).await;
+    one.learn(2, outdated);
+    for _ in 0..20 {
+        assert!(one.call(2, "still there").await.is_ok());
+    }
+
+    // Nor if it comes before the connection stands.
+    let mut three = TestNode::start(store(3)).await;
+    three.learn(2, &two.address());
+    three.learn(2, outdated);
+    assert_eq!(three.event().await, Event::Connected(StoreId(2), true));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_was_away_is_found_again() {
     // A port that nobody listens on yet.
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
