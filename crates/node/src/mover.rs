@@ -46,6 +46,11 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// A lease that has not moved in this time does not: the handover is given up after a second. Whoever waits longer
 /// keeps the shard from what may be more urgent.
 const LEASE_PATIENCE: Duration = Duration::from_secs(3);
+/// A transaction that holds locks from the start to the end of such a span of time is long. A multiple of [`POLL`].
+const SHORT: Duration = Duration::from_millis(400);
+/// Spans in a row without a long transaction before a busy shard's lease moves. After one, the next of a series of long
+/// transactions would have just begun.
+const SHORT_SPANS: u32 = 2;
 /// How often a step is begun that others come between: for longer than standing leases take to end.
 const TRIES: u32 = 14;
 /// Entries that a learner may lack when it becomes a voter: what it gets with the next messages.
@@ -293,20 +298,27 @@ impl Mover {
         self.change(shard, vec![leave], descriptor).await
     }
 
-    /// A transaction loses its locks with the lease, and a large one minutes of work: a move that can wait is put off.
-    pub(crate) async fn spare_large_transactions(&self, shard: ShardId) -> Result<()> {
-        let is_busy = || {
-            self.registry
-                .replicas
-                .get(shard)
-                .is_some_and(|it| it.has_large_transaction())
+    /// A transaction loses its locks with the lease, so a move that can wait does: for a moment without locks, or on a busy shard
+    /// until it has seen only short transactions, which are cheap to repeat. It is put off if neither comes.
+    pub(crate) async fn spare_transactions(&self, shard: ShardId) -> Result<()> {
+        let Some(replica) = self.registry.replicas.get(shard) else {
+            return Ok(());
         };
-        if is_busy() {
-            self.clock.sleep(LEASE_PATIENCE).await;
-        }
-        match is_busy() {
-            true => Err(not_now("a large transaction is under way".to_owned())),
-            false => Ok(()),
+        let mut earlier = replica.lock_holders();
+        let (mut waited, mut short_spans) = (Duration::ZERO, 0);
+        loop {
+            let holders = replica.lock_holders();
+            let is_span_over = waited.as_millis().is_multiple_of(SHORT.as_millis());
+            if is_span_over && !waited.is_zero() {
+                let outlasts = holders.iter().any(|it| earlier.binary_search(it).is_ok());
+                short_spans = if outlasts { 0 } else { short_spans + 1 };
+                earlier.clone_from(&holders);
+            }
+            if (holders.is_empty() || short_spans >= SHORT_SPANS) && !replica.has_parts() {
+                return Ok(());
+            }
+            self.pause(&mut waited, LEASE_PATIENCE, "its long transactions end")
+                .await?;
         }
     }
 

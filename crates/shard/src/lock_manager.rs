@@ -179,14 +179,14 @@ impl LockManager {
         self.state.lock().table.has_any(start, end)
     }
 
+    /// See [`LockTable::holders`].
+    pub fn holders(&self, start: &[u8], end: Option<&[u8]>) -> Vec<TxnId> {
+        self.state.lock().table.holders(start, end)
+    }
+
     /// Whether the transaction holds or waits for any lock here.
     pub fn is_known(&self, txn: TxnId) -> bool {
         self.state.lock().table.is_known(txn)
-    }
-
-    /// See [`LockTable::most_held`].
-    pub fn most_held(&self) -> usize {
-        self.state.lock().table.most_held()
     }
 
     /// Keys locked, and waiters.

@@ -28,6 +28,11 @@ const OF_TRANSACTION: u32 = 3;
 /// The names of transactions follow, and begin again after a million.
 const FIRST_TRANSACTION: u32 = 4;
 
+/// Whether advisory locks are held under this name.
+pub(crate) fn is_name_of_locks(name: TxnId) -> bool {
+    (SHARED..FIRST_TRANSACTION).any(|number| name == name.relative(number))
+}
+
 /// How long an advisory lock is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Holder {

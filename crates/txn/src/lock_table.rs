@@ -56,9 +56,9 @@
 mod queues;
 mod spans;
 
-use crate::deadlock;
 use crate::kv::{self, LockMode, TxnId};
 use crate::runs::Runs;
+use crate::{advisory, deadlock};
 pub use queues::{ListedLock, Queue, Waiting};
 use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
@@ -396,6 +396,30 @@ impl LockTable {
             })
     }
 
+    /// The transactions that hold a key from `start` to below `end`, but for advisory locks. Ascending.
+    pub fn holders(&self, start: &[u8], end: Option<&[u8]>) -> Vec<TxnId> {
+        let is_inside = |key: &[u8]| start <= key && end.is_none_or(|end| key < end);
+        let single = self.transactions.iter();
+        let single = single.filter(|(_, held)| held.keys.iter().any(|key| is_inside(key)));
+        let spanning = self.escalated.iter();
+        let spanning = spanning.filter(|(_, spans)| spans.mode(start, end).is_some());
+        let batched = self.batched.iter().filter(|batched| {
+            let mut batches = batched.keys.runs().flatten();
+            batches.any(|keys| {
+                let first = keys.partition_point(|key| &key[..] < start);
+                keys.get(first).is_some_and(|key| is_inside(key))
+            })
+        });
+        let mut holders: Vec<TxnId> = (single.map(|(txn, _)| *txn))
+            .chain(spanning.map(|(txn, _)| *txn))
+            .chain(batched.map(|batched| batched.txn))
+            .filter(|txn| !advisory::is_name_of_locks(*txn))
+            .collect();
+        holders.sort_unstable();
+        holders.dedup();
+        holders
+    }
+
     /// Leaves the queue. Returns who is granted because of it. No effect on a granted ticket.
     pub fn cancel(&mut self, ticket: Ticket) -> Vec<Ticket> {
         let mut granted = Vec::new();
@@ -533,14 +557,6 @@ impl LockTable {
 
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty() && self.batched.is_empty() && self.escalated.is_empty()
-    }
-
-    /// Locks of the transaction that has the most, about.
-    pub fn most_held(&self) -> usize {
-        let single = self.transactions.values().map(|held| held.keys.len());
-        let batched = self.batched.iter().map(|batched| batched.keys.len());
-        let escalated = self.escalated.keys().map(|_| usize::MAX);
-        single.chain(batched).chain(escalated).max().unwrap_or(0)
     }
 
     /// Waiters in all queues.

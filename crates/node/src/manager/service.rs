@@ -201,7 +201,7 @@ impl Manager {
             Move::TransferLease { shard, to } => {
                 mover.until_able_to_lead(shard, to).await?;
                 if !self.is_draining() {
-                    mover.spare_large_transactions(shard).await?;
+                    mover.spare_transactions(shard).await?;
                 }
                 mover.transfer_lease(shard, to).await
             }

@@ -224,3 +224,29 @@ async fn a_build_survives_a_restart() {
     let again = client.execute("INSERT INTO t VALUES (0, 77)", &[]).await;
     assert_eq!(state(&again.expect_err("77 is there")), "23505");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leases_wait_for_a_transaction_that_is_open_while_nodes_join() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let first = start(&folder.path().join("1"), "127.0.0.1:0", "");
+    let (writer, operator) = (first.connect().await, first.connect().await);
+    let table = "CREATE TABLE t (id int4 PRIMARY KEY)";
+    operator.batch_execute(table).await.expect("a table");
+    for border in 1..6 {
+        let split = format!("SELECT phantom.split_shard('t', {border})");
+        at_last(async || operator.execute(&split, &[]).await).await;
+    }
+    let rows = "BEGIN; INSERT INTO t SELECT generate_series(0, 5)";
+    writer.batch_execute(rows).await.expect("rows");
+
+    let join = rpc_of(&first);
+    let _others = ["2", "3"].map(|name| start(&folder.path().join(name), "127.0.0.1:0", &join));
+    let put_off =
+        "SELECT least(count(*), 1) FROM phantom.moves WHERE state LIKE '%long transactions%'";
+    until(&operator, put_off, 1).await;
+    writer.batch_execute("COMMIT").await.expect("its locks");
+
+    let holders = "SELECT count(DISTINCT node) FROM phantom.leases";
+    until(&operator, holders, 3).await;
+    assert_eq!(number(&operator, "SELECT count(*) FROM t").await, 6);
+}

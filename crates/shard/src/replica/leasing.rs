@@ -126,6 +126,13 @@ impl Replica {
         self.shared.locks.has_any(start, end)
     }
 
+    /// The transactions that would fail if the lease moved now. Ascending.
+    pub fn lock_holders(&self) -> Vec<txn::kv::TxnId> {
+        let descriptor = self.descriptor();
+        let (start, end) = (&descriptor.start, descriptor.end.as_deref());
+        self.shared.locks.holders(start, end)
+    }
+
     /// Whether the lease was interrupted not long ago, and may be confirmed yet.
     pub fn has_lapsed(&self, now: Timestamp) -> bool {
         self.state.lock().has_lapsed(now)

@@ -25,9 +25,6 @@ const MOST_PARTS_AT_ONCE: usize = 8;
 /// How long such an entry may take to apply: other commits of the store wait meanwhile.
 const RESOLVE_TIME: Duration = Duration::from_millis(200);
 
-/// A transaction with so many locks counts as large.
-const MANY_LOCKS: usize = 20_000;
-
 /// Completes once a part is applied. Fails or is cancelled if it is not, or if that is unknown.
 type Applied = oneshot::Receiver<Result<(), Error>>;
 
@@ -174,11 +171,6 @@ impl Replica {
             .values()
             .flat_map(|parts| parts.iter());
         parts.map(|part| part.bytes as u64).sum()
-    }
-
-    /// Whether one has parts here, or locks at this store.
-    pub fn has_large_transaction(&self) -> bool {
-        self.has_parts() || self.shared.locks.most_held() >= MANY_LOCKS
     }
 
     /// Whether a statement waits for rows that are not resolved yet.
