@@ -77,6 +77,10 @@ impl ClusterActions for Notes {
         Box::pin(std::future::ready(Ok(3)))
     }
 
+    fn finalize_upgrade(&self) -> BoxFuture<Result<String>> {
+        Box::pin(std::future::ready(Ok(String::new())))
+    }
+
     fn set_strategy(&self, name: String) -> BoxFuture<Result<String>> {
         Box::pin(std::future::ready(Ok(name)))
     }

@@ -223,6 +223,11 @@ impl Cluster {
         self.node_mut(number).wait_ready().await
     }
 
+    /// Nodes that are started from now on run this program.
+    pub fn use_program(&mut self, program: &Program) {
+        self.program = program.clone();
+    }
+
     /// Starts a node that is down, and returns at once.
     pub fn respawn(&mut self, number: usize) -> Result<()> {
         let program = self.program.clone();

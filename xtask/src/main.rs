@@ -34,6 +34,7 @@ mod sim;
 mod slt;
 mod svg;
 mod tidy;
+mod upgrade;
 
 use std::process::ExitCode;
 
@@ -55,6 +56,7 @@ use clap::{Parser, Subcommand};
         cargo xtask overload\n  \
         cargo xtask regions\n  \
         cargo xtask rolling\n  \
+        cargo xtask upgrade --from ../old/phantomdb\n  \
         cargo xtask drain\n  \
         cargo xtask elastic\n  \
         cargo xtask shards --shards 1000\n  \
@@ -89,6 +91,8 @@ enum Task {
     Regions(regions::Args),
     /// Restart every node in turn under load.
     Rolling(rolling::Args),
+    /// Upgrade from the previous release under load, go back, upgrade again and finalize.
+    Upgrade(upgrade::Args),
     /// Split a table into many shards, and measure what they cost when idle and at a restart.
     Shards(shards::Args),
     /// Drain every node in turn under load: no statement may fail.
@@ -160,6 +164,7 @@ async fn perform(task: Task) -> anyhow::Result<bool> {
         Task::Overload(args) => overload::run(args).await,
         Task::Regions(args) => regions::run(args).await,
         Task::Rolling(args) => rolling::run(args).await,
+        Task::Upgrade(args) => upgrade::run(args).await,
         Task::Drain(args) => drain::run(args).await,
         Task::Elastic(args) => elastic::run(args).await,
         Task::Shards(args) => shards::run(args).await,

@@ -218,7 +218,7 @@ pub fn is_copy(engine: &dyn Engine) -> storage::Result<bool> {
 /// Whether the store on the engine `by` remembers more of the store on `copy` than that one does itself. For those who
 /// break things on purpose.
 pub fn is_outdated(copy: &dyn Engine, by: &dyn Engine) -> storage::Result<bool> {
-    let (Some(identity), Some(own)) = (
+    let (Some((identity, _)), Some(own)) = (
         Identity::load(copy)?,
         copy.get(Keyspace::Raft, LINEAGE_KEY)?,
     ) else {

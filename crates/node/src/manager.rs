@@ -41,6 +41,7 @@ mod sizes;
 mod status;
 mod strays;
 mod system;
+mod upgrade;
 mod wire;
 
 pub use crate::report::ReplicaReport;
@@ -52,6 +53,7 @@ pub use shards::Split;
 pub use status::{ClusterState, Placing};
 pub use system::scaling::{DecisionRow, Outcome};
 pub use system::{Addresses, EventRow, MoveRow, NodeRow};
+pub use upgrade::Upgrade;
 pub use wire::Report;
 #[cfg(test)]
 pub(crate) use wire::{Call, Reply};
@@ -116,6 +118,8 @@ impl Default for ManagerOptions {
 /// See the module. One per node.
 pub(crate) struct Manager {
     identity: crate::Identity,
+    /// The cluster version that stands in the store's identity.
+    pub(crate) version: watch::Sender<types::Release>,
     options: ManagerOptions,
     registry: Arc<Registry>,
     shards: Arc<LocalShards>,
@@ -167,6 +171,7 @@ pub(crate) struct Manager {
 /// What a manager works with.
 pub(crate) struct Parts {
     pub(crate) identity: crate::Identity,
+    pub(crate) version: types::Release,
     pub(crate) options: ManagerOptions,
     pub(crate) registry: Arc<Registry>,
     pub(crate) shards: Arc<LocalShards>,
@@ -185,6 +190,7 @@ impl Manager {
             members: Mutex::new(MembershipService::new(parts.options.membership)),
             rows: SystemRows::new(parts.coordinator),
             identity: parts.identity,
+            version: watch::Sender::new(parts.version),
             options: parts.options,
             registry: parts.registry,
             shards: parts.shards,

@@ -42,7 +42,7 @@ use txn::rpc::RemoteShards;
 use txn::shard_server::ShardServer;
 use txn::{Coordinator, Limits, LockLimits, PartOptions, Shards};
 use types::env::{Env, Peer, Transport};
-use types::{Error, Result, StoreId, Timestamp};
+use types::{Error, Release, Result, StoreId, Timestamp};
 
 /// The first replica of the first shard.
 const FIRST_REPLICA: ReplicaId = ReplicaId(1);
@@ -152,7 +152,7 @@ impl Store {
     /// Makes an empty engine the store of `identity`, in a cluster that exists already.
     pub fn join(engine: &dyn Engine, identity: Identity) -> Result<()> {
         let mut batch = WriteBatch::default();
-        identity.put(&mut batch);
+        identity.put(Release::PREVIOUS, &mut batch);
         engine.write(batch)?;
         engine.sync()?;
         Ok(())
@@ -164,8 +164,9 @@ impl Store {
         transport: Arc<dyn Transport>,
         options: Options,
     ) -> Result<Arc<Self>> {
-        let identity = Identity::load(&*engine)?
+        let (identity, version) = Identity::load(&*engine)?
             .ok_or_else(|| Error::corrupt("the store does not know which one it is"))?;
+        crate::identity::check_version(version)?;
         let metrics = Arc::new(Metrics::new());
         let promises = liveness_record::load(&*engine)?;
         let wakes_at = promises.clock_floor();
@@ -280,6 +281,7 @@ impl Store {
         let own: Arc<dyn Shards> = Arc::clone(&gateway) as Arc<dyn Shards>;
         let manager = Arc::new(Manager::new(manager::Parts {
             identity,
+            version,
             options: options.manager,
             registry: Arc::clone(&registry),
             shards: Arc::clone(&shards),
@@ -344,7 +346,7 @@ impl Store {
 
     /// Which store an engine is of. `None`: it is new.
     pub fn identity_in(engine: &dyn Engine) -> Result<Option<Identity>> {
-        Ok(Identity::load(engine)?)
+        Ok(Identity::load(engine)?.map(|(identity, _)| identity))
     }
 
     /// Hands all leases to other stores, where there are any, so that a stop is not noticed.
@@ -470,6 +472,26 @@ impl Store {
     /// The hotspots of the whole cluster that no split can spread, asked now.
     pub async fn findings(&self) -> Result<Vec<sharding::key_load::Finding>> {
         self.manager.findings().await
+    }
+
+    /// The cluster version as this store has it on its disk.
+    pub fn known_version(&self) -> watch::Receiver<Release> {
+        self.manager.version.subscribe()
+    }
+
+    /// Keeps [`Store::known_version`] up to date, until it is this program's.
+    pub fn follow_cluster_version(&self) -> impl Future<Output = ()> + use<> {
+        Arc::clone(&self.manager).follow_cluster_version()
+    }
+
+    /// The cluster version and the nodes that are behind, asked now.
+    pub async fn upgrade_state(&self) -> Result<manager::Upgrade> {
+        self.manager.upgrade().await
+    }
+
+    /// Raises the cluster version to this program's, for good, and returns it. 55000 while a node runs an older release.
+    pub async fn finalize_upgrade(&self) -> Result<Release> {
+        self.manager.finalize_upgrade().await
     }
 
     /// Chooses the cluster's strategy of rebalancing, and returns its name. 22023: there is none of this name.
@@ -653,7 +675,7 @@ fn found(engine: &dyn Engine, env: &Env) -> Result<()> {
     let identity = Identity::found(&*env.rng);
     let map = ShardMap::single(Replica::voter(identity.store, FIRST_REPLICA.0));
     let mut batch = WriteBatch::default();
-    identity.put(&mut batch);
+    identity.put(Release::OWN, &mut batch);
     for shard in map.shards() {
         let membership = Membership::of_voters([FIRST_REPLICA]);
         LogStore::create(GroupId(shard.id.0), membership, &mut batch);

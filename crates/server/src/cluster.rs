@@ -186,6 +186,7 @@ pub async fn open(
     setup.region = settings.locality.region().map(str::to_owned);
     setup.limits.far_delay = settings.simulated_region_delay;
     let mut stray = setup.stray.subscribe();
+    let cluster_version = setup.cluster_version.clone();
     let transport = RpcTransport::new(setup);
     let ears = Arc::new(Ears::default());
     tokio::spawn(RpcServer::serve(
@@ -289,6 +290,13 @@ pub async fn open(
     };
     let store = Store::open(engine, env.clone(), Arc::clone(&transport), options)
         .map_err(StartError::Open)?;
+    let mut known_version = store.known_version();
+    cluster_version.send_replace(*known_version.borrow_and_update());
+    tokio::spawn(async move {
+        while known_version.changed().await.is_ok() {
+            cluster_version.send_replace(*known_version.borrow_and_update());
+        }
+    });
     let identity = store.identity();
     me.send_modify(|me| {
         me.cluster = Some(identity.cluster);

@@ -95,6 +95,14 @@ impl ClusterActions for Actions {
         })
     }
 
+    fn finalize_upgrade(&self) -> BoxFuture<Result<String>> {
+        let store = self.store();
+        Box::pin(async move {
+            let version = store?.finalize_upgrade().await?;
+            Ok(format!("the cluster version is {version}"))
+        })
+    }
+
     fn set_strategy(&self, name: String) -> BoxFuture<Result<String>> {
         let store = self.store();
         Box::pin(async move {

@@ -11,7 +11,7 @@ use sharding::key_load::Finding;
 use sql::cluster::{ClusterStatus, View};
 use std::sync::{Arc, Weak};
 use types::env::BoxFuture;
-use types::{Datum, Error, Result, Row, SqlState, StoreId, Timestamp};
+use types::{Datum, Error, Release, Result, Row, SqlState, StoreId, Timestamp};
 
 /// Asks the nodes. It does not keep the store alive.
 pub struct ClusterViews {
@@ -47,6 +47,11 @@ impl ClusterStatus for ClusterViews {
                 View::ScalingDecisions => scaling::decisions(&store.scaling_decisions().await?),
                 View::Balance => vec![balance(&state.await?)],
                 View::Insights => Vec::new(),
+                View::Upgrade => {
+                    let upgrade = store.upgrade_state().await?;
+                    let texts = [upgrade.cluster_version.to_string(), upgrade.next_step()];
+                    vec![texts.map(|text| Datum::Text(text.into())).into()]
+                }
             })
         })
     }
@@ -54,6 +59,18 @@ impl ClusterStatus for ClusterViews {
     fn findings(&self) -> BoxFuture<Result<Vec<Finding>>> {
         let store = self.store.upgrade();
         Box::pin(async move { store.ok_or_else(shutting_down)?.findings().await })
+    }
+
+    fn cluster_version(&self) -> BoxFuture<Result<Release>> {
+        let store = self.store.upgrade();
+        Box::pin(async move {
+            let store = store.ok_or_else(shutting_down)?;
+            let known = *store.known_version().borrow();
+            match known >= Release::OWN {
+                true => Ok(known),
+                false => Ok(store.upgrade_state().await?.cluster_version),
+            }
+        })
     }
 }
 

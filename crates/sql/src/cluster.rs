@@ -12,8 +12,9 @@ pub use actions::ClusterActions;
 use crate::context::StatementContext;
 use crate::pg_catalog::VirtualTable;
 use sharding::key_load::Finding;
+use std::sync::Arc;
 use types::env::BoxFuture;
-use types::{Datum, Locality, Result, Row, SqlType};
+use types::{Datum, Error, Locality, Release, Result, Row, SqlState, SqlType};
 
 const SCHEMA: &str = "phantom";
 /// Object ids of the views, in their order.
@@ -28,6 +29,30 @@ pub trait ClusterStatus: Send + Sync {
     fn findings(&self) -> BoxFuture<Result<Vec<Finding>>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
+
+    /// The oldest release that must be able to read what is written.
+    fn cluster_version(&self) -> BoxFuture<Result<Release>> {
+        Box::pin(std::future::ready(Ok(Release::OWN)))
+    }
+}
+
+/// Refuses (55000) a feature that came with `release` while nodes may still go back to the one before.
+pub(crate) async fn require_version(
+    cluster: Option<Arc<dyn ClusterStatus>>,
+    release: Release,
+    feature: &str,
+) -> Result<()> {
+    let Some(cluster) = cluster else {
+        return Ok(());
+    };
+    let version = cluster.cluster_version().await?;
+    if version >= release {
+        return Ok(());
+    }
+    let message =
+        format!("{feature} needs cluster version {release}, and this cluster has {version}");
+    let error = Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+    Err(error.hint("The view phantom.upgrade says how to finish the upgrade."))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,10 +79,12 @@ pub enum View {
     Balance,
     /// What the cluster cannot mend by itself. Its rows are made here.
     Insights,
+    /// One row: the cluster version, and what is left of an upgrade.
+    Upgrade,
 }
 
 impl View {
-    const ALL: [View; 11] = [
+    const ALL: [View; 12] = [
         View::Nodes,
         View::Shards,
         View::Replicas,
@@ -69,6 +96,7 @@ impl View {
         View::ScalingDecisions,
         View::Balance,
         View::Insights,
+        View::Upgrade,
     ];
 
     pub fn name(self) -> &'static str {
@@ -84,6 +112,7 @@ impl View {
             View::ScalingDecisions => "scaling_decisions",
             View::Balance => "balance",
             View::Insights => "insights",
+            View::Upgrade => "upgrade",
         }
     }
 
@@ -197,6 +226,7 @@ impl View {
                 ("imbalance", Float8),
             ],
             View::Insights => insights::columns(),
+            View::Upgrade => vec![("cluster_version", Text), ("next_step", Text)],
         }
     }
 

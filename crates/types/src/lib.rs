@@ -42,6 +42,7 @@ pub mod packed;
 #[cfg(test)]
 mod property_tests;
 pub mod record;
+pub mod release;
 pub mod routine;
 pub mod row;
 pub mod service;
@@ -68,6 +69,7 @@ pub use locality::Locality;
 pub use maybe_ready::MaybeReady;
 pub use numeric::Numeric;
 pub use record::{CompositeType, Record};
+pub use release::Release;
 pub use row::{RowLayout, RowView};
 pub use sql_type::SqlType;
 pub use text::{FormatContext, ObjectNames};

@@ -119,6 +119,12 @@ impl Manager {
                 self.identity.cluster
             ));
         }
+        let version = *self.version.borrow();
+        if !super::upgrade::runs_at_least(&addresses.version, version) {
+            return Some(format!(
+                "the cluster is of version {version}: start the node with that release"
+            ));
+        }
         if addresses.rpc.is_empty() {
             return Some("a node must say under which address others reach it".to_owned());
         }

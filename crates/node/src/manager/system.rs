@@ -11,6 +11,7 @@
 //! | 7 · number (8)                     | something that happened: [`EventRow`]            |
 //! | 8 · key                            | a border that may go: [`BorderRow`]              |
 //! | 12                                 | the name of the strategy of rebalancing          |
+//! | 13                                 | the cluster version                              |
 //! | 16                                 | the definitions of the scaling policies          |
 //! | 17                                 | the scaler's memory, and the change under way    |
 //! | 18 · number (8)                    | a decision of the scaler                         |
@@ -28,7 +29,7 @@ use txn::kv::{Isolation, LockMode, ReadScope, Span, WaitPolicy};
 use txn::{Coordinator, LockedRow, Transaction};
 use types::codec::{Reader, put_bytes, put_varint};
 use types::key::table_prefix;
-use types::{Error, Result, StoreId, Timestamp};
+use types::{Error, Release, Result, StoreId, Timestamp};
 
 const SYSTEM_TABLE: u32 = 0;
 const NODES: u16 = 1;
@@ -40,6 +41,7 @@ const NEXT_SHARD: u16 = 6;
 const EVENTS: u16 = 7;
 const BORDERS: u16 = 8;
 const STRATEGY: u16 = 12;
+const CLUSTER_VERSION: u16 = 13;
 const SCALING_POLICIES: u16 = 16;
 const SCALING_STATE: u16 = 17;
 const SCALING_DECISIONS: u16 = 18;
@@ -376,6 +378,25 @@ impl SystemRows {
 
     pub(crate) async fn set_strategy(&self, name: &str) -> Result<()> {
         self.write(key(STRATEGY, None), Some(name.into())).await
+    }
+
+    /// The cluster version, after it was raised to `least` if it was lower.
+    pub(crate) async fn raise_cluster_version(&self, least: Release) -> Result<Release> {
+        let read = |row: Option<Bytes>| match row {
+            Some(text) => String::from_utf8_lossy(&text).parse().or(Err(damaged())),
+            None => Ok(Release::V0_1),
+        };
+        let mut txn = self.coordinator.begin(Isolation::ReadCommitted, true);
+        txn.begin_statement(ReadScope::system()).await?;
+        let version = read(txn.get(&key(CLUSTER_VERSION, None)).await?)?;
+        if version >= least {
+            return Ok(version);
+        }
+        self.change(CLUSTER_VERSION, None, |before| {
+            let version = read(before)?.max(least);
+            Ok((version, Some(version.to_string().into_bytes()), None))
+        })
+        .await
     }
 
     /// The shards as their rows say, which may be behind. In the order of their names.

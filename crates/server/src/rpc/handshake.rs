@@ -118,7 +118,7 @@ async fn dial_as(
         let welcome = talk.receive(Kind::Welcome).await?;
         let after = setup.env.clock.wall_micros();
         let judged = Hello::decode_front(welcome, &me.address).and_then(|(theirs, rest)| {
-            judge(me, Version::own(), &theirs)?;
+            judge(me, *setup.cluster_version.borrow(), &theirs)?;
             if let Some(expected) = expected {
                 judge_store(expected, &theirs, address)?;
             }
@@ -181,7 +181,7 @@ impl Knock {
         let hello = talk.receive(Kind::Hello).await?;
         let judged = Hello::decode_front(hello, &me.address).and_then(|(theirs, rest)| {
             note_stray(setup, me, &theirs);
-            judge(me, Version::own(), &theirs)?;
+            judge(me, *setup.cluster_version.borrow(), &theirs)?;
             Ok((theirs, is_far(setup, extra(rest))))
         });
         match judged {

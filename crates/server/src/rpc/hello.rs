@@ -5,14 +5,11 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use std::fmt;
 use std::time::Duration;
 use thiserror::Error;
-use types::StoreId;
 use types::env::Doubt;
+use types::{Release, StoreId};
 
 /// The protocol of these frames. A change that older nodes would misread takes the next number.
 pub const PROTOCOL: u16 = 1;
-
-/// How many major versions apart two nodes may be: upgrades go one version at a time.
-const MAX_MAJOR_DISTANCE: u16 = 1;
 
 /// The first bytes of a handshake in every version of the protocol, followed by its number.
 const MAGIC: [u8; 4] = *b"PHDB";
@@ -85,10 +82,8 @@ pub enum Refusal {
     Malformed,
     #[error("protocol version {theirs} is unknown: the node at {at} speaks version {PROTOCOL}")]
     Protocol { theirs: u16, at: String },
-    #[error(
-        "the versions are too far apart, {ours} and {theirs}: upgrade one major version at a time"
-    )]
-    Version { ours: Version, theirs: Version },
+    #[error("a node runs version {theirs}, and its peer needs release {least} or a newer one")]
+    Version { least: Release, theirs: Version },
     #[error("the nodes belong to different clusters, {ours:032x} and {theirs:032x}")]
     OtherCluster { ours: u128, theirs: u128 },
     #[error("both sides are store {0}: a node called itself, or its data folder was copied")]
@@ -203,17 +198,22 @@ impl Hello {
 }
 
 /// Whether the node that is `ours` may talk to the one that said `theirs`. Clocks are judged apart.
-pub fn judge(ours: &Identity, version: Version, theirs: &Hello) -> Result<(), Refusal> {
-    if version.major.abs_diff(theirs.version.major) > MAX_MAJOR_DISTANCE {
-        return Err(Refusal::Version {
-            ours: version,
-            theirs: theirs.version,
-        });
-    }
+///
+/// No member may be older than the cluster version. A caller without a store is a proxy, or is judged when it asks to join.
+pub fn judge(ours: &Identity, cluster_version: Release, theirs: &Hello) -> Result<(), Refusal> {
     if let (Some(ours), Some(theirs)) = (ours.cluster, theirs.identity.cluster)
         && ours != theirs
     {
         return Err(Refusal::OtherCluster { ours, theirs });
+    }
+    let least = match theirs.identity.store {
+        Some(_) => cluster_version,
+        None => Release::PREVIOUS,
+    };
+    let Version { major, minor, .. } = theirs.version;
+    if (Release { major, minor }) < least {
+        let theirs = theirs.version;
+        return Err(Refusal::Version { least, theirs });
     }
     match ours.store {
         Some(own) if theirs.identity.store == Some(own) => Err(Refusal::OwnStore(own)),
@@ -304,7 +304,7 @@ mod tests {
     #[test]
     fn who_may_talk() {
         let ours = hello(Some(1), Some(1)).identity;
-        let judged = |theirs: Hello| judge(&ours, Version::own(), &theirs);
+        let judged = |theirs: Hello| judge(&ours, Release::OWN, &theirs);
         assert_eq!(judged(hello(Some(1), Some(2))), Ok(()));
         assert_eq!(judged(hello(None, None)), Ok(()), "a joining node");
         assert!(matches!(
@@ -314,27 +314,21 @@ mod tests {
         let own = judged(hello(Some(1), Some(1)));
         assert_eq!(own, Err(Refusal::OwnStore(StoreId(1))));
         let joining = Identity::default();
-        assert_eq!(judge(&joining, Version::own(), &hello(None, None)), Ok(()));
+        assert_eq!(judge(&joining, Release::OWN, &hello(None, None)), Ok(()));
     }
 
     #[test]
-    fn neighbouring_major_versions_understand_each_other() {
-        let at = |major| Version {
-            major,
-            minor: 0,
-            patch: 0,
+    fn a_member_is_not_older_than_the_cluster_version() {
+        let judged = |cluster_version, minor, store: Option<u64>| {
+            let mut theirs = hello(store.map(|_| 1), store);
+            (theirs.version.major, theirs.version.minor) = (0, minor);
+            judge(&Identity::default(), cluster_version, &theirs)
         };
-        let judged = |ours, theirs| {
-            let theirs = Hello {
-                version: at(theirs),
-                ..hello(None, None)
-            };
-            judge(&Identity::default(), at(ours), &theirs)
-        };
-        assert_eq!(judged(3, 2), Ok(()));
-        assert_eq!(judged(3, 4), Ok(()));
-        assert!(matches!(judged(3, 5), Err(Refusal::Version { .. })));
-        assert!(matches!(judged(3, 1), Err(Refusal::Version { .. })));
+        assert_eq!(judged(Release::V0_1, 1, Some(2)), Ok(()));
+        assert_eq!(judged(Release::V0_2, 3, Some(2)), Ok(()));
+        assert_eq!(judged(Release::V0_2, 1, None), Ok(()), "a proxy");
+        let too_old = judged(Release::V0_2, 1, Some(2));
+        assert!(matches!(too_old, Err(Refusal::Version { .. })));
     }
 
     #[test]

@@ -84,8 +84,8 @@ use limits::Limits;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::sync::watch;
-use types::StoreId;
 use types::env::Env;
+use types::{Release, StoreId};
 
 /// What the network between nodes runs with.
 pub struct Setup {
@@ -101,6 +101,8 @@ pub struct Setup {
     pub limits: Limits,
     /// The last member of another cluster that looked for one of its peers here.
     pub stray: watch::Sender<Option<Stray>>,
+    /// Members of older releases are refused.
+    pub cluster_version: watch::Sender<Release>,
 }
 
 /// A member of a cluster that this node is not in, and that knows this node's address as that of one of its peers.
@@ -127,6 +129,7 @@ impl Setup {
             env,
             limits: Limits::default(),
             stray: watch::Sender::new(None),
+            cluster_version: watch::Sender::new(Release::PREVIOUS),
         }
     }
 }

@@ -50,6 +50,9 @@ pub trait ClusterActions: Send + Sync {
     /// No shard begins inside of the span any more; how many did. 22023 if there must be one.
     fn merge_span(&self, span: Span) -> BoxFuture<Result<u64>>;
 
+    /// The cluster version is this program's from now on. 55000 while a node runs an older release.
+    fn finalize_upgrade(&self) -> BoxFuture<Result<String>>;
+
     /// Shards are spread by the strategy of this name from now on. 22023 if there is none.
     fn set_strategy(&self, name: String) -> BoxFuture<Result<String>>;
 
@@ -148,6 +151,9 @@ static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
         }),
         action("set_balance_strategy(text) text", |call| {
             Box::pin(set_strategy(call))
+        }),
+        action("finalize_upgrade() text", |call| {
+            Box::pin(async move { shown(call.cluster()?.finalize_upgrade().await) })
         }),
         action("spread_sagas() int8", |call| Box::pin(spread_sagas(call))),
         action("merge_shards(text) int8", |call| {
