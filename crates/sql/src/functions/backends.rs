@@ -115,7 +115,8 @@ fn signal(context: &StatementContext, pid: i32, ends: bool, wait_millis: u64) ->
     if !may || rights.of(role).is_superuser && !rights.is_superuser {
         return Err(denied(format!("permission denied to {act}")));
     }
-    let (instance, _) = context.effects.session()?;
+    let (instance, session) = context.effects.session()?;
+    session.refuse_if_only_reading(act)?;
     let signalled = async move {
         instance.signal_anywhere(pid, ends).await;
         let clock = &instance.env.clock;

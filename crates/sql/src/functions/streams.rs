@@ -151,6 +151,7 @@ fn wait(
 
 fn slots(ctx: &StatementContext) -> Result<Slots> {
     let (instance, session) = ctx.effects.session()?;
+    session.refuse_if_only_reading("change replication slots")?;
     Slots::of(instance, &session, ctx.settings.backend_pid, &ctx.rights())
 }
 

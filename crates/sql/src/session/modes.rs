@@ -6,6 +6,7 @@
 
 use super::Session;
 use super::settings::{isolation, isolation_name};
+use super::shared::SessionShared;
 use std::sync::atomic::{AtomicU8, Ordering};
 use syntax::TransactionModes;
 use txn::kv::Isolation;
@@ -96,9 +97,36 @@ pub(super) fn set_by_name(name: &str, value: &str) -> TransactionModes {
     }
 }
 
+impl SessionShared {
+    pub(super) fn only_reads(&self) -> bool {
+        self.only_reads.load(Ordering::Relaxed)
+    }
+
+    /// For what a read-only transaction may do, and a session that only reads may not.
+    pub(crate) fn refuse_if_only_reading(&self, what: &str) -> Result<()> {
+        match self.only_reads() {
+            true => Err(Error::new(
+                SqlState::READ_ONLY_SQL_TRANSACTION,
+                format!("cannot {what} in a read-only session"),
+            )),
+            false => Ok(()),
+        }
+    }
+}
+
 impl Session {
+    /// All transactions that begin from now on are read-only, whatever statements and settings say. Nor does the session
+    /// signal others or change replication slots. There is no way back.
+    pub fn forbid_writes(&mut self) {
+        self.shared.only_reads.store(true, Ordering::Relaxed);
+    }
+
     /// Changes what the open transaction is, as far as that is possible still.
     pub(super) fn apply_modes(&mut self, modes: TransactionModes) -> Result<()> {
+        if modes.read_only == Some(false) {
+            self.shared
+                .refuse_if_only_reading("set transaction read-write mode")?;
+        }
         let active = self.active_mut()?;
         let has_begun = active.txn.has_begun();
         let inside = active.has_savepoints();

@@ -447,7 +447,8 @@ impl Session {
 
     pub(super) fn begin(&mut self, state: BlockState) {
         self.refresh_settings();
-        let (isolation, read_only) = (self.kept.default_isolation, self.kept.default_read_only);
+        let isolation = self.kept.default_isolation;
+        let read_only = self.kept.default_read_only || self.shared.only_reads();
         let coordinator = &self.instance.coordinator;
         let txn = coordinator.begin_for(&self.shared.advisory, isolation, read_only);
         let started = self.expr_settings.statement_micros;

@@ -40,6 +40,8 @@ pub struct SessionShared {
     pub(super) channel_requests: Pending,
     /// It may hold replication slots.
     pub(crate) uses_slots: AtomicBool,
+    /// See [`super::Session::forbid_writes`].
+    pub(super) only_reads: AtomicBool,
     /// Warnings of functions, until the session takes them.
     warnings: Mutex<Vec<Error>>,
     has_warnings: AtomicBool,
@@ -78,6 +80,7 @@ impl SessionShared {
             activity: Mutex::default(),
             survey: Mutex::default(),
             uses_slots: AtomicBool::new(false),
+            only_reads: AtomicBool::new(false),
             warnings: Mutex::default(),
             trigger_depth: Default::default(),
             used_batches: AtomicBool::new(false),

@@ -24,6 +24,13 @@ pub struct SimpleQuery<'q> {
     shape: Option<Arc<Prepared>>,
 }
 
+impl SimpleQuery<'_> {
+    /// Whether all its statements have begun.
+    pub fn is_done(&self) -> bool {
+        self.text.is_none() && self.steps.is_empty()
+    }
+}
+
 enum Step {
     Ready(Arc<Prepared>, Vec<Datum>),
     /// Planned when its turn comes: earlier statements may make what it needs. It is parsed again then, since the trees of a
