@@ -3,6 +3,7 @@
 use crate::config::{Address, Bytes, Period};
 use crate::demo::Bounds;
 use crate::discovery::settings::ClusterArgs;
+use crate::operate::workload::{SessionCommand, StatementCommand, TableCommand};
 use crate::proxy::limits::MAX_SESSIONS;
 use crate::proxy::node_tls::NodeTlsMode;
 use crate::scaling::ScaleWith;
@@ -49,6 +50,15 @@ pub enum Command {
     /// See sagas and their stories; retry or cancel one
     #[command(subcommand)]
     Saga(SagaCommand),
+    /// See the sessions of all nodes and who blocks whom; end one
+    #[command(subcommand)]
+    Session(SessionCommand),
+    /// See which statements are slow
+    #[command(subcommand)]
+    Statement(StatementCommand),
+    /// See which tables are large
+    #[command(subcommand)]
+    Table(TableCommand),
     /// Run the planner and scaling policies against a model of a large cluster
     Simulate(crate::simulate::SimulateArgs),
     /// Print the version
@@ -92,7 +102,7 @@ pub struct StartArgs {
     #[arg(long, value_name = "ADDR", env = "PHANTOMDB_RPC_ADDR")]
     pub rpc_addr: Option<Address>,
 
-    /// Address for /health, /ready and /metrics, or `none` [default: 127.0.0.1:5452]
+    /// Address for the web console, /health, /ready and /metrics, or `none` [default: 127.0.0.1:5452]
     #[arg(long, value_name = "ADDR", env = "PHANTOMDB_HTTP_ADDR")]
     pub http_addr: Option<Address>,
 

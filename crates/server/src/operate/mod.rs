@@ -2,7 +2,7 @@
 //!
 //! All of it is SQL on any node: the views and functions of schema `phantom` (`client` reaches a node, and
 //! another when that one goes away). `picture` reads the cluster, `draw` prints it, `wait` follows a node that
-//! gives away what it has, and `progress` says how long that will take.
+//! gives away what it has, and `progress` says how long that will take. `workload` is about statements, tables and sessions.
 
 mod client;
 mod draw;
@@ -11,6 +11,7 @@ mod progress;
 mod sagas;
 mod timeline;
 mod wait;
+pub mod workload;
 
 pub use sagas::saga;
 

@@ -34,3 +34,4 @@ mod scaling;
 mod sessions;
 mod spread;
 mod streams;
+mod workload;
