@@ -14,6 +14,7 @@ mod chaos;
 mod clients;
 mod cluster;
 mod conflicts;
+mod console;
 mod crash;
 mod drain;
 mod elastic;
@@ -81,6 +82,8 @@ enum Task {
     Chaos(chaos::Args),
     /// Write the same rows in two clusters while their link is cut, under each conflict rule, and check what they come to.
     Conflicts(conflicts::Args),
+    /// Click through the web console in Chromium, and make the screenshots of its documentation.
+    Console(console::Args),
     /// Measure how long writes stop when a node is lost.
     Failover(failover::Args),
     /// Kill gateways in the middle of commits over several shards.
@@ -159,6 +162,7 @@ async fn perform(task: Task) -> anyhow::Result<bool> {
         Task::Crash(args) => crash::run(args).await,
         Task::Chaos(args) => chaos::run(args).await,
         Task::Conflicts(args) => conflicts::run(args).await,
+        Task::Console(args) => console::run(args),
         Task::Failover(args) => failover::run(args).await,
         Task::Gateways(args) => gateways::run(args).await,
         Task::Overload(args) => overload::run(args).await,

@@ -1,14 +1,22 @@
 //! HTTP for operators: `/health`, `/ready`, `/metrics`; of a cluster's node `/nodes` and `/events`, of a proxy `/stats`.
+//! A node's port also serves the console, and speaks HTTPS besides if the node has a certificate.
 
+mod port;
+
+pub use port::Peer;
+
+use crate::compute::Compute;
 use crate::event_feed::EventFeed;
 use crate::metrics::ProcessMetrics;
 use crate::node_list::NodeList;
+use crate::wire::WireServer;
 use axum::Router;
 use axum::extract::{RawQuery, State};
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use metrics_exporter_prometheus::PrometheusHandle;
+use port::Port;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -43,6 +51,8 @@ pub struct Pages {
     pub events: Option<EventFeed>,
     /// `/stats`: a table for people.
     pub stats: Option<Text>,
+    /// `/`: the web console, with the SQL port whose rules it follows, and where its statements run.
+    pub console: Option<(Arc<WireServer>, Compute)>,
 }
 
 /// Answers until `stop` turns true.
@@ -66,7 +76,13 @@ pub async fn serve(
         router = router.route("/stats", get(move || async move { stats() }));
     }
     let prometheus = pages.prometheus.clone();
-    axum::serve(listener, router.with_state(Arc::new(pages)))
+    let console = pages.console.clone();
+    let port = Port::new(listener, console.as_ref().map(|it| Arc::clone(&it.0)));
+    let mut router: Router = router.with_state(Arc::new(pages));
+    if let Some((server, compute)) = console {
+        router = router.merge(crate::console::routes(server, compute));
+    }
+    axum::serve(port, router.into_make_service_with_connect_info::<Peer>())
         .with_graceful_shutdown(async move {
             while timeout(UPKEEP, stop.wait_for(|stop| *stop)).await.is_err() {
                 prometheus.run_upkeep();

@@ -15,6 +15,7 @@ mod cluster_actions;
 mod cluster_views;
 pub mod compute;
 pub mod config;
+mod console;
 pub mod demo;
 pub mod discovery;
 pub mod env;

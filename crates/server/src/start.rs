@@ -195,6 +195,7 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
             nodes: Some(node.list()),
             events: Some(EventFeed::new(&store)),
             stats: None,
+            console: Some((Arc::clone(&server), compute.clone())),
         };
         serve_http(listener, pages, draining.clone())
     });
@@ -459,7 +460,7 @@ async fn store_failure(store: &Store) -> types::Error {
 fn announce(sql: SocketAddr, http: Option<SocketAddr>) {
     let host = reachable(sql);
     let http = http.map_or(String::new(), |http| {
-        format!(" (http://{}/metrics)", reachable(http))
+        format!(" (console: http://{}/)", reachable(http))
     });
     let mut stdout = std::io::stdout();
     // Nobody may be reading; that is no reason to stop.

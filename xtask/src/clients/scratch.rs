@@ -21,6 +21,7 @@ const PGCLI_PACKAGES: [&str; 2] = ["pgcli>=4,<5", "psycopg[binary]>=3.2,<4"];
 const PROCRASTINATE_PACKAGES: [&str; 2] = ["procrastinate>=3.5,<4", "psycopg[binary]>=3.2,<4"];
 const VALIDATOR_PACKAGES: [&str; 1] = ["kubernetes-validate>=1.35,<2"];
 const NODE_PACKAGES: [&str; 3] = ["pg@8", "pg-cursor@2", "pg-copy-streams@7"];
+const BROWSER_PACKAGES: [&str; 3] = ["playwright-core@1", "axe-core@4", "pg@8"];
 const DRIZZLE_PACKAGES: [&str; 3] = ["drizzle-kit@0.31", "drizzle-orm@0.45", "pg@8"];
 
 /// A scratch folder: removed at the end unless it is kept for the next run.
@@ -110,6 +111,11 @@ impl Scratch {
     /// The same with drizzle-kit.
     pub fn folder_with_drizzle(&self) -> Result<PathBuf> {
         self.node("drizzle", &DRIZZLE_PACKAGES)
+    }
+
+    /// The same with Playwright, without a browser of its own, and axe.
+    pub fn folder_with_browser_driver(&self) -> Result<PathBuf> {
+        self.node("browser", &BROWSER_PACKAGES)
     }
 
     fn node(&self, name: &str, packages: &[&str]) -> Result<PathBuf> {

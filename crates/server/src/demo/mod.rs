@@ -213,6 +213,7 @@ fn introduction(url: &str, nodes: &[DemoNode], kept: bool) -> String {
     };
     say(format!("  psql, drivers:  {url}"));
     say(format!("  another shell:  phantomdb sql {url}"));
+    say(format!("  web console:    http://{}/", nodes[0].http));
     let has_regions = nodes.iter().any(|node| node.region.is_some());
     if has_regions {
         say(format!(

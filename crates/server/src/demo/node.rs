@@ -15,6 +15,8 @@ pub struct DemoNode {
     folder: Option<TempDir>,
     /// Where other nodes reach it.
     pub rpc: String,
+    /// Where its console is.
+    pub http: String,
     pub region: Option<&'static str>,
     arguments: Vec<String>,
 }
@@ -49,6 +51,7 @@ impl DemoNode {
             process: DemoChild::start(&arguments).await?,
             folder: Some(folder),
             rpc,
+            http,
             region: place.map(|(region, _)| region),
             arguments,
         })

@@ -207,6 +207,7 @@ fn pages(
         refresh: Some(Arc::new(move || stats::publish(&refreshed))),
         nodes: None,
         events: None,
+        console: None,
         stats: Some(Arc::new(move || stats::table(&shown))),
     }
 }

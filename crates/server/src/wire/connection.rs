@@ -182,14 +182,7 @@ async fn greet<S: Transport>(
             return Ok(None);
         }
     }
-    let Ok(slot) = Arc::clone(&server.slots).try_acquire_owned() else {
-        server.metrics.connection_refused();
-        return Err(Error::new(
-            SqlState::TOO_MANY_CONNECTIONS,
-            "sorry, too many clients already",
-        )
-        .hint("Raise --max-connections, or close idle connections."));
-    };
+    let slot = server.take_slot()?;
     let connecting = server.instance.connect(StartupParams {
         client_addr: peer,
         ..parameters

@@ -5,7 +5,8 @@ use crate::tls::Tls;
 use sql::instance::Instance;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use types::{Error, SqlState};
 
 pub struct WireServer {
     pub instance: Arc<Instance>,
@@ -24,6 +25,18 @@ impl WireServer {
     /// Whether the client needs no password. A pipe within the process counts as this machine.
     pub fn trusts(&self, peer: Option<SocketAddr>) -> bool {
         self.insecure || peer.is_none_or(|peer| is_loopback(peer.ip()))
+    }
+
+    /// Room for one more session.
+    pub fn take_slot(&self) -> Result<OwnedSemaphorePermit, Error> {
+        Arc::clone(&self.slots).try_acquire_owned().map_err(|_| {
+            self.metrics.connection_refused();
+            Error::new(
+                SqlState::TOO_MANY_CONNECTIONS,
+                "sorry, too many clients already",
+            )
+            .hint("Raise --max-connections, or close idle connections.")
+        })
     }
 }
 

@@ -11,6 +11,7 @@
 mod admission;
 mod cluster;
 mod clusters;
+mod console;
 mod corruption;
 mod deadlocks;
 mod dumps;

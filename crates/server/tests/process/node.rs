@@ -105,7 +105,7 @@ impl Node {
                 return Err(ended(&mut child, &stdout, &stderr));
             }
         };
-        // PhantomDB 0.1.0 is ready: postgres://phantom@HOST:PORT/phantom (http://HOST:PORT/metrics)
+        // PhantomDB 0.1.0 is ready: postgres://phantom@HOST:PORT/phantom (console: http://HOST:PORT/)
         let address = |before: &str, after: char| -> SocketAddr {
             let (_, rest) = ready.split_once(before).expect("the ready line's shape");
             let (address, _) = rest.split_once(after).expect("the ready line's shape");
