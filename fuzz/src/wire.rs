@@ -53,6 +53,7 @@ impl WireTarget {
                     instance: Arc::clone(&world.instance),
                     tls: None,
                     insecure: false,
+                    loopback_auth: Default::default(),
                     max_message_bytes: MAX_MESSAGE_BYTES,
                     slots: Arc::new(Semaphore::new(SLOTS)),
                     metrics: WireMetrics::default(),

@@ -137,7 +137,7 @@ fn create_client(args: &CreateClientArgs) -> Result<String, String> {
         "wrote {certificate}: a certificate of the SQL role {role}\n\
          wrote {key}: its key\n\
          \n\
-         Next, for the client (the role's password is asked for as before):\n  \
+         Next, for the client, which needs no password (phantomdb sql takes the same):\n  \
          psql 'host=db1.example.com port=5450 user={role} sslmode=verify-full sslrootcert={ca} sslcert={certificate} sslkey={key}'"
     ))
 }

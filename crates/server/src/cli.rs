@@ -1,6 +1,6 @@
 //! The command line.
 
-use crate::config::{Address, Bytes, Period};
+use crate::config::{Address, Bytes, LoopbackAuth, Period};
 use crate::demo::Bounds;
 use crate::discovery::settings::ClusterArgs;
 use crate::operate::workload::{SessionCommand, StatementCommand, TableCommand};
@@ -87,8 +87,9 @@ Who founds a cluster, when the data folder is empty:
   with one of them and --bootstrap this node, once all addresses have answered and none has a cluster
 A folder that is in use keeps its cluster. Two clusters never become one.
 
-Clients on this machine need no password. Another listen address than a loopback one needs
-TLS and a role with a password (CREATE ROLE ann LOGIN PASSWORD '…'), or --insecure.")]
+Clients on this machine need no password, unless --loopback-auth says so. Another listen address than a
+loopback one needs TLS, and certificates for clients or a role with a password (CREATE ROLE ann LOGIN
+PASSWORD '…'); or --insecure. Files of certificates and keys are read again when they change.")]
 pub struct StartArgs {
     /// Folder of the data; made if it is not there [default: ./phantomdb-data]
     #[arg(long, value_name = "DIR", env = "PHANTOMDB_DATA")]
@@ -172,6 +173,15 @@ pub struct StartArgs {
     #[arg(long, value_name = "FILE", env = "PHANTOMDB_TLS_KEY")]
     pub tls_key: Option<PathBuf>,
 
+    /// Authorities, a PEM file, whose certificates log in as the role of their common name; or `none`
+    /// [default: ca.crt of --certs-dir]
+    #[arg(long, value_name = "FILE", env = "PHANTOMDB_TLS_CLIENT_CA")]
+    pub tls_client_ca: Option<PathBuf>,
+
+    /// What is asked of clients on this machine [default: trust]
+    #[arg(long, value_enum, value_name = "WHAT", env = "PHANTOMDB_LOOPBACK_AUTH")]
+    pub loopback_auth: Option<LoopbackAuth>,
+
     /// Let everybody in without a password, from any machine
     #[arg(long)]
     pub insecure: bool,
@@ -215,17 +225,21 @@ pub struct DemoArgs {
 #[command(after_help = "Examples:
   phantomdb sql
   phantomdb sql postgres://ann@db.example.com:5450/shop
+  phantomdb sql 'host=db1,db2 user=ann sslmode=verify-full sslrootcert=ca.crt'
   phantomdb sql -e 'SELECT 1' -e 'SELECT 2'
   phantomdb sql -f schema.sql
   cat schema.sql | phantomdb sql
 
-With -e, -f or a pipe, the first error ends the run with exit code 1.")]
+What the URL leaves out is taken from PGHOST, PGUSER, PGSSLMODE and their kin, and passwords from ~/.pgpass,
+as psql does. With -e, -f or a pipe, the first error ends the run with exit code 1.")]
 pub struct SqlArgs {
-    /// Where to connect
+    /// Where to connect: a URL, keyword=value pairs, or a database's name [default: the node of this machine]
     #[arg(
         value_name = "URL",
         env = "PHANTOMDB_URL",
-        default_value = "postgres://phantom@127.0.0.1:5450/phantom"
+        hide_env_values = true,
+        default_value = "",
+        hide_default_value = true
     )]
     pub url: String,
 
@@ -241,12 +255,14 @@ pub struct SqlArgs {
 /// How an operator's command reaches the cluster.
 #[derive(Clone, Debug, Args)]
 pub struct Reach {
-    /// Any node of the cluster, as a superuser
+    /// Any node of the cluster, as a superuser; as for `phantomdb sql` [default: the node of this machine]
     #[arg(
         long,
         value_name = "URL",
         env = "PHANTOMDB_URL",
-        default_value = "postgres://phantom@127.0.0.1:5450/phantom"
+        hide_env_values = true,
+        default_value = "",
+        hide_default_value = true
     )]
     pub url: String,
 }
@@ -459,7 +475,7 @@ pub struct CreateNodeArgs {
   phantomdb cert create-client ann
   phantomdb cert create-client report --valid-for 30d
 
-The server does not ask clients for certificates yet: the role logs in with its password.")]
+With it the role logs in without a password, at nodes that were started with --certs-dir of this authority.")]
 pub struct CreateClientArgs {
     /// The SQL role
     #[arg(value_name = "ROLE")]

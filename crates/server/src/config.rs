@@ -5,6 +5,7 @@ use crate::cli::StartArgs;
 use crate::discovery::settings::{
     Advertised, ClusterFile, ClusterName, ClusterSettings, Discover, JoinList, Text,
 };
+use crate::rpc::tls::CA_CERTIFICATE;
 use crate::scaling::ScaleWith;
 use serde::Deserialize;
 use std::net::SocketAddr;
@@ -64,11 +65,25 @@ pub struct Config {
     pub scale_with: Option<ScaleWith>,
     /// Certificate and key for SQL clients, PEM files.
     pub tls: Option<(PathBuf, PathBuf)>,
+    /// The authorities whose certificates are logins, a PEM file.
+    pub tls_client_ca: Option<PathBuf>,
+    pub loopback_auth: LoopbackAuth,
     pub insecure: bool,
     /// Stop when the standard input ends.
     pub until_stdin_ends: bool,
     /// A `tracing` filter.
     pub log: String,
+}
+
+/// What is asked of clients on the node's own machine.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum LoopbackAuth {
+    /// Nothing: each of them may be any role
+    #[default]
+    Trust,
+    /// A password or a certificate, as of all others
+    Password,
 }
 
 /// The file's layout: every key is optional, unknown ones are errors.
@@ -89,6 +104,8 @@ struct File {
     gc_ttl: Option<Period>,
     tls_cert: Option<PathBuf>,
     tls_key: Option<PathBuf>,
+    tls_client_ca: Option<PathBuf>,
+    loopback_auth: Option<LoopbackAuth>,
     insecure: Option<bool>,
     log: Option<String>,
     scale_with: Option<ScaleWith>,
@@ -120,6 +137,10 @@ pub enum ConfigError {
     },
     #[error("--tls-cert and --tls-key come together")]
     HalfOfTls,
+    #[error("--tls-client-ca needs --tls-cert and --tls-key, or --certs-dir")]
+    ClientsWithoutTls,
+    #[error("--insecure lets everybody in, and --loopback-auth password does not")]
+    InsecureWithPasswords,
     #[error("{0} must be at least {1}")]
     TooSmall(&'static str, &'static str),
     #[error("--sql-addr must be an address; only --http-addr may be none")]
@@ -165,6 +186,10 @@ impl Config {
             (Some(cert), Some(key)) => Some((cert, key)),
             (None, None) => certs_dir.as_deref().map(crate::rpc::tls::node_files),
             _ => return Err(ConfigError::HalfOfTls),
+        };
+        let tls_client_ca = match args.tls_client_ca.clone().or(file.tls_client_ca) {
+            Some(file) => Some(file).filter(|file| file.as_os_str() != "none"),
+            None => certs_dir.as_ref().map(|it| it.join(CA_CERTIFICATE)),
         };
         let config = Config {
             data: args
@@ -219,6 +244,11 @@ impl Config {
             replace_damaged_store: args.replace_damaged_store,
             scale_with: args.scale_with.clone().or(file.scale_with),
             tls,
+            tls_client_ca,
+            loopback_auth: args
+                .loopback_auth
+                .or(file.loopback_auth)
+                .unwrap_or_default(),
             insecure: args.insecure || file.insecure.unwrap_or(false),
             until_stdin_ends: args.until_stdin_ends,
             log: args
@@ -269,6 +299,12 @@ impl Config {
         let finds_others = self.cluster.lan || !self.cluster.join.is_empty();
         if self.replace_damaged_store && (!finds_others || self.cluster.bootstrap) {
             return Err(ConfigError::NobodyToCopyFrom);
+        }
+        if self.tls_client_ca.is_some() && self.tls.is_none() {
+            return Err(ConfigError::ClientsWithoutTls);
+        }
+        if self.insecure && self.loopback_auth == LoopbackAuth::Password {
+            return Err(ConfigError::InsecureWithPasswords);
         }
         if self.max_connections == 0 {
             return Err(ConfigError::TooSmall("max-connections", "1"));

@@ -10,6 +10,7 @@
 
 pub mod cert;
 pub mod cli;
+pub mod client;
 pub mod cluster;
 mod cluster_actions;
 mod cluster_views;

@@ -11,7 +11,7 @@ use crate::cluster::{self, ClusterNode, Doubtful, Listening};
 use crate::cluster_actions::Actions;
 use crate::cluster_views::ClusterViews;
 use crate::compute::{self, Compute};
-use crate::config::Config;
+use crate::config::{Config, LoopbackAuth};
 use crate::event_feed::EventFeed;
 use crate::http::{self, Pages, Readiness};
 use crate::listener;
@@ -111,7 +111,11 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
     let mut stop = StopSignals::listen(config.until_stdin_ends)?;
     let prometheus = metrics::install()?;
     let tls = match &config.tls {
-        Some((certificate, key)) => Some(Tls::load(certificate, key)?),
+        Some((certificate, key)) => Some(Tls::load(
+            certificate,
+            key,
+            config.tls_client_ca.as_deref(),
+        )?),
         None => None,
     };
     for address in exposed_addresses(&config) {
@@ -156,9 +160,14 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
     };
     let (node, instance) = opened?;
     let store = Arc::clone(&node.store);
+    let has_logins = config.tls_client_ca.is_some() || instance.has_login_with_password();
+    if config.loopback_auth == LoopbackAuth::Password && !has_logins {
+        store.shutdown().await;
+        return Err(StartError::Exposed(LOCKED_OUT.to_owned()));
+    }
     if let Some(address) = exposed_addresses(&config).next()
         && !config.insecure
-        && !instance.has_login_with_password()
+        && !has_logins
     {
         store.shutdown().await;
         return Err(StartError::Exposed(exposed(
@@ -170,6 +179,7 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
         instance: Arc::clone(&instance),
         tls,
         insecure: config.insecure,
+        loopback_auth: config.loopback_auth,
         max_message_bytes: config.max_message_bytes,
         slots: Arc::new(Semaphore::new(config.max_connections)),
         metrics: WireMetrics::default(),
@@ -489,6 +499,9 @@ fn exposed_addresses(config: &Config) -> impl Iterator<Item = SocketAddr> {
         .flatten()
         .filter(|address| !is_loopback(address.ip()))
 }
+
+const LOCKED_OUT: &str = "with --loopback-auth password nobody could log in: no role has a password.\n\
+     Hint: start without it and ALTER ROLE phantom PASSWORD '…', or give --certs-dir and log in by a certificate.";
 
 fn exposed(address: SocketAddr, lack: &str) -> String {
     format!(

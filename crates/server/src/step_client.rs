@@ -77,7 +77,7 @@ impl StepClient {
     }
 }
 
-fn system_roots() -> RootCertStore {
+pub(crate) fn system_roots() -> RootCertStore {
     let found = rustls_native_certs::load_native_certs();
     for error in &found.errors {
         tracing::warn!("certificates of the system are left out: {error}");

@@ -79,7 +79,8 @@ async fn open(stream: TcpStream, server: &WireServer) -> Option<Stream<TcpStream
     if first != [TLS_HANDSHAKE] {
         return Some(Stream::Plain(stream));
     }
-    let encrypted = server.tls.as_ref()?.acceptor.accept(stream).await.ok()?;
+    let tls = server.tls.as_ref()?.current();
+    let encrypted = tls.https_acceptor.accept(stream).await.ok()?;
     Some(Stream::Tls(Box::new(encrypted.into())))
 }
 

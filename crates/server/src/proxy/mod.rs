@@ -85,7 +85,7 @@ impl Proxy {
     fn encryption(&self) -> Encryption<'_> {
         match &self.client_tls {
             ClientTls::None => Encryption::None,
-            ClientTls::Here(tls) => Encryption::Here(&tls.acceptor),
+            ClientTls::Here(tls) => Encryption::Here(tls),
             ClientTls::Nodes => Encryption::Nodes,
         }
     }

@@ -7,7 +7,7 @@
 use crate::proxy::limits::{
     CONNECT_TIMEOUT, NODE_KEEPALIVE_COUNT, NODE_KEEPALIVE_IDLE, NODE_KEEPALIVE_INTERVAL,
 };
-use crate::tls::TlsError;
+use crate::tls::{TlsError, roots};
 use crate::wire::startup::SSL_REQUEST;
 use crate::wire::{is_loopback, stream::Stream};
 use socket2::{SockRef, TcpKeepalive};
@@ -22,9 +22,7 @@ use tokio_rustls::rustls::client::danger::{
 };
 use tokio_rustls::rustls::crypto::{self, CryptoProvider};
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use tokio_rustls::rustls::{
-    self, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
-};
+use tokio_rustls::rustls::{self, ClientConfig, DigitallySignedStruct, SignatureScheme};
 
 /// When connections to nodes are encrypted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -144,22 +142,6 @@ fn server_name(address: &str) -> io::Result<ServerName<'static>> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
     ServerName::try_from(host.to_string()).map_err(io::Error::other)
-}
-
-fn roots(path: &Path) -> Result<RootCertStore, TlsError> {
-    let unreadable = |source| TlsError::Read {
-        path: path.display().to_string(),
-        source,
-    };
-    let pem = std::fs::read(path).map_err(unreadable)?;
-    let mut roots = RootCertStore::empty();
-    for certificate in rustls_pemfile::certs(&mut pem.as_slice()) {
-        roots.add(certificate.map_err(unreadable)?)?;
-    }
-    if roots.is_empty() {
-        return Err(TlsError::NoCertificate(path.display().to_string()));
-    }
-    Ok(roots)
 }
 
 /// Takes every certificate; the handshake's signature must be right all the same.

@@ -1,5 +1,6 @@
 //! The first packets of a client, up to the one that says what it wants.
 
+use crate::tls::{Renewed, Tls};
 use crate::wire::input::Input;
 use crate::wire::startup::{
     CANCEL_REQUEST, GSSENC_REQUEST, Refusal, SSL_REQUEST, encrypt, next_packet,
@@ -7,7 +8,6 @@ use crate::wire::startup::{
 use crate::wire::stream::Stream;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio_rustls::TlsAcceptor;
 
 /// What a client that asks for TLS is told.
 #[derive(Clone, Copy)]
@@ -15,7 +15,7 @@ pub enum Encryption<'a> {
     /// There is none.
     None,
     /// It ends here.
-    Here(&'a TlsAcceptor),
+    Here(&'a Renewed<Tls>),
     /// It is for a node to answer.
     Nodes,
 }
@@ -58,10 +58,10 @@ pub async fn open(
             .first_chunk()
             .map_or(0, |code| u32::from_be_bytes(*code));
         match (code, encryption) {
-            (SSL_REQUEST, Encryption::Here(acceptor)) if !asked_tls => {
+            (SSL_REQUEST, Encryption::Here(tls)) if !asked_tls => {
                 asked_tls = true;
                 send(&mut stream, b"S").await?;
-                stream = encrypt(stream, &input, acceptor).await?;
+                stream = encrypt(stream, &input, &tls.current().acceptor).await?;
             }
             (SSL_REQUEST, Encryption::None) if !asked_tls => {
                 asked_tls = true;

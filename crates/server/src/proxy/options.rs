@@ -9,7 +9,7 @@ use crate::cli::{ProxyArgs, ProxyPolicy};
 use crate::proxy::node_tls::NodeTls;
 use crate::proxy::source::{HttpNodes, NodeSource, RpcNodes, StaticNodes};
 use crate::rpc::RpcTls;
-use crate::tls::Tls;
+use crate::tls::{Renewed, Tls};
 use crate::wire::is_loopback;
 use membership::discovery::JoinAddress;
 use rustix::process::{Resource, getrlimit, setrlimit};
@@ -20,7 +20,7 @@ use std::sync::Arc;
 /// Where clients' TLS ends.
 pub enum ClientTls {
     None,
-    Here(Box<Tls>),
+    Here(Renewed<Tls>),
     Nodes,
 }
 
@@ -43,8 +43,8 @@ impl Options {
         let listen = args.listen.0.ok_or("--listen must be an address")?;
         let client_tls = match (&args.tls_cert, &args.tls_key) {
             (Some(certificate), Some(key)) => {
-                let tls = Tls::load(certificate, key).map_err(|error| format!("TLS: {error}"))?;
-                ClientTls::Here(Box::new(tls))
+                let tls = Tls::load(certificate, key, None);
+                ClientTls::Here(tls.map_err(|error| format!("TLS: {error}"))?)
             }
             _ if args.tls_passthrough => ClientTls::Nodes,
             _ => ClientTls::None,

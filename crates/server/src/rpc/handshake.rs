@@ -296,7 +296,7 @@ impl Talk {
         let Some(tls) = tls else {
             return Ok(Talk::new(Stream::Plain(tcp)));
         };
-        let stream = tls.connector.connect(RpcTls::name(), tcp).await;
+        let stream = tls.0.current().connector.connect(RpcTls::name(), tcp).await;
         let stream = stream.map_err(HandshakeError::Tls)?;
         Ok(Talk::new(Stream::Tls(Box::new(stream.into()))))
     }
@@ -305,7 +305,7 @@ impl Talk {
         let Some(tls) = tls else {
             return Ok(Talk::new(Stream::Plain(tcp)));
         };
-        match tls.acceptor.accept(tcp).into_fallible().await {
+        match tls.0.current().acceptor.accept(tcp).into_fallible().await {
             Ok(stream) => Ok(Talk::new(Stream::Tls(Box::new(stream.into())))),
             Err((error, tcp)) => {
                 linger(Stream::Plain(tcp)).await;

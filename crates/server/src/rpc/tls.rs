@@ -5,6 +5,7 @@
 //! proves is the role. A client's certificate of the same authority lacks the name, and opens no connection
 //! between nodes. The further names in a node's certificate are for SQL clients that verify the host.
 
+use crate::tls::Renewed;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thiserror::Error;
@@ -28,9 +29,13 @@ pub const CA_KEY: &str = "ca.key";
 pub const NODE_CERTIFICATE: &str = "node.crt";
 pub const NODE_KEY: &str = "node.key";
 
-/// What a node shows to its peers and demands of them.
+/// What a node shows to its peers and demands of them, as its files say now.
 #[derive(Clone)]
-pub struct RpcTls {
+pub struct RpcTls(pub(super) Renewed<Sides>);
+
+/// For connections that others open, and for its own.
+#[derive(Clone)]
+pub(super) struct Sides {
     pub acceptor: TlsAcceptor,
     pub connector: TlsConnector,
 }
@@ -56,8 +61,14 @@ pub enum RpcTlsError {
 }
 
 impl RpcTls {
-    /// Reads `ca.crt`, `node.crt` and `node.key` of a folder.
+    /// Reads `ca.crt`, `node.crt` and `node.key` of a folder, and again when they change.
     pub fn load(folder: &Path) -> Result<RpcTls, RpcTlsError> {
+        let files = [CA_CERTIFICATE, NODE_CERTIFICATE, NODE_KEY].map(|name| folder.join(name));
+        let folder = folder.to_owned();
+        Renewed::new(files.to_vec(), move || RpcTls::read(&folder)).map(RpcTls)
+    }
+
+    fn read(folder: &Path) -> Result<Sides, RpcTlsError> {
         let path = |name: &str| folder.join(name);
         let (certificate_file, key_file) = (path(NODE_CERTIFICATE), path(NODE_KEY));
         let mut roots = RootCertStore::empty();
@@ -90,7 +101,7 @@ impl RpcTls {
             .with_protocol_versions(versions)?
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, key)?;
-        Ok(RpcTls {
+        Ok(Sides {
             acceptor: TlsAcceptor::from(Arc::new(server)),
             connector: TlsConnector::from(Arc::new(client)),
         })

@@ -7,7 +7,7 @@
 //! A process outlives the node that has started it, unless that one ends with its standard input: then they share it.
 
 use super::join_list;
-use crate::config::Config;
+use crate::config::{Config, LoopbackAuth};
 use cluster::scaling::{Actuator, Member, Order};
 use std::fs::{self, File};
 use std::io;
@@ -45,6 +45,12 @@ impl Local {
             format!("{}ms", it.as_millis())
         });
         let certs = config.certs_dir.as_ref().map(|it| it.display().to_string());
+        let client_ca = config.tls_client_ca.as_ref().filter(|_| certs.is_some());
+        let client_ca = client_ca.map_or("none".to_owned(), |it| it.display().to_string());
+        let loopback_auth = match config.loopback_auth {
+            LoopbackAuth::Trust => "trust",
+            LoopbackAuth::Password => "password",
+        };
         let settings = [
             ("scale-with", format!("local:{}", folder.display())),
             ("cluster-name", cluster.cluster_name.clone()),
@@ -58,6 +64,8 @@ impl Local {
             ("memory-limit", config.memory_limit_bytes.to_string()),
             ("max-connections", config.max_connections.to_string()),
             ("certs-dir", certs.unwrap_or_default()),
+            ("tls-client-ca", client_ca),
+            ("loopback-auth", loopback_auth.to_owned()),
             ("log", config.log.clone()),
         ];
         let settings = settings.iter().filter(|(_, value)| !value.is_empty());

@@ -1,9 +1,11 @@
-//! The catalog queries behind the backslash commands and completion.
+//! The catalog queries behind the backslash commands. An empty pattern takes all.
+
+use types::SqlType;
 
 /// What `\dt`, `\di`, `\ds`, `\dv` list.
-pub fn relations(kinds: &str, pattern: Option<&str>) -> String {
+pub fn relations(kinds: &str, pattern: &str) -> String {
     let kinds: Vec<String> = kinds.chars().map(|kind| format!("'{kind}'")).collect();
-    let table = if kinds == ["'i'"] {
+    let table = if kinds.iter().any(|kind| kind == "'i'") {
         ", t.relname AS \"Table\""
     } else {
         ""
@@ -17,15 +19,70 @@ pub fn relations(kinds: &str, pattern: Option<&str>) -> String {
     format!(
         "SELECT n.nspname AS \"Schema\", c.relname AS \"Name\", \
          CASE c.relkind WHEN 'r' THEN 'table' WHEN 'i' THEN 'index' WHEN 'S' THEN 'sequence' \
-         WHEN 'v' THEN 'view' ELSE 'other' END AS \"Type\", \
+         WHEN 'v' THEN 'view' WHEN 'm' THEN 'materialized view' WHEN 'p' THEN 'partitioned table' \
+         WHEN 'I' THEN 'partitioned index' ELSE 'other' END AS \"Type\", \
          pg_catalog.pg_get_userbyid(c.relowner) AS \"Owner\"{table} \
          FROM pg_catalog.pg_class c \
          JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace {join}\
-         WHERE c.relkind IN ({}) \
-         AND n.nspname NOT IN ('pg_catalog', 'information_schema', 'pg_toast'){} \
-         ORDER BY 1, 2",
+         WHERE c.relkind IN ({}){} ORDER BY 1, 2",
         kinds.join(", "),
-        name_filter("c.relname", pattern),
+        in_schemas("c.relname", pattern),
+    )
+}
+
+pub fn functions(pattern: &str) -> String {
+    format!(
+        "SELECT n.nspname::text AS \"Schema\", p.proname::text AS \"Name\", \
+         pg_catalog.pg_get_function_arguments(p.oid) AS \"Arguments\", \
+         COALESCE(pg_catalog.pg_get_function_result(p.oid), '') AS \"Result\", \
+         CASE p.prokind WHEN 'a' THEN 'aggregate' WHEN 'w' THEN 'window' WHEN 'p' THEN 'procedure' \
+         ELSE 'function' END AS \"Kind\" \
+         FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace \
+         WHERE n.nspname <> 'pg_catalog'{} ORDER BY 1, 2, 3",
+        in_schemas("p.proname", pattern)
+    )
+}
+
+pub fn types(pattern: &str) -> String {
+    format!(
+        "SELECT n.nspname AS \"Schema\", t.typname AS \"Name\", \
+         CASE t.typtype WHEN 'd' THEN 'domain' WHEN 'e' THEN 'enum' WHEN 'c' THEN 'composite' \
+         ELSE 'base' END AS \"Kind\" \
+         FROM pg_catalog.pg_type t JOIN pg_catalog.pg_namespace n ON n.oid = t.typnamespace \
+         LEFT JOIN pg_catalog.pg_class c ON c.oid = t.typrelid \
+         WHERE t.typcategory <> 'A' AND COALESCE(c.relkind = 'c', true){} ORDER BY 1, 2",
+        in_schemas("t.typname", pattern)
+    )
+}
+
+pub fn extensions(pattern: &str) -> String {
+    format!(
+        "SELECT name AS \"Name\", installed_version AS \"Version\", comment AS \"Description\" \
+         FROM pg_catalog.pg_available_extensions WHERE installed_version IS NOT NULL{} ORDER BY 1",
+        name_filter("name", pattern)
+    )
+}
+
+/// Of all functions of this name, or of the one with these arguments.
+pub fn function_text(name: &str) -> String {
+    if name.contains('(') {
+        return format!(
+            "SELECT pg_catalog.pg_get_functiondef({}::regprocedure)",
+            literal(name)
+        );
+    }
+    format!(
+        "SELECT pg_catalog.pg_get_functiondef(p.oid) FROM pg_catalog.pg_proc p \
+         JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace \
+         WHERE p.prokind <> 'a'{} ORDER BY p.oid",
+        in_schemas("p.proname", name)
+    )
+}
+
+pub fn view_text(name: &str) -> String {
+    format!(
+        "SELECT pg_catalog.pg_get_viewdef({}::regclass, true)",
+        literal(name)
     )
 }
 
@@ -36,7 +93,7 @@ pub fn databases() -> String {
         .to_string()
 }
 
-pub fn schemas(pattern: Option<&str>) -> String {
+pub fn schemas(pattern: &str) -> String {
     format!(
         "SELECT n.nspname AS \"Name\", pg_catalog.pg_get_userbyid(n.nspowner) AS \"Owner\" \
          FROM pg_catalog.pg_namespace n \
@@ -45,7 +102,7 @@ pub fn schemas(pattern: Option<&str>) -> String {
     )
 }
 
-pub fn roles(pattern: Option<&str>) -> String {
+pub fn roles(pattern: &str) -> String {
     format!(
         "SELECT r.rolname AS \"Role\", r.rolsuper AS \"Superuser\", \
          r.rolcanlogin AS \"Can log in\", r.rolcreatedb AS \"Creates databases\", \
@@ -113,33 +170,55 @@ pub fn references_to(oid: &str) -> String {
     )
 }
 
-/// Names to complete: tables, their columns, schemas.
-pub fn names() -> String {
-    "SELECT c.relname FROM pg_catalog.pg_class c \
-     JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
-     WHERE c.relkind IN ('r', 'v', 'S') AND n.nspname <> 'pg_toast' \
-     UNION SELECT a.attname FROM pg_catalog.pg_attribute a \
-     JOIN pg_catalog.pg_class c ON c.oid = a.attrelid \
-     JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
-     WHERE a.attnum > 0 AND NOT a.attisdropped AND c.relkind IN ('r', 'v') \
-     AND n.nspname NOT IN ('pg_catalog', 'information_schema') \
-     UNION SELECT nspname FROM pg_catalog.pg_namespace"
-        .to_string()
+pub fn triggers_of(oid: &str) -> String {
+    format!(
+        "SELECT pg_catalog.pg_get_triggerdef(oid) FROM pg_catalog.pg_trigger \
+         WHERE tgrelid = {oid} AND NOT tgisinternal ORDER BY tgname"
+    )
 }
 
-fn name_filter(column: &str, pattern: Option<&str>) -> String {
-    match pattern {
-        None => String::new(),
-        Some(pattern) => {
-            let like = pattern
-                .to_lowercase()
-                .replace('\\', "\\\\")
-                .replace('_', "\\_")
-                .replace('*', "%")
-                .replace('?', "_");
-            format!(" AND {column} LIKE {}", literal(&like))
+pub fn partitions_of(oid: &str) -> String {
+    format!(
+        "SELECT c.relname, pg_catalog.pg_get_expr(c.relpartbound, c.oid) FROM pg_catalog.pg_inherits i \
+         JOIN pg_catalog.pg_class c ON c.oid = i.inhrelid WHERE i.inhparent = {oid} ORDER BY 1"
+    )
+}
+
+/// For a view that the catalog does not have.
+pub fn given_columns(columns: &[(&str, SqlType)]) -> String {
+    let row = |it: &(&str, SqlType)| format!("({}, {})", literal(it.0), literal(&it.1.name()));
+    let rows = Vec::from_iter(columns.iter().map(row)).join(", ");
+    format!("SELECT * FROM (VALUES {rows}) AS c (\"Column\", \"Type\")")
+}
+
+/// For `schema.name`, or for a name outside of the system's schemas. The schema is `n`.
+fn in_schemas(column: &str, pattern: &str) -> String {
+    let mut parts = split_name(pattern);
+    let name = like(column, &parts.pop().unwrap_or_default());
+    match parts.pop() {
+        Some(schema) => like("n.nspname", &schema) + &name,
+        None => {
+            format!(" AND n.nspname NOT IN ('pg_catalog', 'information_schema', 'pg_toast'){name}")
         }
     }
+}
+
+fn name_filter(column: &str, pattern: &str) -> String {
+    like(column, &split_name(pattern).join("."))
+}
+
+/// `*` stands for any characters, `?` for one.
+fn like(column: &str, pattern: &str) -> String {
+    if pattern.is_empty() {
+        return String::new();
+    }
+    let pattern = pattern
+        .replace('\\', "\\\\")
+        .replace('_', "\\_")
+        .replace('%', "\\%")
+        .replace('*', "%")
+        .replace('?', "_");
+    format!(" AND {column} LIKE {}", literal(&pattern))
 }
 
 fn literal(text: &str) -> String {
@@ -147,7 +226,7 @@ fn literal(text: &str) -> String {
 }
 
 /// `public."My Table"` as its parts.
-fn split_name(name: &str) -> Vec<String> {
+pub fn split_name(name: &str) -> Vec<String> {
     let mut parts = vec![String::new()];
     let mut quoted = false;
     let mut chars = name.chars().peekable();
@@ -174,6 +253,6 @@ mod tests {
     #[test]
     fn names_fold_and_quote() {
         assert_eq!(split_name("Public.\"My \"\"T\""), ["public", "My \"T"]);
-        assert_eq!(name_filter("c", Some("or_d*'")), " AND c LIKE 'or\\_d%'''");
+        assert_eq!(name_filter("c", "or_d*'"), " AND c LIKE 'or\\_d%'''");
     }
 }

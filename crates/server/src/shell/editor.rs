@@ -1,16 +1,17 @@
 //! Line editing: completion, colours, and statements over several lines.
 
-use crate::shell::keywords::KEYWORDS;
-use crate::shell::lexer::{self, Kind};
+use crate::shell::complete::complete;
+use crate::shell::keywords::is_keyword;
+use crate::shell::lexer::{self, Cut, Kind};
+use crate::shell::names::Names;
 use parking_lot::Mutex;
-use rustyline::completion::{Completer, Pair};
+use rustyline::completion::{Completer, FilenameCompleter, Pair};
 use rustyline::highlight::{CmdKind, Highlighter};
 use rustyline::hint::Hinter;
 use rustyline::history::FileHistory;
 use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{CompletionType, Config, Context, Editor, Helper};
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -25,33 +26,57 @@ const STRING: &str = "\x1b[32m";
 const NUMBER: &str = "\x1b[36m";
 const COMMENT: &str = "\x1b[2m";
 const PROMPT: &str = "\x1b[1m";
+const OPEN: &str = "\x1b[1;33m";
+const FAILED: &str = "\x1b[1;31m";
 const RESET: &str = "\x1b[0m";
-
-/// Names of the database's objects, refreshed as they change.
-pub type Names = Arc<Mutex<BTreeSet<String>>>;
 
 pub type SqlEditor = Editor<SqlHelper, FileHistory>;
 
-pub fn editor(names: Names) -> rustyline::Result<SqlEditor> {
+/// With the history of earlier shells.
+pub fn editor(names: Arc<Mutex<Names>>) -> rustyline::Result<SqlEditor> {
     let config = Config::builder()
         .max_history_size(HISTORY_ENTRIES)?
         .history_ignore_space(true)
         .completion_type(CompletionType::List)
+        .completion_show_all_if_ambiguous(true)
         .auto_add_history(false)
         .build();
     let mut editor = Editor::with_config(config)?;
     editor.set_helper(Some(SqlHelper { names }));
+    if let Some(file) = history_file() {
+        // The first time there is none.
+        let _ = editor.load_history(&file);
+    }
     Ok(editor)
 }
 
+/// Adds to the history, at once also to its file. Not what begins with a blank or may hold a password.
+pub fn remember(editor: &mut SqlEditor, input: &str) {
+    if may_hold_password(input) || !matches!(editor.add_history_entry(input.trim_end()), Ok(true)) {
+        return;
+    }
+    if let Some(file) = history_file() {
+        // A shell works without.
+        let _ = editor.append_history(&file);
+    }
+}
+
+fn may_hold_password(input: &str) -> bool {
+    let mut logins = input
+        .split("://")
+        .skip(1)
+        .filter_map(|it| it.split_once('@'));
+    input.to_ascii_lowercase().contains("password") || logins.any(|it| it.0.contains(':'))
+}
+
 /// Where the history is kept.
-pub fn history_file() -> Option<PathBuf> {
+fn history_file() -> Option<PathBuf> {
     let home = std::env::var_os("HOME")?;
     Some(PathBuf::from(home).join(".phantomdb_history"))
 }
 
 pub struct SqlHelper {
-    names: Names,
+    names: Arc<Mutex<Names>>,
 }
 
 impl Helper for SqlHelper {}
@@ -61,7 +86,7 @@ impl Hinter for SqlHelper {
 }
 
 impl Validator for SqlHelper {
-    /// A statement goes on until its semicolon; a backslash command is one line.
+    /// A statement goes on until its semicolon; or a backslash command.
     fn validate(&self, ctx: &mut ValidationContext) -> rustyline::Result<ValidationResult> {
         Ok(if is_complete(ctx.input()) {
             ValidationResult::Valid(None)
@@ -72,19 +97,11 @@ impl Validator for SqlHelper {
 }
 
 fn is_complete(input: &str) -> bool {
-    if input.trim_start().starts_with('\\') || lexer::is_blank(input) {
-        return true;
-    }
-    if matches!(input.trim(), "exit" | "quit" | "help") {
-        return true;
-    }
     let mut rest = input;
-    let mut any = false;
-    while let Some(statement) = lexer::next_statement(rest) {
-        any = true;
-        rest = &rest[statement.end..];
+    while let Some(Cut::Statement { end, .. } | Cut::Command { end, .. }) = lexer::next_cut(rest) {
+        rest = &rest[end..];
     }
-    any && lexer::is_blank(rest)
+    lexer::is_blank(rest) || matches!(input.trim(), "exit" | "quit" | "help")
 }
 
 impl Completer for SqlHelper {
@@ -96,44 +113,16 @@ impl Completer for SqlHelper {
         pos: usize,
         _: &Context<'_>,
     ) -> rustyline::Result<(usize, Vec<Pair>)> {
-        Ok(self.candidates(&line[..pos]))
-    }
-}
-
-impl SqlHelper {
-    fn candidates(&self, before: &str) -> (usize, Vec<Pair>) {
-        let start = before
-            .rfind(|c: char| !(c.is_alphanumeric() || c == '_'))
-            .map_or(0, |at| {
-                at + before[at..].chars().next().map_or(1, char::len_utf8)
-            });
-        let word = &before[start..];
-        if word.is_empty() {
-            return (start, Vec::new());
+        let takes_file = line.starts_with("\\i ") || line.starts_with("\\e ");
+        if takes_file {
+            return FilenameCompleter::new().complete_path(line, pos);
         }
-        let lower = word.to_lowercase();
-        let names = self.names.lock();
-        let mut found: Vec<String> = names
-            .range(lower.clone()..)
-            .take_while(|name| name.starts_with(&lower))
-            .cloned()
-            .collect();
-        // A keyword follows the case it is typed in.
-        let upper = word.to_uppercase();
-        let keywords = KEYWORDS.iter().filter(|k| k.starts_with(&upper));
-        found.extend(keywords.map(|keyword| {
-            if word == lower {
-                keyword.to_lowercase()
-            } else {
-                (*keyword).to_string()
-            }
-        }));
-        found.dedup();
+        let (start, found) = complete(&self.names.lock(), line, pos);
         let pairs = found.into_iter().map(|text| Pair {
             display: text.clone(),
             replacement: text,
         });
-        (start, pairs.collect())
+        Ok((start, pairs.collect()))
     }
 }
 
@@ -146,7 +135,12 @@ impl Highlighter for SqlHelper {
     }
 
     fn highlight_prompt<'b, 's: 'b, 'p: 'b>(&'s self, prompt: &'p str, _: bool) -> Cow<'b, str> {
-        Cow::Owned(format!("{PROMPT}{prompt}{RESET}"))
+        let colour = match prompt.trim_end_matches("> ").chars().next_back() {
+            Some('*') => OPEN,
+            Some('!' | '?') => FAILED,
+            _ => PROMPT,
+        };
+        Cow::Owned(format!("{colour}{prompt}{RESET}"))
     }
 
     fn highlight_char(&self, _: &str, _: usize, kind: CmdKind) -> bool {
@@ -173,36 +167,15 @@ fn coloured(line: &str) -> String {
     out
 }
 
-fn is_keyword(word: &str) -> bool {
-    KEYWORDS
-        .binary_search(&word.to_ascii_uppercase().as_str())
-        .is_ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn completes_names_and_keywords() {
-        let names = BTreeSet::from(["orders".to_string(), "order_items".to_string()]);
-        let helper = SqlHelper {
-            names: Arc::new(Mutex::new(names)),
-        };
-        let words = |before: &str| -> Vec<String> {
-            helper
-                .candidates(before)
-                .1
-                .into_iter()
-                .map(|p| p.replacement)
-                .collect()
-        };
-        assert_eq!(
-            words("select * from ord"),
-            ["order_items", "orders", "order"]
-        );
-        assert_eq!(words("SEL"), ["SELECT"]);
-        assert!(words("select ").is_empty());
+    fn passwords_stay_out_of_the_history() {
+        assert!(may_hold_password("alter role ann Password 'x';"));
+        assert!(may_hold_password("\\c postgres://ann:x@db"));
+        assert!(!may_hold_password("\\c postgres://ann@db:5450"));
     }
 
     #[test]
@@ -214,6 +187,7 @@ mod tests {
             "-- note",
             "select 1; -- end",
             "quit",
+            "select 1\n\\gx",
         ] {
             assert!(is_complete(whole), "{whole}");
         }
@@ -224,6 +198,6 @@ mod tests {
 
     #[test]
     fn keywords_are_sorted_for_search() {
-        assert!(KEYWORDS.is_sorted());
+        assert!(crate::shell::keywords::KEYWORDS.is_sorted());
     }
 }

@@ -16,12 +16,15 @@ pub const KEYWORDS: &[&str] = &[
     "BOOLEAN",
     "BY",
     "BYTEA",
+    "CALL",
     "CASCADE",
     "CASE",
     "CAST",
     "CHECK",
     "COLUMN",
+    "COMMENT",
     "COMMIT",
+    "CONCURRENTLY",
     "CONFLICT",
     "CONSTRAINT",
     "COPY",
@@ -37,6 +40,7 @@ pub const KEYWORDS: &[&str] = &[
     "DESC",
     "DISTINCT",
     "DO",
+    "DOMAIN",
     "DOUBLE",
     "DROP",
     "ELSE",
@@ -44,6 +48,7 @@ pub const KEYWORDS: &[&str] = &[
     "EXCEPT",
     "EXISTS",
     "EXPLAIN",
+    "EXTENSION",
     "FALSE",
     "FETCH",
     "FILTER",
@@ -52,7 +57,9 @@ pub const KEYWORDS: &[&str] = &[
     "FOREIGN",
     "FROM",
     "FULL",
+    "FUNCTION",
     "GENERATED",
+    "GRANT",
     "GROUP",
     "HAVING",
     "IDENTITY",
@@ -78,12 +85,17 @@ pub const KEYWORDS: &[&str] = &[
     "LEVEL",
     "LIKE",
     "LIMIT",
+    "LISTEN",
     "LOCK",
     "LOCKED",
+    "MATCHED",
+    "MATERIALIZED",
+    "MERGE",
     "NATURAL",
     "NO",
     "NOT",
     "NOTHING",
+    "NOTIFY",
     "NOWAIT",
     "NULL",
     "NULLS",
@@ -97,18 +109,24 @@ pub const KEYWORDS: &[&str] = &[
     "OVER",
     "PARTITION",
     "PASSWORD",
+    "POLICY",
     "PRECISION",
     "PRIMARY",
+    "PROCEDURE",
     "READ",
     "REAL",
     "RECURSIVE",
     "REFERENCES",
+    "REFRESH",
     "RELEASE",
     "RENAME",
     "REPEATABLE",
+    "REPLACE",
     "RESET",
     "RESTRICT",
     "RETURNING",
+    "RETURNS",
+    "REVOKE",
     "RIGHT",
     "ROLE",
     "ROLLBACK",
@@ -135,6 +153,7 @@ pub const KEYWORDS: &[&str] = &[
     "TIMESTAMPTZ",
     "TO",
     "TRANSACTION",
+    "TRIGGER",
     "TRUE",
     "TRUNCATE",
     "TYPE",
@@ -153,3 +172,21 @@ pub const KEYWORDS: &[&str] = &[
     "WITH",
     "WORK",
 ];
+
+/// What PostgreSQL takes for a name only in double quotes.
+const RESERVED: &str = "all analyse analyze and any array as asc asymmetric authorization binary both case cast check \
+     collate collation column concurrently constraint create cross current_catalog current_date current_role \
+     current_schema current_time current_timestamp current_user default deferrable desc distinct do else end except \
+     false fetch for foreign freeze from full grant group having ilike in initially inner intersect into is isnull join \
+     lateral leading left like limit localtime localtimestamp natural not notnull null offset on only or order outer \
+     overlaps placing primary references returning right select session_user similar some symmetric system_user table \
+     tablesample then to trailing true union unique user using variadic verbose when where window with";
+
+pub fn is_keyword(word: &str) -> bool {
+    let word = word.to_ascii_uppercase();
+    KEYWORDS.binary_search(&word.as_str()).is_ok()
+}
+
+pub fn is_reserved(word: &str) -> bool {
+    RESERVED.split(' ').any(|it| it.eq_ignore_ascii_case(word))
+}

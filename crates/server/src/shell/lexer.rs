@@ -26,6 +26,24 @@ pub struct Token<'a> {
     pub closed: bool,
 }
 
+impl Token<'_> {
+    /// Whether it is this keyword.
+    pub fn is(&self, word: &str) -> bool {
+        self.kind == Kind::Word && self.text.eq_ignore_ascii_case(word)
+    }
+
+    /// The name that it stands for: case folds unless it is quoted.
+    pub fn name(&self) -> Option<String> {
+        match self.kind {
+            Kind::Word => Some(self.text.to_ascii_lowercase()),
+            Kind::Quoted if self.closed => {
+                Some(self.text[1..self.text.len() - 1].replace("\"\"", "\""))
+            }
+            _ => None,
+        }
+    }
+}
+
 pub fn tokens(text: &str) -> Tokens<'_> {
     Tokens { text, at: 0 }
 }
@@ -145,21 +163,41 @@ fn dollar_quoted(text: &str) -> Option<(usize, bool)> {
     })
 }
 
-/// A statement of a longer text, without its semicolon.
+/// The first thing in a text that can be run. `end` is where the text goes on after it, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Statement<'a> {
-    pub text: &'a str,
-    /// Where the text goes on after it, in bytes.
-    pub end: usize,
+pub enum Cut<'a> {
+    /// Without its semicolon.
+    Statement { text: &'a str, end: usize },
+    /// From a backslash to the end of its line, and the statement that was begun before it.
+    Command {
+        before: &'a str,
+        line: &'a str,
+        end: usize,
+    },
 }
 
-/// Cuts off the first statement that is ended by a semicolon.
-pub fn next_statement(text: &str) -> Option<Statement<'_>> {
-    let semicolon = tokens(text).find(|token| token.kind == Kind::Semicolon)?;
-    Some(Statement {
-        text: text[..semicolon.start].trim(),
-        end: semicolon.start + 1,
-    })
+pub fn next_cut(text: &str) -> Option<Cut<'_>> {
+    // Within BEGIN ATOMIC … END, the body of a routine, semicolons end nothing.
+    let (mut depth, mut follows_begin) = (0, false);
+    for token in tokens(text).filter(|it| !matches!(it.kind, Kind::Space | Kind::Comment)) {
+        let (before, rest) = text.split_at(token.start);
+        if token.text == "\\" {
+            let line = rest.split('\n').next().unwrap_or(rest);
+            let end = token.start + line.len();
+            return Some(Cut::Command { before, line, end });
+        }
+        if token.kind == Kind::Semicolon && depth == 0 {
+            let (text, end) = (before.trim(), token.start + 1);
+            return Some(Cut::Statement { text, end });
+        }
+        if follows_begin && token.is("atomic") || depth > 0 && token.is("case") {
+            depth += 1;
+        } else if depth > 0 && token.is("end") {
+            depth -= 1;
+        }
+        follows_begin = token.is("begin");
+    }
+    None
 }
 
 /// Nothing but blanks and comments.
@@ -185,9 +223,13 @@ mod tests {
     fn split(text: &str) -> (Vec<&str>, &str) {
         let mut found = Vec::new();
         let mut rest = text;
-        while let Some(statement) = next_statement(rest) {
-            found.push(statement.text);
-            rest = &rest[statement.end..];
+        while let Some(cut) = next_cut(rest) {
+            let (Cut::Statement { text, end }
+            | Cut::Command {
+                line: text, end, ..
+            }) = cut;
+            found.push(text);
+            rest = &rest[end..];
         }
         (found, rest)
     }
@@ -207,6 +249,9 @@ mod tests {
             (vec!["-- ;\n/* ; /* */ ; */"], "")
         );
         assert_eq!(split("select \";\" "), (vec![], "select \";\" "));
+        let body = "begin atomic select case when a then 1 end; end";
+        assert_eq!(split(&format!("{body};")), (vec![body], ""));
+        assert_eq!(split("select '\\' \\gx ;'\nb"), (vec!["\\gx ;'"], "\nb"));
         assert_eq!(split("select 'open;"), (vec![], "select 'open;"));
     }
 

@@ -1,37 +1,45 @@
 //! `phantomdb sql`: an interactive SQL shell, and a runner of scripts.
 //!
-//! - `lexer` finds where statements end, `editor` edits lines, `commands` reads `\d` and the
-//!   like, `catalog` has their queries.
-//! - `connection` runs statements over the simple protocol, [`print`] and `report` show results
-//!   and errors.
+//! - `lexer` finds where statements end, and `script` takes them from files, pipes and the prompt.
+//! - `editor` edits lines; `complete` says what may stand at the cursor, from `names`.
+//! - `commands` reads `\d` and the like; `catalog` has their queries.
+//! - `statement` runs SQL over a [`Connection`]; [`print`] and `plot` draw results, and `screen` pages them.
 //!
 //! Interactive, an error is shown and the shell goes on. With `-e`, `-f` or a pipe the first error
 //! ends the run with exit code 1.
+//!
+//! Invariant: unless the user asks for it, the shell sends nothing while a transaction is open.
 
 mod catalog;
 mod commands;
-pub(crate) mod connection;
+mod complete;
+mod copy;
 mod describe;
 mod editor;
 mod keywords;
 mod lexer;
+mod names;
+mod plot;
 mod print;
-pub(crate) mod report;
+mod screen;
 mod script;
+mod statement;
 
 use crate::cli::SqlArgs;
+use crate::client::{Connection, Failure, Row, Settings, Status};
 use commands::Command;
-use connection::{Connection, Failure, Outcome, Sink};
-use console::Term;
-use editor::{Names, SqlEditor};
-use print::{Format, Rows, Style};
+use names::Names;
+use parking_lot::Mutex;
+use print::Format;
 use rustyline::error::ReadlineError;
+use script::Flow;
 pub use script::Source;
-use std::io::{self, IsTerminal, Write};
+use statement::Display;
+use std::io::{self, IsTerminal};
 use std::process::ExitCode;
-use std::time::Instant;
+use std::sync::Arc;
 use tokio::runtime::Runtime;
-use tokio_postgres::Config;
+use tokio::signal::unix::Signal;
 
 /// What ends a script, or is shown at the prompt. The text is for people.
 pub struct ShellError(pub String);
@@ -43,11 +51,23 @@ impl<T: std::fmt::Display> From<T> for ShellError {
 }
 
 pub struct Shell {
-    runtime: Runtime,
     connection: Connection,
+    runtime: Runtime,
     format: Format,
     timing: bool,
-    names: Names,
+    /// There is a prompt.
+    is_interactive: bool,
+    pages: bool,
+    /// The user's last statement, and how it was shown: for `\g`, `\watch` and `\e`.
+    last: Option<(String, Display)>,
+    /// What the next prompt begins with.
+    draft: String,
+    /// Ctrl-C, from the first statement after a prompt on.
+    interrupts: Option<Signal>,
+    names: Arc<Mutex<Names>>,
+    names_are_stale: bool,
+    /// Of files that include each other.
+    depth: usize,
     extension: Option<Box<dyn Extension>>,
 }
 
@@ -64,8 +84,7 @@ pub trait Extension {
 
 /// `phantomdb sql`.
 pub fn run(args: &SqlArgs) -> Result<ExitCode, String> {
-    let mut shell = Shell::connect(&args.url).map_err(|error| error.0)?;
-    let interactive = io::stdin().is_terminal();
+    let mut shell = Shell::open(Settings::parse(&args.url)?).map_err(|error| error.0)?;
     if !args.execute.is_empty() && !io::stdout().is_terminal() {
         shell.format = Format::Tsv;
     }
@@ -75,8 +94,11 @@ pub fn run(args: &SqlArgs) -> Result<ExitCode, String> {
         .map(|sql| Source::text(sql))
         .chain(args.file.iter().map(|path| Source::File(path.clone())));
     let mut sources: Vec<Source> = given.collect();
-    if sources.is_empty() && interactive {
-        shell.greet();
+    if sources.is_empty() && io::stdin().is_terminal() {
+        println!(
+            "PhantomDB shell {}. Type SQL, \\? for help, \\q to leave.",
+            env!("CARGO_PKG_VERSION")
+        );
         shell.interact();
         return Ok(ExitCode::SUCCESS);
     }
@@ -87,19 +109,29 @@ pub fn run(args: &SqlArgs) -> Result<ExitCode, String> {
 }
 
 impl Shell {
+    /// To a node that this program has started: the user's `PG*` variables are meant for others.
     pub fn connect(url: &str) -> Result<Shell, ShellError> {
+        Shell::open(Settings::parse_alone(url)?)
+    }
+
+    fn open(settings: Settings) -> Result<Shell, ShellError> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
             .build()?;
-        let config = Connection::config(url)?;
-        let connection = open(&runtime, config)?;
         Ok(Shell {
+            connection: open(&runtime, settings)?,
             runtime,
-            connection,
             format: Format::Auto,
             timing: false,
-            names: Names::default(),
+            is_interactive: false,
+            pages: true,
+            last: None,
+            draft: String::new(),
+            interrupts: None,
+            names: Arc::default(),
+            names_are_stale: true,
+            depth: 0,
             extension: None,
         })
     }
@@ -122,8 +154,8 @@ impl Shell {
     pub fn run_sources(&mut self, sources: &[Source]) -> ExitCode {
         for source in sources {
             match self.run_source(source) {
-                Ok(script::Flow::Continue) => {}
-                Ok(script::Flow::Quit) => break,
+                Ok(Flow::Continue) => {}
+                Ok(Flow::Quit) => break,
                 Err(error) => {
                     eprintln!("{}", error.0);
                     return ExitCode::FAILURE;
@@ -133,202 +165,130 @@ impl Shell {
         ExitCode::SUCCESS
     }
 
-    fn help(&self) {
-        println!("{}", commands::HELP);
-        if let Some(extension) = &self.extension {
-            println!("\n  {}", extension.help());
-        }
-    }
-
-    fn greet(&self) {
-        println!(
-            "PhantomDB shell {}. Type SQL, \\? for help, \\q to leave.",
-            env!("CARGO_PKG_VERSION")
-        );
-    }
-
     /// Reads and runs statements until the user leaves.
     pub fn interact(&mut self) {
-        let mut editor = match editor::editor(self.names.clone()) {
+        // Before the first statement: the editor takes SIGINT from whoever has had it, and we pass it on.
+        let mut editor = match editor::editor(Arc::clone(&self.names)) {
             Ok(editor) => editor,
             Err(error) => {
                 eprintln!("the terminal cannot be used: {error}");
                 return;
             }
         };
-        let history = editor::history_file();
-        if let Some(file) = &history {
-            // The first time there is none.
-            let _ = editor.load_history(file);
-        }
-        self.refresh_names();
+        self.is_interactive = true;
         loop {
-            let prompt = format!("{}> ", self.connection.database());
-            match editor.readline(&prompt) {
-                Ok(input) if lexer::is_blank(&input) => {}
-                Ok(input) => {
-                    let _ = editor.add_history_entry(input.trim());
-                    if let script::Flow::Quit = self.interactive_input(&input, &mut editor) {
-                        break;
-                    }
-                }
-                // Ctrl-C drops the line, Ctrl-D leaves.
-                Err(ReadlineError::Interrupted) => {}
-                Err(_) => break,
-            }
-        }
-        if let Some(file) = &history
-            && let Err(error) = editor.save_history(file)
-        {
-            eprintln!("the history could not be saved: {error}");
-        }
-    }
-
-    fn interactive_input(&mut self, input: &str, editor: &mut SqlEditor) -> script::Flow {
-        match input.trim() {
-            "exit" | "quit" => return script::Flow::Quit,
-            "help" => {
-                self.help();
-                return script::Flow::Continue;
-            }
-            "\\e" => return self.edit(editor),
-            _ => {}
-        }
-        let result = if input.trim_start().starts_with('\\') {
-            self.command(input)
-        } else {
-            self.run_text(input)
-        };
-        result.unwrap_or_else(|error| {
-            eprintln!("{}", error.0);
+            self.hear_news();
             self.reconnect_if_closed();
-            script::Flow::Continue
-        })
-    }
-
-    /// Writes a statement in the user's editor, then runs it.
-    fn edit(&mut self, editor: &mut SqlEditor) -> script::Flow {
-        let text = match script::edit_text() {
-            Ok(text) => text,
-            Err(error) => {
-                eprintln!("{}", error.0);
-                return script::Flow::Continue;
-            }
-        };
-        if lexer::is_blank(&text) {
-            return script::Flow::Continue;
-        }
-        let _ = editor.add_history_entry(text.trim());
-        if let Err(error) = self.run_text(&text) {
-            eprintln!("{}", error.0);
-        }
-        script::Flow::Continue
-    }
-
-    /// Runs one statement and shows what it gives.
-    fn statement(&mut self, sql: &str) -> Result<(), ShellError> {
-        let started = Instant::now();
-        let mut screen = self.screen();
-        let result = self.runtime.block_on(self.connection.run(sql, &mut screen));
-        let shown = match result {
-            Ok(outcome) => self.show_outcome(&outcome),
-            Err(failure) => {
-                // After the error, so that the two stand in the order of psql.
-                let mut error = failure_text(&failure, sql);
-                if self.timing {
-                    let millis = started.elapsed().as_secs_f64() * 1000.0;
-                    error.0.push_str(&format!("\nTime: {millis:.3} ms"));
-                }
-                return Err(error);
-            }
-        };
-        shown?;
-        if self.timing {
-            println!("Time: {:.3} ms", started.elapsed().as_secs_f64() * 1000.0);
-        }
-        if matches!(
-            lexer::leading_words(sql, 1).first().map(String::as_str),
-            Some("CREATE" | "ALTER" | "DROP")
-        ) {
             self.refresh_names();
+            let draft = std::mem::take(&mut self.draft);
+            let input = match editor.readline_with_initial(&self.prompt(), (&draft, "")) {
+                Ok(input) => input,
+                // Ctrl-C drops the line, Ctrl-D leaves.
+                Err(ReadlineError::Interrupted) => continue,
+                Err(_) => break,
+            };
+            editor::remember(&mut editor, &input);
+            self.interrupts = None;
+            let flow = match input.trim() {
+                "exit" | "quit" => break,
+                "help" => self.run_text("\\?"),
+                _ => self.run_text(&input),
+            };
+            match flow {
+                Ok(Flow::Continue) => {}
+                Ok(Flow::Quit) => break,
+                Err(error) => eprintln!("{}", error.0),
+            }
         }
-        Ok(())
-    }
-
-    fn show_outcome(&self, outcome: &Outcome) -> io::Result<()> {
-        if self.format == Format::Tsv {
-            return Ok(());
-        }
-        let mut out = io::stdout().lock();
-        match outcome {
-            Outcome::Rows(1) => writeln!(out, "(1 row)"),
-            Outcome::Rows(count) => writeln!(out, "({count} rows)"),
-            Outcome::Done(tag) if tag.is_empty() => Ok(()),
-            Outcome::Done(tag) => writeln!(out, "{tag}"),
-        }
-    }
-
-    fn screen(&self) -> Screen {
-        let terminal = Term::stdout();
-        let width = terminal.is_term().then(|| usize::from(terminal.size().1));
-        Screen(Style {
-            format: self.format,
-            width,
-        })
-    }
-
-    /// Runs a query of the shell's own and shows its rows.
-    fn show(&mut self, sql: &str) -> Result<(), ShellError> {
-        let mut screen = self.screen();
-        let run = self.connection.run(sql, &mut screen);
-        match self.runtime.block_on(run) {
-            Ok(outcome) => Ok(self.show_outcome(&outcome)?),
-            Err(failure) => Err(failure_text(&failure, sql)),
+        if self.connection.status() != Status::Idle {
+            eprintln!("The open transaction is rolled back.");
         }
     }
 
-    fn rows(&mut self, sql: &str) -> Result<Vec<Vec<Option<String>>>, ShellError> {
-        self.runtime
-            .block_on(self.connection.query(sql))
-            .map_err(|error| ShellError(report::error_text(&error, sql)))
+    /// The database, and psql's marks for the transaction.
+    fn prompt(&self) -> String {
+        let mark = match self.connection.status() {
+            _ if self.connection.is_closed() => "?",
+            Status::Idle => "",
+            Status::Open => "*",
+            Status::Failed => "!",
+        };
+        format!("{}{mark}> ", self.connection.settings().database)
     }
 
-    fn command(&mut self, line: &str) -> Result<script::Flow, ShellError> {
+    /// All rows of a query of the shell's own.
+    fn rows(&mut self, sql: &str) -> Result<Vec<Row>, ShellError> {
+        Ok(self.runtime.block_on(self.connection.query(sql))?)
+    }
+
+    /// `buffer` is what stands before the command since the last statement; some commands take it.
+    fn command(&mut self, line: &str, buffer: &mut String) -> Result<Flow, ShellError> {
         let (name, argument) = commands::split(line);
         if let Some(extension) = self.extension.as_mut().filter(|it| it.knows(name)) {
             if let Some(url) = extension.run(name, argument)? {
-                self.connection = open(&self.runtime, Connection::config(&url)?)?;
+                self.connection = open(&self.runtime, Settings::parse_alone(&url)?)?;
             }
-            return Ok(script::Flow::Continue);
+            return Ok(Flow::Continue);
         }
         match commands::parse(line)? {
-            Command::Describe(None) => self.show(&catalog::relations("rvS", None))?,
-            Command::Describe(Some(name)) => self.describe(&name)?,
-            Command::List(kinds, pattern) => {
-                self.show(&catalog::relations(kinds, pattern.as_deref()))?;
-            }
-            Command::Databases => self.show(&catalog::databases())?,
-            Command::Schemas(pattern) => self.show(&catalog::schemas(pattern.as_deref()))?,
-            Command::Roles(pattern) => self.show(&catalog::roles(pattern.as_deref()))?,
-            Command::Connect(database) => self.reconnect(database)?,
+            Command::Describe(name) => self.describe(&name)?,
+            Command::List(query) => self.show(&query)?,
+            Command::Definition(query) => self.definition(&query)?,
+            Command::Connect(target) => self.reconnect(target)?,
             Command::ConnectionInfo => self.connection_info(),
-            Command::Expanded(argument) => self.set_expanded(argument.as_deref())?,
+            Command::Expanded(argument) => self.set_expanded(argument)?,
             Command::Timing(argument) => {
-                self.timing = commands::switch(argument.as_deref(), self.timing)?;
+                self.timing = commands::switch(argument, self.timing)?;
                 println!("Timing is {}.", if self.timing { "on" } else { "off" });
             }
+            Command::Pager(argument) => {
+                self.pages = commands::switch(argument, self.pages)?;
+                println!("The pager is {}.", if self.pages { "on" } else { "off" });
+            }
+            Command::Go(display) => {
+                let (sql, _) = self.take(buffer)?;
+                self.statement(&sql, display, &mut io::empty())?;
+            }
+            Command::Watch(every, count) => {
+                let (sql, display) = self.take(buffer)?;
+                self.watch(&sql, display, every, count)?;
+            }
+            Command::Listen(channel) => self.listen(channel)?,
+            Command::Copy(words) => self.copy(words)?,
             Command::Include(path) => return self.run_source(&Source::File(path.into())),
-            Command::Edit => self.run_text(&script::edit_text()?).map(drop)?,
+            Command::Edit(file) => {
+                let begun = self.take(buffer).map(|it| format!("{};\n", it.0));
+                let text = script::edit(file, &begun.unwrap_or_default())?;
+                match self.is_interactive {
+                    true => self.draft = text.trim().to_owned(),
+                    false => return self.run_text(&text),
+                }
+            }
+            Command::System(line) => script::system(line)?,
             Command::Echo(text) => println!("{text}"),
-            Command::Help => self.help(),
-            Command::Quit => return Ok(script::Flow::Quit),
+            Command::Help => {
+                println!("{}", commands::HELP);
+                if let Some(extension) = &self.extension {
+                    println!("\n  {}", extension.help());
+                }
+            }
+            Command::Quit => return Ok(Flow::Quit),
         }
-        Ok(script::Flow::Continue)
+        Ok(Flow::Continue)
     }
 
-    fn set_expanded(&mut self, argument: Option<&str>) -> Result<(), ShellError> {
+    /// The statement that a command is about: the one that is begun, or else the last.
+    fn take(&self, buffer: &mut String) -> Result<(String, Display), ShellError> {
+        let begun = std::mem::take(buffer);
+        match lexer::is_blank(&begun) {
+            true => Ok(self.last.clone().ok_or("there is no statement yet")?),
+            false => Ok((begun.trim().to_owned(), Display::Usual)),
+        }
+    }
+
+    fn set_expanded(&mut self, argument: &str) -> Result<(), ShellError> {
         self.format = match argument {
-            Some("auto") => Format::Auto,
+            "auto" => Format::Auto,
             other => match commands::switch(other, self.format == Format::Expanded)? {
                 true => Format::Expanded,
                 false => Format::Table,
@@ -346,28 +306,34 @@ impl Shell {
     }
 
     fn connection_info(&self) {
-        let settings = self.connection.settings();
+        let Settings { database, user, .. } = self.connection.settings();
+        let encryption = match self.connection.encryption() {
+            Some(how) => format!("encrypted ({how})"),
+            None => "not encrypted".to_owned(),
+        };
+        let host = self.connection.host();
         println!(
-            "You are connected to database \"{}\" as user \"{}\" on {:?}, port {:?}.",
-            self.connection.database(),
-            self.connection.user(),
-            settings.get_hosts(),
-            settings.get_ports()
+            "You are connected to database \"{database}\" as user \"{user}\" on {host}, {encryption}."
         );
     }
 
-    fn reconnect(&mut self, database: Option<String>) -> Result<(), ShellError> {
-        let mut config = self.connection.settings().clone();
-        if let Some(database) = database {
-            config.dbname(database.trim_matches('"'));
+    /// `target`: nothing, a database and perhaps a role, or all that `phantomdb sql` takes.
+    fn reconnect(&mut self, target: &str) -> Result<(), ShellError> {
+        let mut settings = self.connection.settings().clone();
+        if target.contains("://") || target.contains('=') {
+            settings = Settings::parse(target)?;
+        } else {
+            let mut words = commands::words(target).into_iter();
+            if let Some(database) = words.next().filter(|it| it != "-") {
+                settings.database = database;
+            }
+            if let Some(user) = words.next().filter(|it| *it != settings.user) {
+                (settings.user, settings.password) = (user, None);
+            }
         }
-        self.connection = open(&self.runtime, config)?;
-        self.refresh_names();
-        println!(
-            "You are now connected to database \"{}\" as user \"{}\".",
-            self.connection.database(),
-            self.connection.user()
-        );
+        self.connection = open(&self.runtime, settings)?;
+        self.names_are_stale = true;
+        self.connection_info();
         Ok(())
     }
 
@@ -375,61 +341,26 @@ impl Shell {
         if !self.connection.is_closed() {
             return;
         }
-        eprintln!("The connection was lost. Connecting again …");
-        if let Err(error) = self.reconnect(None) {
+        match self.connection.status() {
+            Status::Idle => eprintln!("The session has ended. Connecting again …"),
+            _ => {
+                eprintln!("The session has ended, and its transaction with it. Connecting again …")
+            }
+        }
+        if let Err(error) = self.reconnect("") {
             eprintln!("{}", error.0);
         }
     }
-
-    /// Completion works without them, so a failure is no matter.
-    fn refresh_names(&mut self) {
-        if let Ok(rows) = self.rows(&catalog::names()) {
-            let names = rows.into_iter().filter_map(|row| row.into_iter().next()?);
-            *self.names.lock() = names.collect();
-        }
-    }
 }
 
-fn open(runtime: &Runtime, config: Config) -> Result<Connection, ShellError> {
-    let host = config.get_hosts().first().map_or_else(
-        || "the server".to_string(),
-        |host| match host {
-            tokio_postgres::config::Host::Tcp(name) => name.clone(),
-            #[cfg(unix)]
-            tokio_postgres::config::Host::Unix(path) => path.display().to_string(),
-        },
-    );
-    let port = config.get_ports().first().copied().unwrap_or(5432);
-    runtime.block_on(Connection::open(config)).map_err(|error| {
-        let text = report::error_text(&error, "");
-        match error.as_db_error() {
-            Some(_) => ShellError(text),
-            None => ShellError(format!(
-                "cannot connect to {host}, port {port}: {text}\n\
-                 HINT: `phantomdb start` runs a node, `phantomdb demo` one with sample data."
-            )),
-        }
+fn open(runtime: &Runtime, mut settings: Settings) -> Result<Connection, ShellError> {
+    let name = &mut settings.application_name;
+    name.get_or_insert_with(|| "phantomdb sql".to_owned());
+    let opened = runtime.block_on(Connection::open_asking(&mut settings));
+    opened.map_err(|failure| match failure {
+        Failure::Unreachable(why) => ShellError(format!(
+            "{why}\nHINT: `phantomdb start` runs a node, `phantomdb demo` one with sample data."
+        )),
+        other => other.into(),
     })
-}
-
-fn failure_text(failure: &Failure, sql: &str) -> ShellError {
-    match failure {
-        Failure::Server(error) => ShellError(report::error_text(error, sql)),
-        Failure::Output(error) => ShellError(format!("cannot write the result: {error}")),
-    }
-}
-
-/// Results go to stdout.
-struct Screen(Style);
-
-impl Sink for Screen {
-    fn rows(&mut self, rows: &Rows) -> io::Result<()> {
-        let mut out = io::BufWriter::new(io::stdout().lock());
-        self.0.print(rows, &mut out)?;
-        out.flush()
-    }
-
-    fn data(&mut self, data: &[u8]) -> io::Result<()> {
-        io::stdout().write_all(data)
-    }
 }

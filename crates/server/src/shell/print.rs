@@ -24,6 +24,8 @@ pub enum Format {
 pub struct Rows {
     pub columns: Vec<String>,
     pub rows: Vec<Vec<Option<String>>>,
+    /// How many rows the earlier parts had.
+    pub before: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +42,10 @@ impl Style {
             Format::Expanded => self.expanded(rows, out),
             Format::Table => self.table(rows, out),
             Format::Auto => match self.width {
-                Some(width) if table_width(rows) > width => self.expanded(rows, out),
+                // A plan's lines are one text.
+                Some(width) if rows.columns.len() > 1 && table_width(rows) > width => {
+                    self.expanded(rows, out)
+                }
                 _ => self.table(rows, out),
             },
         }
@@ -75,7 +80,12 @@ impl Style {
         let width = rows.columns.iter().map(|name| name.chars().count()).max();
         let width = width.unwrap_or(0);
         for (number, row) in rows.rows.iter().enumerate() {
-            writeln!(out, "─[ row {} ]{}", number + 1, "─".repeat(width))?;
+            writeln!(
+                out,
+                "─[ row {} ]{}",
+                rows.before + number + 1,
+                "─".repeat(width)
+            )?;
             for (name, value) in rows.columns.iter().zip(row) {
                 let value = match value {
                     Some(text) => visible(text).replace('\n', &format!("\n{:width$} │ ", "")),
@@ -97,7 +107,7 @@ impl Style {
 }
 
 /// Control characters would upset the terminal and the layout.
-fn visible(text: &str) -> String {
+pub fn visible(text: &str) -> String {
     if !text.contains(|c: char| c.is_control() || c == '\u{2060}') {
         return text.to_string();
     }
@@ -150,7 +160,7 @@ fn tsv(rows: &Rows, out: &mut impl Write) -> io::Result<()> {
             .collect();
         cells.join("\t")
     };
-    if !rows.columns.is_empty() {
+    if !rows.columns.is_empty() && rows.before == 0 {
         let mut names = rows.columns.iter().map(|name| Some(name.as_str()));
         writeln!(out, "{}", line(&mut names))?;
     }
@@ -185,6 +195,7 @@ mod tests {
                 vec![Some("1".into()), Some("a\tb".into())],
                 vec![Some("20".into()), None],
             ],
+            before: 0,
         };
         let mut out = Vec::new();
         Style { format, width }

@@ -1,13 +1,15 @@
 //! Statements from a file, a pipe, an argument or an editor.
 
-use crate::shell::connection;
-use crate::shell::lexer;
-use crate::shell::{Shell, ShellError, failure_text};
-use bytes::Bytes;
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Cursor, Read, Seek};
-use std::path::PathBuf;
+use crate::shell::lexer::{self, Cut};
+use crate::shell::statement::Display;
+use crate::shell::{Shell, ShellError};
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, Cursor};
+use std::path::{Path, PathBuf};
 use std::process::Command;
+
+/// Of files that include each other.
+const MAX_DEPTH: usize = 32;
 
 #[derive(Clone, Debug)]
 pub enum Source {
@@ -34,9 +36,15 @@ impl Shell {
             Source::Text(text) => self.run_text(text),
             Source::Stdin => self.run_lines(&mut io::stdin().lock()),
             Source::File(path) => {
+                if self.depth >= MAX_DEPTH {
+                    return Err(format!("more than {MAX_DEPTH} files include each other").into());
+                }
                 let file = File::open(path)
                     .map_err(|error| ShellError(format!("{}: {error}", path.display())))?;
-                self.run_lines(&mut BufReader::new(file))
+                self.depth += 1;
+                let flow = self.run_lines(&mut BufReader::new(file));
+                self.depth -= 1;
+                flow
             }
         }
     }
@@ -49,88 +57,71 @@ impl Shell {
     /// statement may lack its semicolon.
     fn run_lines(&mut self, lines: &mut dyn BufRead) -> Result<Flow, ShellError> {
         let mut pending = String::new();
-        let mut line = String::new();
         loop {
-            line.clear();
-            if lines.read_line(&mut line)? == 0 {
+            let known = pending.len();
+            if lines.read_line(&mut pending)? == 0 {
                 break;
             }
-            if lexer::is_blank(&pending) && line.trim_start().starts_with('\\') {
-                pending.clear();
-                if self.command(&line)? == Flow::Quit {
-                    return Ok(Flow::Quit);
-                }
-                continue;
-            }
-            pending.push_str(&line);
-            // Only a semicolon can end a statement; looking for it on every line would cost the
-            // square of a long statement's length.
-            if !line.contains(';') {
+            // Only these can end a statement; looking on every line would cost the square of a long one's length.
+            if !pending[known..].contains([';', '\\']) {
                 continue;
             }
             let mut done = 0;
-            while let Some(statement) = lexer::next_statement(&pending[done..]) {
-                done += statement.end;
-                self.script_statement(statement.text, lines)?;
+            while let Some(cut) = lexer::next_cut(&pending[done..]) {
+                match cut {
+                    Cut::Statement { text, end } => {
+                        done += end;
+                        self.script_statement(text, lines)?;
+                    }
+                    Cut::Command { before, line, .. } => {
+                        let (mut buffer, line) = (before.to_owned(), line.to_owned());
+                        if self.command(&line, &mut buffer)? == Flow::Quit {
+                            return Ok(Flow::Quit);
+                        }
+                        // A command goes to the end of its line, which is the last that was read.
+                        (pending, done) = (buffer, 0);
+                    }
+                }
             }
             pending.drain(..done);
         }
-        if !lexer::is_blank(&pending) {
-            self.script_statement(pending.trim(), lines)?;
-        }
+        self.script_statement(pending.trim(), lines)?;
         Ok(Flow::Continue)
     }
 
     fn script_statement(&mut self, sql: &str, lines: &mut dyn BufRead) -> Result<(), ShellError> {
-        if lexer::is_blank(sql) {
-            return Ok(());
-        }
-        if !connection::copies(sql, "FROM", "STDIN") {
-            return self.statement(sql);
-        }
-        let copied = self.connection.copy_in(sql, CopyLines(lines));
-        match self.runtime.block_on(copied) {
-            Ok(outcome) => Ok(self.show_outcome(&outcome)?),
-            Err(failure) => Err(failure_text(&failure, sql)),
+        match lexer::is_blank(sql) {
+            true => Ok(()),
+            false => self.statement(sql, Display::Usual, lines),
         }
     }
 }
 
-/// The lines that follow a COPY … FROM STDIN, up to `\.` or the end.
-struct CopyLines<'a>(&'a mut dyn BufRead);
-
-impl Iterator for CopyLines<'_> {
-    type Item = io::Result<Bytes>;
-
-    fn next(&mut self) -> Option<io::Result<Bytes>> {
-        let mut line = Vec::new();
-        match self.0.read_until(b'\n', &mut line) {
-            Ok(0) => None,
-            Ok(_) if line.trim_ascii_end() == b"\\." => None,
-            Ok(_) => Some(Ok(Bytes::from(line))),
-            Err(error) => Some(Err(error)),
-        }
-    }
-}
-
-/// A text written in `$EDITOR`.
-pub(super) fn edit_text() -> Result<String, ShellError> {
-    let mut file = tempfile::Builder::new().suffix(".sql").tempfile()?;
-    let editor = std::env::var("VISUAL")
-        .or_else(|_| std::env::var("EDITOR"))
-        .unwrap_or_else(|_| "vi".to_string());
-    let mut words = editor.split_whitespace();
-    let program = words.next().unwrap_or("vi");
-    let status = Command::new(program)
-        .args(words)
-        .arg(file.path())
-        .status()
-        .map_err(|error| ShellError(format!("{program}: {error}")))?;
+/// Opens `$VISUAL` or `$EDITOR` on a file, or without one on `text`, and gives what it holds then.
+pub(super) fn edit(file: &str, text: &str) -> Result<String, ShellError> {
+    let temporary = tempfile::Builder::new().suffix(".sql").tempfile()?;
+    fs::write(&temporary, text)?;
+    let path = match file {
+        "" => temporary.path(),
+        file => Path::new(file),
+    };
+    let editor = std::env::var("VISUAL").or_else(|_| std::env::var("EDITOR"));
+    let editor = editor.unwrap_or_else(|_| "vi".to_string());
+    let mut command = Command::new("sh");
+    let line = format!("{editor} \"$1\"");
+    let status = command.args(["-c", &line, "sh"]).arg(path).status()?;
     if !status.success() {
-        return Err(ShellError(format!("{program} ended with {status}")));
+        return Err(ShellError(format!("{editor} ended with {status}")));
     }
-    let mut text = String::new();
-    file.rewind()?;
-    file.read_to_string(&mut text)?;
-    Ok(text)
+    // By its name: many editors put a new file in the old one's place.
+    Ok(fs::read_to_string(path)?)
+}
+
+/// Runs a line in the system's shell.
+pub(super) fn system(line: &str) -> Result<(), ShellError> {
+    let status = Command::new("sh").args(["-c", line]).status()?;
+    match status.success() {
+        true => Ok(()),
+        false => Err(ShellError(format!("the command ended with {status}"))),
+    }
 }

@@ -1,7 +1,7 @@
 //! One client connection from accept to close.
 
 use crate::phase::Phase;
-use crate::wire::WireServer;
+use crate::tls::{Renewed, Tls};
 use crate::wire::backend::{Output, Severity};
 use crate::wire::conversation::{Conversation, End};
 use crate::wire::input::Input;
@@ -10,6 +10,7 @@ use crate::wire::limits::{AUTHENTICATION_TIMEOUT, LAST_WORDS_TIMEOUT, MAX_STARTU
 use crate::wire::scram;
 use crate::wire::startup::{self, Opening, Refusal};
 use crate::wire::stream::{Stream, Transport};
+use crate::wire::{WireServer, is_loopback};
 use futures::FutureExt;
 use sql::instance::StartupParams;
 use sql::session::Session;
@@ -29,11 +30,13 @@ pub async fn serve<S: Transport>(
 ) {
     let mut input = Input::new(server.max_message_bytes);
     let mut output = Output::default();
+    // The same for the handshake and for the proof that is bound to it.
+    let tls = server.tls.as_ref().map(Renewed::current);
     let opening = startup::open(
         stream,
         &mut input,
         &mut output,
-        server.tls.as_ref().map(|tls| &tls.acceptor),
+        tls.as_ref().map(|tls| &tls.acceptor),
     );
     let Ok(opened) = tokio::time::timeout(AUTHENTICATION_TIMEOUT, opening).await else {
         return;
@@ -65,7 +68,7 @@ pub async fn serve<S: Transport>(
         }
         Opening::Closed => return,
     };
-    let greeting = greet(&mut io, &server, peer, parameters);
+    let greeting = greet(&mut io, &server, tls.as_deref(), peer, parameters);
     let greeted = match tokio::time::timeout(AUTHENTICATION_TIMEOUT, greeting).await {
         Ok(greeted) => greeted,
         Err(_) => return,
@@ -83,7 +86,8 @@ pub async fn serve<S: Transport>(
 /// Tells a client that the node takes no sessions. Cancel requests are still heard.
 pub async fn turn_away<S: Transport>(stream: S, server: &WireServer, phase: Phase) {
     let (mut input, mut output) = (Input::new(MAX_STARTUP_BYTES), Output::default());
-    let tls = server.tls.as_ref().map(|tls| &tls.acceptor);
+    let tls = server.tls.as_ref().map(Renewed::current);
+    let tls = tls.as_ref().map(|tls| &tls.acceptor);
     let opening = startup::open(stream, &mut input, &mut output, tls);
     match tokio::time::timeout(LAST_WORDS_TIMEOUT, opening).await {
         Ok(Ok((stream, Opening::Session(_)))) => {
@@ -151,12 +155,14 @@ async fn refuse<S: Transport>(io: &mut Io<S>, error: &Error) {
 async fn greet<S: Transport>(
     io: &mut Io<S>,
     server: &WireServer,
+    tls: Option<&Tls>,
     peer: Option<SocketAddr>,
     parameters: StartupParams,
 ) -> Result<Option<(Session, OwnedSemaphorePermit)>, Error> {
     let trusted = server.trusts(peer);
     if !trusted {
-        if server.tls.is_some() && matches!(io.stream, Stream::Plain(_)) {
+        let is_local = peer.is_some_and(|peer| is_loopback(peer.ip()));
+        if tls.is_some() && !is_local && matches!(io.stream, Stream::Plain(_)) {
             return Err(Error::new(
                 SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
                 "connections from other machines must be encrypted",
@@ -164,21 +170,19 @@ async fn greet<S: Transport>(
             .hint("Connect with sslmode=require."));
         }
         let role = server.instance.role_password(&parameters.user).await?;
-        let verifier = role
-            .filter(|role| role.can_login)
-            .and_then(|role| role.verifier);
+        let role = role.filter(|role| role.can_login);
+        let is_certified =
+            role.is_some() && io.stream.certified_role().as_ref() == Some(&parameters.user);
+        let verifier = role.and_then(|role| role.verifier);
         let proved = scram::authenticate(
             &mut io.stream,
             &mut io.input,
             &mut io.output,
             &parameters.user,
             verifier.as_deref(),
-            server
-                .tls
-                .as_ref()
-                .map(|tls| tls.certificate_pem.as_slice()),
+            tls.map(|tls| tls.certificate_pem.as_slice()),
         );
-        if !proved.await? {
+        if !is_certified && !proved.await? {
             return Ok(None);
         }
     }

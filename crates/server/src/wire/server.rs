@@ -1,7 +1,8 @@
 //! What all connections of a node share.
 
+use crate::config::LoopbackAuth;
 use crate::metrics::WireMetrics;
-use crate::tls::Tls;
+use crate::tls::{Renewed, Tls};
 use sql::instance::Instance;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -11,9 +12,10 @@ use types::{Error, SqlState};
 pub struct WireServer {
     pub instance: Arc<Instance>,
     /// Offered to every client, demanded of those on other machines.
-    pub tls: Option<Tls>,
+    pub tls: Option<Renewed<Tls>>,
     /// Everybody is who they say they are.
     pub insecure: bool,
+    pub loopback_auth: LoopbackAuth,
     /// Longest message that carries a statement or data, in bytes.
     pub max_message_bytes: usize,
     /// One permit per session.
@@ -22,9 +24,10 @@ pub struct WireServer {
 }
 
 impl WireServer {
-    /// Whether the client needs no password. A pipe within the process counts as this machine.
+    /// Whether the client needs no password. A pipe within the process needs none.
     pub fn trusts(&self, peer: Option<SocketAddr>) -> bool {
-        self.insecure || peer.is_none_or(|peer| is_loopback(peer.ip()))
+        let trusts_loopback = self.loopback_auth == LoopbackAuth::Trust;
+        self.insecure || peer.is_none_or(|peer| trusts_loopback && is_loopback(peer.ip()))
     }
 
     /// Room for one more session.

@@ -20,6 +20,14 @@ impl<S> Stream<S> {
     pub fn is_encrypted(&self) -> bool {
         matches!(self, Stream::Tls(_))
     }
+
+    /// The role that the client's certificate proves.
+    pub fn certified_role(&self) -> Option<String> {
+        let Stream::Tls(stream) = self else {
+            return None;
+        };
+        crate::tls::role_of(stream.get_ref().1.peer_certificates()?.first()?)
+    }
 }
 
 impl<S: Transport> AsyncRead for Stream<S> {

@@ -8,6 +8,7 @@
     reason = "tests run on the real clock and real sockets"
 )]
 
+mod access;
 mod admission;
 mod cluster;
 mod clusters;
@@ -33,6 +34,7 @@ mod repair;
 mod sagas;
 mod scaling;
 mod sessions;
+mod shell;
 mod spread;
 mod streams;
 mod workload;

@@ -3,6 +3,8 @@
 use super::{Like, TestNode, pair, store, unsent};
 use crate::cli::{Cli, Command};
 use crate::rpc::RpcTls;
+use crate::rpc::tls::Sides;
+use crate::tls::Renewed;
 use clap::Parser;
 use std::path::Path;
 use std::sync::Arc;
@@ -101,10 +103,12 @@ async fn only_nodes_of_the_authority_are_let_in() {
     let tls = ours.load();
     let node = TestNode::start(secured(1, &tls)).await;
     for (shows, name) in [(&theirs, "node"), (&ours, "client.ann")] {
-        let impostor = RpcTls {
+        let sides = Sides {
             connector: impostor(ours.path(), shows.path(), name),
-            ..tls.clone()
+            acceptor: tls.0.current().acceptor.clone(),
         };
+        let fixed = Renewed::new(Vec::new(), move || Ok::<_, String>(sides.clone()));
+        let impostor = RpcTls(fixed.expect("it reads nothing"));
         let impostor = TestNode::start(secured(2, &impostor)).await;
         // The node's own certificate is good, so the answer is the node's refusal.
         let why = unsent(impostor.call_address(&node.address(), "hello").await);

@@ -35,8 +35,9 @@ async fn encrypted_node() -> (Node, CertificateDer<'static>) {
     let shared = &node.server;
     node.server = Arc::new(WireServer {
         instance: Arc::clone(&shared.instance),
-        tls: Some(Tls::load(&certificate, &key).expect("TLS")),
+        tls: Some(Tls::load(&certificate, &key, None).expect("TLS")),
         insecure: false,
+        loopback_auth: Default::default(),
         max_message_bytes: shared.max_message_bytes,
         slots: Arc::clone(&shared.slots),
         metrics: Default::default(),

@@ -1,0 +1,121 @@
+//! What is made of files that are replaced while the program runs: certificates and keys.
+//!
+//! Whoever needs it for a new connection looks at the files, at most once a second; nothing runs in between, and no signal
+//! is needed. Their bytes are compared, since times and links say little where secrets are mounted. Files that do not make a
+//! whole (a new key beside the old certificate) change nothing. Connections that are open go on as they began.
+
+use parking_lot::Mutex;
+use std::fmt::Display;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The least time between two looks at the files.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// See the module. Clones share all.
+pub struct Renewed<T>(Arc<Shared<T>>);
+
+struct Shared<T> {
+    files: Vec<PathBuf>,
+    load: Box<dyn Fn() -> Result<T, String> + Send + Sync>,
+    current: Mutex<Arc<T>>,
+    look: Mutex<Look>,
+}
+
+struct Look {
+    at: Instant,
+    /// Fingerprints of the files: as they are in use, and as they were last complained of.
+    loaded: u64,
+    refused: Option<u64>,
+}
+
+impl<T> Renewed<T> {
+    /// Fails if the first `load` does.
+    pub fn new<E: Display>(
+        files: Vec<PathBuf>,
+        load: impl Fn() -> Result<T, E> + Send + Sync + 'static,
+    ) -> Result<Self, E> {
+        // Before the files are read: a change in between is then met again.
+        let look = Look {
+            at: Instant::now(),
+            loaded: fingerprint(&files),
+            refused: None,
+        };
+        Ok(Renewed(Arc::new(Shared {
+            files,
+            current: Mutex::new(Arc::new(load()?)),
+            load: Box::new(move || load().map_err(|error| error.to_string())),
+            look: Mutex::new(look),
+        })))
+    }
+
+    pub fn current(&self) -> Arc<T> {
+        // Nobody waits for another one's look.
+        if let Some(mut look) = self.0.look.try_lock()
+            && look.at.elapsed() >= LOOK_INTERVAL
+        {
+            self.renew(&mut look);
+        }
+        Arc::clone(&self.0.current.lock())
+    }
+
+    fn renew(&self, look: &mut Look) {
+        look.at = Instant::now();
+        let (files, found) = (&self.0.files, fingerprint(&self.0.files));
+        if found == look.loaded {
+            return;
+        }
+        match (self.0.load)() {
+            Ok(new) => {
+                *self.0.current.lock() = Arc::new(new);
+                (look.loaded, look.refused) = (found, None);
+                tracing::info!(?files, "new certificates are in use");
+            }
+            Err(error) if look.refused != Some(found) => {
+                look.refused = Some(found);
+                tracing::warn!(%error, "the certificates have changed, and the old ones stay in use");
+            }
+            Err(_) => {}
+        }
+    }
+}
+
+impl<T> Clone for Renewed<T> {
+    fn clone(&self) -> Self {
+        Renewed(Arc::clone(&self.0))
+    }
+}
+
+fn fingerprint(files: &[PathBuf]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for file in files {
+        std::fs::read(file).ok().hash(&mut hasher);
+    }
+    hasher.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_is_of_no_use_changes_nothing() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().join("number");
+        std::fs::write(&file, "1").expect("a file");
+        let read = file.clone();
+        let load = move || {
+            std::fs::read_to_string(&read)
+                .unwrap_or_default()
+                .parse::<u8>()
+        };
+        let number = Renewed::new(vec![file.clone()], load).expect("a number");
+        for (written, expected) in [("half", 1), ("2", 2), ("", 2), ("1", 1)] {
+            std::fs::write(&file, written).expect("a file");
+            number.renew(&mut number.0.look.lock());
+            assert_eq!(*number.current(), expected);
+        }
+    }
+}
