@@ -8,7 +8,7 @@ use super::create_table::default_text;
 use super::definition_types::{bound_expression, with_label};
 use super::names::{ident, make_object_name};
 use super::rows::Rows;
-use super::{DdlContext, named_type};
+use super::{DdlContext, named_type, time_literals};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Check, Column, Descriptor, NamedType, ObjectId, Table};
 use crate::catalog::domains::{Domain, DomainUse};
@@ -229,23 +229,7 @@ pub(super) async fn rename_label(
             }
         }
         for check in &mut domain.checks {
-            let analyse = |condition: &Expr| {
-                let checks = vec![Check {
-                    expression: condition.to_string(),
-                    ..check.clone()
-                }];
-                let catalog = with_domain(
-                    d,
-                    &named,
-                    Domain {
-                        checks,
-                        ..Domain::default()
-                    },
-                );
-                d.analyser
-                    .domain_rules(&catalog, &column_of(&named))
-                    .map(|_| ())
-            };
+            let analyse = |condition: &Expr| analyse_check(d, &named, condition);
             if let Some(renamed) =
                 with_label(&parse_expression(&check.expression)?, old, new, analyse)
             {
@@ -258,6 +242,23 @@ pub(super) async fn rename_label(
     changed
         .into_iter()
         .try_for_each(|named| d.put(Descriptor::Type(named)))
+}
+
+/// Whether a condition could be a constraint of a domain.
+fn analyse_check(d: &DdlContext<'_>, named: &NamedType, condition: &Expr) -> Result<()> {
+    let check = Check {
+        oid: 0,
+        name: String::new(),
+        expression: condition.to_string(),
+        not_valid: false,
+    };
+    let domain = Domain {
+        checks: vec![check],
+        ..Domain::default()
+    };
+    let catalog = with_domain(d, named, domain);
+    d.analyser.domain_rules(&catalog, &column_of(named))?;
+    Ok(())
 }
 
 /// The catalog as it would be if a domain had other constraints.
@@ -327,10 +328,13 @@ impl Draft {
                     .unwrap_or_default()
             }
         };
+        let analyse = |it: &Expr| analyse_check(d, &self.named, it);
+        let expression =
+            time_literals::fixed(d, &bound_expression(d, condition), analyse).to_string();
         Ok(Check {
             oid: d.ids.object_id().await?,
             name,
-            expression: bound_expression(d, condition).to_string(),
+            expression,
             not_valid: false,
         })
     }

@@ -175,7 +175,7 @@ async fn define(
     let mut when = create.when.clone();
     when.iter_mut()
         .for_each(|when| super::definition_types::bind_expression(d, when));
-    let trigger = Trigger {
+    let mut trigger = Trigger {
         oid: d.ids.object_id().await?,
         name,
         function,
@@ -184,7 +184,7 @@ async fn define(
         events: create.events.clone(),
         columns,
         for_each_row: create.for_each_row,
-        when: when.map(|it| it.to_string()),
+        when: when.as_ref().map(ToString::to_string),
         old_table: create.old_table.as_ref().map(ident),
         new_table: create.new_table.as_ref().map(ident),
         is_constraint: create.is_constraint,
@@ -193,12 +193,18 @@ async fn define(
         comment: None,
     };
     check(&trigger, d.catalog.view(table.oid).is_some())?;
-    PreparedTrigger::new(
-        &d.analyser.planner_for(d.catalog)?,
-        table.oid,
-        &table.row_type(),
-        &trigger,
-    )?;
+    let planner = d.analyser.planner_for(d.catalog)?;
+    let prepare = |it: &Trigger| PreparedTrigger::new(&planner, table.oid, &table.row_type(), it);
+    prepare(&trigger)?;
+    if let Some(when) = when {
+        let fixed = super::time_literals::fixed(d, &when, |it| {
+            prepare(&Trigger {
+                when: Some(it.to_string()),
+                ..trigger.clone()
+            })
+        });
+        trigger.when = Some(fixed.to_string());
+    }
     Ok(trigger)
 }
 

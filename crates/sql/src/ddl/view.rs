@@ -23,8 +23,10 @@ pub(super) async fn create_view(
     create: &ast::CreateView,
 ) -> Result<&'static str> {
     let (schema, name) = object_name(d, &create.name)?;
-    let (mut query, depends_on) = bind_relations(d, &*create.query)?;
+    let (query, depends_on) = bind_relations(d, &*create.query)?;
     let found = d.analyser.query(d.catalog, &query)?;
+    let mut query = super::time_literals::fixed(d, &query, |it| d.analyser.query(d.catalog, it));
+    crate::cancel::check()?;
     let mut read = depends_on.iter().filter_map(|oid| d.catalog.relation(*oid));
     let reads_temporary = read.any(|relation| d.catalog.is_temporary_schema(relation.schema()));
     if reads_temporary && create.materialized {

@@ -52,10 +52,15 @@ impl<'r> Changed<'r> {
         self.new.or(self.old).unwrap_or_default()
     }
 
-    /// That, the old and the new image, each with so many columns.
+    /// That, the old and the new image.
+    pub fn rows(&self) -> [Option<&'r [Datum]>; 3] {
+        [Some(self.row()), self.old, self.new]
+    }
+
+    /// Those, each with so many columns.
     pub fn side_by_side(&self, width: usize) -> Row {
         let mut all = Row::with_capacity(3 * width);
-        for row in [Some(self.row()), self.old, self.new] {
+        for row in self.rows() {
             let end = all.len() + width;
             all.extend_from_slice(row.unwrap_or_default());
             all.resize(end, Datum::Null);

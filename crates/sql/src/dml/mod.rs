@@ -319,7 +319,7 @@ impl DmlPlan {
             let memory = result
                 .memory
                 .get_or_insert_with(|| ctx.large_values.kept_rows());
-            let row = returned.written(changed);
+            let row = returned.written(changed, &self.target, ctx)?;
             if returned.takes_queries() {
                 let (row, joined) = (row.into_owned(), joined.to_vec());
                 memory.add(std::slice::from_ref(&row))?;

@@ -7,8 +7,10 @@ use super::row_query::RowQuery;
 use crate::catalog::descriptor::{Column as TableColumn, Table};
 use crate::context::StatementContext;
 use crate::direct::scalar::{Input, Scalar};
+use crate::query::partitions::LEAF;
 use crate::query::planner::{AnalyzedQuery, Planner};
-use crate::query::{Runtime, names};
+use crate::query::system_columns::names_column;
+use crate::query::{HIDDEN, Runtime, TABLE_OID, names};
 use crate::response::ResultColumn;
 use crate::waiting::settled;
 use datafusion::arrow::datatypes::FieldRef;
@@ -40,6 +42,8 @@ pub struct Returning {
     queries: Vec<RowQuery>,
     /// Columns of the target, those that were dropped too.
     width: usize,
+    /// The last of those is `tableoid`.
+    has_table_oid: bool,
     /// The written row has its old and its new image behind it.
     has_images: bool,
     /// The queries also take what was found with the row, from this column on.
@@ -67,6 +71,11 @@ impl Clause<'_> {
         }
     }
 
+    fn names_table_oid(&self) -> bool {
+        self.items.iter().any(|item| names_column(item, TABLE_OID))
+            && self.target.table.column_position(TABLE_OID).is_none()
+    }
+
     /// Each column of the other relations, with the name of its relation.
     fn others(
         &self,
@@ -91,6 +100,7 @@ impl Returning {
             waits: false,
             queries: Vec::new(),
             width: target.table.columns.len(),
+            has_table_oid: false,
             has_images: false,
             queried_from: None,
         }
@@ -138,7 +148,7 @@ impl Returning {
         let relations = || relation_names(planner, &clause.shown(), from, declared);
         let (images, items) = Images::of(items, relations)?;
         let clause = Clause { items, ..clause };
-        if !images.is_empty() {
+        if !images.is_empty() || clause.names_table_oid() {
             return Returning::over_all(planner, &clause, &images, query_items, declared).map(Some);
         }
         let mut returning = Returning::empty(target);
@@ -178,7 +188,15 @@ impl Returning {
         query_items: &mut Vec<ast::SelectItem>,
         declared: &mut Vec<Option<SqlType>>,
     ) -> Result<Returning> {
+        let has_table_oid = clause.names_table_oid();
+        let mut table = Cow::Borrowed(&*clause.target.table);
+        if has_table_oid {
+            let column = TableColumn::new(&format!("{HIDDEN}{TABLE_OID}"), SqlType::Oid);
+            table.to_mut().columns.push(column);
+        }
         let mut returning = Returning {
+            width: table.columns.len(),
+            has_table_oid,
             has_images: true,
             ..Returning::empty(clause.target)
         };
@@ -205,7 +223,7 @@ impl Returning {
         }
         query_items.extend(items);
         let (shown, [old, new]) = (clause.shown(), images.aliases());
-        let own = [&shown, &old, &new].map(|alias| (alias.as_str(), &*clause.target.table));
+        let own = [&shown, &old, &new].map(|alias| (alias.as_str(), &*table));
         let others = others.iter().map(|table| (table.name.as_str(), table));
         let tables: Vec<(&str, &Table)> = own.into_iter().chain(others).collect();
         let row_query = RowQuery::plan(planner, clause.items.to_vec(), &tables, declared)?;
@@ -291,16 +309,20 @@ impl Returning {
         let schema = projection.input.schema();
         let own = schema.iter().next().and_then(|(qualifier, _)| qualifier);
         let (width, aliases) = (self.whole_width(), images.aliases());
+        let (own_width, has_table_oid) = (self.width, self.has_table_oid);
+        let position = |field: &FieldRef| match has_table_oid && field.name() == LEAF {
+            true => Some(own_width - 1),
+            false => target.table.column_position(field.name()),
+        };
         // Where each column is in a row of the target with all that the query finds behind it.
         let places = |wanted: &[usize]| -> Vec<usize> {
             let place = |(qualifier, field): (Option<&TableReference>, &FieldRef)| {
                 if qualifier == own {
-                    return target.table.column_position(field.name());
+                    return position(field);
                 }
                 let is_image = |alias: &String| qualifier.is_some_and(|it| it.table() == alias);
                 if let Some(image) = aliases.iter().position(is_image) {
-                    let position = target.table.column_position(field.name())?;
-                    return Some((image + 1) * target.table.columns.len() + position);
+                    return Some((image + 1) * own_width + position(field)?);
                 }
                 let column = Expr::Column(Column::new(qualifier.cloned(), field.name()));
                 let number = beside.iter().position(|e| e.clone().unalias() == column)?;
@@ -385,11 +407,28 @@ impl Returning {
     }
 
     /// What [`Returning::row`] takes of a change.
-    pub(super) fn written<'r>(&self, changed: Changed<'r>) -> Cow<'r, [Datum]> {
-        match self.has_images {
-            true => Cow::Owned(changed.side_by_side(self.width)),
-            false => Cow::Borrowed(changed.row()),
+    pub(super) fn written<'r>(
+        &self,
+        changed: Changed<'r>,
+        target: &Prepared,
+        ctx: &StatementContext,
+    ) -> Result<Cow<'r, [Datum]>> {
+        if !self.has_images {
+            return Ok(Cow::Borrowed(changed.row()));
         }
+        let mut all = changed.side_by_side(self.width);
+        if self.has_table_oid {
+            for (place, row) in all.chunks_mut(self.width).zip(changed.rows()) {
+                let Some(row) = row else { continue };
+                let leaf = match &target.routing {
+                    Some(routing) => routing.route(row, ctx)?.ok(),
+                    None => None,
+                };
+                place[self.width - 1] =
+                    Datum::Oid(leaf.map_or(target.table.oid, |it| it.table.oid));
+            }
+        }
+        Ok(Cow::Owned(all))
     }
 
     pub async fn row(

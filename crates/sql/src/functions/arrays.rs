@@ -3,6 +3,7 @@
 use super::define::*;
 use super::operators::{append, concatenate, prepend, type_of_datum};
 use super::{Registry, Volatility};
+use std::cmp::Ordering;
 use std::sync::Arc;
 use types::array::ArrayDim;
 use types::{Array, Datum, Error, Result, SqlState};
@@ -13,6 +14,7 @@ pub(super) fn register(registry: &mut Registry) {
     joining(&mut d);
     searching(&mut d);
     filling(&mut d);
+    ordering(&mut d);
     let mut d = Definitions::new(registry, Volatility::Volatile);
     sampling(&mut d);
 }
@@ -94,13 +96,9 @@ fn joining(d: &mut Definitions<'_>) {
     );
 }
 
-/// IS NOT DISTINCT FROM.
-fn same(a: &Datum, b: &Datum) -> bool {
-    match (a.is_null(), b.is_null()) {
-        (true, true) => true,
-        (false, false) => a.sql_eq(b),
-        _ => false,
-    }
+/// IS NOT DISTINCT FROM, of an element and a value.
+fn same(array: &Array, a: &Datum, b: &Datum) -> bool {
+    a.compare_typed(b, &array.element_type).is_eq()
 }
 
 fn only_one_dimension(array: &Array, what: &str) -> Result<()> {
@@ -119,7 +117,9 @@ fn places(array: &Array, wanted: &Datum, start: Option<i32>) -> Result<Vec<i32>>
     let lower = array.dims.first().map_or(1, |dim| dim.lower_bound);
     Ok((lower..)
         .zip(&array.elements)
-        .filter(|(at, element)| start.is_none_or(|start| *at >= start) && same(element, wanted))
+        .filter(|(at, element)| {
+            start.is_none_or(|start| *at >= start) && same(array, element, wanted)
+        })
         .map(|(at, _)| at)
         .collect())
 }
@@ -172,7 +172,7 @@ fn searching(d: &mut Definitions<'_>) {
                 let kept: Vec<Datum> = array
                     .elements
                     .iter()
-                    .filter(|element| !same(element, unwanted))
+                    .filter(|element| !same(array, element, unwanted))
                     .cloned()
                     .collect();
                 let mut result = Array::from_elements(array.element_type.clone(), kept);
@@ -190,7 +190,7 @@ fn searching(d: &mut Definitions<'_>) {
             [Datum::Array(array), from, to] => {
                 let mut result = Array::clone(array);
                 for element in &mut result.elements {
-                    if same(element, from) {
+                    if same(array, element, from) {
                         *element = to.clone();
                     }
                 }
@@ -199,6 +199,55 @@ fn searching(d: &mut Definitions<'_>) {
             _ => Ok(Datum::Null),
         },
     );
+}
+
+fn ordering(d: &mut Definitions<'_>) {
+    d.strict("array_reverse(anyarray) anyarray", |_, args| {
+        Ok(rearranged(&*array(args, 0)?, |items| items.reverse()))
+    });
+    for signature in [
+        "array_sort(anyarray) anyarray",
+        "array_sort(anyarray, bool) anyarray",
+        "array_sort(anyarray, bool, bool) anyarray",
+    ] {
+        d.strict(signature, |_, args| {
+            let flag = |at: usize| args.get(at).map(|it| matches!(it, Datum::Bool(true)));
+            let descending = flag(1).unwrap_or(false);
+            let nulls_first = flag(2).unwrap_or(descending);
+            Ok(sorted(&*array(args, 0)?, descending, nulls_first))
+        });
+    }
+}
+
+/// An array of the same shape, with the items of its first dimension in another order.
+fn rearranged(array: &Array, arrange: impl FnOnce(&mut [&[Datum]])) -> Datum {
+    let count = array.dims.first().map_or(0, |dim| dim.len as usize);
+    let width = array.elements.len().checked_div(count).unwrap_or(0);
+    let mut items: Vec<&[Datum]> = array.elements.chunks(width.max(1)).collect();
+    arrange(&mut items);
+    Datum::Array(Arc::new(Array {
+        element_type: array.element_type.clone(),
+        dims: array.dims.clone(),
+        elements: items.concat(),
+    }))
+}
+
+/// `nulls_first` is of items that are NULL. Within an item of several dimensions NULL is the greatest, as in any array.
+fn sorted(array: &Array, descending: bool, nulls_first: bool) -> Datum {
+    let is_last = |item: &[Datum]| (array.dims.len() == 1 && item[0].is_null()) != nulls_first;
+    let order = |a: &[Datum], b: &[Datum]| {
+        let pairs = a.iter().zip(b);
+        let mut orders = pairs.map(|(a, b)| a.compare_typed(b, &array.element_type));
+        orders.find(|it| it.is_ne()).unwrap_or(Ordering::Equal)
+    };
+    rearranged(array, |items| {
+        items.sort_by(|a, b| {
+            let (first, second) = if descending { (b, a) } else { (a, b) };
+            is_last(a)
+                .cmp(&is_last(b))
+                .then_with(|| order(first, second))
+        });
+    })
 }
 
 fn filling(d: &mut Definitions<'_>) {

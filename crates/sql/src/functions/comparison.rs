@@ -218,18 +218,31 @@ fn like_operator(
         [Datum::Text(text), Datum::Text(pattern)] => {
             Ok(Datum::Bool(matches(text, pattern, Some('\\'))? != negated))
         }
+        [Datum::Bytea(bytes), Datum::Bytea(pattern)] => {
+            let (text, pattern) = (as_characters(bytes), as_characters(pattern));
+            Ok(Datum::Bool(
+                matches(&text, &pattern, Some('\\'))? != negated,
+            ))
+        }
         _ => Err(wrong_arguments(name)),
     }
 }
 
+/// A character for each byte, for the patterns of `bytea`.
+pub(super) fn as_characters(bytes: &[u8]) -> String {
+    bytes.iter().copied().map(char::from).collect()
+}
+
 pub(super) fn register(registry: &mut Registry) {
     let text = [SqlType::Text, SqlType::Text];
-    add(registry, "op ~~", &text, SqlType::Bool, |_, args| {
-        like_operator("op ~~", args, like, false)
-    });
-    add(registry, "op !~~", &text, SqlType::Bool, |_, args| {
-        like_operator("op !~~", args, like, true)
-    });
+    for types in [&text, &[SqlType::Bytea, SqlType::Bytea]] {
+        add(registry, "op ~~", types, SqlType::Bool, |_, args| {
+            like_operator("op ~~", args, like, false)
+        });
+        add(registry, "op !~~", types, SqlType::Bool, |_, args| {
+            like_operator("op !~~", args, like, true)
+        });
+    }
     add(registry, "op ~~*", &text, SqlType::Bool, |_, args| {
         like_operator("op ~~*", args, ilike, false)
     });

@@ -1,5 +1,6 @@
 //! The `regexp_…` functions and `substring(… from pattern)`, over [`super::pattern`].
 
+use super::comparison::as_characters;
 use super::define::*;
 use super::pattern::{Match, Options, Pattern};
 use super::{Registry, Volatility};
@@ -418,6 +419,11 @@ fn sql_patterns(d: &mut Definitions<'_>) {
     d.strict("like_escape(text, text) text", |_, args| {
         let escape = escape_character(text(args, 1)?)?;
         text_datum(like_escape(text(args, 0)?, escape))
+    });
+    d.strict("like_escape(bytea, bytea) bytea", |_, args| {
+        let escape = escape_character(&as_characters(&bytea(args, 1)?))?;
+        let pattern = like_escape(&as_characters(&bytea(args, 0)?), escape);
+        Ok(Datum::Bytea(pattern.chars().map(|c| c as u8).collect()))
     });
 }
 

@@ -46,6 +46,7 @@ pub enum Operator {
     LikeInAnyCase,
     IsSimilar,
     HasSimilarWord,
+    HasSimilarWholeWord,
 }
 
 impl Operator {
@@ -65,6 +66,7 @@ impl Operator {
             ("~~*", true) => Operator::LikeInAnyCase,
             ("%", _) => Operator::IsSimilar,
             ("%>", true) | ("<%", false) => Operator::HasSimilarWord,
+            ("%>>", true) | ("<<%", false) => Operator::HasSimilarWholeWord,
             _ => return None,
         })
     }
@@ -114,7 +116,7 @@ impl Class {
             Class::Lexemes => operator == Matches,
             Class::Trigrams => matches!(
                 operator,
-                Equals | Like | LikeInAnyCase | IsSimilar | HasSimilarWord
+                Equals | Like | LikeInAnyCase | IsSimilar | HasSimilarWord | HasSimilarWholeWord
             ),
         }
     }

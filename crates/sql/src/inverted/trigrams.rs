@@ -5,7 +5,7 @@ use super::class::Show;
 use super::query::{Builder, Query};
 use crate::context::StatementContext;
 use crate::functions::extensions::trigrams::{
-    THRESHOLD, Trigram, WORD_THRESHOLD, distinct, setting, trigrams,
+    STRICT_WORD_THRESHOLD, THRESHOLD, Trigram, WORD_THRESHOLD, distinct, setting, trigrams,
 };
 use types::Result;
 
@@ -41,6 +41,7 @@ pub(super) fn query(
         Operator::Like | Operator::LikeInAnyCase => (of_pattern(text), None),
         Operator::IsSimilar => (distinct(text), Some(THRESHOLD)),
         Operator::HasSimilarWord => (distinct(text), Some(WORD_THRESHOLD)),
+        Operator::HasSimilarWholeWord => (distinct(text), Some(STRICT_WORD_THRESHOLD)),
         _ => (distinct(text), None),
     };
     let mut buffer = Buffer::default();
@@ -51,7 +52,7 @@ pub(super) fn query(
     let Some(threshold) = threshold else {
         return builder.all(terms);
     };
-    // Neither similarity is greater than the share of these trigrams that the other text has.
+    // No similarity is greater than the share of these trigrams that the other text has.
     let least = (setting(ctx, threshold) - ROUNDING) * terms.len().max(1) as f64;
     builder.at_least(least.ceil() as usize, terms)
 }

@@ -35,6 +35,7 @@ impl Binder<'_> {
             arguments.push(self.coerce_exactly(item, &element)?);
         }
         let types = vec![element.clone(); arguments.len()];
+        let is_nested = element.is_array();
         let ty = match element {
             nested @ SqlType::Array(_) => nested,
             element => SqlType::Array(Box::new(element)),
@@ -44,12 +45,16 @@ impl Binder<'_> {
             .map(|a| super::binder::constant(&Typed::new(a.clone(), ty.element_type()?)))
             .collect();
         if let (Some(elements), Some(element)) = (constants, ty.element_type())
+            && !is_nested
             && !elements.iter().any(|e| matches!(e, Datum::Array(_)))
         {
             let value = Datum::Array(Arc::new(types::Array::from_elements(element, elements)));
             return Ok(Typed::new(literal(&value, &ty)?, ty));
         }
-        let function = super::comparisons::array_constructor();
+        let function = match is_nested {
+            true => super::comparisons::nested_array_constructor(),
+            false => super::comparisons::array_constructor(),
+        };
         let call = super::functions::FunctionUdf::new(Arc::new(function), types, ty.clone());
         Ok(Typed::new(call.call(arguments), ty))
     }

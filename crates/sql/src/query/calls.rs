@@ -98,6 +98,16 @@ fn nullif_type(left: &SqlType, right: &SqlType) -> SqlType {
     }
 }
 
+fn check_sortable_elements(array: &SqlType) -> Result<()> {
+    let element = array.without_array();
+    if !element.is_orderable() {
+        let name = element.bare_name();
+        let message = format!("could not identify a comparison function for type {name}");
+        return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    super::collations::check_determined(element)
+}
+
 impl Binder<'_> {
     pub fn function(&mut self, function: &ast::Function, site: &Site<'_>) -> Result<Typed> {
         if let ast::FunctionArguments::Subquery(query) = &function.args
@@ -397,6 +407,10 @@ impl Binder<'_> {
                 ));
             }
         }
+        if let ("array_sort", Some(array)) = (function.name, types.first()) {
+            check_sortable_elements(array)?;
+        }
+        let arguments = self.without_regard_to_blanks(function.name, arguments, &mut types)?;
         let (bound, bound_types) = self.arguments(arguments, types)?;
         let call = FunctionUdf::new(Arc::new(function.clone()), bound_types, returns.clone());
         Ok(Typed::new(call.call(bound), returns))

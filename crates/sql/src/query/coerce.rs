@@ -143,6 +143,9 @@ pub(crate) fn membership_type(left: &SqlType, right: &SqlType) -> Option<SqlType
     match comparison_type(left, right)? {
         SqlType::Char(_) if left == right && *left != SqlType::BPCHAR => Some(left.clone()),
         SqlType::Char(_) => Some(SqlType::Text),
+        SqlType::Array(element) if matches!(*element, SqlType::Char(_)) => {
+            Some(SqlType::array_of(SqlType::Text))
+        }
         other => Some(other),
     }
 }

@@ -62,7 +62,7 @@ fn with_elements<const OP: u8, const ALL: bool>(
     })
 }
 
-fn function(
+pub(super) fn function(
     name: &'static str,
     arguments: Vec<ArgType>,
     returns: ReturnType,
@@ -224,6 +224,17 @@ pub fn array_constructor() -> ScalarFunction {
     }
 }
 
+/// `ARRAY[a, b, …]` of arrays. If all are NULL it is empty.
+pub fn nested_array_constructor() -> ScalarFunction {
+    ScalarFunction {
+        evaluate: |context, arguments| match arguments.iter().all(Datum::is_null) {
+            true => build_array(context, &[]),
+            false => build_array(context, arguments),
+        },
+        ..array_constructor()
+    }
+}
+
 /// `a[i]`, `a[i][j]`: NULL outside the bounds.
 pub fn subscript() -> ScalarFunction {
     ScalarFunction {
@@ -298,15 +309,20 @@ pub fn beside_char() -> ScalarFunction {
         true,
         |_, arguments| match arguments {
             [Datum::Text(text), Datum::Int4(length)] => {
-                let bare = text.trim_end_matches(' ');
-                let missing = (*length as usize).saturating_sub(bare.chars().count());
-                let blanks = std::iter::repeat_n(' ', missing);
-                let padded: String = bare.chars().chain(blanks).collect();
-                Ok(Datum::Text(padded.into()))
+                Ok(Datum::Text(padded(text, *length).into()))
             }
             _ => Ok(Datum::Null),
         },
     )
+}
+
+/// What [`beside_char`] makes of a text.
+pub(super) fn padded(text: &str, length: i32) -> String {
+    let bare = text.trim_end_matches(' ');
+    let missing = (length as usize).saturating_sub(bare.chars().count());
+    bare.chars()
+        .chain(std::iter::repeat_n(' ', missing))
+        .collect()
 }
 
 fn pick<const GREATEST: bool, const PADDED: bool>(

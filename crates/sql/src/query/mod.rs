@@ -48,6 +48,7 @@ mod case_sums;
 pub mod casts;
 pub(crate) mod catalog_cache;
 mod catalog_lookup;
+mod char_arrays;
 pub mod coerce;
 pub(crate) mod collations;
 pub mod columns;
@@ -142,7 +143,7 @@ pub use planner::{AnalyzedQuery, LockStrength, LockWait, Locking, Planner};
 pub(crate) use provider::ROW_KEY;
 pub use provider::{TableData, table_of};
 pub use runtime::Runtime;
-pub(crate) use scope::{HIDDEN, QUALIFIED};
+pub(crate) use scope::{HIDDEN, QUALIFIED, TABLE_OID};
 
 /// Whether a function runs a query, so that it needs more than its row.
 pub(crate) fn runs_a_query(function: &datafusion::logical_expr::ScalarUDF) -> bool {

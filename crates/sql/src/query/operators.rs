@@ -1,6 +1,7 @@
 //! Binding of operators and comparisons.
 
 use super::binder::{Binder, unnested};
+use super::char_arrays::element_length;
 use super::coerce::{comparison_type, numeric_of, numeric_shape};
 use super::expressions::{Site, balanced, binary_expr, is_comparison};
 use super::overload::{choose, undefined_operator};
@@ -181,6 +182,7 @@ impl Binder<'_> {
                 let left = self.beside_char(left, length)?;
                 (left, self.beside_char(right, length)?)
             }
+            common if element_length(&common).is_some() => self.padded_alike(left, right)?,
             common => {
                 let left = self.coerce(left, &common, false)?;
                 (left, self.coerce(right, &common, false)?)

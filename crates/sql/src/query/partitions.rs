@@ -32,7 +32,7 @@ use std::sync::Arc;
 use types::{Datum, Result, SqlType};
 
 /// The column that says which leaf a row is of. No client can write this name.
-pub(super) const LEAF: &str = "\u{1}leaf";
+pub(crate) const LEAF: &str = "\u{1}leaf";
 
 /// Leaves whose scans are prepared side by side: each may ask another node.
 const LEAVES_AT_ONCE: usize = 16;

@@ -1,6 +1,7 @@
 //! Binding of predicates with a syntax of their own: IS, BETWEEN, IN (list), LIKE.
 
 use super::binder::{Binder, literal, unnested};
+use super::char_arrays::element_length;
 use super::coerce::{common_type, wider_numeric};
 use super::expressions::{Site, balanced, binary_expr};
 use super::names::object_name;
@@ -134,7 +135,7 @@ impl Binder<'_> {
                 own @ SqlType::Char(_) if !too_long(own, &items) => own.clone(),
                 _ => return self.in_list_one_by_one(value, items, negated),
             },
-            Ok(common) if common.is_orderable() => common,
+            Ok(common) if common.is_orderable() && element_length(&common).is_none() => common,
             // No one type: compare item by item, as PostgreSQL does.
             _ => return self.in_list_one_by_one(value, items, negated),
         };

@@ -324,11 +324,11 @@ fn row_key(relation: &Relation) -> Option<Visible> {
 }
 
 /// The system column that says which table a row is of.
-const TABLE_OID: &str = "tableoid";
+pub(crate) const TABLE_OID: &str = "tableoid";
 
 /// `tableoid` of a table or a system catalog: the one object id, but NULL where an outer join found no row,
 /// which a column that is never NULL tells. The first one of a catalog is such a column; a table without any
-/// has no `tableoid` yet.
+/// has no `tableoid` where its row may be missing.
 fn table_oid(relation: &Relation) -> Option<Visible> {
     let first = relation.columns.first()?;
     if let (Some(table), Expr::Column(column)) = (&relation.source, &first.value.expr)
@@ -351,17 +351,29 @@ fn table_oid(relation: &Relation) -> Option<Visible> {
                 let column = position.and_then(|position| table.columns.get(position));
                 column.is_some_and(|column| column.not_null)
             };
-            (table.oid, relation.columns.iter().find(not_null)?)
+            (table.oid, relation.columns.iter().find(not_null))
         }
-        None if first.table != 0 && first.table < FIRST_USER_OBJECT_ID => (first.table, first),
+        None if first.table != 0 && first.table < FIRST_USER_OBJECT_ID => {
+            (first.table, Some(first))
+        }
         None => return None,
     };
     let oid = super::binder::literal(&Datum::Oid(table), &SqlType::Oid).ok()?;
-    let there = Expr::IsNotNull(Box::new(never_null.value.expr.clone()));
-    let case = Case::new(None, vec![(Box::new(there), Box::new(oid))], None);
+    let value = match never_null {
+        Some(column) => {
+            let there = Expr::IsNotNull(Box::new(column.value.expr.clone()));
+            Expr::Case(Case::new(
+                None,
+                vec![(Box::new(there), Box::new(oid))],
+                None,
+            ))
+        }
+        None if relation.row.nullable => return None,
+        None => oid,
+    };
     Some(Visible {
         name: TABLE_OID.into(),
-        value: Typed::new(Expr::Case(case), SqlType::Oid),
+        value: Typed::new(value, SqlType::Oid),
         declared_modifier: true,
         table: 0,
         attribute: 0,

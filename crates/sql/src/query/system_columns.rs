@@ -19,7 +19,11 @@ pub(crate) fn is_column(expr: &ast::Expr, wanted: &str) -> bool {
 }
 
 pub(crate) fn names_ctid(syntax: &impl ast::Visit) -> bool {
-    syntax::walk::expressions(syntax, |expr| match is_column(expr, CTID) {
+    names_column(syntax, CTID)
+}
+
+pub(crate) fn names_column(syntax: &impl ast::Visit, name: &str) -> bool {
+    syntax::walk::expressions(syntax, |expr| match is_column(expr, name) {
         true => ControlFlow::Break(()),
         false => ControlFlow::Continue(()),
     })

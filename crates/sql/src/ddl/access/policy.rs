@@ -6,7 +6,7 @@ use crate::catalog::Relation;
 use crate::catalog::descriptor::{ObjectId, Table};
 use crate::ddl::context::{DdlContext, wrong_kind};
 use crate::ddl::names::{ident, object_name};
-use crate::ddl::{definition_types, parse_expression, view};
+use crate::ddl::{definition_types, parse_expression, time_literals, view};
 use sqlparser::ast::{Expr, ObjectName};
 use syntax::access::{PolicyChange, PolicyClauses};
 use types::{Error, Result, SqlState};
@@ -158,15 +158,16 @@ async fn apply(
 }
 
 /// The condition as it means the same under every search path, and the relations that it names.
-fn bind(d: &DdlContext<'_>, table: &Table, mut condition: Expr) -> Result<(Expr, Vec<ObjectId>)> {
+fn bind(d: &DdlContext<'_>, table: &Table, condition: Expr) -> Result<(Expr, Vec<ObjectId>)> {
     if crate::dml::highest_parameter(&condition) > 0 {
         return Err(Error::new(
             SqlState::UNDEFINED_PARAMETER,
             "there is no parameter $1",
         ));
     }
-    d.analyser
-        .columns_read(d.catalog, table, &condition, false)?;
+    let analyse = |it: &Expr| d.analyser.columns_read(d.catalog, table, it, false);
+    analyse(&condition)?;
+    let mut condition = time_literals::fixed(d, &condition, analyse);
     definition_types::bind_expression(d, &mut condition);
     view::bind_relations(d, &condition)
 }

@@ -230,12 +230,10 @@ fn add_parameter(
     }
     let mut default = given.default.clone();
     if let Some(default) = &mut default {
-        d.analyser.expression(
-            d.catalog,
-            None,
-            default,
-            Some(&sql_type).filter(|_| !pseudo::is_polymorphic(type_oid)),
-        )?;
+        let target = Some(&sql_type).filter(|_| !pseudo::is_polymorphic(type_oid));
+        let analyse = |it: &_| d.analyser.expression(d.catalog, None, it, target);
+        analyse(&*default)?;
+        *default = crate::ddl::time_literals::fixed(d, &*default, analyse);
         crate::ddl::definition_types::bind_expression(d, default);
     }
     routine.parameters.push(Parameter {

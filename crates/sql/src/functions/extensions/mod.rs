@@ -115,7 +115,7 @@ pub const AVAILABLE: &[Available] = &[
         version: "1.6",
         comment: "text similarity measurement and index searching based on trigrams",
         caveat: None,
-        refused: "strict_word_similarity",
+        refused: "",
         register: trigrams::register,
     },
     Available {

@@ -10,6 +10,8 @@ use types::{Datum, Result};
 /// Settings, with their defaults.
 pub(crate) const THRESHOLD: (&str, f64) = ("pg_trgm.similarity_threshold", 0.3);
 pub(crate) const WORD_THRESHOLD: (&str, f64) = ("pg_trgm.word_similarity_threshold", 0.6);
+pub(crate) const STRICT_WORD_THRESHOLD: (&str, f64) =
+    ("pg_trgm.strict_word_similarity_threshold", 0.5);
 
 pub(crate) type Trigram = [char; 3];
 
@@ -39,6 +41,34 @@ pub(super) fn register(d: &mut Definitions<'_>) {
         typed!(|a: &str, b: &str| Datum::Float4(1.0 - word_similarity(b, a)?)),
     );
     with_thresholds(&mut d.with(Volatility::Stable));
+    of_whole_words(d);
+}
+
+fn of_whole_words(d: &mut Definitions<'_>) {
+    fn is_similar(context: &StatementContext, a: &str, b: &str) -> Result<bool> {
+        Ok(f64::from(strict_word_similarity(a, b)?) >= setting(context, STRICT_WORD_THRESHOLD))
+    }
+    d.strict(
+        "strict_word_similarity(text, text) float4",
+        typed!(|a: &str, b: &str| Datum::Float4(strict_word_similarity(a, b)?)),
+    );
+    d.strict(
+        "op <<<->(text, text) float4",
+        typed!(|a: &str, b: &str| Datum::Float4(1.0 - strict_word_similarity(a, b)?)),
+    );
+    d.strict(
+        "op <->>>(text, text) float4",
+        typed!(|a: &str, b: &str| Datum::Float4(1.0 - strict_word_similarity(b, a)?)),
+    );
+    let mut d = d.with(Volatility::Stable);
+    d.strict(
+        "op <<%(text, text) bool",
+        typed!(context, |a: &str, b: &str| is_similar(context, a, b)?),
+    );
+    d.strict(
+        "op %>>(text, text) bool",
+        typed!(context, |a: &str, b: &str| is_similar(context, b, a)?),
+    );
 }
 
 fn with_thresholds(d: &mut Definitions<'_>) {
@@ -119,16 +149,33 @@ fn similarity(a: &str, b: &str) -> f32 {
     share(common.count(), a.len(), b.len())
 }
 
-/// The greatest similarity of `a` to a stretch of the trigrams of `b`.
 fn word_similarity(a: &str, b: &str) -> Result<f32> {
+    best_stretch(a, b, false)
+}
+
+fn strict_word_similarity(a: &str, b: &str) -> Result<f32> {
+    best_stretch(a, b, true)
+}
+
+/// The greatest similarity of `a` to a stretch of the trigrams of `b`.
+fn best_stretch(a: &str, b: &str, whole_words: bool) -> Result<f32> {
     let (a, b, mut best) = (distinct(a), trigrams(b), 0.0_f32);
     let is_common = |trigram: &Trigram| a.binary_search(trigram).is_ok();
-    for start in (0..b.len()).filter(|at| is_common(&b[*at])) {
+    let may_begin = |at: &usize| match whole_words {
+        true => {
+            let mut word = b[*at..].split_inclusive(|trigram| trigram[2] == ' ');
+            b[*at][1] == ' ' && word.next().is_some_and(|it| it.iter().any(is_common))
+        }
+        false => is_common(&b[*at]),
+    };
+    for start in (0..b.len()).filter(may_begin) {
         crate::cancel::check()?;
         let (mut seen, mut common) = (BTreeSet::new(), 0);
         for trigram in &b[start..] {
             common += usize::from(seen.insert(trigram) && is_common(trigram));
-            best = best.max(share(common, a.len(), seen.len()));
+            if !whole_words || trigram[2] == ' ' {
+                best = best.max(share(common, a.len(), seen.len()));
+            }
             // Not even all of the rest of `a` would make it better.
             if share(a.len(), a.len(), a.len() + seen.len() - common) <= best {
                 break;

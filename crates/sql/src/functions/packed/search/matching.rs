@@ -13,7 +13,7 @@ pub(super) fn matches(vector: &TsVector, query: &TsQuery) -> bool {
         TsQuery::Not(inner) => !matches(vector, inner),
         TsQuery::Pair(left, Joint::And, right) => matches(vector, left) && matches(vector, right),
         TsQuery::Pair(left, Joint::Or, right) => matches(vector, left) || matches(vector, right),
-        TsQuery::Pair(..) => places(vector, query).any(),
+        TsQuery::Pair(..) => places(vector, query).is_some_and(|it| it.any()),
     }
 }
 
@@ -55,27 +55,36 @@ impl Places {
     }
 }
 
-fn places(vector: &TsVector, query: &TsQuery) -> Places {
+/// `None`: they depend on a lexeme that has no positions. Such a phrase does not match.
+fn places(vector: &TsVector, query: &TsQuery) -> Option<Places> {
     let (left, joint, right) = match query {
-        TsQuery::Empty => return Places::default(),
+        TsQuery::Empty => return Some(Places::default()),
         TsQuery::Term(term) => {
+            if entries(vector, term).any(BTreeMap::is_empty) {
+                return None;
+            }
             let found = entries(vector, term)
                 .flatten()
                 .filter(|(_, weight)| takes(term, **weight));
-            return Places {
+            return Some(Places {
                 listed: found.map(|(at, _)| i64::from(*at)).collect(),
                 ..Places::default()
-            };
+            });
         }
         TsQuery::Not(inner) => {
-            let inner = places(vector, inner);
-            return Places {
+            let inner = places(vector, inner)?;
+            return Some(Places {
                 inverted: !inner.inverted,
                 ..inner
-            };
+            });
         }
         TsQuery::Pair(left, joint, right) => (places(vector, left), *joint, places(vector, right)),
     };
+    let is_nowhere = |side: &Option<Places>| side.as_ref().is_some_and(|it| !it.any());
+    if joint != Joint::Or && (is_nowhere(&left) || is_nowhere(&right)) {
+        return Some(Places::default());
+    }
+    let (left, right) = (left?, right?);
     let shift = match joint {
         Joint::Phrase(distance) => left.width + i64::from(distance),
         _ => 0,
@@ -95,9 +104,5 @@ fn places(vector: &TsVector, query: &TsQuery) -> Places {
         inverted,
         width: left.width.max(shift + right.width),
     };
-    if found.any() {
-        found
-    } else {
-        Places::default()
-    }
+    Some(Some(found).filter(Places::any).unwrap_or_default())
 }
