@@ -156,11 +156,11 @@ async fn a_clock_that_is_off() {
 async fn versions_that_are_too_far_apart() {
     let node = TestNode::start(store(1)).await;
     let mut wire = Wire::connect(&node.address()).await;
-    let mut new = hello(2);
-    new.version.major += 2;
-    wire.send(Kind::Hello, &new.encode()).await;
+    let mut old = hello(2);
+    (old.version.major, old.version.minor) = (0, 0);
+    wire.send(Kind::Hello, &old.encode()).await;
     let why = wire.refusal().await;
-    assert!(why.contains("one major version at a time"), "{why}");
+    assert!(why.contains("or a newer one"), "{why}");
 
     let mut wire = Wire::connect(&node.address()).await;
     let mut new = hello(2);
