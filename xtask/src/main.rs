@@ -16,6 +16,7 @@ mod cluster;
 mod conflicts;
 mod console;
 mod crash;
+mod dist;
 mod drain;
 mod elastic;
 mod failover;
@@ -32,6 +33,7 @@ mod report;
 mod rolling;
 mod shards;
 mod sim;
+mod site;
 mod slt;
 mod svg;
 mod tidy;
@@ -67,6 +69,8 @@ use clap::{Parser, Subcommand};
         cargo xtask bench postgres --rounds 3 --seconds 10\n  \
         cargo xtask bench cluster --rounds 3 --seconds 10\n  \
         cargo xtask slt --file joins\n  \
+        cargo xtask dist\n  \
+        cargo xtask site\n  \
         cargo xtask tidy"
 )]
 struct Cli {
@@ -119,6 +123,10 @@ enum Task {
     Sim(sim::Args),
     /// Run the `.slt` files over the wire, against PostgreSQL or PhantomDB.
     Slt(slt::Args),
+    /// Make the archive, the Debian package and the checksums of a release.
+    Dist(dist::Args),
+    /// Make the documentation's site, with a reference that the program tells of itself.
+    Site(site::Args),
     /// Check the shape of the workspace: dependency direction, paths, file sizes.
     Tidy,
 }
@@ -180,6 +188,8 @@ async fn perform(task: Task) -> anyhow::Result<bool> {
         Task::Manifests(args) => manifests::run(args),
         Task::Sim(args) => sim::run(args),
         Task::Slt(args) => slt::run(args).await,
+        Task::Dist(args) => dist::run(args),
+        Task::Site(args) => site::run(args),
         Task::Tidy => tidy::run(),
     }
 }

@@ -61,6 +61,9 @@ pub enum Command {
     Table(TableCommand),
     /// Run the planner and scaling policies against a model of a large cluster
     Simulate(crate::simulate::SimulateArgs),
+    /// Print the functions, types, settings and commands of this program, for the documentation
+    #[command(hide = true)]
+    Reference,
     /// Print the version
     Version,
 }

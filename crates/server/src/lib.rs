@@ -30,6 +30,7 @@ pub mod node_list;
 pub mod operate;
 pub mod phase;
 pub mod proxy;
+pub mod reference;
 pub mod rpc;
 pub mod scaling;
 pub mod shell;

@@ -16,6 +16,7 @@ fn main() -> ExitCode {
             println!("phantomdb {}", env!("CARGO_PKG_VERSION"));
             Ok(ExitCode::SUCCESS)
         }
+        Command::Reference => Ok(server::reference::run()),
         Command::Demo(args) => server::demo::run(&args),
         Command::Sql(args) => server::shell::run(&args),
         Command::Cert(command) => server::cert::run(&command),

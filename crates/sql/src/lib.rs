@@ -29,6 +29,7 @@ pub mod pg_catalog;
 pub mod plan_cache;
 pub mod pruning;
 pub mod query;
+pub mod reference;
 mod replicated;
 pub mod response;
 pub mod routines;

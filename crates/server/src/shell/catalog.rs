@@ -30,6 +30,7 @@ pub fn relations(kinds: &str, pattern: &str) -> String {
     )
 }
 
+/// With a pattern, the built-in ones too. The catalog lacks most of them: those of this program are taken for the server's.
 pub fn functions(pattern: &str) -> String {
     format!(
         "SELECT n.nspname::text AS \"Schema\", p.proname::text AS \"Name\", \
@@ -38,9 +39,55 @@ pub fn functions(pattern: &str) -> String {
          CASE p.prokind WHEN 'a' THEN 'aggregate' WHEN 'w' THEN 'window' WHEN 'p' THEN 'procedure' \
          ELSE 'function' END AS \"Kind\" \
          FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace \
-         WHERE n.nspname <> 'pg_catalog'{} ORDER BY 1, 2, 3",
-        in_schemas("p.proname", pattern)
+         WHERE n.nspname <> 'pg_catalog'{}{} ORDER BY 1, 2, 3",
+        in_schemas("p.proname", pattern),
+        built_in_functions(pattern)
     )
+}
+
+fn built_in_functions(pattern: &str) -> String {
+    let mut parts = split_name(pattern);
+    let (name, schema) = (parts.pop().unwrap_or_default(), parts.pop());
+    let mut all = sql::reference::functions();
+    all.retain(|it| {
+        it.extension.is_none()
+            && it.kind != "operator"
+            && fits(&name, &it.name)
+            && schema.as_ref().is_none_or(|schema| fits(schema, it.schema))
+    });
+    let rows = all.iter().map(|it| {
+        let values = [
+            it.schema,
+            it.name.as_str(),
+            it.arguments.as_str(),
+            it.result.as_str(),
+            it.kind,
+        ];
+        format!("({})", values.map(literal).join(", "))
+    });
+    match Vec::from_iter(rows).join(", ") {
+        rows if rows.is_empty() => rows,
+        rows => format!(" UNION ALL VALUES {rows}"),
+    }
+}
+
+/// `*` stands for any characters, `?` for one.
+fn fits(pattern: &str, name: &str) -> bool {
+    let name = Vec::from_iter(name.chars());
+    // For each length, whether the pattern so far can take so much of the name.
+    let mut taken = vec![false; name.len() + 1];
+    taken[0] = true;
+    for wanted in pattern.chars() {
+        if wanted == '*' {
+            (1..taken.len()).for_each(|at| taken[at] = taken[at] || taken[at - 1]);
+            continue;
+        }
+        for at in (0..name.len()).rev() {
+            taken[at + 1] = taken[at] && (wanted == '?' || wanted == name[at]);
+        }
+        taken[0] = false;
+    }
+    taken[name.len()]
 }
 
 pub fn types(pattern: &str) -> String {
@@ -207,7 +254,7 @@ fn name_filter(column: &str, pattern: &str) -> String {
     like(column, &split_name(pattern).join("."))
 }
 
-/// `*` stands for any characters, `?` for one.
+/// What [`fits`] says, as a condition.
 fn like(column: &str, pattern: &str) -> String {
     if pattern.is_empty() {
         return String::new();
@@ -253,6 +300,7 @@ mod tests {
     #[test]
     fn names_fold_and_quote() {
         assert_eq!(split_name("Public.\"My \"\"T\""), ["public", "My \"T"]);
+        assert!(fits("*o?er*", "lower") && !fits("low", "lower") && !fits("", "a"));
         assert_eq!(name_filter("c", "or_d*'"), " AND c LIKE 'or\\_d%'''");
     }
 }

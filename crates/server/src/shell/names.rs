@@ -98,6 +98,14 @@ impl Shell {
 impl Names {
     fn built_in() -> Names {
         let mut names = Names::default();
+        for function in sql::reference::functions() {
+            if function.extension.is_none() && function.kind != "operator" {
+                names
+                    .functions
+                    .push((function.schema.to_owned(), function.name));
+            }
+        }
+        names.functions.dedup();
         let tables = sql::pg_catalog::virtual_tables();
         for table in tables.iter().filter(|table| table.schema == PHANTOM) {
             let columns = table.columns.iter().map(|it| it.0.to_owned());

@@ -29,6 +29,7 @@ COPY t FROM STDIN;
 \copy t from two.csv csv
 CREATE FUNCTION twice(n int) RETURNS int BEGIN ATOMIC SELECT 2 * n; END;
 \df tw*
+\df phantom.drain*
 \sf twice
 \dt public.*
 \d t
@@ -53,6 +54,7 @@ SELECT nope;
         ("| twice | n integer | integer |", 1),
         ("CREATE OR REPLACE FUNCTION public.twice", 1),
         ("t_pkey  PRIMARY KEY", 1),
+        ("drain_node | bigint", 1),
         ("sql_address", 1),
         ("most │ 4", 3),
         ("one; \\ 2 │███", 1),

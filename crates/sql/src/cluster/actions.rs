@@ -162,6 +162,10 @@ static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
     ]
 });
 
+pub(crate) fn functions() -> impl Iterator<Item = &'static ScalarFunction> {
+    ACTIONS.iter().map(|action| &action.function)
+}
+
 /// Signatures are as [`crate::functions`] has them. NULL arguments give NULL without a call.
 fn action(text: &'static str, run: Run) -> Action {
     let function = signature(text, Volatility::Volatile);

@@ -17,6 +17,10 @@ static ALL: LazyLock<Vec<Arc<Routine>>> = LazyLock::new(|| {
     .collect()
 });
 
+pub(crate) fn all() -> &'static [Arc<Routine>] {
+    &ALL
+}
+
 /// The function of this name in schema `phantom`, if it is one of these.
 pub(crate) fn named(name: &str) -> Option<&'static Arc<Routine>> {
     ALL.iter().find(|it| it.name == name)

@@ -228,6 +228,11 @@ pub fn definitions() -> impl Iterator<Item = &'static Definition> {
         .chain(super::settings_foreign::FOREIGN)
 }
 
+/// Whether it changes what this program does.
+pub fn is_effective(definition: &Definition) -> bool {
+    EFFECTIVE.iter().any(|it| it.name == definition.name)
+}
+
 /// Finds a parameter by its lower-case name.
 pub fn definition(name: &str) -> Option<&'static Definition> {
     definitions().find(|definition| definition.name == name)
