@@ -26,3 +26,4 @@ mod shaken;
 mod slt;
 mod spread;
 mod stage;
+mod two_phase;

@@ -58,6 +58,7 @@ pub enum World {
     Regions,
     Sagas,
     Clusters,
+    TwoPhase,
 }
 
 impl World {
@@ -68,6 +69,7 @@ impl World {
             World::Regions => "regions",
             World::Sagas => "sagas",
             World::Clusters => "clusters",
+            World::TwoPhase => "two-phase",
         }
     }
 }
@@ -79,6 +81,11 @@ pub fn run(args: Args) -> Result<bool> {
             &args,
             "clusters::sweep::all_clusters_end_with_the_same_rows",
             "CLUSTER_SEEDS",
+        ),
+        Some(World::TwoPhase) => in_tests(
+            &args,
+            "two_phase::prepared_transfers_keep_the_money",
+            "TWO_PHASE_SEEDS",
         ),
         _ => run_here(args),
     }

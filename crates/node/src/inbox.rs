@@ -314,6 +314,7 @@ impl State {
                 Command::Commit(commit) => written_bytes(&commit.writes),
                 Command::Part(staged) => staged.part.body.len(),
                 Command::Prepare(prepare) => written_bytes(&prepare.writes),
+                Command::Hold(hold) => hold.locks.iter().map(|(key, _)| key.len()).sum(),
                 Command::Split(_)
                 | Command::Outcome(_)
                 | Command::Forget(_)

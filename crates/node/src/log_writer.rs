@@ -595,6 +595,8 @@ fn refuse<'c>(
             Command::Prepare(prepare) => replica.prepare_lost(prepare.name, error),
             Command::Outcome(outcome) => replica.outcome_lost(outcome.name),
             Command::Resolve(resolve) => replica.outcome_lost(resolve.name),
+            Command::Hold(hold) => replica.holds_lost(&[hold.name]),
+            Command::Forget(names) => replica.holds_lost(names),
             Command::Freeze(_) => replica.freeze_lost(error),
             Command::Absorb(_) => replica.absorb_failed(error),
             _ => {}

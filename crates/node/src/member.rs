@@ -15,7 +15,7 @@ use membership::liveness::Liveness;
 use shard::read_leases::Granted;
 use shard::replica::{Replica, lease_moved, not_merged, not_split};
 use shard::{
-    Absorb, Clear, Command, Commit, CommitName, Outcome, Prepare, ReadLease, Resolve, Split,
+    Absorb, Clear, Command, Commit, CommitName, Hold, Outcome, Prepare, ReadLease, Resolve, Split,
     StagedPart,
 };
 use sharding::{ShardDescriptor, ShardId};
@@ -66,6 +66,8 @@ pub(crate) enum Effect {
     Absorb(Box<Union>),
     Renounce(u64),
     Clear(Clear),
+    /// With its record as it stands in the log.
+    Hold(Box<Hold>, Bytes),
 }
 
 impl Effect {
@@ -82,7 +84,7 @@ impl Effect {
             // The right shard inherits what is on the disk; whose keys an outcome writes is known after that.
             Effect::Split(_) | Effect::Outcome(_) => true,
             // They are rare.
-            Effect::Freeze(..) | Effect::Thaw(_) | Effect::Renounce(_) => true,
+            Effect::Freeze(..) | Effect::Thaw(_) | Effect::Renounce(_) | Effect::Hold(..) => true,
             // The other shard must be ready first.
             Effect::Absorb(_) => true,
             // It goes through what is there.
@@ -494,6 +496,7 @@ impl Member {
             Command::Thaw(generation) => Effect::Thaw(generation),
             Command::Renounce(generation) => Effect::Renounce(generation),
             Command::Clear(clear) => Effect::Clear(clear),
+            Command::Hold(hold) => Effect::Hold(Box::new(hold), record),
             Command::Absorb(absorb) => {
                 let union = Union::read(*absorb)
                     .ok_or_else(|| Error::corrupt("a merge in a shard's log is damaged"))?;

@@ -18,6 +18,7 @@
 //! | part      | 16   | name (16), number, a [`txn::Part`]                                     |
 //! | resolve   | 17   | name (16), commit_ts (8), count, numbers of parts                      |
 //! | prepare   | 18   | name (16), at (8), count, shards: first and last key; writes as in a commit |
+//! | hold      | 19   | name (16), key of the record, count, locks: key and mode (1)           |
 //!
 //! What a transaction over several shards writes in this one is whole with a prepare, and waits for the outcome: see
 //! [`crate::prepared`]. A large transaction's prepare has no writes. They come before it in parts, and are resolved or
@@ -36,6 +37,7 @@
 use bytes::Bytes;
 use consensus::{Membership, Position, ReplicaId};
 use std::sync::Arc;
+use txn::LockMode;
 use types::codec::{CHECKSUM_BYTES, Reader, put_bytes, put_varint, seal, unseal};
 use types::{Error, Result, Timestamp};
 
@@ -55,6 +57,17 @@ const CLEAR: u8 = 15;
 const PART: u8 = 16;
 const RESOLVE: u8 = 17;
 const PREPARE: u8 = 18;
+const HOLD: u8 = 19;
+
+/// In the log a mode is its place here.
+const MODES: [LockMode; 6] = [
+    LockMode::Probe,
+    LockMode::KeyShare,
+    LockMode::Share,
+    LockMode::NoKeyUpdate,
+    LockMode::Update,
+    LockMode::Exclusive,
+];
 
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,7 +81,7 @@ pub enum Command {
     ReadLease(ReadLease),
     Prepare(Prepare),
     Outcome(Outcome),
-    /// Nobody will ask any more what became of these.
+    /// Nobody will ask any more what became of these. Holds of these names are released.
     Forget(Vec<CommitName>),
     /// Nothing is read or written here any more, so that the shard to the left can take this one in as long as it has this
     /// generation: see `replica/merging.rs`.
@@ -79,6 +92,17 @@ pub enum Command {
     /// If this is the shard's generation still, it has the next one from now on, and does not take its neighbour in.
     Renounce(u64),
     Clear(Clear),
+    Hold(Hold),
+}
+
+/// Locks that stay until their name is forgotten: see `replica/holds.rs`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hold {
+    pub name: CommitName,
+    /// See [`txn::two_phase::HoldRequest::record`].
+    pub record: Bytes,
+    /// Sorted by key.
+    pub locks: Vec<(Bytes, LockMode)>,
 }
 
 /// All versions of these keys go at once: they are rows of one table that is gone, and nobody reads them any more.
@@ -221,6 +245,7 @@ impl Command {
             Command::Renounce(generation) => encode_generation(RENOUNCE, *generation),
             Command::Absorb(absorb) => absorb.encode(),
             Command::Clear(clear) => clear.encode(),
+            Command::Hold(hold) => hold.encode(),
         };
         seal(&mut out, 0);
         out
@@ -247,6 +272,7 @@ impl Command {
             Some(RENOUNCE) => reader.varint().map(Command::Renounce),
             Some(ABSORB) => Absorb::read(&mut reader).map(|it| Command::Absorb(Box::new(it))),
             Some(CLEAR) => Clear::read(&mut reader).map(Command::Clear),
+            Some(HOLD) => Hold::read(&mut reader).map(Command::Hold),
             Some(COMMIT_OVER) => Commit::read_over(&mut reader).map(Command::Commit),
             Some(kind) => {
                 return Err(Error::corrupt(format!(
@@ -343,6 +369,31 @@ impl Prepare {
             at,
             shards: read_shards(reader)?,
             writes: read_writes(reader)?,
+        })
+    }
+}
+
+impl Hold {
+    fn encode(&self) -> Vec<u8> {
+        let mut out = vec![HOLD];
+        self.name.put(&mut out);
+        put_bytes(&mut out, &self.record);
+        put_varint(&mut out, self.locks.len() as u64);
+        for (key, mode) in &self.locks {
+            put_bytes(&mut out, key);
+            let place = MODES.iter().position(|known| known == mode);
+            out.push(place.expect("all modes are listed") as u8);
+        }
+        out
+    }
+
+    fn read(reader: &mut Reader) -> Option<Self> {
+        Some(Hold {
+            name: CommitName::read(reader)?,
+            record: reader.bytes()?,
+            locks: (0..reader.varint()?)
+                .map(|_| Some((reader.bytes()?, *MODES.get(usize::from(reader.u8()?))?)))
+                .collect::<Option<_>>()?,
         })
     }
 }
@@ -773,6 +824,18 @@ mod tests {
         })
     }
 
+    fn hold() -> impl Strategy<Value = Command> {
+        let lock = (bytes(40), proptest::sample::select(MODES.to_vec()));
+        let locks = proptest::collection::vec(lock, 0..5);
+        (name(), bytes(40), locks).prop_map(|(name, record, locks)| {
+            Command::Hold(Hold {
+                name,
+                record,
+                locks,
+            })
+        })
+    }
+
     fn command() -> impl Strategy<Value = Command> {
         prop_oneof![
             commit(20, 300),
@@ -789,6 +852,7 @@ mod tests {
             any::<u64>().prop_map(Command::Renounce),
             absorb(),
             clear(),
+            hold(),
         ]
     }
 

@@ -7,6 +7,7 @@
 mod committing;
 mod deciding;
 mod history;
+mod holding;
 mod large;
 mod nearby;
 
@@ -33,6 +34,7 @@ use txn::node_clock::NodeClock;
 use txn::shard_server::{
     Answer, ConfirmRequest, Failure, Fate, Granted, LeaseId, Refusal, SentCommit, ShardServer,
 };
+use txn::two_phase::HoldRequest;
 use txn::{Queue, Waiting};
 use types::env::Clock;
 use types::{Error, MaybeReady, Result, SqlState, StoreId, Timestamp};
@@ -715,6 +717,10 @@ impl ShardServer for LocalShards {
 
     fn stage(&self, shard: ShardId, txn: TxnId, number: u64, part: txn::Part) -> Answer<()> {
         self.stage_at(shard, txn, number, part)
+    }
+
+    fn hold(&self, request: HoldRequest) -> Answer<Vec<(Key, Key)>> {
+        MaybeReady::pending(self.clone().make_holds(request))
     }
 
     fn commit(

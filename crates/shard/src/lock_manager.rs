@@ -16,6 +16,9 @@ use txn::{Acquire, LockLimits, LockTable, Queue, Ticket};
 use types::env::Clock;
 use types::{Error, MaybeReady, Result, SqlState};
 
+/// Locks imposed before others get at the table: some hundred microseconds.
+const IMPOSED_AT_ONCE: usize = 1024;
+
 pub struct LockManager {
     state: Mutex<State>,
     clock: Arc<dyn Clock>,
@@ -121,6 +124,22 @@ impl LockManager {
     /// See `Shards::lock_fresh`; whether the keys were ever written is the caller's question.
     pub fn lock_fresh(&self, txn: TxnId, keys: &Arc<[Key]>) -> Result<bool> {
         self.state.lock().table.acquire_fresh(txn, keys)
+    }
+
+    /// See [`LockTable::locks_of`].
+    pub fn locks_of(&self, txn: TxnId, most: usize) -> Option<Vec<(Key, LockMode)>> {
+        self.state.lock().table.locks_of(txn, most)
+    }
+
+    /// See [`LockTable::impose`].
+    pub fn impose(&self, txn: TxnId, locks: &[(Key, LockMode)]) {
+        let mut state = self.state.lock();
+        for some in locks.chunks(IMPOSED_AT_ONCE) {
+            for (key, mode) in some {
+                state.table.impose(txn, key, *mode);
+            }
+            MutexGuard::bump(&mut state);
+        }
     }
 
     pub fn unlock(&self, txn: TxnId, keys: &[Key]) {

@@ -15,9 +15,10 @@
 //! checksum and all; the prepare or the outcome has the highest number. Of a part only the header is there. The whole lies in
 //! `intents` under its first key ([`intent_key`]), so that a split moves next to nothing.
 //!
-//! That the shard is frozen (`replica/merging.rs`) stands among them, too, as the state of a transaction whose name nobody has.
+//! That the shard is frozen (`replica/merging.rs`) stands among them, too, as the state of a transaction whose name nobody has. So
+//! does each hold (`replica/holds.rs`), which a split cuts in two.
 
-use crate::command::{Command, CommitName, StagedPart};
+use crate::command::{Command, CommitName, Hold, StagedPart};
 use bytes::Bytes;
 use sharding::ShardId;
 use std::ops::Bound;
@@ -152,7 +153,12 @@ pub fn split(
         .scan(Keyspace::Raft, range(from, None), false)
     {
         let (key, record) = pair?;
-        if let Command::Part(StagedPart { name, number, part }) = state_of(&key, &record)? {
+        let state = state_of(&key, &record)?;
+        if let Command::Hold(hold) = state {
+            split_hold(hold, at, [Some(from), to], batch);
+            continue;
+        }
+        if let Command::Part(StagedPart { name, number, part }) = state {
             if part.first < *at {
                 if part.last >= *at
                     && is_whole
@@ -176,6 +182,25 @@ pub fn split(
         }
     }
     Ok(())
+}
+
+fn split_hold(hold: Hold, at: &Bytes, shards: [Option<ShardId>; 2], batch: &mut WriteBatch) {
+    let border = hold.locks.partition_point(|(key, _)| key < at);
+    let halves = [&hold.locks[..border], &hold.locks[border..]];
+    for (shard, locks) in shards.into_iter().zip(halves) {
+        match shard {
+            Some(shard) if locks.is_empty() => remove_state(shard, hold.name, batch),
+            Some(shard) => {
+                let half = Command::Hold(Hold {
+                    name: hold.name,
+                    record: hold.record.clone(),
+                    locks: locks.to_vec(),
+                });
+                put_state(shard, hold.name, half.encode().into(), batch);
+            }
+            None => {}
+        }
+    }
 }
 
 /// Gives a shard that takes another one in what is decided there and not known here, and removes the other one's.

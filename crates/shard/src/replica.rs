@@ -8,6 +8,7 @@ mod deciding;
 mod errors;
 mod following;
 mod granting;
+mod holds;
 #[cfg(test)]
 mod lapse_tests;
 mod leasing;
@@ -42,6 +43,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use errors::{no_quorum, refused, shutting_down};
 use following::Following;
 use futures::channel::oneshot;
+use holds::Holds;
 use merging::{Absorbing, Freezing, merged_meanwhile};
 use parking_lot::{Mutex, RwLock};
 use reading::{Holding, Offers};
@@ -178,6 +180,7 @@ struct State {
     /// How many parts the next entry resolves.
     parts_at_once: usize,
     prepared: Prepared,
+    holds: Holds,
     /// Transactions whose outcome all shards have applied.
     forgotten: Vec<CommitName>,
 }
@@ -312,6 +315,7 @@ impl Replica {
                 parts: BTreeMap::new(),
                 parts_at_once: 2,
                 prepared: Prepared::default(),
+                holds: Holds::default(),
                 forgotten: Vec::new(),
             }),
             shared,
@@ -691,6 +695,7 @@ impl Replica {
             || !state.readers.is_empty()
             || !state.parts.is_empty()
             || state.prepared.has_waiting()
+            || !state.holds.waiting.is_empty()
             || state.sequencer.in_flight() > 0
     }
 

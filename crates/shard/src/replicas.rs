@@ -109,6 +109,7 @@ impl Replicas {
         let Some(replica) = self.replicas.write().remove(&shard) else {
             return;
         };
+        replica.drop_holds();
         let (start, mut starts) = (&replica.descriptor().start, self.starts.write());
         if starts.get(start) == Some(&shard) {
             starts.remove(start);

@@ -24,11 +24,21 @@ impl Parser<'_> {
                 self.expect(K::Transaction)?;
                 Statement::Begin(self.modes()?)
             }
-            K::Prepare if self.at(K::Transaction) => {
-                return Err(Error::unsupported("PREPARE TRANSACTION"));
+            // Else it is the name of a statement.
+            K::Prepare
+                if self.at(K::Transaction)
+                    && !self.is(1, K::As)
+                    && !self.is(1, Symbol::LeftParen) =>
+            {
+                self.next();
+                Statement::PrepareTransaction(self.string()?)
             }
             K::Commit | K::Rollback if self.at(K::Prepared) => {
-                return Err(Error::unsupported("PREPARE TRANSACTION"));
+                self.next();
+                Statement::FinishPrepared {
+                    gid: self.string()?,
+                    commits: keyword == K::Commit,
+                }
             }
             K::Commit | K::End => {
                 self.eat_any(&[K::Work, K::Transaction]);

@@ -58,6 +58,13 @@ pub enum Statement {
     Rollback {
         chain: bool,
     },
+    /// With its identifier.
+    PrepareTransaction(String),
+    /// COMMIT PREPARED, ROLLBACK PREPARED.
+    FinishPrepared {
+        gid: String,
+        commits: bool,
+    },
     Savepoint(String),
     Release(String),
     RollbackTo(String),
@@ -191,6 +198,8 @@ impl Statement {
                 "CREATE"
             }
             Statement::Copy(_) => "COPY",
+            Statement::FinishPrepared { commits: true, .. } => "COMMIT PREPARED",
+            Statement::FinishPrepared { .. } => "ROLLBACK PREPARED",
             _ => "utility command",
         }
     }
@@ -269,7 +278,10 @@ impl Statement {
     pub fn ends_transaction(&self) -> bool {
         matches!(
             self,
-            Statement::Commit { .. } | Statement::Rollback { .. } | Statement::RollbackTo(_)
+            Statement::Commit { .. }
+                | Statement::Rollback { .. }
+                | Statement::RollbackTo(_)
+                | Statement::PrepareTransaction(_)
         )
     }
 }

@@ -15,11 +15,12 @@ mod handover;
 
 pub use handover::Handover;
 
+use crate::Transaction;
 use crate::kv::{Key, LockMode, Shards, TxnId, WaitPolicy};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use types::{Result, SqlState};
+use types::{Error, Result, SqlState};
 
 /// Numbers of the names under which a session has its locks.
 const SHARED: u32 = 1;
@@ -309,6 +310,27 @@ impl AdvisoryLocks {
             state.transaction_modes.remove(&undone);
             self.give_back(&state, id, &undone.0);
         }
+    }
+
+    /// Has the session's transaction take those that last as long as it does, so that they are prepared with it.
+    pub async fn hand_to(&self, txn: &mut Transaction) -> Result<()> {
+        let locks = {
+            let state = self.state.lock();
+            let mut keys = state.of_transaction.iter().map(|(key, _)| key);
+            if keys.any(|key| state.session.iter().any(|held| held.contains_key(key))) {
+                return Err(Error::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "cannot PREPARE while holding both session-level and transaction-level locks on the same object",
+                ));
+            }
+            state.of_transaction.clone()
+        };
+        for (key, mode) in locks {
+            if !txn.lock(&key, mode, WaitPolicy::SkipLocked).await? {
+                return Err(handover::lost());
+            }
+        }
+        Ok(())
     }
 
     /// Releases all locks of the transaction.

@@ -50,6 +50,13 @@ pub(crate) struct Shared {
     next: AtomicU64,
 }
 
+impl Shared {
+    pub(crate) fn fresh_id(&self) -> TxnId {
+        let number = self.next.fetch_add(1, Ordering::Relaxed);
+        TxnId((u128::from(self.incarnation) << 64) | u128::from(number))
+    }
+}
+
 impl Coordinator {
     /// For transactions that fit into memory.
     pub fn new(shards: Arc<dyn Shards>, env: Env, limits: Limits) -> Self {
@@ -78,8 +85,7 @@ impl Coordinator {
 
     /// Begins a transaction. Nothing is asked of a shard yet.
     pub fn begin(&self, isolation: Isolation, read_only: bool) -> Transaction {
-        let number = self.shared.next.fetch_add(1, Ordering::Relaxed);
-        let id = TxnId((u128::from(self.shared.incarnation) << 64) | u128::from(number));
+        let id = self.shared.fresh_id();
         Transaction::new(Arc::clone(&self.shared), id, isolation, read_only)
     }
 
@@ -90,9 +96,7 @@ impl Coordinator {
         isolation: Isolation,
         read_only: bool,
     ) -> Transaction {
-        let number = self.shared.next.fetch_add(1, Ordering::Relaxed);
-        let fresh = TxnId((u128::from(self.shared.incarnation) << 64) | u128::from(number));
-        let id = locks.name_transaction(fresh);
+        let id = locks.name_transaction(self.shared.fresh_id());
         Transaction::new(Arc::clone(&self.shared), id, isolation, read_only)
     }
 

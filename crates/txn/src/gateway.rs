@@ -31,6 +31,7 @@ mod deadlocks;
 mod deadlocks_tests;
 #[cfg(test)]
 pub(crate) mod fakes;
+mod holds;
 mod locks;
 #[cfg(test)]
 mod model_tests;
@@ -55,6 +56,7 @@ use crate::kv::{
 };
 use crate::node_clock::NodeClock;
 use crate::shard_server::ShardServer;
+use crate::two_phase::HoldRequest;
 use crate::{Overlay, PartOptions};
 use asking::Shared;
 pub use asking::{Connect, MapSource};
@@ -133,6 +135,11 @@ impl Gateway {
         // Its own gateway may still ask what became of it.
         self.shared.end(txn, spans, outcome, false).await;
         Ok(())
+    }
+
+    /// Whether the holds of this name have no record under that key, and never will: see [`crate::two_phase`].
+    pub async fn is_abandoned(&self, name: TxnId, record: &Key) -> Result<bool> {
+        self.shared.is_abandoned(name, record).await
     }
 
     /// Takes in descriptors that somebody else heard of. `false`: nothing new.
@@ -287,6 +294,14 @@ impl Shards for Gateway {
 
     fn resolved(&self, txn: TxnId, staged: Vec<Staged>) -> MaybeReady<()> {
         MaybeReady::pending(Arc::clone(&self.shared).resolved(txn, staged))
+    }
+
+    fn hold(&self, request: HoldRequest) -> MaybeReady<Result<Vec<(Key, Key)>>> {
+        MaybeReady::pending(Arc::clone(&self.shared).hold(request))
+    }
+
+    fn release_holds(&self, name: TxnId, holds: Vec<(Key, Key)>) -> MaybeReady<()> {
+        MaybeReady::pending(Arc::clone(&self.shared).release_holds(name, holds))
     }
 
     fn commit(&self, request: CommitRequest) -> MaybeReady<Result<Committed>> {

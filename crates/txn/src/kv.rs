@@ -6,6 +6,7 @@
 
 use crate::history::{HistoryPage, HistoryRequest};
 use crate::overlay::Overlay;
+use crate::two_phase::HoldRequest;
 use bytes::Bytes;
 use std::sync::Arc;
 use types::{MaybeReady, Result, StoreId, Timestamp, key};
@@ -467,6 +468,17 @@ pub trait Shards: Send + Sync + 'static {
 
     /// See [`crate::Transaction::resolved`].
     fn resolved(&self, _txn: TxnId, _staged: Vec<Staged>) -> MaybeReady<()> {
+        MaybeReady::ready(())
+    }
+
+    /// Has the shards keep the locks of a transaction beyond its end, and beyond their leases: see [`crate::two_phase`]. Returns the
+    /// first and the last key of each hold. Whether the locks still stood is found out by the transaction's commit.
+    fn hold(&self, _request: HoldRequest) -> MaybeReady<Result<Vec<(Key, Key)>>> {
+        MaybeReady::ready(Err(types::Error::internal("these shards keep no holds")))
+    }
+
+    /// Returns once they are released, or cannot be reached: those find out by themselves.
+    fn release_holds(&self, _name: TxnId, _holds: Vec<(Key, Key)>) -> MaybeReady<()> {
         MaybeReady::ready(())
     }
 

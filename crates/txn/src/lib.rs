@@ -37,6 +37,7 @@ mod sorter;
 mod spill;
 pub mod testing;
 mod transaction;
+pub mod two_phase;
 mod writes;
 
 pub use advisory::{AdvisoryLocks, Handover, Holder};

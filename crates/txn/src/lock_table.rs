@@ -20,7 +20,7 @@
 //! `Probe` whether it will stay so, and does not wait for those who have locked the row, or change the rest of it.
 //!
 //! # What it guarantees
-//! - Two holders of a key never conflict.
+//! - Two holders of a key never conflict, unless the lock of one is imposed ([`LockTable::impose`]).
 //! - A user's key is granted to whoever is compatible with its holders, as PostgreSQL's rows are, whoever waits for it. Those who
 //!   wait are served in their order. So who refers to a row does not wait for those who want to delete it and
 //!   wait themselves, which would make deadlocks where there is none. The price, there and here: a stream of locks that are
@@ -53,6 +53,7 @@
 //! It survives no crash: a transaction whose lease holder dies loses its locks and its writes,
 //! which were only buffered.
 
+mod holds;
 mod queues;
 mod spans;
 

@@ -12,6 +12,7 @@ use crate::kv::{
 use crate::lock_table::{Queue, Waiting};
 use crate::near::{Announcement, Closing, FollowRequest, NearRequest};
 use crate::part::Part;
+use crate::two_phase::HoldRequest;
 use sharding::{ShardDescriptor, ShardId};
 use std::sync::Arc;
 use std::time::Duration;
@@ -307,6 +308,11 @@ pub trait ShardServer: Send + Sync {
     /// that is applied. Unless the transaction is prepared, its parts go when its locks do.
     fn stage(&self, shard: ShardId, txn: TxnId, number: u64, part: Part) -> Answer<()>;
 
+    /// [`crate::kv::Shards::hold`] for the locks at this store. Answered once all holds are applied.
+    fn hold(&self, _request: HoldRequest) -> Answer<Vec<(Key, Key)>> {
+        not_here()
+    }
+
     /// `locked_under`: the lease that all locks of this transaction in the shard were granted under, if it has
     /// any. In another term they are gone, and the answer is 40001.
     ///
@@ -328,6 +334,8 @@ pub trait ShardServer: Send + Sync {
     /// What becomes of a transaction over several shards: it commits at this timestamp, or (`None`) is aborted. Answered once
     /// that is applied. `span`: one of [`crate::kv::Participants::spans`]; if the shard does not hold all of it, the answer is
     /// [`Refusal::Mismatch`], and the others have to be told, too.
+    ///
+    /// For the name of a hold, it is released.
     fn decide(
         &self,
         shard: ShardId,

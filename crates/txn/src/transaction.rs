@@ -30,6 +30,7 @@
 mod ahead;
 mod large;
 mod nested;
+mod preparing;
 mod release;
 
 pub use ahead::LockedRow;

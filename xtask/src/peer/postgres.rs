@@ -40,6 +40,8 @@ pub fn command(bin: &Path, data: &Path, place: &Place) -> Result<Command> {
     ]);
     // No socket in a shared folder: two servers of two tasks must not meet there.
     postgres.args(["-c", "unix_socket_directories="]);
+    // By default it has none.
+    postgres.args(["-c", "max_prepared_transactions=20"]);
     owner.run_as(&mut postgres);
     Ok(postgres)
 }

@@ -20,7 +20,9 @@ pub fn once(world: World, seed: u64, args: &Args, twice: bool) -> Result<Outcome
             World::OneNode => one(seed, args),
             World::Cluster => cluster(seed, args, args.nodes, false),
             World::Regions => cluster(seed, args, [3, 3, 6, 9][seed as usize % 4], true),
-            World::Sagas | World::Clusters => unreachable!("a test binary runs this world"),
+            World::Sagas | World::Clusters | World::TwoPhase => {
+                unreachable!("a test binary runs this world")
+            }
         });
         catch_unwind(run).unwrap_or_else(|_| Err(format!("seed {seed}: it panicked")))
     };
@@ -43,7 +45,8 @@ fn command(world: World, seed: u64, args: &Args) -> String {
     let mut command = format!("cargo xtask sim --world {name} --first {seed} --seeds 1");
     match (world, args.steps) {
         (World::OneNode, Some(steps)) => command += &format!(" --steps {steps}"),
-        (World::OneNode, None) | (World::Regions | World::Sagas | World::Clusters, _) => {}
+        (World::OneNode, None)
+        | (World::Regions | World::Sagas | World::Clusters | World::TwoPhase, _) => {}
         (World::Cluster, _) => command += &format!(" --nodes {}", args.nodes),
     }
     // Also where only the second of two runs failed.

@@ -339,6 +339,7 @@ fn finish(
             Effect::Outcome(outcome) => {
                 member.replica.outcome_applied(&outcome);
             }
+            Effect::Hold(hold, _) => member.replica.hold_applied(*hold, now_nanos),
             Effect::Forget(names) => member.replica.outcomes_forgotten(&names),
             Effect::Freeze(generation, _) => {
                 member
@@ -429,6 +430,9 @@ fn apply_effects(
         Effect::Clear(clear) => {
             member.replica.note_cleared(&clear.start, clear.dropped);
             remove_span(engine, batch, clear, batch_writes)?;
+        }
+        Effect::Hold(hold, record) => {
+            provisional::put_state(shard, hold.name, record.clone(), batch);
         }
         Effect::Freeze(_, record) => {
             provisional::put_state(shard, provisional::FROZEN, record.clone(), batch);

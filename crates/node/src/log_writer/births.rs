@@ -67,6 +67,7 @@ pub(super) fn changed<'e>(
             Effect::Freeze(..)
             | Effect::Thaw(_)
             | Effect::Clear(_)
+            | Effect::Hold(..)
             | Effect::Write(_)
             | Effect::Part(_)
             | Effect::Resolve(_)

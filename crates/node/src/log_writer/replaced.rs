@@ -105,7 +105,7 @@ pub(super) fn makes_room(command: &Command, engine: &dyn Engine) -> bool {
             (defines && sizes.sum::<usize>() <= DEFINITION_BYTES)
                 || table_dropped_at(&commit.writes, engine).is_some()
         }
-        Command::Part(_) | Command::Split(_) | Command::Prepare(_) => false,
+        Command::Part(_) | Command::Split(_) | Command::Prepare(_) | Command::Hold(_) => false,
         Command::Abandon(_)
         | Command::Resolve(_)
         | Command::Clear(_)

@@ -322,6 +322,7 @@ impl LogWriter {
             member.group = group;
             member.proposed.clear();
             member.replica.revoke();
+            member.replica.drop_holds();
             let replicas = &self.registry.replicas;
             replicas.describe(&member.replica, record.descriptor.clone());
         }

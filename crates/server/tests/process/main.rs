@@ -37,4 +37,5 @@ mod sessions;
 mod shell;
 mod spread;
 mod streams;
+mod two_phase;
 mod workload;

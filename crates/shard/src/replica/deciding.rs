@@ -128,6 +128,7 @@ impl Replica {
 
     /// All that is prepared and decided, as the disk has it.
     pub fn load_prepared(&self, states: Vec<Command>, now_nanos: u64) {
+        self.drop_holds();
         let mut state = self.state.lock();
         state.prepared.leave_waiting();
         state.prepared = crate::prepared::Prepared::default();
@@ -153,6 +154,7 @@ impl Replica {
                     .entry(staged.name)
                     .or_default()
                     .add(&staged),
+                Command::Hold(hold) => self.add_hold(&mut state, hold, now_nanos),
                 Command::Freeze(generation) => frozen = Some(generation),
                 _ => {}
             }
@@ -257,6 +259,7 @@ impl Replica {
     pub fn outcomes_forgotten(&self, names: &[CommitName]) {
         let mut state = self.state.lock();
         state.prepared.forget(names);
+        self.forget_holds(&mut state, names);
         self.note_prepared(&state);
     }
 
@@ -289,6 +292,7 @@ impl Replica {
                     .await_name(name)
                     .map_or(Told::Now(()), Told::Later))
             }
+            Known::Nothing if state.holds.has(name) => self.release_hold(&mut state, name),
             Known::Ended(_) | Known::Nothing => {
                 // A replica whose lease has run out may only have missed the prepare. Its answer would let the other shards
                 // forget the outcome.
@@ -497,12 +501,13 @@ impl Replica {
         self.has_prepared.load(Ordering::SeqCst)
     }
 
-    /// Whether [`Replica::look_at_prepared`] has something to look at.
+    /// Whether [`Replica::look_at_prepared`] or [`Replica::holds_to_look_after`] has something to look at.
     pub fn has_memories(&self) -> bool {
         let state = self.state.lock();
         !state.prepared.is_empty()
             || !state.prepared.staged.is_empty()
             || state.prepared.outcomes().next().is_some()
+            || !state.holds.is_empty()
     }
 
     /// The newest timestamp that a transaction over several shards may have been acknowledged at.

@@ -130,7 +130,9 @@ impl Replica {
     pub fn lock_holders(&self) -> Vec<txn::kv::TxnId> {
         let descriptor = self.descriptor();
         let (start, end) = (&descriptor.start, descriptor.end.as_deref());
-        self.shared.locks.holders(start, end)
+        let mut holders = self.shared.locks.holders(start, end);
+        holders.retain(|holder| !self.is_hold(*holder));
+        holders
     }
 
     /// Whether the lease was interrupted not long ago, and may be confirmed yet.

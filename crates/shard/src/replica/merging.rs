@@ -117,7 +117,7 @@ impl Replica {
         {
             return Err(not_merged(self.shard, "transactions write it").into());
         }
-        if is_promised || self.has_locks() {
+        if is_promised || self.has_locks() || !state.holds.is_empty() {
             return Err(not_merged(self.shard, "transactions have locks in it").into());
         }
         if self.withhold_standing_leases(&mut state) {

@@ -135,6 +135,7 @@ impl Replica {
             .prepared
             .staged
             .retain(|_, parts| parts.retain(|staged| left.holds(&staged.part.first)));
+        self.narrow_holds(&mut state, &left);
         *self.descriptor.write() = Arc::new(left);
         if let Some(splitting) = state.split.take() {
             let _ = splitting.reply.send(Ok(()));
@@ -184,6 +185,7 @@ impl State {
     /// The lease has changed: who waits looks again, and nobody knows what becomes of a split or a merge.
     pub(super) fn end_waits(&mut self) {
         self.waiting.clear();
+        self.holds.waiting.clear();
         self.split = None;
         self.absorbing = None;
         self.frozen.take_if(|frozen| !frozen.is_applied);

@@ -15,6 +15,7 @@
 //! | 11 | a temporary schema's object id | empty: written again and again while its session lives |
 //! | 20 | lane | the newest notifications there: [`crate::notify`] |
 //! | 21 | part, data id | [`crate::statistics`] |
+//! | 34 | identifier | a prepared transaction: [`txn::two_phase`] |
 //! | 40 | name | a replication slot as JSON: [`crate::streams`] |
 //!
 //! A name row is what keeps two transactions from making the same name: whoever creates, renames or

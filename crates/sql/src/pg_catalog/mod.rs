@@ -19,6 +19,7 @@ pub mod names;
 pub mod operator_classes;
 pub mod partitions;
 pub(crate) mod policies;
+pub(crate) mod prepared_transactions;
 pub mod relations;
 mod roles;
 pub mod routine_text;

@@ -92,6 +92,9 @@ impl VirtualData {
         };
         let stored = stored.or(crate::admission::view::rows_of(&self.table, context).await);
         let stored = stored.or(crate::streams::views::rows_of(&self.table, context).await);
+        let stored =
+            stored
+                .or(crate::pg_catalog::prepared_transactions::rows_of(&self.table, context).await);
         let stored = stored.or(crate::replicated::views::rows_of(&self.table, context).await);
         let rows = match (View::of(&self.table), context.effects.cluster()) {
             _ if stored.is_some() => stored.unwrap_or(Ok(Vec::new())),

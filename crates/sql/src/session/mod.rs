@@ -51,6 +51,7 @@ pub mod shared;
 pub mod simple;
 pub(crate) mod temporary;
 pub mod transaction;
+mod two_phase;
 mod utility;
 pub(crate) mod worker;
 

@@ -93,7 +93,8 @@ impl Session {
                 "current transaction is aborted, commands ignored until end of transaction block",
             ));
         }
-        let ends_transaction = prepared.statement.ends_transaction();
+        let ends_transaction = prepared.statement.ends_transaction()
+            || matches!(prepared.statement, Statement::FinishPrepared { .. });
         let mut limit = self.time_limit();
         let response = {
             let run = self.dispatch(prepared, params);
@@ -394,6 +395,9 @@ impl Session {
     /// has no entries in it. `false`: the statement has a newer snapshot now. An error if it must keep
     /// the one it has, and a table of the plan was changed so since.
     async fn fits_snapshot(&mut self, prepared: &Prepared) -> Result<bool> {
+        if self.temporary.is_some() {
+            self.note_temporary_tables(prepared);
+        }
         let snapshot = self.active_mut()?.txn.read_timestamp()?;
         if prepared.catalog().newest() <= snapshot {
             return prepared.check_populated().map(|()| true);
@@ -534,7 +538,7 @@ impl Session {
     }
 
     /// Deferred triggers may defer more.
-    async fn deferred_checks(&mut self) -> Result<()> {
+    pub(super) async fn deferred_checks(&mut self) -> Result<()> {
         let mut limit = self.time_limit();
         while !self.active_mut()?.deferred.is_empty() {
             limit
@@ -789,6 +793,7 @@ pub(super) fn prevents_block(statement: &Statement) -> Option<&'static str> {
     match statement {
         _ if is_concurrent_index(statement) => Some("CREATE INDEX CONCURRENTLY"),
         Statement::Maintenance { tag: "VACUUM", .. } => Some("VACUUM"),
+        Statement::FinishPrepared { .. } => Some(statement.command()),
         Statement::Discard(syntax::Discard::All) => Some("DISCARD ALL"),
         _ => None,
     }

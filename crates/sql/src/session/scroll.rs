@@ -125,6 +125,11 @@ impl Cursor {
         self.held
     }
 
+    /// Whether the open transaction has declared it WITH HOLD.
+    pub fn waits_to_be_held(&self) -> bool {
+        self.hold && !self.held
+    }
+
     /// Whether ROLLBACK TO a savepoint leaves it, which was set when so many cursors had been declared.
     pub fn is_older_than(&self, declared: u64) -> bool {
         self.held || self.number < declared

@@ -136,7 +136,7 @@ const FIXED: &[Definition] = &[
     silent("max_function_args", Kind::Fixed, "100"),
     silent("max_identifier_length", Kind::Fixed, "63"),
     silent("max_index_keys", Kind::Fixed, "32"),
-    silent("max_prepared_transactions", Kind::Fixed, "0"),
+    silent("max_prepared_transactions", Kind::Fixed, "1000"),
     reported("server_encoding", Kind::Fixed, "UTF8"),
     reported("server_version", Kind::Fixed, "15.0"),
     silent("server_version_num", Kind::Fixed, "150000"),

@@ -28,7 +28,7 @@ const LOST_AFTER: u32 = 10;
 /// A session's claim on its temporary schema, which is dropped with it.
 pub(super) struct TemporarySchema {
     instance: Arc<Instance>,
-    oid: ObjectId,
+    pub(super) oid: ObjectId,
     /// It has been in the committed catalog.
     was_committed: bool,
 }

@@ -59,6 +59,8 @@ pub struct Active {
     pub(super) large_objects: Vec<Option<super::large_objects::OpenObject>>,
     /// If it has changed sagas.
     pub(super) sagas: Option<Box<crate::sagas::Aftermath>>,
+    /// A query or a change has named a temporary table: it cannot be prepared.
+    pub(super) used_temporary: bool,
     savepoints: Vec<Savepoint>,
 }
 
@@ -132,6 +134,7 @@ impl Active {
             deferrable: false,
             large_objects: Vec::new(),
             sagas: None,
+            used_temporary: false,
             savepoints: Vec::new(),
         }
     }

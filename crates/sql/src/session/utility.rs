@@ -80,6 +80,13 @@ impl Session {
             Statement::Begin(modes) => self.run_begin(*modes)?,
             Statement::Commit { chain } => self.run_commit(*chain).await?,
             Statement::Rollback { chain } => self.run_rollback(*chain)?,
+            Statement::PrepareTransaction(gid) => {
+                Box::pin(self.run_prepare_transaction(gid)).await?
+            }
+            Statement::FinishPrepared { gid, commits } => {
+                let tag = prepared.statement.command();
+                Box::pin(self.run_finish_prepared(gid, *commits, tag)).await?
+            }
             Statement::Savepoint(name) => {
                 self.set_savepoint(name)?;
                 "SAVEPOINT"

@@ -17,6 +17,7 @@ use crate::shard_server::{
     Answer, ConfirmRequest, Failure, Fate, Granted, LeaseId, LockedRows, OpenAnswer, OpenRequest,
     SentCommit, ShardServer,
 };
+use crate::two_phase::HoldRequest;
 use bytes::Bytes;
 use sharding::ShardId;
 use std::sync::Arc;
@@ -456,6 +457,13 @@ impl ShardServer for RemoteShards {
             locked_under,
         };
         self.ask(&request, committed)
+    }
+
+    fn hold(&self, request: HoldRequest) -> Answer<Vec<(Key, Key)>> {
+        self.ask(&Request::Hold(request), |response| match response {
+            Response::Holds(ends) => Some(ends),
+            _ => None,
+        })
     }
 
     fn stage(&self, shard: ShardId, txn: TxnId, number: u64, part: Part) -> Answer<()> {

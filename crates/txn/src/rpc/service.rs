@@ -325,6 +325,7 @@ impl Service {
                 let locking = opening::lock_rows(shards, from, shard, txn, keys, mode);
                 self.wait(from, call, MaybeReady::pending(locking))
             }
+            Request::Hold(request) => respond(shards.hold(request), Response::Holds),
             Request::Waits { of } => respond(shards.waits(&of), Response::Waits),
             Request::RollCall { live } => {
                 for txn in self.holders(from, |holders| holders.roll_call(live)) {

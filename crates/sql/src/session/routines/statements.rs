@@ -303,6 +303,8 @@ impl<'s> Frame<'s> {
             | S::Commit { .. }
             | S::Rollback { .. }
             | S::Savepoint(_)
+            | S::PrepareTransaction(_)
+            | S::FinishPrepared { .. }
             | S::Release(_)
             | S::RollbackTo(_) => "unsupported transaction command in a function".into(),
             S::Copy(_) => "cannot COPY to/from client in a function".into(),

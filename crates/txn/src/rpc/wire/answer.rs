@@ -2,10 +2,10 @@
 
 use super::failure::{failure, put_failure};
 use super::fields::*;
-use super::request::{lease, mode, put_lease, put_mode};
+use super::request::{ends, lease, mode, put_ends, put_lease, put_mode};
 use super::{history, near};
 use crate::history::HistoryPage;
-use crate::kv::{Committed, Opened, ScanPage, Value, Version};
+use crate::kv::{Committed, Key, Opened, ScanPage, Value, Version};
 use crate::lock_table::{Queue, Ticket, Waiting};
 use crate::near::Closing;
 use crate::shard_server::{Failure, Fate, Granted, LockedRows, OpenAnswer};
@@ -28,6 +28,7 @@ const LOCKED_ROWS: u8 = 10;
 const WAITS: u8 = 11;
 const HISTORY: u8 = 12;
 const CLOSING: u8 = 13;
+const HOLDS: u8 = 14;
 
 /// Bytes that a row of a page takes at least: two lengths and a timestamp.
 const LEAST_ROW: usize = 10;
@@ -57,6 +58,7 @@ pub enum Response {
     Opened(OpenAnswer),
     LockedRows(LockedRows),
     Waits(Vec<Queue>),
+    Holds(Vec<(Key, Key)>),
 }
 
 pub type Outcome = Result<Response, Failure>;
@@ -170,6 +172,11 @@ fn put_response(out: &mut Vec<u8>, response: &Response) {
                 put_version(out, row);
             }
         }
+        Response::Holds(holds) => {
+            out.push(HOLDS);
+            put_varint(out, holds.len() as u64);
+            holds.iter().for_each(|hold| put_ends(out, hold));
+        }
         Response::Waits(queues) => {
             out.push(WAITS);
             put_varint(out, queues.len() as u64);
@@ -210,6 +217,7 @@ fn response(reader: &mut Reader) -> Option<Response> {
             lease: option(reader, lease)?,
             rows: list(reader, 2, version)?,
         }),
+        HOLDS => Response::Holds(list(reader, 2, ends)?),
         WAITS => Response::Waits(list(reader, LEAST_QUEUE, queue)?),
         _ => return None,
     })

@@ -9,6 +9,7 @@ use crate::kv::{
 use crate::near::{Announcement, FollowRequest, NearRequest};
 use crate::part::Part;
 use crate::shard_server::{ConfirmRequest, LeaseId, OpenRequest, SentCommit};
+use crate::two_phase::HoldRequest;
 use bytes::Bytes;
 use sharding::ShardId;
 use std::sync::Arc;
@@ -25,6 +26,7 @@ const NEAR_TIMESTAMP: u8 = 0x25;
 const FOLLOW: u8 = 0x26;
 const ANNOUNCE: u8 = 0x27;
 const SEQUENCED: u8 = 0x28;
+const HOLD: u8 = 0x2c;
 const RECALL: u8 = 0x2f;
 const READ_TIMESTAMP: u8 = 0x30;
 const GET: u8 = 0x31;
@@ -167,6 +169,7 @@ pub enum Request {
         number: u64,
         part: Part,
     },
+    Hold(HoldRequest),
     RollCall {
         live: Vec<TxnId>,
     },
@@ -254,6 +257,7 @@ fn kind(request: &Request) -> u8 {
         Request::Commit { request, .. } if request.staged.is_empty() => COMMIT,
         Request::Commit { .. } => COMMIT_STAGED,
         Request::Stage { .. } => STAGE,
+        Request::Hold(_) => HOLD,
         Request::RollCall { .. } => ROLL_CALL,
         Request::Waits { .. } => WAITS,
         Request::Open { .. } => OPEN,
@@ -409,6 +413,11 @@ fn put_request(out: &mut Vec<u8>, request: &Request) {
             put_varint(out, *number);
             part.put(out);
         }
+        Request::Hold(request) => {
+            put_txn(out, request.txn);
+            put_txn(out, request.name);
+            put_bytes(out, &request.record);
+        }
         Request::RollCall { live: all } | Request::Waits { of: all } => put_txns(out, all),
         Request::Open {
             call,
@@ -535,6 +544,11 @@ fn read_request(reader: &mut Reader, kind: u8) -> Option<Request> {
             number: reader.varint()?,
             part: Part::read(reader)?,
         },
+        HOLD => Request::Hold(HoldRequest {
+            txn: txn(reader)?,
+            name: txn(reader)?,
+            record: reader.bytes()?,
+        }),
         ROLL_CALL => Request::RollCall {
             live: txns(reader)?,
         },
@@ -697,12 +711,12 @@ fn put_commit(out: &mut Vec<u8>, request: &CommitRequest) {
     put_writes(out, &request.writes);
 }
 
-fn put_ends(out: &mut Vec<u8>, (first, last): &(Key, Key)) {
+pub(super) fn put_ends(out: &mut Vec<u8>, (first, last): &(Key, Key)) {
     put_bytes(out, first);
     put_bytes(out, last);
 }
 
-fn ends(reader: &mut Reader) -> Option<(Key, Key)> {
+pub(super) fn ends(reader: &mut Reader) -> Option<(Key, Key)> {
     Some((reader.bytes()?, reader.bytes()?))
 }
 

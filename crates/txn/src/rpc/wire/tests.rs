@@ -202,6 +202,9 @@ fn request() -> impl Strategy<Value = Request> {
                 Request::Recall { shard, commit }
             }
         ),
+        (txn(), txn(), bytes()).prop_map(|(txn, name, record)| {
+            Request::Hold(crate::two_phase::HoldRequest { txn, name, record })
+        }),
         (shard(), txn(), bytes(), any::<bool>()).prop_map(|(shard, txn, key, refuse)| {
             Request::Inquire {
                 shard,
@@ -399,6 +402,7 @@ fn response() -> impl Strategy<Value = Response> {
         (option::of(lease()), vec(version(), 0..3))
             .prop_map(|(lease, rows)| Response::LockedRows(LockedRows { lease, rows })),
         vec(queue(), 0..3).prop_map(Response::Waits),
+        vec((bytes(), bytes()), 0..3).prop_map(Response::Holds),
     ]
 }
 
