@@ -4,6 +4,7 @@
 //! alternates A B A B … for the given number of rounds; the table holds the medians and their ratio, turned
 //! so that above 1 always means that PhantomDB is better.
 
+mod backup;
 mod chart;
 mod cluster;
 mod commits;
@@ -43,6 +44,8 @@ pub enum Against {
     Cluster(cluster::Args),
     /// Commits that write 2 and 8 shards beside those that write one.
     Commits(commits::Args),
+    /// A backup beside pg_dump and pg_basebackup; what it costs point reads.
+    Backup(backup::Args),
     /// Sagas beside Procrastinate over PostgreSQL; what sleeping ones cost.
     Sagas(sagas::Args),
     /// Lag and CPU of a stream between clusters, beside PostgreSQL's logical replication.
@@ -97,6 +100,7 @@ pub async fn run(against: Against) -> Result<bool> {
         Against::Postgres(args) => beside_postgres(args).await,
         Against::Cluster(args) => cluster::run(args).await,
         Against::Commits(args) => commits::run(args).await,
+        Against::Backup(args) => backup::run(args).await,
         Against::Sagas(args) => sagas::run(args).await,
         Against::Replication(args) => replication::run(args).await,
         Against::Search(args) => search::run(args).await,

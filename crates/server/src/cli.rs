@@ -59,6 +59,10 @@ pub enum Command {
     /// See which tables are large
     #[command(subcommand)]
     Table(TableCommand),
+    /// Back up a cluster or a database; list and verify backups
+    Backup(Box<crate::operate::BackupArgs>),
+    /// Restore a cluster, a database or a table, also as it was at some time
+    Restore(Box<crate::operate::RestoreArgs>),
     /// Run the planner and scaling policies against a model of a large cluster
     Simulate(crate::simulate::SimulateArgs),
     /// Print the functions, types, settings and commands of this program, for the documentation

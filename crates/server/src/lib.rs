@@ -8,6 +8,7 @@
     reason = "this crate owns the real clocks, sockets, threads and tasks"
 )]
 
+mod backup_locations;
 pub mod cert;
 pub mod cli;
 pub mod client;

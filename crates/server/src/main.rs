@@ -26,6 +26,8 @@ fn main() -> ExitCode {
         Command::Statement(command) => server::operate::workload::statement(&command),
         Command::Table(command) => server::operate::workload::tables(&command),
         Command::Simulate(args) => server::simulate::run(&args),
+        Command::Backup(args) => server::operate::backup(&args),
+        Command::Restore(args) => server::operate::restore(&args),
         Command::Saga(command) => server::operate::saga(&command),
         Command::Cluster(command) => server::operate::cluster(&command),
     };

@@ -115,6 +115,8 @@ pub struct Instance {
     pub(crate) sagas: Sagas,
     /// The way to other clusters; set once.
     pub(crate) dialer: OnceLock<Arc<dyn replication::protocol::Dialer>>,
+    /// The way to backups; set once.
+    pub(crate) locations: OnceLock<Arc<dyn crate::backup::Locations>>,
     /// The temporary schemas of this instance's sessions.
     pub(crate) temporary_schemas: Mutex<std::collections::BTreeSet<u32>>,
     /// Set once by a node that belongs to a cluster.
@@ -192,6 +194,7 @@ impl Instance {
             jobs: Jobs::default(),
             sagas: Sagas::default(),
             dialer: OnceLock::new(),
+            locations: OnceLock::new(),
             temporary_schemas: Mutex::default(),
             cluster: OnceLock::new(),
             cluster_actions: Arc::default(),

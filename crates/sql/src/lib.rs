@@ -8,6 +8,7 @@
 pub mod access;
 mod admission;
 pub mod arrow_bridge;
+pub mod backup;
 pub mod cancel;
 pub mod catalog;
 pub mod cluster;

@@ -20,6 +20,7 @@
 //! again, which takes time and hides where the fault is. Parsers made for editors forgive too much, and their trees say
 //! `a || (b || c)`.
 
+pub mod backup;
 mod change;
 mod copy;
 mod cursor;

@@ -42,6 +42,7 @@ pub enum Statement {
         with_data: bool,
     },
     Copy(Box<CopyStatement>),
+    Backup(Box<crate::backup::BackupStatement>),
     Call(Box<ast::Function>),
     /// With its body in PL/pgSQL.
     Do(String),
@@ -319,6 +320,9 @@ impl Parser<'_> {
                 true => Ok(Statement::ChangeWith(query)),
                 false => select_into(query),
             };
+        }
+        if let Some(statement) = self.backup_statement()? {
+            return Ok(Statement::Backup(Box::new(statement)));
         }
         let TokenKind::Keyword(keyword) = self.peek().kind else {
             return Err(self.unexpected());

@@ -2,7 +2,7 @@
 //! Leaving the shell stops all of them and removes their folders; so do SIGTERM and the end of this process.
 
 mod autoscale;
-mod child;
+pub(crate) mod child;
 mod node;
 mod regions;
 mod shop;

@@ -4,6 +4,7 @@
 //! another when that one goes away). `picture` reads the cluster, `draw` prints it, `wait` follows a node that
 //! gives away what it has, and `progress` says how long that will take. `workload` is about statements, tables and sessions.
 
+mod backup;
 mod client;
 mod draw;
 mod picture;
@@ -13,6 +14,7 @@ mod timeline;
 mod wait;
 pub mod workload;
 
+pub use backup::{BackupArgs, RestoreArgs, backup, restore};
 pub use sagas::saga;
 
 use crate::cli::{ClusterCommand, NodeAction, NodeCommand, Reach};
@@ -110,13 +112,16 @@ fn run(
     reach: &Reach,
     work: impl AsyncFnOnce(&mut Client) -> Result<ExitCode, String>,
 ) -> Result<ExitCode, String> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .enable_all()
-        .build()
-        .map_err(|error| error.to_string())?;
-    runtime.block_on(async {
+    runtime()?.block_on(async {
         let mut client = Client::connect(&reach.url).await?;
         work(&mut client).await
     })
+}
+
+fn runtime() -> Result<tokio::runtime::Runtime, String> {
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .map_err(|error| error.to_string())
 }

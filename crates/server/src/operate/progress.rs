@@ -17,10 +17,17 @@ pub struct Progress {
     /// The most that was left.
     total: u64,
     next_line: Duration,
+    /// Where to look if nothing moves.
+    view: &'static str,
 }
 
 impl Progress {
     pub fn new() -> Progress {
+        Progress::of(1, "phantom.moves")
+    }
+
+    /// For work that is so much at least.
+    pub fn of(total: u64, view: &'static str) -> Progress {
         let bar = ProgressBar::with_draw_target(Some(100), ProgressDrawTarget::stderr());
         // A template of the program's own.
         if let Ok(style) = ProgressStyle::with_template("{bar:30} {msg}") {
@@ -29,7 +36,8 @@ impl Progress {
         Progress {
             bar: bar.with_finish(ProgressFinish::AndClear),
             pace: Pace::default(),
-            total: 1,
+            total,
+            view,
             next_line: Duration::ZERO,
         }
     }
@@ -42,7 +50,10 @@ impl Progress {
             Estimate::Unknown => format!("{percent} %, {words}"),
             Estimate::Seconds(it) => format!("{percent} %, {words}, about {} more", duration(it)),
             Estimate::Stalled => {
-                format!("{percent} %, {words}, none moved of late: see phantom.moves")
+                format!(
+                    "{percent} %, {words}, none moved of late: see {}",
+                    self.view
+                )
             }
         };
         if self.bar.is_hidden() && time >= self.next_line {

@@ -139,7 +139,7 @@ fn cell(rows: &Rows, column: usize) -> &str {
 }
 
 /// A text in SQL, whatever `standard_conforming_strings` is.
-fn literal(text: Option<&str>) -> String {
+pub(super) fn literal(text: Option<&str>) -> String {
     text.map_or_else(
         || "NULL::text".to_owned(),
         |text| format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''")),

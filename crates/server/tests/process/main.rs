@@ -10,6 +10,7 @@
 
 mod access;
 mod admission;
+mod backups;
 mod cluster;
 mod clusters;
 mod console;

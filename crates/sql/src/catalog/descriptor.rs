@@ -145,6 +145,9 @@ pub struct Table {
     /// Foreign keys of which this table is the referencing side.
     pub foreign_keys: Vec<ForeignKey>,
     pub next_index_id: u16,
+    /// Of a restored table: hidden row ids below this may be those that another cluster has given to its rows.
+    #[serde(default)]
+    pub first_row_id: i64,
     #[serde(default)]
     pub row_security: RowSecurity,
     pub comment: Option<String>,

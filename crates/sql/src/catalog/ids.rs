@@ -60,6 +60,21 @@ impl IdAllocator {
         self.take(&self.data, Counter::Data).await
     }
 
+    /// The first of so many successive object ids, and the first of so many data ids.
+    pub async fn reserve_runs(&self, objects: u32, data: u32) -> Result<(ObjectId, u32)> {
+        let objects = self.reserve(Counter::Objects, objects).await?;
+        Ok((objects.next, self.reserve(Counter::Data, data).await?.next))
+    }
+
+    /// Blocks of row ids that are reserved from now on do not begin below this one.
+    pub async fn skip_row_ids_below(&self, first: i64) -> Result<()> {
+        advance(&self.coordinator, Counter::Rows, |found| {
+            let next = found.map_or(FIRST_ROW_ID, i64::from_be_bytes);
+            Ok(((), next.max(first).to_be_bytes()))
+        })
+        .await
+    }
+
     /// From 1.
     pub async fn saga_id(&self) -> Result<i64> {
         let mut block = self.sagas.lock().await;
@@ -79,14 +94,14 @@ impl IdAllocator {
     async fn take(&self, block: &tokio::sync::Mutex<Block<u32>>, counter: Counter) -> Result<u32> {
         let mut block = block.lock().await;
         if block.next == block.end {
-            *block = self.reserve(counter).await?;
+            *block = self.reserve(counter, BLOCK).await?;
         }
         let id = block.next;
         block.next += 1;
         Ok(id)
     }
 
-    async fn reserve(&self, counter: Counter) -> Result<Block<u32>> {
+    async fn reserve(&self, counter: Counter, count: u32) -> Result<Block<u32>> {
         let first = match counter {
             Counter::Objects => FIRST_USER_OBJECT_ID,
             _ => FIRST_USER_DATA_ID,
@@ -94,7 +109,7 @@ impl IdAllocator {
         let used_up = || Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "object ids are used up");
         let (next, end) = advance(&self.coordinator, counter, |found| {
             let next = found.map_or(first, u32::from_be_bytes);
-            let end = next.checked_add(BLOCK).ok_or_else(used_up)?;
+            let end = next.checked_add(count).ok_or_else(used_up)?;
             if matches!(counter, Counter::Objects) && end > super::row_types::DERIVED_ID_STEP {
                 return Err(used_up());
             }
@@ -103,6 +118,13 @@ impl IdAllocator {
         .await?;
         Ok(Block { next, end })
     }
+}
+
+/// The first row id that a store has not given away, of which `row` reads the rows.
+pub fn next_row_id(row: impl FnOnce(&[u8]) -> Option<bytes::Bytes>) -> i64 {
+    let found = row(&counter_key(Counter::Rows as u8));
+    let found = found.and_then(|bytes| bytes.first_chunk().copied());
+    found.map_or(FIRST_ROW_ID, i64::from_be_bytes)
 }
 
 fn unreadable() -> Error {
@@ -167,9 +189,18 @@ impl RowIds {
 
     /// The first of so many successive ids, which are the caller's. At most 2³².
     pub async fn take(&self, count: usize) -> Result<i64> {
+        self.take_from(0, count).await
+    }
+
+    /// The same, none of them below `least`: see [`IdAllocator::skip_row_ids_below`].
+    pub async fn take_from(&self, least: i64, count: usize) -> Result<i64> {
         loop {
-            if let Some(first) = self.block.lock().take(count as i64) {
-                return Ok(first);
+            {
+                let mut block = self.block.lock();
+                block.next = block.next.max(least).min(block.end);
+                if let Some(first) = block.take(count as i64) {
+                    return Ok(first);
+                }
             }
             Box::pin(self.reserve(count as i64)).await?;
         }

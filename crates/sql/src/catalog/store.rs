@@ -17,6 +17,7 @@
 //! | 21 | part, data id | [`crate::statistics`] |
 //! | 34 | identifier | a prepared transaction: [`txn::two_phase`] |
 //! | 40 | name | a replication slot as JSON: [`crate::streams`] |
+//! | 41 | kind, id or name | backups, restores and their schedules: [`crate::backup`] |
 //!
 //! A name row is what keeps two transactions from making the same name: whoever creates, renames or
 //! drops an object locks its name row first and reads the newest version under the lock. In the same
@@ -49,6 +50,9 @@ const TEMPORARY_SCHEMAS: u32 = 11;
 pub(crate) const NOTIFICATIONS: u32 = 20;
 pub(crate) const STATISTICS: u32 = 21;
 pub(crate) const SLOTS: u32 = 40;
+pub(crate) const BACKUPS: u32 = 41;
+/// Those that a backup has. A restore makes names and rules anew.
+pub(crate) const BACKED_UP: [u32; 3] = [DESCRIPTORS, COUNTERS, SEQUENCES];
 
 /// Rows in one page when the catalog is read; bounds the memory of a page, not of the catalog.
 const PAGE_ROWS: usize = 1000;

@@ -8,7 +8,7 @@
 //! Nobody waits for it; but who has just loaded a table (a primary key that is added to it rewrites it) is about to use it. So it begins slowly:
 //! [`Position::pause_after`].
 //!
-//! Queries that began before are not disturbed: it waits until they have ended, and until replication slots have passed the drop.
+//! Queries that began before are not disturbed: it waits until they have ended, and until replication slots and backups have passed the drop.
 //! Then nobody can read the rows, so the store
 //! removes them for good, and many more of them with each batch (`node/src/log_writer/replaced.rs`).
 
@@ -86,6 +86,7 @@ pub async fn delete_dropped(
     let oldest = coordinator.snapshots().oldest();
     if oldest.is_some_and(|oldest| oldest < marked_at)
         || crate::streams::slots::need_rows(coordinator.shards(), marked_at).await?
+        || crate::backup::ledger::need_rows(coordinator.shards(), marked_at).await?
     {
         return Ok(Some(0));
     }

@@ -172,6 +172,7 @@ async fn begin(d: &mut DdlContext<'_>, create: &ast::CreateTable) -> Result<Opti
         checks: Vec::new(),
         foreign_keys: Vec::new(),
         next_index_id: FIRST_INDEX_ID,
+        first_row_id: 0,
         comment: None,
         options,
         sharding: Sharding::default(),

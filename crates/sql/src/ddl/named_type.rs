@@ -38,11 +38,21 @@ pub(super) async fn create_type(
     Ok("CREATE TYPE")
 }
 
+/// Enum types must have no position in common. A restored one has those that follow from its id in another cluster.
+fn has_positions_of(d: &DdlContext<'_>, oid: ObjectId) -> Result<bool> {
+    let first = EnumType::new(oid, oid, "", [(oid, String::new())])?.labels()[0].position;
+    let mut all = d.catalog.named_types(d.database);
+    Ok(all.any(|it| matches!(&it.sql_type, SqlType::Enum(own) if own.value_at(first).is_ok())))
+}
+
 /// Claims a name for a new type, whose descriptor the caller completes and writes.
 pub(super) async fn begin(d: &mut DdlContext<'_>, name: &ObjectName) -> Result<NamedType> {
     let (schema, name) = object_name(d, name)?;
     let schema = d.creation_schema(schema.as_deref()).await?;
-    let oid = d.ids.object_id().await?;
+    let mut oid = d.ids.object_id().await?;
+    while has_positions_of(d, oid)? {
+        oid = d.ids.object_id().await?;
+    }
     claim(d, schema.oid, &name, oid).await?;
     Ok(NamedType {
         oid,

@@ -285,9 +285,9 @@ impl<'a> Writer<'a> {
             }
             key
         } else {
-            prepared
-                .codec
-                .row_id_key(&row, self.ctx.row_ids.take(1).await?)
+            let least = prepared.codec.table().first_row_id;
+            let id = self.ctx.row_ids.take_from(least, 1).await?;
+            prepared.codec.row_id_key(&row, id)
         };
         let key = Key::from(key);
         let value = prepared.codec.encode_row(&row)?;
@@ -388,9 +388,10 @@ impl<'a> Writer<'a> {
     /// with one of them, changes nothing and returns `false`: inserted one by one, the first that
     /// fails is the one whose error the client gets.
     async fn insert_fresh(&mut self, prepared: &Prepared, rows: &mut [Row]) -> Result<bool> {
+        let least = prepared.codec.table().first_row_id;
         let first_id = match prepared.codec.has_primary_key() {
             true => None,
-            false => Some(self.ctx.row_ids.take(rows.len()).await?),
+            false => Some(self.ctx.row_ids.take_from(least, rows.len()).await?),
         };
         let Some(batches) = self.fresh_batches(prepared, rows, first_id) else {
             return Ok(false);

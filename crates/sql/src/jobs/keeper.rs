@@ -96,7 +96,7 @@ impl Instance {
                 self.run_job(job);
             }
         }
-        Ok(())
+        crate::backup::schedules::start_due(self).await
     }
 
     /// Makes this instance the owner of a job that still looks as it was seen.

@@ -14,6 +14,8 @@ pub enum Work {
     Deletion(OldEntries),
     /// A standing job: all that becomes due in this partition of sagas (`sagas::runner`).
     Sagas(usize),
+    /// A backup or a restore, which has a row of its own ([`crate::backup`]).
+    Backup,
     /// What a job is left with that cannot even be undone.
     Nothing,
 }
@@ -219,7 +221,11 @@ impl Work {
         match self {
             Work::Index(build) => build.rows.pace(taken),
             Work::Copy(copy) => copy.rows.pace(taken),
-            Work::Constraint(_) | Work::Deletion(_) | Work::Sagas(_) | Work::Nothing => {}
+            Work::Constraint(_)
+            | Work::Deletion(_)
+            | Work::Sagas(_)
+            | Work::Backup
+            | Work::Nothing => {}
         }
     }
 
@@ -229,7 +235,7 @@ impl Work {
             Work::Index(build) => Some(&build.rows.read),
             Work::Copy(copy) => Some(&copy.rows.read),
             Work::Constraint(check) => Some(&check.read),
-            Work::Deletion(_) | Work::Sagas(_) | Work::Nothing => None,
+            Work::Deletion(_) | Work::Sagas(_) | Work::Backup | Work::Nothing => None,
         }
     }
 }

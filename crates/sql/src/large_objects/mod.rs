@@ -22,11 +22,12 @@ use crate::context::{ReadView, StatementContext};
 use crate::pg_catalog::VirtualTable;
 use crate::pg_catalog::relations::database;
 use crate::table_codec::prefix_span;
-use txn::kv::{Key, Span, Value};
+use std::collections::BTreeMap;
+use txn::kv::{Key, Span, Value, Write};
 use types::{Datum, Error, Result, Row, SqlState, key};
 
 /// The last id below those of tables with shards of their own. The allocator of data ids counts up from far below.
-const DATA_ID: u32 = key::FIRST_SEPARATE_TABLE_ID - 1;
+pub(crate) const DATA_ID: u32 = key::FIRST_SEPARATE_TABLE_ID - 1;
 const HEADERS: u16 = 1;
 const PAGES: u16 = 2;
 
@@ -139,6 +140,33 @@ pub async fn find(
     })
     .await?;
     Ok(found)
+}
+
+/// The keys of the objects of one database, or of all.
+pub(crate) fn spans(database: Option<ObjectId>) -> [Span; 2] {
+    [HEADERS, PAGES].map(|index| prefix_span(&key_of(index, database.as_slice())))
+}
+
+/// A write of another cluster, for the database and the owner that the object has here. `None`: its database is not wanted.
+pub(crate) fn moved(
+    (key, mut value): Write,
+    databases: &BTreeMap<ObjectId, ObjectId>,
+    owner: impl Fn(ObjectId) -> ObjectId,
+) -> Result<Option<Write>> {
+    let parts = key::split_index_prefix(&key);
+    let parts = parts.and_then(|(_, index, rest)| Some((index, rest.split_first_chunk()?)));
+    let (index, (database, rest)) =
+        parts.ok_or_else(|| Error::corrupt("a large object's key is too short"))?;
+    let Some(database) = databases.get(&u32::from_be_bytes(*database)) else {
+        return Ok(None);
+    };
+    if let (HEADERS, Some(stored)) = (index, &mut value) {
+        let mut header = Header::decode(stored)?;
+        header.owner = owner(header.owner);
+        *stored = header.encode().into();
+    }
+    let key = [&key_of(index, &[*database])[..], rest].concat();
+    Ok(Some((key.into(), value)))
 }
 
 /// The rows of `pg_largeobject_metadata` and `pg_largeobject`; `None` for other tables.

@@ -91,6 +91,7 @@ pub fn virtual_tables() -> Arc<VirtualTables> {
         let mut tables = definitions::build(COMPUTED);
         crate::cluster::tables().for_each(|table| tables.add(table));
         shard_views::tables().for_each(|table| tables.add(table));
+        crate::backup::views::tables().for_each(|table| tables.add(table));
         crate::jobs::tables().for_each(|table| tables.add(table));
         tables.add(crate::admission::view::table());
         crate::sagas::views::tables().for_each(|table| tables.add(table));

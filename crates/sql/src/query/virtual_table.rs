@@ -91,6 +91,7 @@ impl VirtualData {
             false => crate::large_objects::rows_of(&self.table, context).await,
         };
         let stored = stored.or(crate::admission::view::rows_of(&self.table, context).await);
+        let stored = stored.or(crate::backup::views::rows_of(&self.table, context).await);
         let stored = stored.or(crate::streams::views::rows_of(&self.table, context).await);
         let stored =
             stored

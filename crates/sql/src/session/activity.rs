@@ -64,6 +64,7 @@ impl Activity {
 impl Session {
     /// A statement of the client begins.
     pub(super) fn note_query(&self, text: &str) {
+        let text = &*syntax::text::without_secrets(text);
         let mut end = text.len().min(MAX_QUERY_BYTES);
         while !text.is_char_boundary(end) {
             end -= 1;

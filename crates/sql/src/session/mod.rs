@@ -18,6 +18,7 @@ pub mod activity;
 mod admission;
 mod analyser;
 mod analyze;
+mod backup;
 mod channels;
 mod clusters;
 mod constraints;

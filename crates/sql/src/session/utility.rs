@@ -35,6 +35,7 @@ impl Session {
     ) -> Result<Option<Arc<[ResultColumn]>>> {
         Ok(match statement {
             Statement::Show(name) => Some(text_columns(&[&name.to_lowercase()])),
+            Statement::Backup(backup) => super::backup::columns(backup),
             Statement::ShowAll => Some(text_columns(&["name", "setting", "description"])),
             Statement::Explain { options, .. } => Some(super::explain::columns(*options)),
             Statement::Fetch(fetch) if !fetch.moves_only => {
@@ -168,6 +169,7 @@ impl Session {
             }
             Statement::Fetch(fetch) => return Box::pin(self.run_fetch(fetch)).await,
             Statement::CloseCursor(name) => self.run_close(name.as_deref())?,
+            Statement::Backup(backup) => return Box::pin(self.run_backup(backup)).await,
             Statement::Copy(copy) => return Box::pin(self.run_copy(copy)).await,
             Statement::Explain { options, statement } => {
                 let declared = prepared.declared_types();

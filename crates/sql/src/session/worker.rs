@@ -26,6 +26,9 @@ const DELETION_REST: Duration = Duration::from_millis(50);
 
 /// Does a job until it has ended, the instance is gone, or another one has the job.
 pub(crate) async fn work(weak: &Weak<Instance>, mut job: Job, canceled: &CancelToken) {
+    if job.work == Work::Backup {
+        return Box::pin(crate::backup::worker::work(weak, job, canceled)).await;
+    }
     let mut failure: Option<Error> = None;
     let mut rest = FIRST_REST;
     loop {
@@ -158,7 +161,7 @@ impl Session {
             Work::Index(build) => Some(self.owner_of(build.table).await?),
             Work::Constraint(check) => Some(self.owner_of(check.table).await?),
             Work::Copy(copy) => Some(self.owner_of(copy.table).await?),
-            Work::Deletion(_) | Work::Sagas(_) | Work::Nothing => None,
+            Work::Deletion(_) | Work::Sagas(_) | Work::Backup | Work::Nothing => None,
         };
         let _acting = owner.map(|owner| self.act_as(Actor::Role(owner)));
         if self.with_ddl_waiting(self.short_wait(), step).await? {

@@ -104,7 +104,7 @@ pub(super) async fn read(
 }
 
 /// By data id.
-pub(super) async fn row_counts(shards: &Arc<dyn Shards>) -> Result<BTreeMap<u32, f64>> {
+pub(crate) async fn row_counts(shards: &Arc<dyn Shards>) -> Result<BTreeMap<u32, f64>> {
     let (span, mut counts) = (
         span_of(&system_key(STATISTICS, &[ROW_COUNTS])),
         BTreeMap::new(),

@@ -3,6 +3,7 @@
 mod normalise;
 mod place;
 
+pub use crate::backup::without_secrets;
 pub use normalise::{Literal, Normalised, normalise};
 pub use place::located;
 

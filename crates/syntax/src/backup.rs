@@ -1,0 +1,258 @@
+//! BACKUP, RESTORE and their kin, which PostgreSQL does not have (`docs/backup.md`). None of their words is a keyword.
+
+use crate::keywords::Keyword as K;
+use crate::lexer::{Symbol, Token, TokenKind, tokens};
+use crate::names::folded;
+use crate::parser::Parser;
+use std::borrow::Cow;
+use types::Result;
+
+/// The words that such statements begin with.
+const BEGINNINGS: [&[&str]; 7] = [
+    &["backup"],
+    &["restore"],
+    &["show", "backups", "in"],
+    &["cancel", "backup"],
+    &["cancel", "restore"],
+    &["create", "backup", "schedule"],
+    &["drop", "backup", "schedule"],
+];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BackupStatement {
+    Backup {
+        /// CREATE BACKUP SCHEDULE, with its name.
+        schedule: Option<String>,
+        /// `None`: the cluster.
+        database: Option<String>,
+        place: Place,
+    },
+    Restore {
+        object: Restored,
+        new_name: Option<String>,
+        as_of: Option<String>,
+        place: Place,
+    },
+    /// SHOW BACKUPS IN.
+    Show(String),
+    Cancel(u32),
+    DropSchedule {
+        name: String,
+        if_exists: bool,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Restored {
+    All,
+    Database(String),
+    /// The parts of its name.
+    Table(Vec<String>),
+}
+
+/// A location, and what `WITH (…)` says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Place {
+    pub url: String,
+    pub options: Vec<(String, Option<String>)>,
+}
+
+impl BackupStatement {
+    /// Its command tag.
+    pub fn command(&self) -> &'static str {
+        match self {
+            BackupStatement::Backup { schedule: None, .. } => "BACKUP",
+            BackupStatement::Backup { .. } => "CREATE BACKUP SCHEDULE",
+            BackupStatement::Restore { .. } => "RESTORE",
+            BackupStatement::Show(_) => "SHOW",
+            BackupStatement::Cancel(_) => "CANCEL",
+            BackupStatement::DropSchedule { .. } => "DROP BACKUP SCHEDULE",
+        }
+    }
+}
+
+impl Parser<'_> {
+    pub(crate) fn backup_statement(&mut self) -> Result<Option<BackupStatement>> {
+        let is_here = |words: &&[&str]| (0..words.len()).all(|at| self.is_word(at, words[at]));
+        let Some(words) = BEGINNINGS.into_iter().find(is_here) else {
+            return Ok(None);
+        };
+        for _ in words {
+            self.next();
+        }
+        Ok(Some(match words[0] {
+            "backup" => self.backup(None)?,
+            "restore" => self.restore()?,
+            "show" => BackupStatement::Show(self.string()?),
+            "cancel" => {
+                let id = self.token_text(self.peek()).parse();
+                let id = id.map_err(|_| self.unexpected())?;
+                self.next();
+                BackupStatement::Cancel(id)
+            }
+            "create" => {
+                let name = folded(&self.column_id()?);
+                self.backup(Some(name))?
+            }
+            _ => BackupStatement::DropSchedule {
+                if_exists: self.eat_all(&[K::If, K::Exists]),
+                name: folded(&self.column_id()?),
+            },
+        }))
+    }
+
+    fn backup(&mut self, schedule: Option<String>) -> Result<BackupStatement> {
+        let database = self.name_after(K::Database)?;
+        self.expect(K::To)?;
+        let (url, options) = (self.string()?, self.backup_options()?);
+        Ok(BackupStatement::Backup {
+            schedule,
+            database,
+            place: Place { url, options },
+        })
+    }
+
+    fn restore(&mut self) -> Result<BackupStatement> {
+        let mut object = self
+            .name_after(K::Database)?
+            .map_or(Restored::All, Restored::Database);
+        if object == Restored::All && self.eat(K::Table) {
+            let name = self.qualified_name()?.0;
+            let parts = name.iter().filter_map(|part| part.as_ident());
+            object = Restored::Table(parts.map(folded).collect());
+        }
+        let new_name = match object {
+            Restored::All => None,
+            _ => self.name_after(K::As)?,
+        };
+        self.expect(K::From)?;
+        let url = self.string()?;
+        let as_of = self.eat_all(&[K::As, K::Of]).then(|| self.string());
+        Ok(BackupStatement::Restore {
+            object,
+            new_name,
+            as_of: as_of.transpose()?,
+            place: Place {
+                url,
+                options: self.backup_options()?,
+            },
+        })
+    }
+
+    fn name_after(&mut self, keyword: K) -> Result<Option<String>> {
+        let name = self.eat(keyword).then(|| self.column_id()).transpose()?;
+        Ok(name.as_ref().map(folded))
+    }
+
+    fn backup_options(&mut self) -> Result<Vec<(String, Option<String>)>> {
+        if !self.eat(K::With) {
+            return Ok(Vec::new());
+        }
+        self.in_parens(|parser| {
+            let name = folded(&parser.label()?);
+            if parser.at(Symbol::Comma) || parser.at(Symbol::RightParen) {
+                return Ok((name, None));
+            }
+            parser.eat(Symbol::Equal);
+            let value = match parser.peek().kind {
+                TokenKind::Integer | TokenKind::Name | TokenKind::Keyword(_) => {
+                    let token = parser.next();
+                    parser.token_text(token).to_owned()
+                }
+                _ => parser.string()?,
+            };
+            Ok((name, Some(value)))
+        })
+    }
+}
+
+/// A location without the credentials that may follow its path.
+pub fn shown_location(url: &str) -> &str {
+    let plain = url.split(['?', '#']).next().unwrap_or(url);
+    // A password in the place of a user's may hold a slash, so nothing tells where it ends.
+    match plain.starts_with("file:///") || !plain.contains('@') {
+        true => plain.trim_end_matches('/'),
+        false => "***",
+    }
+}
+
+/// The text of one or several statements as it may be shown and logged: without the credentials and options of backups.
+pub fn without_secrets(sql: &str) -> Cow<'_, str> {
+    let has = |word: &str| {
+        let mut parts = sql.as_bytes().windows(word.len());
+        parts.any(|part| part.eq_ignore_ascii_case(word.as_bytes()))
+    };
+    // All other texts must cost next to nothing.
+    if !sql.contains(":/") || !(has("backup") || has("restore")) {
+        return Cow::Borrowed(sql);
+    }
+    let Ok((tokens, _)) = tokens(sql) else {
+        return Cow::Borrowed("");
+    };
+    let (mut shown, mut copied) = (String::new(), 0);
+    for statement in tokens.split(|token| token.kind == TokenKind::Symbol(Symbol::Semicolon)) {
+        let is_word = |token: &Token, word: &str| token.text(sql).eq_ignore_ascii_case(word);
+        let begins = |words: &&[&str]| {
+            let mut pairs = statement.iter().zip(*words);
+            statement.len() > words.len() && pairs.all(|(token, word)| is_word(token, word))
+        };
+        if !BEGINNINGS.iter().any(begins) {
+            continue;
+        }
+        let mut has_options = false;
+        for pair in statement.windows(2) {
+            let (before, token) = (pair[0], pair[1]);
+            has_options |= is_word(&before, "with");
+            let is_value = has_options
+                && (before.kind == TokenKind::Symbol(Symbol::Equal)
+                    || is_word(&before, "passphrase"));
+            let hidden = match token.kind {
+                TokenKind::String if !has_options => {
+                    format!("'{}'", shown_location(token.text(sql).trim_matches('\'')))
+                }
+                TokenKind::End | TokenKind::Symbol(_) => continue,
+                TokenKind::Keyword(_)
+                | TokenKind::Name
+                | TokenKind::QuotedName
+                | TokenKind::Integer
+                    if !is_value =>
+                {
+                    continue;
+                }
+                _ => "'***'".to_owned(),
+            };
+            // A broken token stands at the text's end, and is all that follows the one before it.
+            let start = match token.kind {
+                TokenKind::Broken => before.end(),
+                _ => token.start(),
+            };
+            shown.push_str(&sql[copied..start]);
+            shown.push_str(&hidden);
+            copied = token.end();
+        }
+    }
+    Cow::Owned(shown + &sql[copied..])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_secrets;
+
+    #[test]
+    fn secrets_are_hidden_and_other_texts_stay() {
+        for (sql, shown) in [
+            (
+                "SELECT 'a'; backup TO 's3://b/p?secret_access_key=k' WITH (passphrase = $$p$$, incremental)",
+                "SELECT 'a'; backup TO 's3://b/p' WITH (passphrase = '***', incremental)",
+            ),
+            (
+                "RESTORE FROM 's3://id:k/k@b' AS OF '2026-01-01' WITH (passphrase word)",
+                "RESTORE FROM '***' AS OF '2026-01-01' WITH (passphrase '***')",
+            ),
+            ("SHOW BACKUPS IN 's3://b?token=cut", "SHOW BACKUPS IN'***'"),
+            ("SELECT 'http://backup?a'", "SELECT 'http://backup?a'"),
+        ] {
+            assert_eq!(without_secrets(sql), shown);
+        }
+    }
+}
