@@ -25,6 +25,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Mutex;
+use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, NoTls};
 
 /// Generated rows are sent in pieces of about this many bytes.
@@ -275,17 +276,17 @@ async fn load(
     }
     bar.set_message("creating tables");
     for statement in shop::SCHEMA {
-        client.batch_execute(statement).await?;
+        persist(async || client.batch_execute(statement).await).await?;
     }
     copy(&client, bar, "customers", shop::CUSTOMERS, shop::customer).await?;
     copy(&client, bar, "products", shop::PRODUCTS, shop::product).await?;
     copy(&client, bar, "orders", orders, shop::order).await?;
     copy(&client, bar, "order_items", orders, shop::order_items).await?;
     bar.set_message("defining the checkout");
-    client.batch_execute(shop::CHECKOUT).await?;
+    persist(async || client.batch_execute(shop::CHECKOUT).await).await?;
     for statement in regions::SCHEMA.iter().filter(|_| over_regions) {
         bar.set_message("placing it in regions");
-        client.batch_execute(statement).await?;
+        persist(async || client.batch_execute(statement).await).await?;
     }
     Ok(client)
 }
@@ -302,21 +303,39 @@ async fn copy(
     let mut first = 1;
     while first <= count {
         let last = count.min(first + COPY_IDS - 1);
-        let sink = client.copy_in::<_, Bytes>(&copy).await?;
-        pin_mut!(sink);
-        let mut piece = String::new();
-        for id in first..=last {
-            write(id, &mut piece);
-            if piece.len() >= PIECE_BYTES {
-                sink.send(Bytes::from(std::mem::take(&mut piece))).await?;
+        persist(async || {
+            let sink = client.copy_in::<_, Bytes>(&copy).await?;
+            pin_mut!(sink);
+            let mut piece = String::new();
+            for id in first..=last {
+                write(id, &mut piece);
+                if piece.len() >= PIECE_BYTES {
+                    sink.send(Bytes::from(std::mem::take(&mut piece))).await?;
+                }
             }
-        }
-        sink.send(Bytes::from(piece)).await?;
-        sink.finish().await?;
+            sink.send(Bytes::from(piece)).await?;
+            sink.finish().await.map(drop)
+        })
+        .await?;
         bar.inc(u64::from(last - first + 1));
         first = last + 1;
     }
     Ok(())
+}
+
+/// How often a transaction is tried that a moving lease makes fail: the cluster is still spreading its shards.
+const ATTEMPTS: usize = 10;
+
+async fn persist(
+    transaction: impl AsyncFn() -> Result<(), tokio_postgres::Error>,
+) -> Result<(), tokio_postgres::Error> {
+    for _ in 1..ATTEMPTS {
+        match transaction().await {
+            Err(error) if error.code() == Some(&SqlState::T_R_SERIALIZATION_FAILURE) => {}
+            done => return done,
+        }
+    }
+    transaction().await
 }
 
 fn chain(error: &tokio_postgres::Error) -> String {
