@@ -11,7 +11,8 @@ const { chromium } = require("playwright-core");
 const shop = require("./shop.js");
 
 const DEADLINE_MILLIS = 90_000;
-const MAX_SCREENSHOT_BYTES = 150_000;
+/** A larger picture is cut off at its bottom. */
+const MAX_SCREENSHOT_BYTES = 150 * 1024;
 const [WIDE, NARROW] = [{ width: 1280, height: 800 }, { width: 390, height: 844 }];
 /** The browser is told that this is 127.0.0.1, as a site's DNS could. */
 const FOREIGN_NAME = "db.example.test";
@@ -67,8 +68,10 @@ async function inspect(shots = {}) {
     assert.deepEqual(violations.map(({ id, nodes }) => `${id}: ${nodes[0].html} ${nodes[0].failureSummary}`), []);
     assert.ok((await page.evaluate("document.documentElement.scrollWidth")) <= size.width, `wider than ${size.width} pixels`);
     if (!name || !process.env.SCREENSHOTS) continue;
-    const picture = await page.screenshot();
-    assert.ok(picture.length < MAX_SCREENSHOT_BYTES, `${name} has ${picture.length} bytes`);
+    let picture = await page.screenshot();
+    for (let height = size.height - 40; picture.length > MAX_SCREENSHOT_BYTES; height -= 40) {
+      picture = await page.screenshot({ clip: { x: 0, y: 0, width: size.width, height } });
+    }
     fs.mkdirSync(process.env.SCREENSHOTS, { recursive: true });
     fs.writeFileSync(path.join(process.env.SCREENSHOTS, `${name}.png`), picture);
   }
@@ -141,7 +144,7 @@ async function ofWork(admin, saga) {
     await inspect();
     await page.keyboard.press("Tab");
     await page.keyboard.press("Enter");
-    await sees("[role=status]", "has ended");
+    await sees("[role=status] p", "has ended");
     await done;
     await sees("main", "Nobody waits for a lock");
   });
@@ -177,7 +180,7 @@ async function ofCluster(admin, nodes) {
   });
   await step("health in a sentence", async () => {
     await visit("Overview");
-    await sees(".health.good", new RegExp(`All is well.*${nodes.length} nodes`));
+    await sees(".health.good", new RegExp(`All is well.*${nodes.length} node`));
     await inspect({ wide: "overview", narrow: "phone" });
   });
 }
@@ -204,6 +207,13 @@ async function tour() {
   });
   await ofWork(admin, saga);
   await ofCluster(admin, nodes);
+  await step("a node that is gone is not shown as well", async () => {
+    await page.route("**/api/sql", (route) => route.abort());
+    await sees("main .report", "does not answer");
+    await page.locator(".health").waitFor({ state: "detached" });
+    await page.unrouteAll();
+    await sees(".health", "All is well");
+  });
   await step("by another name it takes a password, and a page says what a role may not see", async () => {
     await button("Log out").click();
     await sees("h1", "Log in");

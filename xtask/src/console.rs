@@ -22,9 +22,9 @@ pub struct Args {
     /// The browser [default: chromium, found on PATH].
     #[arg(long)]
     browser: Option<PathBuf>,
-    /// Three nodes without regions, instead of nine in three.
+    /// So many nodes without regions, instead of nine in three.
     #[arg(long)]
-    small: bool,
+    nodes: Option<u32>,
     /// Replace the screenshots in docs/console.
     #[arg(long)]
     publish: bool,
@@ -54,12 +54,12 @@ pub fn run(args: Args) -> Result<bool> {
     let scratch = Scratch::open(args.keep)?;
     let packages = scratch.folder_with_browser_driver()?;
 
-    let shape = match args.small {
-        true => "--nodes=3",
-        false => "--regions=3",
+    let shape = match args.nodes {
+        Some(nodes) => format!("--nodes={nodes}"),
+        None => "--regions=3".to_owned(),
     };
     let started = tied_to_this_task(program.path(), "TERM")
-        .args(["demo", shape])
+        .args(["demo", shape.as_str()])
         .stdin(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn();

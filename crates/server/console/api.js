@@ -2,6 +2,8 @@
 
 /** A page's query that takes longer is given up. */
 const PAGE_TIMEOUT_MILLIS = 20_000;
+/** A node that is silent this much longer is taken to be gone: a page must not go on saying that all is well. */
+const SILENCE_MILLIS = 5000;
 
 /** `{ token, user, database }`, or null. */
 export const login = () => JSON.parse(sessionStorage.getItem("login"));
@@ -15,17 +17,17 @@ function setLogin(value) {
 /** Throws errors as the node reports them: `{ code, message, detail, hint, position }`. */
 async function request(path, body, signal) {
   const headers = { "content-type": "application/json" };
-  if (login()) headers.authorization = `Bearer ${login().token}`;
-  let response;
+  const token = login()?.token;
+  if (token) headers.authorization = `Bearer ${token}`;
+  let response, answer;
   try {
     response = await fetch(`api/${path}`, { method: body ? "POST" : "GET", headers, body: body && JSON.stringify(body), signal });
-  } catch (error) {
-    throw signal?.aborted ? error : { message: "This node does not answer.", hint: "Every node of the cluster has a console." };
+    if (response.headers.get("content-type") === "application/json") answer = await response.json();
+  } catch {
+    throw { message: "This node does not answer.", hint: "Every node of the cluster has a console." };
   }
-  const answer = await response.json().catch(() => null);
-  signal?.throwIfAborted();
   if (response.ok) return answer;
-  if (response.status === 401 && login()) setLogin(null);
+  if (response.status === 401 && token && token === login()?.token) setLogin(null);
   throw answer?.error ?? { message: `HTTP status ${response.status}` };
 }
 
@@ -37,7 +39,7 @@ export async function logIn(user, password, database) {
 }
 
 export async function logOut() {
-  await request("logout", {}).catch(() => {});
+  await request("logout", {}, AbortSignal.timeout(SILENCE_MILLIS)).catch(() => {});
   sessionStorage.clear();
   setLogin(null);
 }
@@ -62,8 +64,9 @@ function value(text, type) {
 }
 
 /** The rows of one query, as objects with numbers, dates and booleans. */
-export async function rows(sql, options = {}) {
-  const { results, error } = await run(sql, { timeout: PAGE_TIMEOUT_MILLIS, ...options });
+export async function rows(sql, { write, timeout = PAGE_TIMEOUT_MILLIS, signal } = {}) {
+  const ends = [AbortSignal.timeout(timeout + SILENCE_MILLIS), signal].filter(Boolean);
+  const { results, error } = await run(sql, { write, timeout, signal: AbortSignal.any(ends) });
   if (error) throw error;
   const { columns, rows, truncated } = results.at(-1);
   const objects = rows.map((row) => Object.fromEntries(columns.map(({ name, type }, at) => [name, value(row[at], type)])));

@@ -26,6 +26,7 @@ const PAGES = new Map(Object.values(GROUPS).flatMap(Object.entries));
 const REFRESH_MILLIS = 3000;
 /** What is slow rests this many times as long as it took, so that a console is no load. */
 const REST = 5;
+const MAX_REST_MILLIS = 15_000;
 
 const app = document.getElementById("app");
 let view = null;
@@ -39,7 +40,7 @@ function repeated(work) {
     const began = performance.now();
     due = Infinity;
     await work();
-    due = performance.now() + (performance.now() - began) * REST;
+    due = performance.now() + Math.min((performance.now() - began) * REST, MAX_REST_MILLIS);
   };
 }
 
@@ -62,7 +63,7 @@ class View {
     const body = h("div.body", { "aria-busy": "true" }, nothing("Loading…"));
     const load = repeated(async () => {
       try {
-        patch(body, await draw(...(await Promise.all(sql.map((it) => rows(it, { signal: this.signal, ...(timeout && { timeout }) }))))));
+        patch(body, await draw(...(await Promise.all(sql.map((it) => rows(it, { signal: this.signal, timeout }))))));
       } catch (error) {
         if (!this.signal.aborted) patch(body, report(error));
       }

@@ -4,6 +4,7 @@
 //! and the client, and cancels the first. That one is never dropped in the middle, since it may be committing.
 
 use crate::compute::{self, Compute};
+use crate::wire::limits::LONG_MESSAGE_BYTES;
 use futures::StreamExt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -154,8 +155,9 @@ impl Answer {
                 "invalid byte sequence for encoding \"UTF8\": 0x00",
             ));
         }
-        // Nothing here is worth a delay of other clients' short statements.
-        compute::make_way().await;
+        if sql.len() >= LONG_MESSAGE_BYTES {
+            compute::make_way().await;
+        }
         let end = session.end_token();
         let mut query = session.simple(sql);
         loop {
@@ -224,7 +226,10 @@ impl Answer {
                     }
                     outcome.rows.push(values);
                 }
-                compute::make_way().await;
+                // Short answers stay where they go first: the console is wanted most when a node is busy.
+                if outcome.rows.len() >= ROWS_PER_PAUSE || self.bytes >= MAX_VALUE_BYTES {
+                    compute::make_way().await;
+                }
             }
         }
         Ok(outcome)
