@@ -165,7 +165,7 @@ impl Place<'_> {
                 vec![fitting.collect(), self.keywords()]
             }
             [.., owner, dot] if dot.text == "." => self.members(&owner.name().unwrap_or_default()),
-            [.., last] if command == before.len().checked_sub(2) => match last.text {
+            [.., last] if command.is_some_and(|at| at + 2 == before.len()) => match last.text {
                 "c" | "connect" => vec![names.databases.clone()],
                 "df" | "sf" => vec![self.functions(None, "")],
                 _ => self.relations(),

@@ -42,12 +42,21 @@ pub fn editor(names: Arc<Mutex<Names>>) -> rustyline::Result<SqlEditor> {
         .auto_add_history(false)
         .build();
     let mut editor = Editor::with_config(config)?;
+    release_interrupts();
     editor.set_helper(Some(SqlHelper { names }));
     if let Some(file) = history_file() {
         // The first time there is none.
         let _ = editor.load_history(&file);
     }
     Ok(editor)
+}
+
+/// The editor reads Ctrl-C as a key, and catches SIGINT too. It would remember one that was meant for a statement, and drop the
+/// line that is being typed when the window next changes its size.
+#[expect(unsafe_code, reason = "rustyline has no option for it")]
+fn release_interrupts() {
+    // SAFETY: the default action runs no code of ours.
+    unsafe { libc::signal(libc::SIGINT, libc::SIG_DFL) };
 }
 
 /// Adds to the history, at once also to its file. Not what begins with a blank or may hold a password.

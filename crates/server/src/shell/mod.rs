@@ -167,7 +167,7 @@ impl Shell {
 
     /// Reads and runs statements until the user leaves.
     pub fn interact(&mut self) {
-        // Before the first statement: the editor takes SIGINT from whoever has had it, and we pass it on.
+        // Before the first statement: the editor takes SIGINT from whoever has had it.
         let mut editor = match editor::editor(Arc::clone(&self.names)) {
             Ok(editor) => editor,
             Err(error) => {
@@ -176,6 +176,8 @@ impl Shell {
             }
         };
         self.is_interactive = true;
+        // From now on Ctrl-C ends no shell, also not in a pager or in `\!`.
+        let _ = self.is_interrupted();
         loop {
             self.hear_news();
             self.reconnect_if_closed();

@@ -255,7 +255,7 @@ impl Shell {
         answer.map_err(|failure: Failure| ShellError(failure.text(sql)))
     }
 
-    fn is_interrupted(&mut self) -> Result<bool, ShellError> {
+    pub(super) fn is_interrupted(&mut self) -> Result<bool, ShellError> {
         let interrupts = interrupts(&mut self.interrupts, &self.runtime)?;
         Ok(interrupts.recv().now_or_never().is_some())
     }
