@@ -197,9 +197,16 @@ pub struct StartArgs {
     #[arg(long, hide = true)]
     pub until_stdin_ends: bool,
 
-    /// What to log on stderr: error, warn, info, debug, or a filter like node=debug [default: warn]
+    /// What to log: error, warn, info, debug, or a filter like node=debug [default: warn]
     #[arg(long, value_name = "LEVEL", env = "PHANTOMDB_LOG")]
     pub log: Option<String>,
+
+    #[command(flatten)]
+    pub log_output: crate::logging::LogOutput,
+
+    /// A setting that sessions begin with, like log_min_duration_statement=100ms; may be given several times
+    #[arg(long = "set", value_name = "NAME=VALUE")]
+    pub settings: Vec<String>,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -618,7 +625,7 @@ pub struct ProxyArgs {
     #[arg(long, hide = true)]
     pub until_stdin_ends: bool,
 
-    /// What to log on stderr: error, warn, info, debug, or a filter
+    /// What to log: error, warn, info, debug, or a filter
     #[arg(
         long,
         value_name = "LEVEL",
@@ -626,6 +633,9 @@ pub struct ProxyArgs {
         default_value = "warn"
     )]
     pub log: String,
+
+    #[command(flatten)]
+    pub log_output: crate::logging::LogOutput,
 }
 
 /// See `sharding::Policy`.

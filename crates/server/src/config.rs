@@ -5,6 +5,7 @@ use crate::cli::StartArgs;
 use crate::discovery::settings::{
     Advertised, ClusterFile, ClusterName, ClusterSettings, Discover, JoinList, Text,
 };
+use crate::logging::{LogFormat, LogOutput};
 use crate::rpc::tls::CA_CERTIFICATE;
 use crate::scaling::ScaleWith;
 use serde::Deserialize;
@@ -73,6 +74,9 @@ pub struct Config {
     pub until_stdin_ends: bool,
     /// A `tracing` filter.
     pub log: String,
+    pub log_output: LogOutput,
+    /// Of sessions, by name; the later wins.
+    pub settings: Vec<(String, String)>,
 }
 
 /// What is asked of clients on the node's own machine.
@@ -108,6 +112,10 @@ struct File {
     loopback_auth: Option<LoopbackAuth>,
     insecure: Option<bool>,
     log: Option<String>,
+    log_format: Option<LogFormat>,
+    log_file: Option<PathBuf>,
+    /// Each `name=value`.
+    set: Option<Vec<String>>,
     scale_with: Option<ScaleWith>,
     join: Option<JoinList>,
     discover: Option<Discover>,
@@ -151,6 +159,19 @@ pub enum ConfigError {
     NobodyToCopyFrom,
     #[error("{0}")]
     Cluster(String),
+    #[error("--set {0}: {1}")]
+    Setting(String, String),
+}
+
+/// The name and the value of `name=value`, if a session could have them.
+fn setting(given: &str) -> Result<(String, String), ConfigError> {
+    let wrong = |why: String| ConfigError::Setting(given.to_owned(), why);
+    let parts = given.split_once('=');
+    let (name, value) = parts.ok_or_else(|| wrong("it is not NAME=VALUE".into()))?;
+    let (name, value) = (name.trim(), value.trim());
+    let checked = sql::session::settings::Settings::default().assign(name, value, false);
+    checked.map_err(|error| wrong(error.message))?;
+    Ok((name.to_owned(), value.to_owned()))
 }
 
 fn default_shard_bytes() -> u64 {
@@ -256,6 +277,13 @@ impl Config {
                 .clone()
                 .or(file.log)
                 .unwrap_or_else(|| DEFAULT_LOG.to_string()),
+            log_output: LogOutput {
+                log_format: args.log_output.log_format.or(file.log_format),
+                log_file: args.log_output.log_file.clone().or(file.log_file),
+            },
+            settings: (file.set.iter().flatten().chain(&args.settings))
+                .map(|it| setting(it))
+                .collect::<Result<_, _>>()?,
         };
         config.checked()
     }

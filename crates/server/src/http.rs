@@ -45,6 +45,8 @@ pub struct Pages {
     pub ready: Readiness,
     /// Called before metrics are shown.
     pub refresh: Option<Refresh>,
+    /// Those that the recorder does not have.
+    pub more_metrics: Option<Text>,
     /// `/nodes`: the nodes of the cluster, as JSON ([`crate::node_list`]).
     pub nodes: Option<NodeList>,
     /// `/events`: what happens to the nodes of the cluster ([`crate::event_feed`]).
@@ -113,10 +115,11 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> impl IntoResponse {
         refresh();
     }
     pages.prometheus.run_upkeep();
+    let more = pages.more_metrics.as_ref().map(|more| more());
     let content_type = "text/plain; version=0.0.4; charset=utf-8";
     (
         [(header::CONTENT_TYPE, content_type)],
-        pages.prometheus.render(),
+        pages.prometheus.render() + &more.unwrap_or_default(),
     )
 }
 

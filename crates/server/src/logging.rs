@@ -1,15 +1,59 @@
-//! Logs go to stderr; stdout is for answers.
+//! Logs go to stderr or into a file, as text or as JSON; stdout is for answers.
 
+use clap::{Args, ValueEnum};
+use serde::Deserialize;
+use sql::monitor::log::{AUDIT, SESSIONS};
+use std::fs::File;
 use std::io::IsTerminal;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::PathBuf;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
 
-/// Switches logging on for the process. `filter` is a level or a `tracing` filter.
-pub fn install(filter: &str) -> Result<(), String> {
-    let filter = EnvFilter::try_new(filter).map_err(|error| format!("--log {filter}: {error}"))?;
-    tracing_subscriber::fmt()
+/// Where and how a node or a proxy logs.
+#[derive(Clone, Debug, Default, PartialEq, Args)]
+pub struct LogOutput {
+    /// One line of text or one JSON object for each event [default: text]
+    #[arg(long, value_name = "FORMAT", env = "PHANTOMDB_LOG_FORMAT")]
+    pub log_format: Option<LogFormat>,
+
+    /// Append the log to this file [default: stderr]
+    #[arg(long, value_name = "FILE", env = "PHANTOMDB_LOG_FILE")]
+    pub log_file: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum LogFormat {
+    Text,
+    Json,
+}
+
+/// Switches logging on for the process. `filter` is a level or a `tracing` filter. What the settings of sessions ask for passes it,
+/// unless it names their targets.
+pub fn install(filter: &str, output: &LogOutput) -> Result<(), String> {
+    let filter = EnvFilter::try_new(format!("{SESSIONS}=info,{AUDIT}=info,{filter}"))
+        .map_err(|error| format!("--log {filter}: {error}"))?;
+    let writer = match &output.log_file {
+        None => BoxMakeWriter::new(std::io::stderr),
+        Some(path) => {
+            // Statements have data in them. A line is one write at the end, also after the file was emptied from outside.
+            let file = File::options()
+                .create(true)
+                .append(true)
+                .mode(0o600)
+                .open(path);
+            let file = file.map_err(|error| format!("--log-file {}: {error}", path.display()))?;
+            BoxMakeWriter::new(file)
+        }
+    };
+    let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(std::io::stderr)
-        .with_ansi(std::io::stderr().is_terminal())
-        .try_init()
-        .map_err(|error| error.to_string())
+        .with_writer(writer)
+        .with_ansi(output.log_file.is_none() && std::io::stderr().is_terminal());
+    let installed = match output.log_format {
+        Some(LogFormat::Json) => lines.json().flatten_event(true).try_init(),
+        Some(LogFormat::Text) | None => lines.try_init(),
+    };
+    installed.map_err(|error| error.to_string())
 }

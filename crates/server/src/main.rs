@@ -39,7 +39,7 @@ fn main() -> ExitCode {
 
 fn start(args: &server::cli::StartArgs) -> Result<ExitCode, String> {
     let config = Config::load(args).map_err(|error| error.to_string())?;
-    server::logging::install(&config.log)?;
+    server::logging::install(&config.log, &config.log_output)?;
     server::start::run(config).map_err(|error| error.to_string())?;
     Ok(ExitCode::SUCCESS)
 }

@@ -6,7 +6,7 @@ use membership::service::State;
 use metrics::{
     Counter, Gauge, counter, describe_counter, describe_gauge, describe_histogram, gauge,
 };
-use metrics_exporter_prometheus::{BuildError, PrometheusBuilder, PrometheusHandle};
+use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use node::manager::Report;
 use std::time::Instant;
 
@@ -17,9 +17,109 @@ const DURATION_BUCKETS: [f64; 13] = [
 
 /// Makes the process record metrics. Once per process, before anything takes a handle.
 pub fn install() -> Result<PrometheusHandle, BuildError> {
-    PrometheusBuilder::new()
+    let powers = |base: f64, count: i32| Vec::from_iter((0..count).map(|power| base.powi(power)));
+    let named = |name: &str| Matcher::Full(name.to_owned());
+    let handle = PrometheusBuilder::new()
         .set_buckets(&DURATION_BUCKETS)?
-        .install_recorder()
+        .set_buckets_for_metric(named("phantomdb_log_batch_commits"), &powers(2.0, 11))?
+        .set_buckets_for_metric(named("phantomdb_log_batch_bytes"), &powers(8.0, 10))?
+        .install_recorder()?;
+    describe_store();
+    Ok(handle)
+}
+
+/// What the crates below measure.
+fn describe_store() {
+    for (name, help) in [
+        ("phantomdb_commits_total", "Commits that were acknowledged"),
+        (
+            "phantomdb_serialization_failures_total",
+            "Commits that were refused because others had changed what they read",
+        ),
+        ("phantomdb_log_syncs_total", "Syncs of the Raft log"),
+        (
+            "phantomdb_read_lease_snapshots_total",
+            "Snapshots given here of shards whose lease is elsewhere",
+        ),
+        (
+            "phantomdb_standing_lease_snapshots_total",
+            "Snapshots of global tables and the catalog given here without the lease",
+        ),
+        (
+            "phantomdb_announcements_total",
+            "Commits that were announced to other regions",
+        ),
+        (
+            "phantomdb_lock_waits_total",
+            "Locks that had to be waited for",
+        ),
+        ("phantomdb_deadlocks_total", "Deadlocks that were broken"),
+        (
+            "phantomdb_gc_versions_total",
+            "Old versions of rows that were collected",
+        ),
+        (
+            "phantomdb_gc_bytes_total",
+            "Bytes of old versions that were collected",
+        ),
+        (
+            "phantomdb_scrub_bytes_total",
+            "Bytes whose checksums the scrub has compared",
+        ),
+        (
+            "phantomdb_damaged_tables_total",
+            "Damaged files of the store that were taken out of use",
+        ),
+        (
+            "phantomdb_damaged_replicas_total",
+            "Replicas that had rows in damaged files",
+        ),
+    ] {
+        describe_counter!(name, help);
+    }
+    for (name, help) in [
+        (
+            "phantomdb_applied_index",
+            "Index of the log entry that was applied last",
+        ),
+        ("phantomdb_log_bytes", "Bytes of Raft log that are kept"),
+        (
+            "phantomdb_locks_waiting",
+            "Transactions that wait for a lock here",
+        ),
+        (
+            "phantomdb_disk_sync_average_seconds",
+            "How long syncs have taken of late",
+        ),
+        (
+            "phantomdb_clock_ahead_seconds",
+            "How far this node's clock is ahead of the others'",
+        ),
+        (
+            "phantomdb_unfit",
+            "1 while the node's disk or clock makes it unfit to hold leases",
+        ),
+    ] {
+        describe_gauge!(name, help);
+    }
+    for (name, help) in [
+        (
+            "phantomdb_commit_seconds",
+            "From the call of a commit to its acknowledgement",
+        ),
+        (
+            "phantomdb_log_batch_commits",
+            "Commits in one write of the Raft log",
+        ),
+        (
+            "phantomdb_log_batch_bytes",
+            "Bytes in one write of the Raft log",
+        ),
+        ("phantomdb_log_sync_seconds", "Syncs of the Raft log"),
+        ("phantomdb_apply_seconds", "Applying a batch of log entries"),
+    ] {
+        describe_histogram!(name, help);
+    }
 }
 
 /// Handles taken once, so that counting is an atomic addition.

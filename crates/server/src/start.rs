@@ -197,11 +197,13 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
     tokio::spawn(node.doubt.clone().say());
     let http = http_listener.map(|listener| {
         let ready = readiness(&store, node.doubt.clone(), phases.clone());
+        let watched = Arc::clone(&instance);
         let pages = Pages {
             prometheus,
             process: ProcessMetrics::new(started),
             ready,
             refresh: None,
+            more_metrics: Some(Arc::new(move || watched.statement_metrics())),
             nodes: Some(node.list()),
             events: Some(EventFeed::new(&store)),
             stats: None,
@@ -341,6 +343,7 @@ async fn open(
         parallelism: std::thread::available_parallelism().map_or(1, usize::from),
         max_connections: config.max_connections,
         region: config.cluster.locality.region().map(Arc::from),
+        settings: config.settings.clone(),
     };
     let coordinator = node.store.coordinator(options.transaction_limits());
     let mut told = false;

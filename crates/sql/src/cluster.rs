@@ -232,13 +232,18 @@ impl View {
 
     pub(crate) async fn rows(
         self,
-        cluster: &dyn ClusterStatus,
+        cluster: Option<&dyn ClusterStatus>,
         ctx: &StatementContext,
     ) -> Result<Vec<Row>> {
-        match self {
-            View::Insights => insights::rows(cluster, ctx).await,
-            view => cluster.rows(view).await,
+        let mut rows = match (self, cluster) {
+            (_, None) => Vec::new(),
+            (View::Insights, Some(cluster)) => insights::rows(cluster, ctx).await?,
+            (view, Some(cluster)) => cluster.rows(view).await?,
+        };
+        if self == View::Insights {
+            rows.extend(crate::monitor::advice::rows(ctx).await);
         }
+        Ok(rows)
     }
 
     pub(crate) fn of(table: &VirtualTable) -> Option<View> {

@@ -385,6 +385,17 @@ pub trait SessionEffects: Send + Sync {
     }
     /// The statement runs a query in DataFusion.
     fn note_batches(&self) {}
+    /// The query at this address has a plan of DataFusion, should the statement turn out to be slow.
+    fn note_batch_plan(&self, _query: usize, _plan: &dyn Fn() -> String) {}
+    /// See [`StatementContext::note_use`].
+    fn note_use(
+        &self,
+        _table: crate::catalog::descriptor::ObjectId,
+        _what: crate::monitor::Use,
+        _times: u64,
+        _audited: Option<String>,
+    ) {
+    }
     /// Whether admission has moved the statement to the threads for long work, and this was not asked since.
     fn take_moved(&self) -> bool {
         false

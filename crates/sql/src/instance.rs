@@ -13,6 +13,7 @@ use crate::cross_shard::SliceService;
 use crate::ddl::cleanup;
 use crate::functions::Registry;
 use crate::jobs::Jobs;
+use crate::monitor::Monitor;
 use crate::notify::Hub;
 use crate::peers::Peers;
 use crate::peers::handover::Settled;
@@ -57,6 +58,8 @@ pub struct InstanceOptions {
     pub max_connections: usize,
     /// The tier `region` of the node's locality.
     pub region: Option<Arc<str>>,
+    /// Names and values that sessions begin with, unless their role or database has others.
+    pub settings: Vec<(String, String)>,
 }
 
 impl Default for InstanceOptions {
@@ -68,6 +71,7 @@ impl Default for InstanceOptions {
             parallelism: 2,
             max_connections: 100,
             region: None,
+            settings: Vec::new(),
         }
     }
 }
@@ -130,6 +134,8 @@ pub struct Instance {
     /// The slices of queries that this node runs for other gateways.
     pub(crate) slices: SliceService,
     pub(crate) hub: Arc<Hub>,
+    pub(crate) monitor: Monitor,
+    settings: Vec<(String, String)>,
     max_connections: usize,
     sessions: Mutex<BTreeMap<i32, SessionEntry>>,
     next_pid: AtomicI32,
@@ -203,6 +209,8 @@ impl Instance {
             foreign_snapshots: ForeignSnapshots::default(),
             slices: SliceService::new(options.parallelism),
             hub: Hub::new(coordinator.clone(), env.clone()),
+            monitor: Monitor::new(env.clock.wall_micros()),
+            settings: options.settings,
             max_connections: options.max_connections,
             sessions: Mutex::default(),
             next_pid: AtomicI32::new(1),
@@ -269,6 +277,9 @@ impl Instance {
             )
         })?;
         let mut settings = Settings::new(self.max_connections);
+        for (name, value) in &self.settings {
+            settings.assign(name, value, false)?;
+        }
         let mut options = params.options;
         if !params.application_name.is_empty() {
             options.insert(0, ("application_name".into(), params.application_name));
@@ -303,6 +314,7 @@ impl Instance {
         let mut session = Session::new(Arc::clone(self), shared, identity);
         session.replicates = params.replicates;
         session.admission.has_client = true;
+        session.note_login();
         Ok(session)
     }
 

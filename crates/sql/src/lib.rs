@@ -24,6 +24,7 @@ pub mod instance;
 pub mod inverted;
 pub mod jobs;
 mod large_objects;
+pub mod monitor;
 pub mod notify;
 pub mod peers;
 pub mod pg_catalog;

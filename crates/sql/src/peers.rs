@@ -5,6 +5,7 @@ pub(crate) mod snapshots;
 pub mod survey;
 
 use crate::instance::Instance;
+use crate::monitor::{Ask, Report};
 use bytes::Bytes;
 use futures::future::{Either, join, join_all, select};
 use handover::NodeHandover;
@@ -49,6 +50,7 @@ enum Question {
     },
     /// Advisory locks have a new lease.
     Reclaim,
+    Monitor(Ask),
 }
 
 /// The other nodes.
@@ -93,6 +95,11 @@ impl Instance {
         self.ask_all(Question::Survey { with_held }, PATIENCE).await
     }
 
+    /// What the monitors of all nodes say.
+    pub(crate) async fn ask_monitors(self: &Arc<Self>, ask: Ask) -> Report {
+        self.ask_all(Question::Monitor(ask), PATIENCE).await.report
+    }
+
     /// [`Instance::signal`] at the node that has the session.
     pub(crate) async fn signal_anywhere(self: &Arc<Self>, pid: i32, ends: bool) {
         if !self.signal(pid, ends) {
@@ -105,6 +112,12 @@ impl Instance {
             Question::Survey { with_held } => return Survey::of_node(self, with_held),
             Question::Signal { pid, ends } => {
                 self.signal(pid, ends);
+            }
+            Question::Monitor(ask) => {
+                return Survey {
+                    report: self.report(ask),
+                    ..Survey::default()
+                };
             }
             Question::Reclaim => {
                 for (_, session) in self.sessions() {

@@ -177,10 +177,11 @@ fn routine(routine: &Routine) -> Function {
 fn values(definition: &Definition) -> String {
     let words = match definition.kind {
         Kind::Integer(least, most) => return format!("{least} to {most}"),
-        Kind::Enum(words) => return words.join(", "),
+        Kind::Enum(words) | Kind::List(words) => return words.join(", "),
         Kind::Stays(_) => "only the default",
         Kind::Bool => "on, off",
         Kind::Milliseconds => "a time; milliseconds without a unit",
+        Kind::Threshold => "a time; milliseconds without a unit; -1: never",
         Kind::Memory(_) => "a size",
         Kind::Real => "a number",
         Kind::TimeZone => "a time zone",

@@ -125,8 +125,8 @@ async fn log_in(
         false => {
             let proved = logins.prove(&server.instance, &said.user, said.password);
             Some(proved.await.inspect_err(|error| {
-                let client = visitor.address;
-                tracing::warn!(%client, user = ?said.user, state = ?error.state, "a login to the console is refused");
+                let (instance, client) = (&server.instance, Some(visitor.address));
+                instance.note_refused_login(&said.user, &said.database, client, error);
             })?)
         }
     };

@@ -132,6 +132,7 @@ async fn converse(mut session: Session, script: &Script, limit: Duration) -> Ans
             _ => session.with_names(error),
         };
         session.fail();
+        session.note_error(sql::monitor::log::Severity::Error, &error);
         answer.error = Some(report("ERROR", &error));
     } else if session.status() != TransactionStatus::Idle {
         let open = Error::new(

@@ -39,9 +39,6 @@ const MOST_NODES: u32 = 9;
 /// The port of `phantomdb proxy`, or any free one.
 const PROXY_ADDR: &str = "127.0.0.1:5440";
 
-/// Nodes come and go: warnings of that would stand between the lines of the story.
-const QUIET: &str = "--log=error";
-
 /// What the demo has started.
 #[derive(Default)]
 struct Started {
@@ -49,6 +46,8 @@ struct Started {
     proxy: Option<DemoChild>,
     /// Of the nodes that the cluster starts by itself. They end with the first one's standard input.
     scaled: Option<TempDir>,
+    /// Of the processes' logs, which would stand between the lines of the shell.
+    logs: Option<TempDir>,
 }
 
 type Processes = Arc<Mutex<Started>>;
@@ -85,9 +84,14 @@ async fn start(args: &DemoArgs, processes: &Processes) -> Result<(), String> {
         let folder = node::temporary_folder()?;
         more.push(format!("--scale-with=local:{}", folder.path().display()));
         processes.lock().await.scaled = Some(folder);
-        more.push(QUIET.to_owned());
     }
-    for place in places {
+    let mut logs = node::temporary_folder()?;
+    logs.disable_cleanup(args.keep);
+    let folder = logs.path().to_owned();
+    let log_file = |name: &str| format!("--log-file={}/{name}.log", folder.display());
+    processes.lock().await.logs = Some(logs);
+    for (place, number) in places.into_iter().zip(1..) {
+        let more = [&more[..], &[log_file(&format!("node-{number}"))]].concat();
         let first = processes
             .lock()
             .await
@@ -105,7 +109,8 @@ async fn start(args: &DemoArgs, processes: &Processes) -> Result<(), String> {
     if (started.nodes.len() > 1 || args.autoscale.is_some()) && args.regions.is_none() {
         let nodes: Vec<&str> = started.nodes.iter().map(|node| &node.rpc[..]).collect();
         let (join, listen) = (nodes.join(","), free(PROXY_ADDR)?);
-        let mut arguments = vec![
+        let log_file = log_file("proxy");
+        let arguments = [
             "proxy",
             "--join",
             &join,
@@ -113,8 +118,8 @@ async fn start(args: &DemoArgs, processes: &Processes) -> Result<(), String> {
             &listen,
             "--http-addr",
             "none",
+            &log_file,
         ];
-        arguments.extend(args.autoscale.map(|_| QUIET));
         started.proxy = Some(DemoChild::start(&arguments).await?);
     }
     Ok(())
@@ -130,7 +135,7 @@ fn run_with(runtime: &Runtime, args: &DemoArgs, processes: &Processes) -> Result
         .as_ref()
         .map_or(&loading, |proxy| &proxy.url)
         .clone();
-    let introduction = introduction(&url, &started.nodes, args.keep);
+    let introduction = introduction(&url, &started, args.keep);
     drop(started);
     if let Some(bounds) = args.autoscale {
         return runtime.block_on(async {
@@ -204,7 +209,8 @@ async fn stop_on_signal(processes: Processes) {
 }
 
 /// What a person is told before the first prompt.
-fn introduction(url: &str, nodes: &[DemoNode], kept: bool) -> String {
+fn introduction(url: &str, started: &Started, kept: bool) -> String {
+    let nodes = &started.nodes;
     let mut text = String::from(
         "\nA web shop is loaded: customers, products, orders, order_items, wallets, and the saga checkout.\n",
     );
@@ -215,6 +221,9 @@ fn introduction(url: &str, nodes: &[DemoNode], kept: bool) -> String {
     say(format!("  psql, drivers:  {url}"));
     say(format!("  another shell:  phantomdb sql {url}"));
     say(format!("  web console:    http://{}/", nodes[0].http));
+    if let Some(logs) = &started.logs {
+        say(format!("  logs:           {}", logs.path().display()));
+    }
     let has_regions = nodes.iter().any(|node| node.region.is_some());
     if has_regions {
         say(format!(

@@ -37,8 +37,6 @@ impl DemoNode {
         arguments.extend(more_arguments.iter().map(String::as_str));
         let locality = place.map(|(region, zone)| format!("region={region},zone={region}-{zone}"));
         if let Some(locality) = &locality {
-            // Six nodes would each warn of three that are killed.
-            arguments.extend(["--log", "error"]);
             arguments.extend([
                 "--locality",
                 locality,

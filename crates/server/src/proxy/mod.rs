@@ -96,7 +96,7 @@ const LEFTOVERS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs the proxy until it is told to stop.
 pub fn run(args: &ProxyArgs) -> Result<ExitCode, String> {
-    crate::logging::install(&args.log)?;
+    crate::logging::install(&args.log, &args.log_output)?;
     let options = Options::new(args)?;
     options::raise_file_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -204,6 +204,7 @@ fn pages(
             (false, false) => Err("no node takes sessions".to_string()),
             (false, true) => Ok(""),
         }),
+        more_metrics: None,
         refresh: Some(Arc::new(move || stats::publish(&refreshed))),
         nodes: None,
         events: None,

@@ -72,6 +72,9 @@ impl Local {
         Ok(Local {
             settings: settings
                 .map(|(name, value)| format!("--{name}={value}"))
+                .chain(
+                    (config.settings.iter()).map(|(name, value)| format!("--set={name}={value}")),
+                )
                 .collect(),
             shares_stdin: config.until_stdin_ends,
             folder,

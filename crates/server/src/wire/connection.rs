@@ -68,6 +68,7 @@ pub async fn serve<S: Transport>(
         }
         Opening::Closed => return,
     };
+    let (user, database) = (parameters.user.clone(), parameters.database.clone());
     let greeting = greet(&mut io, &server, tls.as_deref(), peer, parameters);
     let greeted = match tokio::time::timeout(AUTHENTICATION_TIMEOUT, greeting).await {
         Ok(greeted) => greeted,
@@ -76,7 +77,12 @@ pub async fn serve<S: Transport>(
     let (session, _slot) = match greeted {
         Ok(Some(greeted)) => greeted,
         Ok(None) => return,
-        Err(error) => return refuse(&mut io, &error).await,
+        Err(error) => {
+            server
+                .instance
+                .note_refused_login(&user, &database, peer, &error);
+            return refuse(&mut io, &error).await;
+        }
     };
     let open = server.metrics.connection_opened();
     converse(&mut io, session, &server, phase).await;

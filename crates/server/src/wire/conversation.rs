@@ -22,6 +22,7 @@ use crate::wire::rows::{BatchView, RowEncoder, expand_formats};
 use crate::wire::stream::Transport;
 use futures::StreamExt;
 use sql::cancel::{CancelToken, transaction_timeout};
+use sql::monitor::log;
 use sql::response::{Response, RowChunk, RowSet, RowSource, TransactionStatus};
 use sql::session::Session;
 use sql::session::limits::TimeLimit;
@@ -118,6 +119,14 @@ impl<'a, S: Transport> Conversation<'a, S> {
 
     /// Answers messages until one side ends the conversation.
     pub async fn run(mut self) -> End {
+        let end = self.answer_all().await;
+        if let End::Fatal(error) = &end {
+            self.session.note_error(log::Severity::Fatal, error);
+        }
+        end
+    }
+
+    async fn answer_all(&mut self) -> End {
         loop {
             // A long statement may have taken the connection along.
             compute::go_home().await;
@@ -285,6 +294,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
     }
 
     pub(super) fn report(&mut self, error: &Error) {
+        self.session.note_error(log::Severity::Error, error);
         self.io.output.discard_open();
         self.say_notices();
         self.io.output.error(Severity::Error, error);
@@ -437,7 +447,8 @@ impl<'a, S: Transport> Conversation<'a, S> {
             &bind.parameters,
             &bind.result_formats,
         );
-        self.io.run(|| cancel.leave(), pin!(bound)).await?;
+        let bound = self.io.run(|| cancel.leave(), pin!(bound)).await;
+        bound.inspect_err(|_| self.session.note_failed(bind.statement))?;
         self.io.output.bind_complete();
         Ok(())
     }

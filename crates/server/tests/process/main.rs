@@ -24,6 +24,7 @@ mod insights;
 mod lifecycle;
 mod limits;
 mod memory;
+mod monitoring;
 mod node;
 mod notifications;
 mod numbers;

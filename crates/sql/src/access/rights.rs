@@ -269,6 +269,7 @@ impl<'a> Rights<'a> {
                 // They show each role its own rows.
                 _ if crate::sagas::views::has(schema, name) => true,
                 "phantom" if name == "conflicts" => true,
+                "phantom" if name == crate::monitor::views::SLOW_STATEMENTS => true,
                 "phantom" => self.inherits(roles::READ_ALL_STATS),
                 _ => !CLOSED_CATALOGS.contains(&name),
             }

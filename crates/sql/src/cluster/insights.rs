@@ -1,7 +1,7 @@
 //! `phantom.insights`: what the cluster has noticed and cannot mend by itself, and the statement that does.
 //!
-//! Stores know keys; here they become tables and rows of the database that asks. Another kind of insight is one more function
-//! that gives [`Insight`]s.
+//! Stores know keys; here they become tables and rows of the database that asks. What follows from statements and sessions
+//! is in [`crate::monitor::advice`].
 //!
 //! Keys are data. Like the other views of the cluster this one is for `pg_read_all_stats`; the values of a key are shown only to a role that may
 //! read all rows of its table. Entries of other indexes than the primary key are never spelled out.

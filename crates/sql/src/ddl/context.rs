@@ -11,6 +11,7 @@ use crate::catalog::temporary;
 use crate::catalog::{Catalog, Relation, descriptor_oid};
 use crate::context::{ReadView, SessionContext, StatementContext};
 use crate::jobs::Job;
+use crate::monitor::Use;
 use crate::pg_catalog::relations::schema_name;
 use crate::query::type_names;
 use crate::response::Notice;
@@ -120,6 +121,9 @@ impl DdlContext<'_> {
         let descriptor = self.with_access(descriptor)?;
         store::write(self.txn, &descriptor)?;
         let oid = descriptor_oid(&descriptor);
+        if let Some(before) = self.catalog.table(oid) {
+            self.statement.note_use(before, Use::Definition, 1);
+        }
         Arc::make_mut(self.catalog).put(descriptor.clone());
         self.changes.insert(oid, CatalogChange::Put(descriptor));
         Ok(())
@@ -200,6 +204,7 @@ impl DdlContext<'_> {
 
     pub(super) fn remove(&mut self, oid: ObjectId) -> Result<()> {
         if let Some(table) = self.catalog.table(oid).cloned() {
+            self.statement.note_use(&table, Use::Definition, 1);
             if !table.rule(self.catalog)?.is_empty() {
                 self.txn.delete(rule_key(table.data_id))?;
             }

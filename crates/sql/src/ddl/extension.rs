@@ -45,9 +45,6 @@ pub(super) async fn create(
             available.version
         ));
     }
-    if let Some(caveat) = available.caveat {
-        d.notice(caveat);
-    }
     if name == PLPGSQL {
         change(d, |all| all.plpgsql_dropped = false).await?;
         return Ok("CREATE EXTENSION");

@@ -36,6 +36,9 @@ fn invalid(message: impl Into<String>) -> Error {
 
 /// Moves the options about shards out of a new table's options to its fields. Its columns and keys are there.
 pub(super) fn take_options(table: &mut Table) -> Result<()> {
+    for (name, value) in &table.options {
+        crate::monitor::log::check_option(name, value)?;
+    }
     let mut take = |name: &str| -> Option<String> {
         let at = table.options.iter().position(|(key, _)| key == name)?;
         Some(table.options.remove(at).1)
@@ -105,6 +108,7 @@ pub(super) fn change(table: &mut Table, options: &[(String, String)]) -> Result<
         } else if name == REPLICATION_FACTOR {
             table.replication_factor = replication_factor(value)?;
         } else {
+            crate::monitor::log::check_option(name, value)?;
             table.options.retain(|(known, _)| known != name);
             table.options.push((name.clone(), value.clone()));
         }

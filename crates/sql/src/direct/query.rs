@@ -186,6 +186,7 @@ impl DirectQuery {
         {
             return Ok(None);
         }
+        ctx.note_scan(path);
         if let Some(key) = path.primary_point(params, ctx) {
             let found = match key? {
                 Some(key) => reader.get(&key).await?,
@@ -264,6 +265,7 @@ impl DirectQuery {
             false => Box::pin(path.cheapest(params, ctx)).await,
         };
         let path = &*path.for_execution(params, ctx);
+        ctx.note_scan(path);
         if order.is_none()
             && let Some(enough) = enough
         {

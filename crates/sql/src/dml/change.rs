@@ -628,6 +628,7 @@ impl Change {
             false => Cow::Borrowed(path),
         };
         let path = &*path.for_execution(params, ctx);
+        ctx.note_scan(path);
         if ctx.parts.is_none()
             && let Some(key) = path.near_primary_point(params, ctx)
         {

@@ -32,6 +32,7 @@ use crate::catalog::descriptor::{ForeignKey, ObjectId, ReferentialAction, Table}
 use crate::catalog::store::span_of;
 use crate::context::{ReadView, StatementContext};
 use crate::direct::cursor::Reader;
+use crate::monitor::Use;
 use crate::query::KeptRows;
 use crate::query::Runtime;
 use crate::table_codec::{Access, IndexEntryKey};
@@ -168,6 +169,11 @@ impl<'a> Writer<'a> {
         }
     }
 
+    fn note_rows(&self, prepared: &Prepared, what: fn(u16) -> Use, rows: usize) {
+        let table = &prepared.table;
+        (self.ctx).note_use(table, what(table.next_index_id), rows as u64);
+    }
+
     async fn lock_and_get(&mut self, key: &[u8], mode: LockMode) -> Result<LockedRow> {
         self.txn
             .lock_and_get(key, mode, self.ctx.wait_policy())
@@ -292,6 +298,7 @@ impl<'a> Writer<'a> {
         let key = Key::from(key);
         let value = prepared.codec.encode_row(&row)?;
         self.txn.put(key.clone(), value)?;
+        self.note_rows(prepared, Use::Insert, 1);
         for index in ordered_indexes(prepared) {
             self.insert_entry(prepared, index, &row, &key, Origin::Inserted)
                 .await?;
@@ -403,6 +410,7 @@ impl<'a> Writer<'a> {
         for batch in batches {
             self.txn.put_fresh(batch)?;
         }
+        self.note_rows(prepared, Use::Insert, rows.len());
         if !prepared.outgoing.is_empty() {
             for (row, number) in rows.iter().zip(0..) {
                 let key = match first_id {
@@ -513,6 +521,7 @@ impl<'a> Writer<'a> {
         }
         let value = prepared.codec.encode_row(&new)?;
         self.txn.put(new_key.clone(), value)?;
+        self.note_rows(prepared, Use::Update, 1);
         self.change_entries(prepared, Some((key, old)), Some((&new_key, &new)))?;
         for index in ordered_indexes(prepared) {
             let before = prepared.index_entry(index, old, key, self.ctx)?;
@@ -579,6 +588,7 @@ impl<'a> Writer<'a> {
         }
 
         self.txn.delete(key.clone())?;
+        self.note_rows(prepared, Use::Delete, 1);
         self.change_entries(prepared, Some((key, &old)), None)?;
         for index in ordered_indexes(prepared) {
             if let Some(entry) = prepared.index_entry(index, &old, key, self.ctx)? {
@@ -1083,6 +1093,7 @@ impl<'a> Writer<'a> {
             Some(view) => Reader::View(view),
             None => Reader::Transaction(self.txn),
         };
+        self.ctx.note_scan(path);
         let mut cursor = path.open(values, self.ctx, None)?;
         let mut keys = Vec::new();
         while let Some((key, value)) = cursor.next(&mut reader).await? {

@@ -4,6 +4,7 @@ use super::define::{Definitions, int4, int8, out_of_range, text_array};
 use super::{Registry, Volatility};
 use crate::access::{denied, roles};
 use crate::context::StatementContext;
+use crate::monitor::functions::{reset_statements, reset_uses};
 use crate::peers::survey::Survey;
 use crate::waiting::Call;
 use std::sync::Arc;
@@ -39,6 +40,8 @@ pub(super) fn register(registry: &mut Registry) {
             Array::from_elements(SqlType::Int4, pids.into_iter().map(Datum::Int4).collect()).into(),
         ))
     });
+    d.strict("pg_stat_reset() void", reset_uses);
+    register_statements_reset(&mut d);
     // Each look at the sessions is a new one.
     d.strict("pg_stat_clear_snapshot() void", |_, _| Ok(Datum::Null));
     d.nullable("pg_notify(text, text) void", |context, args| {
@@ -60,6 +63,20 @@ pub(super) fn register(registry: &mut Registry) {
         d.strict(signature, |context, _| {
             Ok(Datum::Int8(context.effects.transaction_number()))
         });
+    }
+}
+
+/// It is there with and without its extension.
+pub(super) fn register_statements_reset(d: &mut Definitions<'_>) {
+    let mut d = d.with(Volatility::Volatile);
+    for signature in [
+        "pg_stat_statements_reset() timestamptz",
+        "pg_stat_statements_reset(oid) timestamptz",
+        "pg_stat_statements_reset(oid, oid) timestamptz",
+        "pg_stat_statements_reset(oid, oid, int8) timestamptz",
+        "pg_stat_statements_reset(oid, oid, int8, bool) timestamptz",
+    ] {
+        d.strict(signature, reset_statements);
     }
 }
 

@@ -55,6 +55,8 @@ const WAITING: &[&str] = &[
     "pg_blocking_pids",
     "pg_cancel_backend",
     "pg_terminate_backend",
+    "pg_stat_reset",
+    "pg_stat_statements_reset",
     "nextval",
     "setval",
     "currval",

@@ -6,6 +6,7 @@ use crate::instance::Instance;
 use crate::session::activity::Activity;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering::Relaxed;
 use txn::kv::{LockMode, TxnId};
 
 #[derive(Default, Serialize, Deserialize)]
@@ -14,6 +15,8 @@ pub struct Survey {
     pub locks: Vec<LockLine>,
     #[serde(default)]
     pub(crate) admission: Vec<crate::admission::view::Line>,
+    #[serde(default)]
+    pub(crate) report: crate::monitor::Report,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -24,6 +27,8 @@ pub struct SessionLine {
     pub database: ObjectId,
     pub application_name: String,
     pub activity: Activity,
+    #[serde(default)]
+    pub query_id: Option<i64>,
     /// See [`TxnId::session`].
     pub holder: u128,
 }
@@ -54,10 +59,11 @@ impl Survey {
                 .map(|all| all.into_iter().map(holder).collect()),
         });
         let sessions = instance.sessions().into_iter().map(|(pid, session)| {
-            let (holder, activity) = (
+            let (holder, mut activity) = (
                 session.advisory.session().0,
                 session.activity.lock().clone(),
             );
+            activity.query = syntax::text::without_secrets(&activity.query).into_owned();
             let settings = session.settings.lock();
             let (role, database) = settings.login();
             SessionLine {
@@ -66,6 +72,7 @@ impl Survey {
                 database,
                 application_name: settings.get("application_name").unwrap_or_default(),
                 activity,
+                query_id: Some(session.query_id.load(Relaxed)).filter(|id| *id != 0),
                 holder,
             }
         });
@@ -74,6 +81,7 @@ impl Survey {
             sessions: sessions.collect(),
             admission: instance.gate.lines(node),
             locks: locks.collect(),
+            report: Default::default(),
         }
     }
 
@@ -83,6 +91,7 @@ impl Survey {
             all.sessions.extend(part.sessions);
             all.locks.extend(part.locks);
             all.admission.extend(part.admission);
+            all.report.add(part.report);
         }
         all.sessions.sort_by_key(|session| session.pid);
         all.admission.sort_by_key(|line| line.node);

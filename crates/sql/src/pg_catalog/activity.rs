@@ -88,6 +88,10 @@ fn details(survey: &Survey, session: &SessionLine) -> Result<Values> {
         ("wait_event", optional_text(wait)),
         ("state", text(state)),
         ("query", text(&activity.query)),
+        (
+            "query_id",
+            session.query_id.map_or(Datum::Null, Datum::Int8),
+        ),
         ("backend_type", text("client backend")),
     ];
     let mut columns = definition("pg_catalog", "pg_stat_activity")

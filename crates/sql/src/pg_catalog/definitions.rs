@@ -5,7 +5,7 @@
 //! `name?type`. Types that are not here yet stand as the nearest one that is (`pg_node_tree` as text,
 //! `xid` as oid, domains of the information schema as their base types). Relations that nothing is
 //! said about in [`super`] have no rows. `data/*.tsv` are the rows of catalogs that never change, in COPY
-//! text format.
+//! text format. The views of `pg_stat_statements` are among the lines, as PostgreSQL 18 has them: they are there without the extension.
 
 use super::{VirtualTable, VirtualTables};
 use crate::context::StatementContext;

@@ -94,6 +94,7 @@ pub fn virtual_tables() -> Arc<VirtualTables> {
         crate::backup::views::tables().for_each(|table| tables.add(table));
         crate::jobs::tables().for_each(|table| tables.add(table));
         tables.add(crate::admission::view::table());
+        tables.add(crate::monitor::views::table());
         crate::sagas::views::tables().for_each(|table| tables.add(table));
         crate::replicated::views::tables().for_each(|table| tables.add(table));
         Arc::new(tables)
@@ -233,24 +234,8 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ("pg_catalog", "pg_tables", server::pg_tables),
     ("pg_catalog", "pg_indexes", server::pg_indexes),
     ("pg_catalog", "pg_views", server::pg_views),
-    (
-        "pg_catalog",
-        "pg_stat_user_indexes",
-        server::pg_stat_indexes,
-    ),
-    ("pg_catalog", "pg_stat_all_indexes", server::pg_stat_indexes),
     ("pg_catalog", "pg_matviews", relations::pg_matviews),
     ("pg_catalog", "pg_sequences", server::pg_sequences),
-    (
-        "pg_catalog",
-        "pg_stat_user_tables",
-        server::pg_stat_user_tables,
-    ),
-    (
-        "pg_catalog",
-        "pg_stat_all_tables",
-        server::pg_stat_all_tables,
-    ),
     ("pg_catalog", "pg_timezone_names", server::pg_timezone_names),
     (
         "information_schema",

@@ -97,7 +97,7 @@ pub fn pg_settings(ctx: &StatementContext) -> Result<Vec<Row>> {
         let (kind, unit, values) = match definition.kind {
             Kind::Bool => ("bool", None, Datum::Null),
             Kind::Integer(..) => ("integer", None, Datum::Null),
-            Kind::Milliseconds => ("integer", Some("ms"), Datum::Null),
+            Kind::Milliseconds | Kind::Threshold => ("integer", Some("ms"), Datum::Null),
             Kind::Real => ("real", None, Datum::Null),
             Kind::Memory(_) => ("integer", Some("kB"), Datum::Null),
             Kind::Enum(words) | Kind::Stays(words) => {
@@ -105,6 +105,7 @@ pub fn pg_settings(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ("enum", None, array(SqlType::Text, words))
             }
             Kind::Text
+            | Kind::List(_)
             | Kind::PastTime
             | Kind::TimeZone
             | Kind::DateStyle
@@ -238,44 +239,6 @@ pub fn pg_sequences(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("cache_size", Datum::Int8(sequence.cache)),
             ("last_value", last),
         ])?;
-    }
-    Ok(out.rows)
-}
-
-fn table_statistics(ctx: &StatementContext, name: &str) -> Result<Vec<Row>> {
-    let mut out = RowBuilder::new("pg_catalog", name)?;
-    for table in ctx.catalog.tables(database(ctx)) {
-        out.push(&[
-            ("relid", oid(table.oid)),
-            ("schemaname", text(&schema_name(&ctx.catalog, table.schema))),
-            ("relname", text(&table.name)),
-        ])?;
-    }
-    Ok(out.rows)
-}
-
-/// Tables by name; what happens to their rows is not counted yet.
-pub fn pg_stat_user_tables(ctx: &StatementContext) -> Result<Vec<Row>> {
-    table_statistics(ctx, "pg_stat_user_tables")
-}
-
-pub fn pg_stat_all_tables(ctx: &StatementContext) -> Result<Vec<Row>> {
-    table_statistics(ctx, "pg_stat_all_tables")
-}
-
-/// Indexes by name, for `pg_stat_user_indexes` and `pg_stat_all_indexes`; their use is not counted.
-pub fn pg_stat_indexes(ctx: &StatementContext) -> Result<Vec<Row>> {
-    let mut out = RowBuilder::new("pg_catalog", "pg_stat_all_indexes")?;
-    for table in ctx.catalog.tables(database(ctx)) {
-        for index in indexes(table) {
-            out.push(&[
-                ("relid", oid(table.oid)),
-                ("indexrelid", oid(index.oid)),
-                ("schemaname", text(&schema_name(&ctx.catalog, table.schema))),
-                ("relname", text(&table.name)),
-                ("indexrelname", text(index.name)),
-            ])?;
-        }
     }
     Ok(out.rows)
 }

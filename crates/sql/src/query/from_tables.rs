@@ -91,19 +91,18 @@ impl Binder<'_> {
             Some(schema) => virtual_tables.lookup(schema, relation),
             None => virtual_tables.lookup("pg_catalog", relation),
         };
+        let built_in = built_in.or_else(|| {
+            // These are also where their extension is installed.
+            let (catalog, name) = (self.planner.catalog, "pg_stat_statements");
+            let table = virtual_tables.lookup("pg_catalog", relation)?;
+            let extension = catalog.extension_by_name(self.planner.database, name)?;
+            (relation.starts_with(name) && catalog.reaches(extension, &[], schema)).then_some(table)
+        });
         if let Some(table) = built_in {
             self.may_read_built_in(table)?;
             return self.virtual_table(table, alias);
         }
         let planner = self.planner;
-        if relation == "pg_stat_statements"
-            && planner
-                .catalog
-                .extension_by_name(planner.database, relation)
-                .is_some()
-        {
-            return Err(Error::unsupported("the view pg_stat_statements"));
-        }
         let search_path = self.search_path();
         let found =
             self.naming_rights()

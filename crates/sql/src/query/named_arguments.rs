@@ -38,6 +38,15 @@ const SIGNATURES: &[(&str, &[Parameter])] = &[
         ],
     ),
     (
+        "pg_stat_statements_reset",
+        &[
+            ("userid", Some("0")),
+            ("dbid", Some("0")),
+            ("queryid", Some("0")),
+            ("minmax_only", Some("false")),
+        ],
+    ),
+    (
         "jsonb_set",
         &[
             ("jsonb_in", None),

@@ -53,6 +53,11 @@ pub struct AnalyzedQuery {
 }
 
 impl AnalyzedQuery {
+    /// Tells it and its clones from all other queries that are there now.
+    pub fn address(&self) -> usize {
+        Arc::as_ptr(&self.row_plans).addr()
+    }
+
     /// The keys of its tables and views that a gateway in `region` locks before it locks their rows.
     pub fn lock_keys(&self, catalog: &Catalog, region: Option<&str>) -> Vec<Vec<u8>> {
         let key = |(oid, _): &(ObjectId, u64)| match catalog.table(*oid) {

@@ -14,6 +14,7 @@ use crate::catalog::descriptor::Table;
 use crate::context::{ReadView, StatementContext};
 use crate::cross_shard::{self, Placement, Quota};
 use crate::direct::derived::Definitions;
+use crate::monitor::Use;
 use crate::table_codec::TableCodec;
 use async_trait::async_trait;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
@@ -338,6 +339,7 @@ impl TableProvider for TableData {
             partitions: state.config().target_partitions(),
             quota: None,
         };
+        context.note_use(&self.table, Use::primary(&self.table, read.bounded), 1);
         match cross_shard::place(self, &read).await? {
             Placement::Spread(spread) => Ok(Arc::new(spread)),
             Placement::Gateway(probed) => Ok(Arc::new(self.scan_here(read, &probed).await?)),

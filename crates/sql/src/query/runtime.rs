@@ -251,13 +251,17 @@ impl Runtime {
         cancel.check()?;
         let started = Box::pin(query.by_rows(params, &context, self).run_subplans()).await?;
         let started = started.unwrap_or_else(|| query.clone());
-        let (runtime, params) = (self.clone(), params.to_vec());
+        let (runtime, params, address) = (self.clone(), params.to_vec(), query.address());
         let home = context.effects.take_moved();
         let home = home.then(|| context.env.spawn.come_back());
-        let mut rows = Apart::start(context, query.has_effects, |context, rows| async move {
-            let run = runtime.run(&started, &params, context, common_rows, &rows);
-            run.await
-        });
+        let mut rows = Apart::start(
+            context,
+            query.has_effects,
+            move |context, rows| async move {
+                let run = runtime.run(&started, address, &params, context, common_rows, &rows);
+                run.await
+            },
+        );
         // Among the threads that compute the session might not hear a cancel request until the query pauses.
         if let Some(home) = home {
             home.await;
@@ -286,10 +290,11 @@ impl Runtime {
         })
     }
 
-    /// Gives an empty chunk once the plan is made, and then the rows.
+    /// Gives an empty chunk once the plan is made, and then the rows. `address`: of the query before its subplans have run.
     async fn run(
         &self,
         query: &AnalyzedQuery,
+        address: usize,
         params: &[Datum],
         context: StatementContext,
         common_rows: Arc<CommonRows>,
@@ -304,6 +309,11 @@ impl Runtime {
         if query.takes_turns {
             plan = super::single_rows::before_calls(plan).map_err(from_datafusion)?;
         }
+        let shown = || {
+            let plan = datafusion::physical_plan::displayable(plan.as_ref());
+            crate::monitor::written_beginning(&plan.indent(false))
+        };
+        context.effects.note_batch_plan(address, &shown);
         let mut batches = execute_stream(plan, state.task_ctx()).map_err(from_datafusion)?;
         rows.give(RowChunk::Rows(Vec::new())).await?;
         while let Some(batch) = batches.next().await {

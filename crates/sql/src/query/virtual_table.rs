@@ -97,9 +97,10 @@ impl VirtualData {
             stored
                 .or(crate::pg_catalog::prepared_transactions::rows_of(&self.table, context).await);
         let stored = stored.or(crate::replicated::views::rows_of(&self.table, context).await);
+        let stored = stored.or(crate::monitor::views::rows_of(&self.table, context).await);
         let rows = match (View::of(&self.table), context.effects.cluster()) {
             _ if stored.is_some() => stored.unwrap_or(Ok(Vec::new())),
-            (Some(view), Some(cluster)) => view.rows(&*cluster, context).await,
+            (Some(view), cluster) => view.rows(cluster.as_deref(), context).await,
             _ => match jobs::rows_of(&self.table, context).await {
                 Some(rows) => rows,
                 None => crate::pg_catalog::activity::rows_of(&self.table, context)

@@ -211,6 +211,18 @@ impl RowPlans {
         is_known.then(|| scan.path.point_ahead(params, ctx))?
     }
 
+    pub(crate) fn bound(&self) -> &LogicalPlan {
+        &self.bound
+    }
+
+    /// The plan of the last executions, as EXPLAIN shows it.
+    pub(crate) fn kept_plan(&self) -> Option<crate::explain::PlanNode> {
+        let (kept, catalogs) = (self.kept.read().clone()?, &self.tables().catalogs);
+        Some(super::with_stack(|| {
+            super::explain::tree(&kept.plan, catalogs, None)
+        }))
+    }
+
     pub(super) fn tables(&self) -> &Tables {
         self.tables.get_or_init(|| Tables::of(&self.bound))
     }

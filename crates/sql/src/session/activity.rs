@@ -1,9 +1,11 @@
 //! What a session is doing, for `pg_stat_activity`. A statement pays a copy of its text's beginning for it.
 
 use super::Session;
+use crate::monitor::beginning;
 use crate::response::TransactionStatus;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// As PostgreSQL's `track_activity_query_size`.
 const MAX_QUERY_BYTES: usize = 1023;
@@ -63,15 +65,12 @@ impl Activity {
 
 impl Session {
     /// A statement of the client begins.
-    pub(super) fn note_query(&self, text: &str) {
-        let text = &*syntax::text::without_secrets(text);
-        let mut end = text.len().min(MAX_QUERY_BYTES);
-        while !text.is_char_boundary(end) {
-            end -= 1;
-        }
+    pub(super) fn note_query(&mut self, text: &str) {
         let now = self.instance.env.clock.wall_micros();
+        self.came_micros = Some(now);
+        self.shared.query_id.store(0, Relaxed);
         let mut activity = self.shared.activity.lock();
-        text[..end].clone_into(&mut activity.query);
+        beginning(text, MAX_QUERY_BYTES).clone_into(&mut activity.query);
         activity.transaction_start = Some(
             self.active
                 .as_ref()

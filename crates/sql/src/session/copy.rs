@@ -50,6 +50,8 @@ pub(super) struct CopyIn {
     writer: TableWriter,
     ctx: StatementContext,
     rows: u64,
+    /// It counts as canceled unless it is told another outcome.
+    pub(super) running: Option<super::watching::Running>,
 }
 
 impl Session {
@@ -143,6 +145,7 @@ impl Session {
             writer,
             ctx,
             rows: 0,
+            running: None,
             table,
         });
         Ok(Response::CopyIn(format))
@@ -183,9 +186,12 @@ impl Session {
             Ok(()) => self.write_records(&mut copy).await,
             Err(error) => Err(error),
         };
-        match written {
+        match &written {
             Ok(()) => self.copy = Some(copy),
-            Err(_) => self.fail(),
+            Err(_) => {
+                copy.end(&written);
+                self.fail();
+            }
         }
         written
     }
@@ -194,6 +200,7 @@ impl Session {
     pub async fn copy_in_done(&mut self) -> Result<String> {
         let mut copy = self.copy.take().ok_or_else(no_copy)?;
         let written = self.write_rest(&mut copy).await;
+        copy.end(&written);
         if written.is_err() {
             self.fail();
         }
@@ -348,6 +355,7 @@ impl Session {
         let names: Vec<String> = columns.iter().map(|column| column.name.clone()).collect();
         let places = copy_columns(table, &names)?;
         let codec = Arc::new(TableCodec::new(Arc::clone(table))?);
+        ctx.note_use(table, crate::monitor::Use::SequentialScan, 1);
         let spans = codec.spans(Access::Primary);
         spans.iter().for_each(|span| ctx.view.note_read(span));
         self.note_reads(&ctx)?;
@@ -388,6 +396,12 @@ impl Session {
 }
 
 impl CopyIn {
+    fn end(&mut self, written: &Result<()>) {
+        if let Some(mut running) = self.running.take() {
+            running.outcome = written.as_ref().map(|()| self.rows).map_err(|it| it.state);
+        }
+    }
+
     /// The record's values, in the order of the data's columns.
     fn row(&mut self) -> Result<Row> {
         let fields = &self.fields;

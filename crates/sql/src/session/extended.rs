@@ -43,10 +43,11 @@ impl Session {
         }
         self.begin_limits();
         let mut limit = self.time_limit();
-        let prepared = limit
-            .run(pin!(self.prepare_text(sql, types)))
-            .await
-            .map_err(|error| syntax::text::located(error, sql))?;
+        let prepared = limit.run(pin!(self.prepare_text(sql, types))).await;
+        let prepared = prepared.map_err(|error| {
+            self.note_query(sql);
+            syntax::text::located(error, sql)
+        })?;
         self.insert_statement(name, sql, prepared, false);
         Ok(())
     }
@@ -338,7 +339,9 @@ impl Session {
             last,
             described: true,
         };
-        let response = self.execute_prepared(prepared, &params, place).await?;
+        let response = self
+            .execute_prepared(prepared, &params, None, place)
+            .await?;
         match response {
             Response::Rows { set, tag } => {
                 if max_rows == 0 {

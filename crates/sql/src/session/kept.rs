@@ -8,6 +8,7 @@ use super::{Session, TransactionStatus};
 use crate::admission::limits::Limits;
 use crate::catalog::Catalog;
 use crate::context::{ExprSettings, ReadView, SessionContext, StatementContext};
+use crate::monitor::log::LogSettings;
 use crate::query::LargeValues;
 use crate::query::object_names::CatalogNames;
 use crate::rows::Executor;
@@ -39,6 +40,7 @@ pub(super) struct Kept {
     pub default_isolation: Isolation,
     pub default_read_only: bool,
     pub past: Past,
+    pub log: LogSettings,
     /// `standard_conforming_strings` is off, as in old dumps.
     pub backslash_escapes: bool,
 }
@@ -64,6 +66,7 @@ impl Kept {
             default_isolation: Isolation::default(),
             default_read_only: false,
             past: Past::default(),
+            log: LogSettings::default(),
             backslash_escapes: false,
         }
     }
@@ -169,6 +172,7 @@ impl Session {
         kept.backslash_escapes = !settings.flag("standard_conforming_strings");
         kept.default_read_only = settings.flag("default_transaction_read_only");
         kept.past = Past::of(&settings);
+        kept.log = LogSettings::of(&settings);
         drop(settings);
         self.plan_space = self.instance.plans.space(&self.expr_settings);
         self.make_context();

@@ -54,6 +54,7 @@ pub(crate) mod temporary;
 pub mod transaction;
 mod two_phase;
 mod utility;
+mod watching;
 pub(crate) mod worker;
 
 use crate::catalog::descriptor::ObjectId;
@@ -101,6 +102,8 @@ pub struct Session {
     deadline: Option<limits::Deadline>,
     /// That one has not run yet: only its text has come, or its parameters.
     has_limits: bool,
+    /// When the message came that has the next statement executed; Unix microseconds.
+    came_micros: Option<i64>,
     /// The running statement is its whole transaction.
     is_alone: bool,
     /// What it has left to jobs, and waits for.
@@ -171,6 +174,7 @@ impl Session {
             plan_space: 0,
             deadline: None,
             has_limits: false,
+            came_micros: None,
             is_alone: false,
             jobs: Vec::new(),
             kept: Kept::new(context),
@@ -300,6 +304,7 @@ impl Drop for Session {
         self.shared.advisory.unlock_all();
         self.keep_channels(&[]);
         crate::streams::slots::Slots::end_session(&self.instance, &self.shared, self.pid);
+        self.note_end();
         self.instance.forget(self.pid);
     }
 }

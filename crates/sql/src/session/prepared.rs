@@ -52,6 +52,8 @@ pub struct Prepared {
     pub(super) is_small: std::sync::atomic::AtomicBool,
     /// Of all plans of its text.
     pub(super) cost: Arc<admission::Cost>,
+    /// From its first execution by a client on.
+    pub(super) shape: std::sync::OnceLock<Arc<crate::monitor::shape::Shape>>,
 }
 
 pub enum Plan {
@@ -273,6 +275,7 @@ impl Session {
             is_by_row: false,
             unpopulated: None,
             is_small: false.into(),
+            shape: Default::default(),
             memory: KeptRows::default(),
         };
         let tables = prepared.tables().into_iter();

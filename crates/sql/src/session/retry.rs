@@ -42,19 +42,26 @@ pub(super) struct Place {
 }
 
 impl Session {
-    /// Runs a statement, and ends its transaction where its place says so.
+    /// Runs a statement, and ends its transaction where its place says so. `written`: its text, if `params` were lifted out of that.
     pub(super) async fn execute_prepared(
         &mut self,
         prepared: Arc<Prepared>,
         params: &[Datum],
+        written: Option<&str>,
         place: Place,
     ) -> Result<Response> {
         self.begin_limits();
         self.end_limits();
+        let text = written.unwrap_or(&prepared.text);
+        let begun = self.watch(&prepared, text).inspect_err(|_| self.fail())?;
         if !self.passes_gate(&prepared) {
             let mut limit = self.time_limit();
             let admitted = limit.run(Box::pin(self.admit(&prepared))).await;
-            admitted.inspect_err(|_| self.fail())?;
+            if let Err(error) = admitted {
+                let mut refused = Err(error);
+                self.end_watch(begun, &prepared, text, &mut refused);
+                return refused.inspect_err(|_| self.fail());
+            }
         }
         let (stopwatch, mut thread_nanos) = (self.stopwatch(), 0);
         self.begin_statement_clock();
@@ -63,14 +70,14 @@ impl Session {
         let notices = self.notices.len();
         let mut retries = 0;
         loop {
-            let prepared = Arc::clone(&prepared);
-            let answer = {
-                let once = pin!(self.execute_once(prepared, params, place));
+            let mut answer = {
+                let once = pin!(self.execute_once(Arc::clone(&prepared), params, place));
                 timed(stopwatch.as_deref(), &mut thread_nanos, once).await
             };
             let may_retry = |error| alone && retries < MAX_RETRIES && self.may_start_over(error);
             if !answer.as_ref().is_err_and(may_retry) {
                 self.note_answer(&answer, thread_nanos);
+                self.end_watch(begun, &prepared, text, &mut answer);
                 return answer.inspect_err(|_| self.fail());
             }
             self.start_over();

@@ -258,7 +258,9 @@ impl Session {
                 last: false,
                 described: false,
             };
-            let response = self.execute_prepared(prepared, parameters, place).await?;
+            let response = self
+                .execute_prepared(prepared, parameters, None, place)
+                .await?;
             output = self.output_of(response).await?;
         }
         Ok(output.to_string())

@@ -88,7 +88,7 @@ impl Settings {
         let value = self.get(name)?;
         let kind = definition(&name.to_ascii_lowercase()).map(|d| d.kind);
         Some(match (kind, value.parse()) {
-            (Some(Kind::Milliseconds), Ok(millis)) => with_unit(millis),
+            (Some(Kind::Milliseconds | Kind::Threshold), Ok(millis)) => with_unit(millis),
             (Some(Kind::Memory(_)), Ok(size)) => with_size(size),
             _ => value,
         })
@@ -446,13 +446,19 @@ fn checked(definition: &Definition, value: &str) -> Result<String> {
             Ok(_) => Ok(trimmed.to_string()),
             Err(_) => Err(invalid(definition, value)),
         },
-        Kind::Milliseconds => match milliseconds(trimmed) {
+        Kind::Threshold if trimmed == "-1" => Ok(trimmed.to_string()),
+        Kind::Milliseconds | Kind::Threshold => match milliseconds(trimmed) {
             Some(millis) => Ok(millis.to_string()),
             None => Err(invalid(definition, value).hint(
                 "Valid units for this parameter are \"us\", \"ms\", \"s\", \"min\", \"h\", and \"d\".",
             )),
         },
         Kind::Enum(words) => one_of(definition, words, trimmed),
+        Kind::List(words) => {
+            let given = trimmed.split(',').filter(|_| !trimmed.is_empty());
+            let given = given.map(|word| one_of(definition, words, word.trim()));
+            Ok(given.collect::<Result<Vec<_>>>()?.join(", "))
+        }
         Kind::TimeZone => match types::timezone::TimeZone::parse(trimmed) {
             Ok(zone) => Ok(zone.to_string()),
             Err(_) => Err(invalid(definition, value)),

@@ -66,7 +66,6 @@ pub(super) const FOREIGN: &[Definition] = &[
     silent("jit_optimize_above_cost", Kind::Real, "500000"),
     silent("jit_tuple_deforming", Kind::Bool, "on"),
     silent("join_collapse_limit", Kind::Integer(1, 2147483647), "8"),
-    silent("log_duration", Kind::Bool, "off"),
     silent(
         "log_error_verbosity",
         Kind::Enum(&["terse", "default", "verbose"]),
@@ -78,14 +77,6 @@ pub(super) const FOREIGN: &[Definition] = &[
         "log_min_duration_sample",
         Kind::Integer(-1, 2147483647),
         "-1",
-    ),
-    silent(
-        "log_min_error_statement",
-        Kind::Enum(&[
-            "debug5", "debug4", "debug3", "debug2", "debug1", "info", "notice", "warning", "error",
-            "log", "fatal", "panic",
-        ]),
-        "error",
     ),
     silent(
         "log_parameter_max_length",

@@ -1,6 +1,7 @@
 //! The run-time parameters that exist, with their kinds and defaults.
 
 use crate::admission::limits::{MAX_QUERY_MEMORY, MAX_QUEUE_TIME, MAX_STATEMENTS, PRIORITY};
+use crate::monitor::log::{AUDIT_SETTING, CLASS_NAMES, LONG_TRANSACTION_TIME, SLOW_STATEMENT_TIME};
 
 /// What values a parameter takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,10 +11,14 @@ pub enum Kind {
     Integer(i64, i64),
     /// Milliseconds by default; takes units.
     Milliseconds,
+    /// The same, or -1 for never.
+    Threshold,
     Real,
     Text,
     /// One of these words.
     Enum(&'static [&'static str]),
+    /// Some of these words, between commas.
+    List(&'static [&'static str]),
     TimeZone,
     DateStyle,
     /// A negative interval or a timestamp; empty: none.
@@ -65,6 +70,25 @@ const INTERVAL_STYLES: Kind =
 const MESSAGE_LEVELS: Kind = Kind::Enum(&[
     "debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error",
 ]);
+const LOG_LEVELS: Kind = Kind::Enum(&[
+    "debug5", "debug4", "debug3", "debug2", "debug1", "info", "notice", "warning", "error", "log",
+    "fatal", "panic",
+]);
+const CONNECTION_ASPECTS: Kind = Kind::List(&[
+    "receipt",
+    "authentication",
+    "authorization",
+    "setup_durations",
+    "all",
+    "on",
+    "off",
+    "true",
+    "false",
+    "yes",
+    "no",
+    "1",
+    "0",
+]);
 
 /// Those that change what this program does.
 const EFFECTIVE: &[Definition] = &[
@@ -111,6 +135,20 @@ const EFFECTIVE: &[Definition] = &[
     silent("idle_session_timeout", Kind::Milliseconds, "0"),
     reported("intervalstyle", INTERVAL_STYLES, "postgres"),
     silent("lock_timeout", Kind::Milliseconds, "0"),
+    silent("log_connections", CONNECTION_ASPECTS, ""),
+    silent("log_disconnections", Kind::Bool, "off"),
+    silent("log_duration", Kind::Bool, "off"),
+    silent("log_min_duration_statement", Kind::Threshold, "-1"),
+    silent("log_min_error_statement", LOG_LEVELS, "error"),
+    silent("log_min_messages", LOG_LEVELS, "warning"),
+    silent(
+        "log_statement",
+        Kind::Enum(&["none", "ddl", "mod", "all"]),
+        "none",
+    ),
+    silent(AUDIT_SETTING, Kind::List(CLASS_NAMES), "none"),
+    silent(LONG_TRANSACTION_TIME, Kind::Threshold, "60000"),
+    silent(SLOW_STATEMENT_TIME, Kind::Threshold, "1000"),
     silent("row_security", Kind::Bool, "on"),
     reported("search_path", Kind::Text, "\"$user\", public"),
     silent("statement_timeout", Kind::Milliseconds, "0"),
@@ -185,9 +223,6 @@ const ACCEPTED: &[Definition] = &[
     silent("lc_monetary", Kind::Text, "C"),
     silent("lc_numeric", Kind::Text, "C"),
     silent("lc_time", Kind::Text, "C"),
-    silent("log_min_duration_statement", Kind::Text, "-1"),
-    silent("log_min_messages", Kind::Text, "warning"),
-    silent("log_statement", Kind::Text, "none"),
     silent("maintenance_work_mem", Kind::Memory(1), "65536"),
     silent(
         "max_parallel_workers_per_gather",

@@ -9,11 +9,13 @@ use crate::catalog::descriptor::ObjectId;
 use crate::cluster::{ClusterActions, ClusterStatus};
 use crate::context::{CancelToken, SessionEffects};
 use crate::instance::Instance;
+use crate::monitor::Use;
+use crate::monitor::tally::Tally;
 use crate::notify::pending::Pending;
 use crate::peers::handover::NodeHandover;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use txn::AdvisoryLocks;
 use types::{Error, MaybeReady, Result, SqlState};
@@ -33,6 +35,9 @@ pub struct SessionShared {
     pub(super) cursors: Listed<ListedCursor>,
     pub(crate) advisory: Arc<AdvisoryLocks>,
     pub(crate) activity: Mutex<Activity>,
+    /// Of its present or last statement; 0 until that is planned.
+    pub(crate) query_id: AtomicI64,
+    pub(crate) tally: Mutex<Tally>,
     /// What functions of other sessions saw last.
     pub(crate) survey: Mutex<Option<crate::functions::backends::Seen>>,
     /// Those that it listens to.
@@ -78,6 +83,8 @@ impl SessionShared {
                 Arc::new(NodeHandover(Arc::downgrade(instance))),
             )),
             activity: Mutex::default(),
+            query_id: AtomicI64::new(0),
+            tally: Mutex::default(),
             survey: Mutex::default(),
             uses_slots: AtomicBool::new(false),
             only_reads: AtomicBool::new(false),
@@ -260,6 +267,17 @@ impl SessionEffects for Effects {
 
     fn note_batches(&self) {
         self.shared.used_batches.store(true, Ordering::Relaxed);
+    }
+
+    fn note_batch_plan(&self, query: usize, plan: &dyn Fn() -> String) {
+        if self.shared.tally.lock().batch_plan.is_none() {
+            let plan = plan();
+            self.shared.tally.lock().batch_plan = Some((query, plan));
+        }
+    }
+
+    fn note_use(&self, table: ObjectId, what: Use, times: u64, audited: Option<String>) {
+        (self.shared.tally.lock()).count_use(table, what, times, audited);
     }
 
     fn take_moved(&self) -> bool {

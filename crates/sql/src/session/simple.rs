@@ -17,8 +17,8 @@ use types::{Datum, Error, Result, SqlType};
 
 /// A query string on its way. Parsed as a whole before anything runs.
 pub struct SimpleQuery<'q> {
-    /// Until it is taken apart.
-    text: Option<&'q str>,
+    text: &'q str,
+    is_taken_apart: bool,
     steps: VecDeque<Step>,
     /// The plan of the text without its literals, if it is to hear how the statement has run.
     shape: Option<Arc<Prepared>>,
@@ -27,7 +27,7 @@ pub struct SimpleQuery<'q> {
 impl SimpleQuery<'_> {
     /// Whether all its statements have begun.
     pub fn is_done(&self) -> bool {
-        self.text.is_none() && self.steps.is_empty()
+        self.is_taken_apart && self.steps.is_empty()
     }
 }
 
@@ -42,7 +42,8 @@ impl Session {
     /// Begins a query string. Responses and errors come out of [`Session::next_simple`].
     pub fn simple<'q>(&self, sql: &'q str) -> SimpleQuery<'q> {
         SimpleQuery {
-            text: Some(sql),
+            text: sql,
+            is_taken_apart: false,
             steps: VecDeque::new(),
             shape: None,
         }
@@ -50,7 +51,8 @@ impl Session {
 
     /// The next response, or `None` at the end. An error is the last.
     pub async fn next_simple(&mut self, query: &mut SimpleQuery<'_>) -> Option<Result<Response>> {
-        if let Some(sql) = query.text.take() {
+        let sql = query.text;
+        if !std::mem::replace(&mut query.is_taken_apart, true) {
             self.note_query(sql);
             self.end_limits();
             self.begin_limits();
@@ -74,7 +76,7 @@ impl Session {
         let is_alike = |shape: &Arc<Prepared>| matches!(&step, Step::Ready(own, _) if super::prepared::same_columns(own.columns.as_deref(), shape.columns.as_deref()));
         let shape = query.shape.take().filter(is_alike);
         self.shared.used_batches.store(false, Relaxed);
-        let result = self.run_step(step, query.steps.is_empty()).await;
+        let result = self.run_step(step, sql, query.steps.is_empty()).await;
         if let (Some(shape), Ok(_)) = (shape, &result) {
             shape
                 .is_small
@@ -86,10 +88,11 @@ impl Session {
         Some(result)
     }
 
-    async fn run_step(&mut self, step: Step, last: bool) -> Result<Response> {
+    async fn run_step(&mut self, step: Step, sql: &str, last: bool) -> Result<Response> {
         let (prepared, params) = match step {
             Step::Ready(prepared, params) => (prepared, params),
             Step::Checked(text) => {
+                self.came_micros = Some(self.instance.env.clock.wall_micros());
                 self.begin_limits();
                 let mut limit = self.time_limit();
                 let plan = self.plan_text(text);
@@ -114,7 +117,9 @@ impl Session {
             last,
             described: false,
         };
-        self.execute_prepared(prepared, &params, place).await
+        let written = (!params.is_empty()).then_some(sql);
+        self.execute_prepared(prepared, &params, written, place)
+            .await
     }
 
     async fn simple_steps(

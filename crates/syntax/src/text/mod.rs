@@ -1,11 +1,14 @@
-//! Statement text without its grammar: where statements end, literals lifted out, and where an error's name stands.
+//! Statement text without its grammar: where statements end, literals lifted out, secrets hidden, and where an error's name stands.
 
+mod constants;
 mod normalise;
 mod place;
+mod secrets;
 
-pub use crate::backup::without_secrets;
+pub use constants::{WithoutConstants, without_constants};
 pub use normalise::{Literal, Normalised, normalise};
 pub use place::located;
+pub use secrets::{may_hold_secret, message_without_secrets, without_secrets};
 
 use crate::keywords::Keyword;
 use crate::lexer::{Symbol, TokenKind, tokenize};

@@ -18,15 +18,18 @@ use super::cost;
 use super::plan::{Limit, Node, Operator, Step};
 use super::planner::Plan;
 use super::value::Slot;
+use crate::catalog::descriptor::ObjectId;
 use crate::context::StatementContext;
 use crate::direct::{Scalar, limits};
 use crate::explain::Measured;
+use crate::monitor::Use;
 use crate::query::KeptRows;
 use crate::query::catalog_cache::CatalogRows;
 pub use kept::{HashIndex, hash_of};
 use kept::{Rows, Table};
 use reads::Reads;
 use rustc_hash::FxHashMap;
+use smallvec::SmallVec;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -105,6 +108,8 @@ pub struct Execution<'e> {
     /// By the recursion's first column.
     working: FxHashMap<Slot, Rc<Rows>>,
     measured: Vec<Measured>,
+    /// How often each table was scanned in each way.
+    scans: SmallVec<[(ObjectId, Use, u64); 4]>,
     /// The most that `held` has been.
     memory: KeptRows,
     peak_bytes: usize,
@@ -132,6 +137,7 @@ pub fn attempt(plan: &Plan, given: &Given<'_>, reads: &mut Reads, max_work: f64)
         working: FxHashMap::default(),
         measured: vec![Measured::default(); if given.is_measured { plan.nodes } else { 0 }],
         memory: given.ctx.large_values.kept_rows(),
+        scans: SmallVec::new(),
         peak_bytes: 0,
         held: Rc::default(),
         max_bytes: if plan.batch_work.is_finite() {
@@ -144,13 +150,21 @@ pub fn attempt(plan: &Plan, given: &Given<'_>, reads: &mut Reads, max_work: f64)
         max_work,
     };
     let (mut rows, columns) = (Vec::new(), &plan.output.columns);
-    super::with_stack(|| {
+    let flow = super::with_stack(|| {
         execution.run_while(&plan.output.node, &mut |it| {
             rows.push(it.values(columns).cloned().collect());
             it.hold(it.bytes_of(columns))?;
             Ok(rows.len() < given.rows)
         })
-    })?;
+    });
+    if matches!(flow, Ok(()) | Err(Stop::Failed(_))) && !execution.reads.is_waiting() {
+        for (table, what, times) in &execution.scans {
+            if let Some(table) = given.ctx.catalog.table(*table) {
+                given.ctx.note_use(table, *what, *times);
+            }
+        }
+    }
+    flow?;
     Ok(Answer {
         rows,
         memory: execution.memory,
@@ -179,6 +193,17 @@ impl<'e> Execution<'e> {
         measured.rows += rows;
         measured.nanos += nanos + (clock.monotonic_nanos() - since);
         flow
+    }
+
+    fn note_scan(&mut self, table: ObjectId, what: Use) {
+        match self
+            .scans
+            .iter_mut()
+            .find(|it| (it.0, it.1) == (table, what))
+        {
+            Some((.., times)) => *times += 1,
+            None => self.scans.push((table, what, 1)),
+        }
     }
 
     fn operate(&mut self, node: &Node, consumer: Consumer<'_, 'e>) -> Flow {

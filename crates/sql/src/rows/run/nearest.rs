@@ -4,6 +4,7 @@ use super::kept::Rows;
 use super::{Consumer, Execution, Flow};
 use crate::direct::Scalar;
 use crate::direct::cursor::rest_of;
+use crate::monitor::Use;
 use crate::rows::cost;
 use crate::rows::plan::{Limit, Nearest, Node, Radius};
 use crate::rows::value::Slot;
@@ -52,6 +53,8 @@ impl<'e> Execution<'e> {
         let Some(mut search) = self.search(nearest, &query, rows)? else {
             return self.scan(node, scan, consumer);
         };
+        let table = scan.path.codec.table();
+        self.note_scan(table.oid, Use::IndexScan(table.indexes[nearest.index].oid));
         let radii = nearest.radii.iter();
         let radius = radii
             .filter_map(|it| self.radius(it, &query))

@@ -2,6 +2,7 @@
 
 use super::{Consumer, Execution, Flow, State};
 use crate::direct::cursor::{Target, rest_of};
+use crate::monitor::Use;
 use crate::rows::cost;
 use crate::rows::plan::{Node, Scan};
 use crate::rows::value::Slot;
@@ -17,6 +18,7 @@ impl<'e> Execution<'e> {
         scan.bounds
             .iter()
             .try_for_each(|bound| self.run_subqueries(bound))?;
+        self.note_scan(scan.path.named_table().oid, Use::scan(&scan.path));
         if let Some(key) = scan.path.primary_point(&self.slots, self.ctx) {
             return key?.map_or(Ok(()), |key| self.point(node, scan, key, consumer));
         }

@@ -21,7 +21,7 @@ const SESSION_ID: &str = "session id";
 pub(super) const KEYS: [&str; 5] = [ROLE, SESSION, IS_SUPERUSER, ROLE_ID, SESSION_ID];
 
 /// Settings with which constraints, limits or a log could be bypassed.
-const OF_SUPERUSERS: [&str; 7] = [
+const OF_SUPERUSERS: &[&str] = &[
     PRIORITY,
     MAX_STATEMENTS,
     MAX_QUERY_MEMORY,
@@ -29,7 +29,16 @@ const OF_SUPERUSERS: [&str; 7] = [
     "log_statement",
     "log_min_messages",
     "log_min_duration_statement",
+    "log_min_error_statement",
+    "log_duration",
+    "log_connections",
+    "log_disconnections",
+    crate::monitor::log::AUDIT_SETTING,
+    crate::monitor::log::SLOW_STATEMENT_TIME,
 ];
+
+/// Settings that a session has from its start.
+const OF_THE_START: [&str; 2] = ["log_connections", "log_disconnections"];
 
 impl Settings {
     /// Begins with what is stored for the role and the database, and then with the client's own options.
@@ -78,6 +87,11 @@ impl Settings {
             let message = format!("parameter \"{MAX_STATEMENTS}\" cannot be set for a session");
             return Err(Error::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message)
                 .hint("Use ALTER ROLE or ALTER DATABASE."));
+        }
+        let has_started = self.startup.contains_key(SESSION_ID);
+        if has_started && OF_THE_START.iter().any(|it| it.eq_ignore_ascii_case(name)) {
+            let message = format!("parameter \"{name}\" cannot be set after connection start");
+            return Err(Error::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message));
         }
         if self.actor.is_some()
             && [ROLE, SESSION]

@@ -1,0 +1,95 @@
+//! Statement text as it may be logged and shown to others: without passwords and credentials.
+//!
+//! Grammar cannot tell where a secret stands: the text may not parse, and a password may be an argument of a function, a value
+//! of a row, or inside of a routine's body. So this errs on the safe side. A text that speaks of a secret anywhere loses all of its
+//! strings and comments.
+
+use super::constants::is_string;
+use crate::keywords::Keyword as K;
+use crate::lexer::{TokenKind as T, tokens};
+use std::borrow::Cow;
+
+/// Parts of words that speak of secrets.
+const SIGNS: [&str; 11] = [
+    "passw",
+    "passphrase",
+    "secret",
+    "crypt",
+    "credential",
+    "token",
+    "authorization",
+    "hmac",
+    "api_key",
+    "api-key",
+    "access_key",
+];
+
+const HIDDEN: &str = "'***'";
+
+/// Whether it has one of some words, or a URL with a user or parameters.
+pub fn may_hold_secret(text: &str) -> bool {
+    let lower = text.to_ascii_lowercase();
+    SIGNS.iter().any(|sign| lower.contains(sign)) || url_with_secret(text).is_some()
+}
+
+/// The text itself, unless it [`may_hold_secret`] or has options of a backup. It may be cut off, or no SQL at all.
+pub fn without_secrets(sql: &str) -> Cow<'_, str> {
+    match crate::backup::without_secrets(sql) {
+        Cow::Borrowed(sql) => without_strings(sql),
+        Cow::Owned(sql) => Cow::Owned(without_strings(&sql).into_owned()),
+    }
+}
+
+fn without_strings(sql: &str) -> Cow<'_, str> {
+    if !may_hold_secret(sql) {
+        return Cow::Borrowed(sql);
+    }
+    let Ok((tokens, _)) = tokens(sql) else {
+        return Cow::Borrowed(HIDDEN);
+    };
+    let (mut out, mut end) = (String::with_capacity(sql.len()), 0);
+    let (mut is_of_role, mut before) = (false, T::End);
+    for (at, token) in tokens.into_iter().enumerate() {
+        if token.kind != T::End && token.start() > end && at > 0 {
+            out.push(' ');
+        }
+        is_of_role |= at == 1 && matches!(token.kind, T::Keyword(K::Role | K::User | K::Group));
+        // Whoever has forgotten the quotes may have written any number of tokens.
+        let is_bare = is_of_role
+            && before == T::Keyword(K::Password)
+            && !is_string(token.kind)
+            && !matches!(token.kind, T::Keyword(K::Null) | T::End);
+        if is_bare || token.kind == T::Broken {
+            out.push_str(HIDDEN);
+            break;
+        }
+        out.push_str(match is_string(token.kind) {
+            true => HIDDEN,
+            false => token.text(sql),
+        });
+        (before, end) = (token.kind, token.end());
+    }
+    Cow::Owned(out)
+}
+
+/// The message of an error in `sql`, which may quote from it or from a parameter.
+pub fn message_without_secrets<'m>(message: &'m str, sql: &str) -> Cow<'m, str> {
+    if !may_hold_secret(sql) && url_with_secret(message).is_none() {
+        return Cow::Borrowed(message);
+    }
+    match message
+        .find(['"', '\''])
+        .into_iter()
+        .chain(message.find("://"))
+        .min()
+    {
+        Some(at) => Cow::Owned(format!("{}{HIDDEN}", &message[..at])),
+        None => Cow::Borrowed(message),
+    }
+}
+
+/// Where the first such URL has its `://`.
+fn url_with_secret(text: &str) -> Option<usize> {
+    let at = text.find("://")?;
+    text[at..].contains(['@', '?']).then_some(at)
+}

@@ -1,0 +1,90 @@
+# Alert rules for Prometheus. They take all nodes of one cluster to be scraped as the job `phantomdb`: see docs/monitoring.md.
+groups:
+  - name: phantomdb
+    rules:
+      - alert: PhantomDBNodeUnreachable
+        expr: up{job="phantomdb"} == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not answer. See `phantomdb cluster status`."
+      - alert: PhantomDBNoManager
+        expr: sum(phantomdb_manager_in_charge) != 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Not exactly one node manages the cluster: most nodes may be down or cut off from each other."
+      - alert: PhantomDBNodeDead
+        expr: sum by (state) (phantomdb_membership_nodes{state=~"suspect|dead"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} nodes are {{ $labels.state }}. Start them again, or see `phantomdb node replace`."
+      - alert: PhantomDBNodeUnfit
+        expr: phantomdb_unfit == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has a slow disk or a clock that is off. See `health` in phantom.nodes."
+      - alert: PhantomDBDiskAlmostFull
+        expr: phantomdb_node_disk_ratio > 0.85
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is {{ $value | humanizePercentage }} full."
+      - alert: PhantomDBMemoryAlmostFull
+        expr: phantomdb_node_memory_ratio > 0.9
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its machine's memory. Lower --memory-limit."
+      - alert: PhantomDBDamage
+        expr: increase(phantomdb_damaged_replicas_total[1h]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has found damaged data. Look at its disk."
+      - alert: PhantomDBSlowSyncs
+        expr: histogram_quantile(0.99, sum by (instance, le) (rate(phantomdb_log_sync_seconds_bucket[5m]))) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Syncs at {{ $labels.instance }} take {{ $value | humanizeDuration }}, and so do its commits."
+      - alert: PhantomDBSlowStatements
+        expr: histogram_quantile(0.99, sum by (kind, le) (rate(phantomdb_sql_statement_seconds_bucket{kind=~"select|insert|update|delete|commit"}[5m]))) > 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "One {{ $labels.kind }} in a hundred takes over a second. See phantom.slow_statements and phantom.insights."
+      - alert: PhantomDBInternalErrors
+        expr: sum by (sqlstate) (increase(phantomdb_sql_errors_total{sqlstate=~"XX...|53100"}[10m])) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Statements fail with {{ $labels.sqlstate }}: a bug, damage or a full disk. The log has them."
+      - alert: PhantomDBManyRetries
+        expr: sum(rate(phantomdb_sql_errors_total{sqlstate=~"40001|40P01"}[5m])) > 0.05 * sum(rate(phantomdb_sql_statements_total[5m]))
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "More than one statement in twenty fails because transactions conflict. Look for a hot key in phantom.insights."
+      - alert: PhantomDBStatementsRefused
+        expr: sum by (instance) (rate(phantomdb_admission_refused_total[5m])) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is overloaded and refuses statements. See phantom.admission."
+      - alert: PhantomDBConnectionsRefused
+        expr: increase(phantomdb_sql_connections_refused_total[5m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has as many sessions as --max-connections allows."
+      - alert: PhantomDBMessagesLost
+        expr: sum by (instance, peer) (rate(phantomdb_rpc_lost_messages_total[5m])) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not reach node {{ $labels.peer }}."
+      - alert: PhantomDBSagasStuck
+        expr: sum(increase(phantomdb_sagas_ended_total{state="stuck"}[15m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Sagas could not be undone. See `phantomdb saga --help`."
