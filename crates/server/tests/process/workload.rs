@@ -57,3 +57,23 @@ async fn the_session_that_blocks_another_is_found_and_ended() {
     assert_eq!(last_words(connection).await, "57P01");
     assert!(refused(&node, &["session", "cancel", &holds]).contains("does not exist"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn statements_are_listed_by_cost_and_slow_ones_with_their_plans() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = Node::start(folder.path());
+    let client = node.connect().await;
+    let run = async |sql: &str| client.batch_execute(sql).await.expect("it runs");
+    run("CREATE TABLE t (id int PRIMARY KEY, n int)").await;
+    for id in 0..7 {
+        run(&format!("INSERT INTO t VALUES ({id}, 0)")).await;
+    }
+    run("SET phantom.slow_statement_time = 0").await;
+    run("SELECT sum(n) FROM t").await;
+    let most = done(&node, &["statement", "ls", "--by", "calls", "--limit", "1"]);
+    line_with(&most, &[" 7 ", "phantom", "$1"]);
+    let slow = done(&node, &["statement", "slow"]);
+    let statement = line_with(&slow, &["SELECT sum(n) FROM t"]);
+    let plan = slow.lines().nth(statement + 1).unwrap_or_default();
+    assert!(plan.starts_with("    "), "{slow}");
+}
