@@ -634,6 +634,7 @@ mod tests {
 
     fn table() -> Table {
         Table {
+            first_row_id: Default::default(),
             oid: 20000,
             database: 1,
             schema: 1,

@@ -134,6 +134,7 @@ impl World {
             .iter_mut()
             .for_each(|column| column.not_null = true);
         let mut table = Table {
+            first_row_id: Default::default(),
             oid,
             database: DATABASE,
             schema: SCHEMA,

@@ -191,7 +191,7 @@ impl Returning {
         let has_table_oid = clause.names_table_oid();
         let mut table = Cow::Borrowed(&*clause.target.table);
         if has_table_oid {
-            let column = TableColumn::new(&format!("{HIDDEN}{TABLE_OID}"), SqlType::Oid);
+            let column = TableColumn::new(format!("{HIDDEN}{TABLE_OID}"), SqlType::Oid);
             table.to_mut().columns.push(column);
         }
         let mut returning = Returning {
