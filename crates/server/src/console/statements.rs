@@ -175,8 +175,12 @@ impl Answer {
                     ..Outcome::default()
                 },
                 Response::Rows { set, tag } => {
+                    let ready = match &set.rows {
+                        RowSource::Ready(rows) => Some(rows.len()),
+                        RowSource::Stream(_) => None,
+                    };
                     let mut outcome = self.rows(session, set).await?;
-                    outcome.tag = tag.with_count(outcome.rows.len() as u64);
+                    outcome.tag = tag.with_count(ready.unwrap_or(outcome.rows.len()) as u64);
                     outcome
                 }
                 Response::CopyIn(_) | Response::CopyOut { .. } => {

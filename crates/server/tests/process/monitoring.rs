@@ -70,6 +70,8 @@ async fn the_log_has_what_the_settings_ask_for_and_no_password() {
     run(&admin, "SELECT * FROM notes WHERE id = 7").await;
     run(&admin, "RESET log_min_duration_statement").await;
     run(&admin, "SELECT paid()").await;
+    let upsert = "INSERT INTO pay VALUES (1) ON CONFLICT (id) DO UPDATE SET id = 1 RETURNING *";
+    run(&admin, upsert).await;
     assert!(log_in(&node, "nobody").await.is_none());
 
     let ann = log_in(&node, "ann").await.expect("a session");
@@ -122,6 +124,7 @@ async fn the_log_has_what_the_settings_ask_for_and_no_password() {
         [
             "phantom|public.pay|00000|0|GRANT ALL ON notes, pay TO ann",
             "phantom|public.pay|00000|1|SELECT paid()",
+            &format!("phantom|public.pay|00000|1|{upsert}"),
             "ann|null|00000|1|INSERT INTO notes VALUES ($1)",
             "ann|null|00000|2|COPY notes FROM STDIN",
             "ann|null|23505|null|INSERT INTO pay VALUES (1)"
@@ -131,6 +134,23 @@ async fn the_log_has_what_the_settings_ask_for_and_no_password() {
     assert_eq!(node.metric(errors), 2.0);
     let copies = "phantomdb_sql_statement_seconds_bucket{kind=\"copy\",le=\"+Inf\"}";
     assert_eq!(node.metric(copies), 1.0);
+
+    let padding = "x".repeat(1100);
+    for wrong in [
+        &format!("SELECT '{padding}'; ALTER ROLE ann PASSWORD 'a' 'hunter4'"),
+        "SELECT 1; CREATE ROLE bob PASSWORD hunter5",
+        "SET app.password = hunter6; TABLE nowhere",
+    ] {
+        admin.batch_execute(wrong).await.expect_err(wrong);
+    }
+    assert!(log_in(&node, "nobody").await.is_none());
+    let refusals = || {
+        std::fs::read_to_string(&file)
+            .ok()
+            .filter(|log| log.matches("login refused").count() == 2)
+    };
+    let log = crate::node::eventually("the last line is written", refusals);
+    assert!(!log.contains("hunter"), "{log}");
 }
 
 /// The names of metrics in a text.

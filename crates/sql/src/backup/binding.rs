@@ -3,12 +3,14 @@
 //! Each object gets a new id, unless it is found here by its name:
 //! - A role stays as it is, and gains what the backup says of it.
 //! - A database must be empty. It keeps its id, so its sessions go on.
-//! - What a single table needs (its schema, types, routines) must be there, and types must store their values as they did.
+//! - What a single table needs (its schema, types, routines) must be there. Types must store their values as they did, functions give what they
+//!   gave, and the relations that policies read have the same columns.
 
 use super::renumbering::renumbered;
 use super::request::{Object, RestoreRequest};
 use super::selection::{Selection, no_database};
 use crate::catalog::descriptor::*;
+use crate::catalog::routines::Routine;
 use crate::catalog::store::{self, NameKind};
 use crate::catalog::{Catalog, descriptor_oid, ids, table_index_names};
 use crate::pg_catalog::relations::schema_name;
@@ -64,6 +66,7 @@ impl Binding {
                 binding.find_needs(selection, &mut descriptors, *into, here)?;
                 if let Some(name) = &request.new_name {
                     rename(&mut descriptors, name);
+                    follow_in_policies(&selection.catalog, &mut descriptors)?;
                 }
             }
             _ => binding.find_databases(&mut descriptors, request.new_name.as_ref(), here)?,
@@ -90,6 +93,12 @@ impl Binding {
                 if *role == **found {
                     continue;
                 }
+            }
+            // PostgreSQL has a type for the rows of each table.
+            if let Descriptor::Table(table) = &descriptor
+                && here.type_in(table.schema, &table.name).is_some()
+            {
+                return Err(store::name_taken(NameKind::Type, &table.name));
             }
             binding.descriptors.push(descriptor);
         }
@@ -183,9 +192,11 @@ impl Binding {
         outside.retain(|oid, _| !own.contains(oid));
         let known = names(here, into).into_iter().map(|(oid, name)| (name, oid));
         let known = BTreeMap::from_iter(known);
-        let mut needed = BTreeSet::new();
+        let (mut needed, mut of_policies) = (BTreeSet::new(), BTreeSet::new());
         for descriptor in descriptors {
             if let Descriptor::Table(table) = descriptor {
+                let policies = table.row_security.policies.iter();
+                of_policies.extend(policies.flat_map(|it| it.depends_on.iter().copied()));
                 table.foreign_keys.retain_mut(|key| {
                     let Some(name) = outside.get(&key.referenced_table) else {
                         return true;
@@ -215,6 +226,26 @@ impl Binding {
             let types = there.named_type(*old).zip(here.named_type(found));
             if types.is_some_and(|(then, now)| !reads(&now.sql_type, &then.sql_type)) {
                 return Err(refused(SqlState::DATATYPE_MISMATCH, "is another type now"));
+            }
+            // A name in a policy's subquery that its relation lacks now would mean a column of the restored table.
+            if of_policies.contains(old) && columns(there, *old) != columns(here, found) {
+                return Err(refused(
+                    SqlState::DATATYPE_MISMATCH,
+                    "has other columns now",
+                ));
+            }
+            if let Some((then, now)) = there.routine(*old).zip(here.routine(found))
+                && !(result(there, then) == result(here, now) && keeps_values(then, now))
+            {
+                return Err(refused(
+                    SqlState::DATATYPE_MISMATCH,
+                    "is another function now",
+                ));
+            }
+            if rules(there, *old) != rules(here, found) {
+                self.note(format!(
+                    "The constraints of {name} have changed; the rows were not checked."
+                ));
             }
             self.find(*old, found);
         }
@@ -294,6 +325,59 @@ fn reads(now: &SqlType, then: &SqlType) -> bool {
         }
         _ => now == then,
     }
+}
+
+/// Of a table or a view.
+fn columns(catalog: &Catalog, relation: ObjectId) -> Vec<(String, String)> {
+    let shown = |name: &String, sql_type: &SqlType| (name.clone(), sql_type.to_string());
+    let of_table = catalog.table(relation).into_iter();
+    let of_table = of_table.flat_map(|it| it.live_columns());
+    let of_view = catalog
+        .view(relation)
+        .into_iter()
+        .flat_map(|it| &it.columns);
+    (of_table.map(|(_, it)| shown(&it.name, &it.sql_type)))
+        .chain(of_view.map(|(name, sql_type)| shown(name, sql_type)))
+        .collect()
+}
+
+fn result(catalog: &Catalog, routine: &Routine) -> (String, bool) {
+    let name = catalog.declared_name(&[], routine.returns);
+    (name.to_string(), routine.returns_set)
+}
+
+/// What an immutable function has given may stand in indexes and generated columns, which are not computed again.
+fn keeps_values(then: &Routine, now: &Routine) -> bool {
+    then.volatility != crate::functions::Volatility::Immutable
+        || (&then.body, then.strict) == (&now.body, now.strict)
+}
+
+/// What a domain asks of its values.
+fn rules(catalog: &Catalog, domain: ObjectId) -> Option<(bool, Vec<&str>)> {
+    let domain = catalog.named_type(domain)?.domain.as_ref()?;
+    let checks = domain.checks.iter().map(|it| it.expression.as_str());
+    Some((domain.not_null, checks.collect()))
+}
+
+/// Makes the policies of tables that have got new names use those. `there` has the old ones.
+fn follow_in_policies(there: &Catalog, descriptors: &mut [Descriptor]) -> Result<()> {
+    let renamed = descriptors
+        .iter()
+        .filter_map(|descriptor| match descriptor {
+            Descriptor::Table(table) => Some((table.oid, table.name.clone())),
+            _ => None,
+        });
+    let renamed: Vec<_> = renamed.collect();
+    for descriptor in descriptors {
+        if let Descriptor::Table(table) = descriptor {
+            for policy in &mut table.row_security.policies {
+                for (oid, name) in &renamed {
+                    crate::ddl::access::follow_name(policy, there, *oid, name)?;
+                }
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Whether a table still has the unique columns that a foreign key referred to.

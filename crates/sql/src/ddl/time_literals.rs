@@ -5,6 +5,7 @@
 //! in the ISO form and in UTC.
 
 use super::DdlContext;
+use super::names::ident;
 use crate::catalog::descriptor::Table;
 use crate::query::casts::{format_context, is_read_by_the_clock};
 use crate::query::literals::string_value;
@@ -34,7 +35,25 @@ pub(super) fn kept_text(
     target: Option<&SqlType>,
 ) -> String {
     let analyse = |it: &Expr| d.analyser.expression(d.catalog, table, it, target);
-    fixed(d, expr, analyse).to_string()
+    let mut kept = fixed(d, expr, analyse);
+    if let Some(table) = table {
+        unqualify(&mut kept, table);
+    }
+    kept.to_string()
+}
+
+/// Takes the table's name off its columns, so that the text holds under another name too. There are no subqueries in it.
+fn unqualify(expr: &mut Expr, table: &Table) {
+    let _ = syntax::walk::expressions_mut(expr, |part| {
+        if let Expr::CompoundIdentifier(path) = part
+            && let [qualifier, column] | [_, qualifier, column] = &path[..]
+            && ident(qualifier) == table.name
+            && table.column_position(&ident(column)).is_some()
+        {
+            *part = Expr::Identifier(column.clone());
+        }
+        ControlFlow::<()>::Continue(())
+    });
 }
 
 /// What to keep of a piece of syntax. The type of a constant that looks like a time is told by `analyse`, when it refuses another one

@@ -11,6 +11,7 @@ use crate::catalog::descriptor::Table;
 use crate::context::ExprSettings;
 use crate::instance::Instance;
 use crate::pg_catalog::relations::schema_name;
+use crate::session::activity::MAX_QUERY_BYTES;
 use crate::session::settings::Settings;
 use crate::session::settings_units::boolean;
 use std::borrow::Cow;
@@ -149,7 +150,10 @@ impl LogSettings {
         if severity < self.min_message {
             return;
         }
-        let message = message_without_secrets(&error.message, sql.unwrap_or_default());
+        // The error may be about what is cut off the text.
+        let is_cut = |sql: &str| sql.len() + char::MAX_LEN_UTF8 > MAX_QUERY_BYTES;
+        let whole = Some(sql.unwrap_or_default()).filter(|sql| !is_cut(sql));
+        let message = message_without_secrets(&error.message, whole);
         let statement = sql
             .filter(|_| severity >= self.min_error_statement)
             .map(shown);

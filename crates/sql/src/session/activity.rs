@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// As PostgreSQL's `track_activity_query_size`.
-const MAX_QUERY_BYTES: usize = 1023;
+pub(crate) const MAX_QUERY_BYTES: usize = 1023;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum State {

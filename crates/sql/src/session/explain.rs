@@ -32,6 +32,10 @@ impl Session {
         declared: Vec<Option<SqlType>>,
         params: &[Datum],
     ) -> Result<Response> {
+        if options.analyze && matches!(statement, Statement::CreateTableAs { .. }) {
+            let error = types::Error::unsupported("EXPLAIN ANALYZE of CREATE TABLE AS");
+            return Err(error.hint("Use EXPLAIN ANALYZE on its query."));
+        }
         let (prepared, mut params) = match statement {
             Statement::Execute { name, arguments } => self.with_arguments(name, arguments).await?,
             other => {

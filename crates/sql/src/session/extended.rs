@@ -409,7 +409,7 @@ impl Session {
     /// Sync: ends the implicit transaction of a pipeline.
     pub async fn sync(&mut self) -> Result<()> {
         self.end_limits();
-        self.end_implicit().await?;
+        self.end_unwatched().await?;
         if self.active.is_none() {
             self.portals.clear();
         }

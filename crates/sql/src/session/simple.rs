@@ -71,7 +71,7 @@ impl Session {
         }
         let Some(step) = query.steps.pop_front() else {
             // Still open only after COPY FROM, whose data came between two calls.
-            return self.end_implicit().await.err().map(Err);
+            return self.end_unwatched().await.err().map(Err);
         };
         let is_alike = |shape: &Arc<Prepared>| matches!(&step, Step::Ready(own, _) if super::prepared::same_columns(own.columns.as_deref(), shape.columns.as_deref()));
         let shape = query.shape.take().filter(is_alike);

@@ -168,13 +168,31 @@ impl Session {
         }
     }
 
+    /// Ends an implicit transaction after its last statement was counted. Deferred triggers may still use tables that are audited.
+    pub(super) async fn end_unwatched(&mut self) -> Result<()> {
+        let has_deferred = (self.active.as_ref()).is_some_and(|it| !it.deferred.is_empty());
+        let ended = self.end_implicit().await;
+        if has_deferred {
+            let touched = Notes::take(&mut self.shared.tally.lock()).touched;
+            if self.kept.log.audit.meets(touched.classes) || !touched.audited.is_empty() {
+                let client = self.shared.activity.lock().client;
+                let outcome = ended.as_ref().map(|()| 0).map_err(|error| error.state);
+                log::audit(&self.expr_settings, client, &touched, outcome, "COMMIT");
+            }
+        }
+        ended
+    }
+
     /// The client is sent an error.
     pub fn note_error(&mut self, severity: Severity, error: &Error) {
         self.instance.monitor.note_error(error.state);
         self.refresh_settings();
         let activity = self.shared.activity.lock().clone();
         let sql = (activity.state == State::Active).then_some(&*activity.query);
-        (self.kept.log).error(&self.expr_settings, severity, error, sql);
+        // A node that stops ends all its idle sessions so.
+        if sql.is_some() || error.state != SqlState::ADMIN_SHUTDOWN {
+            (self.kept.log).error(&self.expr_settings, severity, error, sql);
+        }
     }
 
     /// A message about a prepared statement has failed before that could run.

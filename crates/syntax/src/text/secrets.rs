@@ -6,7 +6,7 @@
 
 use super::constants::is_string;
 use crate::keywords::Keyword as K;
-use crate::lexer::{TokenKind as T, tokens};
+use crate::lexer::{Symbol, TokenKind as T, tokens};
 use std::borrow::Cow;
 
 /// Parts of words that speak of secrets.
@@ -48,15 +48,21 @@ fn without_strings(sql: &str) -> Cow<'_, str> {
         return Cow::Borrowed(HIDDEN);
     };
     let (mut out, mut end) = (String::with_capacity(sql.len()), 0);
-    let (mut is_of_role, mut before) = (false, T::End);
+    // What the statement is, and where it begins.
+    let (mut is_of_role, mut sets, mut first, mut before) = (false, false, 0, T::End);
     for (at, token) in tokens.into_iter().enumerate() {
         if token.kind != T::End && token.start() > end && at > 0 {
             out.push(' ');
         }
-        is_of_role |= at == 1 && matches!(token.kind, T::Keyword(K::Role | K::User | K::Group));
+        if before == T::Symbol(Symbol::Semicolon) {
+            (is_of_role, sets, first) = (false, false, at);
+        }
+        is_of_role |=
+            at == first + 1 && matches!(token.kind, T::Keyword(K::Role | K::User | K::Group));
+        sets |= token.kind == T::Keyword(K::Set) && (at == first || is_of_role);
         // Whoever has forgotten the quotes may have written any number of tokens.
-        let is_bare = is_of_role
-            && before == T::Keyword(K::Password)
+        let is_value = matches!(before, T::Symbol(Symbol::Equal) | T::Keyword(K::To));
+        let is_bare = (is_of_role && before == T::Keyword(K::Password) || sets && is_value)
             && !is_string(token.kind)
             && !matches!(token.kind, T::Keyword(K::Null) | T::End);
         if is_bare || token.kind == T::Broken {
@@ -72,9 +78,9 @@ fn without_strings(sql: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// The message of an error in `sql`, which may quote from it or from a parameter.
-pub fn message_without_secrets<'m>(message: &'m str, sql: &str) -> Cow<'m, str> {
-    if !may_hold_secret(sql) && url_with_secret(message).is_none() {
+/// The message of an error in `sql`, which may quote from it or from a parameter. `None`: the whole text is not known.
+pub fn message_without_secrets<'m>(message: &'m str, sql: Option<&str>) -> Cow<'m, str> {
+    if !sql.is_none_or(may_hold_secret) && url_with_secret(message).is_none() {
         return Cow::Borrowed(message);
     }
     match message

@@ -330,3 +330,35 @@ async fn schedules_start_backups_and_only_superusers_do() {
         "{shown}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_comes_back_only_where_its_definitions_mean_what_they_did() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = node(folder.path(), "1");
+    let (to, client) = (url(folder.path()), node.connect().await);
+    let setup = "CREATE TABLE allowed (id int); INSERT INTO allowed VALUES (1);
+        CREATE FUNCTION twice(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT $1 * 2';
+        CREATE TABLE t (id int CHECK (t.id > 0)); CREATE INDEX ON t (twice(t.id)); INSERT INTO t VALUES (1), (2);
+        ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON t USING (t.id IN (SELECT id FROM allowed));
+        CREATE ROLE ann; GRANT SELECT ON t, allowed TO ann; CREATE TYPE mood AS ENUM ('fine')";
+    ask(&client, setup).await;
+    ask(&client, &format!("BACKUP TO '{to}'")).await;
+    let restore = |name: &str| format!("RESTORE TABLE t AS {name} FROM '{to}'");
+    let state = async |sql: &str| {
+        let error = try_ask(&client, sql).await.expect_err(sql);
+        crate::node::state(&error).to_owned()
+    };
+
+    ask(&client, &restore("copy")).await;
+    ask(&client, "INSERT INTO copy VALUES (3); SET ROLE ann").await;
+    assert_eq!(ask(&client, "SELECT count(*) FROM copy").await, "1");
+    ask(&client, "RESET ROLE").await;
+    assert_eq!(state(&restore("mood")).await, "42710");
+
+    ask(&client, "ALTER TABLE allowed RENAME id TO other").await;
+    assert_eq!(state(&restore("again")).await, "42804");
+    ask(&client, "ALTER TABLE allowed RENAME other TO id").await;
+    let thrice = "CREATE OR REPLACE FUNCTION twice(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT $1 * 3'";
+    ask(&client, thrice).await;
+    assert_eq!(state(&restore("again")).await, "42804");
+}

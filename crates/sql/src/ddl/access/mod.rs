@@ -8,7 +8,7 @@ mod policy;
 mod policy_upkeep;
 mod targets;
 
-pub(crate) use policy_upkeep::follow_changes;
+pub(crate) use policy_upkeep::{follow_changes, follow_name};
 
 use super::context::{DdlContext, gone};
 use super::names::ident;

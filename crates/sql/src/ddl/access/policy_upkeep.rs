@@ -85,6 +85,26 @@ pub(crate) async fn follow_changes(d: &mut DdlContext<'_>) -> Result<()> {
     Ok(())
 }
 
+/// Makes a policy call a relation of `catalog` by another name.
+pub(crate) fn follow_name(
+    policy: &mut Policy,
+    catalog: &Catalog,
+    relation: ObjectId,
+    name: &str,
+) -> Result<()> {
+    let Some(old) = full_name(catalog, relation) else {
+        return Ok(());
+    };
+    let new = [old[0].clone(), name.to_owned()];
+    let mut moved = Moved { old, new };
+    for text in policy.using.iter_mut().chain(&mut policy.check) {
+        let mut condition = parse_expression(text)?;
+        let _ = syntax::walk::visit_mut(&mut condition, &mut moved);
+        *text = condition.to_string();
+    }
+    Ok(())
+}
+
 /// Whether an object was there before, and has changed in a way that a condition could notice.
 fn differs(before: &Catalog, after: &Catalog, oid: ObjectId) -> bool {
     let Some(old) = before.object(oid) else {

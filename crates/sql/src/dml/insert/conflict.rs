@@ -494,6 +494,8 @@ pub(super) async fn act(
             "Ensure that no rows proposed for insertion within the same command have duplicate constrained values.",
         ));
     }
+    let table = &plan.target.table;
+    ctx.note_use(table, crate::monitor::Use::primary(table, true), 1);
     let policy = ctx.wait_policy();
     let locked = writer.txn.lock_and_get(key, *mode, policy).await?;
     let Some(value) = found(locked) else {
