@@ -63,8 +63,13 @@ async fn a_region_reads_global_tables_by_itself_and_the_past_when_it_is_alone() 
     // Until the catalog and both tables are closed here beyond the session's last snapshot.
     let newest = "BEGIN; SELECT FROM orders; COMMIT";
     reader.batch_execute(newest).await.expect("a snapshot");
-    assert_eq!(number(&reader, both).await, 2 + 2 * written);
-    drop((eu, asia));
+    // A read that is not closed here yet asks the home region. One that sees a later write lies beyond that snapshot.
+    written += 1;
+    let update = "UPDATE rates SET n = $1 WHERE id = 1";
+    at_last(async || writer.execute(update, &[&written]).await).await;
+    until(&reader, both, 2 + 2 * written).await;
+    // The lease holder last, or the other two could elect this region's replica.
+    drop((asia, eu));
     assert_eq!(number(&reader, both).await, 2 + 2 * written);
     let longer = "SET phantom.max_staleness = '1h'";
     reader.batch_execute(longer).await.expect("a setting");
