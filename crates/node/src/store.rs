@@ -270,14 +270,15 @@ impl Store {
             spawn: Arc::clone(&env.spawn),
         });
         let gateway = open_gateway(&env, &shards, &impatient, &options);
-        env.spawn.spawn(
-            "unfinished",
-            Box::pin(unfinished::run(
-                Arc::clone(&shards),
-                Arc::clone(&gateway),
-                Arc::clone(&registry),
-            )),
-        );
+        let last = Arc::new(Last(Arc::clone(&registry)));
+        env.spawn.spawn("unfinished", {
+            let (shards, gateway) = (Arc::clone(&shards), Arc::clone(&gateway));
+            let (registry, last) = (Arc::clone(&registry), Arc::clone(&last));
+            Box::pin(async move {
+                unfinished::run(shards, gateway, registry).await;
+                drop(last);
+            })
+        });
         let own: Arc<dyn Shards> = Arc::clone(&gateway) as Arc<dyn Shards>;
         let manager = Arc::new(Manager::new(manager::Parts {
             identity,
@@ -315,7 +316,6 @@ impl Store {
             "log-writer",
             Box::pin(log_writer::run(writer, Arc::clone(&registry))),
         );
-        let last = Arc::new(Last(Arc::clone(&registry)));
         env.spawn.spawn_thread("scrub", {
             let (ended, last) = (registry.inbox.ended(), Arc::clone(&last));
             Box::pin(async move {
