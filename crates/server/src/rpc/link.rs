@@ -48,13 +48,22 @@ struct Target {
     address: String,
     /// Where else it is said to be, or was.
     other: Option<String>,
+    /// `other` was learned while the connection stood, and has not been tried.
+    is_other_new: bool,
     /// A connection to `address` stands.
     is_reached: bool,
-    /// Grows with each sign that the peer is there: no need to wait before the next attempt.
-    signs: u64,
 }
 
 impl Target {
+    fn new(address: &str) -> Self {
+        Target {
+            address: address.to_string(),
+            other: None,
+            is_other_new: false,
+            is_reached: false,
+        }
+    }
+
     /// Whether `address` is to be tried at once.
     fn aim(&mut self, address: &str) -> bool {
         if self.address == address {
@@ -62,10 +71,24 @@ impl Target {
             return false;
         }
         self.other = Some(address.to_string());
+        self.is_other_new = self.is_reached;
         if !self.is_reached {
             self.turn();
         }
         !self.is_reached
+    }
+
+    /// An attempt at `address` has ended. Whether the next one is due at once: the peer has moved meanwhile, or is said to have.
+    fn ended(&mut self, address: &str, has_failed: bool) -> bool {
+        self.is_reached = false;
+        if self.address != address {
+            return true;
+        }
+        let has_news = std::mem::take(&mut self.is_other_new) && self.other.is_some();
+        if has_news || has_failed {
+            self.turn();
+        }
+        has_news
     }
 
     fn turn(&mut self) {
@@ -91,12 +114,7 @@ impl Link {
             outbox: Outbox::new(limits),
             calls: Arc::default(),
             meter: Arc::new(Meter::new(Some(peer))),
-            target: watch::Sender::new(Target {
-                address: address.to_string(),
-                other: None,
-                is_reached: false,
-                signs: 0,
-            }),
+            target: watch::Sender::new(Target::new(address)),
             complaints: Quiet::default(),
             was_far: AtomicBool::new(false),
         }
@@ -135,7 +153,6 @@ impl Link {
         self.target.send_modify(|target| {
             target.address = address.to_string();
             target.other = None;
-            target.signs += 1;
         });
     }
 
@@ -169,16 +186,12 @@ impl Link {
                 end = outdated(&mut target, &address, &mut me) => end,
                 end = self.attempt(&setup, &presence, &identity, &address, &mut backoff) => end,
             };
+            let mut is_due = matches!(end, End::Outdated(_));
+            self.note(|target| is_due |= target.ended(&address, matches!(end, End::Failed(_))));
             // The attempt may have been dropped in the middle of a connection.
             presence.there(self.peer, false);
-            self.note(|target| {
-                target.is_reached = false;
-                if matches!(end, End::Failed(_)) && target.address == address {
-                    target.turn();
-                }
-            });
             self.ended(&address, &end);
-            if matches!(end, End::Outdated(_)) {
+            if is_due {
                 continue;
             }
             tokio::select! {
@@ -333,6 +346,21 @@ impl Backoff {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_address_learned_just_before_the_connection_breaks_is_tried_at_once() {
+        let mut target = Target::new("old");
+        target.is_reached = true;
+        assert!(!target.aim("new"));
+        assert_eq!(target.address, "old");
+
+        assert!(target.ended("old", false));
+        assert_eq!(target.address, "new");
+
+        // From then on both are tried in turn, with waits.
+        assert!(!target.ended("new", true));
+        assert_eq!(target.address, "old");
+    }
 
     #[test]
     fn waits_grow_up_to_the_longest() {
