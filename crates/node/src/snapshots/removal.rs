@@ -6,7 +6,7 @@ use sharding::{ShardDescriptor, ShardId};
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::mvcc::replica_ranges;
+use storage::mvcc::{replica_ranges, span_ranges};
 use storage::{Engine, WriteBatch};
 use types::env::Env;
 
@@ -16,6 +16,10 @@ const BATCH_ROWS: usize = 2000;
 const BATCH_PAUSE: Duration = Duration::from_millis(5);
 /// When the disk would not take a batch.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How often the engine is asked to free the tables of removed rows while it compacts, and the pause between two tries. A copy of
+/// the same keys waits meanwhile.
+const RECLAIM_TRIES: u32 = 50;
+const RECLAIM_PAUSE: Duration = Duration::from_millis(100);
 
 impl Snapshots {
     /// Removes the rows of a replica whose record says that it is leaving; then it is gone.
@@ -42,6 +46,9 @@ impl Snapshots {
                     return;
                 }
             }
+            if let Err(error) = snapshots.reclaim(&record.descriptor).await {
+                tracing::warn!(%error, shard = shard.0, "the space of a removed replica is not freed yet");
+            }
             let mut batch = WriteBatch::default();
             ReplicaRecord {
                 presence: Presence::Gone,
@@ -57,6 +64,21 @@ impl Snapshots {
             }
         };
         self.env.spawn.spawn("replica-removal", Box::pin(task));
+    }
+
+    /// Frees the tables that hold only removed rows. Compactions would have to read them, and might not come to them for long.
+    async fn reclaim(&self, removed: &ShardDescriptor) -> storage::Result<()> {
+        let mut tries = 0;
+        for (keyspace, range) in span_ranges(&removed.start, removed.end.as_deref()) {
+            while self.is_open()
+                && !self.engine.reclaim_range(keyspace, range.clone())?
+                && tries < RECLAIM_TRIES
+            {
+                tries += 1;
+                self.env.clock.sleep(RECLAIM_PAUSE).await;
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn is_removing(&self, shard: ShardId) -> bool {
