@@ -64,9 +64,10 @@ impl Manager {
             // It was split or merged meanwhile.
             return Ok(());
         }
-        let before = replica.size.estimate().unwrap_or(0);
+        // The first size is news however small: until then the manager goes by another replica's guess.
+        let before = replica.size.estimate().map(|bytes| bytes / SIZE_STEP);
         replica.size.set(found.bytes);
-        if before / SIZE_STEP != found.bytes / SIZE_STEP {
+        if before != Some(found.bytes / SIZE_STEP) {
             self.registry.inbox.request(Request::Measured { shard });
         }
         if found.bytes <= most {
