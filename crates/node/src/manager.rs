@@ -146,7 +146,9 @@ pub(crate) struct Manager {
     hot: Mutex<hot::Watch>,
     /// Shards that are being moved by this manager.
     moving: Mutex<BTreeMap<ShardId, Move>>,
-    /// Why those of them are to be given up that are.
+    /// Moves that this store carries out for any manager, as their shards' leader.
+    carrying_out: Mutex<BTreeMap<ShardId, Move>>,
+    /// Why moves of this manager are being given up.
     cancelled: Mutex<BTreeMap<ShardId, String>>,
     /// Shards that are brought to the stores of a neighbour for a merge: no plan moves them back.
     merging: Mutex<BTreeSet<ShardId>>,
@@ -205,6 +207,7 @@ impl Manager {
             registered: AtomicBool::new(false),
             met: Mutex::default(),
             moving: Mutex::default(),
+            carrying_out: Mutex::default(),
             cancelled: Mutex::default(),
             merging: Mutex::default(),
             noted: Mutex::default(),

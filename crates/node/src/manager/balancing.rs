@@ -1,10 +1,12 @@
-//! What the manager does around a plan: it goes by the cluster's strategy, and gives up moves that have lost their reason.
+//! What the manager does around a plan: it goes by the cluster's strategy, learns of moves that an earlier manager ordered, and gives up moves that have lost their reason.
 //!
 //! The strategy is a row of the system shard. A move is given up by the leader that carries it out (`mover`), and only while it
 //! copies: all other steps take a moment.
 
 use super::Manager;
+use super::rounds::{Leaders, Moving};
 use crate::mover::CANCELLED;
+use cluster::rebalance::Move;
 use cluster::{BalanceStrategy, ClusterView, Policy, ShardView, lost_reason};
 use futures::future::join_all;
 use sharding::ShardId;
@@ -29,24 +31,38 @@ impl Manager {
         Ok(strategy.name())
     }
 
-    /// `moved`: shards with a move under way, as they are without it.
+    /// Adds the moves that an earlier manager ordered, as their leaders tell them. The manager changes with the lease of the system
+    /// shard, and so most often while much is being moved. A plan without those moves would share the same bytes out once more.
+    pub(super) async fn adopt_moves(&self, leaders: &Leaders<'_>, moving: &mut Moving) {
+        let unknown = leaders
+            .iter()
+            .filter(|(shard, (_, leader))| leader.changing && !moving.contains_key(shard));
+        let asked = unknown.map(|(shard, (store, _))| self.ask_for_move(*store, *shard));
+        let told = join_all(asked).await.into_iter().flatten();
+        moving.extend(told.map(|step| (step.shard(), step)));
+    }
+
+    /// `moved`: moves under way, and their shards as they are without them.
     pub(super) async fn cancel_needless(
         &self,
         view: &ClusterView,
         policy: &Policy,
-        moved: &[ShardView],
+        moved: &[(ShardView, &Move)],
     ) {
-        let needless = moved.iter().filter_map(|shard| {
+        let needless = moved.iter().filter_map(|(shard, step)| {
             // A merge has reasons that the planner does not know.
-            if self.merging.lock().contains(&shard.id) {
+            if step.copies_to().is_none() || self.merging.lock().contains(&shard.id) {
                 return None;
             }
-            let moving = self.moving.lock();
-            let step = moving
-                .get(&shard.id)
-                .filter(|it| it.copies_to().is_some())?;
             let why = lost_reason(view, policy, shard, step)?;
-            self.cancelled.lock().insert(shard.id, why);
+            let own = self.moving.lock();
+            match own.get(&shard.id) {
+                Some(own) if own == *step => drop(self.cancelled.lock().insert(shard.id, why)),
+                // The round began before that one.
+                Some(_) => return None,
+                // The manager that ordered it writes down how it ends.
+                None => {}
+            }
             Some(self.ask_to_cancel(shard.lease?, shard.id))
         });
         join_all(needless).await;
@@ -60,7 +76,10 @@ impl Manager {
     ) -> String {
         match (result, self.cancelled.lock().remove(&shard)) {
             (Ok(()), _) => "done".to_owned(),
-            (Err(error), Some(why)) if error.contains(CANCELLED) => format!("cancelled: {why}"),
+            (Err(error), why) if error.contains(CANCELLED) => {
+                let why = why.as_deref().unwrap_or("by a later manager");
+                format!("cancelled: {why}")
+            }
             (Err(error), _) => error,
         }
     }

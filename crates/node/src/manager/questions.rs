@@ -1,10 +1,12 @@
-//! What a store is asked about the shards that it leads: where to cut one, which hotspots they have, and to give a move up.
+//! What a store is asked about the shards that it leads: where to cut one, which hotspots they have, how one is being moved, and to
+//! give that move up.
 //!
 //! Samples stay where they are taken; only what follows from them is sent.
 
 use super::Manager;
-use super::wire::many;
+use super::wire::{many, put_move, read_move};
 use bytes::Bytes;
+use cluster::rebalance::Move;
 use futures::future::{Either, join_all, select};
 use membership::service::Intent;
 use shard::Replica;
@@ -21,6 +23,7 @@ use types::{Result, StoreId, Timestamp};
 const CUTS: u8 = Part::Balance as u8;
 const FINDINGS: u8 = Part::Balance as u8 + 1;
 const CANCEL: u8 = Part::Balance as u8 + 2;
+const MOVE: u8 = Part::Balance as u8 + 3;
 
 /// How long a store may take to answer.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -57,6 +60,11 @@ impl Manager {
         let mut found: Vec<Finding> = found.flatten().collect();
         found.sort_by(|a, b| b.cores.total_cmp(&a.cores));
         Ok(found)
+    }
+
+    /// The move of the shard that its leader is carrying out. `None` also if the store does not answer.
+    pub(super) async fn ask_for_move(&self, leader: StoreId, shard: ShardId) -> Option<Move> {
+        read_move(&mut self.question(leader, MOVE, &[shard.0]).await)
     }
 
     /// The move itself says whether it was in time.
@@ -99,6 +107,10 @@ impl Manager {
                 found.iter().for_each(|it| put_finding(&mut out, it));
             }
             CANCEL => self.led(ShardId(question.varint()?))?.cancel_move(),
+            MOVE => {
+                let shard = ShardId(question.varint()?);
+                put_move(&mut out, self.carrying_out.lock().get(&shard)?);
+            }
             _ => return None,
         }
         Some(out)

@@ -33,7 +33,7 @@ pub(super) type Reports = BTreeMap<StoreId, Arc<Report>>;
 /// Replicas that say that they are damaged.
 pub(super) type Damaged = BTreeSet<(ShardId, u64)>;
 /// The moves that are under way.
-type Moving = BTreeMap<ShardId, Move>;
+pub(super) type Moving = BTreeMap<ShardId, Move>;
 /// The replica that leads each shard, and the store it is on.
 pub(super) type Leaders<'a> = BTreeMap<ShardId, (StoreId, &'a ReplicaReport)>;
 
@@ -161,6 +161,7 @@ impl Manager {
         }
         *self.settled.lock() = None;
         let leaders = leaders(&reports);
+        self.adopt_moves(&leaders, &mut moving).await;
         self.note_shards(&leaders).await?;
         let holders = leaders.values().filter(|(_, replica)| replica.holds_lease);
         self.note_drained(&nodes, &holders.map(|(store, _)| *store).collect());
@@ -199,13 +200,13 @@ impl Manager {
             idle_load: self.options.load.busy_share,
             ..Policy::default()
         };
-        let moved = moving.keys().filter_map(|shard| {
+        let moved = moving.iter().filter_map(|(shard, step)| {
             let (store, leader) = leaders.get(shard)?;
             let mut shard = shard_view(*store, leader, &damaged);
             rules::apply(&settled.rules, &leader.descriptor, &mut shard, factor, live);
-            Some(shard)
+            Some((shard, step))
         });
-        let moved: Vec<ShardView> = moved.collect();
+        let moved: Vec<(ShardView, &Move)> = moved.collect();
         self.cancel_needless(&view, &policy, &moved).await;
         let plan = plan_moves(&view, &policy);
         // A shard that was being moved had no say in the plan.

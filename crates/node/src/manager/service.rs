@@ -14,6 +14,8 @@ use futures::channel::oneshot;
 use futures::future::{Either, select};
 use futures::stream::{self, StreamExt};
 use membership::service::Intent;
+use sharding::ShardId;
+use std::collections::btree_map::Entry;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,6 +25,27 @@ use types::{Result, StoreId};
 
 /// Leases that are handed over at a time: each waits for a round trip and a sync.
 const HANDOVERS: usize = 64;
+
+/// Keeps a move among those that the store carries out, until it ends or is broken off.
+struct CarryingOut<'a>(&'a Manager, ShardId);
+
+impl<'a> CarryingOut<'a> {
+    /// `None`: another move of the shard came first.
+    fn note(manager: &'a Manager, step: &Move) -> Option<Self> {
+        let mut moves = manager.carrying_out.lock();
+        let Entry::Vacant(entry) = moves.entry(step.shard()) else {
+            return None;
+        };
+        entry.insert(step.clone());
+        Some(CarryingOut(manager, step.shard()))
+    }
+}
+
+impl Drop for CarryingOut<'_> {
+    fn drop(&mut self) {
+        self.0.carrying_out.lock().remove(&self.1);
+    }
+}
 /// How long a node tries to read who belongs to the cluster before it answers without that.
 const ROWS_PATIENCE: Duration = Duration::from_secs(1);
 
@@ -194,6 +217,7 @@ impl Manager {
     }
 
     pub(super) async fn carry_out(&self, step: Move, generation: u64) -> Result<()> {
+        let _noted = CarryingOut::note(self, &step);
         let mover = &self.mover;
         match step {
             Move::AddReplica { shard, to } => mover.add(shard, generation, to, None).await,

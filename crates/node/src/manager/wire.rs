@@ -143,25 +143,7 @@ impl Call {
             }
             Call::Move { step, generation } => {
                 out.push(MOVE);
-                let (kind, shard, from, to) = match step {
-                    Move::AddReplica { shard, to } => (0, shard, None, Some(to)),
-                    Move::RemoveReplica { shard, from } => (1, shard, Some(from), None),
-                    Move::MoveReplica { shard, from, to } => (2, shard, Some(from), Some(to)),
-                    Move::TransferLease { shard, to } => (3, shard, None, Some(to)),
-                    Move::AddLearner { shard, to } => (4, shard, None, Some(to)),
-                    Move::SetVoters { shard, .. } => (5, shard, None, None),
-                    Move::Replace { shard, from, to } => (6, shard, Some(from), Some(to)),
-                };
-                out.push(kind);
-                put_varint(&mut out, shard.0);
-                put_varint(&mut out, from.map_or(0, |store| store.0));
-                put_varint(&mut out, to.map_or(0, |store| store.0));
-                if let Move::SetVoters { voters, .. } = step {
-                    put_varint(&mut out, voters.len() as u64);
-                    voters
-                        .iter()
-                        .for_each(|store| put_varint(&mut out, store.0));
-                }
+                put_move(&mut out, step);
                 put_varint(&mut out, *generation);
             }
             Call::Map => out.push(MAP),
@@ -258,27 +240,10 @@ impl Call {
                     None => None,
                 },
             },
-            MOVE => {
-                let kind = reader.u8()?;
-                let shard = ShardId(reader.varint()?);
-                let from = StoreId(reader.varint()?);
-                let to = StoreId(reader.varint()?);
-                let step = match kind {
-                    0 => Move::AddReplica { shard, to },
-                    1 => Move::RemoveReplica { shard, from },
-                    2 => Move::MoveReplica { shard, from, to },
-                    3 => Move::TransferLease { shard, to },
-                    4 => Move::AddLearner { shard, to },
-                    5 => Move::SetVoters {
-                        shard,
-                        voters: many(&mut reader, |reader| reader.varint().map(StoreId))?,
-                    },
-                    6 => Move::Replace { shard, from, to },
-                    _ => return None,
-                };
-                let generation = reader.varint()?;
-                Call::Move { step, generation }
-            }
+            MOVE => Call::Move {
+                step: read_move(&mut reader)?,
+                generation: reader.varint()?,
+            },
             MAP => Call::Map,
             MEASURE => Call::Measure {
                 shard: ShardId(reader.varint()?),
@@ -440,6 +405,46 @@ pub(super) fn many<T>(
 ) -> Option<Vec<T>> {
     let count = reader.varint()?;
     (0..count).map(|_| read(reader)).collect()
+}
+
+pub(super) fn put_move(out: &mut Vec<u8>, step: &Move) {
+    let (kind, shard, from, to) = match step {
+        Move::AddReplica { shard, to } => (0, shard, None, Some(to)),
+        Move::RemoveReplica { shard, from } => (1, shard, Some(from), None),
+        Move::MoveReplica { shard, from, to } => (2, shard, Some(from), Some(to)),
+        Move::TransferLease { shard, to } => (3, shard, None, Some(to)),
+        Move::AddLearner { shard, to } => (4, shard, None, Some(to)),
+        Move::SetVoters { shard, .. } => (5, shard, None, None),
+        Move::Replace { shard, from, to } => (6, shard, Some(from), Some(to)),
+    };
+    out.push(kind);
+    put_varint(out, shard.0);
+    put_varint(out, from.map_or(0, |store| store.0));
+    put_varint(out, to.map_or(0, |store| store.0));
+    if let Move::SetVoters { voters, .. } = step {
+        put_varint(out, voters.len() as u64);
+        voters.iter().for_each(|store| put_varint(out, store.0));
+    }
+}
+
+pub(super) fn read_move(reader: &mut Reader) -> Option<Move> {
+    let kind = reader.u8()?;
+    let shard = ShardId(reader.varint()?);
+    let from = StoreId(reader.varint()?);
+    let to = StoreId(reader.varint()?);
+    Some(match kind {
+        0 => Move::AddReplica { shard, to },
+        1 => Move::RemoveReplica { shard, from },
+        2 => Move::MoveReplica { shard, from, to },
+        3 => Move::TransferLease { shard, to },
+        4 => Move::AddLearner { shard, to },
+        5 => Move::SetVoters {
+            shard,
+            voters: many(reader, |reader| reader.varint().map(StoreId))?,
+        },
+        6 => Move::Replace { shard, from, to },
+        _ => return None,
+    })
 }
 
 fn put_frozen(out: &mut Vec<u8>, frozen: &Frozen) {

@@ -3,7 +3,9 @@
 use super::client::Gateway;
 use super::*;
 use bytes::Bytes;
-use node::manager::{ClusterState, MoveRow};
+use node::manager::{ClusterState, MoveRow, Report};
+use sharding::ShardId;
+use sharding::shard_map::FIRST_SHARD;
 use std::sync::atomic::{AtomicU32, Ordering};
 use txn::kv::{Isolation, LockMode, ReadScope, Span, WaitPolicy};
 use types::Result;
@@ -103,6 +105,16 @@ impl World {
         let reports = self.state().reports;
         let replicas = reports.values().flat_map(|report| &report.replicas);
         replicas.filter(|replica| replica.leads).count()
+    }
+
+    /// The first node whose report is as wanted.
+    fn node_with(&self, state: &ClusterState, wanted: impl Fn(&Report) -> bool) -> NodeId {
+        let mut reports = state.reports.iter();
+        let (store, _) = reports.find(|(_, it)| wanted(it)).expect("there is one");
+        let gateways = self.board.lock().gateways.clone();
+        let mut nodes = gateways.into_iter();
+        let found = nodes.find(|(_, it)| it.store.identity().store == *store);
+        found.expect("it runs").0
     }
 
     /// The last move for which this holds, as soon as there is one.
@@ -217,17 +229,11 @@ fn a_repair_is_cancelled_and_its_copy_ends_when_the_lost_node_returns() {
         Ok(())
     });
     let state = world.state();
-    let node_with = |wanted: fn(&node::manager::Report) -> bool| {
-        let mut reports = state.reports.iter();
-        let (store, _) = reports.find(|(_, it)| wanted(it)).expect("there is one");
-        let gateways = world.board.lock().gateways.clone();
-        let mut nodes = gateways.into_iter();
-        let found = nodes.find(|(_, it)| it.store.identity().store == *store);
-        found.expect("it runs").0
-    };
-    let spare = node_with(|it| it.replicas.is_empty());
-    let leader = node_with(|it| it.replicas.iter().any(|replica| replica.leads));
-    let lost = node_with(|it| it.replicas.iter().any(|replica| !replica.leads));
+    let spare = world.node_with(&state, |it| it.replicas.is_empty());
+    let leader = world.node_with(&state, |it| it.replicas.iter().any(|replica| replica.leads));
+    let lost = world.node_with(&state, |it| {
+        it.replicas.iter().any(|replica| !replica.leads)
+    });
     // Four pieces of the copy in a second.
     let slow = 250 * MILLI;
     world.network.slow_down(leader, spare, slow..slow + 1);
@@ -247,4 +253,47 @@ fn a_repair_is_cancelled_and_its_copy_ends_when_the_lost_node_returns() {
     let replicas = reports.values().flat_map(|report| &report.replicas);
     let members: Vec<usize> = replicas.map(|it| it.descriptor.replicas.len()).collect();
     assert_eq!(members, [3, 3, 3]);
+}
+
+#[test]
+fn a_new_manager_cancels_a_repair_that_the_one_before_ordered() {
+    let mut world = World::for_load(4, |options| {
+        options.manager.membership.dead_millis = 5000;
+        options.log.log_entries = 8;
+    });
+    let large = world.carry_out(ONE, async |gateway| {
+        let split = gateway.store.split_at(key(0), "a test").await?;
+        for row in 0..160 {
+            write(&gateway, row..row + 1, 256 << 10).await?;
+        }
+        Ok(split.shard)
+    });
+    world.pass(30 * SECOND);
+    let state = world.state();
+    let role_in = |report: &Report, shard: ShardId| {
+        let replica = report.replicas.iter().find(|it| it.descriptor.id == shard);
+        replica.map(|it| it.leads)
+    };
+    let spare = world.node_with(&state, |it| role_in(it, large).is_none());
+    let leader = world.node_with(&state, |it| role_in(it, large) == Some(true));
+    let manager = world.node_with(&state, |it| role_in(it, FIRST_SHARD) == Some(true));
+    let lost = world.node_with(&state, |it| {
+        role_in(it, large) == Some(false) && role_in(it, FIRST_SHARD) != Some(true)
+    });
+    assert_ne!(manager, leader, "leases are in balance");
+    let slow = 250 * MILLI;
+    world.network.slow_down(leader, spare, slow..slow + 1);
+    world.kill(lost, 10 * MINUTE);
+    let is_new = |row: &MoveRow| state.moves.iter().all(|old| old.number != row.number);
+    let repair = world.await_move(|row| is_new(row) && row.shard == large.0);
+    world.pass(2 * SECOND);
+    let leases = world.carry_out(manager, async |gateway| {
+        gateway.store.give_up_leases().await;
+        Ok(gateway.store.lease_count())
+    });
+    assert_eq!(leases, 0);
+    world.start(lost);
+
+    let ended = world.await_move(|row| row.number == repair.number && row.ended.is_some());
+    assert_eq!(ended.state, "cancelled: by a later manager");
 }
