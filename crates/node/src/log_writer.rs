@@ -48,6 +48,7 @@ mod requests;
 mod show;
 mod survey;
 mod timers;
+mod traced;
 mod unions;
 mod writing;
 
@@ -146,6 +147,7 @@ pub struct LogWriter {
     cleared: cleared::ClearedSpan,
     /// Turns in a row whose batch a full disk has refused.
     refused_turns: u32,
+    traced: traced::Traced,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -218,6 +220,7 @@ impl LogWriter {
             last_commit_nanos: 0,
             cleared: Default::default(),
             refused_turns: 0,
+            traced: Default::default(),
         };
         for record in ReplicaRecord::load_all(&*writer.engine)? {
             let shard = record.descriptor.id;
@@ -348,6 +351,7 @@ impl LogWriter {
         let now = self.env.clock.monotonic_nanos();
         self.outbox.take_due(now);
         let proposals = self.pace(work.proposals);
+        self.traced.end_lost(&self.members);
         self.propose(proposals);
         if let Err(error) = self.write_effects() {
             outcome.failure = Some(error);
@@ -445,6 +449,8 @@ impl LogWriter {
     fn propose(&mut self, proposals: Vec<Proposal>) {
         let mut by_shard: BTreeMap<ShardId, Vec<Command>> = BTreeMap::new();
         let mut late = Vec::new();
+        // With their shards, and their places among its commands.
+        let mut spans = Vec::new();
         for mut proposal in proposals {
             let member = self.members.get(&proposal.shard);
             let member = member.filter(|member| member.takes(&proposal));
@@ -471,6 +477,9 @@ impl LogWriter {
                 continue;
             }
             let commands = by_shard.entry(proposal.shard).or_default();
+            if proposal.span.is_on() {
+                spans.push((proposal.shard, commands.len() as u64, proposal.span));
+            }
             commands.push(proposal.command);
         }
         if !late.is_empty() {
@@ -502,6 +511,9 @@ impl LogWriter {
                 term: first.term,
             });
             member.proposed.extend(positions.zip(commands));
+            for (_, place, span) in spans.extract_if(.., |(of, ..)| *of == shard) {
+                self.traced.add(member, first.index + place, span);
+            }
             self.touched.insert(shard);
         }
     }
@@ -544,6 +556,7 @@ impl LogWriter {
     fn start_anew(&mut self, error: &Error) -> Result<()> {
         let now = self.env.clock.monotonic_nanos();
         self.support = liveness::Effects::default();
+        self.traced.end_unwritten();
         for shard in self.touched.clone() {
             let Some(member) = self.members.get(&shard) else {
                 continue;

@@ -204,6 +204,16 @@ pub struct StartArgs {
     #[command(flatten)]
     pub log_output: crate::logging::LogOutput,
 
+    /// Send traces to this OpenTelemetry receiver (OTLP over HTTP), like http://localhost:4318, or `none` [default: as
+    /// OTEL_EXPORTER_OTLP_ENDPOINT says]
+    #[arg(
+        long,
+        value_name = "URL",
+        env = "PHANTOMDB_OTLP_ENDPOINT",
+        hide_env_values = true
+    )]
+    pub otlp_endpoint: Option<String>,
+
     /// A setting that sessions begin with, like log_min_duration_statement=100ms; may be given several times
     #[arg(long = "set", value_name = "NAME=VALUE")]
     pub settings: Vec<String>,

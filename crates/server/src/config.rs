@@ -75,6 +75,8 @@ pub struct Config {
     /// A `tracing` filter.
     pub log: String,
     pub log_output: LogOutput,
+    /// Where traces go, unless the variables of OpenTelemetry say it.
+    pub otlp_endpoint: Option<String>,
     /// Of sessions, by name; the later wins.
     pub settings: Vec<(String, String)>,
 }
@@ -114,6 +116,7 @@ struct File {
     log: Option<String>,
     log_format: Option<LogFormat>,
     log_file: Option<PathBuf>,
+    otlp_endpoint: Option<String>,
     /// Each `name=value`.
     set: Option<Vec<String>>,
     scale_with: Option<ScaleWith>,
@@ -281,6 +284,7 @@ impl Config {
                 log_format: args.log_output.log_format.or(file.log_format),
                 log_file: args.log_output.log_file.clone().or(file.log_file),
             },
+            otlp_endpoint: args.otlp_endpoint.clone().or(file.otlp_endpoint),
             settings: (file.set.iter().flatten().chain(&args.settings))
                 .map(|it| setting(it))
                 .collect::<Result<_, _>>()?,

@@ -97,7 +97,7 @@ impl Spawn for TokioSpawn {
     }
 
     fn compute(&self, task: BoxFuture<()>) -> BoxFuture<()> {
-        self.compute.run(task)
+        self.compute.run(types::trace::carried(task))
     }
 
     fn make_way(&self) -> BoxFuture<()> {

@@ -29,6 +29,7 @@ pub mod memory;
 pub mod metrics;
 pub mod node_list;
 pub mod operate;
+pub mod otlp;
 pub mod phase;
 pub mod proxy;
 pub mod reference;

@@ -16,6 +16,7 @@ use crate::event_feed::EventFeed;
 use crate::http::{self, Pages, Readiness};
 use crate::listener;
 use crate::metrics::{self, ProcessMetrics, WireMetrics};
+use crate::otlp::{self, Exporter};
 use crate::phase::{self, Phase};
 use crate::tls::{Tls, TlsError};
 use crate::wire::{WireServer, is_loopback};
@@ -76,6 +77,8 @@ pub enum StartError {
     Cluster(String),
     #[error("--scale-with: {0}")]
     Actuator(String),
+    #[error("--otlp-endpoint: {0}")]
+    Otlp(String),
     #[error("{0}")]
     Io(#[from] std::io::Error),
     #[error("metrics: {0}")]
@@ -131,6 +134,8 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
         return Err(StartError::Exposed(why));
     }
     let actuator = crate::scaling::actuator(&config).map_err(StartError::Actuator)?;
+    let otlp = otlp::settings::Settings::load(config.otlp_endpoint.as_deref());
+    let otlp = otlp.map_err(StartError::Otlp)?;
     // Ports first: a second node on the same ports fails before it waits for anything.
     let sql_listener = bind(config.sql_addr).await?;
     let http_listener = match config.http_addr {
@@ -175,6 +180,7 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
             "no role has a password",
         )));
     }
+    let exporter = otlp.map(|it| Exporter::start(it, &instance, store.identity().store));
     let server = Arc::new(WireServer {
         instance: Arc::clone(&instance),
         tls,
@@ -235,6 +241,12 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
     }
     store.shutdown().await;
     let _ = end_rpc.send(true);
+    if let Some(exporter) = exporter {
+        tokio::select! {
+            () = exporter.flush() => {}
+            () = stop.received() => {}
+        }
+    }
     match failed {
         None => Ok(()),
         Some(error) => Err(error),

@@ -14,6 +14,7 @@ use std::time::Duration;
 use txn::kv::{Key, LockMode, TxnId, WaitPolicy};
 use txn::{Acquire, LockLimits, LockTable, Queue, Ticket};
 use types::env::Clock;
+use types::trace::Span;
 use types::{Error, MaybeReady, Result, SqlState};
 
 /// Locks imposed before others get at the table: some hundred microseconds.
@@ -95,7 +96,9 @@ impl LockManager {
             manager: Arc::clone(self),
             ticket,
         };
-        MaybeReady::pending(async move {
+        let span = Span::child("lock wait");
+        span.tell(|record| record.text("phantomdb.lock.mode", format!("{mode:?}")));
+        let waiting = MaybeReady::pending(async move {
             let answer = match deadline_nanos {
                 None => granted.await,
                 Some(deadline) => {
@@ -118,7 +121,8 @@ impl LockManager {
                 )
             };
             answer.map_err(ended)?.map(|()| true)
-        })
+        });
+        span.around(|| waiting)
     }
 
     /// See `Shards::lock_fresh`; whether the keys were ever written is the caller's question.

@@ -605,11 +605,9 @@ impl Replica {
         });
         // The safe timestamp does not move: it was below this commit's and stays so. But a store
         // without open commits says "the last one given", which is still the right answer.
-        self.shared.store_loop.propose(Proposal {
-            shard: self.shard,
-            lease,
-            command,
-        });
+        self.shared
+            .store_loop
+            .propose(Proposal::new(self.shard, lease, command));
         Ok(Submit::Queued(answer, at))
     }
 

@@ -4,6 +4,7 @@ use crate::command::Command;
 use sharding::ShardId;
 use txn::shard_server::LeaseId;
 use types::Error;
+use types::trace::Span;
 
 /// A command on its way into a shard's log.
 #[derive(Debug)]
@@ -12,6 +13,26 @@ pub struct Proposal {
     /// The lease under which it was sequenced. Under another one it would come too late.
     pub lease: LeaseId,
     pub command: Command,
+    /// Lasts until it is applied, if a traced statement waits for that.
+    pub span: Span,
+}
+
+impl Proposal {
+    pub fn new(shard: ShardId, lease: LeaseId, command: Command) -> Proposal {
+        let span = match command {
+            Command::Commit(_) | Command::Prepare(_) | Command::Part(_) | Command::Hold(_) => {
+                Span::child("log")
+            }
+            _ => Span::default(),
+        };
+        span.tell(|record| record.number("phantomdb.shard", shard.0));
+        Proposal {
+            shard,
+            lease,
+            command,
+            span,
+        }
+    }
 }
 
 /// The loop that writes the logs of a store's shards.

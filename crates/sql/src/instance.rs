@@ -121,6 +121,8 @@ pub struct Instance {
     pub(crate) dialer: OnceLock<Arc<dyn replication::protocol::Dialer>>,
     /// The way to backups; set once.
     pub(crate) locations: OnceLock<Arc<dyn crate::backup::Locations>>,
+    /// Where spans go; set once. Without it nothing is traced.
+    pub(crate) collector: OnceLock<Arc<dyn types::trace::Collector>>,
     /// The temporary schemas of this instance's sessions.
     pub(crate) temporary_schemas: Mutex<std::collections::BTreeSet<u32>>,
     /// Set once by a node that belongs to a cluster.
@@ -201,6 +203,7 @@ impl Instance {
             sagas: Sagas::default(),
             dialer: OnceLock::new(),
             locations: OnceLock::new(),
+            collector: OnceLock::new(),
             temporary_schemas: Mutex::default(),
             cluster: OnceLock::new(),
             cluster_actions: Arc::default(),

@@ -24,8 +24,8 @@ const NOTIFIED: u8 = Part::Sessions as u8;
 /// A call: a [`Question`] as JSON, answered by a [`Survey`].
 const ASKED: u8 = NOTIFIED + 1;
 
-/// A call: run a slice of a query ([`crate::cross_shard`]).
-pub(crate) const RUN_SLICE: u8 = NOTIFIED + 2;
+/// A call: run a slice of a query (`cross_shard`).
+pub const RUN_SLICE: u8 = NOTIFIED + 2;
 
 /// A message: the answer of such a call is not wanted any more.
 pub(crate) const CANCEL_SLICE: u8 = NOTIFIED + 3;

@@ -184,6 +184,8 @@ fn values(definition: &Definition) -> String {
         Kind::Threshold => "a time; milliseconds without a unit; -1: never",
         Kind::Memory(_) => "a size",
         Kind::Real => "a number",
+        Kind::Fraction => "0 to 1",
+        Kind::Traceparent => "a W3C `traceparent`",
         Kind::TimeZone => "a time zone",
         Kind::DateStyle => "a style and an order",
         Kind::PastTime => "a timestamp or a negative interval",

@@ -615,11 +615,13 @@ impl Transaction {
         // go of the transaction.
         self.state = State::Ended;
         self.leave_snapshot();
-        if self.is_large() {
-            return self.commit_large(request);
-        }
-        request.writes = self.buffer.writes().memory.sorted();
-        self.shared.shards.commit(request)
+        types::trace::Span::child("commit").around(|| {
+            if self.is_large() {
+                return self.commit_large(request);
+            }
+            request.writes = self.buffer.writes().memory.sorted();
+            self.shared.shards.commit(request)
+        })
     }
 
     /// Forgets all writes and releases all locks. Harmless after the end.

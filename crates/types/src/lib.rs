@@ -53,6 +53,7 @@ pub mod time_precision;
 pub mod timezone;
 pub mod to_char;
 pub mod to_char_number;
+pub mod trace;
 pub mod type_name;
 pub mod words;
 

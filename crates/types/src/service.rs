@@ -22,10 +22,12 @@ pub enum Part {
     Sessions = 0x80,
     /// Where the load of shards lies, and moves that are given up.
     Balance = 0xb0,
+    /// A call of any other part, whose spans are wanted with its answer.
+    Traced = 0xe0,
 }
 
 impl Part {
-    const ALL: [Part; 9] = [
+    const ALL: [Part; 10] = [
         Part::Raft,
         Part::Outcomes,
         Part::Kv,
@@ -35,6 +37,7 @@ impl Part {
         Part::Discovery,
         Part::Sessions,
         Part::Balance,
+        Part::Traced,
     ];
 
     /// Whose this message or call is. `None`: of a newer version than this program.

@@ -209,6 +209,7 @@ impl LogWriter {
                 {
                     self.cleared.add(clear);
                 }
+                self.traced.applied(shard, record.position().index);
                 let done = finish(member, count, changed, started_nanos, now);
                 if self.options.skip_readers {
                     member.readers = Granted::default();

@@ -101,6 +101,7 @@ impl LogWriter {
                 error => WriteError::Failed(error.into()),
             })?;
         }
+        self.traced.written();
         for (shard, messages) in early {
             self.post(shard, messages);
         }
@@ -108,6 +109,7 @@ impl LogWriter {
             // Followers write at the same time.
             self.flush();
             self.sync().map_err(WriteError::Failed)?;
+            self.traced.synced();
         }
         if let Some(record) = support.record {
             lives.asks(record.requested);
@@ -128,6 +130,7 @@ impl LogWriter {
             return Ok(());
         };
         let persisted = member.group.persisted()?;
+        self.traced.committed(shard, member.group.committed());
         let applied = member.group.log().applied();
         member.commit_ts = member.commit_ts.max(applied.commit_ts);
         let mut lost = Vec::new();

@@ -72,6 +72,7 @@ mod server;
 #[cfg(test)]
 mod tests;
 pub mod tls;
+pub mod traced;
 mod transport;
 
 pub use hello::Identity;

@@ -138,6 +138,7 @@ impl RpcServer {
             peer: Arc::clone(&self.peer),
             outbox: Arc::clone(&outbox),
             calls: Arc::default(),
+            setup: Arc::clone(setup),
         };
         let limits = setup.limits.of_connection(is_far);
         let pump = Pump::new(stream, codec, input, &outbox, &meter, &limits, false);
@@ -164,6 +165,7 @@ struct Served {
     outbox: Arc<Outbox>,
     /// How many are being carried out.
     calls: Arc<AtomicUsize>,
+    setup: Arc<super::Setup>,
 }
 
 impl Served {
@@ -181,9 +183,9 @@ impl Served {
             id,
             answered: false,
         };
-        let peer = Arc::clone(&self.peer);
+        let (peer, setup) = (Arc::clone(&self.peer), Arc::clone(&self.setup));
         tokio::spawn(async move {
-            let answer = peer.call(from, request).await;
+            let answer = super::traced::answer(request, &setup.env, |it| peer.call(from, it)).await;
             call.answered = true;
             call.outbox.push_outcome(Kind::Answer, id, answer);
         });

@@ -8,6 +8,7 @@ use crate::rpc::link::{Link, carry_calls};
 use crate::rpc::metrics::{self, Meter};
 use crate::rpc::outbox::Outbox;
 use crate::rpc::presence::Presence;
+use crate::rpc::traced;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
@@ -73,7 +74,7 @@ impl Transport for RpcTransport {
 
     fn call(&self, to: StoreId, request: Bytes) -> BoxFuture<Result<Bytes, CallError>> {
         match self.link(to) {
-            Some(link) => link.call(request),
+            Some(link) => traced::call(to, request, move |it| Arc::clone(&link).call(it)),
             None => {
                 let why = format!("the address of node {to} is not known");
                 Box::pin(std::future::ready(Err(CallError::Unsent(why))))

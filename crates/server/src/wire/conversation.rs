@@ -329,6 +329,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
                 Ok(())
             }
             FrontendMessage::Flush => {
+                self.session.note_flush();
                 self.io.output.mark_awaited();
                 Ok(self.io.flush().await?)
             }

@@ -39,5 +39,6 @@ mod sessions;
 mod shell;
 mod spread;
 mod streams;
+mod traces;
 mod two_phase;
 mod workload;

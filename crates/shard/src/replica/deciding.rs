@@ -118,11 +118,9 @@ impl Replica {
         // Before anybody can read at its timestamp.
         self.note_prepared(state);
         self.observe(state, at);
-        self.shared.store_loop.propose(Proposal {
-            shard: self.shard,
-            lease,
-            command: Command::Prepare(prepare),
-        });
+        self.shared
+            .store_loop
+            .propose(Proposal::new(self.shard, lease, Command::Prepare(prepare)));
         Ok(())
     }
 
@@ -349,16 +347,16 @@ impl Replica {
         }
         let open = state.prepared.get_mut(name);
         let shards = open.map(|open| open.shards.clone()).unwrap_or_default();
-        self.shared.store_loop.propose(Proposal {
-            shard: self.shard,
+        self.shared.store_loop.propose(Proposal::new(
+            self.shard,
             lease,
-            command: Command::Outcome(Outcome {
+            Command::Outcome(Outcome {
                 name,
                 commit_ts,
                 decided_at: self.shared.time.peek(),
                 shards,
             }),
-        });
+        ));
     }
 
     /// See [`txn::shard_server::ShardServer::inquire`].
@@ -449,11 +447,11 @@ impl Replica {
         forgotten.sort_unstable();
         forgotten.dedup();
         if !forgotten.is_empty() {
-            self.shared.store_loop.propose(Proposal {
-                shard: self.shard,
+            self.shared.store_loop.propose(Proposal::new(
+                self.shard,
                 lease,
-                command: Command::Forget(forgotten),
-            });
+                Command::Forget(forgotten),
+            ));
         }
         let open = state.prepared.open().filter(|(_, open)| {
             open.is_applied && !open.is_decided && open.since_nanos < before_nanos

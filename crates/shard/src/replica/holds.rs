@@ -83,11 +83,9 @@ impl Replica {
         }
         let (sender, receiver) = oneshot::channel();
         state.holds.waiting.entry(name).or_default().push(sender);
-        self.shared.store_loop.propose(Proposal {
-            shard: self.shard,
-            lease,
-            command,
-        });
+        self.shared
+            .store_loop
+            .propose(Proposal::new(self.shard, lease, command));
         Ok(receiver)
     }
 

@@ -130,11 +130,11 @@ impl Replica {
             reply: Some(reply),
         });
         self.note_frozen(&state);
-        self.shared.store_loop.propose(Proposal {
-            shard: self.shard,
+        self.shared.store_loop.propose(Proposal::new(
+            self.shard,
             lease,
-            command: Command::Freeze(generation),
-        });
+            Command::Freeze(generation),
+        ));
         Ok(answer)
     }
 
@@ -194,11 +194,11 @@ impl Replica {
     pub fn begin_thaw(&self, generation: u64) {
         let state = self.state.lock();
         if let (Some(lease), None) = (state.lease, &state.closed) {
-            self.shared.store_loop.propose(Proposal {
-                shard: self.shard,
+            self.shared.store_loop.propose(Proposal::new(
+                self.shard,
                 lease,
-                command: Command::Thaw(generation),
-            });
+                Command::Thaw(generation),
+            ));
         }
     }
 
@@ -250,16 +250,16 @@ impl Replica {
             reply,
             waiting: Vec::new(),
         });
-        self.shared.store_loop.propose(Proposal {
-            shard: self.shard,
+        self.shared.store_loop.propose(Proposal::new(
+            self.shard,
             lease,
-            command: Command::Absorb(Box::new(Absorb {
+            Command::Absorb(Box::new(Absorb {
                 generation,
                 floor: frozen.floor,
                 frozen: frozen.at,
                 right: super::splitting::encoded(right),
             })),
-        });
+        ));
         Ok(answer)
     }
 
@@ -322,11 +322,11 @@ impl Replica {
             .lease
             .filter(|_| state.closed.is_none() && state.frozen.is_none());
         let lease = lease.ok_or_else(|| self.not_holder())?;
-        self.shared.store_loop.propose(Proposal {
-            shard: self.shard,
+        self.shared.store_loop.propose(Proposal::new(
+            self.shard,
             lease,
-            command: Command::Renounce(generation),
-        });
+            Command::Renounce(generation),
+        ));
         Ok(())
     }
 

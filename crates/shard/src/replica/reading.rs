@@ -82,17 +82,17 @@ impl Replica {
         // Whatever is committed from now on is above it.
         self.observe(&mut state, at);
         state.offers.under_way = true;
-        self.shared.store_loop.propose(Proposal {
-            shard: self.shard,
+        self.shared.store_loop.propose(Proposal::new(
+            self.shard,
             lease,
-            command: Command::ReadLease(ReadLease {
+            Command::ReadLease(ReadLease {
                 since,
                 at,
                 until: at.plus_millis(life + self.shared.offset_millis),
                 catalog: state.catalog_at,
                 holders,
             }),
-        });
+        ));
     }
 
     /// No read lease is offered before `until`. `false`: one is on its way already.

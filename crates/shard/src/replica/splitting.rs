@@ -113,10 +113,10 @@ impl Replica {
             reply,
             waiting: Vec::new(),
         });
-        self.shared.store_loop.propose(Proposal {
-            shard: self.shard,
+        self.shared.store_loop.propose(Proposal::new(
+            self.shard,
             lease,
-            command: Command::Split(Box::new(Split {
+            Command::Split(Box::new(Split {
                 floor,
                 // The loop knows them.
                 leader: ReplicaId(0),
@@ -124,7 +124,7 @@ impl Replica {
                 left: encoded(&left),
                 right: encoded(&right),
             })),
-        });
+        ));
         Ok(answer)
     }
 

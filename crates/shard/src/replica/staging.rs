@@ -189,11 +189,9 @@ impl Replica {
 
     fn propose(&self, lease: LeaseId, command: Command) {
         let shard = self.shard;
-        self.shared.store_loop.propose(Proposal {
-            shard,
-            lease,
-            command,
-        });
+        self.shared
+            .store_loop
+            .propose(Proposal::new(shard, lease, command));
     }
 }
 

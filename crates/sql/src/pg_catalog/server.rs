@@ -98,7 +98,7 @@ pub fn pg_settings(ctx: &StatementContext) -> Result<Vec<Row>> {
             Kind::Bool => ("bool", None, Datum::Null),
             Kind::Integer(..) => ("integer", None, Datum::Null),
             Kind::Milliseconds | Kind::Threshold => ("integer", Some("ms"), Datum::Null),
-            Kind::Real => ("real", None, Datum::Null),
+            Kind::Real | Kind::Fraction => ("real", None, Datum::Null),
             Kind::Memory(_) => ("integer", Some("kB"), Datum::Null),
             Kind::Enum(words) | Kind::Stays(words) => {
                 let words = words.iter().map(|word| text(word)).collect();
@@ -107,6 +107,7 @@ pub fn pg_settings(ctx: &StatementContext) -> Result<Vec<Row>> {
             Kind::Text
             | Kind::List(_)
             | Kind::PastTime
+            | Kind::Traceparent
             | Kind::TimeZone
             | Kind::DateStyle
             | Kind::Encoding

@@ -83,6 +83,7 @@ impl Session {
     /// The client has all answers.
     pub fn note_idle(&mut self) {
         self.end_turn();
+        self.end_traces();
         let mut activity = self.shared.activity.lock();
         activity.state = match self.status() {
             TransactionStatus::Idle => State::Idle,

@@ -153,6 +153,7 @@ impl Session {
         let shown = ShownWait(&self.shared);
         let gate = &self.instance.gate;
         let entered = gate.enter(request, limits.max_queue_time, |it| shown.tell(it));
+        let _span = types::trace::Span::child("admission");
         let entered = entered.await;
         entered.map_err(|obstacle| refusal(obstacle, &self.instance.catalog.current()))
     }

@@ -183,7 +183,7 @@ impl Session {
     pub async fn copy_in_data(&mut self, data: Bytes) -> Result<()> {
         let mut copy = self.copy.take().ok_or_else(no_copy)?;
         let written = match feed(&mut copy, &data) {
-            Ok(()) => self.write_records(&mut copy).await,
+            Ok(()) => (copy.trace().during(Box::pin(self.write_records(&mut copy)))).await,
             Err(error) => Err(error),
         };
         match &written {
@@ -199,7 +199,7 @@ impl Session {
     /// CopyDone: the tag.
     pub async fn copy_in_done(&mut self) -> Result<String> {
         let mut copy = self.copy.take().ok_or_else(no_copy)?;
-        let written = self.write_rest(&mut copy).await;
+        let written = (copy.trace().during(Box::pin(self.write_rest(&mut copy)))).await;
         copy.end(&written);
         if written.is_err() {
             self.fail();
@@ -396,6 +396,11 @@ impl Session {
 }
 
 impl CopyIn {
+    fn trace(&self) -> types::trace::Context {
+        let running = self.running.as_ref();
+        running.map_or_else(Default::default, |it| it.execution.context().clone())
+    }
+
     fn end(&mut self, written: &Result<()>) {
         if let Some(mut running) = self.running.take() {
             running.outcome = written.as_ref().map(|()| self.rows).map_err(|it| it.state);

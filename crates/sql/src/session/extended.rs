@@ -4,11 +4,14 @@ use super::listed::ListedStatement;
 use super::portals::{Formats, Portal, PortalState};
 use super::prepared::Prepared;
 use super::retry::Place;
+use super::traces::{Commented, Origin};
 use super::{KeptStatement, Session, run};
 use crate::catalog::Catalog;
+use crate::catalog::descriptor::FIRST_USER_OBJECT_ID;
 use crate::plan_cache::PlanKey;
 use crate::response::{Response, ResultColumn, RowCursor, RowSet, RowSource, RowsTag};
 use bytes::Bytes;
+use std::borrow::Cow;
 use std::pin::pin;
 use std::sync::Arc;
 use syntax::Statement;
@@ -41,41 +44,55 @@ impl Session {
             )
             .hint("Close or DEALLOCATE those that are no longer used."));
         }
+        let commented = Commented::of(sql);
+        let origin = self.trace_parse(commented.parent);
         self.begin_limits();
         let mut limit = self.time_limit();
-        let prepared = limit.run(pin!(self.prepare_text(sql, types))).await;
+        let trace = self.tracing.last.clone();
+        let prepared = {
+            let prepared = pin!(self.prepare_text(sql, commented, types));
+            limit.run(trace.during(prepared)).await
+        };
         let prepared = prepared.map_err(|error| {
             self.note_query(sql);
             syntax::text::located(error, sql)
         })?;
-        self.insert_statement(name, sql, prepared, false);
+        self.trace_text(&prepared.text);
+        self.insert_statement(name, sql, prepared, Some(origin));
         Ok(())
     }
 
+    /// Without an origin it is of PREPARE.
     fn insert_statement(
         &mut self,
         name: &str,
         text: &str,
         prepared: Arc<Prepared>,
-        from_sql: bool,
+        origin: Option<Origin>,
     ) {
         let listed = (!name.is_empty()).then(|| {
             self.shared.statements.add(ListedStatement {
                 name: name.to_string(),
                 text: text.into(),
                 parameter_types: prepared.parameter_types.clone(),
-                from_sql,
+                from_sql: origin.is_none(),
                 prepared_at: self.instance.env.clock.wall_micros(),
             })
         });
         let kept = KeptStatement {
             prepared,
+            origin: origin.unwrap_or_default(),
             _listed: listed,
         };
         self.statements.insert(name.to_string(), kept);
     }
 
-    async fn prepare_text(&mut self, sql: &str, types: &[u32]) -> Result<Arc<Prepared>> {
+    async fn prepare_text(
+        &mut self,
+        sql: &str,
+        commented: Commented<'_>,
+        types: &[u32],
+    ) -> Result<Arc<Prepared>> {
         self.refresh_settings();
         let escaped = self
             .kept
@@ -83,17 +100,17 @@ impl Session {
             .then(|| syntax::lexer::with_escape_strings(sql))
             .transpose()?;
         let sql = escaped.as_deref().unwrap_or(sql);
-        let shared = types.is_empty() && !self.sees_own_catalog();
-        let key = PlanKey {
-            space: self.plan_space,
-            text: sql,
-        };
-        if shared && let Some(plan) = self.instance.plans.get(key) {
+        let commented = escaped.as_deref().map_or(commented, Commented::of);
+        let shared = shared_text(commented, types).filter(|_| !self.sees_own_catalog());
+        let space = self.plan_space;
+        if let Some(text) = shared.as_deref()
+            && let Some(plan) = self.instance.plans.get(PlanKey { space, text })
+        {
             // The client may ask for its columns next.
             if run::is_planned(&plan.statement) {
                 self.see_definitions().await?;
             }
-            return self.cached(sql, plan).await;
+            return self.cached(text, plan).await;
         }
         let ranges = split_statements(sql)?;
         let text = match ranges.as_slice() {
@@ -115,10 +132,13 @@ impl Session {
         let mut prepared = self.plan_newest(text.into(), statement, declared).await?;
         prepared.memory = memory;
         let prepared = Arc::new(prepared);
-        if shared {
+        if let Some(shared) = shared.as_deref()
+            && (types.is_empty() || run::is_planned(&prepared.statement))
+            && is_statement(commented.bare, text)
+        {
             let key = PlanKey {
                 space: self.plan_space,
-                text: sql,
+                text: shared,
             };
             self.instance.plans.put(key, Arc::clone(&prepared));
         }
@@ -162,7 +182,7 @@ impl Session {
                 format!("prepared statement \"{name}\" already exists"),
             ));
         }
-        self.insert_statement(name, text, prepared, true);
+        self.insert_statement(name, text, prepared, None);
         Ok(())
     }
 
@@ -176,7 +196,9 @@ impl Session {
             return Ok(found);
         }
         let mut limit = self.time_limit();
-        limit.run(pin!(self.current_statement(name))).await
+        let trace = self.tracing.last.clone();
+        let current = pin!(self.current_statement(name));
+        limit.run(trace.during(current)).await
     }
 
     /// A prepared statement. If the catalog has changed under its plan, it is made anew and kept.
@@ -229,6 +251,9 @@ impl Session {
         params: &[Option<Bytes>],
         result_formats: &[i16],
     ) -> Result<()> {
+        let origin = self.statements.get(statement).map(|kept| kept.origin);
+        let origin = origin.unwrap_or_default();
+        self.trace_message(origin);
         let prepared = self.statement_for_message(statement).await?;
         self.portals.check_new(portal)?;
         let types = &prepared.parameter_types;
@@ -266,6 +291,7 @@ impl Session {
         }
         let portal_value = Portal {
             prepared,
+            origin,
             params: values,
             formats: result_formats.into(),
             state: PortalState::New,
@@ -334,6 +360,8 @@ impl Session {
         }
         let prepared = Arc::clone(&portal.prepared);
         let params = std::mem::take(&mut portal.params);
+        let origin = portal.origin;
+        self.trace_message(origin);
         self.note_query(&prepared.text);
         let place = Place {
             last,
@@ -423,6 +451,24 @@ impl Session {
     pub fn close_portal(&mut self, name: &str) {
         self.portals.remove(name);
     }
+}
+
+/// What the plan of a Parse is found by in the plan cache, if it may be there.
+///
+/// A driver that declares types keeps its statements prepared, by their texts. It cannot when each has another comment.
+fn shared_text<'t>(text: Commented<'t>, types: &[u32]) -> Option<Cow<'t, str>> {
+    if types.is_empty() {
+        return Some(text.bare.into());
+    }
+    let is_shared = text.has_comments && types.iter().all(|oid| *oid < FIRST_USER_OBJECT_ID);
+    // No statement has a NUL.
+    is_shared.then(|| format!("{}\0{types:?}", text.bare).into())
+}
+
+/// Whether the lexer finds just this statement in `bare`, which was cut without it.
+fn is_statement(bare: &str, statement: &str) -> bool {
+    let is_only = |ranges: Vec<std::ops::Range<usize>>| matches!(&ranges[..], [only] if bare[only.clone()] == *statement);
+    bare == statement || split_statements(bare).is_ok_and(is_only)
 }
 
 fn declared_type(oid: u32, catalog: &Catalog) -> Result<Option<SqlType>> {

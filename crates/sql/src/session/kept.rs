@@ -4,6 +4,7 @@
 
 use super::read_time::Past;
 use super::shared::Effects;
+use super::traces::TraceSettings;
 use super::{Session, TransactionStatus};
 use crate::admission::limits::Limits;
 use crate::catalog::Catalog;
@@ -41,6 +42,7 @@ pub(super) struct Kept {
     pub default_read_only: bool,
     pub past: Past,
     pub log: LogSettings,
+    pub trace: TraceSettings,
     /// `standard_conforming_strings` is off, as in old dumps.
     pub backslash_escapes: bool,
 }
@@ -67,6 +69,7 @@ impl Kept {
             default_read_only: false,
             past: Past::default(),
             log: LogSettings::default(),
+            trace: TraceSettings::default(),
             backslash_escapes: false,
         }
     }
@@ -173,6 +176,7 @@ impl Session {
         kept.default_read_only = settings.flag("default_transaction_read_only");
         kept.past = Past::of(&settings);
         kept.log = LogSettings::of(&settings);
+        kept.trace = TraceSettings::of(&settings);
         drop(settings);
         self.plan_space = self.instance.plans.space(&self.expr_settings);
         self.make_context();

@@ -51,6 +51,7 @@ pub(crate) mod settings_units;
 pub mod shared;
 pub mod simple;
 pub(crate) mod temporary;
+mod traces;
 pub mod transaction;
 mod two_phase;
 mod utility;
@@ -104,6 +105,7 @@ pub struct Session {
     has_limits: bool,
     /// When the message came that has the next statement executed; Unix microseconds.
     came_micros: Option<i64>,
+    tracing: traces::Tracing,
     /// The running statement is its whole transaction.
     is_alone: bool,
     /// What it has left to jobs, and waits for.
@@ -175,6 +177,7 @@ impl Session {
             deadline: None,
             has_limits: false,
             came_micros: None,
+            tracing: Default::default(),
             is_alone: false,
             jobs: Vec::new(),
             kept: Kept::new(context),
@@ -312,6 +315,7 @@ impl Drop for Session {
 /// A prepared statement of a session.
 struct KeptStatement {
     prepared: Arc<Prepared>,
+    origin: traces::Origin,
     /// Its line in `pg_prepared_statements`; the unnamed one has none.
     _listed: Option<Arc<ListedStatement>>,
 }

@@ -1,6 +1,7 @@
 //! Portals: bound statements by name.
 
 use super::prepared::Prepared;
+use super::traces::Origin;
 use crate::response::{RowCursor, RowsTag};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ pub type Formats = SmallVec<[i16; 4]>;
 /// A bound statement, or one that has sent some of its rows.
 pub struct Portal {
     pub prepared: Arc<Prepared>,
+    pub origin: Origin,
     pub params: Vec<Datum>,
     pub formats: Formats,
     pub state: PortalState,

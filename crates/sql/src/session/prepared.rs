@@ -196,6 +196,7 @@ impl Session {
         statement: Statement,
         declared: Vec<Option<SqlType>>,
     ) -> Result<Prepared> {
+        let _span = types::trace::Span::child("plan");
         self.refresh_settings();
         let catalog = self.catalog();
         self.check_temporary()?;

@@ -56,7 +56,8 @@ impl Session {
         let begun = self.watch(&prepared, text).inspect_err(|_| self.fail())?;
         if !self.passes_gate(&prepared) {
             let mut limit = self.time_limit();
-            let admitted = limit.run(Box::pin(self.admit(&prepared))).await;
+            let admit = begun.span.during(Box::pin(self.admit(&prepared)));
+            let admitted = limit.run(admit).await;
             if let Err(error) = admitted {
                 let mut refused = Err(error);
                 self.end_watch(begun, &prepared, text, &mut refused);
@@ -72,7 +73,8 @@ impl Session {
         loop {
             let mut answer = {
                 let once = pin!(self.execute_once(Arc::clone(&prepared), params, place));
-                timed(stopwatch.as_deref(), &mut thread_nanos, once).await
+                let once = timed(stopwatch.as_deref(), &mut thread_nanos, once);
+                begun.span.during(once).await
             };
             let may_retry = |error| alone && retries < MAX_RETRIES && self.may_start_over(error);
             if !answer.as_ref().is_err_and(may_retry) {

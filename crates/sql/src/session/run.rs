@@ -18,6 +18,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use std::borrow::Cow;
+use std::pin::pin;
 use std::sync::Arc;
 use syntax::Statement;
 use txn::ReadTime;
@@ -64,7 +65,15 @@ impl Session {
         let described = place.described.then(|| prepared.columns.clone()).flatten();
         self.is_alone =
             self.active.is_none() && (place.last || is_concurrent_index(&prepared.statement));
-        let response = self.execute_inner(prepared, params).await?;
+        let span = types::trace::Span::child("execute");
+        let response = span
+            .during(pin!(self.execute_inner(prepared, params)))
+            .await;
+        let response = response.inspect_err(|error| span.fail(error.state))?;
+        match span.is_on() && goes_on(&response) {
+            true => self.tracing.execution = span,
+            false => drop(span),
+        }
         if let (Response::Rows { set, .. }, Some(described)) = (&response, &described)
             && !same_columns(Some(&set.columns), Some(described))
         {
@@ -762,6 +771,15 @@ pub(super) fn is_planned(statement: &Statement) -> bool {
         statement,
         Statement::Query(_) | Statement::Change(_) | Statement::ChangeWith(_) | Statement::Call(_)
     )
+}
+
+/// Whether its rows or data are still to come.
+fn goes_on(response: &Response) -> bool {
+    match response {
+        Response::Rows { set, .. } => matches!(set.rows, RowSource::Stream(_)),
+        Response::CopyIn(_) | Response::CopyOut { .. } => true,
+        Response::Complete(_) | Response::Empty => false,
+    }
 }
 
 /// CREATE INDEX CONCURRENTLY.

@@ -446,6 +446,23 @@ fn checked(definition: &Definition, value: &str) -> Result<String> {
             Ok(_) => Ok(trimmed.to_string()),
             Err(_) => Err(invalid(definition, value)),
         },
+        Kind::Fraction => match trimmed.parse::<f64>() {
+            Ok(number) if (0.0..=1.0).contains(&number) => Ok(number.to_string()),
+            Ok(number) => Err(Error::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!(
+                    "{number} is outside the valid range for parameter \"{}\" (0 .. 1)",
+                    definition.name
+                ),
+            )),
+            Err(_) => Err(invalid(definition, value)),
+        },
+        Kind::Traceparent => match types::trace::Parent::parse(trimmed) {
+            None if !trimmed.is_empty() => Err(invalid(definition, value).hint(
+                "A traceparent looks like '00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01'.",
+            )),
+            _ => Ok(trimmed.to_string()),
+        },
         Kind::Threshold if trimmed == "-1" => Ok(trimmed.to_string()),
         Kind::Milliseconds | Kind::Threshold => match milliseconds(trimmed) {
             Some(millis) => Ok(millis.to_string()),

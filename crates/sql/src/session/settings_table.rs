@@ -1,5 +1,6 @@
 //! The run-time parameters that exist, with their kinds and defaults.
 
+use super::traces::{SAMPLE_RATE, TRACEPARENT};
 use crate::admission::limits::{MAX_QUERY_MEMORY, MAX_QUEUE_TIME, MAX_STATEMENTS, PRIORITY};
 use crate::monitor::log::{AUDIT_SETTING, CLASS_NAMES, LONG_TRANSACTION_TIME, SLOW_STATEMENT_TIME};
 
@@ -14,6 +15,8 @@ pub enum Kind {
     /// The same, or -1 for never.
     Threshold,
     Real,
+    /// From 0 to 1.
+    Fraction,
     Text,
     /// One of these words.
     Enum(&'static [&'static str]),
@@ -23,6 +26,8 @@ pub enum Kind {
     DateStyle,
     /// A negative interval or a timestamp; empty: none.
     PastTime,
+    /// As in W3C's Trace Context; empty: none.
+    Traceparent,
     /// Of the client.
     Encoding,
     /// One of these words, of which only the default is supported.
@@ -149,6 +154,8 @@ const EFFECTIVE: &[Definition] = &[
     silent(AUDIT_SETTING, Kind::List(CLASS_NAMES), "none"),
     silent(LONG_TRANSACTION_TIME, Kind::Threshold, "60000"),
     silent(SLOW_STATEMENT_TIME, Kind::Threshold, "1000"),
+    silent(TRACEPARENT, Kind::Traceparent, ""),
+    silent(SAMPLE_RATE, Kind::Fraction, "0"),
     silent("row_security", Kind::Bool, "on"),
     reported("search_path", Kind::Text, "\"$user\", public"),
     silent("statement_timeout", Kind::Milliseconds, "0"),

@@ -4,6 +4,7 @@
 use super::Session;
 use super::prepared::Prepared;
 use super::retry::Place;
+use super::traces::Commented;
 use crate::plan_cache::PlanKey;
 use crate::query::casts::is_read_by_the_clock;
 use crate::response::Response;
@@ -13,11 +14,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use syntax::Statement;
 use syntax::text::{Literal, Normalised, located, normalise, split_statements};
+use types::trace::Parent;
 use types::{Datum, Error, Result, SqlType};
 
 /// A query string on its way. Parsed as a whole before anything runs.
 pub struct SimpleQuery<'q> {
     text: &'q str,
+    /// Of all its statements, once it is taken apart.
+    parent: Option<Parent>,
     is_taken_apart: bool,
     steps: VecDeque<Step>,
     /// The plan of the text without its literals, if it is to hear how the statement has run.
@@ -43,6 +47,7 @@ impl Session {
     pub fn simple<'q>(&self, sql: &'q str) -> SimpleQuery<'q> {
         SimpleQuery {
             text: sql,
+            parent: None,
             is_taken_apart: false,
             steps: VecDeque::new(),
             shape: None,
@@ -54,12 +59,17 @@ impl Session {
         let sql = query.text;
         if !std::mem::replace(&mut query.is_taken_apart, true) {
             self.note_query(sql);
+            let commented = Commented::of(sql);
+            query.parent = commented.parent;
+            self.begin_trace(query.parent);
             self.end_limits();
             self.begin_limits();
             let mut limit = self.time_limit();
-            let steps = limit
-                .run(pin!(self.simple_steps(sql, &mut query.shape)))
-                .await;
+            let trace = self.tracing.last.clone();
+            let steps = {
+                let steps = pin!(self.simple_steps(sql, commented.bare, &mut query.shape));
+                limit.run(trace.during(steps)).await
+            };
             match steps {
                 Ok(steps) if steps.is_empty() => return Some(Ok(Response::Empty)),
                 Ok(steps) => query.steps = steps,
@@ -68,6 +78,8 @@ impl Session {
                     return Some(Err(located(error, sql)));
                 }
             }
+        } else if !query.steps.is_empty() {
+            self.begin_trace(query.parent);
         }
         let Some(step) = query.steps.pop_front() else {
             // Still open only after COPY FROM, whose data came between two calls.
@@ -95,11 +107,14 @@ impl Session {
                 self.came_micros = Some(self.instance.env.clock.wall_micros());
                 self.begin_limits();
                 let mut limit = self.time_limit();
+                self.trace_text(&text);
+                let trace = self.tracing.last.clone();
                 let plan = self.plan_text(text);
-                let plan = limit.run(Box::pin(plan)).await;
+                let plan = limit.run(trace.during(Box::pin(plan))).await;
                 match plan {
                     Ok(prepared) => (Arc::new(prepared), Vec::new()),
                     Err(error) => {
+                        self.fail_trace(error.state, None);
                         self.fail();
                         return Err(error);
                     }
@@ -122,9 +137,11 @@ impl Session {
             .await
     }
 
+    /// `bare`: without the comments around it.
     async fn simple_steps(
         &mut self,
         sql: &str,
+        bare: &str,
         shape: &mut Option<Arc<Prepared>>,
     ) -> Result<VecDeque<Step>> {
         self.refresh_settings();
@@ -134,7 +151,8 @@ impl Session {
             .then(|| syntax::lexer::with_escape_strings(sql))
             .transpose()?;
         let sql = escaped.as_deref().unwrap_or(sql);
-        if let Some(step) = self.cached_step(sql, shape).await? {
+        let bare = escaped.as_deref().map_or(bare, |it| Commented::of(it).bare);
+        if let Some(step) = self.cached_step(sql, bare, shape).await? {
             return Ok(VecDeque::from([step]));
         }
         if let Some(shape) = shape.as_deref() {
@@ -188,17 +206,17 @@ impl Session {
         Ok(prepared)
     }
 
-    /// A step from the plan cache: by the text with its literals lifted out, or by the text itself.
+    /// A step from the plan cache: by the text with its literals lifted out, or by the text itself without the comments around it.
     async fn cached_step(
         &mut self,
         sql: &str,
+        exact: &str,
         shape: &mut Option<Arc<Prepared>>,
     ) -> Result<Option<Step>> {
-        if self.sees_own_catalog() {
+        if self.sees_own_catalog() || exact.is_empty() {
             return Ok(None);
         }
         let space = self.plan_space;
-        let exact = sql.trim_end_matches([';', ' ', '\n']);
         if let Some(plan) = self.instance.plans.get(PlanKey { space, text: exact }) {
             let plan = self.cached(exact, plan).await?;
             return Ok(Some(Step::Ready(plan, Vec::new())));

@@ -8,6 +8,7 @@ use super::Session;
 use super::activity::State;
 use super::prepared::{Plan, Prepared};
 use super::shared::SessionShared;
+use super::traces::tell_statement;
 use crate::context::ExprSettings;
 use crate::explain::{Explanation, PlanNode};
 use crate::instance::Instance;
@@ -19,9 +20,11 @@ use crate::query::AnalyzedQuery;
 use crate::response::{Response, RowChunk, RowSource};
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use syntax::{ExplainOptions, Statement};
+use types::trace::Span;
 use types::{Error, Result, SqlState};
 
 /// A statement that has begun.
@@ -32,6 +35,7 @@ pub(super) struct Begun {
     log: LogSettings,
     /// Of EXECUTE: the prepared statement, which is counted in its place.
     named: Option<Arc<Prepared>>,
+    pub span: Span,
 }
 
 /// A statement that has answered, and is not over.
@@ -41,6 +45,8 @@ pub(super) struct Running {
     who: Arc<ExprSettings>,
     prepared: Arc<Prepared>,
     text: Box<str>,
+    /// Ends before the span of the statement.
+    pub execution: Span,
     begun: Begun,
     /// Until it has answered: other statements of the session may run before it is over.
     notes: Notes,
@@ -100,6 +106,7 @@ impl Session {
             key,
             log: self.kept.log,
             named,
+            span: self.take_span(),
         })
     }
 
@@ -113,6 +120,7 @@ impl Session {
         answer: &mut Result<Response>,
     ) {
         let named = begun.named.take();
+        let execution = std::mem::take(&mut self.tracing.execution);
         let prepared = named.as_ref().unwrap_or(prepared);
         let outcome = match answer {
             Err(error) => Err(error.state),
@@ -125,16 +133,18 @@ impl Session {
                         RowChunk::Rows(rows) => rows.len() as u64,
                         RowChunk::Batch(batch) => batch.num_rows() as u64,
                     };
-                    return self.running(begun, prepared, text).follow(chunks, rows_of);
+                    return self
+                        .running(begun, execution, prepared, text)
+                        .follow(chunks, rows_of);
                 }
             },
             Ok(Response::CopyOut { data, .. }) => {
                 return self
-                    .running(begun, prepared, text)
+                    .running(begun, execution, prepared, text)
                     .follow(data, |piece| piece.rows);
             }
             Ok(Response::CopyIn(_)) => {
-                let mut running = self.running(begun, prepared, text);
+                let mut running = self.running(begun, execution, prepared, text);
                 running.outcome = Err(SqlState::QUERY_CANCELED);
                 if let Some(copy) = &mut self.copy {
                     copy.running = Some(running);
@@ -151,16 +161,24 @@ impl Session {
             begun: &begun,
             outcome,
         };
+        drop(execution);
         ended.count(None);
     }
 
-    fn running(&self, begun: Begun, prepared: &Arc<Prepared>, text: &str) -> Running {
+    fn running(
+        &self,
+        begun: Begun,
+        execution: Span,
+        prepared: &Arc<Prepared>,
+        text: &str,
+    ) -> Running {
         Running {
             instance: Arc::clone(&self.instance),
             shared: Arc::clone(&self.shared),
             who: Arc::clone(&self.expr_settings),
             prepared: Arc::clone(prepared),
             text: beginning(text, MAX_TEXT_BYTES).into(),
+            execution,
             begun,
             notes: Notes::take(&mut self.shared.tally.lock()),
             outcome: Ok(0),
@@ -171,7 +189,8 @@ impl Session {
     /// Ends an implicit transaction after its last statement was counted. Deferred triggers may still use tables that are audited.
     pub(super) async fn end_unwatched(&mut self) -> Result<()> {
         let has_deferred = (self.active.as_ref()).is_some_and(|it| !it.deferred.is_empty());
-        let ended = self.end_implicit().await;
+        let trace = self.tracing.last.clone();
+        let ended = trace.during(pin!(self.end_implicit())).await;
         if has_deferred {
             let touched = Notes::take(&mut self.shared.tally.lock()).touched;
             if self.kept.log.audit.meets(touched.classes) || !touched.audited.is_empty() {
@@ -189,6 +208,7 @@ impl Session {
         self.refresh_settings();
         let activity = self.shared.activity.lock().clone();
         let sql = (activity.state == State::Active).then_some(&*activity.query);
+        self.fail_trace(error.state, sql);
         // A node that stops ends all its idle sessions so.
         if sql.is_some() || error.state != SqlState::ADMIN_SHUTDOWN {
             (self.kept.log).error(&self.expr_settings, severity, error, sql);
@@ -251,7 +271,10 @@ impl Running {
         self.has_more = true;
         let mut running = Some(self);
         *stream = Box::pin(futures::stream::poll_fn(move |cx| {
-            let item = std::task::ready!(items.poll_next_unpin(cx));
+            let item = std::task::ready!(match &running {
+                Some(own) => own.execution.over(|| items.poll_next_unpin(cx)),
+                None => items.poll_next_unpin(cx),
+            });
             if let Some(own) = &mut running {
                 own.has_more = matches!(item, Some(Ok(_)));
                 own.outcome = match &item {
@@ -272,6 +295,9 @@ impl Drop for Running {
         if self.has_more && self.shared.cancel.is_canceled() {
             self.outcome = Err(SqlState::QUERY_CANCELED);
         }
+        if let Err(state) = self.outcome {
+            self.execution.fail(state);
+        }
         let ended = Ended {
             instance: &self.instance,
             shared: &self.shared,
@@ -288,10 +314,11 @@ impl Drop for Running {
 impl Ended<'_> {
     #[inline]
     fn count(&self, earlier: Option<Notes>) {
-        let Begun { key, log, .. } = self.begun;
+        let Begun { key, log, span, .. } = self.begun;
         let Some(shape) = self.prepared.shape.get() else {
             return;
         };
+        span.tell(|record| tell_statement(record, self.prepared, shape, self.outcome));
         let micros = self.instance.env.clock.wall_micros() - self.begun.micros;
         let micros = u64::try_from(micros).unwrap_or(0);
         let mut tally = self.shared.tally.lock();

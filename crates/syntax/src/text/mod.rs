@@ -1,10 +1,12 @@
 //! Statement text without its grammar: where statements end, literals lifted out, secrets hidden, and where an error's name stands.
 
+mod comments;
 mod constants;
 mod normalise;
 mod place;
 mod secrets;
 
+pub use comments::without_outer_comments;
 pub use constants::{WithoutConstants, without_constants};
 pub use normalise::{Literal, Normalised, normalise};
 pub use place::located;

@@ -35,6 +35,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use types::env::{BoxFuture, Spawn};
+use types::trace::carried;
 use types::{Error, MaybeReady, Result, SqlState, StoreId, Timestamp};
 
 /// A commit of more writes is not kept for another attempt: that would take as much memory again.
@@ -165,7 +166,7 @@ impl Shared {
                 release();
             }
         };
-        self.env.spawn.spawn("commit", Box::pin(task));
+        self.env.spawn.spawn("commit", carried(Box::pin(task)));
         MaybeReady::pending(async move {
             outcome
                 .await

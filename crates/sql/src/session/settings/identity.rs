@@ -35,6 +35,7 @@ const OF_SUPERUSERS: &[&str] = &[
     "log_disconnections",
     crate::monitor::log::AUDIT_SETTING,
     crate::monitor::log::SLOW_STATEMENT_TIME,
+    crate::session::traces::SAMPLE_RATE,
 ];
 
 /// Settings that a session has from its start.

@@ -194,6 +194,39 @@ pub enum Request {
     },
 }
 
+impl Request {
+    /// Its name in a trace, and the shard if it is about one.
+    pub fn subject(&self) -> (&'static str, Option<ShardId>) {
+        match self {
+            Request::ReadTimestamp { .. } => ("shard.read_timestamp", None),
+            Request::NearTimestamp { shard, .. } => ("shard.near_timestamp", Some(*shard)),
+            Request::Follow { shard, .. } => ("shard.follow", Some(*shard)),
+            Request::Announce(_) => ("shard.announce", None),
+            Request::Get { shard, .. } => ("shard.get", Some(*shard)),
+            Request::NewestVersion { shard, .. } => ("shard.newest_version", Some(*shard)),
+            Request::Scan { shard, .. } => ("shard.scan", Some(*shard)),
+            Request::History { shard, .. } => ("shard.history", Some(*shard)),
+            Request::Lock { shard, .. }
+            | Request::LockFresh { shard, .. }
+            | Request::LockRows { shard, .. } => ("shard.lock", Some(*shard)),
+            Request::Confirm { shard, .. } => ("shard.confirm", Some(*shard)),
+            Request::Advance { shard, .. } => ("shard.advance", Some(*shard)),
+            Request::Decide { shard, .. } => ("shard.decide", Some(*shard)),
+            Request::Recall { shard, .. } => ("shard.recall", Some(*shard)),
+            Request::Inquire { shard, .. } => ("shard.inquire", Some(*shard)),
+            Request::Commit { shard, request, .. } => match request.participants {
+                Some(_) => ("shard.prepare", Some(*shard)),
+                None => ("shard.commit", Some(*shard)),
+            },
+            Request::Stage { shard, .. } => ("shard.stage", Some(*shard)),
+            Request::Hold(_) => ("shard.hold", None),
+            Request::RollCall { .. } => ("shard.roll_call", None),
+            Request::Waits { .. } => ("shard.waits", None),
+            Request::Open { request, .. } => ("shard.open", request.point.as_ref().map(|it| it.0)),
+        }
+    }
+}
+
 /// What needs no answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
