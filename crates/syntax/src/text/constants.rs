@@ -111,7 +111,7 @@ fn words(sql: &str) -> Result<Vec<Word>> {
     let (mut numbers, mut outer) = (Numbers::Values, Vec::new());
     for (at, token) in tokens.iter().copied().enumerate() {
         let back = |steps: usize| kind(at.wrapping_sub(steps));
-        let mut follows_space = at > 0 && tokens[at - 1].end() != token.start();
+        let mut follows_space = at > 0 && has_space(sql, tokens[at - 1], token);
         let is_number = matches!(token.kind, T::Integer | T::Decimal);
         let is_value = match token.kind {
             T::Parameter => true,
@@ -161,6 +161,13 @@ fn words(sql: &str) -> Result<Vec<Word>> {
         });
     }
     Ok(words)
+}
+
+/// The mark of a lifted number's type is none.
+fn has_space(sql: &str, before: Token, token: Token) -> bool {
+    let between = &sql[before.end()..token.start()];
+    let is_mark = before.kind == T::Parameter && super::normalise::MARKS.contains(&between);
+    !between.is_empty() && !is_mark
 }
 
 /// Whether a minus after it is a sign.

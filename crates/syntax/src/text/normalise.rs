@@ -30,6 +30,9 @@ pub struct Normalised {
 /// More literals than this are not lifted: long multi-row INSERTs are parsed as they are.
 const MAX_LITERALS: usize = 256;
 
+/// What follows the parameter of a lifted int4, int8 and numeric.
+pub(super) const MARKS: [&str; 3] = ["/*i4*/", "/*i8*/", "/*n*/"];
+
 /// `None` when nothing may be lifted from this text (or it holds several statements, or is broken).
 pub fn normalise(sql: &str) -> Result<Option<Normalised>> {
     let (mut tokens, broken) = tokens(sql)?;
@@ -190,18 +193,19 @@ fn inside_type_modifier(tokens: &[Token], index: usize) -> bool {
 }
 
 fn number(word: &str) -> Option<(Datum, SqlType, &'static str)> {
+    let [int4, int8, numeric] = MARKS;
     if let Ok(value) = word.parse::<i32>() {
-        return Some((Datum::Int4(value), SqlType::Int4, "/*i4*/"));
+        return Some((Datum::Int4(value), SqlType::Int4, int4));
     }
     // After a minus these are the least values of a narrower type.
     if matches!(word, "2147483648" | "9223372036854775808") {
         return None;
     }
     if let Ok(value) = word.parse::<i64>() {
-        return Some((Datum::Int8(value), SqlType::Int8, "/*i8*/"));
+        return Some((Datum::Int8(value), SqlType::Int8, int8));
     }
     let value = Numeric::parse(word)?;
-    Some((Datum::Numeric(value), SqlType::Numeric(None), "/*n*/"))
+    Some((Datum::Numeric(value), SqlType::Numeric(None), numeric))
 }
 
 #[cfg(test)]
