@@ -1,7 +1,7 @@
 //! A session's part in [`types::trace`]: which statements are traced, and what their spans say.
 //!
-//! A statement's parent is the `traceparent` of a comment before or after it, or else the setting. With a parent it is traced if
-//! that is sampled; without one, by chance.
+//! A statement's parent is the `traceparent` of a comment before or after it, else the setting, else that of the last such comment
+//! in its block: drivers send COMMIT without one. With a parent it is traced if that is sampled; without one, by chance.
 //!
 //! Its span begins with its first message, be that Parse, and ends where `watching.rs` counts it. A statement that is parsed and
 //! not executed at once has a span for each.
@@ -13,6 +13,7 @@ use crate::context::ExprSettings;
 use crate::instance::Instance;
 use crate::monitor::beginning;
 use crate::monitor::shape::Shape;
+use crate::response::TransactionStatus;
 use std::sync::Arc;
 use syntax::text::{without_constants, without_outer_comments, without_secrets};
 use types::SqlState;
@@ -34,6 +35,8 @@ pub(super) struct Tracing {
     next: Span,
     /// Whose that is, if it came with Parse or Bind.
     next_of: Option<u64>,
+    /// Of the last comment in the open block.
+    of_block: Option<Parent>,
     /// Parse messages so far.
     parsed: u64,
     /// The span of the statement that began last. Its transaction may be committed after it has ended.
@@ -112,7 +115,9 @@ impl Session {
         self.end_traces();
         self.refresh_settings();
         let (settings, env) = (self.kept.trace, &self.instance.env);
-        let parent = parent.or(settings.parent);
+        let is_in_block = self.status() != TransactionStatus::Idle;
+        self.tracing.of_block = parent.or(self.tracing.of_block.filter(|_| is_in_block));
+        let parent = parent.or(settings.parent).or(self.tracing.of_block);
         let chance = || (env.rng.next_u64() >> 11) as f64 / (1_u64 << 53) as f64;
         let is_sampled = match parent {
             Some(parent) => parent.is_sampled,

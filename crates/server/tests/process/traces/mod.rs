@@ -72,6 +72,17 @@ async fn statements_of_one_node_are_traced_to_its_disk() {
         let wrong = format!("{wrong} {}", comment(8));
         client.batch_execute(&wrong).await.expect_err(&wrong);
     }
+    let delete = format!("DELETE FROM t {}", comment(9));
+    for sql in [
+        "BEGIN",
+        &delete,
+        "COMMIT",
+        "BEGIN",
+        "SELECT 'untraced'",
+        "COMMIT",
+    ] {
+        run(&client, sql).await;
+    }
     // Its last spans do not wait for their batch.
     node.stop();
 
@@ -129,8 +140,12 @@ async fn statements_of_one_node_are_traced_to_its_disk() {
     assert_eq!(told, ["42P01", "42601"]);
     assert_eq!(refused[0].get("db.query.text"), "SELECT $1 FROM nowhere");
 
+    let trace = receiver.trace(9);
+    trace.at("COMMIT > execute > commit > log > log.sync");
+    assert_eq!(trace.0.iter().filter(|it| it.parent == CLIENT).count(), 2);
+
     let all = receiver.spans();
-    assert!(all.iter().all(|span| (1..=8).contains(&span.trace)));
+    assert!(all.iter().all(|span| (1..=9).contains(&span.trace)));
     assert!(!format!("{all:?}").contains("private"));
 }
 
