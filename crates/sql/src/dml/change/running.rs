@@ -1,0 +1,444 @@
+//! Carrying a change out: rows are found, locked, looked at again, and written.
+
+use super::{Change, Find, SetValue};
+use crate::context::{ReadView, StatementContext};
+use crate::direct::access::AccessPath;
+use crate::direct::convert;
+use crate::direct::cursor::Reader;
+use crate::direct::query::{decode_wanted, matches};
+use crate::dml::identity::RowIdentity;
+use crate::dml::images::Changed;
+use crate::dml::insert::Rows;
+use crate::dml::writer::{Writer, found};
+use crate::dml::{DmlPlan, DmlResult, MAX_RESTARTS};
+use crate::query::Runtime;
+use crate::query::planner::AnalyzedQuery;
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use txn::LockedRow;
+use txn::kv::{Isolation, Key, LockMode, WaitPolicy};
+use types::{Datum, Error, Result, Row, SqlState};
+
+/// Rows that are found before the first of them is changed.
+const FOUND_AT_ONCE: usize = 4096;
+
+impl Change {
+    /// The columns that it sets.
+    pub(in crate::dml) fn updated(&self) -> Vec<usize> {
+        self.sets.iter().map(|(position, _)| *position).collect()
+    }
+
+    pub(in crate::dml) async fn run(
+        &self,
+        plan: &DmlPlan,
+        writer: &mut Writer<'_>,
+        runtime: &Runtime,
+        params: &[Datum],
+    ) -> Result<DmlResult> {
+        let mut result = DmlResult::default();
+        match &self.find {
+            Find::Direct { path, wanted } => {
+                let Some(each) = &self.each else {
+                    self.run_direct(plan, writer, runtime, path, wanted, params, &mut result)
+                        .await?;
+                    return Ok(result);
+                };
+                let parts = writer.ctx.parts.as_ref();
+                let rows = parts.and_then(|parts| parts.returned(each.slot()));
+                let rows = rows.ok_or_else(|| Error::internal("a part has not run"))?;
+                for row in rows.iter() {
+                    let params = each.parameters(params, row);
+                    self.run_direct(plan, writer, runtime, path, wanted, &params, &mut result)
+                        .await?;
+                }
+            }
+            Find::View(query) => {
+                let mut rows = Rows::of(query, params, writer.ctx, writer.txn, runtime).await?;
+                while let Some(row) = rows.next().await? {
+                    let old = row[..plan.target.live.len()].to_vec();
+                    self.apply(
+                        plan,
+                        writer,
+                        runtime,
+                        &Key::new(),
+                        old,
+                        None,
+                        &row,
+                        params,
+                        &mut result,
+                    )
+                    .await?;
+                }
+            }
+            Find::Current(_) => {
+                let Some((Datum::Bytea(key), params)) = params.split_last() else {
+                    return Err(Error::internal("a cursor's row without its key"));
+                };
+                let policy = writer.ctx.wait_policy();
+                let locked = writer.txn.lock_and_get(key, self.mode, policy).await?;
+                if let Some(value) = found(locked) {
+                    let old = plan.target.stored_row(key, &value)?;
+                    if let Some(guard) = &plan.guard
+                        && Box::pin(guard.stored.unmet(&old, writer.ctx, runtime))
+                            .await?
+                            .is_some()
+                    {
+                        return Ok(result);
+                    }
+                    let given = &mut result;
+                    self.apply(plan, writer, runtime, key, old, None, &[], params, given)
+                        .await?;
+                }
+            }
+            Find::Query(query, identity) => {
+                let rows = self
+                    .lock_found(writer, runtime, query, identity, params)
+                    .await?;
+                for (number, (key, joined)) in rows.iter().enumerate() {
+                    writer.ctx.pace().await?;
+                    writer.ctx.expect_rows(rows.len() - number);
+                    let next = rows[number..].iter().map(|(key, _)| key.clone());
+                    let next = writer.txn.far_rows(next, self.mode);
+                    writer.txn.lock_ahead(next, self.mode).await?;
+                    if is_written(writer.ctx, key) {
+                        continue;
+                    }
+                    let policy = writer.ctx.wait_policy();
+                    let locked = writer.txn.lock_and_get(key, self.mode, policy).await?;
+                    if let Some(value) = found(locked) {
+                        let old = plan.target.stored_row(key, &value)?;
+                        let given = &mut result;
+                        self.apply(plan, writer, runtime, key, old, None, joined, params, given)
+                            .await?;
+                    }
+                }
+            }
+        }
+        Ok(result)
+    }
+
+    #[expect(clippy::too_many_arguments, reason = "the parts of one step")]
+    async fn run_direct(
+        &self,
+        plan: &DmlPlan,
+        writer: &mut Writer<'_>,
+        runtime: &Runtime,
+        path: &AccessPath,
+        wanted: &[usize],
+        params: &[Datum],
+        result: &mut DmlResult,
+    ) -> Result<()> {
+        let ctx = writer.ctx;
+        let path = match path.has_rivals() {
+            true => Box::pin(path.cheapest(params, ctx)).await,
+            false => Cow::Borrowed(path),
+        };
+        let path = &*path.for_execution(params, ctx);
+        ctx.note_scan(path);
+        if ctx.parts.is_none()
+            && let Some(key) = path.near_primary_point(params, ctx)
+        {
+            // What is not in this region may be in another.
+            let is_only_place = !path.codec.is_scattered(path.access);
+            let Some(key) = key? else {
+                return Ok(());
+            };
+            let (mode, policy) = (self.first_mode(), WaitPolicy::SkipLocked);
+            let locked = match writer.txn.lock_row(&key, mode, policy).await {
+                // Committed after the transaction's snapshot, which may have no such row at all.
+                Err(error) if is_too_new(writer, &error) => {
+                    if writer.txn.get(&key).await?.is_some() {
+                        return Err(error);
+                    }
+                    writer.txn.let_go(&key);
+                    LockedRow::Unchanged(None)
+                }
+                locked => locked?,
+            };
+            // If another transaction has it, what the snapshot shows says whether it is to be waited for.
+            let is_skipped = locked == LockedRow::Skipped;
+            let value = found(locked);
+            if value.is_none() && !is_skipped && is_only_place {
+                return Ok(());
+            }
+            if let Some(value) = value {
+                let old = plan.target.stored_row(&key, &value)?;
+                if let Some(residual) = &path.residual
+                    && !residual.holds(&old, params, ctx)?
+                {
+                    writer.txn.let_go(&key);
+                    return Ok(());
+                }
+                let key = Key::from(key);
+                let held = Some(mode);
+                let done = self.apply(plan, writer, runtime, &key, old, held, &[], params, result);
+                if done.await? {
+                    return Ok(());
+                }
+            }
+        }
+        for pass in 0..=MAX_RESTARTS {
+            let found = self.run_pass(plan, writer, runtime, path, wanted, params, result, pass);
+            // A row that has gone may only have got another primary key: the newest snapshot tells.
+            let is_gone = found.await?;
+            if !is_gone || ctx.parts.is_some() || !writer.txn.restart_statement().await? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds rows and changes them. In passes after the first, only those that this transaction has not written. Returns
+    /// whether one was gone when its lock was granted.
+    #[expect(clippy::too_many_arguments, reason = "the parts of one step")]
+    async fn run_pass(
+        &self,
+        plan: &DmlPlan,
+        writer: &mut Writer<'_>,
+        runtime: &Runtime,
+        path: &AccessPath,
+        wanted: &[usize],
+        params: &[Datum],
+        result: &mut DmlResult,
+        pass: usize,
+    ) -> Result<bool> {
+        let ctx = writer.ctx;
+        let mut is_gone = false;
+        let mut keys = Vec::new();
+        let mut cursor = path.open(params, ctx, None)?;
+        // What other parts of the statement have written is not seen.
+        let mut view = ctx.parts.as_ref().map(|_| ctx.view.clone());
+        loop {
+            let mut reader = match &view {
+                Some(view) => Reader::View(view),
+                None => Reader::Transaction(writer.txn),
+            };
+            let next = cursor.next(&mut reader).await?;
+            if let Some((key, value)) = &next {
+                ctx.pace().await?;
+                if let Some(residual) = &path.residual {
+                    let row = decode_wanted(&path.codec, value, wanted)?;
+                    if !residual.holds(&row, params, ctx)? {
+                        continue;
+                    }
+                }
+                if pass == 0 || !writer.txn.has_written(key)? {
+                    // A copy, which does not keep the page that it was read in.
+                    keys.push(Key::copy_from_slice(key));
+                }
+                if keys.len() < FOUND_AT_ONCE {
+                    continue;
+                }
+                if view.is_none() {
+                    // A change may move a row to where the scan has not been yet.
+                    view = Some(ReadView {
+                        at: writer.txn.read_timestamp()?,
+                        overlay: writer.txn.overlay(),
+                        ..ctx.view.clone()
+                    });
+                }
+            }
+            is_gone |= self
+                .change_found(plan, writer, runtime, path, &keys, params, result)
+                .await?;
+            if next.is_none() {
+                return Ok(is_gone);
+            }
+            keys.clear();
+        }
+    }
+
+    /// Locks and changes rows. Returns whether one was gone when its lock was granted.
+    #[expect(clippy::too_many_arguments, reason = "the parts of one step")]
+    async fn change_found(
+        &self,
+        plan: &DmlPlan,
+        writer: &mut Writer<'_>,
+        runtime: &Runtime,
+        path: &AccessPath,
+        keys: &[Key],
+        params: &[Datum],
+        result: &mut DmlResult,
+    ) -> Result<bool> {
+        let ctx = writer.ctx;
+        let mut is_gone = false;
+        for (number, key) in keys.iter().enumerate() {
+            ctx.pace().await?;
+            ctx.expect_rows(keys.len() - number);
+            let mut mode = self.first_mode();
+            let next = writer.txn.far_rows(keys[number..].iter().cloned(), mode);
+            writer.txn.lock_ahead(next, mode).await?;
+            if is_written(ctx, key) {
+                continue;
+            }
+            loop {
+                let policy = ctx.wait_policy();
+                let value = match writer.txn.lock_row(key, mode, policy).await? {
+                    LockedRow::Unchanged(Some(value)) => value,
+                    LockedRow::Changed(Some(value)) if matches(path, &value, params, ctx)? => value,
+                    other => {
+                        is_gone |= other == LockedRow::Changed(None);
+                        writer.txn.let_go(key);
+                        break;
+                    }
+                };
+                let old = plan.target.stored_row(key, &value)?;
+                let held = Some(mode);
+                let done = self.apply(plan, writer, runtime, key, old, held, &[], params, result);
+                if done.await? {
+                    break;
+                }
+                mode = self.mode;
+            }
+        }
+        Ok(is_gone)
+    }
+
+    /// How a row is locked first. Many programs write all columns of a row: what counts is whether its key changes.
+    pub(in crate::dml) fn first_mode(&self) -> LockMode {
+        match self.sets.is_empty() {
+            true => self.mode,
+            false => LockMode::NoKeyUpdate,
+        }
+    }
+
+    /// Runs the query and locks its rows, again while they change meanwhile. Of several rows for one
+    /// key the first counts, as in PostgreSQL.
+    async fn lock_found(
+        &self,
+        writer: &mut Writer<'_>,
+        runtime: &Runtime,
+        query: &AnalyzedQuery,
+        identity: &RowIdentity,
+        params: &[Datum],
+    ) -> Result<Vec<(Key, Row)>> {
+        let mut ctx: StatementContext = writer.ctx.clone();
+        for _ in 0..=MAX_RESTARTS {
+            let mut rows = Rows::of(query, params, &ctx, writer.txn, runtime).await?;
+            let mut ordered = Vec::new();
+            let mut known = BTreeSet::new();
+            while let Some(row) = rows.next().await? {
+                ctx.pace().await?;
+                if let Some(key) = identity.key(&row)
+                    && known.insert(key.clone())
+                {
+                    writer.keep(&row)?;
+                    ordered.push((key, row));
+                }
+            }
+            let mut changed = false;
+            for (number, (key, _)) in ordered.iter().enumerate() {
+                ctx.pace().await?;
+                let next = ordered[number..].iter().map(|(key, _)| key.clone());
+                let next = writer.txn.far_rows(next, self.mode);
+                writer.txn.lock_ahead(next, self.mode).await?;
+                let policy = ctx.wait_policy();
+                let locked = writer.txn.lock_row(key, self.mode, policy).await?;
+                changed |= matches!(locked, LockedRow::Changed(_));
+            }
+            if !changed {
+                return Ok(ordered);
+            }
+            if !writer.txn.restart_statement().await? {
+                break;
+            }
+            ctx.view.at = writer.txn.read_timestamp()?;
+        }
+        Err(Error::new(
+            SqlState::SERIALIZATION_FAILURE,
+            "could not serialize access due to concurrent update",
+        ))
+    }
+
+    /// `held`: how the row is locked, if that may be too weak. `false`: it is, and others are in the way of a stronger
+    /// lock. Then nothing is done, and the row is not locked, so that those may change the rest of it.
+    #[expect(clippy::too_many_arguments, reason = "the parts of one step of a loop")]
+    async fn apply(
+        &self,
+        plan: &DmlPlan,
+        writer: &mut Writer<'_>,
+        runtime: &Runtime,
+        key: &Key,
+        old: Row,
+        held: Option<LockMode>,
+        joined: &[Datum],
+        params: &[Datum],
+        result: &mut DmlResult,
+    ) -> Result<bool> {
+        let ctx = writer.ctx;
+        if self.sets.is_empty() {
+            if !writer
+                .before_row(&plan.target, Some((key, &old)), None)
+                .await?
+            {
+                return Ok(true);
+            }
+            plan.give(result, Changed::deleted(&old), joined, params, writer)
+                .await?;
+            if !plan.target.is_view {
+                writer.delete(&plan.target, key, old).await?;
+            }
+            return Ok(true);
+        }
+        let mut new = old.clone();
+        let loan = ctx.lend(writer.txn);
+        let mut computed = Vec::with_capacity(self.row_values.len());
+        for (number, values) in self.row_values.iter().enumerate() {
+            if let Some(Some(known)) = result.assigned.get(number) {
+                computed.push(known.clone());
+                continue;
+            }
+            let row = values.run(&old, params, ctx, runtime).await?;
+            if values.once {
+                result.assigned.resize(self.row_values.len(), None);
+                result.assigned[number] = Some(row.clone());
+            }
+            computed.push(row);
+        }
+        for (position, value) in &self.sets {
+            new[*position] = match value {
+                SetValue::Row(query, column) => computed[*query][*column].clone(),
+                SetValue::Default => plan.target.default_value(*position, ctx).await?,
+                SetValue::Value(value) => value.value(&old, params, ctx).await?,
+                SetValue::Joined { column, cast } => {
+                    let value = joined.get(*column).cloned().unwrap_or(Datum::Null);
+                    match cast {
+                        Some(cast) => convert(value, cast, ctx)?,
+                        None => value,
+                    }
+                }
+            };
+        }
+        drop(loan);
+        if held.is_some_and(|held| held < self.mode) && !plan.target.has_same_key(&old, &new) {
+            let (txn, policy) = (&mut *writer.txn, WaitPolicy::SkipLocked);
+            if !txn.lock(key, self.mode, policy).await? {
+                txn.let_go(key);
+                return Ok(false);
+            }
+        }
+        if !writer
+            .before_row(&plan.target, Some((key, &old)), Some(&mut new))
+            .await?
+        {
+            return Ok(true);
+        }
+        let row = match plan.target.is_view {
+            true => new,
+            false => writer.update(&plan.target, key, &old, new).await?.1,
+        };
+        plan.give(result, Changed::updated(&old, &row), joined, params, writer)
+            .await?;
+        Ok(true)
+    }
+}
+
+fn is_too_new(writer: &Writer<'_>, error: &Error) -> bool {
+    error.state == SqlState::SERIALIZATION_FAILURE
+        && writer.txn.isolation() != Isolation::ReadCommitted
+}
+
+/// Whether another part of the same statement has written the row: then this one leaves it alone.
+fn is_written(ctx: &StatementContext, key: &Key) -> bool {
+    ctx.parts.as_ref().is_some_and(|parts| !parts.write(key))
+}

@@ -1,0 +1,187 @@
+//! A foreign key as the row that is referred to sees it: what becomes of its children when it goes or gets another key.
+
+use super::{Writer, found, regions, values_at};
+use crate::access::Actor;
+use crate::catalog::descriptor::ReferentialAction;
+use crate::direct::cursor::Reader;
+use crate::dml::prepared::{Incoming, Prepared};
+use crate::dml::{MAX_RESTARTS, violations};
+use std::sync::Arc;
+use txn::LockedRow;
+use txn::kv::{Isolation, Key, LockMode};
+use types::routine::Event;
+use types::{Datum, Error, Result, Row};
+
+impl Writer<'_> {
+    pub(super) async fn release_children(
+        &mut self,
+        parent: &Prepared,
+        number: usize,
+        old: Row,
+        new: Option<Row>,
+    ) -> Result<()> {
+        let incoming = &parent.incoming[number];
+        let values = values_at(&old, &incoming.key.referenced_columns);
+        if values.iter().any(Datum::is_null) {
+            return Ok(());
+        }
+        let action = match &new {
+            Some(_) => incoming.key.on_update,
+            None => incoming.key.on_delete,
+        };
+        let children = self.children(incoming, &values).await?;
+        if children.is_empty() {
+            return Ok(());
+        }
+        match action {
+            ReferentialAction::NoAction => self.require_heir(parent, incoming, &values).await,
+            ReferentialAction::Restrict => Err(self.still_referenced(parent, incoming, &values)),
+            ReferentialAction::Cascade
+            | ReferentialAction::SetNull
+            | ReferentialAction::SetDefault => {
+                let child = self.set.get(incoming.child.oid)?.clone();
+                let mut children = children;
+                // A row that has gone may only have got another primary key, or another region.
+                for pass in 0..=MAX_RESTARTS {
+                    let new = new.as_ref();
+                    let acted =
+                        self.act_on_children(&child, incoming, action, &values, new, children);
+                    if !acted.await? {
+                        break;
+                    }
+                    if pass == MAX_RESTARTS {
+                        return Err(regions::moved_too_often());
+                    }
+                    self.see_newest().await?;
+                    children = self.children(incoming, &values).await?;
+                }
+                // The default may be the very key that has gone.
+                if action == ReferentialAction::SetDefault
+                    && !self.children(incoming, &values).await?.is_empty()
+                {
+                    return self.require_heir(parent, incoming, &values).await;
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// There are rows that refer to `values`: another row must have taken the key over.
+    async fn require_heir(
+        &mut self,
+        parent: &Prepared,
+        incoming: &Incoming,
+        values: &[Datum],
+    ) -> Result<()> {
+        let child = self.set.get(incoming.child.oid)?.clone();
+        let mut keys = child.outgoing.iter();
+        if let Some(outgoing) = keys.find(|outgoing| outgoing.key.oid == incoming.key.oid)
+            && self.lock_referenced(outgoing, values).await?
+        {
+            return Ok(());
+        }
+        Err(self.still_referenced(parent, incoming, values))
+    }
+
+    fn still_referenced(&self, parent: &Prepared, incoming: &Incoming, values: &[Datum]) -> Error {
+        let (key, child) = (&incoming.key, &incoming.child);
+        violations::still_referenced(parent, key, child, values, self.ctx)
+    }
+
+    /// The rows that refer to these values now, whatever the transaction's snapshot: the lock on the row that they refer
+    /// to keeps others from joining them. Acting on one that the snapshot does not have is 40001.
+    pub(super) async fn children(
+        &mut self,
+        incoming: &Incoming,
+        values: &[Datum],
+    ) -> Result<Vec<Key>> {
+        let path = &incoming.path;
+        let newest = match self.txn.isolation() {
+            // The statement's end has taken a new snapshot.
+            Isolation::ReadCommitted => None,
+            Isolation::RepeatableRead | Isolation::Serializable => {
+                Some(self.newest_view(&incoming.child).await?)
+            }
+        };
+        let mut reader = match &newest {
+            Some(view) => Reader::View(view),
+            None => Reader::Transaction(self.txn),
+        };
+        self.ctx.note_scan(path);
+        let mut cursor = path.open(values, self.ctx, None)?;
+        let mut keys = Vec::new();
+        while let Some((key, value)) = cursor.next(&mut reader).await? {
+            self.ctx.pace().await?;
+            if crate::direct::query::matches(path, &value, values, self.ctx)? {
+                keys.push(key);
+            }
+        }
+        Ok(keys)
+    }
+
+    /// Returns whether one was gone when its lock was granted.
+    async fn act_on_children(
+        &mut self,
+        child: &Arc<Prepared>,
+        incoming: &Incoming,
+        action: ReferentialAction,
+        values: &[Datum],
+        new_parent: Option<&Row>,
+        keys: Vec<Key>,
+    ) -> Result<bool> {
+        let mut is_gone = false;
+        let _actor = self.ctx.call_as(Actor::Role(child.table.owner));
+        let deletes = action == ReferentialAction::Cascade && new_parent.is_none();
+        let mode = match deletes {
+            true => LockMode::Exclusive,
+            false => child.lock_mode(&incoming.key.columns),
+        };
+        if !child.triggers.is_empty() {
+            let event = if deletes {
+                Event::Delete
+            } else {
+                Event::Update
+            };
+            Box::pin(self.begin_event(child, event, &incoming.key.columns)).await?;
+        }
+        for key in keys {
+            self.ctx.pace().await?;
+            let policy = self.ctx.wait_policy();
+            let locked = self.txn.lock_row(&key, mode, policy).await?;
+            is_gone |= locked == LockedRow::Changed(None);
+            let Some(value) = found(locked) else {
+                continue;
+            };
+            if !crate::direct::query::matches(&incoming.path, &value, values, self.ctx)? {
+                self.txn.let_go(&key);
+                continue;
+            }
+            let old = child.codec.decode_whole_row(&value)?;
+            if deletes {
+                if self.before_row(child, Some((&key, &old)), None).await? {
+                    self.delete(child, &key, old).await?;
+                }
+                continue;
+            }
+            let mut new = old.clone();
+            for (number, position) in incoming.key.columns.iter().enumerate() {
+                new[*position] = match (action, new_parent) {
+                    (ReferentialAction::Cascade, Some(parent)) => {
+                        parent[incoming.key.referenced_columns[number]].clone()
+                    }
+                    (ReferentialAction::SetDefault, _) => {
+                        child.default_value(*position, self.ctx).await?
+                    }
+                    _ => Datum::Null,
+                };
+            }
+            if self
+                .before_row(child, Some((&key, &old)), Some(&mut new))
+                .await?
+            {
+                self.update(child, &key, &old, new).await?;
+            }
+        }
+        Ok(is_gone)
+    }
+}

@@ -1,0 +1,233 @@
+//! New rows: one by one, or many at once where nothing is in the way of any.
+
+use super::entries::ordered_indexes;
+use super::regions::Origin;
+use super::{Writer, regions};
+use crate::access::policy::Rows;
+use crate::dml::prepared::Prepared;
+use crate::monitor::Use;
+use crate::table_codec::Access;
+use txn::kv::{Key, LockMode};
+use txn::{FreshBuilder, FreshRows};
+use types::{Result, Row};
+
+/// Rows from which on a batch pays: its set-up costs as much as a few rows.
+const FRESH_ROWS_MIN: usize = 16;
+/// A usual row with its key, in bytes, for the first guess of a batch's size.
+const FRESH_ROW_BYTES: usize = 128;
+/// New rows whose keys are locked ahead.
+const INSERTS_AHEAD: usize = 64;
+
+impl Writer<'_> {
+    /// A new row, complete but for its generated columns. Returns its key and itself.
+    pub async fn insert(&mut self, prepared: &Prepared, mut row: Row) -> Result<(Key, Row)> {
+        if let Some((guard, runtime)) = self.guard {
+            let _loan = self.ctx.lend(self.txn);
+            Box::pin(
+                guard
+                    .inserted
+                    .require(prepared, &row, Rows::New, self.ctx, runtime),
+            )
+            .await?;
+        }
+        if let Some(routing) = &prepared.routing {
+            return Box::pin(self.insert_into_leaf(prepared, routing, row)).await;
+        }
+        if self.ctx.queue.is_some() {
+            Box::pin(self.settle_calls(prepared, None, Some(&row))).await?;
+        }
+        prepared.complete(&mut row, self.ctx)?;
+        let key = if prepared.codec.has_primary_key() {
+            let key = prepared.codec.row_key(&row);
+            if self
+                .is_taken(prepared, Access::Primary, &key, Origin::Inserted)
+                .await?
+            {
+                return Err(self.duplicate_primary_key(prepared, &row));
+            }
+            key
+        } else {
+            let least = prepared.codec.table().first_row_id;
+            let id = self.ctx.row_ids.take_from(least, 1).await?;
+            prepared.codec.row_id_key(&row, id)
+        };
+        let key = Key::from(key);
+        let value = prepared.codec.encode_row(&row)?;
+        self.txn.put(key.clone(), value)?;
+        self.note_rows(prepared, Use::Insert, 1);
+        for index in ordered_indexes(prepared) {
+            self.insert_entry(prepared, index, &row, &key, Origin::Inserted)
+                .await?;
+        }
+        self.change_entries(prepared, None, Some((&key, &row)))?;
+        self.change_successor(prepared, None, Some(&row))?;
+        if prepared.states.is_some() {
+            Box::pin(self.change_state(prepared, None, Some(&row))).await?;
+        }
+        self.queue_children(prepared, None, &row, &key);
+        if !self.events.is_empty() {
+            Box::pin(self.after_row(prepared, None, Some(&row))).await?;
+        }
+
+        self.settle_early().await?;
+        Ok((key, row))
+    }
+
+    /// New rows, complete but for their generated columns. Returns them.
+    pub async fn insert_all(
+        &mut self,
+        prepared: &Prepared,
+        mut rows: Vec<Row>,
+    ) -> Result<Vec<Row>> {
+        let mut indexes = prepared.table.indexes.iter();
+        let is_searched = indexes.any(|index| index.is_searched());
+        if rows.len() >= FRESH_ROWS_MIN
+            && !is_searched
+            && self.guard.is_none()
+            && !prepared.waits
+            && self.events.is_empty()
+            && prepared.successor.is_none()
+            && prepared.states.is_none()
+            && prepared.routing.is_none()
+            && !self.must_claim_any(prepared)
+            && self.txn.takes_fresh()
+            && self.insert_fresh(prepared, &mut rows).await?
+        {
+            return Ok(rows);
+        }
+        for number in 0..rows.len() {
+            self.ctx.pace().await?;
+            if prepared.table.is_by_row() {
+                if number.is_multiple_of(regions::CLAIMS_AHEAD) && rows.len() > 1 {
+                    Box::pin(self.claim_ahead(prepared, &rows[number..])).await?;
+                }
+            } else if number.is_multiple_of(INSERTS_AHEAD)
+                && rows.len() > 1
+                && prepared.routing.is_none()
+            {
+                self.lock_inserts_ahead(prepared, &rows[number..]).await?;
+            }
+            let row = std::mem::take(&mut rows[number]);
+            rows[number] = self.insert(prepared, row).await?.1;
+        }
+        Ok(rows)
+    }
+
+    /// Asks for the keys that these rows will have, in the order in which they are locked, where that spares exchanges
+    /// with another node.
+    async fn lock_inserts_ahead(&mut self, prepared: &Prepared, rows: &[Row]) -> Result<()> {
+        let mode = LockMode::Exclusive;
+        let has_key = prepared.codec.has_primary_key();
+        let unique = |index: &usize| prepared.table.indexes[*index].unique;
+        let unique: Vec<usize> = (0..prepared.indexes.len()).filter(unique).collect();
+        let mut keys: Vec<Key> = Vec::new();
+        for row in rows.iter().take(INSERTS_AHEAD) {
+            let mut row = row.clone();
+            // What is wrong with a row is said when its turn comes.
+            if prepared.complete(&mut row, self.ctx).is_err() {
+                break;
+            }
+            if has_key {
+                keys.push(prepared.codec.row_key(&row).into());
+            }
+            for index in &unique {
+                // The entry of a unique value does not hold the row's key.
+                match prepared.index_entry(*index, &row, &[], self.ctx) {
+                    Ok(Some(entry)) if entry.unique => keys.push(entry.key.into()),
+                    _ => {}
+                }
+            }
+            match keys.first() {
+                Some(first) if self.txn.is_far(first, mode) => {}
+                Some(_) => return Ok(()),
+                None => {}
+            }
+        }
+        let keys = self.txn.far_rows(keys, mode);
+        self.txn.lock_ahead(keys, mode).await
+    }
+
+    /// Inserts all rows at once if nothing is in the way of any. Else, or if there is anything wrong
+    /// with one of them, changes nothing and returns `false`: inserted one by one, the first that
+    /// fails is the one whose error the client gets.
+    async fn insert_fresh(&mut self, prepared: &Prepared, rows: &mut [Row]) -> Result<bool> {
+        let least = prepared.codec.table().first_row_id;
+        let first_id = match prepared.codec.has_primary_key() {
+            true => None,
+            false => Some(self.ctx.row_ids.take_from(least, rows.len()).await?),
+        };
+        let Some(batches) = self.fresh_batches(prepared, rows, first_id) else {
+            return Ok(false);
+        };
+        let (batches, unique): (Vec<FreshRows>, Vec<bool>) = batches.into_iter().unzip();
+        if !self.txn.lock_fresh(&batches, &unique).await? {
+            return Ok(false);
+        }
+        for batch in batches {
+            self.txn.put_fresh(batch)?;
+        }
+        self.note_rows(prepared, Use::Insert, rows.len());
+        if !prepared.outgoing.is_empty() {
+            for (row, number) in rows.iter().zip(0..) {
+                let key = match first_id {
+                    None => prepared.codec.row_key(row),
+                    Some(first) => prepared.codec.row_id_key(row, first + number),
+                };
+                self.queue_children(prepared, None, row, &key.into());
+            }
+            self.settle_early().await?;
+        }
+        Ok(true)
+    }
+
+    /// The rows and the entries of each index, and whether their keys must be locked. `first_id`: of
+    /// rows without primary key.
+    fn fresh_batches(
+        &mut self,
+        prepared: &Prepared,
+        rows: &mut [Row],
+        first_id: Option<i64>,
+    ) -> Option<Vec<(FreshRows, bool)>> {
+        let codec = &prepared.codec;
+        let mut batches = Vec::with_capacity(1 + prepared.indexes.len());
+        let mut batch = FreshBuilder::with_capacity(rows.len(), rows.len() * FRESH_ROW_BYTES);
+        for (row, number) in rows.iter_mut().zip(0i64..) {
+            prepared.complete(row, self.ctx).ok()?;
+            match first_id {
+                None => codec.put_row_key(row, batch.bytes()),
+                Some(first) => {
+                    let key = codec.row_id_key(row, first + number);
+                    batch.bytes().extend_from_slice(&key);
+                }
+            }
+            batch.end_key();
+            codec.layout().encode(row, batch.bytes()).ok()?;
+            batch.end_value();
+        }
+        for index in 0..prepared.indexes.len() {
+            let mut entries = FreshBuilder::with_capacity(rows.len(), 0);
+            let mut unique = false;
+            for (number, row) in rows.iter().enumerate() {
+                let key = batch.key(number);
+                if !prepared.table.indexes[index].is_ordered() {
+                    self.ctx.cancel.check().ok()?;
+                    for (key, value) in prepared.index_entries(index, row, key, self.ctx).ok()? {
+                        entries.bytes().extend_from_slice(&key);
+                        entries.end_with(&value);
+                    }
+                } else if let Some(entry) = prepared.index_entry(index, row, key, self.ctx).ok()? {
+                    entries.bytes().extend_from_slice(&entry.key);
+                    entries.end_key();
+                    entries.bytes().extend_from_slice(codec.row_suffix(key));
+                    entries.end_value();
+                    unique |= entry.unique;
+                }
+            }
+            if !entries.is_empty() {
+                batches.push((entries.finish()?, unique));
+            }
+        }
+        batches.push((batch.finish()?, codec.has_primary_key()));
+        Some(batches)
+    }
+}

@@ -1,0 +1,159 @@
+//! A foreign key as the row that refers sees it: its parent must be there, and stay.
+
+use super::{Pending, Writer, found, same_values};
+use crate::direct::cursor::Reader;
+use crate::dml::prepared::Prepared;
+use crate::dml::{MAX_RESTARTS, violations};
+use txn::LockedRow;
+use txn::kv::{Key, LockMode, WaitPolicy};
+use types::{Datum, Result, Row};
+
+/// Checks that are looked at for rows to be locked ahead.
+const PARENTS_AHEAD: usize = 256;
+
+impl Writer<'_> {
+    /// `old`: the row before, and whether it was stored under another key.
+    pub(super) fn queue_children(
+        &mut self,
+        prepared: &Prepared,
+        old: Option<(&Row, bool)>,
+        new: &Row,
+        at: &Key,
+    ) {
+        for (number, outgoing) in prepared.outgoing.iter().enumerate() {
+            if let Some((old, moved)) = old
+                && same_values(old, new, &outgoing.key.columns)
+            {
+                // A check that is due already would look for the row where it was.
+                let is_due = outgoing.key.deferrable || !self.pending.is_empty();
+                if !moved || !is_due {
+                    continue;
+                }
+            }
+            if outgoing
+                .key
+                .columns
+                .iter()
+                .all(|position| new[*position].is_null())
+            {
+                continue;
+            }
+            self.pending.push_back(Pending::Child {
+                table: prepared.table.oid,
+                key: number,
+                at: at.clone(),
+            });
+        }
+    }
+
+    pub(super) async fn require_parent(
+        &mut self,
+        child: &Prepared,
+        number: usize,
+        values: &[Datum],
+    ) -> Result<()> {
+        let outgoing = &child.outgoing[number];
+        let key = &outgoing.key;
+        if values.iter().any(Datum::is_null) {
+            if key.match_full && !values.iter().all(Datum::is_null) {
+                return Err(violations::partly_null(child, key));
+            }
+            return Ok(());
+        }
+        let point = outgoing.primary_point(values, self.ctx);
+        let present = match point {
+            Some(point) => match point? {
+                Some(point) => {
+                    self.lock_parents_ahead(child, number, &point).await?;
+                    self.keep_parent(&point).await?
+                }
+                None => false,
+            },
+            None => self.lock_referenced(outgoing, values).await?,
+        };
+        if present {
+            return Ok(());
+        }
+        let name = &outgoing.parent.name;
+        Err(violations::missing_parent(
+            child, key, name, values, self.ctx,
+        ))
+    }
+
+    /// `first` is the key of a row that the check at hand wants to be there: asks for those of the next checks, too, where
+    /// that spares exchanges with another node.
+    pub(super) async fn lock_parents_ahead(
+        &mut self,
+        child: &Prepared,
+        number: usize,
+        first: &[u8],
+    ) -> Result<()> {
+        let mode = LockMode::KeyShare;
+        if self.pending.is_empty() || !self.txn.is_far(first, mode) {
+            return Ok(());
+        }
+        let mut parents = vec![Key::copy_from_slice(first)];
+        for pending in self.pending.iter().take(PARENTS_AHEAD) {
+            if matches!(pending, Pending::Child { table, key, .. } if *table == child.table.oid && *key == number)
+                && let Some(parent) = self.parent_key(pending)?
+                && !parents.contains(&parent)
+            {
+                parents.push(parent);
+            }
+        }
+        let parents = self.txn.far_rows(parents, mode);
+        self.txn.lock_ahead(parents, mode).await
+    }
+
+    /// Keeps a row that others are to refer to.
+    async fn keep_parent(&mut self, key: &[u8]) -> Result<bool> {
+        match self.lock_parent(key).await {
+            // It is locked by now.
+            Err(error) => self.is_there_now(key, error).await,
+            kept => kept,
+        }
+    }
+
+    /// As in PostgreSQL, a row that is not there yet is not waited for.
+    async fn lock_parent(&mut self, key: &[u8]) -> Result<bool> {
+        let mode = LockMode::KeyShare;
+        let locked = self.txn.lock_row(key, mode, WaitPolicy::SkipLocked).await?;
+        if locked != LockedRow::Skipped {
+            return Ok(found(locked).is_some());
+        }
+        if self.txn.get(key).await?.is_none() {
+            return Ok(false);
+        }
+        let locked = self.txn.lock_row(key, mode, self.ctx.wait_policy()).await?;
+        Ok(found(locked).is_some())
+    }
+
+    /// Finds a row that meets the path's condition, and keeps it from going away.
+    pub(super) async fn lock_match(
+        &mut self,
+        path: &crate::direct::AccessPath,
+        values: &[Datum],
+    ) -> Result<bool> {
+        let (mode, policy) = (LockMode::KeyShare, self.ctx.wait_policy());
+        for _ in 0..=MAX_RESTARTS {
+            let mut is_gone = false;
+            let mut cursor = path.open(values, self.ctx, Some(1))?;
+            while let Some((key, _)) = cursor.next(&mut Reader::Transaction(self.txn)).await? {
+                self.ctx.pace().await?;
+                let locked = self.txn.lock_row(&key, mode, policy).await?;
+                is_gone |= locked == LockedRow::Changed(None);
+                if let Some(value) = found(locked)
+                    && crate::direct::query::matches(path, &value, values, self.ctx)?
+                {
+                    return Ok(true);
+                }
+                self.txn.let_go(&key);
+            }
+            // It may have got another primary key only.
+            if !is_gone || !self.txn.restart_statement().await? {
+                break;
+            }
+        }
+        Ok(false)
+    }
+}
