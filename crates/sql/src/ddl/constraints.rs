@@ -370,7 +370,7 @@ async fn add_check(
     table.checks.push(Check {
         oid: d.ids.object_id().await?,
         name,
-        expression: super::time_literals::kept_text(d, Some(&shared), expr, None),
+        expression: super::kept_expression::kept_text(d, Some(&shared), expr, None),
         not_valid,
     });
     Ok(Added::Check(table.checks.len() - 1))

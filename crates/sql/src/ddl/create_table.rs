@@ -538,7 +538,7 @@ pub(super) fn default_text(
             }
             _ => error,
         })?;
-    let text = super::time_literals::kept_text(d, None, &value, Some(&column.sql_type));
+    let text = super::kept_expression::kept_text(d, None, &value, Some(&column.sql_type));
     Ok(Some(text))
 }
 
@@ -583,7 +583,7 @@ pub(super) fn settle_generated(d: &DdlContext<'_>, table: &mut Table) -> Result<
             ));
         }
         let target = Some(&column.sql_type);
-        let text = super::time_literals::kept_text(d, Some(&shared), &expression, target);
+        let text = super::kept_expression::kept_text(d, Some(&shared), &expression, target);
         table.columns[position].generated = Some(text);
     }
     Ok(())

@@ -237,7 +237,7 @@ pub(super) fn index_columns(
                     known => known,
                 };
 
-                let text = super::time_literals::kept_text(d, Some(table), expression, None);
+                let text = super::kept_expression::kept_text(d, Some(table), expression, None);
                 IndexKey::Expression(text, sql_type)
             }
         };
@@ -293,7 +293,7 @@ pub(super) fn predicate(
             "functions in index predicate must be marked IMMUTABLE",
         ));
     }
-    let text = super::time_literals::kept_text(d, Some(table), condition, None);
+    let text = super::kept_expression::kept_text(d, Some(table), condition, None);
     Ok(text)
 }
 

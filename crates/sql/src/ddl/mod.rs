@@ -49,6 +49,7 @@ pub mod extra;
 mod index;
 mod index_method;
 mod inverted;
+mod kept_expression;
 mod large_objects;
 mod like;
 mod locality;

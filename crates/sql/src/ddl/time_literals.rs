@@ -5,13 +5,10 @@
 //! in the ISO form and in UTC.
 
 use super::DdlContext;
-use super::names::ident;
-use crate::catalog::descriptor::Table;
 use crate::query::casts::{format_context, is_read_by_the_clock};
 use crate::query::literals::string_value;
 use sqlparser::ast::{Expr, Value, VisitMut};
 use std::ops::ControlFlow;
-use std::sync::Arc;
 use types::{Datum, FormatContext, Result, SqlType};
 
 /// As errors name them.
@@ -26,35 +23,6 @@ const FORMS: [(&str, [&str; 3]); 4] = [
         ["tstzmultirange", "tsmultirange", "datemultirange"],
     ),
 ];
-
-/// The text to keep of a valid expression over the columns of `table` whose value is assigned to `target`.
-pub(super) fn kept_text(
-    d: &DdlContext<'_>,
-    table: Option<&Arc<Table>>,
-    expr: &Expr,
-    target: Option<&SqlType>,
-) -> String {
-    let analyse = |it: &Expr| d.analyser.expression(d.catalog, table, it, target);
-    let mut kept = fixed(d, expr, analyse);
-    if let Some(table) = table {
-        unqualify(&mut kept, table);
-    }
-    kept.to_string()
-}
-
-/// Takes the table's name off its columns, so that the text holds under another name too. There are no subqueries in it.
-fn unqualify(expr: &mut Expr, table: &Table) {
-    let _ = syntax::walk::expressions_mut(expr, |part| {
-        if let Expr::CompoundIdentifier(path) = part
-            && let [qualifier, column] | [_, qualifier, column] = &path[..]
-            && ident(qualifier) == table.name
-            && table.column_position(&ident(column)).is_some()
-        {
-            *part = Expr::Identifier(column.clone());
-        }
-        ControlFlow::<()>::Continue(())
-    });
-}
 
 /// What to keep of a piece of syntax. The type of a constant that looks like a time is told by `analyse`, when it refuses another one
 /// in its place.
