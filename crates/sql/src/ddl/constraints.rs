@@ -201,7 +201,7 @@ pub(super) fn no_default_class(sql_type: &SqlType, method: &str) -> Error {
     )
 }
 
-pub(super) fn refuse_duplicate(table: &Table, name: &str) -> Result<()> {
+fn refuse_duplicate(table: &Table, name: &str) -> Result<()> {
     if table.has_constraint(name) {
         return Err(Error::new(
             SqlState::DUPLICATE_OBJECT,
@@ -231,15 +231,7 @@ pub(super) async fn add_primary_key(
         ));
     }
     let columns = positions(table, columns, "primary key")?;
-    let name = match name {
-        Some(name) => ident(name),
-        None => choose_relation_name(d, table.schema, &table.name, None, "pkey", &pending.names),
-    };
-    let oid = d.ids.object_id().await?;
-    d.claim_name(NameKind::Relation, table.schema, &name, oid)
-        .await?;
-    refuse_duplicate(table, &name)?;
-    pending.names.insert(name.clone());
+    let (name, oid) = name_index(d, table, name, None, "pkey", pending).await?;
     for column in &columns {
         table.columns[*column].not_null = true;
     }
@@ -250,6 +242,27 @@ pub(super) async fn add_primary_key(
         columns,
     });
     Ok(Added::PrimaryKey)
+}
+
+/// Claims the name of a constraint's index, and gives it an object id. Unless one is `given`, the name is `table_keys_label`.
+pub(super) async fn name_index(
+    d: &mut DdlContext<'_>,
+    table: &Table,
+    given: Option<&Ident>,
+    keys: Option<&str>,
+    label: &str,
+    pending: &mut Pending,
+) -> Result<(String, ObjectId)> {
+    let name = match given {
+        Some(name) => ident(name),
+        None => choose_relation_name(d, table.schema, &table.name, keys, label, &pending.names),
+    };
+    let oid = d.ids.object_id().await?;
+    d.claim_name(NameKind::Relation, table.schema, &name, oid)
+        .await?;
+    refuse_duplicate(table, &name)?;
+    pending.names.insert(name.clone());
+    Ok((name, oid))
 }
 
 /// What a UNIQUE constraint says beside its columns.
@@ -268,25 +281,8 @@ async fn add_unique(
     pending: &mut Pending,
 ) -> Result<Added> {
     let positions = positions(table, columns, "unique")?;
-    let name = match name {
-        Some(name) => ident(name),
-        None => {
-            let joined = join_columns(columns.iter().map(String::as_str));
-            choose_relation_name(
-                d,
-                table.schema,
-                &table.name,
-                Some(&joined),
-                "key",
-                &pending.names,
-            )
-        }
-    };
-    let oid = d.ids.object_id().await?;
-    d.claim_name(NameKind::Relation, table.schema, &name, oid)
-        .await?;
-    refuse_duplicate(table, &name)?;
-    pending.names.insert(name.clone());
+    let keys = join_columns(columns.iter().map(String::as_str));
+    let (name, oid) = name_index(d, table, name, Some(&keys), "key", pending).await?;
     let id = take_index_id(table)?;
     table.indexes.push(Index {
         oid,

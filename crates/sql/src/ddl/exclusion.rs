@@ -1,15 +1,14 @@
 //! EXCLUDE constraints: their definition, and the look at the rows that are there.
 
 use super::DdlContext;
-use super::constraints::{Added, Pending, deferral, refuse_duplicate, take_index_id};
+use super::constraints::{Added, Pending, deferral, name_index, take_index_id};
 use super::index::{index_columns, key_names, missing_column, predicate};
 use super::index_method::Method;
-use super::names::{choose_relation_name, ident};
+use super::names::ident;
 use super::rows::IndexExpressions;
 use crate::access::Actor;
 use crate::catalog::descriptor::*;
 use crate::catalog::exclusion::Exclusion;
-use crate::catalog::store::NameKind;
 use crate::dml::exclusion::{Excluder, test};
 use crate::table_codec::TableCodec;
 use std::sync::Arc;
@@ -61,25 +60,9 @@ pub(super) async fn add(
         .map(ident)
         .map(position)
         .collect::<Result<_>>()?;
-    let name = match &clause.name {
-        Some(name) => ident(name),
-        None => {
-            let keys = key_names(table, &columns);
-            choose_relation_name(
-                d,
-                table.schema,
-                &table.name,
-                Some(&keys),
-                "excl",
-                &pending.names,
-            )
-        }
-    };
-    let oid = d.ids.object_id().await?;
-    d.claim_name(NameKind::Relation, table.schema, &name, oid)
-        .await?;
-    refuse_duplicate(table, &name)?;
-    pending.names.insert(name.clone());
+    let keys = key_names(table, &columns);
+    let given = clause.name.as_ref();
+    let (name, oid) = name_index(d, table, given, Some(&keys), "excl", pending).await?;
 
     // For each column of the index, where it was written.
     let mut order: Vec<usize> = (0..columns.len()).collect();
