@@ -14,7 +14,7 @@ mod failure;
 mod login;
 mod passfile;
 mod settings;
-mod tls;
+pub(crate) mod tls;
 
 pub use connection::{Answer, Canceller, Connection, Notification, Row, Status};
 pub use failure::{Failure, Report};

@@ -12,7 +12,7 @@ use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
 use tokio_rustls::rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use tokio_rustls::rustls::crypto::{self, WebPkiSupportedAlgorithms};
+use tokio_rustls::rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::{
@@ -80,12 +80,24 @@ pub(super) fn end_point(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
 
 /// Checks as much as `sslmode` asks for. The handshake's signature must be right in any case.
 #[derive(Debug)]
-struct Verifier {
+pub(crate) struct Verifier {
     roots: Option<RootCertStore>,
     /// Trusted as they are: a server that has signed its own certificate is known by it.
     pinned: Vec<CertificateDer<'static>>,
     checks_name: bool,
     algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Verifier {
+    /// Takes every certificate.
+    pub(crate) fn of_anybody(provider: &CryptoProvider) -> Verifier {
+        Verifier {
+            roots: None,
+            pinned: Vec::new(),
+            checks_name: false,
+            algorithms: provider.signature_verification_algorithms,
+        }
+    }
 }
 
 impl ServerCertVerifier for Verifier {
