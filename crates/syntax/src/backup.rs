@@ -1,14 +1,13 @@
 //! BACKUP, RESTORE and their kin, which PostgreSQL does not have (`docs/backup.md`). None of their words is a keyword.
 
 use crate::keywords::Keyword as K;
-use crate::lexer::{Symbol, Token, TokenKind, tokens};
+use crate::lexer::{Symbol, TokenKind};
 use crate::names::folded;
 use crate::parser::Parser;
-use std::borrow::Cow;
 use types::Result;
 
 /// The words that such statements begin with.
-const BEGINNINGS: [&[&str]; 7] = [
+pub(crate) const BEGINNINGS: [&[&str]; 7] = [
     &["backup"],
     &["restore"],
     &["show", "backups", "in"],
@@ -173,86 +172,5 @@ pub fn shown_location(url: &str) -> &str {
     match plain.starts_with("file:///") || !plain.contains('@') {
         true => plain.trim_end_matches('/'),
         false => "***",
-    }
-}
-
-/// The text of one or several statements as it may be shown and logged: without the credentials and options of backups.
-pub fn without_secrets(sql: &str) -> Cow<'_, str> {
-    let has = |word: &str| {
-        let mut parts = sql.as_bytes().windows(word.len());
-        parts.any(|part| part.eq_ignore_ascii_case(word.as_bytes()))
-    };
-    // All other texts must cost next to nothing.
-    if !sql.contains(":/") || !(has("backup") || has("restore")) {
-        return Cow::Borrowed(sql);
-    }
-    let Ok((tokens, _)) = tokens(sql) else {
-        return Cow::Borrowed("");
-    };
-    let (mut shown, mut copied) = (String::new(), 0);
-    for statement in tokens.split(|token| token.kind == TokenKind::Symbol(Symbol::Semicolon)) {
-        let is_word = |token: &Token, word: &str| token.text(sql).eq_ignore_ascii_case(word);
-        let begins = |words: &&[&str]| {
-            let mut pairs = statement.iter().zip(*words);
-            statement.len() > words.len() && pairs.all(|(token, word)| is_word(token, word))
-        };
-        if !BEGINNINGS.iter().any(begins) {
-            continue;
-        }
-        let mut has_options = false;
-        for pair in statement.windows(2) {
-            let (before, token) = (pair[0], pair[1]);
-            has_options |= is_word(&before, "with");
-            let is_value = has_options
-                && (before.kind == TokenKind::Symbol(Symbol::Equal)
-                    || is_word(&before, "passphrase"));
-            let hidden = match token.kind {
-                TokenKind::String if !has_options => {
-                    format!("'{}'", shown_location(token.text(sql).trim_matches('\'')))
-                }
-                TokenKind::End | TokenKind::Symbol(_) => continue,
-                TokenKind::Keyword(_)
-                | TokenKind::Name
-                | TokenKind::QuotedName
-                | TokenKind::Integer
-                    if !is_value =>
-                {
-                    continue;
-                }
-                _ => "'***'".to_owned(),
-            };
-            // A broken token stands at the text's end, and is all that follows the one before it.
-            let start = match token.kind {
-                TokenKind::Broken => before.end(),
-                _ => token.start(),
-            };
-            shown.push_str(&sql[copied..start]);
-            shown.push_str(&hidden);
-            copied = token.end();
-        }
-    }
-    Cow::Owned(shown + &sql[copied..])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::without_secrets;
-
-    #[test]
-    fn secrets_are_hidden_and_other_texts_stay() {
-        for (sql, shown) in [
-            (
-                "SELECT 'a'; backup TO 's3://b/p?secret_access_key=k' WITH (passphrase = $$p$$, incremental)",
-                "SELECT 'a'; backup TO 's3://b/p' WITH (passphrase = '***', incremental)",
-            ),
-            (
-                "RESTORE FROM 's3://id:k/k@b' AS OF '2026-01-01' WITH (passphrase word)",
-                "RESTORE FROM '***' AS OF '2026-01-01' WITH (passphrase '***')",
-            ),
-            ("SHOW BACKUPS IN 's3://b?token=cut", "SHOW BACKUPS IN'***'"),
-            ("SELECT 'http://backup?a'", "SELECT 'http://backup?a'"),
-        ] {
-            assert_eq!(without_secrets(sql), shown);
-        }
     }
 }

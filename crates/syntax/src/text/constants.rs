@@ -40,7 +40,7 @@ enum Numbers {
 
 /// Lists of values, and rows of VALUES that are like the first, count as one whatever their length.
 pub fn without_constants(sql: &str) -> Result<WithoutConstants> {
-    let sql = &*crate::backup::without_secrets(sql);
+    let sql = &*super::secrets::without_backup_options(sql);
     let words = words(sql)?;
     let mut out = WithoutConstants::default();
     let (mut parameters, mut count) = (BTreeMap::new(), 0);

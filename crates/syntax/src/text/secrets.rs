@@ -5,8 +5,9 @@
 //! strings and comments.
 
 use super::constants::is_string;
+use crate::backup::{BEGINNINGS, shown_location};
 use crate::keywords::Keyword as K;
-use crate::lexer::{Symbol, TokenKind as T, tokens};
+use crate::lexer::{Symbol, Token, TokenKind as T, tokens};
 use std::borrow::Cow;
 
 /// Parts of words that speak of secrets.
@@ -34,10 +35,62 @@ pub fn may_hold_secret(text: &str) -> bool {
 
 /// The text itself, unless it [`may_hold_secret`] or has options of a backup. It may be cut off, or no SQL at all.
 pub fn without_secrets(sql: &str) -> Cow<'_, str> {
-    match crate::backup::without_secrets(sql) {
+    match without_backup_options(sql) {
         Cow::Borrowed(sql) => without_strings(sql),
         Cow::Owned(sql) => Cow::Owned(without_strings(&sql).into_owned()),
     }
+}
+
+/// The text of one or several statements without the credentials and options of backups. Their locations stay.
+pub(super) fn without_backup_options(sql: &str) -> Cow<'_, str> {
+    let has = |word: &str| {
+        let mut parts = sql.as_bytes().windows(word.len());
+        parts.any(|part| part.eq_ignore_ascii_case(word.as_bytes()))
+    };
+    // All other texts must cost next to nothing.
+    if !sql.contains(":/") || !(has("backup") || has("restore")) {
+        return Cow::Borrowed(sql);
+    }
+    let Ok((tokens, _)) = tokens(sql) else {
+        return Cow::Borrowed("");
+    };
+    let (mut shown, mut copied) = (String::new(), 0);
+    for statement in tokens.split(|token| token.kind == T::Symbol(Symbol::Semicolon)) {
+        let is_word = |token: &Token, word: &str| token.text(sql).eq_ignore_ascii_case(word);
+        let begins = |words: &&[&str]| {
+            let mut pairs = statement.iter().zip(*words);
+            statement.len() > words.len() && pairs.all(|(token, word)| is_word(token, word))
+        };
+        if !BEGINNINGS.iter().any(begins) {
+            continue;
+        }
+        let mut has_options = false;
+        for pair in statement.windows(2) {
+            let (before, token) = (pair[0], pair[1]);
+            has_options |= is_word(&before, "with");
+            let is_value = has_options
+                && (before.kind == T::Symbol(Symbol::Equal) || is_word(&before, "passphrase"));
+            let hidden = match token.kind {
+                T::String if !has_options => {
+                    format!("'{}'", shown_location(token.text(sql).trim_matches('\'')))
+                }
+                T::End | T::Symbol(_) => continue,
+                T::Keyword(_) | T::Name | T::QuotedName | T::Integer if !is_value => {
+                    continue;
+                }
+                _ => HIDDEN.to_owned(),
+            };
+            // A broken token stands at the text's end, and is all that follows the one before it.
+            let start = match token.kind {
+                T::Broken => before.end(),
+                _ => token.start(),
+            };
+            shown.push_str(&sql[copied..start]);
+            shown.push_str(&hidden);
+            copied = token.end();
+        }
+    }
+    Cow::Owned(shown + &sql[copied..])
 }
 
 fn without_strings(sql: &str) -> Cow<'_, str> {
@@ -98,4 +151,27 @@ pub fn message_without_secrets<'m>(message: &'m str, sql: Option<&str>) -> Cow<'
 fn url_with_secret(text: &str) -> Option<usize> {
     let at = text.find("://")?;
     text[at..].contains(['@', '?']).then_some(at)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_backup_options;
+
+    #[test]
+    fn secrets_are_hidden_and_other_texts_stay() {
+        for (sql, shown) in [
+            (
+                "SELECT 'a'; backup TO 's3://b/p?secret_access_key=k' WITH (passphrase = $$p$$, incremental)",
+                "SELECT 'a'; backup TO 's3://b/p' WITH (passphrase = '***', incremental)",
+            ),
+            (
+                "RESTORE FROM 's3://id:k/k@b' AS OF '2026-01-01' WITH (passphrase word)",
+                "RESTORE FROM '***' AS OF '2026-01-01' WITH (passphrase '***')",
+            ),
+            ("SHOW BACKUPS IN 's3://b?token=cut", "SHOW BACKUPS IN'***'"),
+            ("SELECT 'http://backup?a'", "SELECT 'http://backup?a'"),
+        ] {
+            assert_eq!(without_backup_options(sql), shown);
+        }
+    }
 }
