@@ -7,6 +7,7 @@
 
 mod actions;
 mod builds;
+mod business;
 mod clusters;
 mod executors;
 mod flat;

@@ -3,20 +3,16 @@
 //!
 //! A transfer writes the balances that it has computed. So if its locks are gone for a moment, another one is lost, and money with it.
 
+use crate::business::{Books, Business};
 use crate::gateways::Client;
-use crate::sagas::node::{Members, Node, simulate};
+use crate::sagas::node::Node;
 use crate::seeds::{chosen, sweep};
-use parking_lot::Mutex;
-use sim::cluster_world::guest::{Guest, Seat, Stay};
-use sim::cluster_world::{Options, Violation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use types::{Datum, SqlState, key};
 
 const ACCOUNTS: u64 = 12;
 const MONEY: &str = "1200";
-/// Faults strike for so long, in virtual nanoseconds.
-const FAULT_NANOS: u64 = 8_000_000_000;
 
 const SETUP: &str = "CREATE TABLE accounts (id int PRIMARY KEY, balance int);
     CREATE TABLE transfers (id int PRIMARY KEY, payer int, payee int, amount int);
@@ -28,26 +24,15 @@ const WRONG: &str =
     + (SELECT coalesce(sum(amount), 0) FROM transfers WHERE payee = a.id)
     - (SELECT coalesce(sum(amount), 0) FROM transfers WHERE payer = a.id)";
 
-#[derive(Default)]
-struct Bank {
-    members: Members,
-    notes: Mutex<Notes>,
-}
+type Bank = Business<Transfers>;
 
-/// What the world outside of the database knows.
 #[derive(Default)]
-struct Notes {
-    is_set_up: bool,
-    is_closing: bool,
+struct Transfers {
     transfers: u64,
     /// Whether a transfer is prepared, where its client was told.
     prepared: BTreeMap<u64, bool>,
     /// Those of which somebody was told that they are finished.
     finished: BTreeSet<u64>,
-    counts: BTreeMap<&'static str, u64>,
-    /// What is waited for, or the last error.
-    state: String,
-    verdict: Option<Result<(), String>>,
 }
 
 /// What the transaction manager decides.
@@ -55,65 +40,21 @@ fn is_to_commit(transfer: u64) -> bool {
     !transfer.is_multiple_of(4)
 }
 
-impl Guest for Bank {
-    fn start(self: Arc<Self>, seat: Seat) {
-        let spawn = Arc::clone(&seat.env.spawn);
-        let life = async move {
-            let node = Node::open(seat, Arc::clone(&self.members)).await;
-            self.set_up(&node).await;
-            node.spawn(Arc::clone(&self).finish(node.clone()));
-            node.spawn(Arc::clone(&self).split_and_merge(node.clone()));
-            self.pay(&node).await;
-            self.judge(&node).await;
-        };
-        spawn.spawn("bank", Box::pin(life));
-    }
+impl Books for Transfers {
+    /// Those of faults, and of locks.
+    const EXCUSED: &[&str] = &["08", "40", "53", "55", "57", "58"];
+    const FAULT_NANOS: u64 = 8_000_000_000;
 
-    fn wind_down(&self) {
-        self.notes.lock().is_closing = true;
-    }
-
-    fn verdict(&self) -> Option<Result<(), String>> {
-        self.notes.lock().verdict.clone()
-    }
-
-    fn describe(&self) -> String {
-        self.notes.lock().state.clone()
+    async fn live(bank: Arc<Bank>, node: Node) {
+        bank.set_up(&node, SETUP).await;
+        node.spawn(Arc::clone(&bank).finish(node.clone()));
+        node.spawn(Arc::clone(&bank).split_and_merge(node.clone()));
+        bank.pay(&node).await;
+        bank.judge(&node).await;
     }
 }
 
 impl Bank {
-    fn count(&self, what: &'static str) {
-        *self.notes.lock().counts.entry(what).or_default() += 1;
-    }
-
-    fn fail(&self, what: String) {
-        self.notes.lock().verdict = Some(Err(what));
-    }
-
-    /// An error that neither a fault nor a lock explains is a violation.
-    fn checked<T>(&self, result: types::Result<T>) -> Option<T> {
-        if let Err(error) = &result {
-            match &error.state.as_str()[..2] {
-                "08" | "40" | "53" | "55" | "57" | "58" => {
-                    self.notes.lock().state = error.to_string();
-                }
-                _ => self.fail(format!("a client is told: {error:?}")),
-            }
-        }
-        result.ok()
-    }
-
-    async fn set_up(&self, node: &Node) {
-        while !self.notes.lock().is_set_up {
-            let is_done = match node.run(&mut None, SETUP).await {
-                Err(error) if error.state == SqlState::DUPLICATE_TABLE => true,
-                result => self.checked(result).is_some(),
-            };
-            self.notes.lock().is_set_up |= is_done;
-        }
-    }
-
     /// Transfers and counts the money until the bank closes.
     async fn pay(&self, node: &Node) {
         let mut session = None;
@@ -131,8 +72,8 @@ impl Bank {
     async fn transfer(&self, node: &Node, session: &mut Option<Client>) {
         let id = {
             let mut notes = self.notes.lock();
-            notes.transfers += 1;
-            notes.transfers
+            notes.books.transfers += 1;
+            notes.books.transfers
         };
         let (payer, payee, amount) = (node.below(ACCOUNTS), node.below(ACCOUNTS), node.below(50));
         let level = ["READ COMMITTED", "REPEATABLE READ"][node.below(2) as usize];
@@ -161,7 +102,7 @@ impl Bank {
         }
         let error = answer.as_ref().err();
         if error.is_none_or(|it| it.state != SqlState::STATEMENT_COMPLETION_UNKNOWN) {
-            self.notes.lock().prepared.insert(id, answer.is_ok());
+            self.notes.lock().books.prepared.insert(id, answer.is_ok());
         }
         self.checked(answer);
     }
@@ -180,7 +121,7 @@ impl Bank {
                 let verb = ["ROLLBACK", "COMMIT"][usize::from(is_to_commit(id))];
                 let finish = format!("{verb} PREPARED '{id}'");
                 match node.run(&mut session, &finish).await {
-                    Ok(_) if self.notes.lock().finished.insert(id) => self.count("finishes"),
+                    Ok(_) if self.notes.lock().books.finished.insert(id) => self.count("finishes"),
                     Ok(_) => self.fail(format!("{id} is finished twice")),
                     Err(error) if error.state == SqlState::UNDEFINED_OBJECT => {}
                     Err(error) if error.state == SqlState::SERIALIZATION_FAILURE => {
@@ -224,7 +165,7 @@ impl Bank {
         loop {
             node.sleep(700 + node.below(700)).await;
             // The answers are not older than this.
-            let prepared = self.notes.lock().prepared.clone();
+            let prepared = self.notes.lock().books.prepared.clone();
             let mut answers = Vec::new();
             let all = "SELECT id FROM transfers";
             for sql in ["SELECT gid FROM pg_prepared_xacts", WRONG, all] {
@@ -251,18 +192,8 @@ impl Bank {
     }
 }
 
-fn run(seed: u64) -> Result<Stay, Violation> {
-    let options = Options {
-        fault_nanos: FAULT_NANOS,
-        ..Options::default()
-    };
-    let bank = Arc::new(Bank::default());
-    let mut stay = simulate(seed, &options, bank.clone())?;
-    stay.effects.append(&mut bank.notes.lock().counts);
-    Ok(stay)
-}
-
 #[test]
 fn prepared_transfers_keep_the_money() {
+    let run = |seed| Bank::run(seed, Transfers::default());
     sweep(chosen("TWO_PHASE_SEEDS", 1..5), run);
 }

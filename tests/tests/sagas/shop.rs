@@ -6,16 +6,15 @@
 //! ```
 //! Each SQL step and compensation appends a word to its order's trail, so one that is lost, doubled or out of order shows there.
 
-use super::node::{Members, Node};
+use super::node::Node;
 use super::verdict;
+use crate::business::{Books, Business};
 use bytes::Bytes;
-use parking_lot::Mutex;
 use saga::http::{self, Request, Response};
-use sim::cluster_world::guest::{Guest, Seat};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use types::env::{BoxFuture, Env};
-use types::{SqlState, key};
+use types::key;
 
 pub const MONEY: i64 = 400;
 
@@ -43,18 +42,11 @@ const SETUP: &str = r#"
     SELECT phantom.schedule('tick', '* * * * * *', 'INSERT INTO ticks VALUES ($3, 1) ON CONFLICT (saga) DO UPDATE SET times = ticks.times + 1')"#;
 
 /// See the module.
-#[derive(Default)]
-pub struct Shop {
-    pub has_broken_fence: bool,
-    pub members: Members,
-    pub notes: Mutex<Notes>,
-}
+pub type Shop = Business<Orders>;
 
-/// What the world outside of the database knows.
 #[derive(Default)]
-pub struct Notes {
-    is_set_up: bool,
-    is_closing: bool,
+pub struct Orders {
+    has_broken_fence: bool,
     orders: u64,
     /// The orders whose start was acknowledged, with their sagas.
     pub started: BTreeMap<u64, String>,
@@ -62,83 +54,36 @@ pub struct Notes {
     pub canceled: BTreeSet<String>,
     /// The idempotency keys under which an effect was made, by saga, step, and whether it is the compensation.
     pub effects: BTreeMap<(String, &'static str, bool), BTreeSet<String>>,
-    pub counts: BTreeMap<&'static str, u64>,
-    /// What is waited for, or the last error.
-    pub state: String,
-    pub verdict: Option<Result<(), String>>,
 }
 
-impl Guest for Shop {
-    fn start(self: Arc<Self>, seat: Seat) {
-        let spawn = Arc::clone(&seat.env.spawn);
-        let life = async move {
-            let node = Node::open(seat, Arc::clone(&self.members)).await;
-            if self.has_broken_fence {
-                node.instance.break_saga_fence();
-            }
-            let courier = Courier(Arc::clone(&self), node.env.clone());
-            node.instance.send_http_with(Arc::new(courier));
-            self.set_up(&node).await;
-            node.spawn(Arc::clone(&self).work(node.clone()));
-            self.buy(&node).await;
-            verdict::reach(&self, &node).await;
-        };
-        spawn.spawn("shop", Box::pin(life));
-    }
-
-    fn wind_down(&self) {
-        self.notes.lock().is_closing = true;
-    }
-
-    fn verdict(&self) -> Option<Result<(), String>> {
-        self.notes.lock().verdict.clone()
-    }
-
-    fn describe(&self) -> String {
-        self.notes.lock().state.clone()
+impl Orders {
+    /// Of a shop whose steps may commit though they have been given up.
+    pub fn with_broken_fence() -> Orders {
+        Orders {
+            has_broken_fence: true,
+            ..Orders::default()
+        }
     }
 }
 
-impl Notes {
-    pub fn count(&mut self, what: &'static str) {
-        *self.counts.entry(what).or_default() += 1;
-    }
+impl Books for Orders {
+    const EXCUSED: &[&str] = &["08", "40", "53", "57", "58"];
+    const FAULT_NANOS: u64 = 6_000_000_000;
 
-    pub fn fail(&mut self, what: String) {
-        self.verdict = Some(Err(what));
+    async fn live(shop: Arc<Shop>, node: Node) {
+        if shop.notes.lock().books.has_broken_fence {
+            node.instance.break_saga_fence();
+        }
+        let courier = Courier(Arc::clone(&shop), node.env.clone());
+        node.instance.send_http_with(Arc::new(courier));
+        shop.set_up(&node, SETUP).await;
+        node.spawn(Arc::clone(&shop).work(node.clone()));
+        shop.buy(&node).await;
+        verdict::reach(&shop, &node).await;
     }
 }
 
 impl Shop {
-    /// An error that no fault explains is a violation.
-    pub fn checked<T>(&self, result: types::Result<T>) -> Option<T> {
-        let error = result
-            .as_ref()
-            .err()
-            .map(|error| (error, &error.state.as_str()[..2]));
-        match error {
-            Some((error, "08" | "40" | "53" | "57" | "58")) => {
-                self.notes.lock().state = error.to_string();
-            }
-            Some((error, _)) => self
-                .notes
-                .lock()
-                .fail(format!("a client is told: {error:?}")),
-            None => {}
-        }
-        result.ok()
-    }
-
-    async fn set_up(&self, node: &Node) {
-        while !self.notes.lock().is_set_up {
-            let is_done = match node.run(&mut None, SETUP).await {
-                Err(error) if error.state == SqlState::DUPLICATE_TABLE => true,
-                result => self.checked(result).is_some(),
-            };
-            self.notes.lock().is_set_up |= is_done;
-        }
-    }
-
     /// Orders, approves and cancels until the shop closes. Now and then a partition gets a shard of its own, or loses it.
     async fn buy(&self, node: &Node) {
         let mut session = None;
@@ -150,8 +95,8 @@ impl Shop {
             let order = {
                 let mut notes = self.notes.lock();
                 // Sometimes an order is sent again.
-                notes.orders += u64::from(node.below(6) > 0);
-                notes.orders
+                notes.books.orders += u64::from(node.below(6) > 0);
+                notes.books.orders
             };
             let (from, to, price) = (node.below(4), node.below(4), node.below(60));
             let divisor = node.below(6).min(1);
@@ -165,11 +110,9 @@ impl Shop {
                 continue;
             };
             let id = rows.remove(0);
-            let before = self.notes.lock().started.insert(order, id.clone());
+            let before = self.notes.lock().books.started.insert(order, id.clone());
             if before.is_some_and(|before| before != id) {
-                self.notes
-                    .lock()
-                    .fail(format!("order {order} has two sagas"));
+                self.fail(format!("order {order} has two sagas"));
             }
             let cancels = node.below(5) == 0;
             let sql = match cancels {
@@ -180,7 +123,7 @@ impl Shop {
             node.sleep(node.below(2) * node.below(200)).await;
             let answer = self.checked(node.run(&mut session, &sql).await);
             if cancels && answer.is_some_and(|rows| rows == ["t"]) {
-                self.notes.lock().canceled.insert(id);
+                self.notes.lock().books.canceled.insert(id);
             }
         }
     }
@@ -210,16 +153,18 @@ impl Shop {
             node.sleep(if chance == 1 { 1500 } else { 10 }).await;
             let answer = self.checked(node.run(&mut session, &report).await);
             if answer.is_some_and(|rows| rows == ["f"]) {
-                self.notes
-                    .lock()
-                    .count("reports of workers that came too late");
+                self.count("reports of workers that came too late");
             }
         }
     }
 
     fn note_effect(&self, id: &str, step: &'static str, is_undo: bool, key: &str) {
         let mut notes = self.notes.lock();
-        let keys = notes.effects.entry((id.into(), step, is_undo)).or_default();
+        let keys = notes
+            .books
+            .effects
+            .entry((id.into(), step, is_undo))
+            .or_default();
         if !keys.insert(key.into()) {
             notes.count("outside effects that were asked for again");
         }

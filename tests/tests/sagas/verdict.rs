@@ -1,7 +1,7 @@
 //! What must be true of the [`super::shop`] once all its sagas have ended.
 
 use super::node::Node;
-use super::shop::{MONEY, Notes, Shop};
+use super::shop::{MONEY, Orders, Shop};
 use std::collections::BTreeMap;
 
 /// All in one snapshot.
@@ -12,6 +12,7 @@ const QUERIES: [&str; 4] = [
     "SELECT balance FROM accounts",
 ];
 
+type Notes = crate::business::Notes<Orders>;
 type Rows = Vec<Vec<String>>;
 
 /// Looks until all sagas of orders have ended, and retries those that are stuck, as a person would.
@@ -22,7 +23,7 @@ pub async fn reach(shop: &Shop, node: &Node) {
         // The snapshot is not older than these.
         let (started, canceled) = {
             let notes = shop.notes.lock();
-            (notes.started.clone(), notes.canceled.clone())
+            (notes.books.started.clone(), notes.books.canceled.clone())
         };
         for sql in QUERIES {
             let Some(rows) = shop.checked(node.run(&mut session, sql).await) else {
@@ -37,14 +38,14 @@ pub async fn reach(shop: &Shop, node: &Node) {
         };
         let open: Vec<_> = answers[0].iter().filter(is_open).collect();
         for saga in open.iter().filter(|saga| saga[3] == "stuck") {
-            shop.notes.lock().count("sagas that were stuck");
+            shop.count("sagas that were stuck");
             let retry = format!("SELECT phantom.retry_saga({})", saga[0]);
             shop.checked(node.run(&mut None, &retry).await);
         }
         let mut notes = shop.notes.lock();
         notes.state = format!("these have not ended: {open:?}");
         if open.is_empty() && notes.verdict.is_none() {
-            (notes.started, notes.canceled) = (started, canceled);
+            (notes.books.started, notes.books.canceled) = (started, canceled);
             let verdict = check_orders(&mut notes, &answers[0], &answers[1])
                 .and_then(|()| check_schedule(&mut notes, &answers[0], &answers[2]))
                 .and_then(|()| check_money(&answers[3]));
@@ -73,11 +74,11 @@ fn check_orders(notes: &mut Notes, sagas: &Rows, orders: &Rows) -> Result<(), St
         require(trail.is_some_and(|trail| allowed.contains(&trail)), || {
             format!("the trail is {trail:?} of {saga:?}")
         })?;
-        require(!is_done || !notes.canceled.contains(id), || {
+        require(!is_done || !notes.books.canceled.contains(id), || {
             format!("{saga:?} was canceled")
         })?;
         for step in ["pay", "book"] {
-            let keys = |is_undo| notes.effects.get(&(id.clone(), step, is_undo));
+            let keys = |is_undo| notes.books.effects.get(&(id.clone(), step, is_undo));
             let counts = [false, true].map(|is_undo| keys(is_undo).map_or(0, |keys| keys.len()));
             let fits = match is_done {
                 true => counts == [1, 0],
@@ -92,6 +93,7 @@ fn check_orders(notes: &mut Notes, sagas: &Rows, orders: &Rows) -> Result<(), St
             })?;
         }
         notes
+            .books
             .started
             .retain(|order, started| (order.to_string(), &*started) != (saga[2].clone(), id));
         notes.count(if is_done {
@@ -103,8 +105,8 @@ fn check_orders(notes: &mut Notes, sagas: &Rows, orders: &Rows) -> Result<(), St
     require(trails.is_empty(), || {
         format!("orders without a saga: {trails:?}")
     })?;
-    require(notes.started.is_empty(), || {
-        format!("acknowledged and lost: {:?}", notes.started)
+    require(notes.books.started.is_empty(), || {
+        format!("acknowledged and lost: {:?}", notes.books.started)
     })
 }
 
