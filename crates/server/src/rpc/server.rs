@@ -31,12 +31,14 @@ pub struct RpcServer {
 
 impl RpcServer {
     /// Hands what arrives at `listener` to `peer`, until `stop` turns true. Then all connections end.
-    pub async fn serve(
+    ///
+    /// `peer` listens from this call on, not from the first poll: a link cannot prove who this node is without it.
+    pub fn serve(
         listener: TcpListener,
         transport: Arc<RpcTransport>,
         peer: Arc<dyn Peer>,
-        mut stop: watch::Receiver<bool>,
-    ) {
+        stop: watch::Receiver<bool>,
+    ) -> impl Future<Output = ()> {
         transport.presence.listen(Arc::clone(&peer));
         let server = Arc::new(RpcServer {
             transport,
@@ -44,6 +46,10 @@ impl RpcServer {
             seats: Seats::default(),
             complaints: Quiet::default(),
         });
+        server.accept(listener, stop)
+    }
+
+    async fn accept(self: Arc<Self>, listener: TcpListener, mut stop: watch::Receiver<bool>) {
         // Dropped with this function, and the connections with it.
         let mut connections = JoinSet::new();
         loop {
@@ -55,7 +61,7 @@ impl RpcServer {
             };
             match accepted {
                 Ok((tcp, from)) => {
-                    let server = Arc::clone(&server);
+                    let server = Arc::clone(&self);
                     connections.spawn(async move { server.connection(tcp, from).await });
                 }
                 Err(error) => {

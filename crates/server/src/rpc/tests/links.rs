@@ -40,6 +40,12 @@ async fn messages_arrive_in_order() {
     assert_eq!(one.message().await, "and back");
 }
 
+#[tokio::test]
+async fn the_core_listens_before_its_server_has_had_a_turn() {
+    let one = TestNode::start(store(1)).await;
+    assert!(one.transport.presence.listener().is_some());
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_call_gets_its_own_answer() {
     let (one, two) = pair(store(1), store(2)).await;
