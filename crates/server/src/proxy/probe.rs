@@ -172,10 +172,8 @@ mod tests {
     #[tokio::test]
     async fn without_http_the_sql_port_counts() {
         let (sql, sql_server) = sql().await;
-        let unreachable = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let http = unreachable.local_addr().expect("an address").to_string();
-        drop(unreachable);
-        let (without, elsewhere) = (node(&sql, None), node(&sql, Some(&http)));
+        // Port 1 is nobody's.
+        let (without, elsewhere) = (node(&sql, None), node(&sql, Some("127.0.0.1:1")));
         for node in [&without, &elsewhere] {
             let (probe, latency) = Looker::default().look(node).await;
             assert_eq!((probe, latency.is_some()), (Probe::Ready, true));

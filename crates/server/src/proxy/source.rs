@@ -267,9 +267,7 @@ mod tests {
         };
         let first = serve(serde_json::to_string(std::slice::from_ref(&entry)).expect("JSON")).await;
         // Nobody listens at the first address given.
-        let closed = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let nobody = closed.local_addr().expect("an address").to_string();
-        drop(closed);
+        let nobody = "127.0.0.1:1".to_string();
         let source = HttpNodes::new(&[nobody.clone(), first.to_string()]).expect("addresses");
         assert_eq!(source.nodes().await, Ok(vec![entry]));
         let candidates = source.known.lock().candidates(source.given.clone());

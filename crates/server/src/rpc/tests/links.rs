@@ -1,7 +1,7 @@
 //! Messages and calls between nodes that let each other in.
 
 use super::refusals::{Wire, hello};
-use super::{DEADLINE, Event, NEVER, TestNode, broken, joining, pair, soon, store, unsent};
+use super::{Event, NEVER, TestNode, broken, joining, pair, patient, soon, store, unsent};
 use crate::rpc::frame::Kind;
 use crate::rpc::handshake::Knock;
 use crate::rpc::limits::{Limits, PIECE_BYTES};
@@ -9,7 +9,7 @@ use crate::rpc::tests::{CLUSTER, Like};
 use bytes::Bytes;
 use futures::future::join_all;
 use std::time::Duration;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use types::StoreId;
 use types::env::{CallError, Transport};
 
@@ -92,7 +92,7 @@ async fn a_broken_connection_fails_its_calls() {
             limits: Limits {
                 backoff_first: NEVER,
                 backoff_longest: NEVER,
-                ..Limits::default()
+                ..patient()
             },
             ..store(1)
         },
@@ -115,13 +115,13 @@ async fn a_new_address_is_tried_at_once() {
     let never = Limits {
         backoff_first: NEVER,
         backoff_longest: NEVER,
-        ..Limits::default()
+        ..patient()
     };
-    let patient = Like {
+    let waiting = Like {
         limits: never,
         ..store(1)
     };
-    let (mut one, two) = pair(patient.clone(), store(2)).await;
+    let (mut one, two) = pair(waiting, store(2)).await;
     two.stop_server().await;
     assert_eq!(one.event().await, Event::Connected(StoreId(2), false));
     let mut two = TestNode::start(Like {
@@ -164,15 +164,15 @@ async fn an_outdated_address_does_not_lose_a_peer() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_was_away_is_found_again() {
-    // A port that nobody listens on yet.
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = listener.local_addr().expect("an address").to_string();
-    drop(listener);
+    // A port that nobody listens on yet, and that nobody else is given meanwhile.
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+    let address = socket.local_addr().expect("an address").to_string();
     let one = TestNode::start(store(1)).await;
     one.learn(2, &address);
     let why = unsent(one.call(2, "early").await);
     assert!(why.contains("cannot connect"), "{why}");
-    let listener = TcpListener::bind(&address).await.expect("the port again");
+    let listener = socket.listen(8).expect("its port");
     let (me, setup) = one_store_setup(2, &address);
     let (tcp, _) = soon("it tries again", listener.accept())
         .await
@@ -205,8 +205,8 @@ async fn what_does_not_fit_the_queue_is_lost() {
     let limits = Limits {
         queue_items: 3,
         pending_calls: 2,
-        handshake: DEADLINE / 2,
-        ..Limits::default()
+
+        ..patient()
     };
     let one = TestNode::start(Like { limits, ..store(1) }).await;
     one.learn(2, &address);
@@ -261,7 +261,8 @@ async fn a_joining_node_gets_its_name() {
     assert_eq!(new.message().await, "welcome");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// On one thread, so that neither side goes on while the other stalls.
+#[tokio::test]
 async fn a_peer_that_falls_silent_is_given_up() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
@@ -269,17 +270,20 @@ async fn a_peer_that_falls_silent_is_given_up() {
         ping_every: Duration::from_millis(10),
         silence: Duration::from_millis(100),
         backoff_first: NEVER,
-        ..Limits::default()
+        ..patient()
     };
     let one = TestNode::start(Like { limits, ..store(1) }).await;
     one.learn(2, &address);
+    // It waits for the connection, however soon that ends.
+    let mut call = one.transport.call(StoreId(2), "anybody".into());
+    assert!(futures::poll!(&mut call).is_pending());
     let (me, setup) = one_store_setup(2, &address);
     let (tcp, _) = soon("a socket", listener.accept()).await.expect("a socket");
     let knock = soon("a handshake", Knock::hear(&setup, &me, tcp)).await;
     let knock = knock.unwrap_or_else(|error| panic!("{error}"));
     let welcome = soon("consent", knock.welcome(&setup, &me, &super::Anybody)).await;
     let _unread = welcome.unwrap_or_else(|error| panic!("{error}"));
-    let why = broken(one.call(2, "anybody").await);
+    let why = broken(soon("the call fails", call).await);
     assert!(why.contains("silent"), "{why}");
 }
 
@@ -290,9 +294,8 @@ async fn a_region_that_falls_silent_is_given_up_sooner_and_calls_do_not_wait_for
     let limits = Limits {
         far_ping_every: Duration::from_millis(10),
         far_silence: Duration::from_millis(100),
-        silence: NEVER,
-        handshake: NEVER,
-        ..Limits::default()
+
+        ..patient()
     };
     let region = Some("eu");
     let one = TestNode::start(Like {
@@ -321,8 +324,8 @@ async fn only_calls_between_regions_are_delayed() {
         region: Some(region),
         limits: Limits {
             far_delay,
-            far_silence: NEVER,
-            ..Limits::default()
+
+            ..patient()
         },
         ..store(id)
     };
@@ -339,14 +342,15 @@ async fn only_calls_between_regions_are_delayed() {
     assert_eq!(one.call(2, large.clone()).await.expect("an answer"), large);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// On one thread, so that neither side goes on while the other stalls.
+#[tokio::test]
 async fn an_idle_connection_stays() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
     let limits = Limits {
         ping_every: Duration::from_millis(10),
         silence: Duration::from_secs(1),
-        ..Limits::default()
+        ..patient()
     };
     let one = TestNode::start(Like { limits, ..store(1) }).await;
     one.learn(2, &address);

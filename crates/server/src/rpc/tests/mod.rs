@@ -23,7 +23,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 
 const CLUSTER: u128 = 0xc0ffee;
 
-/// A backoff that no test lives to see.
+/// A wait that no test lives to see.
 const NEVER: Duration = Duration::from_secs(3600);
 
 async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
@@ -129,8 +129,18 @@ fn store(id: u64) -> Like {
         store: Some(id),
         tls: None,
         clock_shift: Duration::ZERO,
-        limits: Limits::default(),
+        limits: patient(),
         region: None,
+    }
+}
+
+/// Nothing ends because the machine has stalled.
+fn patient() -> Limits {
+    Limits {
+        handshake: NEVER,
+        silence: NEVER,
+        far_silence: NEVER,
+        ..Limits::default()
     }
 }
 

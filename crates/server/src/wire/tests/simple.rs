@@ -274,10 +274,19 @@ async fn a_copy_ends_at_its_limit_though_the_client_says_nothing() {
             .send(&[query("COPY t FROM STDIN"), frame(b'd', sent)])
             .await;
         let ended = client.until_ready().await;
-        assert!(ended[1].starts_with("E ERROR 57014"), "{ended:?}");
+        let error = &ended[ended.len() - 2];
+        assert!(error.starts_with("E ERROR 57014"), "{ended:?}");
         // What it says later is not taken for anything else.
         client.send(&[frame(b'd', b"2\n"), frame(b'c', &[])]).await;
     }
+    // The limit holds for this statement, too.
+    let reset = loop {
+        let answers = client.ask(&[query("RESET statement_timeout")]).await;
+        if !answers[0].starts_with("E ERROR 57014") {
+            break answers;
+        }
+    };
+    assert_eq!(reset, ["C RESET", "Z I"]);
     assert_eq!(
         client.ask(&[query("SELECT count(*) AS n FROM t")]).await[1],
         "D 9"
