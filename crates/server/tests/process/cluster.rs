@@ -37,9 +37,10 @@ pub fn rpc_of(node: &Node) -> String {
     rest.split('"').next().expect("an address").to_owned()
 }
 
+/// Also while leases move.
 pub async fn number(client: &Client, query: &str) -> i64 {
-    let row = client.query_one(query, &[]).await;
-    row.expect("an answer").get(0)
+    let row = at_last(async || client.query_one(query, &[]).await).await;
+    row.get(0)
 }
 
 pub async fn until(client: &Client, query: &str, wanted: i64) {
@@ -48,6 +49,15 @@ pub async fn until(client: &Client, query: &str, wanted: i64) {
         assert!(began.elapsed() < DEADLINE, "never {wanted}: {query}");
         tokio::time::sleep(POLL).await;
     }
+}
+
+/// Waits until the first shard has three voters, and each of them knows it: from then on any one may die.
+pub async fn until_three_voters(client: &Client) {
+    let voters = "FROM phantom.replicas WHERE shard = 1 AND role = 'voter'";
+    until(client, &format!("SELECT count(*) {voters}"), 3).await;
+    let applied = number(client, &format!("SELECT max(applied) {voters}")).await;
+    let knowing = format!("SELECT count(*) {voters} AND applied >= {applied}");
+    until(client, &knowing, 3).await;
 }
 
 /// The node that holds the lease of the first shard, once one does.
@@ -69,11 +79,12 @@ pub async fn insert_at_last(client: &Client, id: i32) {
     at_last(async || client.execute(insert, &[&id]).await).await;
 }
 
-pub async fn at_last(act: impl AsyncFn() -> Result<u64, tokio_postgres::Error>) {
+pub async fn at_last<T>(act: impl AsyncFn() -> Result<T, tokio_postgres::Error>) -> T {
     let began = Instant::now();
     loop {
-        let Err(error) = act().await else {
-            return;
+        let error = match act().await {
+            Ok(answer) => return answer,
+            Err(error) => error,
         };
         let again = ["40001", "40003", "57P03"].contains(&state(&error));
         assert!(again && began.elapsed() < DEADLINE, "{error:?}");
@@ -88,21 +99,16 @@ async fn three_nodes_survive_the_loss_of_one() {
     let join = rpc_of(&first);
     let second = start(&places[1], "127.0.0.1:0", &join);
     let third = start(&places[2], "127.0.0.1:0", &join);
+    until_three_voters(&second.connect().await).await;
+    let leaders = "SELECT count(*) FROM phantom.replicas WHERE role = 'voter' AND leads";
+    until(&third.connect().await, leaders, 1).await;
 
+    // The founder, unless the machine has stalled.
+    let holder = lease_holder(&first.connect().await).await as usize - 1;
+    let mut nodes = [first, second, third];
+    nodes.rotate_left(holder);
+    let [first, second, third] = nodes;
     let client = second.connect().await;
-    until(
-        &client,
-        "SELECT count(*) FROM phantom.replicas WHERE role = 'voter' AND leads",
-        1,
-    )
-    .await;
-    until(&client, "SELECT count(*) FROM phantom.replicas", 3).await;
-    until(
-        &client,
-        "SELECT count(*) FROM phantom.moves WHERE state = 'done'",
-        2,
-    )
-    .await;
     client
         .batch_execute("CREATE TABLE t (id int4 PRIMARY KEY)")
         .await
@@ -111,15 +117,13 @@ async fn three_nodes_survive_the_loss_of_one() {
     let other = third.connect().await;
     assert_eq!(number(&other, "SELECT count(*) FROM t").await, 1);
 
-    // The first founded the cluster and holds the lease.
-    assert_eq!(number(&other, "SELECT node FROM phantom.leases").await, 1);
     let rejoin = rpc_of(&second);
     drop(first);
     insert_at_last(&client, 2).await;
     assert_eq!(number(&other, "SELECT count(*) FROM t").await, 2);
 
     // It comes back somewhere else, and is one of three again.
-    let first = start(&places[0], "127.0.0.1:0", &rejoin);
+    let first = start(&places[holder], "127.0.0.1:0", &rejoin);
     let client = first.connect().await;
     assert_eq!(number(&client, "SELECT count(*) FROM t").await, 2);
     until(
@@ -175,13 +179,11 @@ async fn a_build_survives_its_node() {
     let second = start(&places[1], "127.0.0.1:0", &join);
     let third = start(&places[2], "127.0.0.1:0", &join);
     let client = second.connect().await;
-    let voters = "SELECT count(*) FROM phantom.replicas WHERE role = 'voter'";
-    until(&client, voters, 3).await;
-    let done = "SELECT count(*) FROM phantom.moves WHERE state = 'done'";
-    until(&client, done, 2).await;
+    until_three_voters(&client).await;
     client.batch_execute(FILL).await.expect("a filled table");
     let other = second.connect().await;
     let build = build_and_hold(&third, &other, "CREATE UNIQUE INDEX t_v ON t (v, id)").await;
+    let owners = number(&client, "SELECT max(owners) FROM phantom.jobs").await;
     drop(third);
     let told = build.await.expect("no panic");
     assert!(told.is_err(), "its connection is lost");
@@ -191,7 +193,8 @@ async fn a_build_survives_its_node() {
             .await
     })
     .await;
-    until(&client, "SELECT max(owners) FROM phantom.jobs", 2).await;
+    let taken_over = format!("SELECT count(*) FROM phantom.jobs WHERE owners > {owners}");
+    until(&client, &taken_over, 1).await;
     other.batch_execute("ROLLBACK").await.expect("a block");
     let valid = "SELECT count(*) FROM pg_index WHERE indisvalid AND indexrelid = 't_v'::regclass";
     until(&client, valid, 1).await;

@@ -1,6 +1,6 @@
 //! Sessions of two nodes that wait for each other at the lease holders of two shards.
 
-use crate::cluster::{rpc_of, start, until};
+use crate::cluster::{at_last, rpc_of, start, until};
 use crate::node::state;
 use std::time::{Duration, Instant};
 use tokio_postgres::Client;
@@ -12,11 +12,25 @@ const SOON: Duration = Duration::from_secs(10);
 const HOLDERS: &str =
     "SELECT count(DISTINCT lease_holder) FROM phantom.shards WHERE lease_holder IS NOT NULL";
 
+type Answer = Result<(), tokio_postgres::Error>;
+
 /// What two sessions do, each in a transaction: first the one, then both the other at the same time.
 type Steps<'s> = [(&'s str, &'s str); 2];
 
 /// Returns what the one that failed was told.
 async fn cross(clients: &[Client; 2], steps: Steps<'_>) -> tokio_postgres::Error {
+    // A lease that moves takes its locks with it, and then nobody waits.
+    let crossed = at_last(async || match try_to_cross(clients, steps).await {
+        (Err(error), _) | (_, Err(error)) if state(&error) == "40001" => Err(error),
+        answers => Ok(answers),
+    });
+    match crossed.await {
+        (Ok(()), Err(error)) | (Err(error), Ok(())) => error,
+        answers => panic!("one of two fails, not {answers:?}"),
+    }
+}
+
+async fn try_to_cross(clients: &[Client; 2], steps: Steps<'_>) -> (Answer, Answer) {
     for (client, (holds, _)) in clients.iter().zip(steps) {
         client.batch_execute("BEGIN").await.expect("a block");
         client.batch_execute(holds).await.expect("nobody has it");
@@ -29,10 +43,7 @@ async fn cross(clients: &[Client; 2], steps: Steps<'_>) -> tokio_postgres::Error
     for client in clients {
         client.batch_execute("ROLLBACK").await.expect("an end");
     }
-    match answers {
-        (Ok(()), Err(error)) | (Err(error), Ok(())) => error,
-        answers => panic!("one of two fails, not {answers:?}"),
-    }
+    answers
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -49,9 +60,10 @@ async fn who_waits_for_each_other_at_two_nodes_is_told() {
     let clients = [nodes[1].connect().await, nodes[2].connect().await];
     let tables = "CREATE TABLE t (id int4 PRIMARY KEY, v int4 DEFAULT 0);
          INSERT INTO t VALUES (1), (200);
-         CREATE TABLE refers (t int4 REFERENCES t);
-         SELECT phantom.split_shard('t', 100)";
-    clients[0].batch_execute(tables).await.expect("two shards");
+         CREATE TABLE refers (t int4 REFERENCES t)";
+    clients[0].batch_execute(tables).await.expect("tables");
+    let split = "SELECT phantom.split_shard('t', 100)";
+    at_last(async || clients[0].execute(split, &[]).await).await;
     until(&clients[0], HOLDERS, 2).await;
 
     let one = "UPDATE t SET v = 1 WHERE id = 1";

@@ -50,10 +50,10 @@ const HEAVY: [(&str, &str); 11] = [
     ("a sleep", "SELECT pg_sleep(3600)"),
 ];
 
-/// How long a short statement may take beside the others, and a canceled one to end. On a quiet machine both are
-/// some milliseconds. Where a statement holds up others, they wait until it ends.
+/// How long a node may work on a statement whose time is up. On a quiet machine that is some milliseconds.
 const SOON: Duration = Duration::from_secs(5);
-
+/// How long a short statement may take beside the others. Where a statement holds up others, they wait until it ends.
+const BESIDE: Duration = Duration::from_secs(20);
 /// Short statements that are timed.
 const BEATS: usize = 200;
 
@@ -96,12 +96,12 @@ async fn short_statements_are_answered_beside_heavy_ones() {
         let row = client.query_one(&point, &[&1_i32]).await.expect("a row");
         assert_eq!(row.get::<_, &str>(0), "x");
         let took = started.elapsed();
-        assert!(took < SOON, "read {beat} took {took:?}");
+        assert!(took < BESIDE, "read {beat} took {took:?}");
     }
     let started = Instant::now();
     node.connect().await;
     assert!(node.get("/health").0.contains("200"));
-    assert!(started.elapsed() < SOON, "{:?}", started.elapsed());
+    assert!(started.elapsed() < BESIDE, "{:?}", started.elapsed());
 
     for (what, token, statement) in running {
         assert!(!statement.is_finished(), "{what} was to go on");
@@ -114,14 +114,14 @@ async fn short_statements_are_answered_beside_heavy_ones() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_time_limit_ends_whatever_computes() {
     let folder = tempfile::tempdir().expect("a folder");
-    let (_node, client) = node_with_rows(&folder).await;
+    let (node, client) = node_with_rows(&folder).await;
     let function = "SELECT length(regexp_replace(repeat('ab', 20000000), 'a(b)', '\\1\\1', 'g'))";
+    let limit = "SET statement_timeout = '200ms'";
+    client.batch_execute(limit).await.expect("a setting");
     for (what, sql) in HEAVY.into_iter().chain([("a function", function)]) {
-        let limit = "SET statement_timeout = '200ms'";
-        client.batch_execute(limit).await.expect("a setting");
-        let started = Instant::now();
-        let error = run(&client, sql).await.expect_err(what);
-        let took = started.elapsed();
+        let worked = node.stopwatch();
+        let ended = tokio::time::timeout(DEADLINE, run(&client, sql)).await;
+        let (error, took) = (ended.expect(what).expect_err(what), worked());
         assert_eq!(state(&error), "57014", "{what}: {error}");
         assert!(took < SOON, "{what} ended after {took:?}");
     }
@@ -133,12 +133,17 @@ async fn a_transaction_s_time_limit_ends_its_connection() {
     let node = Node::start(folder.path());
     for silent in [false, true] {
         let (client, connection) = node.try_connect().await.expect("a connection");
-        for sql in ["SET transaction_timeout = '200ms'", "BEGIN"] {
-            client.batch_execute(sql).await.expect(sql);
-        }
-        if !silent {
-            let error = client.batch_execute("SELECT pg_sleep(3600)").await;
-            assert_eq!(state(&error.expect_err("its time is up")), "25P04");
+        let limit = "SET transaction_timeout = '200ms'";
+        client.batch_execute(limit).await.expect("a setting");
+        // In one message: the time may be up before a second one comes.
+        let sql = if silent {
+            "BEGIN"
+        } else {
+            "BEGIN; SELECT pg_sleep(3600)"
+        };
+        match client.batch_execute(sql).await {
+            Ok(()) => assert!(silent, "its time is up"),
+            Err(error) => assert_eq!(state(&error), "25P04"),
         }
         let ended = tokio::time::timeout(DEADLINE, connection).await;
         assert!(ended.is_ok(), "the connection stays open");

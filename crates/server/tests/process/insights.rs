@@ -1,5 +1,6 @@
 //! Load that no split can spread is named, to those who may know, with a statement that runs.
 
+use crate::cluster::until;
 use crate::node::{DEADLINE, Node, state};
 use std::time::Instant;
 use tokio_postgres::Client;
@@ -52,8 +53,8 @@ async fn a_hot_key_is_named_to_roles_that_may_read_it() {
     as_role("NONE").await;
 
     client.batch_execute(&statement).await.expect("it runs");
-    let loaded = "SELECT count(*)::text FROM phantom.shards WHERE id = 2 AND lease_load > 0";
-    assert_eq!(text(&client, loaded).await, "1");
+    let loaded = "SELECT count(*) FROM phantom.shards WHERE id = 2 AND lease_load > 0";
+    until(&client, loaded, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -61,7 +61,8 @@ async fn drains_on_sigterm() {
     ] {
         worker.batch_execute(sql).await.expect("a statement");
     }
-    let statement = run(&node, worker, "SELECT pg_sleep(2)");
+    // Half of what a node that stops waits for: the test may be late by as much as the node.
+    let statement = run(&node, worker, "SELECT pg_sleep(5)");
 
     node.signal("TERM");
     assert_eq!(last_words(idle_connection).await, "57P01");

@@ -2,11 +2,12 @@
 //!
 //! Each statement here would go on for minutes, or for ever. Those that only compute are in `heavy`.
 
-use crate::node::{Node, request_cancel, state};
+use crate::node::{DEADLINE, Node, request_cancel, state};
 use std::time::{Duration, Instant};
+use tokio::time::timeout;
 use tokio_postgres::Client;
 
-/// How long after its limit a statement may end. On a quiet machine, in a release build, that is some milliseconds.
+/// How long a node may work on a statement after its limit. On a quiet machine, in a release build, that is some milliseconds.
 const SOON: Duration = Duration::from_secs(5);
 
 fn joined(count: usize, part: impl Fn(usize) -> String, between: &str) -> String {
@@ -88,7 +89,7 @@ const OTHERS: [(&str, &str); 10] = [
     ("an advisory lock", "SELECT pg_advisory_lock(1)"),
     (
         "a sleep for each row",
-        "SELECT count(*) FROM t WHERE pg_sleep(60) IS NOT NULL",
+        "SELECT count(*) FROM t WHERE pg_sleep(3600) IS NOT NULL",
     ),
 ];
 
@@ -117,17 +118,17 @@ async fn a_time_limit_ends_every_statement() {
     let limit = "SET statement_timeout = '200ms'";
     client.batch_execute(limit).await.expect("a setting");
     for (what, sql) in statements() {
-        let started = Instant::now();
-        let error = client.batch_execute(&sql).await.expect_err(what);
-        let took = started.elapsed();
+        let worked = node.stopwatch();
+        let ended = timeout(DEADLINE, client.batch_execute(&sql)).await;
+        let (error, took) = (ended.expect(what).expect_err(what), worked());
         assert_eq!(state(&error), "57014", "{what}: {error}");
         assert!(took < SOON, "{what} ended after {took:?}");
     }
     // In the extended protocol the time begins with the text, too.
     for (what, sql) in long_texts().into_iter().take(6) {
-        let started = Instant::now();
-        let error = client.prepare(&sql).await.expect_err(what);
-        let took = started.elapsed();
+        let worked = node.stopwatch();
+        let ended = timeout(DEADLINE, client.prepare(&sql)).await;
+        let (error, took) = (ended.expect(what).expect_err(what), worked());
         assert_eq!(state(&error), "57014", "{what}, prepared: {error}");
         assert!(took < SOON, "{what}, prepared, ended after {took:?}");
     }
@@ -141,14 +142,15 @@ async fn a_cancel_request_ends_every_statement() {
     let cancel = client.cancel_token();
     for (what, sql) in statements() {
         let mut statement = std::pin::pin!(client.batch_execute(&sql));
-        let began = Instant::now();
+        let (began, worked) = (Instant::now(), node.stopwatch());
         // A request that comes before the statement means nothing, so they are repeated.
         let error = loop {
             tokio::select! {
                 ended = &mut statement => break ended.expect_err(what),
                 () = tokio::time::sleep(Duration::from_millis(300)) => {}
             }
-            assert!(began.elapsed() < 3 * SOON, "{what} goes on");
+            let is_in_time = worked() < 3 * SOON && began.elapsed() < DEADLINE;
+            assert!(is_in_time, "{what} goes on");
             request_cancel(&cancel, node.sql).await;
         };
         assert_eq!(state(&error), "57014", "{what}: {error}");

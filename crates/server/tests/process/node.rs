@@ -2,10 +2,9 @@
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 use tokio::io::AsyncReadExt;
@@ -23,6 +22,7 @@ pub struct Node {
     child: Child,
     stdout: mpsc::Receiver<String>,
     stderr: PathBuf,
+    is_proxy: bool,
     pub sql: SocketAddr,
     pub http: SocketAddr,
 }
@@ -38,17 +38,15 @@ pub struct Ended {
     pub stderr: String,
 }
 
-/// An address for a node that stops and starts again. Not one of those that the system gives to connections, or
-/// another program takes it meanwhile; and each is given once.
+/// An address for a node that stops and starts again. It stays bound as long as the tests run, without listening: so the
+/// system gives it to nobody who asks for any port, and a node that asks for this one gets it.
 pub fn free_address() -> String {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let first = 20_000 + (std::process::id() % 10_000) as u16;
-    loop {
-        let address = ("127.0.0.1", first + NEXT.fetch_add(1, Ordering::Relaxed));
-        if TcpListener::bind(address).is_ok() {
-            return format!("{}:{}", address.0, address.1);
-        }
-    }
+    let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+    socket.set_reuseaddr(true).expect("an option");
+    socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+    let address = socket.local_addr().expect("an address");
+    std::mem::forget(socket);
+    address.to_string()
 }
 
 /// `phantomdb start` on a folder, not yet run.
@@ -116,6 +114,7 @@ impl Node {
             child,
             stdout,
             stderr,
+            is_proxy: ready.contains("proxy is ready"),
             sql,
             http,
         })
@@ -125,8 +124,18 @@ impl Node {
         self.child.id()
     }
 
+    /// Waits while a node takes no sessions, as when its cluster has no lease holder. A proxy is to spare its clients that.
     pub async fn connect(&self) -> Client {
-        self.try_connect().await.expect("a connection").0
+        let began = Instant::now();
+        loop {
+            let error = match self.try_connect().await {
+                Ok((client, _)) => return client,
+                Err(error) => error,
+            };
+            let passes = state(&error) == "57P03" && !self.is_proxy;
+            assert!(passes && began.elapsed() < DEADLINE, "{error:?}");
+            tokio::time::sleep(POLL).await;
+        }
     }
 
     /// A client, and what its connection ends with.
@@ -175,18 +184,30 @@ impl Node {
     /// Pauses it, and returns once it does nothing any more: on a busy machine that takes a moment.
     pub async fn pause(&self) {
         self.signal("STOP");
-        let stat = format!("/proc/{}/stat", self.pid());
         let is_paused = || {
-            let stat = std::fs::read_to_string(&stat).unwrap_or_default();
-            stat.rsplit(')')
-                .next()
-                .is_some_and(|rest| rest.trim_start().starts_with('T'))
+            let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid()));
+            let threads = threads.expect("it runs").flatten();
+            let mut stats = threads.filter_map(|thread| stat(&thread.path()));
+            stats.all(|fields| fields[0] == "T")
         };
         let began = Instant::now();
         while !is_paused() {
             assert!(began.elapsed() < DEADLINE, "it goes on");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
+    }
+
+    /// The time that its threads have computed.
+    fn processor_time(&self) -> Duration {
+        let fields = stat(Path::new(&format!("/proc/{}", self.pid()))).expect("it runs");
+        let ticks = |at: usize| fields[at].parse::<u64>().expect("a number");
+        Duration::from_millis(10 * (ticks(11) + ticks(12)))
+    }
+
+    /// Tells how long it has worked from now on: not while it has waited for a processor that other tests had.
+    pub fn stopwatch(&self) -> impl Fn() -> Duration {
+        let (began, before) = (Instant::now(), self.processor_time());
+        move || began.elapsed().min(self.processor_time() - before)
     }
 
     /// Waits for the end.
@@ -207,6 +228,13 @@ impl Drop for Node {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// What the kernel says of a process or a thread, from its state on (`proc_pid_stat(5)`).
+fn stat(folder: &Path) -> Option<Vec<String>> {
+    let line = std::fs::read_to_string(folder.join("stat")).ok()?;
+    let fields = line.rsplit_once(')')?.1.split_whitespace();
+    Some(fields.map(str::to_owned).collect())
 }
 
 fn ended(child: &mut Child, stdout: &mpsc::Receiver<String>, stderr: &Path) -> Ended {

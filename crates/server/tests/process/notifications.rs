@@ -1,6 +1,6 @@
 //! LISTEN and NOTIFY as clients see them: on one node, through the proxy, and while a node dies.
 
-use crate::cluster::{rpc_of, start, until};
+use crate::cluster::{rpc_of, start, until_three_voters};
 use crate::node::{DEADLINE, Node};
 use crate::proxy::{Nodes, Proxy};
 use std::future::poll_fn;
@@ -54,8 +54,7 @@ pub async fn three_nodes(folder: &Path) -> [Node; 3] {
     let first = start(&folder.join("1"), "127.0.0.1:0", "");
     let join = rpc_of(&first);
     let [second, third] = ["2", "3"].map(|name| start(&folder.join(name), "127.0.0.1:0", &join));
-    let voters = "SELECT count(*) FROM phantom.replicas WHERE role = 'voter'";
-    until(&first.connect().await, voters, 3).await;
+    until_three_voters(&first.connect().await).await;
     [first, second, third]
 }
 

@@ -1,7 +1,9 @@
 //! Nodes that are drained and removed by `phantomdb node`, as an operator does it.
 
-use crate::cluster::{number, rpc_of, start, until};
-use crate::node::{DEADLINE, Node, free_address, last_words, program, start as start_alone, state};
+use crate::cluster::{number, rpc_of, start, until, until_three_voters};
+use crate::node::{
+    DEADLINE, Node, eventually, free_address, last_words, program, start as start_alone, state,
+};
 use crate::proxy::Proxy;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -65,11 +67,7 @@ impl Cluster {
             nodes: Vec::new(),
         };
         (0..3).for_each(|_| cluster.add());
-        let client = cluster.nodes[0].connect().await;
-        let voters = "SELECT count(*) FROM phantom.replicas WHERE role = 'voter'";
-        until(&client, voters, 3).await;
-        let done = "SELECT count(*) FROM phantom.moves WHERE state = 'done'";
-        until(&client, done, 2).await;
+        until_three_voters(&cluster.nodes[0].connect().await).await;
         cluster
     }
 
@@ -132,7 +130,11 @@ async fn a_drained_node_sends_its_clients_away_until_it_serves_again() {
     let events = "SELECT count(DISTINCT event) FROM phantom.events \
                   WHERE node = 1 AND event IN ('draining', 'drained', 'live')";
     until(&client, events, 3).await;
-    let page = done(second, &["cluster", "status", "--check"]);
+    let is_well = || {
+        Some(operate(second, &["cluster", "status", "--check"])).filter(|it| it.status.success())
+    };
+    let page = eventually("the check succeeds", is_well).stdout;
+    let page = String::from_utf8_lossy(&page);
     assert!(page.contains("all is well"), "{page}");
 }
 
@@ -231,7 +233,8 @@ async fn a_lost_node_that_returns_in_time_keeps_its_replica() {
     let said = done(&cluster.nodes[0], &["node", "check", "3"]);
     assert_eq!(said, "node 3 can be decommissioned; replicas to copy: 1\n");
     let replica = "SELECT max(id) FROM phantom.replicas WHERE node = 3 AND role = 'voter'";
-    let moves = "SELECT count(*) FROM phantom.moves";
+    // Leases also leave a node whose disk is slow for a moment.
+    let moves = "SELECT count(*) FROM phantom.moves WHERE move NOT LIKE '%lease%'";
     let before = (number(&client, replica).await, number(&client, moves).await);
 
     cluster.nodes.remove(2);

@@ -2,6 +2,7 @@
 
 use crate::cluster::{
     at_last, insert_at_last, lease_holder, number, rpc_of, start, start_with, until,
+    until_three_voters,
 };
 use crate::node::{Node, eventually, free_address};
 use std::fs;
@@ -28,9 +29,7 @@ async fn three(places: &[PathBuf; 3]) -> ([Node; 3], String) {
     let second = start(&places[1], "127.0.0.1:0", &join);
     let third = start(&places[2], &rpc, &join);
     let client = first.connect().await;
-    until(&client, WHOLE, 3).await;
-    let done = "SELECT count(*) FROM phantom.moves WHERE state = 'done'";
-    until(&client, done, 2).await;
+    until_three_voters(&client).await;
     // These stories are about one shard, which the default strategy would split for the load of filling it.
     let even = "SELECT phantom.set_balance_strategy('even')";
     client.batch_execute(even).await.expect("a strategy");
@@ -117,8 +116,15 @@ async fn a_flipped_byte_at_the_lease_holder_or_a_follower_is_mended() {
     let now = lease_holder(&client).await;
     let mut others = (1..=3).filter(|node| ![now, holder].contains(node));
     let follower = others.next().expect("three nodes");
+    // It may have read them for others while the lease holder was mended: a new process has none in its caches.
+    let (other, at) = (&nodes[now as usize - 1], follower as usize - 1);
+    let (client, join) = (other.connect().await, rpc_of(other));
+    let mut nodes = Vec::from(nodes);
+    nodes.remove(at).stop();
+    nodes.push(start(&places[at], "127.0.0.1:0", &join));
+    until_three_voters(&client).await;
     let before = replica_on(&client, follower).await;
-    flip(&table_of(&places[follower as usize - 1]));
+    flip(&table_of(&places[at]));
     let update = "UPDATE t SET v = 'short'";
     at_last(async || client.execute(update, &[]).await).await;
     until_replaced(&client, follower, before).await;

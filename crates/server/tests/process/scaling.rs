@@ -1,6 +1,6 @@
 //! Scaling policies add and remove nodes, through each actuator.
 
-use crate::cluster::{number, rpc_of, start_with, until};
+use crate::cluster::{lease_holder, number, rpc_of, start_with, until, until_three_voters};
 use crate::node::{DEADLINE, Node, eventually, state};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use cluster::scaling::{Actuator, Member, Order};
@@ -171,10 +171,11 @@ async fn the_next_manager_goes_on_with_a_change_and_repeats_its_order() {
         start_with(&folder.path().join(name), "127.0.0.1:0", join, &[&hook])
     };
     let first = start("1", "");
-    let [second, _third] = ["2", "3"].map(|name| start(name, &rpc_of(&first)));
-    let client = second.connect().await;
-    let done = "SELECT count(*) FROM phantom.moves WHERE state = 'done'";
-    until(&client, done, 2).await;
+    let [second, third] = ["2", "3"].map(|name| start(name, &rpc_of(&first)));
+    until_three_voters(&second.connect().await).await;
+    let manager = lease_holder(&second.connect().await).await as usize;
+    let mut nodes = vec![first, second, third];
+    let client = nodes[manager % 3].connect().await;
 
     ask_for(&client, 4).await;
     let unanswered = server.next().await;
@@ -186,18 +187,19 @@ async fn the_next_manager_goes_on_with_a_change_and_repeats_its_order() {
     ] {
         assert_eq!(unanswered.body[key], value);
     }
-    drop(first);
+    drop(nodes.remove(manager - 1));
     let repeated = server.next().await;
     assert_eq!(repeated.body, unanswered.body);
     assert_eq!(repeated.headers["idempotency-key"], "scaling-1");
-    let join = repeated.body["members"][1]["address"].clone();
+    let join = repeated.body["members"][manager % 3]["address"].clone();
     repeated.answer(StatusCode::ACCEPTED, "");
     until_decided(&client, "detail = 'the nodes are yet to join'").await;
     let _fourth = start("4", join.as_str().expect("an address"));
     until_decided(&client, "id = 1 AND outcome = 'done'").await;
 
     ask_for(&client, 3).await;
-    until_decided(&client, "id = 2 AND detail = 'node 1 is suspect'").await;
+    let waits = format!("id = 2 AND detail = 'node {manager} is suspect'");
+    until_decided(&client, &waits).await;
     ask_for(&client, 5).await;
     server
         .next()

@@ -1,6 +1,6 @@
 //! Sessions over several nodes: how they see and stop each other, their logins, and their advisory locks.
 
-use crate::cluster::{number, until};
+use crate::cluster::{lease_holder, number, until};
 use crate::node::{Node, last_words, state};
 use crate::notifications::{run, three_nodes};
 use tokio_postgres::{Client, NoTls};
@@ -89,8 +89,7 @@ async fn a_third_node_sees_who_blocks_whom_and_ends_it() {
 async fn advisory_locks_outlive_their_lease_holder_and_end_with_their_session() {
     let folder = tempfile::tempdir().expect("a folder");
     let nodes = three_nodes(folder.path()).await;
-    let leases = "SELECT min(lease_holder) - 1 FROM phantom.shards";
-    let first = number(&nodes[0].connect().await, leases).await as usize;
+    let first = lease_holder(&nodes[0].connect().await).await as usize - 1;
     let [dying, second, third] = [0, 1, 2].map(|n| &nodes[(first + n) % 3]);
     let (doomed, holder) = (dying.connect().await, second.connect().await);
     let (waiter, rival) = (third.connect().await, third.connect().await);

@@ -1,6 +1,6 @@
 //! A query over three processes, whose shards split, move and lose their node while its rows are read.
 
-use crate::cluster::{at_last, number, rpc_of, start_with, until};
+use crate::cluster::{at_last, lease_holder, rpc_of, start_with, until, until_three_voters};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 const ROWS: i64 = 60_000;
@@ -48,16 +48,17 @@ async fn a_query_outlives_a_split_a_move_and_a_node() {
     column(&nodes[0].connect().await, &table).await;
     let join = rpc_of(&nodes[0]);
     nodes.extend([start("2", &join), start("3", &join)]);
-    let (client, operator) = (nodes[2].connect().await, nodes[2].connect().await);
-    let voters = "SELECT count(*) FROM phantom.replicas WHERE role = 'voter'";
-    until(&operator, voters, 3).await;
-
+    let first = nodes[0].connect().await;
+    until_three_voters(&first).await;
+    let holder = lease_holder(&first).await;
+    let gateway = &nodes[holder as usize % 3];
+    let (client, operator) = (gateway.connect().await, gateway.connect().await);
     column(&client, "SET phantom.executor = datafusion").await;
     let plan = column(&client, "EXPLAIN ANALYZE SELECT sum(id) FROM t").await;
     let plan = plan.join("\n");
     assert!(plan.contains(&format!("read={ROWS} ")), "{plan}");
     assert!(
-        plan.contains("Node 1: ") && !plan.contains("failed="),
+        plan.contains(&format!("Node {holder}: ")) && !plan.contains("failed="),
         "{plan}"
     );
 
@@ -65,21 +66,15 @@ async fn a_query_outlives_a_split_a_move_and_a_node() {
     read_around(&client, async || {
         act("SELECT phantom.split_shard('t', 26000)").await;
         act("SELECT phantom.split_shard('t', 57000)").await;
-        act("SELECT phantom.drain_node(1)").await;
-        until(
-            &operator,
-            "SELECT count(*) FROM phantom.leases WHERE node = 1",
-            0,
-        )
-        .await;
-        act("SELECT phantom.cancel_node(1)").await;
+        act(&format!("SELECT phantom.drain_node({holder})")).await;
+        let held = format!("SELECT count(*) FROM phantom.leases WHERE node = {holder}");
+        until(&operator, &held, 0).await;
+        act(&format!("SELECT phantom.cancel_node({holder})")).await;
     })
     .await;
 
-    // The node of the first shard, which has several slices, is killed. The query runs at another, and not at node 1,
-    // which may not have heard yet that its drain is over.
-    let first_shard = "SELECT node FROM phantom.leases ORDER BY shard LIMIT 1";
-    let victim = nodes.remove(number(&operator, first_shard).await as usize - 1);
+    // The node of the first shard, which has several slices, is killed.
+    let victim = nodes.remove(lease_holder(&operator).await as usize - 1);
     let client = nodes[1].connect().await;
     column(&client, "SET phantom.executor = datafusion").await;
     read_around(&client, async || drop(victim)).await;

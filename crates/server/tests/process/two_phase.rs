@@ -29,16 +29,6 @@ async fn is_locked(client: &Client, id: i32) -> bool {
     state.is_some()
 }
 
-async fn connect_at_last(node: &Node) -> Client {
-    let began = Instant::now();
-    loop {
-        match node.try_connect().await {
-            Ok((client, _)) => return client,
-            Err(error) => assert!(began.elapsed() < DEADLINE, "{error:?}"),
-        }
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_prepared_survives_kills_and_is_finished_at_another_node() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -77,14 +67,14 @@ async fn what_is_prepared_survives_kills_and_is_finished_at_another_node() {
         });
         starts.map(|it| it.join().expect("a start")).into()
     });
-    let client = connect_at_last(&nodes[2]).await;
+    let client = nodes[2].connect().await;
     for (id, is_prepared) in [(1, true), (2, true), (3, false), (200, true)] {
         assert_eq!(is_locked(&client, id).await, is_prepared, "{id}");
     }
     assert_eq!(number(&client, PREPARED).await, 2);
     assert_eq!(number(&client, SUM).await, 0);
 
-    let writer = connect_at_last(&nodes[1]).await;
+    let writer = nodes[1].connect().await;
     let add = "UPDATE t SET v = v + 10 WHERE id = 200";
     let finish = async {
         until(

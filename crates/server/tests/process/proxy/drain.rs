@@ -1,6 +1,6 @@
 //! Nodes that drain, and a proxy that stops: nobody is interrupted in a transaction.
 
-use super::{Nodes, Proxy, place};
+use super::{Nodes, Proxy, one_on_each, place};
 use crate::node::{Connection, DEADLINE, eventually, last_words, state};
 use tokio_postgres::Client;
 
@@ -11,17 +11,8 @@ struct Four {
     idle: [(Client, Connection); 2],
 }
 
-async fn pair(proxy: &Proxy, nodes: &Nodes) -> [(Client, Connection); 2] {
-    let one = proxy.node.try_connect().await.expect("a session");
-    let other = proxy.node.try_connect().await.expect("a session");
-    match place(&one.0, nodes).await {
-        0 => [one, other],
-        _ => [other, one],
-    }
-}
-
 async fn four(proxy: &Proxy, nodes: &Nodes) -> Four {
-    let busy = pair(proxy, nodes).await;
+    let busy = one_on_each(proxy, nodes).await;
     for (client, _) in &busy {
         client
             .batch_execute("CREATE TABLE t (a int)")
@@ -35,7 +26,7 @@ async fn four(proxy: &Proxy, nodes: &Nodes) -> Four {
     }
     Four {
         busy,
-        idle: pair(proxy, nodes).await,
+        idle: one_on_each(proxy, nodes).await,
     }
 }
 
@@ -85,7 +76,7 @@ async fn sessions_with_nowhere_to_go_stay() {
     let list = nodes.list();
     let proxy = Proxy::joining(&list);
     proxy.wait_for_nodes(2);
-    let [(first, first_end), (second, _)] = pair(&proxy, &nodes).await;
+    let [(first, first_end), (second, _)] = one_on_each(&proxy, &nodes).await;
     list.set(&nodes, &[0, 1]);
     eventually("the proxy knows of the drain", || {
         let (_, table) = proxy.node.get("/stats");

@@ -1,21 +1,8 @@
 //! Nodes that die, hang, and come back.
 
-use super::{Nodes, Proxy, place};
-use crate::node::{
-    Connection, DEADLINE, Node, eventually, free_address, last_words, start_on, state,
-};
+use super::{Nodes, Proxy, one_on_each, place};
+use crate::node::{DEADLINE, Node, eventually, free_address, last_words, start_on, state};
 use std::time::{Duration, Instant};
-use tokio_postgres::Client;
-
-/// A session on each of two nodes: of the first, of the second.
-async fn one_on_each(proxy: &Proxy, nodes: &Nodes) -> [(Client, Connection); 2] {
-    let one = proxy.node.try_connect().await.expect("a session");
-    let other = proxy.node.try_connect().await.expect("a session");
-    match place(&one.0, nodes).await {
-        0 => [one, other],
-        _ => [other, one],
-    }
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_node_ends_its_sessions_and_no_others() {
@@ -24,7 +11,7 @@ async fn a_killed_node_ends_its_sessions_and_no_others() {
     let [(_lost, lost_connection), (kept, _)] = one_on_each(&proxy, &nodes).await;
     nodes.nodes[0].signal("KILL");
     assert_eq!(last_words(lost_connection).await, "08006");
-    // At once, before any probe has noticed: nobody sees an error.
+    // At once, most often before any probe has noticed: nobody sees an error.
     let mut clients = Vec::new();
     for _ in 0..6 {
         clients.push(proxy.node.connect().await);
@@ -33,8 +20,6 @@ async fn a_killed_node_ends_its_sessions_and_no_others() {
     let survivor = nodes.nodes.pop().expect("two nodes");
     assert_eq!(survivor.metric(super::SESSIONS), 7.0);
     proxy.wait_for_nodes(1);
-    let failures = r#"phantomdb_proxy_failures_total{node="1"}"#;
-    assert!(proxy.node.metric(failures) >= 1.0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -82,6 +67,9 @@ async fn without_any_node_the_client_is_told() {
         error.hint().is_some_and(|hint| hint.contains("/stats")),
         "{error:?}"
     );
+    // It was tried, for want of another, whatever the probes had found.
+    let failures = r#"phantomdb_proxy_failures_total{node="1"}"#;
+    assert!(proxy.node.metric(failures) >= 1.0);
     eventually("the proxy is not ready", || {
         proxy.node.get("/ready").0.contains("503").then_some(())
     });

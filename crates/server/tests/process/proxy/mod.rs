@@ -6,7 +6,7 @@ mod failures;
 mod spread;
 mod tls;
 
-use crate::node::{Node, eventually, program};
+use crate::node::{Connection, Node, eventually, program};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::process::Command;
@@ -103,6 +103,18 @@ impl Proxy {
             let (_, table) = self.node.get("/stats");
             (table.matches(" up ").count() == count).then_some(())
         });
+    }
+}
+
+/// A session on each of two nodes: of the first, of the second.
+async fn one_on_each(proxy: &Proxy, nodes: &Nodes) -> [(Client, Connection); 2] {
+    // One that was late for a probe gets none.
+    proxy.wait_for_nodes(2);
+    let one = proxy.node.try_connect().await.expect("a session");
+    let other = proxy.node.try_connect().await.expect("a session");
+    match place(&one.0, nodes).await {
+        0 => [one, other],
+        _ => [other, one],
     }
 }
 
