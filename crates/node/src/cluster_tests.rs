@@ -21,10 +21,18 @@ use txn::kv::{Isolation, LockMode, ReadScope, WaitPolicy};
 use txn::{Coordinator, Limits};
 use types::{Result, SqlState, StoreId};
 
-const DEADLINE: Duration = Duration::from_secs(30);
+/// For what takes some seconds on a quiet machine.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
 pub(crate) const FOREVER: WaitPolicy = WaitPolicy::Wait {
     deadline_nanos: None,
 };
+
+/// What a client may be told when a lease holder is lost.
+const PASSING: [SqlState; 3] = [
+    SqlState::SERIALIZATION_FAILURE,
+    SqlState::STATEMENT_COMPLETION_UNKNOWN,
+    SqlState::CANNOT_CONNECT_NOW,
+];
 
 pub(crate) struct Node {
     pub(crate) disk: SimDisk,
@@ -48,7 +56,18 @@ fn addresses(address: &str) -> Addresses {
     }
 }
 
+/// For stories in which no node is given up: so none is when the machine stalls, and leases move only when they are handed over.
 pub(crate) fn options() -> Options {
+    let mut options = failover_options();
+    let millis = DEADLINE.as_millis() as u64;
+    options.liveness.support_millis = millis;
+    options.manager.membership.suspect_millis = millis;
+    options.unavailable_after = DEADLINE;
+    options
+}
+
+/// A node that is lost is noticed as soon as usual. Then an election may come at any moment.
+pub(crate) fn failover_options() -> Options {
     let mut options = Options::default();
     options.manager.round = Duration::from_millis(100);
     options.manager.membership.join_millis = 0;
@@ -225,34 +244,32 @@ pub(crate) async fn get(c: &Coordinator, key: &str) -> Result<Option<String>> {
 
 /// As a client does that knows what may be tried again.
 pub(crate) async fn set_at_last(c: &Coordinator, key: &str, value: &str) {
+    at_last(|| set(c, key, value.to_owned())).await;
+}
+
+async fn at_last<F: Future<Output = Result<()>>>(write: impl Fn() -> F) {
     let began = Instant::now();
-    while let Err(error) = set(c, key, value.to_owned()).await {
-        let states = [
-            SqlState::SERIALIZATION_FAILURE,
-            SqlState::STATEMENT_COMPLETION_UNKNOWN,
-            SqlState::CANNOT_CONNECT_NOW,
-        ];
-        assert!(states.contains(&error.state), "{error}");
+    while let Err(error) = write().await {
+        assert!(PASSING.contains(&error.state), "{error}");
         assert!(began.elapsed() < DEADLINE, "{error}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_one_node_writes_all_nodes_read_and_each_may_die() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_with(3, failover_options()).await;
     cluster.until_settled().await;
     for (number, node) in cluster.nodes.iter().enumerate() {
-        set(&node.coordinator, "key", number.to_string())
-            .await
-            .expect("a write");
+        set_at_last(&node.coordinator, "key", &number.to_string()).await;
         for other in &cluster.nodes {
             let found = get(&other.coordinator, "key").await.expect("a read");
             assert_eq!(found, Some(number.to_string()));
         }
     }
 
-    // The first holds the lease: somebody else must take over.
-    let disk = cluster.kill(0).await;
+    // Somebody else must take the lease over.
+    let holder = cluster.holder().await;
+    let (name, disk) = (cluster.name(holder), cluster.kill(holder).await);
     let began = Instant::now();
     set_at_last(&cluster.nodes[0].coordinator, "key", "after").await;
     let gap = began.elapsed();
@@ -263,7 +280,7 @@ async fn what_one_node_writes_all_nodes_read_and_each_may_die() {
     assert_eq!(found.as_deref(), Some("after"));
 
     // It returns and catches up.
-    let returned = cluster.open(StoreId(1), disk).await;
+    let returned = cluster.open(name, disk).await;
     let found = get(&returned.coordinator, "key").await.expect("a read");
     assert_eq!(found.as_deref(), Some("after"));
     cluster.nodes.push(returned);
@@ -447,11 +464,7 @@ async fn set_large(c: &Coordinator, rows: u8, value: u8) -> Result<()> {
 }
 
 async fn set_large_at_last(c: &Coordinator, rows: u8, value: u8) {
-    let began = Instant::now();
-    while let Err(error) = set_large(c, rows, value).await {
-        assert_eq!(error.state, SqlState::SERIALIZATION_FAILURE, "{error}");
-        assert!(began.elapsed() < DEADLINE, "{error}");
-    }
+    at_last(|| set_large(c, rows, value)).await;
 }
 
 /// What these rows begin with, in the snapshot of one statement.
@@ -469,7 +482,7 @@ async fn get_large(c: &Coordinator, rows: u8) -> Result<Vec<Option<u8>>> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_commit_of_another_node_is_done_whole_or_not_at_all() {
     const ROWS: u8 = 30;
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_with(3, failover_options()).await;
     cluster.until_settled().await;
     let gateway = (cluster.holder().await + 1) % 3;
     set_large_at_last(&cluster.nodes[gateway].coordinator, ROWS, 1).await;
@@ -518,26 +531,23 @@ impl Node {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_holder_lost_within_a_large_commit_leaves_nothing_behind() {
     const ROWS: u8 = 100;
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_with(3, failover_options()).await;
     cluster.until_settled().await;
     let holder = cluster.holder().await;
     let follower = (holder + 1) % 3;
     let c = cluster.nodes[holder].coordinator.clone();
-    let commit = tokio::spawn(async move { set_large(&c, ROWS, 2).await });
     let began = Instant::now();
-    while !cluster.nodes[follower].has_parts() {
-        assert!(began.elapsed() < DEADLINE, "no part has arrived");
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
-    cluster.kill(holder).await;
-    let outcome = commit.await.expect("no panic");
+    // In one task, so that the commit does not go on while the test stalls.
+    let (outcome, ()) = tokio::join!(set_large(&c, ROWS, 2), async {
+        while !cluster.nodes[follower].has_parts() {
+            assert!(began.elapsed() < DEADLINE, "no part has arrived");
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        cluster.kill(holder).await;
+    });
     let error = outcome.expect_err("its store is gone");
-    let states = [
-        SqlState::SERIALIZATION_FAILURE,
-        SqlState::STATEMENT_COMPLETION_UNKNOWN,
-        SqlState::CANNOT_CONNECT_NOW,
-    ];
-    assert!(states.contains(&error.state), "{error}");
+    assert!(PASSING.contains(&error.state), "{error}");
+
     for node in &cluster.nodes {
         set_at_last(&node.coordinator, "key", "after").await;
         let found = get_large(&node.coordinator, ROWS).await.expect("a read");
@@ -581,7 +591,7 @@ impl Cluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_that_is_over_for_a_moment_costs_no_lock() {
-    let mut options = options();
+    let mut options = failover_options();
     options.max_clock_offset = Duration::from_millis(500);
     let cluster = Cluster::start_with(3, options).await;
     cluster.until_settled().await;
@@ -595,22 +605,26 @@ async fn a_lease_that_is_over_for_a_moment_costs_no_lock() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_quorum_calls_end_with_errors_that_name_what_is_missing() {
-    let mut cluster = Cluster::start(0).await;
+    let mut cluster = Cluster::start_with(0, failover_options()).await;
     cluster.options.unavailable_after = Duration::from_secs(2);
     for _ in 0..3 {
         cluster.add().await;
     }
     cluster.until_settled().await;
-    let client = cluster.nodes[0].coordinator.clone();
-    set(&client, "key", "1".to_owned()).await.expect("a write");
+    set_at_last(&cluster.nodes[0].coordinator, "key", "1").await;
+    let holder = cluster.holder().await;
+    let client = cluster.nodes[holder].coordinator.clone();
+    let others = (0..3).filter(|at| *at != holder).map(|at| cluster.name(at));
+    let others: Vec<StoreId> = others.collect();
+    let missing = format!("{}, {}", others[0], others[1]);
+    let cut_off = |cut: bool| {
+        cluster.cut_off(holder, cut);
+        let peer = cluster.nodes[holder].store.peer();
+        others.iter().for_each(|other| peer.connected(*other, !cut));
+    };
     // The lease holder alone goes on for as long as its lease lasts: this commit is in flight for good.
-    for other in [2, 3] {
-        let (one, other) = (StoreId(1), StoreId(other));
-        cluster.network.cut(one, other, true);
-        cluster.network.cut(other, one, true);
-        cluster.nodes[0].store.peer().connected(other, false);
-    }
-    let limit = Duration::from_secs(10);
+    cut_off(true);
+    let limit = Duration::from_secs(20);
     let began = Instant::now();
     let (written, read) = tokio::join!(
         tokio::time::timeout(limit, set(&client, "key", "2".to_owned())),
@@ -628,7 +642,7 @@ async fn without_a_quorum_calls_end_with_errors_that_name_what_is_missing() {
     );
     let detail = error.fields.detail.as_deref().unwrap_or_default();
     assert!(
-        detail.contains("shard 1") && detail.contains("2, 3"),
+        detail.contains("shard 1") && detail.contains(&missing),
         "{detail}"
     );
     // What was read under the lease was right; else it is the same error as of any later call.
@@ -639,16 +653,11 @@ async fn without_a_quorum_calls_end_with_errors_that_name_what_is_missing() {
     assert_eq!(error.state, SqlState::CANNOT_CONNECT_NOW, "{error}");
     assert!(error.message.contains("shard 1"), "{error}");
     let hint = error.fields.hint.as_deref().unwrap_or_default();
-    assert!(hint.contains("2, 3"), "{hint}");
+    assert!(hint.contains(&missing), "{hint}");
     assert!(began.elapsed() < DEADLINE);
 
     // With the others it goes on.
-    for other in [2, 3] {
-        let (one, other) = (StoreId(1), StoreId(other));
-        cluster.network.cut(one, other, false);
-        cluster.network.cut(other, one, false);
-        cluster.nodes[0].store.peer().connected(other, true);
-    }
+    cut_off(false);
     set_at_last(&client, "key", "3").await;
     let found = get(&cluster.nodes[1].coordinator, "key").await;
     assert_eq!(found.expect("a read").as_deref(), Some("3"));

@@ -4,7 +4,7 @@
     reason = "tests with real threads; those in virtual time are in `sim`"
 )]
 
-use crate::cluster_tests::{Cluster, FOREVER, get, options, set, set_at_last};
+use crate::cluster_tests::{Cluster, DEADLINE, FOREVER, get, options, set, set_at_last};
 use crate::manager::Merge;
 use crate::split_tests::{Load, all, assert_counted, open, shards, split};
 use crate::store::Store;
@@ -14,8 +14,6 @@ use std::time::{Duration, Instant};
 use storage::SimDisk;
 use txn::kv::{Isolation, LockMode, ReadScope, Span};
 use types::{Result, SqlState};
-
-const DEADLINE: Duration = Duration::from_secs(30);
 
 async fn merge(store: &Store, at: &str) -> Result<Merge> {
     let at = Bytes::copy_from_slice(at.as_bytes());

@@ -156,7 +156,9 @@ async fn a_node_leaves_once_others_have_all_that_it_held() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_node_can_be_decommissioned_and_its_replicas_are_made_good() {
-    let mut cluster = Cluster::start(4).await;
+    let mut options = options();
+    options.manager.membership = failover_options().manager.membership;
+    let mut cluster = Cluster::start_with(4, options).await;
     cluster
         .until("whole", |state| {
             let replicas = state.reports.values().flat_map(|report| &report.replicas);

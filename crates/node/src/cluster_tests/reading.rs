@@ -1,19 +1,19 @@
 //! Read leases: nodes that answer by themselves, though the lease is elsewhere.
 
-use super::{Cluster, DEADLINE, get, options, set, set_at_last};
+use super::{Cluster, DEADLINE, failover_options, get, options, set, set_at_last};
+use crate::store::Options;
 use shard::read_leases;
 use std::time::{Duration, Instant};
 use types::StoreId;
 
 /// Leases are given soon.
-async fn start(size: u64) -> Cluster {
-    let mut options = options();
+async fn start(mut options: Options) -> Cluster {
     options.read_leases = read_leases::Options {
         reads: 4,
         quiet: Duration::from_millis(5),
         ..read_leases::Options::default()
     };
-    let cluster = Cluster::start_with(size, options).await;
+    let cluster = Cluster::start_with(3, options).await;
     cluster.until_settled().await;
     cluster
 }
@@ -34,7 +34,7 @@ impl Cluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_the_lease_answers_by_itself_and_never_what_is_old() {
-    let cluster = start(3).await;
+    let cluster = start(options()).await;
     let holder = cluster.holder().await;
     let readers = [(holder + 1) % 3, (holder + 2) % 3];
     for round in 0..20 {
@@ -54,12 +54,10 @@ async fn a_node_without_the_lease_answers_by_itself_and_never_what_is_old() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reader_that_is_lost_keeps_writers_waiting_until_its_lease_is_over() {
-    let cluster = start(3).await;
+    let cluster = start(failover_options()).await;
     let holder = cluster.holder().await;
     let lost = (holder + 1) % 3;
-    set(&cluster.nodes[holder].coordinator, "key", "old".to_owned())
-        .await
-        .expect("a write");
+    set_at_last(&cluster.nodes[holder].coordinator, "key", "old").await;
     cluster.read_until_it_answers(lost, "key", "old").await;
     cluster.cut_off(lost, true);
     let still = get(&cluster.nodes[lost].coordinator, "key").await;
@@ -81,12 +79,10 @@ async fn a_reader_that_is_lost_keeps_writers_waiting_until_its_lease_is_over() {
 /// Whoever leads next knows who may still answer.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_lease_holder_waits_for_readers_of_the_last_one() {
-    let mut cluster = start(3).await;
+    let mut cluster = start(failover_options()).await;
     let holder = cluster.holder().await;
     let lost = cluster.name((holder + 1) % 3);
-    set(&cluster.nodes[holder].coordinator, "key", "old".to_owned())
-        .await
-        .expect("a write");
+    set_at_last(&cluster.nodes[holder].coordinator, "key", "old").await;
     let at = |cluster: &Cluster, name: StoreId| {
         let mut nodes = 0..cluster.nodes.len();
         nodes.find(|at| cluster.name(*at) == name).expect("a node")

@@ -1,6 +1,6 @@
 //! Shards follow the rules of their tables about regions.
 
-use super::{Cluster, DEADLINE, get, options, set_at_last};
+use super::{Cluster, DEADLINE, failover_options, get, set_at_last};
 use crate::manager::ClusterState;
 use bytes::Bytes;
 use membership::service::Intent;
@@ -21,7 +21,7 @@ impl Cluster {
         let places = REGIONS.iter().zip(sizes).flat_map(|(region, size)| {
             (0..size).map(move |zone| format!("region={region},zone={zone}"))
         });
-        Cluster::start_at(places.collect(), options()).await
+        Cluster::start_at(places.collect(), failover_options()).await
     }
 
     async fn ask(&self, primary: &str, survive: Survive) {

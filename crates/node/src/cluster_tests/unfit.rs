@@ -139,7 +139,7 @@ impl Cluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_whose_clock_jumps_gives_its_leases_up_until_it_is_right() {
-    let mut cluster = Cluster::start(0).await;
+    let mut cluster = Cluster::start_with(0, failover_options()).await;
     cluster.options.max_clock_offset = Duration::from_millis(500);
     for _ in 0..3 {
         cluster.add().await;
@@ -165,7 +165,7 @@ async fn a_node_whose_clock_jumps_gives_its_leases_up_until_it_is_right() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_leave_a_node_whose_disk_is_slow() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Cluster::start_with(3, failover_options()).await;
     cluster.until_settled().await;
     let holder = cluster.holder().await;
     let hurt = Arc::clone(&cluster.nodes[holder].hurt);
