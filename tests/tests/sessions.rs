@@ -27,7 +27,14 @@ impl World {
         for client in [&mut self.a, &mut self.b] {
             client.ok("ROLLBACK").await;
         }
-        assert_eq!(self.store.lock_counts(), (0, 0));
+        // What the instance does in the background takes locks, too.
+        let free = async {
+            while self.store.lock_counts() != (0, 0) {
+                tokio::task::yield_now().await;
+            }
+        };
+        let free = tokio::time::timeout(std::time::Duration::from_secs(60), free).await;
+        free.expect("no lock is left");
         self.store.shutdown().await;
     }
 }

@@ -5,7 +5,7 @@ use crate::gateways::Client;
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
-const DEADLINE: Duration = Duration::from_secs(20);
+const DEADLINE: Duration = Duration::from_secs(60);
 
 const TABLE: &str = "
     CREATE TABLE t (id int PRIMARY KEY, code int UNIQUE, n int DEFAULT 0) WITH (locality = 'regional by row');

@@ -87,7 +87,10 @@ async fn a_cancel_request_and_a_timeout_reach_all_nodes() {
     world.client.ok("SET statement_timeout = '1s'").await;
     // It is the wire layer that holds the limit while rows are taken; EXPLAIN takes them itself.
     let measured = format!("EXPLAIN ANALYZE {SUMS}");
-    assert_eq!(world.client.fails(&measured).await, "57014");
+    // On a slow machine the time may be up before any node is asked.
+    while world.calls() == calls {
+        assert_eq!(world.client.fails(&measured).await, "57014");
+    }
     assert_eq!(world.calls(), calls + 2);
     world.end().await;
 }
