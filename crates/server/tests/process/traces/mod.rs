@@ -2,7 +2,9 @@
 
 mod receiver;
 
-use crate::cluster::{at_last, lease_holder, number, rpc_of, start, start_with, until};
+use crate::cluster::{
+    at_last, lease_holder, number, rpc_of, start, start_with, until, until_three_voters,
+};
 use crate::node::{self, DEADLINE, Node, state};
 use crate::notifications::run;
 use bytes::Bytes;
@@ -269,8 +271,7 @@ async fn the_lease_holder_sends_its_spans_back() {
     let traces = ["--otlp-endpoint", &receiver.url];
     let others = [1, 2].map(|at| start_with(&places[at], "127.0.0.1:0", &join, &traces));
     let client = first.connect().await;
-    let done = "SELECT count(*) FROM phantom.moves WHERE state = 'done'";
-    until(&client, done, 2).await;
+    until_three_voters(&client).await;
     let create = "CREATE TABLE IF NOT EXISTS t (id int4 PRIMARY KEY, note text)";
     at_last(async || client.execute(create, &[]).await).await;
     let insert = "INSERT INTO t VALUES (1) ON CONFLICT DO NOTHING";
