@@ -156,6 +156,10 @@ async function ofCluster(admin, nodes) {
     assert.equal(await page.locator(".node").count(), nodes.length);
     assert.equal(await page.locator(".region").count(), new Set(nodes.map((it) => it.locality.split(",")[0])).size);
     await inspect({ wide: "nodes" });
+    if (!nodes[0].locality) return;
+    assert.deepEqual((await page.locator(".pins.wide .pin span").allInnerTexts()).sort(), ["asia", "eu", "us"]);
+    await button("asia 3 of 3 live").press("Enter");
+    await sees(".region h2:focus", "asia");
   });
   await step("moves and scaling decisions have reasons", async () => {
     await visit("Moves");

@@ -3,6 +3,7 @@
 import { h, icon } from "../dom.js";
 import { bytes, count, counted, sum } from "../format.js";
 import { current } from "../history.js";
+import { map } from "../map.js";
 import { badge, meter, quiet } from "../parts.js";
 
 export const NODES = `SELECT id, state, wanted, health, manages, locality, sql_address, version, replicas, leases, sessions, used_bytes
@@ -32,16 +33,22 @@ function card(node, usage = {}) {
 
 async function regions(nodes) {
   const usage = new Map((await current()).usage.map((it) => [it.node, it]));
-  const region = ([name, members]) => {
-    const live = members.filter((it) => it.state === "live").length;
+  const all = [...Map.groupBy(nodes, (it) => place(it).region)].map(([name, members], at) => ({
+    name,
+    members,
+    nodes: members.length,
+    live: members.filter((it) => it.state === "live").length,
+    show: () => document.querySelectorAll(".region h2")[at].focus(),
+  }));
+  const region = ({ name, members, live }) => {
     const summary = `${live} of ${counted(members.length, "node")} live · ${counted(sum(members, (it) => it.leases), "lease")}`;
     return h(
       "section.region",
-      h("header", icon("region"), h("h2", name ?? "No region"), quiet(summary)),
+      h("header", icon("region"), h("h2", { tabindex: -1 }, name ?? "No region"), quiet(summary)),
       h("ul", members.map((node) => card(node, usage.get(node.id)))),
     );
   };
-  return h("div.regions", [...Map.groupBy(nodes, (it) => place(it).region)].map(region));
+  return [all.some((it) => it.name) && map(all), h("div.regions", all.map(region))];
 }
 
 export default {

@@ -20,7 +20,9 @@ const FILES: &[(&str, &str)] = files![
     "format.js",
     "history.js",
     "icon.svg",
+    "land.js",
     "login.js",
+    "map.js",
     "pages/backups.js",
     "pages/editor.js",
     "pages/moves.js",
@@ -32,6 +34,7 @@ const FILES: &[(&str, &str)] = files![
     "pages/statements.js",
     "pages/tables.js",
     "parts.js",
+    "places.js",
 ];
 
 pub async fn index() -> Html<&'static str> {
