@@ -9,17 +9,18 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer. See `phantomdb cluster status`."
       - alert: PhantomDBNoManager
-        expr: sum(phantomdb_manager_in_charge) != 1
+        # When no node answers, there is nothing to sum.
+        expr: (sum(phantomdb_manager_in_charge) or vector(0)) != 1
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "Not exactly one node manages the cluster: most nodes may be down or cut off from each other."
       - alert: PhantomDBNodeDead
-        expr: sum by (state) (phantomdb_membership_nodes{state=~"suspect|dead"}) > 0
+        expr: sum(phantomdb_membership_nodes{state=~"suspect|dead"}) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} nodes are {{ $labels.state }}. Start them again, or see `phantomdb node replace`."
+          summary: "Nodes that are suspect or dead: {{ $value }}. Start them again, or see `phantomdb node replace`."
       - alert: PhantomDBNodeUnfit
         expr: phantomdb_unfit == 1
         for: 2m
@@ -39,7 +40,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its machine's memory. Lower --memory-limit."
       - alert: PhantomDBDamage
-        expr: increase(phantomdb_damaged_replicas_total[1h]) > 0
+        # What a node finds as it starts is in its first sample, and so is no increase.
+        expr: increase(phantomdb_damaged_replicas_total[1h]) > 0 or (phantomdb_damaged_replicas_total > 0 and process_uptime_seconds < 3600)
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has found damaged data. Look at its disk."

@@ -110,7 +110,7 @@ async fn is_ready(State(pages): State<Arc<Pages>>) -> impl IntoResponse {
 }
 
 async fn metrics(State(pages): State<Arc<Pages>>) -> impl IntoResponse {
-    pages.process.update();
+    let of_process = pages.process.update();
     if let Some(refresh) = &pages.refresh {
         refresh();
     }
@@ -119,7 +119,7 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> impl IntoResponse {
     let content_type = "text/plain; version=0.0.4; charset=utf-8";
     (
         [(header::CONTENT_TYPE, content_type)],
-        pages.prometheus.render() + &more.unwrap_or_default(),
+        pages.prometheus.render() + &of_process + &more.unwrap_or_default(),
     )
 }
 

@@ -264,7 +264,6 @@ pub struct ProcessMetrics {
     started: Instant,
     uptime: Gauge,
     resident: Gauge,
-    cpu: Gauge,
     open_files: Gauge,
     threads: Gauge,
 }
@@ -273,32 +272,32 @@ impl ProcessMetrics {
     pub fn new(started: Instant) -> Self {
         describe_gauge!("process_uptime_seconds", "Seconds since start");
         describe_gauge!("process_resident_memory_bytes", "Resident memory in bytes");
-        describe_gauge!(
-            "process_cpu_seconds_total",
-            "User and system CPU time in seconds"
-        );
         describe_gauge!("process_open_fds", "Open file descriptors");
         describe_gauge!("process_threads", "Threads of the process");
         ProcessMetrics {
             started,
             uptime: gauge!("process_uptime_seconds"),
             resident: gauge!("process_resident_memory_bytes"),
-            cpu: gauge!("process_cpu_seconds_total"),
             open_files: gauge!("process_open_fds"),
             threads: gauge!("process_threads"),
         }
     }
 
-    pub fn update(&self) {
+    /// Returns the lines of the processor's time: the recorder's counters have only whole numbers.
+    pub fn update(&self) -> String {
+        const CPU: &str = "process_cpu_seconds_total";
+        let mut lines = String::new();
         self.uptime.set(self.started.elapsed().as_secs_f64());
         if let Some(stat) = ProcessStat::read() {
             self.resident.set(stat.resident_bytes as f64);
-            self.cpu.set(stat.cpu_seconds);
+            let (help, seconds) = ("User and system CPU time in seconds", stat.cpu_seconds);
+            lines = format!("# HELP {CPU} {help}\n# TYPE {CPU} counter\n{CPU} {seconds}\n");
             self.threads.set(stat.threads as f64);
         }
         if let Ok(files) = std::fs::read_dir("/proc/self/fd") {
             self.open_files.set(files.count() as f64);
         }
+        lines
     }
 }
 
