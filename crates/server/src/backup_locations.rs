@@ -13,6 +13,7 @@ use object_store::path::{Path, PathPart};
 use object_store::{ObjectStore, ObjectStoreExt};
 use reqwest::Url;
 use sql::backup::{Listing, Location, Locations, shown_location};
+use std::path::PathBuf;
 use std::sync::Arc;
 use tokio_rustls::rustls;
 use types::{Error, Result, SqlState};
@@ -26,6 +27,8 @@ pub struct ObjectStores;
 struct Opened {
     store: Box<dyn ObjectStore>,
     root: Path,
+    /// The root, if it is a folder of this machine.
+    folder: Option<PathBuf>,
     shown: String,
     secrets: Vec<String>,
 }
@@ -77,6 +80,7 @@ impl Locations for ObjectStores {
         Ok(Arc::new(Opened {
             store,
             root,
+            folder: url.to_file_path().ok().filter(|_| url.scheme() == "file"),
             shown,
             secrets,
         }))
@@ -131,9 +135,15 @@ impl Location for Opened {
     fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             match self.store.delete(&self.path(path)).await {
-                Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-                Err(error) => Err(self.failed("delete from", &error)),
+                Ok(()) | Err(object_store::Error::NotFound { .. }) => {}
+                Err(error) => return Err(self.failed("delete from", &error)),
             }
+            // A folder goes with its last file, as in a bucket; until then this fails. The store's own cleanup would not stop at the root.
+            if let Some((root, (own, _))) = self.folder.as_ref().zip(path.rsplit_once('/')) {
+                let folder = root.join(own);
+                let _ = tokio::task::spawn_blocking(|| std::fs::remove_dir(folder)).await;
+            }
+            Ok(())
         })
     }
 }

@@ -7,7 +7,7 @@ use crate::parser::Parser;
 use types::Result;
 
 /// The words that such statements begin with.
-pub(crate) const BEGINNINGS: [&[&str]; 7] = [
+pub(crate) const BEGINNINGS: [&[&str]; 8] = [
     &["backup"],
     &["restore"],
     &["show", "backups", "in"],
@@ -15,6 +15,7 @@ pub(crate) const BEGINNINGS: [&[&str]; 7] = [
     &["cancel", "restore"],
     &["create", "backup", "schedule"],
     &["drop", "backup", "schedule"],
+    &["drop", "backup"],
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +36,11 @@ pub enum BackupStatement {
     /// SHOW BACKUPS IN.
     Show(String),
     Cancel(u32),
+    Drop {
+        name: String,
+        url: String,
+        cascade: bool,
+    },
     DropSchedule {
         name: String,
         if_exists: bool,
@@ -65,6 +71,7 @@ impl BackupStatement {
             BackupStatement::Restore { .. } => "RESTORE",
             BackupStatement::Show(_) => "SHOW",
             BackupStatement::Cancel(_) => "CANCEL",
+            BackupStatement::Drop { .. } => "DROP BACKUP",
             BackupStatement::DropSchedule { .. } => "DROP BACKUP SCHEDULE",
         }
     }
@@ -92,6 +99,13 @@ impl Parser<'_> {
             "create" => {
                 let name = folded(&self.column_id()?);
                 self.backup(Some(name))?
+            }
+            _ if words.len() == 2 => {
+                let name = self.string()?;
+                self.expect(K::In)?;
+                let url = self.string()?;
+                let cascade = !self.eat(K::Restrict) && self.eat(K::Cascade);
+                BackupStatement::Drop { name, url, cascade }
             }
             _ => BackupStatement::DropSchedule {
                 if_exists: self.eat_all(&[K::If, K::Exists]),

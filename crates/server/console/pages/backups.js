@@ -8,7 +8,7 @@ const BACKUPS = `SELECT id, kind, what, location, name, as_of, state, progress, 
   FROM phantom.backups ORDER BY id DESC`;
 const LATEST = `SELECT what, location, as_of, 1000 * extract(epoch FROM now() - as_of) AS millis
   FROM phantom.backups WHERE state = 'done' AND kind <> 'restore' ORDER BY as_of DESC LIMIT 1`;
-const SCHEDULES = "SELECT name, what, location, cron, time_zone, incremental, next_run FROM phantom.backup_schedules ORDER BY next_run";
+const SCHEDULES = "SELECT name, what, location, cron, time_zone, incremental, next_run, keep::text FROM phantom.backup_schedules ORDER BY next_run";
 
 /** A daily backup has been missed by then. */
 const OLD_MILLIS = 36 * 3_600_000;
@@ -43,6 +43,7 @@ function schedules(all) {
     ["Name", (it) => it.name],
     ["What, and where", (it) => [h("p", h("strong", it.what), it.incremental ? " incremental" : " full"), h("code.quiet", it.location)], "wide"],
     ["When", (it) => [h("code", it.cron), quiet(` ${it.time_zone}`)]],
+    ["Keeps", (it) => it.keep ?? "all"],
     ["Next", (it) => time(it.next_run)],
   ];
   return table("Schedules", all, columns, { empty: "No backup is scheduled." });

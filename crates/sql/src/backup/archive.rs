@@ -1,7 +1,8 @@
 //! The backups of a location: how their files are sealed, written, found and checked.
 
 use super::format::{
-    DataFile, Encryption, FORMAT, Index, MANIFEST, Manifest, Record, Stored, Summary, records,
+    DELETED, DataFile, Encryption, FORMAT, Index, MANIFEST, Manifest, Record, Stored, Summary,
+    records,
 };
 use super::{Location, apart, invalid};
 use crate::jobs::work::StoredKey;
@@ -160,7 +161,7 @@ impl Archive {
         }
     }
 
-    /// All whole backups, the oldest first.
+    /// All whole backups, the oldest first, and each after its parent.
     pub async fn backups(&self) -> Result<Vec<Summary>> {
         let mut all = Vec::new();
         for names in self.location.list("").await?.folders.chunks(PARALLEL_READS) {
@@ -168,7 +169,7 @@ impl Archive {
             let found = try_join_all(reads).await?;
             all.extend(found.into_iter().flatten().map(|it| it.summary));
         }
-        all.sort_by_key(|summary| summary.upto);
+        all.sort_by_key(|summary| (summary.upto, summary.depth));
         Ok(all)
     }
 
@@ -220,6 +221,27 @@ impl Archive {
         files.sort_by_key(|name| name != MANIFEST);
         for name in files {
             self.location.delete(&format!("{backup}/{name}")).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes whole backups in this order, and what an earlier try has left.
+    pub async fn remove(&self, backups: &[String]) -> Result<()> {
+        let files = self.location.list("").await?.files;
+        let left = files.iter().filter_map(|it| it.strip_suffix(DELETED));
+        // A name of nothing would be the location itself.
+        for backup in Vec::from_iter(left.filter(|name| !name.is_empty())) {
+            // With its manifest it is whole, and may be needed by now.
+            if self.manifest(backup).await?.is_none() {
+                self.delete(backup, |_| true).await?;
+                self.location.delete(&format!("{backup}{DELETED}")).await?;
+            }
+        }
+        for backup in backups {
+            let mark = format!("{backup}{DELETED}");
+            self.location.put(&mark, Bytes::new()).await?;
+            self.delete(backup, |_| true).await?;
+            self.location.delete(&mark).await?;
         }
         Ok(())
     }

@@ -4,6 +4,7 @@
 //! <name>/manifest.json       a Manifest, in plain text: all that a listing needs
 //! <name>/<random>.index      an Index as JSON
 //! <name>/<n>-<random>.data   records
+//! <name>.deleted             empty; it is there while the backup is being deleted
 //!
 //! record = key · timestamp · value, or none for a deletion          as `types::codec` writes them
 //! ```
@@ -22,6 +23,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 /// Of all that is described here. A build reads its own and the earlier ones.
 pub(super) const FORMAT: u64 = 1;
 pub(super) const MANIFEST: &str = "manifest.json";
+pub(super) const DELETED: &str = ".deleted";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Manifest {
@@ -37,6 +39,9 @@ pub(super) struct Summary {
     pub name: String,
     /// `None`: the cluster.
     pub database: Option<String>,
+    /// The one that has made it, and may delete it.
+    #[serde(default)]
+    pub schedule: Option<String>,
     /// It can be restored to any moment from the one to the other.
     pub since: u64,
     pub upto: u64,

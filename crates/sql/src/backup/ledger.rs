@@ -18,7 +18,7 @@ use crate::jobs::{self, End, Job};
 use crate::streams::slots::is_kept;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use txn::kv::{LockMode, Shards, WaitPolicy};
 use txn::{Isolation, ReadScope, Transaction};
@@ -177,6 +177,22 @@ pub(crate) async fn cancel(instance: &Instance, id: ObjectId) -> Result<()> {
         backup.ends_chain = true;
     }
     txn.put(entry_key(id), encode(&entry))?;
+    txn.commit().await.map(drop)
+}
+
+/// Backups of these names are about to be deleted: none is to build on them.
+pub(super) async fn note_deleted(instance: &Instance, names: &BTreeSet<&str>) -> Result<()> {
+    let mut txn = instance.coordinator.begin(Isolation::ReadCommitted, false);
+    for seen in entries(instance.coordinator.shards()).await? {
+        let summary = seen.backup().and_then(|it| it.summary.as_ref());
+        if summary.is_some_and(|it| names.contains(it.name.as_str()))
+            && let Some(mut entry) = lock::<Entry>(&mut txn, &entry_key(seen.id)).await?
+            && let Task::Backup(backup) = &mut entry.task
+        {
+            (backup.ends_chain, backup.is_deleted) = (true, true);
+            txn.put(entry_key(seen.id), encode(&entry))?;
+        }
+    }
     txn.commit().await.map(drop)
 }
 

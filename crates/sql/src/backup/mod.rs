@@ -21,7 +21,7 @@
 //! # Where things are
 //! `format` and `archive` say what a location holds; `writing` fills it from `sources`. `selection` finds what a restore is about, `binding` what
 //! that becomes in this cluster (by `renumbering`), and `restoring` brings it there (`places`). `ledger` has the rows that tell of all this,
-//! `worker` takes their steps, and `schedules` starts backups.
+//! `worker` takes their steps, `schedules` starts backups, and `retention` deletes them.
 //!
 //! # What it does not do
 //! One node reads and writes all files of a job. Sagas, replication slots, the states of replicated tables and statistics are left out.
@@ -35,6 +35,7 @@ mod places;
 mod renumbering;
 pub(crate) mod request;
 mod restoring;
+pub(crate) mod retention;
 pub(crate) mod schedules;
 mod selection;
 mod sources;

@@ -30,6 +30,9 @@ pub(crate) struct BackupRequest {
     pub database: Option<String>,
     pub incremental: bool,
     pub full_every_millis: u64,
+    /// Of a schedule: for how long back its backups are to reach. `None`: for ever.
+    #[serde(default)]
+    pub keep_millis: Option<u64>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -78,8 +81,8 @@ impl BackupRequest {
         Ok(BackupRequest {
             database,
             incremental: options.flag("incremental")?,
-            full_every_millis: u64::try_from(full_every.unwrap_or(FULL_EVERY).as_millis())
-                .unwrap_or(u64::MAX),
+            full_every_millis: millis(full_every.unwrap_or(FULL_EVERY)),
+            keep_millis: None,
         })
     }
 }
@@ -121,6 +124,16 @@ impl Options {
         Schedule::new(&cron, zone, Missed::Once, now_micros)
     }
 
+    pub fn keep_millis(&mut self) -> Result<Option<u64>> {
+        // Elsewhere 0 often means for ever.
+        let positive = |text: &str| {
+            types::duration::parse(text)
+                .map(millis)
+                .filter(|it| *it > 0)
+        };
+        self.parsed("keep", positive)
+    }
+
     /// 42601 if one is left.
     pub fn end(self) -> Result<()> {
         match self.0.first() {
@@ -144,6 +157,10 @@ impl Options {
             false => Ok(given.pop().map(|(_, value)| value)),
         }
     }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Bytes of `50MiB`, `50 MB` or `1000`. As in PostgreSQL, units count by 1024.

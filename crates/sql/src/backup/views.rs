@@ -10,14 +10,14 @@ use crate::instance::Instance;
 use crate::pg_catalog::VirtualTable;
 use crate::pg_catalog::value::{optional_text, text};
 use types::SqlType::{Bool, Float8, Int8, Text};
-use types::{Datum, Error, Result, Row, SqlState, SqlType};
+use types::{Datum, Error, Interval, Result, Row, SqlState, SqlType};
 
 const SCHEMA: &str = "phantom";
 const FIRST_OID: u32 = 13_780;
 const TIME: SqlType = SqlType::TimestampTz(None);
 
 /// Of SHOW BACKUPS.
-pub(crate) const LISTED: [(&str, SqlType); 9] = [
+pub(crate) const LISTED: [(&str, SqlType); 10] = [
     ("name", Text),
     ("kind", Text),
     ("what", Text),
@@ -27,6 +27,7 @@ pub(crate) const LISTED: [(&str, SqlType); 9] = [
     ("rows", Int8),
     ("encrypted", Bool),
     ("parent", Text),
+    ("schedule", Text),
 ];
 
 /// The views as tables.
@@ -59,6 +60,7 @@ pub(crate) fn tables() -> impl Iterator<Item = VirtualTable> {
         ("incremental", Bool),
         ("next_run", TIME),
         ("last_backup", Int8),
+        ("keep", SqlType::Interval(None)),
     ];
     let all = [("backups", backups), ("backup_schedules", schedules)];
     (FIRST_OID..)
@@ -105,6 +107,7 @@ pub(crate) async fn listed(instance: &Instance, url: &str) -> Result<Vec<Row>> {
             Datum::Int8(it.records as i64),
             Datum::Bool(it.encryption.is_some()),
             optional_text(it.parent.as_deref()),
+            optional_text(it.schedule.as_deref()),
         ]
     };
     Ok(archive.backups().await?.iter().map(row).collect())
@@ -144,6 +147,7 @@ fn of_entry(entry: &Entry) -> Row {
     let error = failure.map(Error::from);
     let state = match (&entry.end, &error) {
         (None, _) => "running",
+        (_, None) if entry.backup().is_some_and(|it| it.is_deleted) => "deleted",
         (_, None) => "done",
         (_, Some(error)) if error.state == SqlState::QUERY_CANCELED => "canceled",
         (_, Some(_)) => "failed",
@@ -191,7 +195,17 @@ fn of_schedule(it: &Scheduled) -> Row {
         Datum::Bool(it.request.incremental),
         (it.schedule.next_micros).map_or(Datum::Null, Datum::TimestampTz),
         it.last.map_or(Datum::Null, |id| Datum::Int8(id.into())),
+        it.request.keep_millis.map_or(Datum::Null, interval),
     ]
+}
+
+fn interval(millis: u64) -> Datum {
+    const DAY_MILLIS: u64 = 24 * 3600 * 1000;
+    Datum::Interval(Interval {
+        months: 0,
+        days: i32::try_from(millis / DAY_MILLIS).unwrap_or(i32::MAX),
+        micros: (millis % DAY_MILLIS * 1000) as i64,
+    })
 }
 
 fn kind(has_parent: bool) -> &'static str {

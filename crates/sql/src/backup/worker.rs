@@ -6,6 +6,7 @@
 use super::archive::Archive;
 use super::ledger::{self, Entry, Task};
 use super::restoring::{self, Restoring};
+use super::retention;
 use super::writing::{self, Writing};
 use crate::cancel::CancelToken;
 use crate::instance::Instance;
@@ -191,7 +192,13 @@ impl Worker {
             return Ok(());
         };
         match &self.writing {
-            Some(writing) if !failed => writing.delete_strays(&summary.name).await,
+            Some(writing) if !failed => {
+                writing.delete_strays(&summary.name).await?;
+                match entry.backup().and_then(|backup| backup.request.keep_millis) {
+                    Some(millis) => retention::expire(instance, url, summary, millis).await,
+                    None => Ok(()),
+                }
+            }
             _ => {
                 let archive = Archive::new(instance.location(url)?, &instance.env);
                 archive.delete(&summary.name, |_| true).await

@@ -34,6 +34,8 @@ pub(super) struct Backup {
     pub database: Option<ObjectId>,
     /// No incremental backup follows it.
     pub ends_chain: bool,
+    #[serde(default)]
+    pub is_deleted: bool,
     cursor: Cursor,
     files: u32,
 }
@@ -52,6 +54,7 @@ impl Backup {
             summary: None,
             database: None,
             ends_chain: false,
+            is_deleted: false,
             cursor: Cursor::default(),
             files: 0,
         }
@@ -186,6 +189,7 @@ async fn begin(
     let mut summary = Summary {
         name: format!("{second}-{:06x}", instance.env.rng.next_u64() >> 40),
         database: request.database.clone(),
+        schedule: entry.schedule.clone(),
         since: upto.0,
         upto: upto.0,
         parent: None,

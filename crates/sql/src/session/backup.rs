@@ -6,7 +6,7 @@ use crate::access::denied;
 use crate::backup::ledger::{self, Entry};
 use crate::backup::request::{BackupRequest, Object, Options, RestoreRequest};
 use crate::backup::schedules::{self, Scheduled};
-use crate::backup::{no_database, views};
+use crate::backup::{no_database, retention, views};
 use crate::cluster::require_version;
 use crate::query::casts::format_context;
 use crate::response::{Notice, Response, ResultColumn, RowsTag};
@@ -28,8 +28,12 @@ pub(super) fn columns(statement: &BackupStatement) -> Option<Arc<[ResultColumn]>
     Some(columns.into_iter().map(column).collect())
 }
 
-/// It commits by itself.
-pub(super) fn starts_job(statement: &BackupStatement) -> bool {
+/// No rollback undoes it.
+pub(super) fn stands_alone(statement: &BackupStatement) -> bool {
+    starts_job(statement) || matches!(statement, BackupStatement::Drop { .. })
+}
+
+fn starts_job(statement: &BackupStatement) -> bool {
     matches!(
         statement,
         BackupStatement::Backup { schedule: None, .. } | BackupStatement::Restore { .. }
@@ -48,7 +52,7 @@ impl Session {
             self.refuse_if_read_only(command)?;
             require_version(instance.cluster.get().cloned(), Release::V0_2, command).await?;
         }
-        if starts_job(statement) && self.in_routine() {
+        if stands_alone(statement) && self.in_routine() {
             let message = format!("{command} cannot be executed from a function");
             return Err(Error::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
         }
@@ -79,6 +83,10 @@ impl Session {
             BackupStatement::Show(url) => views::listed(&instance, url).await?,
             BackupStatement::Cancel(id) => {
                 ledger::cancel(&instance, *id).await?;
+                Vec::new()
+            }
+            BackupStatement::Drop { name, url, cascade } => {
+                retention::remove(&instance, url, name, *cascade).await?;
                 Vec::new()
             }
             BackupStatement::DropSchedule { name, if_exists } => {
@@ -123,7 +131,10 @@ impl Session {
         let scheduled = Scheduled {
             name: name.clone(),
             schedule: options.schedule(instance.env.clock.wall_micros())?,
-            request,
+            request: BackupRequest {
+                keep_millis: options.keep_millis()?,
+                ..request
+            },
             reach,
             last: None,
         };

@@ -169,6 +169,10 @@ mod tests {
                 "RESTORE FROM '***' AS OF '2026-01-01' WITH (passphrase '***')",
             ),
             ("SHOW BACKUPS IN 's3://b?token=cut", "SHOW BACKUPS IN'***'"),
+            (
+                "DROP BACKUP 'a' IN 's3://b?token=k'",
+                "DROP BACKUP 'a' IN 's3://b'",
+            ),
             ("SELECT 'http://backup?a'", "SELECT 'http://backup?a'"),
         ] {
             assert_eq!(without_backup_options(sql), shown);
