@@ -162,6 +162,13 @@ pub struct RoleAuth {
 }
 
 impl Instance {
+    /// As in PostgreSQL, the system is named by the moment at which it was made.
+    pub(crate) async fn system_identifier(&self) -> Result<u64> {
+        let first_row = store::name_key(store::NameKind::Database, 0, "template0");
+        let made = self.coordinator.shards().newest_version(&first_row).await?;
+        Ok(made.unwrap_or_default().0)
+    }
+
     /// Reads the catalog, or writes the first one.
     pub async fn open(
         coordinator: Coordinator,

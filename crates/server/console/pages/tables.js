@@ -14,7 +14,7 @@ const INDEXES = `SELECT s.indexrelname, s.relid::regclass::text AS of_table, s.i
   FROM pg_stat_user_indexes s JOIN pg_index i ON i.indexrelid = s.indexrelid
  ORDER BY s.idx_scan DESC, 2, 1 LIMIT 500`;
 
-/** Sizes are measured by reading the tables. */
+/** A large table may have to be analysed first. */
 const SIZES_TIMEOUT_MILLIS = 300_000;
 
 function sizes(all) {

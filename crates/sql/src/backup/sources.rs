@@ -69,7 +69,7 @@ impl Sources {
     ) -> Result<Sources> {
         let shards = Arc::clone(instance.coordinator.shards());
         let (since, upto) = (Timestamp(summary.since), Timestamp(summary.upto));
-        let counts = statistics::store::row_counts(&shards).await?;
+        let counts = statistics::store::all_analysed(&shards).await?;
         let (mut tables, mut temporary) = (BTreeMap::new(), BTreeSet::new());
         let mut see = |stored: &[u8]| {
             match store::decode(stored)? {
@@ -77,7 +77,7 @@ impl Sources {
                     temporary.insert(schema.oid);
                 }
                 Descriptor::Table(table) if database.is_none_or(|it| it == table.database) => {
-                    let rows = counts.get(&table.data_id).copied();
+                    let rows = counts.get(&table.data_id).map(|it| it.rows);
                     let entries = rows.map(|rows| rows.max(1.0) * (1 + table.indexes.len()) as f64);
                     let entries = entries.unwrap_or(UNKNOWN_ENTRIES);
                     tables.insert(table.data_id, (table.schema, entries));

@@ -30,6 +30,7 @@ mod partitions;
 pub mod pattern;
 mod records;
 mod regexp;
+mod server;
 pub(crate) mod session;
 pub mod sets;
 pub(crate) mod sql_json;
@@ -216,6 +217,8 @@ impl Registry {
         partitions::register(&mut registry);
         streams::register(&mut registry);
         streams::register_differences(&mut registry);
+        server::register(&mut registry);
+        server::register_ages(&mut registry);
         registry
     }
 
@@ -245,6 +248,7 @@ pub(crate) fn needs_gateway(name: &str) -> bool {
         sets::register(&mut registry);
         catalog_functions::register(&mut registry);
         streams::register(&mut registry);
+        server::register(&mut registry);
         packed::search::register_stable(&mut define::Definitions::new(
             &mut registry,
             Volatility::Stable,

@@ -1,4 +1,4 @@
-//! The functions that make the monitors of all nodes forget.
+//! The functions that make the monitors of all nodes forget, and that tell when they did.
 
 use super::Ask;
 use super::tally::StatementKey;
@@ -23,10 +23,21 @@ pub(crate) fn reset_statements(ctx: &StatementContext, args: &[Datum]) -> Result
     reset(ctx, "pg_stat_statements_reset", ask)
 }
 
-/// `pg_stat_reset()`: the counts of this database's tables and indexes.
+/// `pg_stat_reset()`: the counts of this database, its tables and its indexes.
 pub(crate) fn reset_uses(ctx: &StatementContext, _: &[Datum]) -> Result<Datum> {
     let database = ctx.settings.authority.database;
     reset(ctx, "pg_stat_reset", Ask::ResetUses { database }).map(|_| Datum::Null)
+}
+
+/// `pg_stat_get_db_stat_reset_time(oid)`.
+pub(crate) fn reset_time(ctx: &StatementContext, database: u32) -> Result<Datum> {
+    let (instance, _) = ctx.effects.session()?;
+    ctx.answer_value("pg_stat_get_db_stat_reset_time", || {
+        MaybeReady::pending(async move {
+            let report = instance.ask_monitors(Ask::Info).await;
+            Ok(report.database(database).reset_time())
+        })
+    })
 }
 
 /// Answers the time.

@@ -10,6 +10,7 @@
 //! All of it is in memory: a node that starts again begins at zero.
 
 pub(crate) mod advice;
+pub(crate) mod databases;
 mod exposition;
 pub(crate) mod functions;
 pub(crate) mod hints;
@@ -22,6 +23,7 @@ pub use tally::Use;
 
 use crate::catalog::descriptor::ObjectId;
 use crate::instance::Instance;
+use databases::DatabaseCounts;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
@@ -53,6 +55,9 @@ pub(crate) struct Monitor(Mutex<Totals>);
 
 #[derive(Default)]
 struct Totals {
+    /// Unix microseconds.
+    started_micros: i64,
+    databases: BTreeMap<ObjectId, DatabaseCounts>,
     statements: FxHashMap<StatementKey, StatementLine>,
     statement_bytes: usize,
     evictions: u64,
@@ -71,7 +76,7 @@ struct Totals {
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) enum Ask {
     Statements,
-    /// Only the report's numbers.
+    /// Only the report's numbers, and its databases.
     Info,
     Uses,
     Slow,
@@ -94,6 +99,8 @@ pub(crate) struct Report {
     pub statements: Vec<StatementLine>,
     pub uses: Vec<((ObjectId, Use), u64)>,
     pub slow: Vec<SlowStatement>,
+    #[serde(default)]
+    databases: BTreeMap<ObjectId, DatabaseCounts>,
     pub evictions: u64,
     /// Since when all nodes count.
     pub statements_since: i64,
@@ -130,10 +137,16 @@ pub(crate) struct SlowStatement {
 impl Monitor {
     pub fn new(now: i64) -> Monitor {
         Monitor(Mutex::new(Totals {
+            started_micros: now,
             statements_since: now,
             uses_since: now,
             ..Totals::default()
         }))
+    }
+
+    /// When the node has started, in Unix microseconds.
+    pub fn started_micros(&self) -> i64 {
+        self.0.lock().started_micros
     }
 
     pub fn note_slow(&self, statement: SlowStatement) {
@@ -224,7 +237,13 @@ impl Instance {
             *totals.uses.entry(key).or_default() += count;
         }
         totals.durations.add(&std::mem::take(&mut tally.durations));
+        let (database, counts) = (tally.database, std::mem::take(&mut tally.counts));
         drop(tally);
+        if !totals.databases.contains_key(&database) {
+            let catalog = self.catalog.current();
+            (totals.databases).retain(|oid, _| catalog.database(*oid).is_some());
+        }
+        totals.databases.entry(database).or_default().add(&counts);
         if totals.uses.len() > MANY_USES.max(2 * totals.live_uses) {
             let catalog = self.catalog.current();
             (totals.uses).retain(|(table, _), _| catalog.table(*table).is_some());
@@ -250,7 +269,7 @@ impl Instance {
         };
         let now = self.env.clock.wall_micros();
         match ask {
-            Ask::Info => {}
+            Ask::Info => report.databases.clone_from(&totals.databases),
             Ask::Statements => report
                 .statements
                 .extend(totals.statements.values().cloned()),
@@ -272,6 +291,7 @@ impl Instance {
                 };
                 totals.uses.retain(|(table, _), _| is_elsewhere(*table));
                 totals.uses_since = now;
+                (totals.databases).insert(database, DatabaseCounts::reset_at(now));
             }
         }
         report
@@ -283,9 +303,16 @@ impl Report {
         self.statements.extend(other.statements);
         self.uses.extend(other.uses);
         self.slow.extend(other.slow);
+        for (database, counts) in &other.databases {
+            self.databases.entry(*database).or_default().add(counts);
+        }
         self.evictions += other.evictions;
         self.statements_since = self.statements_since.max(other.statements_since);
         self.uses_since = self.uses_since.max(other.uses_since);
+    }
+
+    fn database(&self, database: ObjectId) -> DatabaseCounts {
+        self.databases.get(&database).copied().unwrap_or_default()
     }
 
     /// One line for each statement.

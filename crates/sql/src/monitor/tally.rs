@@ -1,5 +1,6 @@
 //! What one session has counted, until its node takes that over.
 
+use super::databases::DatabaseCounts;
 use super::log::Classes;
 use super::shape::{Kind, Shape};
 use crate::catalog::descriptor::{ObjectId, Table};
@@ -25,6 +26,9 @@ pub(crate) struct Tally {
     pub(super) statements: FxHashMap<StatementKey, Counted>,
     pub(super) uses: FxHashMap<(ObjectId, Use), u64>,
     pub(super) durations: Durations,
+    /// The session's, and what it has done there.
+    pub(super) database: ObjectId,
+    pub counts: DatabaseCounts,
     /// By the running statement.
     pub touched: Touched,
     /// Of the first query that the running statement has run in DataFusion, with that query's address.
@@ -89,6 +93,13 @@ pub(crate) struct Touched {
 }
 
 impl Tally {
+    pub fn new(database: ObjectId) -> Tally {
+        Tally {
+            database,
+            ..Tally::default()
+        }
+    }
+
     /// `rows` is `None` if the statement has failed. Returns whether the tally is full.
     #[inline]
     pub fn count(
@@ -103,7 +114,11 @@ impl Tally {
         let bucket = BOUNDS.iter().position(|bound| micros <= *bound);
         histogram.counts[bucket.unwrap_or(BOUNDS.len())] += 1;
         histogram.micros += micros;
+        self.counts.active_micros += micros;
         if let Some(rows) = rows {
+            if shape.kind == Kind::Select {
+                self.counts.returned += rows;
+            }
             let counted = self.statements.entry(key).or_insert_with(|| Counted {
                 shape: Arc::clone(shape),
                 timing: Timing::default(),
@@ -127,6 +142,12 @@ impl Tally {
     #[inline]
     pub fn count_use(&mut self, table: ObjectId, what: Use, times: u64, audited: Option<String>) {
         *self.uses.entry((table, what)).or_default() += times;
+        match what {
+            Use::Insert(_) => self.counts.inserted += times,
+            Use::Update(_) => self.counts.updated += times,
+            Use::Delete(_) => self.counts.deleted += times,
+            _ => {}
+        }
         self.touched.classes = self.touched.classes | what.class();
         if let Some(name) = audited {
             self.touched.add(name);

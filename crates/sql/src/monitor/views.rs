@@ -10,6 +10,7 @@ use crate::pg_catalog::definitions::RowBuilder;
 use crate::pg_catalog::indexes::indexes;
 use crate::pg_catalog::relations::schema_name;
 use crate::pg_catalog::value::{bool, oid, optional_text, text};
+use crate::statistics::sizes;
 use std::collections::BTreeMap;
 use types::{Datum, Result, Row, SqlType};
 
@@ -122,7 +123,7 @@ pub(crate) async fn rows_of(
         "pg_stat_user_tables" | "pg_stat_all_tables" => Ask::Uses,
         "pg_stat_user_indexes" | "pg_stat_all_indexes" => Ask::Uses,
         SLOW_STATEMENTS => Ask::Slow,
-        _ => return None,
+        _ => return super::databases::rows_of(table, ctx).await,
     };
     let (instance, _) = ctx.effects.session().ok()?;
     let mut report = instance.ask_monitors(ask).await;
@@ -138,11 +139,11 @@ pub(crate) async fn rows_of(
     })
 }
 
-fn number(number: u64) -> Datum {
+pub(super) fn number(number: u64) -> Datum {
     Datum::Int8(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-fn millis(micros: f64) -> Datum {
+pub(super) fn millis(micros: f64) -> Datum {
     Datum::Float8(micros / 1e3)
 }
 
@@ -215,13 +216,24 @@ fn slow_statements(ctx: &StatementContext, mut slow: Vec<SlowStatement>) -> Vec<
 }
 
 async fn tables(ctx: &StatementContext, report: &Report) -> Result<Vec<Row>> {
-    let analysed = crate::statistics::store::row_counts(&ctx.view.shards).await?;
+    let analysed = crate::statistics::store::all_analysed(&ctx.view.shards).await?;
+    let tables = Vec::from_iter(ctx.catalog.tables(ctx.settings.authority.database).cloned());
+    let unknown = tables
+        .iter()
+        .filter(|it| !analysed.contains_key(&it.data_id));
+    let unknown = Vec::from_iter(unknown.cloned());
+    let view = sizes::view_of(&unknown, &ctx.view).await?;
     let uses = Uses::of(&ctx.catalog, &report.uses);
     let mut out = RowBuilder::new("pg_catalog", "pg_stat_all_tables")?;
-    for table in ctx.catalog.tables(ctx.settings.authority.database) {
+    for table in &tables {
         let own = uses.table(table.oid);
         let has_index = table.primary_key.is_some() || !table.indexes.is_empty();
-        let live = analysed.get(&table.data_id).map(|rows| *rows as u64);
+        let analysed = analysed.get(&table.data_id);
+        let live = match analysed {
+            Some(analysed) => Some(analysed.rows as u64),
+            None => sizes::few_rows(table, &view, ctx).await?,
+        };
+        let analysed_at = analysed.and_then(|it| it.at_micros);
         out.push(&[
             ("relid", oid(table.oid)),
             ("schemaname", text(&schema_name(&ctx.catalog, table.schema))),
@@ -238,6 +250,13 @@ async fn tables(ctx: &StatementContext, report: &Report) -> Result<Vec<Row>> {
             ("n_tup_ins", number(own.inserted)),
             ("n_tup_upd", number(own.updated)),
             ("n_tup_del", number(own.deleted)),
+            ("n_tup_hot_upd", number(0)),
+            ("vacuum_count", number(0)),
+            ("autovacuum_count", number(0)),
+            (
+                "last_analyze",
+                analysed_at.map_or(Datum::Null, Datum::TimestampTz),
+            ),
             (
                 "n_live_tup",
                 number(live.unwrap_or(own.inserted.saturating_sub(own.deleted))),

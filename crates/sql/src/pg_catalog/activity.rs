@@ -4,7 +4,7 @@
 //! it, which is what the usual queries for blocked sessions join on.
 
 use super::VirtualTable;
-use super::definitions::{RowBuilder, definition};
+use super::definitions::RowBuilder;
 use super::relations::role_name;
 use super::value::*;
 use crate::access::roles::READ_ALL_STATS;
@@ -13,6 +13,8 @@ use crate::peers::survey::{SessionLine, Survey};
 use crate::session::activity::State;
 use crate::table_codec::Locked;
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use types::packed::inet::INET;
 use types::{Datum, Result, Row};
 
 type Values = Vec<(&'static str, Datum)>;
@@ -22,7 +24,6 @@ pub async fn rows_of(table: &VirtualTable, ctx: &StatementContext) -> Option<Res
     let rows = match table.name {
         "pg_stat_activity" => pg_stat_activity,
         "pg_locks" => pg_locks,
-        "pg_stat_database" => pg_stat_database,
         _ => return None,
     };
     let (instance, _) = ctx.effects.session().ok()?;
@@ -94,24 +95,17 @@ fn details(survey: &Survey, session: &SessionLine) -> Result<Values> {
         ),
         ("backend_type", text("client backend")),
     ];
-    let mut columns = definition("pg_catalog", "pg_stat_activity")
-        .into_iter()
-        .flat_map(|it| &it.columns);
-    if let Some((client, column)) = activity
-        .client
-        .zip(columns.find(|it| it.name == "client_addr"))
-    {
-        values.push((
-            column.name,
-            Datum::parse_text(
-                &client.ip().to_string(),
-                &column.sql_type,
-                &Default::default(),
-            )?,
-        ));
+    if let Some(client) = activity.client {
+        values.push(("client_addr", address(client)?));
         values.push(("client_port", Datum::Int4(client.port().into())));
     }
     Ok(values)
+}
+
+/// As an `inet`.
+pub(crate) fn address(client: SocketAddr) -> Result<Datum> {
+    let text = client.ip().to_canonical().to_string();
+    Datum::parse_text(&text, &INET.sql_type(), &Default::default())
 }
 
 fn pg_locks(ctx: &StatementContext, survey: &Survey) -> Result<Vec<Row>> {
@@ -196,23 +190,6 @@ fn pg_locks(ctx: &StatementContext, survey: &Survey) -> Result<Vec<Row>> {
             true,
             transaction(holder),
         )?;
-    }
-    Ok(out.rows)
-}
-
-/// The databases and their sessions; what happens in them is not counted.
-fn pg_stat_database(ctx: &StatementContext, survey: &Survey) -> Result<Vec<Row>> {
-    let mut out = RowBuilder::new("pg_catalog", "pg_stat_database")?;
-    for database in ctx.catalog.databases() {
-        let sessions = survey
-            .sessions
-            .iter()
-            .filter(|session| session.database == database.oid);
-        out.push(&[
-            ("datid", oid(database.oid)),
-            ("datname", text(&database.name)),
-            ("numbackends", int4(sessions.count())),
-        ])?;
     }
     Ok(out.rows)
 }

@@ -24,7 +24,7 @@ pub mod relations;
 mod roles;
 pub mod routine_text;
 pub mod routines;
-mod server;
+pub(crate) mod server;
 mod session;
 mod shard_views;
 pub mod type_names;

@@ -104,6 +104,12 @@ pub fn pg_settings(ctx: &StatementContext) -> Result<Vec<Row>> {
                 let words = words.iter().map(|word| text(word)).collect();
                 ("enum", None, array(SqlType::Text, words))
             }
+            Kind::Fixed if matches!(definition.default, "on" | "off") => {
+                ("bool", None, Datum::Null)
+            }
+            Kind::Fixed if definition.default.parse::<i64>().is_ok() => {
+                ("integer", None, Datum::Null)
+            }
             Kind::Text
             | Kind::List(_)
             | Kind::PastTime
@@ -123,6 +129,9 @@ pub fn pg_settings(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("name", text(settings_table::display_name(definition.name))),
             ("setting", text(&value)),
             ("unit", optional_text(unit)),
+            // There are none, and tools take no NULL.
+            ("category", text("")),
+            ("short_desc", text("")),
             ("context", text(context)),
             ("vartype", text(kind)),
             ("source", text(if changed { "session" } else { "default" })),

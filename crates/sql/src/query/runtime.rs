@@ -17,6 +17,7 @@ use super::session_pool::SessionMemory;
 use super::statement::Statement;
 use crate::arrow_bridge::scalar_value;
 use crate::context::StatementContext;
+use crate::monitor::databases::Spills;
 use crate::response::{RowChunk, RowSet, RowSource};
 use datafusion::common::ParamValues;
 use datafusion::execution::memory_pool::MemoryPool;
@@ -314,6 +315,7 @@ impl Runtime {
             crate::monitor::written_beginning(&plan.indent(false))
         };
         context.effects.note_batch_plan(address, &shown);
+        let _spills = Spills::OfPlan(Arc::clone(&context.session), Arc::clone(&plan));
         let mut batches = execute_stream(plan, state.task_ctx()).map_err(from_datafusion)?;
         rows.give(RowChunk::Rows(Vec::new())).await?;
         while let Some(batch) = batches.next().await {

@@ -276,6 +276,11 @@ impl<'p> Scope<'p> {
                     {
                         return Ok(at_depth(&visible, depth));
                     }
+                    if name == XMIN
+                        && let Some(visible) = catalog_xmin(found)
+                    {
+                        return Ok(at_depth(&visible, depth));
+                    }
                     if let Some(refusal) = super::missing::column(name) {
                         return Err(refusal);
                     }
@@ -374,6 +379,25 @@ fn table_oid(relation: &Relation) -> Option<Visible> {
     Some(Visible {
         name: TABLE_OID.into(),
         value: Typed::new(value, SqlType::Oid),
+        declared_modifier: true,
+        table: 0,
+        attribute: 0,
+        hidden: false,
+    })
+}
+
+const XMIN: &str = "xmin";
+
+/// `xmin` of a system catalog, which tools select beside the rest. It is NULL: no transaction has written such a row.
+fn catalog_xmin(relation: &Relation) -> Option<Visible> {
+    let table = relation.columns.first()?.table;
+    if relation.source.is_some() || !(1..FIRST_USER_OBJECT_ID).contains(&table) {
+        return None;
+    }
+    let null = super::binder::literal(&Datum::Null, &SqlType::Oid).ok()?;
+    Some(Visible {
+        name: XMIN.into(),
+        value: Typed::new(null, SqlType::Oid),
         declared_modifier: true,
         table: 0,
         attribute: 0,

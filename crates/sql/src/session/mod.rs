@@ -278,6 +278,7 @@ impl Session {
     fn abort(&mut self) {
         if let Some(mut active) = self.active.take() {
             active.txn.rollback();
+            self.note_transaction(false);
         }
         self.after_transaction(false);
     }

@@ -3,7 +3,6 @@
 use super::Session;
 use super::transaction::BlockState;
 use super::utility::{rows, text_columns};
-use crate::catalog::store::{NameKind, name_key};
 use crate::pg_catalog::value::{optional_text, text};
 use crate::response::{Response, RowsTag, TransactionStatus};
 use crate::streams::slots::{self, Slots};
@@ -93,15 +92,12 @@ impl Session {
     }
 
     async fn identify_system(&mut self) -> Result<Response> {
-        // As in PostgreSQL, the system is named by the moment at which it was made.
-        let first_row = name_key(NameKind::Database, 0, "template0");
-        let shards = self.instance.coordinator.shards();
-        let made = shards.newest_version(&first_row).await?.unwrap_or_default();
+        let system = self.instance.system_identifier().await?;
         let now = present(&self.instance, ReadScope::All).await?;
         let mut columns = text_columns(&["systemid", "timeline", "xlogpos", "dbname"]).to_vec();
         columns[1].sql_type = SqlType::Int4;
         let row = vec![
-            text(&made.0.to_string()),
+            text(&system.to_string()),
             Datum::Int4(1),
             text(&position::after(now).to_string()),
             text(&self.expr_settings.database),

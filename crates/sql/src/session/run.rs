@@ -541,6 +541,7 @@ impl Session {
             return Ok(());
         };
         let result = active.commit(&self.instance).await;
+        self.note_transaction(result.is_ok());
         self.after_transaction(result.is_ok());
         self.seen = self.seen.max(result?);
         Ok(())

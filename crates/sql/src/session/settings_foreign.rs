@@ -109,6 +109,11 @@ pub(super) const FOREIGN: &[Definition] = &[
     silent("parallel_leader_participation", Kind::Bool, "on"),
     silent("parallel_setup_cost", Kind::Real, "1000"),
     silent("parallel_tuple_cost", Kind::Real, "0.1"),
+    silent(
+        "pg_stat_statements.track",
+        Kind::Enum(&["none", "top", "all"]),
+        "top",
+    ),
     silent("recursive_worktable_factor", Kind::Real, "10"),
     silent("seq_page_cost", Kind::Real, "1"),
     silent(
@@ -166,4 +171,28 @@ pub(super) const FOREIGN: &[Definition] = &[
     ),
     silent("wal_sender_timeout", Kind::Milliseconds, "60000"),
     silent("wal_skip_threshold", Kind::Memory(1), "2048"),
+];
+
+/// Those of such parts that no session can set. What would be a size or a number of workers is 0; thresholds are PostgreSQL's defaults.
+pub(super) const ABSENT: &[Definition] = &[
+    silent("archive_command", Kind::Fixed, ""),
+    silent("archive_mode", Kind::Fixed, "off"),
+    silent("autovacuum", Kind::Fixed, "off"),
+    silent("autovacuum_analyze_scale_factor", Kind::Fixed, "0.1"),
+    silent("autovacuum_analyze_threshold", Kind::Fixed, "50"),
+    silent("autovacuum_freeze_max_age", Kind::Fixed, "200000000"),
+    silent("autovacuum_max_workers", Kind::Fixed, "0"),
+    silent("autovacuum_vacuum_scale_factor", Kind::Fixed, "0.2"),
+    silent("autovacuum_vacuum_threshold", Kind::Fixed, "50"),
+    silent("checkpoint_completion_target", Kind::Fixed, "0"),
+    silent("cluster_name", Kind::Fixed, ""),
+    silent("hot_standby", Kind::Fixed, "off"),
+    silent("logging_collector", Kind::Fixed, "off"),
+    silent("max_logical_replication_workers", Kind::Fixed, "0"),
+    silent("max_wal_size", Kind::Fixed, "0"),
+    silent("max_worker_processes", Kind::Fixed, "0"),
+    silent("min_wal_size", Kind::Fixed, "0"),
+    silent("shared_buffers", Kind::Fixed, "0"),
+    silent("track_commit_timestamp", Kind::Fixed, "off"),
+    silent("wal_buffers", Kind::Fixed, "0"),
 ];

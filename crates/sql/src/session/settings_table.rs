@@ -189,6 +189,16 @@ const FIXED: &[Definition] = &[
     silent("wal_level", Kind::Fixed, "logical"),
     silent("max_replication_slots", Kind::Fixed, "256"),
     silent("max_wal_senders", Kind::Fixed, "256"),
+    // Monitors ask for these before they look for what they tell of.
+    silent(
+        "shared_preload_libraries",
+        Kind::Fixed,
+        "pg_stat_statements",
+    ),
+    silent("pg_stat_statements.max", Kind::Fixed, "5000"),
+    silent("track_activity_query_size", Kind::Fixed, "1024"),
+    silent("data_checksums", Kind::Fixed, "on"),
+    silent("log_destination", Kind::Fixed, "stderr"),
     // `pg_recvlogical` asks for it, and makes its files alike.
     silent("data_directory_mode", Kind::Fixed, "0700"),
 ];
@@ -268,6 +278,7 @@ pub fn definitions() -> impl Iterator<Item = &'static Definition> {
         .chain(FIXED)
         .chain(ACCEPTED)
         .chain(super::settings_foreign::FOREIGN)
+        .chain(super::settings_foreign::ABSENT)
 }
 
 /// Whether it changes what this program does.

@@ -66,6 +66,7 @@ struct SequenceValues {
 
 impl SessionShared {
     pub(crate) fn new(instance: &Arc<Instance>, settings: Settings) -> Self {
+        let (_, database) = settings.login();
         SessionShared {
             instance: Arc::downgrade(instance),
             cancel: CancelToken::default(),
@@ -84,7 +85,7 @@ impl SessionShared {
             )),
             activity: Mutex::default(),
             query_id: AtomicI64::new(0),
-            tally: Mutex::default(),
+            tally: Mutex::new(Tally::new(database)),
             survey: Mutex::default(),
             uses_slots: AtomicBool::new(false),
             only_reads: AtomicBool::new(false),

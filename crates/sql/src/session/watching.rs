@@ -202,9 +202,20 @@ impl Session {
         ended
     }
 
+    /// A transaction has ended.
+    #[inline]
+    pub(super) fn note_transaction(&self, committed: bool) {
+        let counts = &mut self.shared.tally.lock().counts;
+        counts.commits += u64::from(committed);
+        counts.rollbacks += u64::from(!committed);
+    }
+
     /// The client is sent an error.
     pub fn note_error(&mut self, severity: Severity, error: &Error) {
         self.instance.monitor.note_error(error.state);
+        if error.state == SqlState::DEADLOCK_DETECTED {
+            self.shared.tally.lock().counts.deadlocks += 1;
+        }
         self.refresh_settings();
         let activity = self.shared.activity.lock().clone();
         let sql = (activity.state == State::Active).then_some(&*activity.query);
@@ -225,6 +236,7 @@ impl Session {
 
     /// The client has logged in.
     pub(crate) fn note_login(&self) {
+        self.shared.tally.lock().counts.sessions += 1;
         if self.kept.log.connections {
             log::connected(&self.expr_settings, self.shared.activity.lock().client);
         }

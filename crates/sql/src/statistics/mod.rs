@@ -1,4 +1,4 @@
-//! What the planner knows of the rows of tables. No answer depends on it.
+//! What the planner knows of the rows of tables. No answer depends on it, but for their `sizes`.
 //!
 //! `ANALYZE` reads a table, keeps a random `sample`, and writes what that shows into the system shard (`store`). A node does the
 //! same by itself once its sessions have changed a tenth of a table, and when a query needs a table that has no statistics.
@@ -10,6 +10,7 @@
 mod column;
 mod families;
 mod sample;
+pub(crate) mod sizes;
 pub(crate) mod store;
 pub(crate) mod views;
 
@@ -79,6 +80,8 @@ struct Entry {
     /// An analysis is waiting: its delay.
     planned: Option<Duration>,
     rests_until_micros: i64,
+    /// Of large indexes that have to be counted, by their ids, with the analysis that was the last then.
+    index_sizes: FxHashMap<u16, (store::Analysed, sizes::Size)>,
 }
 
 impl TableStatistics {
@@ -219,7 +222,8 @@ impl Instance {
         let known = Arc::new(sample.statistics(sample.rows));
         let committed = self.catalog.current().table(table.oid).cloned();
         if let Some(committed) = committed.filter(|it| it.data_id == table.data_id) {
-            store::write(&self.coordinator, table, &known).await?;
+            let at_micros = self.env.clock.wall_micros();
+            store::write(&self.coordinator, table, &known, sample.bytes, at_micros).await?;
             self.retrain(&committed, &known).await?;
         }
         let mut entry = entry.lock();
@@ -233,11 +237,20 @@ impl Instance {
             read_micros,
             changes,
             changes_seen: 0,
+            index_sizes: FxHashMap::default(),
             ..*entry
         };
         statistics.version.fetch_add(1, Relaxed);
         self.runtime.columns().catalogs.forget_row_counts();
         Ok(())
+    }
+
+    /// Begins an analysis in the background, unless one is about to.
+    fn analyze_now(self: &Arc<Self>, table: &Table) {
+        let entry = self.runtime.statistics.entry(table);
+        let mut entry = entry.lock();
+        (entry.is_guess, entry.rests_until_micros) = (true, 0);
+        self.analyze_later(table, &mut entry, Duration::ZERO);
     }
 
     fn analyze_later(self: &Arc<Self>, table: &Table, entry: &mut Entry, delay: Duration) {

@@ -26,6 +26,8 @@ pub struct Sample {
     /// How many were seen, and whether they are all.
     pub rows: f64,
     pub is_whole: bool,
+    /// Of those that were seen.
+    pub bytes: u64,
     random: u64,
 }
 
@@ -37,17 +39,15 @@ pub async fn first_page(table: &Arc<Table>, view: &ReadView) -> Result<Sample> {
             ..view.clone()
         },
     );
-    let mut bytes = 0;
     for mut span in sample.codec.spans(Access::Primary) {
         loop {
             let page = view
                 .scan(span.clone(), false, FIRST_ROWS, FIRST_BYTES)
                 .await?;
             for (_, row, _) in &page.rows {
-                bytes += row.len();
                 sample.add(row)?;
             }
-            sample.is_whole = sample.rows < FIRST_ROWS as f64 && bytes < FIRST_BYTES;
+            sample.is_whole = sample.rows < FIRST_ROWS as f64 && sample.bytes < FIRST_BYTES as u64;
             match page.resume {
                 _ if !sample.is_whole => return Ok(sample),
                 Some(resume) => span.start = resume,
@@ -90,6 +90,7 @@ impl Sample {
             kept: Vec::new(),
             rows: 0.0,
             is_whole: true,
+            bytes: 0,
             random: 0,
         })
     }
@@ -100,6 +101,7 @@ impl Sample {
             SAMPLE_ROWS.min(SAMPLE_VALUES / self.codec.table().columns.len().max(1)),
         );
         self.rows += 1.0;
+        self.bytes += row.len() as u64;
         // Knuth's generator for MMIX, always from the same seed: the same rows give the same plans.
         self.random = self
             .random

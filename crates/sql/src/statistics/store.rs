@@ -1,11 +1,11 @@
-//! Statistics in the system shard: for each data id its number of rows, and apart from that its columns as JSON.
+//! Statistics in the system shard: for each data id what was [`Analysed`], and apart from that its columns as JSON.
 
 use super::{ColumnStatistics, TableStatistics};
 use crate::catalog::descriptor::Table;
 use crate::catalog::store::{STATISTICS, for_each_row, span_of, system_key};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use txn::kv::{LockMode, Shards, WaitPolicy};
+use txn::kv::{LockMode, Shards, Value, WaitPolicy};
 use txn::{Coordinator, Isolation, ReadScope, Transaction};
 use types::{Datum, Error, FormatContext, Result};
 
@@ -15,6 +15,27 @@ const COLUMNS: u8 = 1;
 /// The number of rows, and the columns by position.
 pub(super) type Stored = (f64, Vec<Option<ColumnStatistics<String>>>);
 
+/// What the last analysis has seen of a table. Stored as numbers of eight bytes, of which earlier builds wrote only the first.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct Analysed {
+    pub rows: f64,
+    /// Without their keys.
+    pub row_bytes: Option<u64>,
+    /// Unix microseconds.
+    pub at_micros: Option<i64>,
+}
+
+impl Analysed {
+    fn decode(value: &[u8]) -> Option<Analysed> {
+        let mut numbers = value.as_chunks::<8>().0.iter().copied();
+        Some(Analysed {
+            rows: f64::from_be_bytes(numbers.next()?),
+            row_bytes: numbers.next().map(u64::from_be_bytes),
+            at_micros: numbers.next().map(i64::from_be_bytes),
+        })
+    }
+}
+
 fn key(part: u8, data_id: u32) -> Vec<u8> {
     system_key(STATISTICS, &[&[part][..], &data_id.to_be_bytes()].concat())
 }
@@ -23,6 +44,8 @@ pub(super) async fn write(
     coordinator: &Coordinator,
     table: &Table,
     statistics: &TableStatistics,
+    row_bytes: u64,
+    at_micros: i64,
 ) -> Result<()> {
     let format = FormatContext::default();
     let columns = statistics
@@ -40,10 +63,12 @@ pub(super) async fn write(
         .map_err(|error| Error::internal(format!("statistics cannot be written: {error}")))?;
     let mut txn = coordinator.begin(Isolation::ReadCommitted, false);
     lock(&mut txn, table.data_id).await?;
-    txn.put(
-        key(ROW_COUNTS, table.data_id),
-        statistics.rows.to_be_bytes().to_vec(),
-    )?;
+    let numbers = [
+        statistics.rows.to_be_bytes(),
+        row_bytes.to_be_bytes(),
+        at_micros.to_be_bytes(),
+    ];
+    txn.put(key(ROW_COUNTS, table.data_id), numbers.concat())?;
     txn.put(key(COLUMNS, table.data_id), json)?;
     txn.commit().await.map(drop)
 }
@@ -72,14 +97,20 @@ async fn lock(txn: &mut Transaction, data_id: u32) -> Result<()> {
 
 /// `None` also for what another version has written in another form.
 pub(super) async fn read_text(shards: &Arc<dyn Shards>, table: &Table) -> Result<Option<Stored>> {
-    let key = key(COLUMNS, table.data_id);
+    let json = get(shards, &key(COLUMNS, table.data_id)).await?;
+    Ok(json.and_then(|json| serde_json::from_slice(&json).ok()))
+}
+
+pub(crate) async fn analysed(shards: &Arc<dyn Shards>, data_id: u32) -> Result<Option<Analysed>> {
+    let value = get(shards, &key(ROW_COUNTS, data_id)).await?;
+    Ok(value.and_then(|value| Analysed::decode(&value)))
+}
+
+async fn get(shards: &Arc<dyn Shards>, key: &[u8]) -> Result<Option<Value>> {
     let at = shards
-        .read_timestamp(ReadScope::Spans(&[span_of(&key)]))
+        .read_timestamp(ReadScope::Spans(&[span_of(key)]))
         .await?;
-    Ok(shards
-        .get(&key, at)
-        .await?
-        .and_then(|(json, _)| serde_json::from_slice(&json).ok()))
+    Ok(shards.get(key, at).await?.map(|(value, _)| value))
 }
 
 /// Values that a column's type no longer has are left out.
@@ -104,7 +135,7 @@ pub(super) async fn read(
 }
 
 /// By data id.
-pub(crate) async fn row_counts(shards: &Arc<dyn Shards>) -> Result<BTreeMap<u32, f64>> {
+pub(crate) async fn all_analysed(shards: &Arc<dyn Shards>) -> Result<BTreeMap<u32, Analysed>> {
     let (span, mut counts) = (
         span_of(&system_key(STATISTICS, &[ROW_COUNTS])),
         BTreeMap::new(),
@@ -113,11 +144,8 @@ pub(crate) async fn row_counts(shards: &Arc<dyn Shards>) -> Result<BTreeMap<u32,
         .read_timestamp(ReadScope::Spans(std::slice::from_ref(&span)))
         .await?;
     for_each_row(shards, span, at, |key, value, _| {
-        counts.extend(
-            key.last_chunk()
-                .zip(value.first_chunk())
-                .map(|(id, rows)| (u32::from_be_bytes(*id), f64::from_be_bytes(*rows))),
-        );
+        let id = key.last_chunk().map(|id| u32::from_be_bytes(*id));
+        counts.extend(id.zip(Analysed::decode(value)));
         Ok(())
     })
     .await?;

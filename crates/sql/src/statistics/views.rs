@@ -20,7 +20,7 @@ pub async fn complete(
     match (table.schema, table.name) {
         ("pg_catalog", "pg_stats") => pg_stats(ctx).await,
         ("pg_catalog", "pg_class") => {
-            let counts = store::row_counts(&ctx.view.shards).await?;
+            let counts = store::all_analysed(&ctx.view.shards).await?;
             let column = table
                 .columns
                 .iter()
@@ -33,7 +33,7 @@ pub async fn complete(
                         .table(oid)
                         .and_then(|it| counts.get(&it.data_id))
                 {
-                    row[column] = Datum::Float4(*count as f32);
+                    row[column] = Datum::Float4(count.rows as f32);
                 }
             }
             Ok(rows)

@@ -23,11 +23,4 @@ pub(super) fn absent(to: &mut Register<'_>) {
         types::SqlType::TimestampTz(None),
         null,
     );
-
-    for name in ["inet_server_addr", "inet_client_addr"] {
-        to.add(name, &[], Text, null);
-    }
-    for name in ["inet_server_port", "inet_client_port"] {
-        to.add(name, &[], Int4, null);
-    }
 }

@@ -4,6 +4,11 @@ use super::session::search_path;
 use super::*;
 use crate::pg_catalog::{expression_text, with_types};
 
+fn type_name(ctx: &StatementContext, oid: u32, modifier: Option<i32>) -> String {
+    let own = (ctx.catalog).modified_type_name(&ctx.settings, oid, modifier.unwrap_or(-1));
+    own.unwrap_or_else(|| format_type(oid, modifier))
+}
+
 pub(super) fn definitions(to: &mut Register<'_>) {
     to.add("format_type", &[Oid, Int4], Text, |ctx, args| {
         let Some(Datum::Oid(oid)) = args.first() else {
@@ -13,14 +18,21 @@ pub(super) fn definitions(to: &mut Register<'_>) {
             Some(Datum::Int4(modifier)) => Some(*modifier),
             _ => None,
         };
-        if let Some(name) =
-            ctx.catalog
-                .modified_type_name(&ctx.settings, *oid, modifier.unwrap_or(-1))
-        {
-            return Ok(text(&name));
-        }
-        Ok(text(&format_type(*oid, modifier)))
+        Ok(text(&type_name(ctx, *oid, modifier)))
     });
+    to.add(
+        "oidvectortypes",
+        &[SqlType::OidVector],
+        Text,
+        |ctx, args| {
+            let Some(Datum::Array(types)) = args.first() else {
+                return Err(bad_call("oidvectortypes"));
+            };
+            let name = |at| Ok(type_name(ctx, oid_at(&types.elements, at)?, None));
+            let names: Result<Vec<String>> = (0..types.elements.len()).map(name).collect();
+            Ok(text(&names?.join(", ")))
+        },
+    );
     to.add("pg_get_expr", &[Text, Oid], Text, |ctx, args| {
         Ok(text(&with_types(ctx, text_at(args, 0)?)))
     });

@@ -18,7 +18,7 @@ pub(crate) use sizes::column_size;
 use super::{ArgType, Evaluate, Registry, ReturnType, ScalarFunction, Volatility};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
-use crate::context::{SessionContext, StatementContext};
+use crate::context::StatementContext;
 use crate::ddl::quote_ident;
 use crate::pg_catalog::definitions::{definition, definition_by_oid};
 use crate::pg_catalog::relations::{PG_AUTHID, PG_CLASS, PG_DATABASE, PG_NAMESPACE, database};

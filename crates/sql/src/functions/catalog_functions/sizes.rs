@@ -1,19 +1,17 @@
 //! Sizes in bytes.
 //!
-//! They are counted by reading: a table's size is that of its rows, and its primary key's that of the keys they
-//! stand under. Nothing is said of history, logs and copies. What the system itself keeps has no size.
+//! A table's size is that of its rows, and its primary key's that of the keys they stand under. Nothing is said of history, logs
+//! and copies. What the system itself keeps has no size. [`crate::statistics::sizes`] finds them out.
 
 use super::*;
-use crate::context::ReadView;
+use crate::statistics::sizes::{size, view_of};
 use crate::table_codec::{Access, TableCodec};
 use crate::waiting::Call;
 use std::sync::Arc;
-use txn::kv::{ReadScope, Span};
 use types::MaybeReady;
 
-/// Rows and bytes read in one step.
-const PAGE_ROWS: usize = 4096;
-const PAGE_BYTES: usize = 4 << 20;
+/// Each is 1024 of the one before.
+const UNITS: [&str; 6] = ["bytes", "kB", "MB", "GB", "TB", "PB"];
 
 /// What is counted of a relation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,100 +21,78 @@ pub enum Counted {
     All,
 }
 
-/// Keys to read, and whether they count themselves or their values.
+/// Keys of a table, and whether they count themselves or their values.
 struct Part {
-    span: Span,
+    table: Arc<Table>,
+    access: Access,
     keys: bool,
     values: bool,
 }
 
-fn parts_of_table(table: &Arc<Table>, counted: Counted) -> Result<Vec<Part>> {
-    let codec = TableCodec::new(Arc::clone(table))?;
-    let (rows, indexes) = (counted != Counted::Indexes, counted != Counted::Rows);
-    let has_key = table.primary_key.is_some();
-    let primary = codec.spans(Access::Primary).into_iter().map(|span| Part {
-        span,
-        keys: indexes && has_key,
-        values: rows,
-    });
-    let mut parts: Vec<Part> = primary.collect();
-    for index in (0..table.indexes.len()).filter(|_| indexes) {
-        parts.extend(parts_of_index(&codec, index));
+impl Part {
+    fn of_index(table: &Arc<Table>, access: Access) -> Part {
+        Part {
+            table: Arc::clone(table),
+            access,
+            keys: true,
+            values: access != Access::Primary,
+        }
     }
-    Ok(parts)
 }
 
-fn parts_of_index(codec: &TableCodec, index: usize) -> impl Iterator<Item = Part> {
-    let spans = codec.spans(Access::Secondary(index)).into_iter();
-    spans.map(|span| Part {
-        span,
-        keys: true,
-        values: true,
-    })
+fn parts_of_table(table: &Arc<Table>, counted: Counted) -> Vec<Part> {
+    let (rows, indexes) = (counted != Counted::Indexes, counted != Counted::Rows);
+    let primary = Part {
+        keys: indexes && table.primary_key.is_some(),
+        values: rows,
+        ..Part::of_index(table, Access::Primary)
+    };
+    let others = (0..table.indexes.len()).filter(|_| indexes);
+    let others = others.map(|index| Part::of_index(table, Access::Secondary(index)));
+    let all = [primary].into_iter().chain(others);
+    all.filter(|part| part.keys || part.values).collect()
 }
 
 /// `None`: there is no such relation.
-fn parts(ctx: &StatementContext, relation: u32, counted: Counted) -> Result<Option<Vec<Part>>> {
+fn parts(ctx: &StatementContext, relation: u32, counted: Counted) -> Option<Vec<Part>> {
     if let Some(table) = ctx.catalog.table(relation) {
-        return parts_of_table(table, counted).map(Some);
+        return Some(parts_of_table(table, counted));
     }
     let Some(table) = ctx.catalog.table_of_index(relation) else {
         let known = ctx.catalog.relation(relation).is_some() || relation < FIRST_USER_OBJECT_ID;
-        return Ok(known.then(Vec::new));
+        return known.then(Vec::new);
     };
-    let codec = TableCodec::new(Arc::clone(table))?;
     if counted == Counted::Indexes {
-        return Ok(Some(Vec::new()));
+        return Some(Vec::new());
     }
     let secondary = table.indexes.iter().position(|index| index.oid == relation);
-    Ok(Some(match secondary {
-        Some(index) => parts_of_index(&codec, index).collect(),
-        None => {
-            let keys = codec.spans(Access::Primary).into_iter().map(|span| Part {
-                span,
-                keys: true,
-                values: false,
-            });
-            keys.collect()
-        }
-    }))
+    let access = secondary.map_or(Access::Primary, Access::Secondary);
+    Some(vec![Part::of_index(table, access)])
 }
 
-async fn count(mut view: ReadView, session: Arc<SessionContext>, parts: Vec<Part>) -> Result<i64> {
-    // The statement's snapshot is of what it names, and a relation that is named in a string may lie in other shards.
-    let spans: Vec<Span> = parts.iter().map(|part| part.span.clone()).collect();
-    let now = view.shards.read_timestamp(ReadScope::Spans(&spans)).await?;
-    view.at = view.at.max(now);
-    let mut bytes = 0;
-    for part in parts {
-        let mut span = part.span;
-        loop {
-            let page = view
-                .scan(span.clone(), false, PAGE_ROWS, PAGE_BYTES)
-                .await?;
-            for (key, value, _) in &page.rows {
-                bytes += usize::from(part.keys) * key.len();
-                bytes += usize::from(part.values) * value.len();
-            }
-            session.pause().await?;
-            match page.resume {
-                Some(resume) => span.start = resume,
-                None => break,
-            }
+fn count(ctx: &StatementContext, name: &str, call: Call, parts: Vec<Part>) -> Result<Datum> {
+    let (view, session) = (ctx.view.clone(), Arc::clone(&ctx.session));
+    let sum = async move {
+        let tables = Vec::from_iter(parts.iter().map(|part| Arc::clone(&part.table)));
+        let (view, mut bytes) = (view_of(&tables, &view).await?, 0);
+        for part in parts {
+            let codec = TableCodec::new(part.table)?;
+            let size = size(&codec, part.access, &view, &session).await?;
+            bytes += u64::from(part.keys) * size.key_bytes;
+            bytes += u64::from(part.values) * size.value_bytes;
         }
-    }
-    Ok(bytes as i64)
+        Ok(bytes as i64)
+    };
+    let bytes = ctx.answer(name, call, || MaybeReady::pending(sum))?;
+    Ok(Datum::Int8(bytes))
 }
 
 fn counted(ctx: &StatementContext, relation: u32, counted: Counted) -> Result<Datum> {
-    let Some(parts) = parts(ctx, relation, counted)? else {
+    let Some(parts) = parts(ctx, relation, counted) else {
         return Ok(Datum::Null);
     };
     let call = Call::Size { relation, counted };
-    let bytes = ctx.answer("a function of sizes", call, || {
-        MaybeReady::pending(count(ctx.view.clone(), ctx.session.clone(), parts))
-    })?;
-    Ok(Datum::Int8(bytes))
+    count(ctx, "a function of sizes", call, parts)
 }
 
 fn database_size(ctx: &StatementContext, database: Option<&Arc<Database>>) -> Result<Datum> {
@@ -126,18 +102,11 @@ fn database_size(ctx: &StatementContext, database: Option<&Arc<Database>>) -> Re
             "database does not exist",
         ));
     };
-    let mut all = Vec::new();
-    for table in ctx.catalog.tables(database.oid) {
-        all.extend(parts_of_table(table, Counted::All)?);
-    }
-    let call = Call::Size {
-        relation: database.oid,
-        counted: Counted::All,
-    };
-    let bytes = ctx.answer("pg_database_size", call, || {
-        MaybeReady::pending(count(ctx.view.clone(), ctx.session.clone(), all))
-    })?;
-    Ok(Datum::Int8(bytes))
+    let (relation, counted) = (database.oid, Counted::All);
+    let tables = ctx.catalog.tables(database.oid);
+    let all = tables.flat_map(|table| parts_of_table(table, counted));
+    let call = Call::Size { relation, counted };
+    count(ctx, "pg_database_size", call, all.collect())
 }
 
 pub(super) fn sizes(to: &mut Register<'_>) {
@@ -191,6 +160,9 @@ pub(super) fn sizes(to: &mut Register<'_>) {
             ))
         },
         ..crate::functions::signature("pg_column_size(any) int4", Volatility::Immutable)
+    });
+    to.immutable("pg_size_bytes", &[Text], Int8, |_, args| {
+        size_bytes(text_at(args, 0)?).map(Datum::Int8)
     });
     to.immutable("pg_size_pretty", &[Int8], Text, |_, args| match &args[0] {
         Datum::Int8(bytes) => Ok(text(&size_pretty(*bytes))),
@@ -248,9 +220,34 @@ pub(crate) fn column_size(value: &Datum) -> usize {
     }
 }
 
+/// Of a number and its unit, such as `1.5 GB`.
+fn size_bytes(size: &str) -> Result<i64> {
+    let invalid = || {
+        let message = format!("invalid size: \"{size}\"");
+        Error::new(SqlState::INVALID_PARAMETER_VALUE, message)
+    };
+    let whole = size.trim();
+    let number = whole.trim_end_matches(|it: char| it.is_ascii_alphabetic());
+    let unit = &whole[number.len()..];
+    let number = Numeric::parse(number.trim_end()).ok_or_else(invalid)?;
+    let is_unit = |name: &&str| name.eq_ignore_ascii_case(unit);
+    let power = UNITS
+        .iter()
+        .position(is_unit)
+        .or(["", "B"].iter().any(is_unit).then_some(0));
+    let power = power.ok_or_else(|| {
+        let hint = "Valid units are \"bytes\", \"B\", \"kB\", \"MB\", \"GB\", \"TB\", and \"PB\".";
+        invalid()
+            .detail(format!("Invalid size unit: \"{unit}\"."))
+            .hint(hint)
+    })?;
+    let bytes = number.mul(&Numeric::from(1_i64 << (10 * power)))?.round(0);
+    let too_large = || Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "bigint out of range");
+    bytes.to_i64().ok_or_else(too_large)
+}
+
 /// Units grow by 1024 once ten of them are there; halves round up (PostgreSQL's rule).
 pub(super) fn size_pretty(bytes: i64) -> String {
-    const UNITS: [&str; 6] = ["bytes", "kB", "MB", "GB", "TB", "PB"];
     let limit: u64 = 10 * 1024;
     let negative = bytes < 0;
     let mut size = bytes.unsigned_abs();

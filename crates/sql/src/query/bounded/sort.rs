@@ -9,6 +9,7 @@ use super::merge::{PIECE_BYTES, merged};
 use super::widths::{batch_bytes, row_bytes};
 use super::{BATCH_ROWS, Plan};
 use crate::context::CancelToken;
+use crate::monitor::databases::Spills;
 use crate::query::errors::external;
 use crate::query::one_input::{OneInput, Passing};
 use crate::query::pool::LITTLE_BYTES;
@@ -67,14 +68,15 @@ impl Passing for Sort {
         partition: usize,
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
-        let metrics = SpillMetrics::new(&ExecutionPlanMetricsSet::new(), partition);
+        let statement = Statement::of(context.session_config().options())?;
+        let all_metrics = ExecutionPlanMetricsSet::new();
+        let metrics = SpillMetrics::new(&all_metrics, partition);
         let step = MemoryConsumer::new("a sort").with_can_spill(true);
         let sorter = Sorter {
             order: self.order.clone(),
             schema: input.schema(),
-            cancel: Statement::of(context.session_config().options())?
-                .cancel
-                .clone(),
+            cancel: statement.cancel.clone(),
+            _spills: Spills::OfStep(Arc::clone(&statement.session), all_metrics),
             memory: step.register(context.memory_pool()),
             disk: SpillManager::new(context.runtime_env(), metrics, input.schema()),
             runs: Vec::new(),
@@ -93,6 +95,7 @@ struct Sorter {
     order: LexOrdering,
     schema: SchemaRef,
     cancel: CancelToken,
+    _spills: Spills,
     memory: MemoryReservation,
     disk: SpillManager,
     runs: Vec<SendableRecordBatchStream>,
