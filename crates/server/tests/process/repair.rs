@@ -52,14 +52,14 @@ async fn fill(client: &Client) {
     assert_eq!(number(client, ends).await, 4);
 }
 
-/// The largest file of rows, once the node has written one.
+/// The newest large file of rows, once the node has written one. Older ones may be compacted already, and are then read by nobody.
 fn table_of(folder: &Path) -> PathBuf {
     let tables = folder.join("data/store/keyspaces/1/tables");
     eventually("the rows are in a table", || {
         let files = fs::read_dir(&tables).ok()?.flatten();
-        let files = files.filter_map(|file| Some((file.metadata().ok()?.len(), file.path())));
-        let (bytes, path) = files.max()?;
-        (bytes > 20_000).then_some(path)
+        let large = files.filter(|file| file.metadata().is_ok_and(|it| it.len() > 20_000));
+        let number = |file: &fs::DirEntry| file.file_name().to_str()?.parse::<u64>().ok();
+        Some(large.max_by_key(number)?.path())
     })
 }
 
