@@ -2,7 +2,7 @@
 
 use crate::numeric::is_sql_space;
 use crate::{Error, Result, SqlState};
-use chrono::{DateTime, NaiveDateTime, Offset, TimeZone as _};
+use chrono::{DateTime, Datelike, NaiveDateTime, Offset, TimeZone as _};
 use std::fmt;
 
 const MICROS_PER_SECOND: i64 = 1_000_000;
@@ -202,8 +202,24 @@ impl fmt::Display for TimeZone {
 /// The calendar library's range is narrower than SQL's; outside it zones no longer change anyway.
 fn naive(micros: i64) -> NaiveDateTime {
     DateTime::from_timestamp_micros(micros.clamp(-NAIVE_LIMIT, NAIVE_LIMIT))
-        .map(|d| d.naive_utc())
+        .map(|d| within_tables(d.naive_utc()))
         .unwrap_or_default()
+}
+
+/// A zone's last rules hold for ever, and its table ends with 2099. A later year is read as the last one before that has
+/// the same calendar.
+fn within_tables(time: NaiveDateTime) -> NaiveDateTime {
+    const LAST_YEAR: i32 = 2099;
+    /// Within a century, every calendar comes up in so many years.
+    const CYCLE_YEARS: i32 = 28;
+    if time.year() <= LAST_YEAR {
+        return time;
+    }
+    let calendar = |time: &NaiveDateTime| (time.weekday(), time.date().leap_year());
+    (0..CYCLE_YEARS)
+        .filter_map(|back| time.with_year(LAST_YEAR - back))
+        .find(|earlier| calendar(earlier) == calendar(&time))
+        .unwrap_or(time)
 }
 
 /// About 200,000 years.

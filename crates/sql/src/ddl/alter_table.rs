@@ -1,6 +1,6 @@
 //! ALTER TABLE.
 //!
-//! The actions of one statement are applied one after the other to the table's descriptor; work on
+//! The actions of one statement are applied one after the other to the table's descriptor, in PostgreSQL's order ([`Pass`]); work on
 //! rows (building, checking, rewriting) follows each action at once.
 
 use super::add_column::add_column;
@@ -25,7 +25,7 @@ use sqlparser::ast::{
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use syntax::TableChange;
+use syntax::{ColumnChange, TableChange};
 use types::{Error, Result};
 
 pub(super) async fn alter_table(
@@ -65,6 +65,8 @@ pub(super) async fn alter_relation(
             if !leaves_work(changes) {
                 d.jobs = None;
             }
+            let mut changes: Vec<&TableChange> = changes.iter().collect();
+            changes.sort_by_key(|change| Pass::of(change));
             for change in changes {
                 let table = d.lock_table(table.oid).await?;
                 super::materialized::check_change(&table, change)?;
@@ -73,6 +75,54 @@ pub(super) async fn alter_relation(
             Ok("ALTER TABLE")
         }
         other => alter_other(d, &other, &name, changes).await,
+    }
+}
+
+/// When an action takes place, wherever it stands in its statement.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Pass {
+    Drop,
+    Retype,
+    AddColumn,
+    SetExpression,
+    SetNotNull,
+    AddKey,
+    AddConstraintOrDefault,
+    Other,
+}
+
+impl Pass {
+    fn of(change: &TableChange) -> Pass {
+        use AlterTableOperation as Table;
+        use ast::{AlterColumnOperation as Column, TableConstraint as Constraint};
+        match change {
+            TableChange::Known(operation) => match operation {
+                Table::DropColumn { .. } | Table::DropConstraint { .. } => Pass::Drop,
+                Table::AddColumn { .. } => Pass::AddColumn,
+                Table::AlterColumn { op, .. } => match op {
+                    Column::DropDefault | Column::DropNotNull => Pass::Drop,
+                    Column::SetDataType { .. } => Pass::Retype,
+                    Column::SetNotNull => Pass::SetNotNull,
+                    _ => Pass::AddConstraintOrDefault,
+                },
+                Table::AddConstraint { constraint, .. } => match constraint {
+                    Constraint::Check(_) | Constraint::ForeignKey(_) => {
+                        Pass::AddConstraintOrDefault
+                    }
+                    _ => Pass::AddKey,
+                },
+                _ => Pass::Other,
+            },
+            TableChange::Column(_, change) => match change {
+                ColumnChange::DropIdentity { .. } | ColumnChange::DropExpression { .. } => {
+                    Pass::Drop
+                }
+                ColumnChange::SetExpression(_) => Pass::SetExpression,
+                ColumnChange::AddIdentity { .. } => Pass::AddConstraintOrDefault,
+                ColumnChange::SetIdentity { .. } | ColumnChange::Tuning => Pass::Other,
+            },
+            _ => Pass::Other,
+        }
     }
 }
 

@@ -435,6 +435,14 @@ async fn add_foreign_key(
             ));
         }
         if !keys_compare(&from.sql_type, &to.sql_type) {
+            if types::cast::can_cast(&from.sql_type, &to.sql_type)
+                == Some(types::cast::CastContext::Implicit)
+            {
+                let (from, to) = (from.sql_type.bare_name(), to.sql_type.bare_name());
+                return Err(Error::unsupported(format!(
+                    "a foreign key from type {from} to {to}"
+                )));
+            }
             return Err(Error::new(
                 SqlState::DATATYPE_MISMATCH,
                 format!("foreign key constraint \"{name}\" cannot be implemented"),

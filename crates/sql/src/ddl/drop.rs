@@ -196,7 +196,8 @@ impl Plan {
 
     fn depend_on_one(&mut self, d: &DdlContext<'_>, table: &Arc<Table>) -> Result<()> {
         for (_, column) in table.live_columns() {
-            if let Some(sequence) = column.owned_sequence {
+            // OWNED BY may have given the sequence of a serial column to another, or to none.
+            if let Some(sequence) = column.owned_sequence.filter(|_| column.identity.is_some()) {
                 self.sequences.insert(sequence);
             }
         }

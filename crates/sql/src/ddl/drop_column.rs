@@ -10,7 +10,7 @@ use super::view_text::views_of_column;
 use super::{index, rewrite, rows};
 use crate::catalog::descriptor::*;
 use crate::catalog::store::NameKind;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use types::Result;
 
 pub(super) async fn drop_column(
@@ -101,7 +101,14 @@ pub(super) async fn drop_column(
         d.free_name(NameKind::Relation, table.schema, &key.name)
             .await?;
     }
-    let sequence = changed.columns[position].owned_sequence.take();
+    let owned = d.catalog.sequences(table.database);
+    let mut sequences: BTreeSet<ObjectId> = owned
+        .filter(|it| it.owned_by == Some((oid, position)))
+        .map(|it| it.oid)
+        .collect();
+    // OWNED BY may have given the sequence of a serial column to another, or to none.
+    let made_for_it = changed.columns[position].owned_sequence.take();
+    sequences.extend(made_for_it.filter(|_| table.columns[position].identity.is_some()));
     let column = &mut changed.columns[position];
     column.dropped = true;
     // PostgreSQL's name for what is left; no user column can have it twice.
@@ -127,7 +134,7 @@ pub(super) async fn drop_column(
     if rekey {
         rewrite::rewrite(d, &table, &new, &BTreeMap::new()).await?;
     }
-    if let Some(sequence) = sequence {
+    for sequence in sequences {
         let sequence = d.lock_sequence(sequence).await?;
         drop_defaults_of(d, &sequence, &what, cascade).await?;
         remove_sequence(d, &sequence).await?;

@@ -96,11 +96,30 @@ impl Method {
             {
                 tuning.classes.insert(at, class);
             }
-            if self.name == "gin" {
+            let is_extended =
+                !tuning.classes.contains_key(&at) && self.plain_class(d, sql_type).is_some();
+            if self.name == "gin" && !is_extended {
                 self.must_accept(tuning.classes.get(&at), sql_type)?;
             }
         }
         Ok(tuning)
+    }
+
+    /// The default class that `btree_gin` or `btree_gist`, if it is installed, has for a plain type.
+    fn plain_class(&self, d: &DdlContext<'_>, sql_type: &SqlType) -> Option<String> {
+        d.catalog
+            .extension_by_name(d.database, &format!("btree_{}", self.name))?;
+        let name = match sql_type.uncollated() {
+            SqlType::Enum(_) => "enum".to_string(),
+            SqlType::Varchar(_) => "text".to_string(),
+            SqlType::Jsonb => return None,
+            other if !other.is_orderable() || "ACPR".contains(other.category()) => return None,
+            other => other.internal_name().to_string(),
+        };
+        Some(match self.name.as_str() {
+            "gist" => format!("gist_{name}_ops"),
+            _ => format!("{name}_ops"),
+        })
     }
 
     /// Whether a class that is built in, or else the default one, takes the type.
@@ -145,6 +164,12 @@ impl Method {
                 .reaches(extension, &d.statement.settings.search_path, schema)
         {
             return Ok(Some(name.to_string()));
+        }
+        if self
+            .plain_class(d, sql_type)
+            .is_some_and(|plain| plain == name)
+        {
+            return Ok(None);
         }
         Err(Error::new(
             SqlState::UNDEFINED_OBJECT,

@@ -306,7 +306,7 @@ pub(super) fn plan_one(
             &select(items, from, statement.selection.cloned())?,
             declared,
         )?;
-        adopt(declared, &query.parameter_types);
+        adopt(declared, &query.used_types);
         tables.extend(query.tables.iter().copied());
         for (set, position) in left {
             if let SetValue::Joined { column, cast } = &mut sets[set].1 {

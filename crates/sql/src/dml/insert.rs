@@ -139,16 +139,6 @@ pub fn plan(
     if !explicit {
         columns = target.shown.clone();
     }
-    let conflict = match &insert.on {
-        None => None,
-        Some(ast::OnInsert::OnConflict(on)) => {
-            let shown = alias
-                .as_ref()
-                .map_or_else(|| table.name.clone(), names::fold);
-            Some(conflict::plan(planner, on, &target, &shown, declared)?)
-        }
-        Some(_) => return Err(Error::syntax("ON DUPLICATE KEY UPDATE is not PostgreSQL")),
-    };
     let mut tables = Vec::new();
     let source = match &insert.source {
         None => {
@@ -164,10 +154,31 @@ pub fn plan(
                     columns: &columns,
                     overriding,
                 };
-                Source::Values(plan_values(planner, rows, to, declared, &mut tables)?)
+                match (
+                    plan_values(planner, &rows, to, declared, &mut tables),
+                    &rows[..],
+                ) {
+                    // A single row may call functions that return sets, as a select list may.
+                    (Err(refusal), [row]) if refusal.state == SqlState::FEATURE_NOT_SUPPORTED => {
+                        let given = row.iter().zip(&columns).filter(|(it, _)| !is_default(it));
+                        let (items, places) = given
+                            .map(|(it, place)| (ast::SelectItem::UnnamedExpr(it.clone()), *place))
+                            .unzip();
+                        columns = places;
+                        let query = super::returning::select(items, Vec::new(), None)?;
+                        declare_selected(&query, &table, (&columns, explicit), declared);
+                        let to = Destination {
+                            table: &table,
+                            columns: &columns,
+                            overriding,
+                        };
+                        plan_query(planner.query(&query, declared)?, to, declared, &mut tables)?
+                    }
+                    (planned, _) => Source::Values(planned?),
+                }
             }
             None => {
-                declare_selected(query, &table, &columns, declared);
+                declare_selected(query, &table, (&columns, explicit), declared);
                 let mut analyzed = planner.query(query, declared)?;
                 analyzed.takes_turns = crate::query::in_order::can_take_turns(&analyzed.plan);
                 check_width(&mut columns, analyzed.columns.len(), explicit, &target)?;
@@ -179,6 +190,17 @@ pub fn plan(
                 plan_query(analyzed, to, declared, &mut tables)?
             }
         },
+    };
+    // After the values, which have the first say in the types of parameters.
+    let conflict = match &insert.on {
+        None => None,
+        Some(ast::OnInsert::OnConflict(on)) => {
+            let shown = alias
+                .as_ref()
+                .map_or_else(|| table.name.clone(), names::fold);
+            Some(conflict::plan(planner, on, &target, &shown, declared)?)
+        }
+        Some(_) => return Err(Error::syntax("ON DUPLICATE KEY UPDATE is not PostgreSQL")),
     };
     let relation = target_factor(planner, &table, name, alias.as_ref());
     let returned = xmax::returning(planner, insert, &target, &relation, declared)?;
@@ -252,29 +274,44 @@ fn values_of(query: &ast::Query) -> Option<Vec<&[ast::Expr]>> {
     }
 }
 
-/// A parameter that is a whole item of the select list takes the type of the column that it goes to.
+/// A parameter that is a whole item of the select list takes the type of the column that it goes to. `are_listed`: the
+/// statement names the columns, so that all get a value.
 fn declare_selected(
     query: &ast::Query,
     table: &Table,
-    columns: &[usize],
+    (columns, are_listed): (&[usize], bool),
     declared: &mut Vec<Option<SqlType>>,
 ) {
     let select = match query.body.as_ref() {
         ast::SetExpr::Select(select) => select,
-        ast::SetExpr::Query(inner) => return declare_selected(inner, table, columns, declared),
+        ast::SetExpr::Query(inner) => {
+            return declare_selected(inner, table, (columns, are_listed), declared);
+        }
         _ => return,
     };
-    for (item, position) in select.projection.iter().zip(columns) {
-        let (ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. }) =
-            item
-        else {
-            return;
-        };
+    fn value<'s>(
+        (item, position): (&'s ast::SelectItem, &usize),
+    ) -> Option<(&'s ast::Expr, usize)> {
+        match item {
+            ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } => {
+                Some((expr, *position))
+            }
+            _ => None,
+        }
+    }
+    let items = &select.projection;
+    let first: Vec<_> = items.iter().zip(columns).map_while(value).collect();
+    // What stands behind a `*` is counted from the end.
+    let rest = items[first.len()..].iter().rev();
+    let last = rest
+        .zip(columns.iter().rev().filter(|_| are_listed))
+        .map_while(value);
+    for (expr, position) in first.iter().copied().chain(last) {
         let number = super::row_query::highest_parameter(expr);
         if matches!(expr, ast::Expr::Value(_)) && (1..=usize::from(u16::MAX)).contains(&number) {
             declared.resize(declared.len().max(number), None);
             declared[number - 1]
-                .get_or_insert_with(|| table.columns[*position].sql_type.without_typmod());
+                .get_or_insert_with(|| table.columns[position].sql_type.without_typmod());
         }
     }
 }
@@ -349,7 +386,7 @@ fn refuse_given(to: Destination<'_>, position: usize) -> Result<()> {
 
 fn plan_values(
     planner: &Planner<'_>,
-    rows: Vec<&[ast::Expr]>,
+    rows: &[&[ast::Expr]],
     to: Destination<'_>,
     declared: &mut Vec<Option<SqlType>>,
     tables: &mut Vec<(u32, u64)>,
@@ -396,7 +433,7 @@ fn plan_query(
     tables: &mut Vec<(u32, u64)>,
 ) -> Result<Source> {
     let Destination { table, columns, .. } = to;
-    adopt(declared, &analyzed.parameter_types);
+    adopt(declared, &analyzed.used_types);
     let mut casts = Vec::with_capacity(columns.len());
     for (number, (found, position)) in analyzed.columns.iter().zip(columns).enumerate() {
         refuse_given(to, *position)?;

@@ -203,7 +203,7 @@ pub(super) fn plan(
         action.keeps_images = returned.is_some();
     }
     *declared = types[..own].to_vec();
-    adopt(declared, &query.parameter_types);
+    adopt(declared, &query.used_types);
     let tables = actions
         .iter()
         .flatten()

@@ -593,17 +593,18 @@ pub(crate) fn known_or_text(known: Option<SqlType>) -> SqlType {
 }
 
 /// Parameter types that a query has found, where nothing was known before.
-fn adopt(declared: &mut Vec<Option<SqlType>>, found: &[SqlType]) {
+fn adopt(declared: &mut Vec<Option<SqlType>>, found: &[Option<SqlType>]) {
     if declared.len() < found.len() {
         declared.resize(found.len(), None);
     }
     for (known, found) in declared.iter_mut().zip(found) {
         // A literal of the statement's text is of unknown type until something needs another.
-        if known
-            .as_ref()
-            .is_none_or(|known| *known == SqlType::Unknown)
+        if found.is_some()
+            && known
+                .as_ref()
+                .is_none_or(|known| *known == SqlType::Unknown)
         {
-            *known = Some(found.clone());
+            known.clone_from(found);
         }
     }
 }

@@ -343,7 +343,10 @@ impl Prepared {
             Ok(needs_no_query(compiled, what)?.0)
         };
         let mut checks = Vec::with_capacity(table.checks.len());
-        for check in &table.checks {
+        // Of several that a row violates, the first by name is told.
+        let mut by_name: Vec<_> = table.checks.iter().collect();
+        by_name.sort_by_key(|check| &check.name);
+        for check in by_name {
             checks.push((
                 check.name.clone(),
                 over(&check.expression, "check constraint")?,

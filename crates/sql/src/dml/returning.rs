@@ -269,7 +269,7 @@ impl Returning {
             self.queries.push(row_query);
             return Ok(());
         };
-        adopt(declared, &query.parameter_types);
+        adopt(declared, &query.used_types);
         self.waits |= values.iter().any(Scalar::waits);
         self.values.extend(values.into_iter().map(Value::Target));
         Ok(())
@@ -356,7 +356,7 @@ impl Returning {
         let Some(scalars) = compile(&places(&wanted)) else {
             return Ok(false);
         };
-        adopt(declared, &query.parameter_types);
+        adopt(declared, &query.used_types);
         query_items.extend(wanted.iter().map(|number| columns[*number].clone()));
         self.columns
             .extend(query.columns.iter().take(count).cloned());
@@ -375,7 +375,7 @@ impl Returning {
         declared: &mut Vec<Option<SqlType>>,
     ) -> Result<()> {
         let query = planner.query(&select(vec![item.clone()], from.to_vec(), None)?, declared)?;
-        adopt(declared, &query.parameter_types);
+        adopt(declared, &query.used_types);
         match item {
             ast::SelectItem::Wildcard(_) | ast::SelectItem::QualifiedWildcard(..) => {
                 // The query's own `*` would hold the target too; name the columns one by one.

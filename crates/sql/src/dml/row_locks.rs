@@ -83,7 +83,7 @@ impl RowLocks {
         declared: &mut Vec<Option<SqlType>>,
     ) -> Result<RowLocks> {
         let analyzed = planner.query(query, declared)?;
-        adopt(declared, &analyzed.parameter_types);
+        adopt(declared, &analyzed.used_types);
         let way = match compile_query(&analyzed) {
             Some(direct) => Way::Direct(Box::new(direct)),
             None => {

@@ -99,7 +99,7 @@ impl RowQuery {
             return Err(Error::internal("a SELECT that is none"));
         };
         let query = planner.query(&select(items, relations.from, None)?, &types)?;
-        adopt(declared, &query.parameter_types[..own]);
+        adopt(declared, &query.used_types[..own]);
         Ok(RowQuery { query, own, places })
     }
 

@@ -114,8 +114,9 @@ fn plan_parts(
     before.cte_tables.clear();
     for cte in &with.cte_tables {
         if changes_rows(&cte.query) || !cte.query.locks.is_empty() {
+            let reached = with_own(&before, with, cte)?;
             let surrounding = Surrounding {
-                with: Some(&before),
+                with: Some(&reached),
                 returned: &returned,
                 ..planner.surrounding
             };
@@ -154,7 +155,7 @@ fn plan_parts(
         let planner = within(planner, surrounding);
         if query.locks.is_empty() {
             let analyzed = planner.query(query, &declared)?;
-            super::adopt(&mut declared, &analyzed.parameter_types);
+            super::adopt(&mut declared, &analyzed.used_types);
             Main::Query(Box::new(analyzed))
         } else {
             Main::Lock(Box::new(RowLocks::plan(&planner, query, &mut declared)?))
@@ -172,6 +173,38 @@ fn plan_parts(
         parts,
         main,
     })
+}
+
+/// The WITH queries that a part may name: those before it, and those in front of its own change. Rows that are computed
+/// once go by their query's name, so no other in the statement may have it.
+fn with_own<'w>(
+    before: &'w ast::With,
+    all: &ast::With,
+    part: &ast::Cte,
+) -> Result<Cow<'w, ast::With>> {
+    fn own_of(part: &ast::Cte) -> Option<&ast::With> {
+        part.query
+            .with
+            .as_ref()
+            .filter(|_| changes_rows(&part.query))
+    }
+    let Some(own) = own_of(part) else {
+        return Ok(Cow::Borrowed(before));
+    };
+    let inner = all.cte_tables.iter().filter_map(own_of);
+    let known = inner.chain([all]).flat_map(|with| &with.cte_tables);
+    let known: Vec<String> = known.map(|it| names::fold(&it.alias.name)).collect();
+    for name in own.cte_tables.iter().map(|it| names::fold(&it.alias.name)) {
+        if known.iter().filter(|other| **other == name).count() > 1 {
+            return Err(Error::unsupported(format!(
+                "a second WITH query named \"{name}\" within a data-modifying one"
+            )));
+        }
+    }
+    let mut both = before.clone();
+    both.recursive |= own.recursive;
+    both.cte_tables.extend(own.cte_tables.iter().cloned());
+    Ok(Cow::Owned(both))
 }
 
 fn within<'a>(planner: &Planner<'a>, surrounding: Surrounding<'a>) -> Planner<'a> {

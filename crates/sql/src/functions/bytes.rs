@@ -22,10 +22,37 @@ pub(super) fn register(registry: &mut Registry) {
     encodings(&mut d);
     lengths_and_parts(&mut d);
     single_bytes(&mut d);
+    binary_forms(&mut d);
     d.strict("bit_count(bytea) int8", |_, args| {
         let ones = |b: &u8| i64::from(b.count_ones());
         Ok(Datum::Int8(bytea(args, 0)?.iter().map(ones).sum()))
     });
+}
+
+/// Values as the protocol sends them.
+fn binary_forms(d: &mut Definitions<'_>) {
+    for signature in [
+        "boolsend(bool) bytea",
+        "int2send(int2) bytea",
+        "int4send(int4) bytea",
+        "int8send(int8) bytea",
+        "float4send(float4) bytea",
+        "float8send(float8) bytea",
+        "numeric_send(numeric) bytea",
+        "textsend(text) bytea",
+        "uuid_send(uuid) bytea",
+        "date_send(date) bytea",
+        "timestamp_send(timestamp) bytea",
+        "timestamptz_send(timestamptz) bytea",
+    ] {
+        d.strict(signature, |_, args| {
+            let mut bytes = Vec::new();
+            for value in args {
+                value.write_binary(&super::operators::type_of_datum(value), &mut bytes);
+            }
+            bytes_datum(bytes)
+        });
+    }
 }
 
 fn bytes_datum(bytes: impl Into<bytes::Bytes>) -> Result<Datum> {
@@ -231,15 +258,47 @@ fn lengths_and_parts(d: &mut Definitions<'_>) {
         bytes_datum(bytea(args, 0)?.iter().rev().copied().collect::<Vec<u8>>())
     });
     d.strict("btrim(bytea, bytea) bytea", |_, args| {
-        let (bytes, set) = (bytea(args, 0)?, bytea(args, 1)?);
-        let start = bytes.iter().take_while(|b| set.contains(b)).count();
-        let end = bytes[start..]
-            .iter()
-            .rev()
-            .take_while(|b| set.contains(b))
-            .count();
-        bytes_datum(bytes.slice(start..bytes.len() - end))
+        trimmed(args, true, true)
     });
+    d.strict("ltrim(bytea, bytea) bytea", |_, args| {
+        trimmed(args, true, false)
+    });
+    d.strict("rtrim(bytea, bytea) bytea", |_, args| {
+        trimmed(args, false, true)
+    });
+    for signature in [
+        "overlay(bytea, bytea, int4) bytea",
+        "overlay(bytea, bytea, int4, int4) bytea",
+    ] {
+        d.strict(signature, overlay);
+    }
+}
+
+fn trimmed(args: &[Datum], leading: bool, trailing: bool) -> Result<Datum> {
+    let (bytes, set) = (bytea(args, 0)?, bytea(args, 1)?);
+    let start = bytes
+        .iter()
+        .take_while(|b| leading && set.contains(b))
+        .count();
+    let rest = bytes[start..].iter().rev();
+    let end = rest.take_while(|b| trailing && set.contains(b)).count();
+    bytes_datum(bytes.slice(start..bytes.len() - end))
+}
+
+fn overlay(_: &crate::context::StatementContext, args: &[Datum]) -> Result<Datum> {
+    let (bytes, new, start) = (bytea(args, 0)?, bytea(args, 1)?, int4(args, 2)?);
+    let count = match args.len() {
+        3 => new.len() as i32,
+        _ => int4(args, 3)?,
+    };
+    let end = start
+        .checked_add(count)
+        .ok_or_else(|| out_of_range("integer out of range"))?;
+    let kept = [
+        slice(&bytes, 1, Some(start.saturating_sub(1)))?,
+        slice(&bytes, end, None)?,
+    ];
+    bytes_datum([bytea(&kept, 0)?, new, bytea(&kept, 1)?].concat())
 }
 
 fn slice(bytes: &bytes::Bytes, start: i32, length: Option<i32>) -> Result<Datum> {

@@ -364,12 +364,6 @@ fn looking(d: &mut Definitions<'_>) {
             json_operators::text_at_path(&args[0], &path_of(args))
         });
     }
-    d.strict("jsonb_exists(jsonb, text) bool", |_, args| {
-        Ok(Datum::Bool(jsonb(args, 0)?.exists(text(args, 1)?)))
-    });
-    d.strict("jsonb_contains(jsonb, jsonb) bool", |_, args| {
-        Ok(Datum::Bool(jsonb(args, 0)?.contains(&jsonb(args, 1)?)))
-    });
 }
 
 fn path_of(args: &[Datum]) -> Vec<&str> {

@@ -24,10 +24,12 @@ pub mod json_operators;
 mod jsonpath;
 mod kernels;
 mod math;
+mod operator_names;
 pub mod operators;
 mod packed;
 mod partitions;
 pub mod pattern;
+pub(crate) mod quantified;
 mod records;
 mod regexp;
 mod server;
@@ -219,6 +221,7 @@ impl Registry {
         streams::register_differences(&mut registry);
         server::register(&mut registry);
         server::register_ages(&mut registry);
+        operator_names::register(&mut registry);
         registry
     }
 

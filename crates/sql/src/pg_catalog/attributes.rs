@@ -21,6 +21,9 @@ pub(super) fn type_columns(sql_type: &SqlType) -> [(&'static str, Datum); 6] {
     };
     let storage = match sql_type {
         SqlType::Numeric(_) => 'm',
+        _ if sql_type.category() == 'I' => 'm',
+        SqlType::Int2Vector | SqlType::OidVector => 'p',
+        _ if types::packed::tsquery::TSQUERY.is(sql_type) => 'p',
         _ if len < 0 => 'x',
         _ => 'p',
     };

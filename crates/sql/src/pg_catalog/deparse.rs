@@ -27,6 +27,14 @@ pub fn default_text(
     match crate::ddl::parse_expression(text) {
         Ok(Expr::Value(value)) => match &value.value {
             Value::SingleQuotedString(text) | Value::EscapedStringLiteral(text) => {
+                let is_respelt = sql_type.is_numeric()
+                    || matches!(
+                        sql_type,
+                        SqlType::Bool | SqlType::Jsonb | SqlType::Interval(_)
+                    );
+                if is_respelt {
+                    return expression_text::shown_constant(text, &sql_type.without_typmod());
+                }
                 format!(
                     "'{}'::{}",
                     text.replace('\'', "''"),
@@ -36,7 +44,9 @@ pub fn default_text(
             Value::Boolean(flag) => flag.to_string(),
             _ => text.to_string(),
         },
-        Ok(expression @ Expr::Function(_)) => name_sequences(catalog, settings, expression),
+        Ok(expression @ Expr::Function(_)) => {
+            expression_text::shown(&name_sequences(catalog, settings, expression), None)
+        }
         _ => expression_text::shown(text, None),
     }
 }

@@ -59,6 +59,11 @@ pub fn shown_of_domain(text: &str, base: &SqlType, pretty: bool) -> String {
     )
 }
 
+/// A string constant that is read as a value of this type.
+pub fn shown_constant(value: &str, sql_type: &SqlType) -> String {
+    Part::constant(value, sql_type).text
+}
+
 fn written(text: &str, writer: &Writer<'_>) -> String {
     if syntax::sql_json::in_own_words(text).is_some() {
         return syntax::readable(text);
@@ -145,11 +150,21 @@ impl Part {
     fn constant(value: &str, to: &SqlType) -> Part {
         let context = FormatContext::default();
         let base = to.without_typmod();
+        // 'now' and its like are read when they are used.
+        let is_word_for_time =
+            base.category() == 'D' && value.trim_start().starts_with(char::is_alphabetic);
         let value = match Datum::parse_text(value, &base, &context) {
-            Ok(parsed) if !base.is_string() => parsed.to_text(&base, &context),
+            Ok(parsed) if !base.is_string() && !is_word_for_time => parsed.to_text(&base, &context),
             _ => value.to_string(),
         };
-        let text = format!("{}::{}", quoted(&value), type_name(to));
+        // These are read back as the same type without it.
+        let is_unsigned = value.starts_with(|first: char| first.is_ascii_digit());
+        let text = match to {
+            SqlType::Bool => (value == "t").to_string(),
+            SqlType::Int4 if is_unsigned => value,
+            SqlType::Numeric(None) if is_unsigned && value.contains('.') => value,
+            _ => format!("{}::{}", quoted(&value), type_name(to)),
+        };
         Part::new(Kind::Simple, text, to.clone())
     }
 }
@@ -618,7 +633,9 @@ impl Writer<'_> {
     }
 
     fn function(&self, function: &Function) -> Option<Part> {
-        let name = object_name(&function.name).pop()?;
+        let mut path = object_name(&function.name);
+        let name = path.pop()?;
+        let schema = path.pop().filter(|schema| schema != "pg_catalog");
         let returned = RETURNS.iter().find(|(known, _)| *known == name);
         let returned = returned.map(|(_, returned)| returned.clone());
         let plain = function.over.is_none() && function.filter.is_none();
@@ -648,9 +665,13 @@ impl Writer<'_> {
                 let takes = first.as_ref().map(SqlType::without_typmod);
                 (name.to_uppercase(), takes, first)
             }
+            "current_time" | "current_timestamp" | "localtime" | "localtimestamp" | "row" => {
+                (name.to_uppercase(), None, None)
+            }
             _ => {
                 let takes = returned.as_ref().map(|_| SqlType::Text);
-                (quote_ident(&name), takes, returned)
+                let path = schema.iter().chain([&name]).map(|part| quote_ident(part));
+                (path.collect::<Vec<_>>().join("."), takes, returned)
             }
         };
         let arguments = arguments.into_iter().map(|argument| {

@@ -70,6 +70,8 @@ pub(crate) struct Binder<'p> {
     pub planner: &'p Planner<'p>,
     pub permission: Permission<'p>,
     parameters: Vec<Option<SqlType>>,
+    /// The numbers of those that were met.
+    used_parameters: BTreeSet<usize>,
     tables: Vec<(ObjectId, u64)>,
     pub volatility: Volatility,
     /// See [`super::planner::AnalyzedQuery::has_effects`].
@@ -97,6 +99,8 @@ pub(crate) struct Binder<'p> {
 
 pub(crate) struct Parts {
     pub parameter_types: Vec<SqlType>,
+    /// See [`super::planner::AnalyzedQuery::used_types`].
+    pub used_types: Vec<Option<SqlType>>,
     pub tables: Vec<(ObjectId, u64)>,
     pub volatility: Volatility,
     /// See [`super::planner::AnalyzedQuery::has_effects`].
@@ -111,6 +115,7 @@ impl<'p> Binder<'p> {
             planner,
             permission: Permission::new(planner),
             parameters,
+            used_parameters: BTreeSet::new(),
             tables: Vec::new(),
             volatility: Volatility::Immutable,
             has_effects: false,
@@ -130,12 +135,14 @@ impl<'p> Binder<'p> {
 
     /// What was found along the way. Parameters whose type nothing decided are text.
     pub fn finish(self) -> Parts {
+        let parameter_types = self.parameters.into_iter().map(crate::dml::known_or_text);
+        let parameter_types: Vec<SqlType> = parameter_types.collect();
+        let used_types = (1..)
+            .zip(&parameter_types)
+            .map(|(number, own)| self.used_parameters.contains(&number).then(|| own.clone()));
         Parts {
-            parameter_types: self
-                .parameters
-                .into_iter()
-                .map(crate::dml::known_or_text)
-                .collect(),
+            used_types: used_types.collect(),
+            parameter_types,
             tables: self.tables,
             volatility: self.volatility,
             has_effects: self.has_effects,
@@ -249,6 +256,7 @@ impl<'p> Binder<'p> {
                     format!("there is no parameter {text}"),
                 )
             })?;
+        self.used_parameters.insert(number);
         if self.parameters.len() < number {
             self.parameters.resize(number, None);
         }

@@ -6,7 +6,7 @@ use types::{Error, SqlType};
 const FUNCTIONS: &[(&str, &str)] = &[
     (
         "full-text search",
-        " ts_rewrite ts_filter tsquery_phrase ts_stat ts_debug ts_lexize ts_parse",
+        "ts_rewrite ts_stat ts_debug ts_lexize ts_parse",
     ),
     ("a file on the server", "lo_import lo_export"),
     (

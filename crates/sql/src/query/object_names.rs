@@ -2,6 +2,7 @@
 
 use crate::catalog::Catalog;
 use crate::context::ExprSettings;
+use crate::ddl::quote_ident;
 use crate::pg_catalog::{function_names, type_names};
 use std::sync::Arc;
 use types::{Datum, Error, FormatContext, Result, SqlState, SqlType};
@@ -151,9 +152,9 @@ pub fn show(oid: u32, from: &SqlType, catalog: &Catalog, settings: &ExprSettings
         SqlType::Regnamespace => match oid {
             crate::catalog::descriptor::PG_CATALOG_OID => Some("pg_catalog".into()),
             crate::catalog::descriptor::INFORMATION_SCHEMA_OID => Some("information_schema".into()),
-            _ => catalog.schema(oid).map(|s| quote(&s.name)),
+            _ => catalog.schema(oid).map(|s| quote_ident(&s.name)),
         },
-        SqlType::Regrole => catalog.role(oid).map(|r| quote(&r.name)),
+        SqlType::Regrole => catalog.role(oid).map(|r| quote_ident(&r.name)),
         SqlType::Regproc => function_names::name_of(oid)
             .map(str::to_string)
             .or_else(|| Some(catalog.routine_name(&settings.search_path, catalog.routine(oid)?))),
@@ -194,23 +195,14 @@ fn relation_name(oid: u32, catalog: &Catalog, settings: &ExprSettings) -> Option
         .resolve(database, &settings.search_path, None, &name)
         .is_some_and(|found| found.oid() == oid);
     if visible {
-        return Some(quote(&name));
+        return Some(quote_ident(&name));
     }
     let schema = catalog.schema(schema)?;
-    Some(format!("{}.{}", quote(&schema.name), quote(&name)))
-}
-
-/// An identifier, quoted if it needs to be.
-pub fn quote(name: &str) -> String {
-    let plain = name
-        .bytes()
-        .enumerate()
-        .all(|(i, b)| b.is_ascii_lowercase() || b == b'_' || (i > 0 && b.is_ascii_digit()));
-    if plain && !name.is_empty() {
-        name.to_string()
-    } else {
-        format!("\"{}\"", name.replace('"', "\"\""))
-    }
+    Some(format!(
+        "{}.{}",
+        quote_ident(&schema.name),
+        quote_ident(&name)
+    ))
 }
 
 /// Splits `schema."Name"` into folded parts.

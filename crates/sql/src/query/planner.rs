@@ -41,6 +41,8 @@ pub struct AnalyzedQuery {
     /// What the client sees. Names may repeat; the plan's own are unique.
     pub columns: Arc<[ResultColumn]>,
     pub parameter_types: Vec<SqlType>,
+    /// The same without those that it does not use, whose types other parts of its statement may decide.
+    pub used_types: Vec<Option<SqlType>>,
     /// Tables and views it depends on, with their versions.
     pub tables: Vec<(ObjectId, u64)>,
     pub volatility: Volatility,
@@ -166,6 +168,7 @@ impl<'a> Planner<'a> {
             plan,
             columns,
             parameter_types: parts.parameter_types,
+            used_types: parts.used_types,
             tables: parts.tables,
             volatility: parts.volatility,
             has_effects: parts.has_effects,
@@ -249,6 +252,8 @@ impl<'a> Planner<'a> {
             }
             schema.fields = fields.into();
         }
+        // As a string the name would be parsed: folded, and cut at its dots.
+        let alias = datafusion::common::TableReference::bare(alias);
         DFSchema::try_from_qualified_schema(alias, &schema).map_err(super::errors::from_datafusion)
     }
 }

@@ -295,7 +295,53 @@ impl Binder<'_> {
         if super::comparisons::is_pattern_operator(&symbol) {
             return self.matches_elements(value, list, &symbol, all);
         }
-        Err(Error::unsupported(format!("{op} ANY or ALL of an array")))
+        self.operator_on_elements(&symbol, value, list, element, all)
+    }
+
+    /// `value op ANY | ALL (list)` with an operator of the registry.
+    fn operator_on_elements(
+        &mut self,
+        symbol: &str,
+        value: Typed,
+        list: Typed,
+        element: SqlType,
+        all: bool,
+    ) -> Result<Typed> {
+        use super::functions::FunctionUdf;
+        use crate::functions::quantified;
+        // The call for one element tells which operator is meant.
+        let one = Typed::new(literal(&Datum::Null, &element)?, element);
+        let one = self.operator(symbol, value, one)?;
+        if one.ty != SqlType::Bool {
+            return Err(Error::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                "op ANY/ALL (array) requires operator to yield boolean",
+            ));
+        }
+        let refused = || Error::unsupported(format!("{symbol} ANY or ALL of an array"));
+        let Expr::ScalarFunction(call) = &one.expr else {
+            return Err(refused());
+        };
+        let chosen = FunctionUdf::of(&call.func).ok_or_else(refused)?;
+        let (Some((function, constants)), [value, _], [left, right]) = (
+            quantified::of(&chosen.function, all),
+            &call.args[..],
+            &chosen.argument_types[..],
+        ) else {
+            return Err(refused());
+        };
+        if right.is_array() {
+            return Err(refused());
+        }
+        let list = self.coerce(list, &SqlType::array_of(right.clone()), false)?;
+        let mut types = vec![left.clone(), list.ty];
+        let mut arguments = vec![value.clone(), list.expr];
+        for (constant, sql_type) in constants {
+            arguments.push(literal(&constant, &sql_type)?);
+            types.push(sql_type);
+        }
+        let call = FunctionUdf::new(Arc::new(function), types, SqlType::Bool);
+        Ok(Typed::new(call.call(arguments), SqlType::Bool))
     }
 
     fn array_comparison(

@@ -13,8 +13,8 @@ use crate::direct::{Input, Scalar};
 use crate::functions::{ScalarFunction, Volatility, signature};
 use crate::routines::{Callee, Evaluation, Variables, program};
 use datafusion::common::DFSchema;
-
-use datafusion::logical_expr::Expr;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::logical_expr::{Expr, Volatility as DfVolatility};
 use sqlparser::ast;
 use std::sync::Arc;
 use syntax::procedural::Conflict;
@@ -333,16 +333,22 @@ impl Binder<'_> {
                 "trigger functions can only be called as triggers",
             ));
         }
-        self.saw_volatility(routine.volatility);
-        if let Some(body) = self.inlined(&callee) {
+        if let Some((body, is_immutable)) = self.inlined(&callee) {
+            // As in PostgreSQL it is the body that counts then, so that an index can have the call.
+            let volatility = match is_immutable {
+                true => Volatility::Immutable,
+                false => routine.volatility,
+            };
+            self.saw_volatility(volatility);
             callee.evaluation = Evaluation::Inline(body);
-            return Ok(call_of(callee, arguments));
+            return Ok(call_of(callee, volatility, arguments));
         }
+        self.saw_volatility(routine.volatility);
         let is_constant = routine.volatility != Volatility::Volatile
             && arguments
                 .iter()
                 .all(|it| without_rows(&it.expr).is_some_and(|it| !it.is_volatile()));
-        let call = call_of(callee.clone(), arguments);
+        let call = call_of(callee.clone(), routine.volatility, arguments);
         let around = &self.planner.surrounding;
         let mut calls = around.calls.map(|calls| calls.lock());
         calls
@@ -371,14 +377,15 @@ impl Binder<'_> {
                 .extend(known.is_none().then_some((call.expr, scalar)));
             callee.label = format!("{}.{place}", callee.label);
             callee.evaluation = Evaluation::Constant(place);
-            return Ok(call_of(callee, Vec::new()));
+            return Ok(call_of(callee, routine.volatility, Vec::new()));
         }
         self.has_effects = true;
         Ok(call)
     }
 
-    /// The body of a function that is one expression of SQL and needs no session. What is wrong with a body is said when it runs.
-    fn inlined(&mut self, callee: &Callee) -> Option<Scalar> {
+    /// The body of a function that is one expression of SQL and needs no session, and whether that is immutable. What is wrong
+    /// with a body is said when it runs.
+    fn inlined(&mut self, callee: &Callee) -> Option<(Scalar, bool)> {
         let routine = &callee.routine;
         let mut within = self
             .planner
@@ -426,7 +433,10 @@ impl Binder<'_> {
         if binder.has_effects || binder.acts.is_some() || !body.ty.same_base(&callee.returns) {
             return None;
         }
-        without_rows(&variables.in_place(body.expr)?).filter(|body| !body.waits())
+        let is_immutable =
+            [binder.volatility, volatility(&body.expr)] == [Volatility::Immutable; 2];
+        let body = without_rows(&variables.in_place(body.expr)?)?;
+        (!body.waits()).then_some((body, is_immutable))
     }
 }
 
@@ -434,6 +444,25 @@ pub(super) fn arguments_of(call: &ast::Function) -> &[ast::FunctionArg] {
     match &call.args {
         ast::FunctionArguments::List(list) => &list.args,
         _ => &[],
+    }
+}
+
+/// The most that any function in the expression can change.
+pub fn volatility(expr: &Expr) -> Volatility {
+    let mut found = Volatility::Immutable;
+    let walked = expr.apply(|part| {
+        if let Expr::ScalarFunction(call) = part {
+            found = match (call.func.signature().volatility, found) {
+                (_, Volatility::Volatile) | (DfVolatility::Volatile, _) => Volatility::Volatile,
+                (_, Volatility::Stable) | (DfVolatility::Stable, _) => Volatility::Stable,
+                _ => Volatility::Immutable,
+            };
+        }
+        Ok(TreeNodeRecursion::Continue)
+    });
+    match walked {
+        Ok(_) => found,
+        Err(_) => Volatility::Volatile,
     }
 }
 
@@ -448,12 +477,12 @@ pub fn without_rows(expr: &Expr) -> Option<Scalar> {
     )
 }
 
-fn call_of(callee: Callee, arguments: Vec<Typed>) -> Typed {
+fn call_of(callee: Callee, volatility: Volatility, arguments: Vec<Typed>) -> Typed {
     let returns = match callee.routine.returns_set {
         true => SqlType::Array(Box::new(callee.returns.clone())),
         false => callee.returns.clone(),
     };
-    let plain = signature("routine() text", callee.routine.volatility);
+    let plain = signature("routine() text", volatility);
     let function = ScalarFunction {
         strict: callee.routine.strict,
         callee: Some(Arc::new(callee)),

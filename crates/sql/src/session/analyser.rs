@@ -6,15 +6,15 @@ use crate::catalog::descriptor::{ObjectId, Table};
 use crate::context::{ExprSettings, StatementContext};
 use crate::ddl::analysis::{Analysed, Analyser, RowExpression};
 use crate::direct::{Input, Scalar};
-use crate::functions::Volatility;
 use crate::instance::Instance;
 use crate::query::permission::{ColumnId, Noting};
 use crate::query::returned::Surrounding;
+use crate::query::routine_calls::volatility;
 use crate::query::{CastContext, Planner};
 use crate::response::ResultColumn;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::logical_expr::{Expr, Volatility as DfVolatility};
+use datafusion::logical_expr::Expr;
 use sqlparser::ast;
 use std::sync::Arc;
 use types::{Datum, Error, Result, SqlState, SqlType};
@@ -44,25 +44,6 @@ impl RowExpression for Compiled {
 
     fn evaluate(&self, row: &[Datum], ctx: &StatementContext) -> Result<Datum> {
         self.0.eval(row, &[], ctx)
-    }
-}
-
-/// The most that any function in the expression can change.
-fn volatility(expr: &Expr) -> Volatility {
-    let mut found = Volatility::Immutable;
-    let walked = expr.apply(|part| {
-        if let Expr::ScalarFunction(call) = part {
-            found = match (call.func.signature().volatility, found) {
-                (_, Volatility::Volatile) | (DfVolatility::Volatile, _) => Volatility::Volatile,
-                (_, Volatility::Stable) | (DfVolatility::Stable, _) => Volatility::Stable,
-                _ => Volatility::Immutable,
-            };
-        }
-        Ok(TreeNodeRecursion::Continue)
-    });
-    match walked {
-        Ok(_) => found,
-        Err(_) => Volatility::Volatile,
     }
 }
 

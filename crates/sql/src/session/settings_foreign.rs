@@ -32,6 +32,7 @@ pub(super) const FOREIGN: &[Definition] = &[
     silent("enable_partition_pruning", Kind::Bool, "on"),
     silent("enable_partitionwise_aggregate", Kind::Bool, "off"),
     silent("enable_partitionwise_join", Kind::Bool, "off"),
+    silent("enable_presorted_aggregate", Kind::Bool, "on"),
     silent("enable_tidscan", Kind::Bool, "on"),
     silent("from_collapse_limit", Kind::Integer(1, 2147483647), "8"),
     silent("geqo_effort", Kind::Integer(1, 10), "5"),
@@ -125,6 +126,8 @@ pub(super) const FOREIGN: &[Definition] = &[
     silent("tcp_keepalives_idle", Kind::Integer(0, 2147483647), "0"),
     silent("tcp_keepalives_interval", Kind::Integer(0, 2147483647), "0"),
     silent("tcp_user_timeout", Kind::Milliseconds, "0"),
+    silent("temp_file_limit", Kind::Text, "-1"),
+    silent("temp_tablespaces", Kind::Text, ""),
     silent("track_activities", Kind::Bool, "on"),
     silent("track_counts", Kind::Bool, "on"),
     silent(

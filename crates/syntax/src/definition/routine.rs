@@ -169,27 +169,38 @@ impl Parser<'_> {
 
     fn create_routine(&mut self, kind: RoutineKind, or_replace: bool) -> Result<CreateRoutine> {
         let name = self.function_name_to_find()?;
-        if kind == RoutineKind::Aggregate && (self.is(2, Symbol::Equal) || self.is(1, Symbol::Star))
-        {
-            return Err(Error::unsupported(
-                "CREATE AGGREGATE without a list of arguments",
-            ));
+        if kind == RoutineKind::Aggregate && self.is(1, Symbol::Star) {
+            return Err(Error::unsupported("an aggregate without arguments"));
         }
+        // In the old form the one argument is among the options.
+        let is_old_form = kind == RoutineKind::Aggregate && self.is(2, Symbol::Equal);
         let mut create = CreateRoutine {
             kind,
             or_replace,
             name,
-            parameters: self.parameters()?,
+            parameters: match is_old_form {
+                true => Vec::new(),
+                false => self.parameters()?,
+            },
             returns: None,
             returns_set: false,
             options: Vec::new(),
         };
         if kind == RoutineKind::Aggregate {
-            create.options = self
-                .in_parens(Self::aggregate_option)?
-                .into_iter()
-                .flatten()
-                .collect();
+            let options = self.in_parens(|p| {
+                if !(is_old_form && p.eat_word("basetype")) {
+                    return p.aggregate_option();
+                }
+                p.expect(Symbol::Equal)?;
+                create.parameters.push(Parameter {
+                    mode: Mode::In,
+                    name: None,
+                    declared: p.declared_type()?,
+                    default: None,
+                });
+                Ok(None)
+            })?;
+            create.options = options.into_iter().flatten().collect();
             return Ok(create);
         }
         if kind == RoutineKind::Function && !self.is(1, K::Null) && self.eat(K::Returns) {
@@ -248,8 +259,8 @@ impl Parser<'_> {
         let name = folded(&self.label()?);
         let has_value = self.eat(Symbol::Equal);
         Ok(Some(match name.as_str() {
-            "sfunc" => RoutineOption::Transition(self.function_name_to_find()?),
-            "finalfunc" => RoutineOption::Final(self.function_name_to_find()?),
+            "sfunc" => RoutineOption::Transition(self.aggregate_function()?),
+            "finalfunc" => RoutineOption::Final(self.aggregate_function()?),
             "stype" => RoutineOption::State(self.declared_type()?),
             "initcond" => RoutineOption::Initial(self.any_constant()?),
             "parallel" => self.parallel()?,
@@ -264,6 +275,15 @@ impl Parser<'_> {
                 )));
             }
         }))
+    }
+
+    /// Types behind the name mean nothing: the aggregate's own choose the function.
+    fn aggregate_function(&mut self) -> Result<ObjectName> {
+        let name = self.function_name_to_find()?;
+        if self.at(Symbol::LeftParen) {
+            self.parameters()?;
+        }
+        Ok(name)
     }
 
     fn parallel(&mut self) -> Result<RoutineOption> {

@@ -230,6 +230,7 @@ impl Parser<'_> {
         if !self.at(K::From) {
             expr = Some(self.expression()?);
         }
+        let names_characters = expr.is_some();
         if self.eat(K::From) {
             trim_where = match (trim_where, &expr) {
                 (None, None) => Some(TrimWhereField::Both),
@@ -240,10 +241,11 @@ impl Parser<'_> {
         }
         let mut trim_characters = None;
         if self.eat(Symbol::Comma) {
-            if trim_what.is_some() {
-                return Err(Error::unsupported("TRIM of a list"));
+            match trim_what {
+                None => trim_characters = Some(self.expressions()?),
+                Some(_) if names_characters => return Err(Error::unsupported("TRIM of a list")),
+                Some(_) => trim_what = Some(Box::new(self.expression()?)),
             }
-            trim_characters = Some(self.expressions()?);
         }
         self.expect(Symbol::RightParen)?;
         let Some(expr) = expr else {

@@ -4,7 +4,7 @@ use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, TokenKind};
 use crate::parser::Parser;
 use sqlparser::ast::{
-    Expr, Join, JoinConstraint, JoinOperator, ObjectName, Query, SetExpr, TableAlias,
+    Expr, Join, JoinConstraint, JoinOperator, LimitClause, ObjectName, Query, SetExpr, TableAlias,
     TableAliasColumnDef, TableFactor, TableFunctionArgs, TableSample, TableSampleKind,
     TableSampleMethod, TableSampleModifier, TableSampleQuantity, TableSampleSeed,
     TableSampleSeedModifier, TableWithJoins,
@@ -382,8 +382,44 @@ impl Parser<'_> {
         }))
     }
 
+    /// `TABLESAMPLE SYSTEM_ROWS (n)` as the first rows of a random order.
+    fn random_rows(&mut self, name: ObjectName, alias: Option<TableAlias>) -> Result<TableFactor> {
+        self.next();
+        self.next();
+        self.expect(Symbol::LeftParen)?;
+        let count = self.expression()?;
+        self.expect(Symbol::RightParen)?;
+        let alias = alias.or_else(|| {
+            Some(TableAlias {
+                explicit: true,
+                name: name.0.last()?.as_ident()?.clone(),
+                columns: Vec::new(),
+                at: None,
+            })
+        });
+        let mut subquery = crate::query("SELECT * FROM t ORDER BY pg_catalog.random()")?;
+        if let SetExpr::Select(select) = subquery.body.as_mut() {
+            select.from[0].relation = table(name, None);
+        }
+        subquery.limit_clause = Some(LimitClause::LimitOffset {
+            limit: Some(count),
+            offset: None,
+            limit_by: Vec::new(),
+        });
+        Ok(TableFactor::Derived {
+            lateral: false,
+            subquery,
+            alias,
+            sample: None,
+        })
+    }
+
     fn sampled(&mut self, name: ObjectName) -> Result<TableFactor> {
-        let mut factor = table(name, self.table_alias(false)?);
+        let alias = self.table_alias(false)?;
+        if self.at(K::Tablesample) && self.is_word(1, "system_rows") {
+            return self.random_rows(name, alias);
+        }
+        let mut factor = table(name, alias);
         if self.eat(K::Tablesample) {
             let method = self.free_word()?;
             let method = match method.value.to_ascii_lowercase().as_str() {

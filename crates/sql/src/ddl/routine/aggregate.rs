@@ -126,7 +126,7 @@ fn part(d: &DdlContext<'_>, name: &ObjectName, types: &[u32]) -> Result<Part> {
         ),
         strict: function.strict,
         returns: routine
-            .filter(|_| pseudo::is_polymorphic(types[0]))
+            .filter(|it| pseudo::is_polymorphic(types[0]) || !pseudo::is_polymorphic(it.returns))
             .map_or(returns.oid(), |it| it.returns),
     })
 }

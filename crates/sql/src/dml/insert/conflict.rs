@@ -301,8 +301,8 @@ fn infer_clause(
         None => Vec::new(),
     };
     let column_key = |position: usize| {
-        let name = Column::new(Some(table.name.as_str()), &table.columns[position].name);
-        Expr::Column(name)
+        let relation = datafusion::common::TableReference::bare(table.name.as_str());
+        Expr::Column(Column::new(Some(relation), &table.columns[position].name))
     };
     let same =
         |own: &[Expr]| own.iter().all(|k| keys.contains(k)) && keys.iter().all(|k| own.contains(k));

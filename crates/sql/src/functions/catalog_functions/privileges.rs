@@ -184,6 +184,10 @@ fn any_of(list: &str, holds: impl Fn(&str, bool) -> Option<bool>) -> Result<Datu
 /// `held`: privileges and their options, for each object or column that counts.
 fn answer(list: &str, possible: Privileges, held: &[[Privileges; 2]]) -> Result<Datum> {
     let any = any_of(list, |name, option| {
+        // A privilege of tables that nobody has any more.
+        if name == "RULE" && possible.has_any(Privileges::TRIGGER) {
+            return Some(false);
+        }
         let wanted = Privileges::named(name).filter(|it| possible.has_any(*it))?;
         Some(
             held.iter()

@@ -124,6 +124,13 @@ pub const AVAILABLE: &[Available] = &[
         register: |_| {},
     },
     Available {
+        name: "tsm_system_rows",
+        version: "1.0",
+        comment: "TABLESAMPLE method which accepts number of rows as a limit",
+        refused: "",
+        register: |_| {},
+    },
+    Available {
         name: "unaccent",
         version: "1.1",
         comment: "text search dictionary that removes accents",

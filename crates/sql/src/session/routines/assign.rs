@@ -27,6 +27,8 @@ impl Frame<'_> {
             (Datum::Record(record), SqlType::Composite(to)) => {
                 self.record_of(record.values.clone(), &record.row_type, to)
             }
+            // A literal in a row.
+            _ if *from == SqlType::Unknown => self.convert(value, &SqlType::Text, to),
             _ if can_cast(from, to, CastContext::Assignment) => {
                 cast_datum(&value, from, to, false, format, &self.ctx)
             }

@@ -200,7 +200,13 @@ impl Frame<'_> {
             self.set(*parameter, value, planned.value_type())?;
         }
         let (planned, params) = self.prepare(&open.sql).await?;
-        let Statement::Query(query) = &planned.prepared.statement else {
+        let (prepared, params) = match &planned.prepared.statement {
+            Statement::Execute { name, arguments } => {
+                Box::pin(self.session.with_arguments(name, arguments)).await?
+            }
+            _ => (std::sync::Arc::clone(&planned.prepared), params),
+        };
+        let Statement::Query(query) = &prepared.statement else {
             return Err(Error::unsupported(
                 "a cursor over a statement that is no query",
             ));
@@ -215,7 +221,7 @@ impl Frame<'_> {
             .unwrap_or_else(|| format!("<unnamed portal {}>", self.session.cursors_declared + 1));
         let params = self.enter_statement(&planned, params);
         self.session
-            .run_declare(&name, hold, open.scroll, query, &planned.prepared, &params)
+            .run_declare(&name, hold, open.scroll, query, &prepared, &params)
             .await?;
         self.set(
             open.cursor,

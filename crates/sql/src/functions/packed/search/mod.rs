@@ -5,7 +5,7 @@ use crate::functions::define::*;
 use crate::functions::typed::typed;
 use crate::functions::typed::{Argument, Texts};
 use types::packed::regconfig::SearchConfig;
-use types::packed::tsquery::{Joint, TsQuery};
+use types::packed::tsquery::{Joint, MAX_DISTANCE, TsQuery};
 use types::packed::tsvector::{self, TsVector};
 use types::{Datum, Error, Result, SqlState};
 
@@ -187,6 +187,14 @@ fn vectors(d: &mut Definitions<'_>) {
             a.0.into_iter().filter(|(own, _)| own != lexeme).collect()
         )),
     );
+    d.strict(
+        "ts_delete(tsvector, text[]) tsvector",
+        typed!(|a: TsVector, lexemes: Texts| without(a, &lexemes)),
+    );
+    d.strict(
+        "ts_filter(tsvector, char[]) tsvector",
+        typed!(|a: TsVector, letters: Texts| of_weights(a, &letters)?),
+    );
     for signature in [
         "op ||(tsvector, tsvector) tsvector",
         "tsvector_concat(tsvector, tsvector) tsvector",
@@ -219,6 +227,10 @@ fn operators(d: &mut Definitions<'_>) {
         "op <->(tsquery, tsquery) tsquery",
         typed!(|a: TsQuery, b: TsQuery| a.join(Joint::Phrase(1), b)?),
     );
+    d.strict(
+        "tsquery_phrase(tsquery, tsquery, int4) tsquery",
+        typed!(|a: TsQuery, b: TsQuery, distance: i32| a.join(phrase(distance)?, b)?),
+    );
     d.strict("op !!u(tsquery) tsquery", typed!(|a: TsQuery| a.negated()?));
     d.strict(
         "numnode(tsquery) int4",
@@ -250,9 +262,49 @@ fn bare(lexemes: impl Iterator<Item = String>) -> TsVector {
     TsVector(lexemes.map(|lexeme| (lexeme, Default::default())).collect())
 }
 
-fn weighted(mut a: TsVector, letter: &str, only: Option<Texts>) -> Result<TsVector> {
+fn phrase(distance: i32) -> Result<Joint> {
+    let fitting = u16::try_from(distance)
+        .ok()
+        .filter(|it| *it <= MAX_DISTANCE);
+    fitting.map(Joint::Phrase).ok_or_else(|| {
+        invalid(format!(
+            "distance in phrase operator must be an integer value between zero and {MAX_DISTANCE} inclusive"
+        ))
+    })
+}
+
+fn without(mut a: TsVector, lexemes: &Texts) -> TsVector {
+    for lexeme in lexemes.iter().flatten() {
+        a.0.remove(lexeme);
+    }
+    a
+}
+
+fn of_weights(mut a: TsVector, letters: &Texts) -> Result<TsVector> {
+    let mut wanted = [false; tsvector::WEIGHTS.len()];
+    for letter in letters {
+        let letter = letter.as_ref().ok_or_else(|| {
+            Error::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                "weight array may not contain nulls",
+            )
+        })?;
+        wanted[usize::from(weight_of(letter)?)] = true;
+    }
+    a.0.retain(|_, positions| {
+        positions.retain(|_, weight| wanted[usize::from(*weight)]);
+        !positions.is_empty()
+    });
+    Ok(a)
+}
+
+fn weight_of(letter: &str) -> Result<u8> {
     let weight = letter.chars().next().and_then(tsvector::weight);
-    let weight = weight.ok_or_else(|| invalid(format!("unrecognized weight: \"{letter}\"")))?;
+    weight.ok_or_else(|| invalid(format!("unrecognized weight: \"{letter}\"")))
+}
+
+fn weighted(mut a: TsVector, letter: &str, only: Option<Texts>) -> Result<TsVector> {
+    let weight = weight_of(letter)?;
     for (lexeme, positions) in &mut a.0 {
         if only
             .as_ref()

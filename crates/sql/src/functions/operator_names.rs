@@ -1,0 +1,70 @@
+//! Operators under the names of their functions. Aggregates are defined by those, and drivers that take `?` for a parameter
+//! call them in the operators' place.
+
+use super::define::constant;
+use super::{Registry, ScalarFunction, operator_function};
+
+const NAMES: &[(&str, &str)] = &[
+    ("||", "textcat(text, text) text"),
+    ("||", "byteacat(bytea, bytea) bytea"),
+    ("||", "jsonb_concat(jsonb, jsonb) jsonb"),
+    ("-", "jsonb_delete(jsonb, text) jsonb"),
+    ("-", "jsonb_delete(jsonb, int4) jsonb"),
+    ("#-", "jsonb_delete_path(jsonb, text[]) jsonb"),
+    ("?", "jsonb_exists(jsonb, text) bool"),
+    ("?|", "jsonb_exists_any(jsonb, text[]) bool"),
+    ("?&", "jsonb_exists_all(jsonb, text[]) bool"),
+    ("@>", "jsonb_contains(jsonb, jsonb) bool"),
+    ("<@", "jsonb_contained(jsonb, jsonb) bool"),
+    ("->", "jsonb_object_field(jsonb, text) jsonb"),
+    ("->>", "jsonb_object_field_text(jsonb, text) text"),
+    ("->", "jsonb_array_element(jsonb, int4) jsonb"),
+    ("->>", "jsonb_array_element_text(jsonb, int4) text"),
+    ("->", "json_object_field(json, text) json"),
+    ("->>", "json_object_field_text(json, text) text"),
+    ("->", "json_array_element(json, int4) json"),
+    ("->>", "json_array_element_text(json, int4) text"),
+    ("@>", "arraycontains(anyarray, anyarray) bool"),
+    ("<@", "arraycontained(anyarray, anyarray) bool"),
+    ("&&", "arrayoverlap(anyarray, anyarray) bool"),
+    ("~", "textregexeq(text, text) bool"),
+    ("~*", "texticregexeq(text, text) bool"),
+    ("&&", "tsquery_and(tsquery, tsquery) tsquery"),
+    ("||", "tsquery_or(tsquery, tsquery) tsquery"),
+    ("<->", "tsquery_phrase(tsquery, tsquery) tsquery"),
+    ("@@", "ts_match_vq(tsvector, tsquery) bool"),
+    ("+", "interval_pl(interval, interval) interval"),
+    ("+", "int4pl(int4, int4) int4"),
+    ("-", "int4mi(int4, int4) int4"),
+    ("*", "int4mul(int4, int4) int4"),
+    ("/", "int4div(int4, int4) int4"),
+    ("+", "int8pl(int8, int8) int8"),
+    ("-", "int8mi(int8, int8) int8"),
+    ("*", "int8mul(int8, int8) int8"),
+    ("/", "int8div(int8, int8) int8"),
+    ("+", "float8pl(float8, float8) float8"),
+    ("-", "float8mi(float8, float8) float8"),
+    ("*", "float8mul(float8, float8) float8"),
+    ("/", "float8div(float8, float8) float8"),
+    ("+", "numeric_add(numeric, numeric) numeric"),
+    ("-", "numeric_sub(numeric, numeric) numeric"),
+    ("*", "numeric_mul(numeric, numeric) numeric"),
+    ("/", "numeric_div(numeric, numeric) numeric"),
+];
+
+/// After all operators.
+pub(super) fn register(registry: &mut Registry) {
+    for (symbol, signature) in NAMES {
+        let named = constant(signature);
+        let mut operators = registry.overloads(&operator_function(symbol)).iter();
+        if let Some(operator) = operators.find(|it| it.arguments == named.arguments) {
+            let function = ScalarFunction {
+                name: named.name,
+                returns: named.returns,
+                kernel: None,
+                ..operator.clone()
+            };
+            registry.add(function);
+        }
+    }
+}
