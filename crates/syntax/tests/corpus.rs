@@ -69,6 +69,8 @@ const DIFFERENT: &[(&str, &str)] = &[
     ("(LIKE t)", "the same"),
     ("(LIKE items)", "the same"),
     ("(LIKE words)", "the same"),
+    ("(LIKE old_jobs", "the same"),
+    ("SYSTEM_ROWS", "a sample of so many rows is a subquery"),
     ("MATCHED BY TARGET", "BY TARGET says nothing more"),
     ("EXISTS (SELECT FROM", "a query without columns has one"),
     ("ROW(", "ROW says nothing about a row of several items"),

@@ -28,6 +28,7 @@ mod part_rows;
 mod partitions;
 pub(crate) mod permission;
 pub mod prepared;
+mod qualified;
 mod returning;
 pub(crate) mod routing;
 mod row_locks;
@@ -196,6 +197,8 @@ fn plan_part(
     statement: &ast::Statement,
     declared: &mut Vec<Option<SqlType>>,
 ) -> Result<DmlPlan> {
+    let shortened = qualified::shortened(planner, statement);
+    let statement = shortened.as_ref().unwrap_or(statement);
     if let Some(plan) = updatable::plan(planner, statement, declared)? {
         return Ok(plan);
     }

@@ -1,0 +1,126 @@
+//! Columns of a change's target that are written with its schema: `public.t.n`.
+//!
+//! Expressions of one row know their table by its name alone, so the schema is taken away first. That is left undone where
+//! another FROM item of the statement has the name, too.
+
+use super::change::target_relation;
+use crate::query::names::{fold, object_name};
+use crate::query::planner::Planner;
+use sqlparser::ast::{self, TableFactor};
+use std::ops::ControlFlow;
+use syntax::walk;
+
+/// `None`: the statement stays as it is.
+pub(super) fn shortened(
+    planner: &Planner<'_>,
+    statement: &ast::Statement,
+) -> Option<ast::Statement> {
+    let written = object_name(unaliased_target(statement)?);
+    let (name, before) = written.split_last()?;
+    let oid_in = |schema: Option<&str>| {
+        let path = &planner.settings.search_path;
+        let found = planner
+            .catalog
+            .resolve(planner.database, path, schema, name);
+        found.map(|relation| relation.oid())
+    };
+    let target = oid_in(before.last().map(String::as_str))?;
+    let is_own_schema = |schema: &str| oid_in(Some(schema)) == Some(target);
+    let is_long = |expr: &ast::Expr| match expr {
+        ast::Expr::CompoundIdentifier(parts) => {
+            parts.len() == 3 && fold(&parts[1]) == *name && is_own_schema(&fold(&parts[0]))
+        }
+        _ => false,
+    };
+    let found = walk::expressions(statement, |expr| match is_long(expr) {
+        true => ControlFlow::Break(()),
+        false => ControlFlow::Continue(()),
+    });
+    if found.is_continue() {
+        return None;
+    }
+    let mut statement = statement.clone();
+    let mut namesakes = Namesakes {
+        name,
+        is_own_schema: &is_own_schema,
+        count: 0,
+    };
+    let _ = walk::visit_mut(&mut statement, &mut namesakes);
+    let counts_itself = before.is_empty() && !matches!(statement, ast::Statement::Insert(_));
+    if namesakes.count > usize::from(counts_itself) {
+        return None;
+    }
+    let _ = walk::expressions_mut(&mut statement, |expr| {
+        if is_long(expr)
+            && let ast::Expr::CompoundIdentifier(parts) = expr
+        {
+            parts.remove(0);
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    Some(statement)
+}
+
+fn unaliased_target(statement: &ast::Statement) -> Option<&ast::ObjectName> {
+    let table = match statement {
+        ast::Statement::Insert(insert) => {
+            return match (&insert.table, &insert.table_alias) {
+                (ast::TableObject::TableName(name), None) => Some(name),
+                _ => None,
+            };
+        }
+        ast::Statement::Update(update) => &update.table,
+        ast::Statement::Delete(delete) => {
+            let (ast::FromTable::WithFromKeyword(tables) | ast::FromTable::WithoutKeyword(tables)) =
+                &delete.from;
+            tables.first()?
+        }
+        _ => return None,
+    };
+    let (name, alias) = target_relation(table).ok()?;
+    alias.is_none().then_some(name)
+}
+
+/// Counts the FROM items of a name, but for those that name the target's table with its schema.
+struct Namesakes<'a> {
+    name: &'a str,
+    is_own_schema: &'a dyn Fn(&str) -> bool,
+    count: usize,
+}
+
+impl ast::VisitorMut for Namesakes<'_> {
+    type Break = ();
+
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
+        let is_namesake = match &*factor {
+            TableFactor::Table {
+                name, alias: None, ..
+            }
+            | TableFactor::Function {
+                name, alias: None, ..
+            } => match &object_name(name)[..] {
+                [.., schema, own] => own == self.name && !(self.is_own_schema)(schema),
+                [own] => own == self.name,
+                [] => false,
+            },
+            TableFactor::Table {
+                alias: Some(alias), ..
+            }
+            | TableFactor::Function {
+                alias: Some(alias), ..
+            }
+            | TableFactor::Derived {
+                alias: Some(alias), ..
+            }
+            | TableFactor::UNNEST {
+                alias: Some(alias), ..
+            }
+            | TableFactor::NestedJoin {
+                alias: Some(alias), ..
+            } => fold(&alias.name) == self.name,
+            _ => false,
+        };
+        self.count += usize::from(is_namesake);
+        ControlFlow::Continue(())
+    }
+}
