@@ -236,6 +236,9 @@ pub struct StatementParts {
     common_rows: Weak<CommonRows>,
     returned: parking_lot::Mutex<Vec<Returned>>,
     written: parking_lot::Mutex<BTreeSet<Key>>,
+    /// For the queries of all parts, and set when the last is over: a later one may read on in a WITH query that an earlier
+    /// one has begun.
+    pub stop: CancelToken,
 }
 
 /// Rows that a part returned, and their memory.

@@ -288,6 +288,7 @@ impl WithPlan {
         let common_rows = Arc::new(CommonRows::default());
         let parts = Arc::new(StatementParts::new(&common_rows));
         ctx.parts = Some(parts.clone());
+        let _stop = crate::query::apart::StopOnDrop(parts.stop.clone());
         let savepoint = txn.savepoint();
         let result = self.run(txn, &ctx, &parts, runtime, params).await;
         if result.is_err() {

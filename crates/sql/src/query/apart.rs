@@ -40,13 +40,17 @@ impl Rows {
 
 /// The rows of a query that runs apart.
 pub(super) struct Apart {
+    /// `None` in a statement of several parts, which has one for all its queries.
+    _stop: Option<StopOnDrop>,
     /// Until it is done.
     task: Option<BoxFuture<()>>,
     rows: mpsc::Receiver<Result<RowChunk>>,
     /// The query has come to its end. One that panics does not, and the rows so far are not all.
     ended: Arc<AtomicBool>,
-    stop: CancelToken,
 }
+
+/// Cancels when it is dropped.
+pub(crate) struct StopOnDrop(pub CancelToken);
 
 impl Apart {
     /// Runs `query` apart. The context it is given is its own: canceled when the stream is dropped.
@@ -58,7 +62,9 @@ impl Apart {
     where
         F: Future<Output = Result<()>> + Send + 'static,
     {
-        let stop = CancelToken::default();
+        let of_parts = context.parts.as_ref().map(|parts| parts.stop.clone());
+        let is_alone = of_parts.is_none();
+        let stop = of_parts.unwrap_or_default();
         // One that calls routines takes turns with its session for each row: it stays in that task, which moves instead.
         let stays = context.queue.is_some() && has_effects;
         let own = StatementContext {
@@ -92,7 +98,7 @@ impl Apart {
             task: Some(if stays { task } else { env.spawn.compute(task) }),
             rows,
             ended,
-            stop,
+            _stop: is_alone.then(|| StopOnDrop(stop)),
         }
     }
 }
@@ -132,8 +138,8 @@ impl Stream for Apart {
     }
 }
 
-impl Drop for Apart {
+impl Drop for StopOnDrop {
     fn drop(&mut self) {
-        self.stop.cancel();
+        self.0.cancel();
     }
 }

@@ -121,6 +121,13 @@ impl Binder<'_> {
             };
             bound.push(self.expr(argument, site)?);
         }
+        // The name of its type, called with a literal, is a cast.
+        if let ([only], Some(kind)) = (&bound[..], types::packed::Kind::by_name(name))
+            && only.is_unknown()
+        {
+            let value = self.coerce(only.clone(), &kind.sql_type(), true)?;
+            return Ok(Some((value, false)));
+        }
         let types: Vec<SqlType> = bound.iter().map(|own| own.ty.clone()).collect();
         if let ("populate_record", [SqlType::Composite(own), _]) = (name, &types[..]) {
             // A NULL has no fields to fill.
