@@ -251,10 +251,10 @@ impl Datum {
                 out.push(JSONB_VERSION);
                 v.write_to(out);
             }
+            // Drivers compare the elements' type with the column's. The value's own may be less exact: `text` for any string, and
+            // where there are only NULLs.
             Datum::Array(v) => match sql_type {
-                SqlType::Array(element)
-                    if v.element_type == SqlType::Jsonb || element.is_record() =>
-                {
+                SqlType::Array(element) if **element != SqlType::Unknown => {
                     write_array(v, element, out)
                 }
                 _ => write_array(v, &v.element_type, out),
@@ -493,6 +493,27 @@ fn read_record(r: &mut Reader<'_>, row_type: &crate::CompositeType) -> Result<Da
 mod tests {
     use super::*;
     use crate::text::FormatContext;
+
+    #[test]
+    fn an_array_has_the_element_type_of_its_column() {
+        for (element, value) in [
+            (SqlType::Varchar(None), Datum::Text("a".into())),
+            (SqlType::Int4, Datum::Null),
+        ] {
+            let dims = ArrayDims::from_elem(
+                ArrayDim {
+                    len: 1,
+                    lower_bound: 1,
+                },
+                1,
+            );
+            let array = Array::with_dims(SqlType::Text, dims, vec![value]).unwrap();
+            let mut out = Vec::new();
+            let column = SqlType::Array(Box::new(element.clone()));
+            Datum::Array(array.into()).write_binary(&column, &mut out);
+            assert_eq!(out[8..12], element.oid().to_be_bytes());
+        }
+    }
 
     #[test]
     fn numerics_on_the_wire() {
