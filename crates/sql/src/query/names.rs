@@ -81,10 +81,11 @@ fn figure(expr: &ast::Expr) -> (Option<String>, u8) {
             None => (None, 0),
         },
         Expr::Interval(_) => (Some("interval".into()), 1),
-        Expr::Value(value) => match &value.value {
-            ast::Value::Boolean(_) => (Some("bool".into()), 1),
-            _ => (None, 0),
-        },
+        Expr::BinaryOp {
+            op: ast::BinaryOperator::Overlaps,
+            ..
+        } => strong("overlaps"),
+        Expr::IsNormalized { negated: false, .. } => strong("is_normalized"),
         Expr::Case { else_result, .. } => {
             let inner = else_result
                 .as_ref()
@@ -120,6 +121,7 @@ fn figure(expr: &ast::Expr) -> (Option<String>, u8) {
 fn cast_label(data_type: &ast::DataType) -> Option<String> {
     match super::type_names::sql_type(data_type) {
         Ok(ty) => Some(type_label(&ty)),
+        Err(_) if matches!(data_type, ast::DataType::Interval { .. }) => Some("interval".into()),
         Err(_) => super::type_names::label(data_type),
     }
 }

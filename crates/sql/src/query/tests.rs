@@ -426,7 +426,7 @@ fn output_names_and_types() {
     let w = shop();
     assert_eq!(
         w.names("SELECT 1, a, t.b, count(*), a + 1, CASE WHEN true THEN 1 END, '1'::int4, a::text, true, coalesce(a, 1), ARRAY[1], EXISTS (SELECT 1) FROM t GROUP BY a, b"),
-        ["?column?", "a", "b", "count", "?column?", "case", "int4", "a", "bool", "coalesce", "array", "exists"]
+        ["?column?", "a", "b", "count", "?column?", "case", "int4", "a", "?column?", "coalesce", "array", "exists"]
     );
     assert_eq!(w.names("SELECT a.id, b.id FROM t a, t b"), ["id", "id"]);
     assert_eq!(

@@ -292,7 +292,7 @@ pub fn definition(name: &str) -> Option<&'static Definition> {
 }
 
 /// PostgreSQL spells three of them with capitals.
-pub fn display_name(name: &'static str) -> &'static str {
+pub fn display_name(name: &str) -> &str {
     match name {
         "datestyle" => "DateStyle",
         "intervalstyle" => "IntervalStyle",

@@ -34,7 +34,7 @@ impl Session {
         statement: &Statement,
     ) -> Result<Option<Arc<[ResultColumn]>>> {
         Ok(match statement {
-            Statement::Show(name) => Some(text_columns(&[&name.to_lowercase()])),
+            Statement::Show(name) => Some(show_columns(name)),
             Statement::Backup(backup) => super::backup::columns(backup),
             Statement::ShowAll => Some(text_columns(&["name", "setting", "description"])),
             Statement::Explain { options, .. } => Some(super::explain::columns(*options)),
@@ -414,7 +414,7 @@ impl Session {
             Some(own) => own.to_string(),
             None => self.shared.settings.lock().show(name)?,
         };
-        let columns = text_columns(&[&name.to_lowercase()]);
+        let columns = show_columns(name);
         Ok(rows(
             columns,
             vec![vec![Datum::Text(value.into())]],
@@ -794,6 +794,11 @@ pub(super) fn text_column(name: &str) -> ResultColumn {
         table: 0,
         attribute: 0,
     }
+}
+
+/// The column of SHOW has the setting's name, as PostgreSQL spells it.
+fn show_columns(name: &str) -> Arc<[ResultColumn]> {
+    text_columns(&[super::settings_table::display_name(&name.to_lowercase())])
 }
 
 pub(super) fn text_columns(names: &[&str]) -> Arc<[ResultColumn]> {

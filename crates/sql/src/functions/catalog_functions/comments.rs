@@ -95,9 +95,7 @@ fn describe_object(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
                 };
                 let (catalog, settings) = (&ctx.catalog, &ctx.settings);
                 let name = deparse::shown_name(catalog, settings, database, schema, &name, oid);
-                let column = column.map_or(String::new(), |column| {
-                    format!("column {} of ", quote_ident(&column))
-                });
+                let column = column.map_or(String::new(), |column| format!("column {column} of "));
                 Some(format!("{column}{kind} {name}"))
             }
             _ => None,
