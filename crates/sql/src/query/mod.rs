@@ -132,6 +132,7 @@ mod union_order;
 mod variadic;
 mod vector_kernel;
 pub mod virtual_table;
+mod window_frames;
 pub(crate) mod windows;
 mod with;
 

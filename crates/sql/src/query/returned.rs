@@ -34,6 +34,9 @@ pub struct Surrounding<'a> {
     pub variables: Option<&'a crate::routines::Variables>,
     /// Where calls of routines are noted.
     pub calls: Option<&'a parking_lot::Mutex<crate::routines::PlannedCalls>>,
+    /// The values of its parameters, for the few places where a plan needs them; empty until they are known. `None`: it will not
+    /// be planned again with them. See [`crate::routines::PlannedCalls::needs_values`].
+    pub values: Option<&'a [types::Datum]>,
     /// See [`super::Planner::for_definitions`].
     pub is_definition: bool,
 }

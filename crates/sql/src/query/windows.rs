@@ -6,7 +6,6 @@ use super::calls::CallParts;
 use super::casts::cast_expr;
 use super::coerce::common_type;
 use super::expressions::Site;
-use super::literals::string_value;
 use super::names::fold;
 use super::overload::undefined_function;
 use super::scope::Typed;
@@ -15,10 +14,7 @@ use datafusion::functions_window as dfw;
 use datafusion::logical_expr::expr::{
     Case, NullTreatment, Sort, WindowFunction, WindowFunctionParams,
 };
-use datafusion::logical_expr::{
-    Expr, WindowFrame, WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition, WindowUDF, lit,
-};
-use datafusion::scalar::ScalarValue;
+use datafusion::logical_expr::{Expr, WindowFrame, WindowFunctionDefinition, WindowUDF, lit};
 use sqlparser::ast;
 use std::sync::Arc;
 use types::{Datum, Error, Result, SqlState, SqlType};
@@ -193,6 +189,10 @@ impl Binder<'_> {
 
     /// A number of rows or groups, which must be the same for all rows.
     fn constant_count(&mut self, count: Typed, function: &str) -> Result<Expr> {
+        let count = match count.is_unknown() {
+            true => self.coerce(count, &SqlType::Int4, false)?,
+            false => count,
+        };
         let count = self.coerce(count, &SqlType::Int8, false)?;
         if count.expr.any_column_refs() {
             return Err(Error::unsupported(format!(
@@ -259,7 +259,7 @@ impl Binder<'_> {
         }
         let mut order_by = self.sort_list(&spec.order_by, &inner)?;
         let frame = match &spec.window_frame {
-            Some(frame) => self.frame(frame)?,
+            Some(frame) => self.frame(frame, &spec.order_by, &inner)?,
             None => WindowFrame::new((!order_by.is_empty()).then_some(false)),
         };
         frame
@@ -292,42 +292,6 @@ impl Binder<'_> {
             format!("window \"{name}\" does not exist"),
         ))
     }
-
-    fn frame(&mut self, frame: &ast::WindowFrame) -> Result<WindowFrame> {
-        let units = match frame.units {
-            ast::WindowFrameUnits::Rows => WindowFrameUnits::Rows,
-            ast::WindowFrameUnits::Range => WindowFrameUnits::Range,
-            ast::WindowFrameUnits::Groups => WindowFrameUnits::Groups,
-        };
-        let start = frame_bound(&frame.start_bound, units)?;
-        let end = match &frame.end_bound {
-            Some(bound) => frame_bound(bound, units)?,
-            None => WindowFrameBound::CurrentRow,
-        };
-        frame_in_order(&frame.start_bound, frame.end_bound.as_ref())?;
-        Ok(WindowFrame::new_bounds(units, start, end))
-    }
-}
-
-/// 42P20 if a frame ends before it starts, whatever its offsets.
-fn frame_in_order(
-    start: &ast::WindowFrameBound,
-    end: Option<&ast::WindowFrameBound>,
-) -> Result<()> {
-    use ast::WindowFrameBound as B;
-    let end = end.unwrap_or(&B::CurrentRow);
-    let what = match (start, end) {
-        (B::Following(None), _) => "frame start cannot be UNBOUNDED FOLLOWING",
-        (_, B::Preceding(None)) => "frame end cannot be UNBOUNDED PRECEDING",
-        (B::CurrentRow, B::Preceding(_)) => {
-            "frame starting from current row cannot have preceding rows"
-        }
-        (B::Following(_), B::Preceding(_) | B::CurrentRow) => {
-            "frame starting from following row cannot have preceding rows"
-        }
-        _ => return Ok(()),
-    };
-    Err(Error::new(SqlState::WINDOWING_ERROR, what))
 }
 
 fn window_udf(name: &str) -> Option<Arc<WindowUDF>> {
@@ -349,45 +313,4 @@ fn window_udf(name: &str) -> Option<Arc<WindowUDF>> {
 
 pub(crate) fn is_window_only(name: &str) -> bool {
     window_udf(name).is_some()
-}
-
-fn frame_bound(bound: &ast::WindowFrameBound, units: WindowFrameUnits) -> Result<WindowFrameBound> {
-    let offset = |expr: &Option<Box<ast::Expr>>| -> Result<ScalarValue> {
-        let text = match expr.as_deref() {
-            None => None,
-            Some(ast::Expr::Value(value)) => match &value.value {
-                ast::Value::Number(text, _) => Some(text.clone()),
-                other => Some(
-                    string_value(other)
-                        .ok_or_else(|| Error::unsupported("this kind of frame offset"))?
-                        .to_string(),
-                ),
-            },
-            Some(ast::Expr::Interval(interval)) => match interval.value.as_ref() {
-                ast::Expr::Value(value) => string_value(&value.value).map(str::to_string),
-                _ => return Err(Error::unsupported("this kind of frame offset")),
-            },
-            Some(_) => return Err(Error::unsupported("this kind of frame offset")),
-        };
-        Ok(match units {
-            // DataFusion reads a RANGE offset as the ordering column's type later.
-            WindowFrameUnits::Range => ScalarValue::Utf8(text),
-            _ => ScalarValue::UInt64(
-                text.map(|t| {
-                    t.parse::<u64>().map_err(|_| {
-                        Error::new(
-                            SqlState::INVALID_PARAMETER_VALUE,
-                            "frame starting offset must not be negative",
-                        )
-                    })
-                })
-                .transpose()?,
-            ),
-        })
-    };
-    Ok(match bound {
-        ast::WindowFrameBound::CurrentRow => WindowFrameBound::CurrentRow,
-        ast::WindowFrameBound::Preceding(expr) => WindowFrameBound::Preceding(offset(expr)?),
-        ast::WindowFrameBound::Following(expr) => WindowFrameBound::Following(offset(expr)?),
-    })
 }

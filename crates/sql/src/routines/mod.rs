@@ -67,6 +67,8 @@ pub struct PlannedCalls {
     pub needs_session: bool,
     /// Routines read at the statement's snapshot, which therefore has to be one of all tables.
     pub shares_snapshot: bool,
+    /// The plan has stand-ins for the values of parameters. It describes the statement, and each execution needs one of its own.
+    pub needs_values: bool,
     pub constants: Vec<(Expr, Scalar)>,
     /// Which routine each name and list of arguments means.
     pub resolved: Vec<(ast::ObjectName, Vec<ast::FunctionArg>, ObjectId)>,

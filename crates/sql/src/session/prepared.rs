@@ -196,6 +196,17 @@ impl Session {
         statement: Statement,
         declared: Vec<Option<SqlType>>,
     ) -> Result<Prepared> {
+        self.plan_for(text, statement, declared, &[])
+    }
+
+    /// The same for one execution, with the `values` of its parameters.
+    fn plan_for(
+        &mut self,
+        text: Arc<str>,
+        statement: Statement,
+        declared: Vec<Option<SqlType>>,
+        values: &[Datum],
+    ) -> Result<Prepared> {
         let _span = types::trace::Span::child("plan");
         self.refresh_settings();
         let catalog = self.catalog();
@@ -210,6 +221,7 @@ impl Session {
             surrounding: Surrounding {
                 variables: variables.as_deref(),
                 calls: Some(&calls),
+                values: variables.is_none().then_some(values),
                 ..Surrounding::default()
             },
         };
@@ -424,13 +436,13 @@ impl Session {
     ) -> Result<(Arc<Prepared>, Cow<'p, [Datum]>)> {
         self.refresh_settings();
         if self.is_current(&prepared) {
-            return Ok((prepared, params));
+            return Ok((self.with_values(prepared, &params)?, params));
         }
         let declared = prepared.declared.clone();
         let current = Box::pin(self.plan_again(&prepared, declared)).await?;
         let (before, now) = (&prepared.parameter_types, &current.parameter_types);
         if before == now {
-            return Ok((current, params));
+            return Ok((self.with_values(current, &params)?, params));
         }
         let types = before.iter().zip(now);
         let params = params.iter().zip(types).map(|(param, (before, now))| {
@@ -440,7 +452,21 @@ impl Session {
             self.read_text(&param.to_text(before, self.format_context()), now)
         });
         let params = params.collect::<Result<Vec<_>>>()?;
-        Ok((current, Cow::Owned(params)))
+        Ok((self.with_values(current, &params)?, Cow::Owned(params)))
+    }
+
+    /// A plan that can run with these parameters: see [`PlannedCalls::needs_values`].
+    #[inline]
+    fn with_values(&mut self, prepared: Arc<Prepared>, params: &[Datum]) -> Result<Arc<Prepared>> {
+        if !prepared.calls.needs_values {
+            return Ok(prepared);
+        }
+        let (text, statement) = (Arc::clone(&prepared.text), prepared.statement.clone());
+        let plan = self.plan_for(text, statement, prepared.declared_types(), params)?;
+        match plan.calls.needs_values {
+            true => Err(Error::internal("a parameter has no value")),
+            false => Ok(Arc::new(plan)),
+        }
     }
 }
 

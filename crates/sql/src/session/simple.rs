@@ -275,7 +275,8 @@ impl Session {
             return Ok(None);
         };
         let declared = normalised.literals.iter().map(declared_type).collect();
-        let Ok(prepared) = self.plan(normalised.key.as_str().into(), statement, declared) else {
+        let prepared = self.plan(normalised.key.as_str().into(), statement, declared);
+        let Some(prepared) = prepared.ok().filter(|it| !it.calls.needs_values) else {
             return Ok(None);
         };
         let prepared = Arc::new(prepared);

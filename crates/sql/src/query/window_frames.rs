@@ -1,0 +1,154 @@
+//! The frames of windows.
+//!
+//! In a plan a frame's offsets are constants. Where one is a parameter, as SQLAlchemy sends them, the statement is described with
+//! a stand-in and planned again for each execution ([`crate::routines::PlannedCalls::needs_values`]).
+
+use super::binder::Binder;
+use super::expressions::Site;
+use datafusion::logical_expr::{Expr, WindowFrame, WindowFrameBound, WindowFrameUnits};
+use datafusion::scalar::ScalarValue;
+use sqlparser::ast;
+use types::{Datum, Error, Result, SqlState, SqlType};
+
+impl Binder<'_> {
+    pub(super) fn frame(
+        &mut self,
+        frame: &ast::WindowFrame,
+        order_by: &[ast::OrderByExpr],
+        site: &Site<'_>,
+    ) -> Result<WindowFrame> {
+        let (units, measured) = match frame.units {
+            ast::WindowFrameUnits::Rows => (WindowFrameUnits::Rows, None),
+            ast::WindowFrameUnits::Range => (WindowFrameUnits::Range, order_by.first()),
+            ast::WindowFrameUnits::Groups => (WindowFrameUnits::Groups, None),
+        };
+        let mut bound = |bound: &ast::WindowFrameBound| -> Result<WindowFrameBound> {
+            let mut offset = |expr: &Option<Box<ast::Expr>>| {
+                let text = expr.as_ref().map(|it| self.offset_text(it, measured, site));
+                offset_value(text.transpose()?, units)
+            };
+            Ok(match bound {
+                ast::WindowFrameBound::CurrentRow => WindowFrameBound::CurrentRow,
+                ast::WindowFrameBound::Preceding(it) => WindowFrameBound::Preceding(offset(it)?),
+                ast::WindowFrameBound::Following(it) => WindowFrameBound::Following(offset(it)?),
+            })
+        };
+        let start = bound(&frame.start_bound)?;
+        let end = frame.end_bound.as_ref().map(bound).transpose()?;
+        frame_in_order(&frame.start_bound, frame.end_bound.as_ref())?;
+        let end = end.unwrap_or(WindowFrameBound::CurrentRow);
+        Ok(WindowFrame::new_bounds(units, start, end))
+    }
+
+    /// `measured`: the key in whose values a RANGE counts.
+    fn offset_text(
+        &mut self,
+        offset: &ast::Expr,
+        measured: Option<&ast::OrderByExpr>,
+        site: &Site<'_>,
+    ) -> Result<String> {
+        // The parser takes any string here for an interval.
+        let offset = match offset {
+            ast::Expr::Interval(it) if it.leading_field.is_none() => &*it.value,
+            other => other,
+        };
+        let mut typed = self.expr(offset, site)?;
+        if typed.is_unknown() {
+            let key = match measured {
+                Some(key) => {
+                    self.apart(|binder| binder.settled_expr(&key.expr, site))?
+                        .ty
+                }
+                None => SqlType::Int8,
+            };
+            let distance = match key {
+                SqlType::Float4 => SqlType::Float8,
+                number if number.is_numeric() => number.without_typmod(),
+                _ => SqlType::Interval(None),
+            };
+            typed = self.coerce(typed, &distance, false)?;
+        }
+        // Drivers say a parameter's type by a cast, and declare the narrowest integer that holds its value.
+        if let ast::Expr::Cast { expr, .. } = offset
+            && typed.ty.is_integer()
+        {
+            let inner = self.expr(expr, site)?;
+            if inner.ty.is_integer() {
+                typed = inner;
+            }
+        }
+        let value = match &typed.expr {
+            Expr::Placeholder(parameter) => self.value_of_parameter(&parameter.id)?,
+            _ => Some(super::binder::constant(&typed).ok_or_else(unsupported)?),
+        };
+        match (value, &typed.ty) {
+            (Some(Datum::Null), _) => Err(Error::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                "frame offset must not be null",
+            )),
+            (Some(Datum::Interval(it)), _) => Ok(format!(
+                "{} months {} days {} microseconds",
+                it.months, it.days, it.micros
+            )),
+            (None, SqlType::Interval(_)) => Ok("1 day".to_owned()),
+            (_, other) if !other.is_numeric() => Err(unsupported()),
+            (Some(number), ty) => Ok(number.to_text(ty, &Default::default())),
+            (None, _) => Ok("1".to_owned()),
+        }
+    }
+
+    /// `None`: it is not known yet, and the statement will be planned again.
+    fn value_of_parameter(&self, name: &str) -> Result<Option<Datum>> {
+        let surrounding = &self.planner.surrounding;
+        let (values, calls) =
+            (surrounding.values.zip(surrounding.calls)).ok_or_else(unsupported)?;
+        let number = name.trim_start_matches('$').parse::<usize>().ok();
+        let value = number.and_then(|number| values.get(number.checked_sub(1)?));
+        calls.lock().needs_values |= value.is_none();
+        Ok(value.cloned())
+    }
+}
+
+/// `None`: UNBOUNDED.
+fn offset_value(text: Option<String>, units: WindowFrameUnits) -> Result<ScalarValue> {
+    let negative = || {
+        let message = "frame starting offset must not be negative";
+        Error::new(SqlState::INVALID_PARAMETER_VALUE, message)
+    };
+    Ok(match (units, text) {
+        (_, Some(text)) if text.split(' ').any(|part| part.starts_with('-')) => {
+            return Err(negative());
+        }
+        // DataFusion reads a RANGE offset as the ordering column's type later.
+        (WindowFrameUnits::Range, text) => ScalarValue::Utf8(text),
+        (_, text) => {
+            let rows = text.map(|text| text.parse().map_err(|_| negative()));
+            ScalarValue::UInt64(rows.transpose()?)
+        }
+    })
+}
+
+fn unsupported() -> Error {
+    Error::unsupported("this kind of frame offset")
+}
+
+/// 42P20 if a frame ends before it starts, whatever its offsets.
+fn frame_in_order(
+    start: &ast::WindowFrameBound,
+    end: Option<&ast::WindowFrameBound>,
+) -> Result<()> {
+    use ast::WindowFrameBound as B;
+    let end = end.unwrap_or(&B::CurrentRow);
+    let what = match (start, end) {
+        (B::Following(None), _) => "frame start cannot be UNBOUNDED FOLLOWING",
+        (_, B::Preceding(None)) => "frame end cannot be UNBOUNDED PRECEDING",
+        (B::CurrentRow, B::Preceding(_)) => {
+            "frame starting from current row cannot have preceding rows"
+        }
+        (B::Following(_), B::Preceding(_) | B::CurrentRow) => {
+            "frame starting from following row cannot have preceding rows"
+        }
+        _ => return Ok(()),
+    };
+    Err(Error::new(SqlState::WINDOWING_ERROR, what))
+}
