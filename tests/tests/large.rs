@@ -126,6 +126,23 @@ async fn a_copy_checks_the_foreign_key_of_each_row_in_whatever_order_they_come()
     );
 }
 
+#[tokio::test]
+async fn a_copy_takes_the_rows_that_meet_its_condition_once_they_have_their_defaults() {
+    let (_, _store, mut one, _) = small_node().await;
+    one.ok("CREATE TABLE c (gone int, n serial, v int NOT NULL, twice int GENERATED ALWAYS AS (2 * v) STORED)")
+        .await;
+    one.ok("ALTER TABLE c DROP gone").await;
+    let mut copy = (one.session).simple("COPY c (v) FROM STDIN WHERE v > 1 AND c.n <> 4");
+    assert!(matches!(
+        one.session.next_simple(&mut copy).await,
+        Some(Ok(Response::CopyIn(_)))
+    ));
+    let rows = "1\n\\N\n3\n4\n5\n";
+    one.session.copy_in_data(rows.into()).await.unwrap();
+    one.session.copy_in_done().await.unwrap();
+    assert_eq!(one.ok("TABLE c ORDER BY n").await, ["3|3|6", "5|5|10"]);
+}
+
 #[test]
 fn a_parent_that_was_checked_early_stays_locked_though_the_statement_passes_over_it() {
     let mut stage = crate::stage::Stage::new(1, 2);

@@ -382,6 +382,10 @@ pub trait SessionEffects: Send + Sync {
     fn transaction_number(&self) -> i64 {
         0
     }
+    /// Whether PostgreSQL would have given the transaction a number by now: it has changed rows, or was asked for it.
+    fn has_number(&self) -> bool {
+        false
+    }
     /// The client's statement, as `pg_stat_activity` shows it.
     fn current_query(&self) -> Option<String> {
         None
@@ -420,6 +424,6 @@ pub trait SessionEffects: Send + Sync {
     fn shown_setting(&self, name: &str) -> Option<String> {
         self.setting(name)
     }
-    /// `set_config`.
-    fn set_setting(&self, name: &str, value: &str, local: bool) -> Result<String>;
+    /// `set_config`. Without a value it resets.
+    fn set_setting(&self, name: &str, value: Option<&str>, local: bool) -> Result<String>;
 }

@@ -59,7 +59,7 @@ impl SessionEffects for NoEffects {
     fn setting(&self, _: &str) -> Option<String> {
         None
     }
-    fn set_setting(&self, _: &str, _: &str, _: bool) -> Result<String> {
+    fn set_setting(&self, _: &str, _: Option<&str>, _: bool) -> Result<String> {
         Err(none())
     }
 }

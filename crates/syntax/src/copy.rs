@@ -13,6 +13,8 @@ pub struct CopyStatement {
     pub source: CopySource,
     pub direction: CopyDirection,
     pub options: CopyOptions,
+    /// WHERE: which of the rows that come in are taken.
+    pub condition: Option<Box<ast::Expr>>,
 }
 
 #[derive(Clone, Debug)]
@@ -109,13 +111,18 @@ impl Parser<'_> {
         } else {
             while self.old_copy_option(&mut given)? {}
         }
-        if self.at(K::Where) {
-            return Err(Error::unsupported("COPY … WHERE"));
+        if self.at(K::Where) && direction == CopyDirection::Out {
+            return Err(self.refuse(self.peek(), "WHERE clause not allowed with COPY TO"));
         }
+        let condition = match self.eat(K::Where) {
+            true => Some(Box::new(self.expression()?)),
+            false => None,
+        };
         Ok(CopyStatement {
             source,
             direction,
             options: given.finish()?,
+            condition,
         })
     }
 

@@ -61,6 +61,7 @@ pub use expression::is_variadic;
 pub use expression::{SYMMETRIC, readable};
 pub use names::folded;
 pub use parser::MAX_DEPTH;
+pub use query::{Cycle, Search, Traversal};
 pub use query::{KEY_SHARE, NO_KEY_UPDATE, ROWS_FROM, SHARE, UPDATE, is_only, marked_lock};
 pub use statement::{
     ChannelStatement, Discard, ExplainOptions, Isolation, SetValue, Statement, TransactionModes,
@@ -87,6 +88,14 @@ pub fn routine_name(text: &str) -> Result<RoutineName> {
     let name = parser.routine_name(None)?;
     parser.expect_end()?;
     Ok(name)
+}
+
+/// The name of a type, with its modifiers.
+pub fn data_type(text: &str) -> Result<sqlparser::ast::DataType> {
+    let mut parser = Parser::new(text)?;
+    let data_type = parser.data_type()?;
+    parser.expect_end()?;
+    Ok(data_type)
 }
 
 /// One expression.

@@ -166,7 +166,9 @@ impl Parser<'_> {
     }
 
     fn isolation(&mut self) -> Result<Isolation> {
-        if self.eat_all(&[K::Read, K::Committed]) || self.eat_all(&[K::Read, K::Uncommitted]) {
+        if self.eat_all(&[K::Read, K::Uncommitted]) {
+            Ok(Isolation::ReadUncommitted)
+        } else if self.eat_all(&[K::Read, K::Committed]) {
             Ok(Isolation::ReadCommitted)
         } else if self.eat_all(&[K::Repeatable, K::Read]) {
             Ok(Isolation::RepeatableRead)

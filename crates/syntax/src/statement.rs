@@ -135,9 +135,11 @@ pub enum ChannelStatement {
     },
 }
 
-/// READ UNCOMMITTED is READ COMMITTED, as in PostgreSQL.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
+    /// READ COMMITTED by another name, as in PostgreSQL.
+    ReadUncommitted,
+    #[default]
     ReadCommitted,
     RepeatableRead,
     Serializable,

@@ -50,6 +50,7 @@ pub fn can_cast(from: &SqlType, to: &SqlType) -> Option<CastContext> {
     let context = match (from, to) {
         (T::Bool, T::Int4) | (T::Int4, T::Bool) => Explicit,
         (T::Int4, T::InternalChar) | (T::InternalChar, T::Int4) => Explicit,
+        (T::Bytea, t) | (t, T::Bytea) if t.is_integer() => Explicit,
         (T::InternalChar, T::Text) | (T::Name, T::Text) => Implicit,
         (a, b) if text_like(a) && text_like(b) => Implicit,
         (a, T::Name) if text_like(a) => Implicit,
@@ -190,6 +191,12 @@ fn cast_value(
         (Datum::Array(array), _) => cast_array(array, to, context, ctx),
         (Datum::Bool(v), SqlType::Int4) => Ok(Datum::Int4(i32::from(*v))),
         (Datum::Int4(v), SqlType::Bool) => Ok(Datum::Bool(*v != 0)),
+        (Datum::Int2(v), SqlType::Bytea) => Ok(Datum::Bytea(v.to_be_bytes().to_vec().into())),
+        (Datum::Int4(v), SqlType::Bytea) => Ok(Datum::Bytea(v.to_be_bytes().to_vec().into())),
+        (Datum::Int8(v), SqlType::Bytea) => Ok(Datum::Bytea(v.to_be_bytes().to_vec().into())),
+        (Datum::Bytea(v), SqlType::Int2) => Ok(Datum::Int2(i16::from_be_bytes(widened(v, to)?))),
+        (Datum::Bytea(v), SqlType::Int4) => Ok(Datum::Int4(i32::from_be_bytes(widened(v, to)?))),
+        (Datum::Bytea(v), SqlType::Int8) => Ok(Datum::Int8(i64::from_be_bytes(widened(v, to)?))),
         (Datum::Oid(v), SqlType::Int8) => Ok(Datum::Int8(i64::from(*v))),
         (Datum::Oid(v), SqlType::Int4) => Ok(Datum::Int4(*v as i32)),
         (Datum::Oid(_), t) if t.is_oid() => Ok(datum),
@@ -291,6 +298,15 @@ fn to_string_type(
         SqlType::InternalChar => fit_internal_char(&text).into(),
         _ => text,
     }))
+}
+
+/// The bytes of an integer, with zeros before them if there are too few.
+fn widened<const N: usize>(bytes: &[u8], to: &SqlType) -> Result<[u8; N]> {
+    let zeros = N.checked_sub(bytes.len());
+    let zeros = zeros.ok_or_else(|| out_of_range(&to.bare_name()))?;
+    let mut all = [0; N];
+    all[zeros..].copy_from_slice(bytes);
+    Ok(all)
 }
 
 fn to_oid(datum: &Datum) -> Result<Datum> {

@@ -214,7 +214,7 @@ impl SessionEffects for NoSession {
         None
     }
 
-    fn set_setting(&self, _: &str, _: &str, _: bool) -> Result<String> {
+    fn set_setting(&self, _: &str, _: Option<&str>, _: bool) -> Result<String> {
         refused()
     }
 }

@@ -29,6 +29,8 @@ pub(super) struct OfTypes {
     columns: Vec<(ObjectId, String)>,
     checks: Vec<(ObjectId, ObjectId)>,
     indexes: Vec<(ObjectId, ObjectId)>,
+    /// Relation and trigger.
+    triggers: Vec<(ObjectId, ObjectId)>,
 }
 
 pub(super) async fn drop_types(
@@ -217,6 +219,14 @@ impl OfTypes {
         extension: &Extension,
         plan: &mut Plan,
     ) -> Result<()> {
+        for (relation, name, it) in d.catalog.triggers(d.database) {
+            let goes = plan.tables.contains(&relation) || plan.views.contains(&relation);
+            if it.function == extension.oid && !goes {
+                let what = format!("function {}()", extension.name);
+                plan.add_dependent(format!("trigger {} on table {name}", it.name), &what);
+                self.triggers.push((relation, it.oid));
+            }
+        }
         let own = extension
             .named_type()
             .unwrap_or_else(|| extension.as_type(SqlType::Unknown).into());
@@ -236,6 +246,11 @@ impl OfTypes {
 
     /// After the plan has dropped the views.
     pub(super) async fn drop(self, d: &mut DdlContext<'_>) -> Result<()> {
+        for (relation, trigger) in self.triggers {
+            if d.catalog.relation(relation).is_some() {
+                Box::pin(super::trigger::remove(d, relation, trigger)).await?;
+            }
+        }
         for (table, oid) in self.checks {
             let mut changed = (*d.lock_table(table).await?).clone();
             changed.checks.retain(|check| check.oid != oid);

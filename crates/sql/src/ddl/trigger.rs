@@ -8,7 +8,7 @@ use crate::catalog::Relation;
 use crate::catalog::descriptor::{Descriptor, ObjectId, Table, View};
 use crate::catalog::routines::{Enabled, Trigger, pseudo};
 use crate::dml::triggers::PreparedTrigger;
-use crate::functions::triggers::BuiltInTrigger;
+use crate::functions::triggers::{BuiltInTrigger, MODDATETIME};
 use sqlparser::ast;
 use syntax::{CreateTrigger, RoutineName, TriggerChange, TriggerStatement};
 use txn::kv::LockMode;
@@ -143,10 +143,14 @@ async fn function_of(d: &mut DdlContext<'_>, create: &CreateTrigger) -> Result<O
     let function = match d.require_routine(&function) {
         Ok(found) => d.lock_routine(found.oid, LockMode::KeyShare).await?,
         Err(missing) => {
-            let name = crate::query::names::function_label(&function.name);
-            return BuiltInTrigger::named(&name)
-                .map(|own| own.oid)
-                .ok_or(missing);
+            let mut names = crate::query::names::object_name(&function.name);
+            let (name, schema) = (names.pop().unwrap_or_default(), names.pop());
+            let path = &d.statement.settings.search_path;
+            let extension = d.catalog.extension_by_name(d.database, &name).filter(|it| {
+                name == MODDATETIME.name && d.catalog.reaches(it, path, schema.as_deref())
+            });
+            let built_in = BuiltInTrigger::named(&name).map(|own| own.oid);
+            return built_in.or(extension.map(|it| it.oid)).ok_or(missing);
         }
     };
     d.rights().require(function.object(), Privileges::EXECUTE)?;

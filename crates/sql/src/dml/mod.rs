@@ -381,6 +381,8 @@ pub struct TableWriter {
     target: Arc<Prepared>,
     /// All batches are one statement to triggers.
     events: Vec<writer::Begun>,
+    /// See [`TableWriter::take_only`].
+    condition: Option<crate::direct::Scalar>,
 }
 
 impl TableWriter {
@@ -388,6 +390,7 @@ impl TableWriter {
         let set = PreparedSet::new(planner, table)?;
         let target = set.get(table.oid)?.clone();
         Ok(TableWriter {
+            condition: None,
             events: Vec::new(),
             set: Arc::new(set),
             target,
@@ -396,6 +399,12 @@ impl TableWriter {
 
     pub fn prepared(&self) -> &Prepared {
         &self.target
+    }
+
+    /// COPY's WHERE: [`TableWriter::insert`] passes over other rows. The condition sees defaults, and comes before triggers.
+    pub fn take_only(&mut self, planner: &Planner<'_>, condition: &ast::Expr) -> Result<()> {
+        self.condition = Some(self.target.copy_condition(planner, condition)?);
+        Ok(())
     }
 
     /// Inserts rows that have values for the columns at `columns`; the others take their defaults.
@@ -417,7 +426,7 @@ impl TableWriter {
         writer.begin_event(&self.target, Event::Insert, &[]).await?;
         writer.note_defaults(&self.target, |position| !columns.contains(&position));
         let width = self.target.table.columns.len();
-        let rows = if columns.iter().copied().eq(0..width) {
+        let mut rows = if columns.iter().copied().eq(0..width) {
             rows
         } else {
             let _loan = ctx.lend(writer.txn);
@@ -436,6 +445,14 @@ impl TableWriter {
             }
             whole
         };
+        if let Some(condition) = &self.condition {
+            let _loan = ctx.lend(writer.txn);
+            for row in std::mem::take(&mut rows) {
+                if crate::waiting::settled(ctx, |ctx| condition.holds(&row, &[], ctx)).await? {
+                    rows.push(row);
+                }
+            }
+        }
         if writer.events.is_empty() {
             result.affected = writer.insert_all(&self.target, rows).await?.len() as u64;
         } else {

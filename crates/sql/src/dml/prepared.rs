@@ -446,6 +446,38 @@ impl Prepared {
         })
     }
 
+    /// The WHERE of a COPY into this table.
+    pub(super) fn copy_condition(&self, planner: &Planner<'_>, expr: &ast::Expr) -> Result<Scalar> {
+        let schema = Planner::table_schema(&self.table, &self.table.name)?;
+        let target = Some((&SqlType::Bool, CastContext::Assignment));
+        let mut declared = Vec::new();
+        let (expr, found) = planner.typed_scalar(expr, &schema, target, &mut declared)?;
+        if !declared.is_empty() {
+            let message = format!("there is no parameter ${}", declared.len());
+            return Err(Error::new(SqlState(*b"42P02"), message));
+        }
+        if found != SqlType::Bool {
+            let found = found.bare_name();
+            let message = format!("argument of WHERE must be type boolean, not type {found}");
+            return Err(Error::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        let input = Input {
+            schema: &schema,
+            places: Some(&self.live),
+        };
+        let condition =
+            needs_no_query(Scalar::compile(&expr, &input), "COPY FROM WHERE condition")?;
+        let mut read = Vec::new();
+        condition.collect_columns(&mut read);
+        if self.generated.iter().any(|(at, _)| read.contains(at)) {
+            return Err(Error::new(
+                SqlState::INVALID_COLUMN_REFERENCE,
+                "generated columns are not supported in COPY FROM WHERE conditions",
+            ));
+        }
+        Ok(condition)
+    }
+
     /// Computes generated columns.
     pub fn generate(&self, row: &mut Row, ctx: &StatementContext) -> Result<()> {
         for (position, value) in &self.generated {

@@ -57,7 +57,7 @@ impl PreparedTrigger {
         row_type: &CompositeType,
         trigger: &Trigger,
     ) -> Result<PreparedTrigger> {
-        let function = match BuiltInTrigger::by_oid(trigger.function) {
+        let function = match BuiltInTrigger::by_oid(planner.catalog, trigger.function) {
             Some(own) => Function::BuiltIn(own),
             None => {
                 let routine = planner.catalog.routine(trigger.function);
@@ -126,7 +126,7 @@ impl PreparedTrigger {
         ctx: &StatementContext,
     ) -> Result<Datum> {
         let callee = match &self.function {
-            Function::BuiltIn(own) => return own.fire(&self.trigger, &rows),
+            Function::BuiltIn(own) => return own.fire(&self.trigger, &rows, ctx),
             Function::Routine(callee) => callee,
         };
         let names = [&self.trigger.new_table, &self.trigger.old_table];

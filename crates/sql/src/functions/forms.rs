@@ -70,17 +70,7 @@ pub(super) fn register(registry: &mut Registry) {
     );
     d.nullable(
         "with member(jsonb, jsonb, variadic any) jsonb",
-        |_, args| {
-            if args.len() > types::jsonb::MAX_DEPTH {
-                return Err(invalid("too many subscripts"));
-            }
-            with_member(
-                jsonb(args, 0).ok().as_ref(),
-                &args[2..],
-                jsonb(args, 1).unwrap_or(Jsonb::Null),
-            )
-            .map(Datum::Jsonb)
-        },
+        |_, args| assign_member(args),
     );
     let mut d = Definitions::new(registry, Volatility::Volatile);
     d.nullable("is sampled(bytea, float8, float8) bool", |context, args| {
@@ -134,6 +124,15 @@ fn null_subscript(of: &str) -> Error {
         SqlState::NULL_VALUE_NOT_ALLOWED,
         format!("{of} subscript in assignment must not be null"),
     )
+}
+
+/// From a `jsonb`, a value and subscripts to the `jsonb` that has the value there.
+pub(crate) fn assign_member(args: &[Datum]) -> Result<Datum> {
+    if args.len() > types::jsonb::MAX_DEPTH {
+        return Err(invalid("too many subscripts"));
+    }
+    let value = jsonb(args, 1).unwrap_or(Jsonb::Null);
+    with_member(jsonb(args, 0).ok().as_ref(), &args[2..], value).map(Datum::Jsonb)
 }
 
 fn with_member(document: Option<&Jsonb>, path: &[Datum], value: Jsonb) -> Result<Jsonb> {

@@ -19,6 +19,7 @@ mod float_math;
 mod formatting;
 pub(crate) mod forms;
 pub(crate) mod hashes;
+mod input;
 mod json;
 pub mod json_operators;
 mod jsonpath;
@@ -204,6 +205,7 @@ impl Registry {
         formatting::register(&mut registry);
         hashes::register(&mut registry);
         forms::register(&mut registry);
+        input::register(&mut registry);
         json::register(&mut registry);
         jsonpath::register(&mut registry);
         sql_json::register(&mut registry);

@@ -8,6 +8,7 @@ use crate::catalog::Relation;
 use crate::catalog::descriptor::ObjectId;
 use crate::context::StatementContext;
 use crate::waiting::Call;
+use types::datetime_fn::timestamptz_plus_interval;
 use types::{Datum, Error, Result, SqlState};
 
 pub(super) fn register(registry: &mut Registry) {
@@ -218,7 +219,7 @@ fn settings(registry: &mut Registry) {
                 "SET requires parameter name",
             ));
         };
-        let value = args.get(1).and_then(Datum::as_str).unwrap_or("");
+        let value = args.get(1).and_then(Datum::as_str);
         let local = matches!(args.get(2), Some(Datum::Bool(true)));
         text_datum(context.effects.set_setting(name, value, local)?)
     });
@@ -237,9 +238,8 @@ pub(super) fn random_uuid(context: &StatementContext) -> [u8; 16] {
 }
 
 /// A UUID whose order is that of time: milliseconds since 1970, then a fraction, then chance.
-fn time_uuid(context: &StatementContext) -> [u8; 16] {
+fn time_uuid(context: &StatementContext, micros: u64) -> [u8; 16] {
     let mut bytes = random_uuid(context);
-    let micros = context.env.clock.wall_micros().max(0) as u64;
     bytes[..6].copy_from_slice(&(micros / 1000).to_be_bytes()[2..]);
     // Twelve bits for the microseconds of a millisecond.
     let fraction = ((micros % 1000) * 4096 / 1000) as u16;
@@ -258,7 +258,20 @@ fn identities(registry: &mut Registry) {
         d.strict(name, |context, _| Ok(Datum::Uuid(random_uuid(context))));
     }
     d.strict("uuidv7() uuid", |context, _| {
-        Ok(Datum::Uuid(time_uuid(context)))
+        let micros = context.env.clock.wall_micros().max(0) as u64;
+        Ok(Datum::Uuid(time_uuid(context, micros)))
+    });
+    d.strict("uuidv7(interval) uuid", |context, args| {
+        let now = context.env.clock.wall_micros();
+        let then = timestamptz_plus_interval(now, &interval(args, 0)?, &zone(context))?;
+        let then = u64::try_from(then).ok().filter(|it| it / 1000 < 1 << 48);
+        let micros = then.ok_or_else(|| {
+            let message = "timestamp out of range for UUID version 7";
+            Error::new(SqlState::DATETIME_FIELD_OVERFLOW, message).detail(
+                "UUID version 7 supports timestamps from 1970-01-01 to approximately year 10889.",
+            )
+        })?;
+        Ok(Datum::Uuid(time_uuid(context, micros)))
     });
     let mut d = Definitions::new(registry, Volatility::Immutable);
     d.strict("uuid_extract_version(uuid) int2", |_, args| match args {

@@ -1,8 +1,11 @@
-//! The trigger functions that are built in (PostgreSQL's manual, section 9.29). All are for BEFORE … FOR EACH ROW.
+//! The trigger functions that are built in (PostgreSQL's manual, section 9.29), and that of the extension `moddatetime`.
+//! All are for BEFORE … FOR EACH ROW.
 
-use super::define::invalid;
+use super::define::{format_context, invalid};
 use super::packed::search::words;
+use crate::catalog::Catalog;
 use crate::catalog::routines::Trigger;
+use crate::context::StatementContext;
 use types::packed::regconfig::{REGCONFIG, SearchConfig};
 use types::packed::{Value, tsvector::TSVECTOR};
 use types::routine::Timing;
@@ -12,40 +15,56 @@ pub struct BuiltInTrigger {
     pub oid: u32,
     pub name: &'static str,
     /// From the trigger's arguments, NEW and OLD to the row to write, or NULL.
-    run: fn(&[String], &Record, &Datum) -> Result<Datum>,
+    run: fn(&[String], &Record, &Datum, &StatementContext) -> Result<Datum>,
 }
 
 static ALL: [BuiltInTrigger; 3] = [
     BuiltInTrigger {
         oid: 1291,
         name: "suppress_redundant_updates_trigger",
-        run: |_, new, old| unless_same(new, old),
+        run: |_, new, old, _| unless_same(new, old),
     },
     BuiltInTrigger {
         oid: 3752,
         name: "tsvector_update_trigger",
-        run: |arguments, new, _| with_vector(arguments, new, SearchConfig::named),
+        run: |arguments, new, _, _| with_vector(arguments, new, SearchConfig::named),
     },
     BuiltInTrigger {
         oid: 3753,
         name: "tsvector_update_trigger_column",
-        run: |arguments, new, _| with_vector(arguments, new, |name| config_in(new, name)),
+        run: |arguments, new, _, _| with_vector(arguments, new, |name| config_in(new, name)),
     },
 ];
 
+/// It has the name of its extension, and in a trigger that one's object id.
+pub static MODDATETIME: BuiltInTrigger = BuiltInTrigger {
+    oid: 0,
+    name: "moddatetime",
+    run: with_time,
+};
+
 impl BuiltInTrigger {
-    pub fn by_oid(oid: u32) -> Option<&'static BuiltInTrigger> {
-        ALL.iter().find(|own| own.oid == oid)
+    pub fn by_oid(catalog: &Catalog, oid: u32) -> Option<&'static BuiltInTrigger> {
+        if catalog.routine(oid).is_some() {
+            return None;
+        }
+        let own = ALL.iter().find(|own| own.oid == oid);
+        own.or_else(|| catalog.extension(oid).map(|_| &MODDATETIME))
     }
 
     pub fn named(name: &str) -> Option<&'static BuiltInTrigger> {
         ALL.iter().find(|own| own.name == name)
     }
 
-    pub fn fire(&self, trigger: &Trigger, [new, old]: &[Datum; 2]) -> Result<Datum> {
+    pub fn fire(
+        &self,
+        trigger: &Trigger,
+        [new, old]: &[Datum; 2],
+        context: &StatementContext,
+    ) -> Result<Datum> {
         match new {
             Datum::Record(new) if trigger.timing == Timing::Before => {
-                (self.run)(&trigger.arguments, new, old)
+                (self.run)(&trigger.arguments, new, old, context)
             }
             _ => Err(Error::new(
                 SqlState(*b"39P01"),
@@ -68,6 +87,34 @@ fn unless_same(new: &Record, old: &Datum) -> Result<Datum> {
     } else {
         new
     })
+}
+
+/// The row with the transaction's time in the column that the argument names.
+fn with_time(
+    arguments: &[String],
+    new: &Record,
+    old: &Datum,
+    context: &StatementContext,
+) -> Result<Datum> {
+    let misused = |what: &str| Error::new(SqlState(*b"XX000"), format!("moddatetime: {what}"));
+    if old.is_null() {
+        return Err(misused("cannot process INSERT events"));
+    }
+    let [name] = arguments else {
+        return Err(misused("A single argument was expected"));
+    };
+    let unfit = |message: String| Error::new(SqlState(*b"09000"), message);
+    let at = new.row_type.position(name);
+    let at = at.ok_or_else(|| unfit(format!("the table has no attribute \"{name}\"")))?;
+    let sql_type = &new.row_type.fields()[at].1;
+    if !matches!(sql_type, SqlType::Timestamp(_) | SqlType::TimestampTz(_)) {
+        return Err(unfit(format!(
+            "attribute \"{name}\" must be type TIMESTAMP or TIMESTAMPTZ"
+        )));
+    }
+    let mut values = new.values.clone();
+    values[at] = Datum::parse_text("now", sql_type, &format_context(context))?;
+    Ok(new.row_type.record(values))
 }
 
 fn column(row: &Record, name: &str, kind: &str, fits: fn(&SqlType) -> bool) -> Result<usize> {

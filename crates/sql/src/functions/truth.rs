@@ -36,8 +36,8 @@ impl SessionEffects for Nothing {
     fn setting(&self, name: &str) -> Option<String> {
         (name == "work_mem").then(|| "4MB".into())
     }
-    fn set_setting(&self, _: &str, value: &str, _: bool) -> Result<String> {
-        Ok(value.into())
+    fn set_setting(&self, _: &str, value: Option<&str>, _: bool) -> Result<String> {
+        Ok(value.unwrap_or_default().into())
     }
 }
 

@@ -186,8 +186,13 @@ pub fn trigger_condition(ctx: &StatementContext, trigger: &Trigger) -> Option<St
 }
 
 pub fn trigger_action(ctx: &StatementContext, trigger: &Trigger) -> Option<String> {
-    let name = match BuiltInTrigger::by_oid(trigger.function) {
-        Some(own) => own.name.to_string(),
+    let name = match BuiltInTrigger::by_oid(&ctx.catalog, trigger.function) {
+        Some(own) => match ctx.catalog.extension(trigger.function) {
+            Some(of) => ctx
+                .catalog
+                .member_name(of, &ctx.settings.search_path, own.name),
+            None => own.name.to_string(),
+        },
         None => ctx.catalog.routine_name(
             &ctx.settings.search_path,
             ctx.catalog.routine(trigger.function)?,

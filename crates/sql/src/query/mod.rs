@@ -127,6 +127,7 @@ mod sql_json;
 pub mod statement;
 mod subexpressions;
 pub(crate) mod system_columns;
+mod traversal;
 pub mod type_names;
 mod union_order;
 mod variadic;

@@ -8,6 +8,7 @@ use super::names::{fold, object_name};
 use super::output_columns::rename;
 use super::scope::Scope;
 use super::set_operations::unequal_columns;
+use super::traversal::{Added, Term};
 use crate::functions::Volatility;
 use datafusion::common::Column;
 use datafusion::common::metadata::FieldMetadata;
@@ -15,6 +16,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::Distinct;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use sqlparser::ast;
+use std::borrow::Cow;
 use types::{Error, Result, SqlState, SqlType};
 
 impl Binder<'_> {
@@ -45,6 +47,10 @@ impl Binder<'_> {
             }
             let aliases: Vec<String> = cte.alias.columns.iter().map(|c| fold(&c.name)).collect();
             let recursive = with.recursive && mentions(&cte.query, &name) > 0;
+            let traversal = syntax::Traversal::of(cte)?;
+            if traversal.is_some() && !recursive {
+                return Err(Error::syntax("WITH query is not recursive"));
+            }
             let volatility = std::mem::replace(&mut self.volatility, Volatility::Immutable);
             let is_part = self.is_part(&name, &cte.query);
             let bound = if is_part {
@@ -52,7 +58,7 @@ impl Binder<'_> {
                 rename(&mut bound.columns, &aliases, &name)?;
                 bound
             } else if recursive {
-                self.recursive_table(&name, &aliases, &cte.query, parent)?
+                self.recursive_table(&name, &aliases, &cte.query, traversal.as_ref(), parent)?
             } else {
                 let bound = self.deeper(|binder| binder.query(&cte.query, parent))?;
                 let mut bound = self.settle_unknowns(bound)?;
@@ -87,6 +93,7 @@ impl Binder<'_> {
         name: &str,
         aliases: &[String],
         query: &ast::Query,
+        traversal: Option<&syntax::Traversal>,
         parent: Option<&Scope<'_>>,
     ) -> Result<Bound> {
         let wrong_form = || {
@@ -127,6 +134,13 @@ impl Binder<'_> {
         let shown: Vec<SqlType> = start.columns.iter().map(|c| c.shown_type()).collect();
         let mut start = self.coerce_columns(start, &shown)?;
         rename(&mut start.columns, aliases, name)?;
+        let mut right = Cow::Borrowed(&**right);
+        let added = traversal.map(|it| Added::new(it, name, &start.columns));
+        let added = added.transpose()?;
+        if let Some(added) = &added {
+            added.hand_on(right.to_mut(), name)?;
+            start = self.with_added(start, added, Term::First)?;
+        }
         // The working table: the rows that the last round added.
         let working = self.qualifier(name);
         let schema = std::sync::Arc::new(datafusion::arrow::datatypes::Schema::new(
@@ -153,7 +167,7 @@ impl Binder<'_> {
                 columns: start.columns.clone(),
             },
         });
-        let step = self.deeper(|binder| binder.set_expr(right, parent));
+        let step = self.deeper(|binder| binder.set_expr(&right, parent));
         self.common_tables.pop();
         let step = step?;
         if step.columns.len() != start.columns.len() {
@@ -181,7 +195,11 @@ impl Binder<'_> {
             }
         }
         let types: Vec<SqlType> = start.columns.iter().map(|c| c.ty.clone()).collect();
-        let step = self.coerce_columns(step, &types)?;
+        let mut step = self.coerce_columns(step, &types)?;
+        if let Some(added) = &added {
+            step = self.with_added(step, added, Term::Recursive)?;
+            step = self.coerce_columns(step, &types)?;
+        }
         let mut step_columns = step.columns;
         for (column, ty) in step_columns.iter_mut().zip(&types) {
             column.ty = ty.clone();

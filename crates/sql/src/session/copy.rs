@@ -122,7 +122,7 @@ impl Session {
             forced(&copy.options.force_not_null),
         );
         let ctx = self.statement_context(false)?;
-        let writer = self.table_writer(&table)?;
+        let writer = self.table_writer(&table, copy.condition.as_deref())?;
         let format = CopyFormat {
             binary: copy.options.kind == CopyKind::Binary,
             columns: places.len() as u16,
@@ -151,7 +151,11 @@ impl Session {
         Ok(Response::CopyIn(format))
     }
 
-    fn table_writer(&self, table: &Arc<Table>) -> Result<TableWriter> {
+    fn table_writer(
+        &self,
+        table: &Arc<Table>,
+        condition: Option<&ast::Expr>,
+    ) -> Result<TableWriter> {
         let catalog = self.catalog();
         let planner = crate::query::Planner {
             catalog: &catalog,
@@ -161,7 +165,11 @@ impl Session {
             virtual_tables: &self.instance.virtual_tables,
             surrounding: Default::default(),
         };
-        TableWriter::new(&planner, table)
+        let mut writer = TableWriter::new(&planner, table)?;
+        if let Some(condition) = condition {
+            writer.take_only(&planner, condition)?;
+        }
+        Ok(writer)
     }
 
     fn copy_table(&self, schema: Option<&str>, name: &str) -> Result<Arc<Table>> {
@@ -266,7 +274,7 @@ impl Session {
     pub(super) async fn insert_rows(&mut self, table: ObjectId, set: RowSet) -> Result<u64> {
         let catalog = self.catalog();
         let table = catalog.table(table).cloned().ok_or_else(|| vanished("?"))?;
-        let mut writer = self.table_writer(&table)?;
+        let mut writer = self.table_writer(&table, None)?;
         // A hidden column that the set does not have comes last.
         let given = table.live_columns().take(set.columns.len());
         let places: Vec<usize> = given.map(|(place, _)| place).collect();

@@ -16,7 +16,7 @@ use crate::rows::Executor;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use txn::kv::Isolation;
+use syntax::Isolation;
 use types::encoding::Encoding;
 use types::text::FormatContext;
 use types::timezone::TimeZone;

@@ -8,12 +8,12 @@ use super::Session;
 use super::settings::{isolation, isolation_name};
 use super::shared::SessionShared;
 use std::sync::atomic::{AtomicU8, Ordering};
-use syntax::TransactionModes;
-use txn::kv::Isolation;
+use syntax::{Isolation, TransactionModes};
 use types::{Error, Result, SqlState};
 
-const LEVELS: [Isolation; 3] = [
+const LEVELS: [Isolation; 4] = [
     Isolation::ReadCommitted,
+    Isolation::ReadUncommitted,
     Isolation::RepeatableRead,
     Isolation::Serializable,
 ];
@@ -50,10 +50,10 @@ impl ShownModes {
     }
 
     /// `set_config` comes when the transaction has a snapshot, so only what is there already can be set.
-    pub fn refuse_function(&self, name: &str, value: &str) -> Result<()> {
+    pub fn refuse_function(&self, name: &str, value: Option<&str>) -> Result<()> {
         let name = name.to_ascii_lowercase();
         match self.shown(&name) {
-            Some(now) if !now.eq_ignore_ascii_case(value.trim()) => {
+            Some(now) if value.is_none_or(|it| !now.eq_ignore_ascii_case(it.trim())) => {
                 Err(Error::unsupported(format!("setting {name} by a function"))
                     .hint("Use SET TRANSACTION."))
             }
@@ -62,21 +62,12 @@ impl ShownModes {
     }
 }
 
-/// The level that a statement says.
-pub(super) fn level(said: syntax::Isolation) -> Isolation {
+/// The level at which a transaction runs that says this one.
+pub(super) fn level(said: Isolation) -> txn::kv::Isolation {
     match said {
-        syntax::Isolation::ReadCommitted => Isolation::ReadCommitted,
-        syntax::Isolation::RepeatableRead => Isolation::RepeatableRead,
-        syntax::Isolation::Serializable => Isolation::Serializable,
-    }
-}
-
-/// What a statement would say to get a level.
-pub(super) fn said(level: Isolation) -> syntax::Isolation {
-    match level {
-        Isolation::ReadCommitted => syntax::Isolation::ReadCommitted,
-        Isolation::RepeatableRead => syntax::Isolation::RepeatableRead,
-        Isolation::Serializable => syntax::Isolation::Serializable,
+        Isolation::ReadUncommitted | Isolation::ReadCommitted => txn::kv::Isolation::ReadCommitted,
+        Isolation::RepeatableRead => txn::kv::Isolation::RepeatableRead,
+        Isolation::Serializable => txn::kv::Isolation::Serializable,
     }
 }
 
@@ -89,9 +80,7 @@ pub(super) fn set_by_name(name: &str, value: &str) -> TransactionModes {
         _ => None,
     };
     TransactionModes {
-        isolation: isolation(&value)
-            .filter(|_| name == "transaction_isolation")
-            .map(said),
+        isolation: isolation(&value).filter(|_| name == "transaction_isolation"),
         read_only: flag.filter(|_| name == "transaction_read_only"),
         deferrable: flag.filter(|_| name == "transaction_deferrable"),
     }
@@ -130,13 +119,14 @@ impl Session {
         let active = self.active_mut()?;
         let has_begun = active.txn.has_begun();
         let inside = active.has_savepoints();
-        if let Some(isolation) = modes.isolation.map(level) {
-            if inside && isolation != active.txn.isolation() {
+        if let Some(isolation) = modes.isolation {
+            if inside && isolation != active.isolation {
                 return Err(too_late(
                     "SET TRANSACTION ISOLATION LEVEL must not be called in a subtransaction",
                 ));
             }
-            active.txn.set_isolation(isolation)?;
+            active.txn.set_isolation(level(isolation))?;
+            active.isolation = isolation;
         }
         if let Some(read_only) = modes.read_only {
             let gives_back = active.txn.is_read_only() && !read_only;
@@ -168,7 +158,7 @@ impl Session {
         let (isolation, read_only, deferrable) = match &self.active {
             Some(active) => {
                 let txn = &active.txn;
-                (txn.isolation(), txn.is_read_only(), active.deferrable)
+                (active.isolation, txn.is_read_only(), active.deferrable)
             }
             None => (
                 self.kept.default_isolation,

@@ -463,10 +463,12 @@ impl Session {
         let isolation = self.kept.default_isolation;
         let read_only = self.kept.default_read_only || self.shared.only_reads();
         let coordinator = &self.instance.coordinator;
-        let txn = coordinator.begin_for(&self.shared.advisory, isolation, read_only);
+        let level = super::modes::level(isolation);
+        let txn = coordinator.begin_for(&self.shared.advisory, level, read_only);
+        self.shared.note_number(false);
         let started = self.expr_settings.statement_micros;
         self.set_transaction_time(started);
-        self.active = Some(Box::new(Active::new(txn, state, started)));
+        self.active = Some(Box::new(Active::new(txn, isolation, state, started)));
     }
 
     pub(super) fn active_mut(&mut self) -> Result<&mut Active> {

@@ -11,7 +11,7 @@ use crate::catalog::descriptor::ObjectId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use txn::kv::Isolation;
+use syntax::Isolation;
 use types::encoding::Encoding;
 use types::text::style::{DateStyleRefusal, parse_date_style, show_date_style};
 use types::text::{IntervalStyle, Style};
@@ -121,13 +121,15 @@ impl Settings {
         Ok(())
     }
 
-    pub fn reset(&mut self, name: &str) -> Result<()> {
+    pub fn reset(&mut self, name: &str, local: bool) -> Result<()> {
         let lower = name.to_ascii_lowercase();
-        if definition(&lower).is_none() && !lower.contains('.') {
+        let is_custom = definition(&lower).is_none();
+        if is_custom && !lower.contains('.') {
             return Err(unknown(name));
         }
-        let value = self.startup.get(&lower).cloned();
-        self.replace(lower, value, false);
+        let empty = (is_custom && !lower.starts_with(OWN_PREFIX)).then(String::new);
+        let value = self.startup.get(&lower).cloned().or(empty);
+        self.replace(lower, value, local);
         Ok(())
     }
 
@@ -364,7 +366,8 @@ impl Settings {
 /// An isolation level by its lower-case name.
 pub fn isolation(level: &str) -> Option<Isolation> {
     match level {
-        "read uncommitted" | "read committed" => Some(Isolation::ReadCommitted),
+        "read uncommitted" => Some(Isolation::ReadUncommitted),
+        "read committed" => Some(Isolation::ReadCommitted),
         "repeatable read" => Some(Isolation::RepeatableRead),
         "serializable" => Some(Isolation::Serializable),
         _ => None,
@@ -373,6 +376,7 @@ pub fn isolation(level: &str) -> Option<Isolation> {
 
 pub fn isolation_name(isolation: Isolation) -> &'static str {
     match isolation {
+        Isolation::ReadUncommitted => "read uncommitted",
         Isolation::ReadCommitted => "read committed",
         Isolation::RepeatableRead => "repeatable read",
         Isolation::Serializable => "serializable",

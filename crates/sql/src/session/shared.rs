@@ -47,6 +47,8 @@ pub struct SessionShared {
     pub(crate) uses_slots: AtomicBool,
     /// See [`super::Session::forbid_writes`].
     pub(super) only_reads: AtomicBool,
+    /// See [`SessionEffects::has_number`].
+    has_number: AtomicBool,
     /// Warnings of functions, until the session takes them.
     warnings: Mutex<Vec<Error>>,
     has_warnings: AtomicBool,
@@ -89,12 +91,17 @@ impl SessionShared {
             survey: Mutex::default(),
             uses_slots: AtomicBool::new(false),
             only_reads: AtomicBool::new(false),
+            has_number: AtomicBool::new(false),
             warnings: Mutex::default(),
             trigger_depth: Default::default(),
             used_batches: AtomicBool::new(false),
             was_moved: AtomicBool::new(false),
             has_warnings: AtomicBool::new(false),
         }
+    }
+
+    pub(super) fn note_number(&self, is_given: bool) {
+        self.has_number.store(is_given, Ordering::Relaxed);
     }
 
     /// Changes settings.
@@ -263,7 +270,12 @@ impl SessionEffects for Effects {
     }
 
     fn transaction_number(&self) -> i64 {
+        self.shared.note_number(true);
         self.shared.advisory.transaction_number()
+    }
+
+    fn has_number(&self) -> bool {
+        self.shared.has_number.load(Ordering::Relaxed)
     }
 
     fn note_batches(&self) {
@@ -278,6 +290,9 @@ impl SessionEffects for Effects {
     }
 
     fn note_use(&self, table: ObjectId, what: Use, times: u64, audited: Option<String>) {
+        if times > 0 && !matches!(what, Use::SequentialScan | Use::IndexScan(_)) {
+            self.shared.note_number(true);
+        }
         (self.shared.tally.lock()).count_use(table, what, times, audited);
     }
 
@@ -316,10 +331,10 @@ impl SessionEffects for Effects {
         self.shared.settings.lock().shown(name)
     }
 
-    fn set_setting(&self, name: &str, value: &str, local: bool) -> Result<String> {
+    fn set_setting(&self, name: &str, value: Option<&str>, local: bool) -> Result<String> {
         self.shared.modes.refuse_function(name, value)?;
         self.shared.with_settings(|settings| {
-            settings.set(&self.catalog, name, Some(value), local)?;
+            settings.set(&self.catalog, name, value, local)?;
             settings.show(name)
         })
     }

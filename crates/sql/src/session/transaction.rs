@@ -18,6 +18,7 @@ use crate::dml::{ConstraintModes, DeferredChecks};
 use crate::instance::Instance;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use syntax::Isolation;
 use txn::{SavepointId, Transaction};
 use types::{Error, Result, SqlState, Timestamp};
 
@@ -53,6 +54,8 @@ pub struct Active {
     pub deferred: DeferredChecks,
     /// What SET CONSTRAINTS has said.
     pub constraints: Option<Arc<ConstraintModes>>,
+    /// As it was asked for, and is shown.
+    pub isolation: Isolation,
     /// Means nothing here, but is shown.
     pub deferrable: bool,
     /// By descriptor.
@@ -122,7 +125,12 @@ struct Savepoint {
 }
 
 impl Active {
-    pub fn new(txn: Transaction, state: BlockState, started_micros: i64) -> Self {
+    pub fn new(
+        txn: Transaction,
+        isolation: Isolation,
+        state: BlockState,
+        started_micros: i64,
+    ) -> Self {
         Active {
             txn,
             state,
@@ -131,6 +139,7 @@ impl Active {
             working: None,
             deferred: DeferredChecks::default(),
             constraints: None,
+            isolation,
             deferrable: false,
             large_objects: Vec::new(),
             sagas: None,

@@ -316,7 +316,7 @@ impl Session {
     pub(super) fn modes_to_chain(&self, chain: bool) -> Option<TransactionModes> {
         let active = self.active.as_ref().filter(|_| chain)?;
         Some(TransactionModes {
-            isolation: Some(modes::said(active.txn.isolation())),
+            isolation: Some(active.isolation),
             read_only: Some(active.txn.is_read_only()),
             deferrable: Some(active.deferrable),
         })
@@ -381,7 +381,7 @@ impl Session {
             self.ensure_active();
             self.shared.with_settings(|settings| {
                 if let Some(isolation) = modes.isolation {
-                    let level = isolation_name(modes::level(isolation));
+                    let level = isolation_name(isolation);
                     settings.assign("default_transaction_isolation", level, false)?;
                 }
                 if let Some(read_only) = modes.read_only {

@@ -29,6 +29,7 @@ pub fn readable(text: &str) -> String {
         .as_deref()
         .unwrap_or(text)
         .replace(&format!("\"{SYMMETRIC}\"("), "SYMMETRIC (")
+        .replace(crate::query::BEFORE_TRAVERSAL, "")
         .replace("VARIADIC => ", "VARIADIC ")
 }
 

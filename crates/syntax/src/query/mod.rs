@@ -3,8 +3,12 @@
 mod from;
 mod locks;
 mod select;
+mod traversal;
 
 pub use from::{ROWS_FROM, is_only};
+
+pub(crate) use traversal::BEFORE_TRAVERSAL;
+pub use traversal::{Cycle, Search, Traversal};
 
 pub use locks::{KEY_SHARE, NO_KEY_UPDATE, SHARE, UPDATE, marked_lock};
 
@@ -193,12 +197,7 @@ impl Parser<'_> {
         self.expect(Symbol::LeftParen)?;
         let query = self.query_or_change(true)?;
         self.expect(Symbol::RightParen)?;
-        if self.at(K::Search) {
-            return Err(Error::unsupported("WITH … SEARCH"));
-        }
-        if self.at(K::Cycle) {
-            return Err(Error::unsupported("WITH … CYCLE"));
-        }
+        let from = self.traversal()?.kept();
         let columns = columns.into_iter().map(|name| TableAliasColumnDef {
             name,
             data_type: None,
@@ -211,7 +210,7 @@ impl Parser<'_> {
                 at: None,
             },
             query,
-            from: None,
+            from,
             materialized,
             closing_paren_token: AttachedToken::empty(),
         })

@@ -94,6 +94,13 @@ pub const AVAILABLE: &[Available] = &[
         register: ltree::register,
     },
     Available {
+        name: "moddatetime",
+        version: "1.0",
+        comment: "functions for tracking last modification time",
+        refused: "",
+        register: |_| {},
+    },
+    Available {
         name: "pg_stat_statements",
         version: "1.12",
         comment: "track planning and execution statistics of all SQL statements executed",

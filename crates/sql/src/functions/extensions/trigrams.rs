@@ -102,7 +102,7 @@ fn with_thresholds(d: &mut Definitions<'_>) {
         .strict("set_limit(float4) float4", |context, args| {
             context
                 .effects
-                .set_setting(THRESHOLD.0, &shown(context, &args[0]), false)?;
+                .set_setting(THRESHOLD.0, Some(&shown(context, &args[0])), false)?;
             Ok(args[0].clone())
         });
 }

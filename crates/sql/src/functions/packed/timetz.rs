@@ -1,12 +1,12 @@
-//! `time with time zone`: CURRENT_TIME, AT TIME ZONE, EXTRACT, and sums with intervals.
+//! `time with time zone`: CURRENT_TIME, AT TIME ZONE, EXTRACT, and sums with intervals and dates.
 
 use crate::functions::define::*;
 use crate::functions::typed::typed;
-use types::datetime::MICROS_PER_SECOND;
+use types::datetime::{MICROS_PER_SECOND, check_timestamp, date_is_finite, date_to_timestamp};
 use types::extract::extract_timetz;
 use types::interval::MICROS_PER_DAY;
 use types::packed::{Value, timetz::TimeTz};
-use types::{Datum, Interval, TimeZone};
+use types::{Datum, Interval, Result, TimeZone};
 
 pub(super) fn register(d: &mut Definitions<'_>) {
     d.strict(
@@ -21,6 +21,16 @@ pub(super) fn register(d: &mut Definitions<'_>) {
         "op +(timetz, interval) timetz",
         typed!(|a: TimeTz, by: Interval| later(a, by.micros % MICROS_PER_DAY)),
     );
+    d.strict(
+        "op +(interval, timetz) timetz",
+        typed!(|by: Interval, a: TimeTz| later(a, by.micros % MICROS_PER_DAY)),
+    );
+    d.strict("op +(date, timetz) timestamptz", |_, args| {
+        on_day(date(args, 0)?, &TimeTz::unpack(&args[1])?)
+    });
+    d.strict("op +(timetz, date) timestamptz", |_, args| {
+        on_day(date(args, 1)?, &TimeTz::unpack(&args[0])?)
+    });
     d.strict(
         "op -(timetz, interval) timetz",
         typed!(|a: TimeTz, by: Interval| later(a, -(by.micros % MICROS_PER_DAY))),
@@ -46,6 +56,15 @@ pub(super) fn register_stable(d: &mut Definitions<'_>) {
             later(TimeTz { east_seconds, ..a }, by)
         }),
     );
+}
+
+fn on_day(day: i32, time: &TimeTz) -> Result<Datum> {
+    let midnight = date_to_timestamp(day)?;
+    if !date_is_finite(day) {
+        return Ok(Datum::TimestampTz(midnight));
+    }
+    let since = time.micros - i64::from(time.east_seconds) * MICROS_PER_SECOND;
+    check_timestamp(midnight.saturating_add(since)).map(Datum::TimestampTz)
 }
 
 fn later(a: TimeTz, micros: i64) -> TimeTz {

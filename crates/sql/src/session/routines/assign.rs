@@ -1,9 +1,11 @@
 //! Giving values to variables, and to their fields and elements.
 
 use super::frame::Frame;
+use crate::functions::forms::assign_member;
 use crate::query::casts::cast_datum;
 use crate::query::coerce::{CastContext, can_cast};
 use crate::routines::Variables;
+use smallvec::SmallVec;
 use std::sync::Arc;
 use syntax::procedural::{Access, Target, VariableId};
 use types::{Array, CompositeType, Datum, Error, Result, Row, SqlState, SqlType};
@@ -78,10 +80,8 @@ impl Frame<'_> {
         let mut subscripts = Vec::new();
         for access in &target.path {
             if let Access::Subscript(id) = access {
-                subscripts.push(
-                    self.evaluate_integer(*id, "array subscript in assignment")
-                        .await?,
-                );
+                let (value, planned) = self.evaluate(*id).await?;
+                subscripts.push((value, planned.value_type().clone()));
             }
         }
         let name = &self.code.program.variables[target.variable].name;
@@ -133,6 +133,17 @@ impl Frame<'_> {
                     from,
                 )?;
             }
+            path if *of == SqlType::Jsonb && path.len() == part.subscripts.len() => {
+                let mut all = vec![whole.clone(), self.convert(value, from, of)?];
+                for (step, own) in part.subscripts {
+                    let to = match own.is_integer() {
+                        true => SqlType::Int4,
+                        false => SqlType::Text,
+                    };
+                    all.push(self.convert(step.clone(), own, &to)?);
+                }
+                *whole = assign_member(&all)?;
+            }
             path => {
                 let element = of.element_type().ok_or_else(|| {
                     Error::unsupported(format!(
@@ -145,6 +156,8 @@ impl Frame<'_> {
                     .take_while(|it| matches!(it, Access::Subscript(_)))
                     .count();
                 let (own, subscripts) = part.subscripts.split_at(count);
+                let own = own.iter().map(|(value, of)| self.position(value, of));
+                let own = own.collect::<Result<SmallVec<[i32; 2]>>>()?;
                 if whole.is_null() {
                     *whole =
                         Datum::Array(Arc::new(Array::from_elements(element.clone(), Vec::new())));
@@ -154,7 +167,7 @@ impl Frame<'_> {
                         "a variable of an array type holds something else",
                     ));
                 };
-                let mut item = array.subscript(own);
+                let mut item = array.subscript(&own);
                 self.put(
                     &mut item,
                     &element,
@@ -166,10 +179,20 @@ impl Frame<'_> {
                     value,
                     from,
                 )?;
-                self.put_element(array, own, item)?;
+                self.put_element(array, &own, item)?;
             }
         }
         Ok(())
+    }
+
+    fn position(&self, subscript: &Datum, of: &SqlType) -> Result<i32> {
+        match self.convert(subscript.clone(), of, &SqlType::Int4)? {
+            Datum::Int4(at) => Ok(at),
+            _ => Err(Error::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                "array subscript in assignment must not be null",
+            )),
+        }
     }
 
     fn put_element(&self, array: &mut Arc<Array>, subscripts: &[i32], item: Datum) -> Result<()> {
@@ -225,5 +248,5 @@ impl Frame<'_> {
 struct Part<'a> {
     name: &'a str,
     path: &'a [Access],
-    subscripts: &'a [i32],
+    subscripts: &'a [(Datum, SqlType)],
 }

@@ -119,13 +119,20 @@ impl Frame<'_> {
     pub async fn return_result(&mut self, query: FragmentId) -> Result<Flow> {
         let callee = &self.code.callee;
         if self.code.program.fragments[query].is_expression && !callee.routine.returns_set {
+            if callee.returns == SqlType::Void {
+                self.evaluate(query).await?;
+                return Ok(Flow::Return(Some(Datum::Null)));
+            }
             return Ok(Flow::Return(Some(
                 self.evaluate_as(query, &callee.returns).await?,
             )));
         }
         let mut outcome = self.run_sql(&Sql::Static(query)).await?;
         if callee.returns == SqlType::Void {
-            return outcome.finish().await.map(|_| Flow::Next);
+            return outcome
+                .finish()
+                .await
+                .map(|_| Flow::Return(Some(Datum::Null)));
         }
         callee.check_result(outcome.planned.prepared.columns.as_deref())?;
         if callee.routine.returns_set {

@@ -177,7 +177,7 @@ impl Settings {
                 Ok(())
             }
             (_, Some(value)) => self.assign(name, value, local),
-            (_, None) => self.reset(name),
+            (_, None) => self.reset(name, local),
         }
     }
 

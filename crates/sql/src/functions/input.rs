@@ -1,0 +1,110 @@
+//! Functions that read text as the server would: `parse_ident` and `pg_input_is_valid`.
+
+use super::define::{Definitions, boolean, format_context, invalid, text, text_array};
+use super::{Registry, Volatility};
+use crate::context::StatementContext;
+use crate::query::{Planner, object_names, type_names};
+use types::{Datum, Error, Result};
+
+/// Classes of SQLSTATEs that say what is wrong with a text: its value, a constraint, its syntax or a name in it.
+const BAD_INPUT: [&str; 4] = ["22", "23", "3F", "42"];
+
+pub(super) fn register(registry: &mut Registry) {
+    let mut d = Definitions::new(registry, Volatility::Immutable);
+    d.strict("parse_ident(text) text[]", |_, args| {
+        parse_ident(text(args, 0)?, true)
+    });
+    d.strict("parse_ident(text, bool) text[]", |_, args| {
+        parse_ident(text(args, 0)?, boolean(args, 1)?)
+    });
+    let mut d = d.with(Volatility::Stable);
+    d.strict("pg_input_is_valid(text, text) bool", |context, args| {
+        is_valid(context, text(args, 0)?, text(args, 1)?).map(Datum::Bool)
+    });
+}
+
+/// The parts of a qualified name. `is_strict`: nothing may follow the last.
+fn parse_ident(whole: &str, is_strict: bool) -> Result<Datum> {
+    let bad = || invalid(format!("string is not a valid identifier: \"{whole}\""));
+    let is_space = |c: char| c.is_ascii_whitespace() || c == '\x0b';
+    let begins = |c: char| c.is_ascii_alphabetic() || c == '_' || !c.is_ascii();
+    let goes_on = |c: char| begins(c) || c.is_ascii_digit() || c == '$';
+    let (mut parts, mut rest) = (Vec::new(), whole);
+    loop {
+        rest = rest.trim_start_matches(is_space);
+        let (part, after) = if let Some(inside) = rest.strip_prefix('"') {
+            let end = closing_quote(inside)
+                .ok_or_else(|| bad().detail("String has unclosed double quotes."))?;
+            if end == 0 {
+                return Err(bad().detail("Quoted identifier must not be empty."));
+            }
+            (inside[..end].replace("\"\"", "\""), &inside[end + 1..])
+        } else if rest.starts_with(begins) {
+            let (word, after) = rest.split_at(rest.find(|c| !goes_on(c)).unwrap_or(rest.len()));
+            (word.to_ascii_lowercase(), after)
+        } else if rest.starts_with('.') {
+            return Err(bad().detail("No valid identifier before \".\"."));
+        } else if parts.is_empty() {
+            return Err(bad());
+        } else {
+            return Err(bad().detail("No valid identifier after \".\"."));
+        };
+        parts.push(Some(part));
+        let after = after.trim_start_matches(is_space);
+        match after.strip_prefix('.') {
+            Some(more) => rest = more,
+            None if is_strict && !after.is_empty() => return Err(bad()),
+            None => return Ok(text_array(parts)),
+        }
+    }
+}
+
+/// Where the first quote is that is not doubled.
+fn closing_quote(text: &str) -> Option<usize> {
+    let mut at = 0;
+    loop {
+        at += text[at..].find('"')?;
+        if !text[at + 1..].starts_with('"') {
+            return Some(at);
+        }
+        at += 2;
+    }
+}
+
+/// Whether the text is that of a value of the type, and meets the constraints of its domains.
+fn is_valid(context: &StatementContext, input: &str, type_name: &str) -> Result<bool> {
+    let (catalog, settings) = (&context.catalog, &context.settings);
+    let database = catalog.database_by_name(&settings.database);
+    let (database, path) = (database.map_or(0, |it| it.oid), &settings.search_path);
+    let named = syntax::data_type(type_name)?;
+    let sql_type = type_names::in_catalog(&named, catalog, database, path)?;
+    let domain = type_names::domain(&named, catalog, database, path)?;
+    let mut value = match object_names::are_read_for(&sql_type) {
+        true => object_names::parse(input, &sql_type, catalog, settings),
+        false => Datum::parse_text(input, &sql_type, &format_context(context)),
+    };
+    if catalog.type_descriptor(&sql_type, domain).is_some() {
+        let (instance, _) = context.effects.session()?;
+        let planner = Planner {
+            catalog,
+            database,
+            settings,
+            registry: &instance.registry,
+            virtual_tables: &instance.virtual_tables,
+            surrounding: Default::default(),
+        };
+        if let Some(rules) = planner.domain_rules(&sql_type, domain)? {
+            if rules.waits() {
+                return Err(Error::unsupported(
+                    "pg_input_is_valid of a domain whose check calls a routine",
+                ));
+            }
+            value = value.and_then(|it| rules.check(&it, context).map(|()| it));
+        }
+    }
+    match value {
+        Ok(_) => Ok(true),
+        Err(error) if BAD_INPUT.contains(&&error.state.as_str()[..2]) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
