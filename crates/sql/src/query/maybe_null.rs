@@ -21,14 +21,17 @@ pub(crate) fn may_be_empty(subquery: Subquery) -> types::Result<Subquery> {
     if field.is_nullable() || always_has_a_row(plan) {
         return Ok(subquery);
     }
-    let column = Expr::Column((qualifier, field).into());
-    let value = ScalarUDF::new_from_impl(MaybeNull::default()).call(vec![column]);
+    let value = maybe_null(Expr::Column((qualifier, field).into()));
     let value = value.alias_qualified(qualifier.cloned(), field.name());
     let plan = LogicalPlanBuilder::from(plan.clone())
         .project([value])
         .and_then(LogicalPlanBuilder::build)
         .map_err(from_datafusion)?;
     Ok(subquery_of(plan))
+}
+
+pub(super) fn maybe_null(value: Expr) -> Expr {
+    ScalarUDF::new_from_impl(MaybeNull::default()).call(vec![value])
 }
 
 fn always_has_a_row(plan: &LogicalPlan) -> bool {

@@ -215,13 +215,20 @@ impl Binder<'_> {
         })
     }
 
-    /// The plan with fields that all tell their SQL type, as both terms of a recursion must.
+    /// The plan with fields that all tell their SQL type, as both terms of a recursion must. All may be NULL: DataFusion fixes
+    /// that before it simplifies the terms, and refuses one that comes out otherwise.
     fn labelled(&mut self, plan: LogicalPlan, columns: &[OutputColumn]) -> Result<LogicalPlan> {
         let exprs: Vec<Expr> = columns
             .iter()
             .map(|c| {
                 let told = crate::arrow_bridge::field(&c.internal, &c.ty, true);
-                Expr::Column(Column::new_unqualified(&c.internal)).alias_with_metadata(
+                let column = Column::new_unqualified(&c.internal);
+                let field = plan.schema().qualified_field_from_column(&column);
+                let value = match field.is_ok_and(|(_, field)| field.is_nullable()) {
+                    true => Expr::Column(column),
+                    false => super::maybe_null::maybe_null(Expr::Column(column)),
+                };
+                value.alias_with_metadata(
                     c.internal.clone(),
                     Some(FieldMetadata::from(told.metadata().clone())),
                 )
