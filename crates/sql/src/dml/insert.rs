@@ -172,7 +172,11 @@ pub fn plan(
                             columns: &columns,
                             overriding,
                         };
-                        plan_query(planner.query(&query, declared)?, to, declared, &mut tables)?
+                        let analyzed = planner.query(&query, declared)?;
+                        if !analyzed.has_sets() {
+                            return Err(refusal);
+                        }
+                        plan_query(analyzed, to, declared, &mut tables)?
                     }
                     (planned, _) => Source::Values(planned?),
                 }

@@ -15,6 +15,7 @@ use crate::rows::RowPlans;
 use crate::table_codec::{table_lock_key, writer_lock_key};
 use datafusion::common::DFSchema;
 use datafusion::common::metadata::FieldMetadata;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan};
 use sqlparser::ast;
 use std::sync::Arc;
@@ -58,6 +59,12 @@ impl AnalyzedQuery {
     /// Tells it and its clones from all other queries that are there now.
     pub fn address(&self) -> usize {
         Arc::as_ptr(&self.row_plans).addr()
+    }
+
+    /// Whether it calls a function that returns a set, outside of subqueries.
+    pub fn has_sets(&self) -> bool {
+        let is_set = |node: &LogicalPlan| Ok(matches!(node, LogicalPlan::Unnest(_)));
+        self.plan.exists(is_set).is_ok_and(|found| found)
     }
 
     /// The keys of its tables and views that a gateway in `region` locks before it locks their rows.
