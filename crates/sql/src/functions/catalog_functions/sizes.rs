@@ -1,7 +1,7 @@
 //! Sizes in bytes.
 //!
 //! A table's size is that of its rows, and its primary key's that of the keys they stand under. Nothing is said of history, logs
-//! and copies. What the system itself keeps has no size. [`crate::statistics::sizes`] finds them out.
+//! and copies. What the system itself keeps has no size. `statistics::sizes` finds them out.
 
 use super::*;
 use crate::statistics::sizes::{size, view_of};
