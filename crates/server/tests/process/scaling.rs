@@ -158,6 +158,24 @@ impl Server {
         let call = tokio::time::timeout(DEADLINE, self.calls.recv()).await;
         call.expect("a request in time").expect("it serves")
     }
+
+    /// Gives all requests this answer until `awaited` ends: each new manager repeats an order whose answer is not written down.
+    async fn answer_until(
+        &mut self,
+        status: StatusCode,
+        body: &str,
+        awaited: impl Future<Output = ()>,
+    ) {
+        let answering = async {
+            while let Some(call) = self.calls.recv().await {
+                let _ = call.answer.send((status, body.to_owned()));
+            }
+        };
+        tokio::select! {
+            () = awaited => {}
+            () = answering => panic!("the server has ended"),
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -193,7 +211,8 @@ async fn the_next_manager_goes_on_with_a_change_and_repeats_its_order() {
     assert_eq!(repeated.headers["idempotency-key"], "scaling-1");
     let join = repeated.body["members"][manager % 3]["address"].clone();
     repeated.answer(StatusCode::ACCEPTED, "");
-    until_decided(&client, "detail = 'the nodes are yet to join'").await;
+    let begun = until_decided(&client, "detail = 'the nodes are yet to join'");
+    server.answer_until(StatusCode::ACCEPTED, "", begun).await;
     let _fourth = start("4", join.as_str().expect("an address"));
     until_decided(&client, "id = 1 AND outcome = 'done'").await;
 
@@ -201,13 +220,12 @@ async fn the_next_manager_goes_on_with_a_change_and_repeats_its_order() {
     let waits = format!("id = 2 AND detail = 'node {manager} is suspect'");
     until_decided(&client, &waits).await;
     ask_for(&client, 5).await;
-    server
-        .next()
-        .await
-        .answer(StatusCode::FORBIDDEN, "no quota");
     let failed =
         "outcome = 'failed' AND detail LIKE '%403: no quota' AND detail NOT LIKE '%secret%'";
-    until_decided(&client, failed).await;
+    let failed = until_decided(&client, failed);
+    server
+        .answer_until(StatusCode::FORBIDDEN, "no quota", failed)
+        .await;
 }
 
 fn pod(ordinal: u64) -> Member {
