@@ -1,4 +1,5 @@
-//! What the manager does around a plan: it goes by the cluster's strategy, learns of moves that an earlier manager ordered, and gives up moves that have lost their reason.
+//! What the manager does around a plan: it goes by the cluster's strategy, learns of moves that an earlier manager ordered,
+//! and gives up moves that have lost their reason.
 //!
 //! The strategy is a row of the system shard. A move is given up by the leader that carries it out (`mover`), and only while it
 //! copies: all other steps take a moment.

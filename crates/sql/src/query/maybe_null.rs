@@ -2,7 +2,7 @@
 //!
 //! A scalar subquery that finds no row is NULL, even if its column never is. DataFusion takes the
 //! column's word for it, and then cannot put the NULL anywhere. So the column is made one that may be
-//! NULL; the function does nothing else.
+//! NULL; the function does nothing else. The terms of a recursion use it too (`with.rs`).
 
 use super::quantified::subquery_of;
 use crate::query::errors::from_datafusion;
