@@ -31,7 +31,7 @@ use datafusion::arrow::array::{
     BooleanArray, Date32Array, Decimal128Array, Decimal256Array, FixedSizeBinaryArray,
     FixedSizeBinaryBuilder, Float32Array, Float64Array, Int16Array, Int32Array, Int64Array,
     IntervalMonthDayNanoArray, LargeBinaryArray, LargeBinaryBuilder, LargeStringArray,
-    LargeStringBuilder, ListArray, NullArray, StringArray, StringBuilder, StringViewArray,
+    LargeStringBuilder, ListArray, StringArray, StringBuilder, StringViewArray,
     Time64MicrosecondArray, TimestampMicrosecondArray, UInt32Array, UInt64Array,
 };
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
@@ -152,6 +152,7 @@ pub fn arrow_type(sql_type: &SqlType) -> DataType {
         | SqlType::Char(_)
         | SqlType::Name
         | SqlType::InternalChar
+        | SqlType::Void
         | SqlType::Unknown => DataType::Utf8,
         SqlType::Bytea => DataType::Binary,
         SqlType::Date => DataType::Date32,
@@ -177,7 +178,6 @@ pub fn arrow_type(sql_type: &SqlType) -> DataType {
         | SqlType::Regrole => DataType::UInt32,
         SqlType::Int2Vector => list_of(&SqlType::Int2),
         SqlType::OidVector => list_of(&SqlType::Oid),
-        SqlType::Void => DataType::Null,
         SqlType::Array(element) => arrays::with_shape(list_of(element)),
     }
 }
@@ -316,6 +316,7 @@ pub fn datum_at(array: &dyn Array, row: usize, sql_type: &SqlType) -> Result<Dat
         | SqlType::Char(_)
         | SqlType::Name
         | SqlType::InternalChar
+        | SqlType::Void
         | SqlType::Unknown => Datum::Text(text_at(array, row, sql_type)?.into()),
         SqlType::Bytea => Datum::Bytea(bytes::Bytes::copy_from_slice(bytes_at(
             array, row, sql_type,
@@ -357,7 +358,6 @@ pub fn datum_at(array: &dyn Array, row: usize, sql_type: &SqlType) -> Result<Dat
         | SqlType::Regprocedure
         | SqlType::Regnamespace
         | SqlType::Regrole => Datum::Oid(cast_ref::<UInt32Array>(array, sql_type)?.value(row)),
-        SqlType::Void => Datum::Null,
         SqlType::Int2Vector => list_at(array, row, &SqlType::Int2, sql_type, 0)?,
         SqlType::OidVector => list_at(array, row, &SqlType::Oid, sql_type, 0)?,
         SqlType::Array(element) => list_at(array, row, element, sql_type, 1)?,
@@ -561,6 +561,7 @@ pub fn array_from_datums<'a>(
         | SqlType::Char(_)
         | SqlType::Name
         | SqlType::InternalChar
+        | SqlType::Void
         | SqlType::Unknown => {
             let mut builder = StringBuilder::new();
             for datum in data {
@@ -669,7 +670,6 @@ pub fn array_from_datums<'a>(
         | SqlType::Regrole => {
             primitive_column!(data, sql_type, UInt32Array, Datum::Oid(v) => *v)
         }
-        SqlType::Void => Arc::new(NullArray::new(data.count())),
         SqlType::Int2Vector => list_column(&data.collect::<Vec<_>>(), &SqlType::Int2, sql_type)?,
         SqlType::OidVector => list_column(&data.collect::<Vec<_>>(), &SqlType::Oid, sql_type)?,
         SqlType::Array(element) => {

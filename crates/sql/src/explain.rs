@@ -1,5 +1,7 @@
 //! Plans as EXPLAIN shows them, in the words and the layout of PostgreSQL's (its manual, "Using EXPLAIN").
 
+mod markup;
+
 use crate::context::StatementContext;
 use crate::direct::AccessPath;
 use serde_json::{Map, Value};
@@ -186,6 +188,20 @@ impl Explanation {
 
     /// FORMAT JSON.
     pub fn json(&self, options: ExplainOptions) -> String {
+        format!("{:#}", Value::Array(vec![self.tree(options)]))
+    }
+
+    /// FORMAT YAML.
+    pub fn yaml(&self, options: ExplainOptions) -> String {
+        markup::yaml(&self.tree(options))
+    }
+
+    /// FORMAT XML.
+    pub fn xml(&self, options: ExplainOptions) -> String {
+        markup::xml(&self.tree(options))
+    }
+
+    fn tree(&self, options: ExplainOptions) -> Value {
         let mut fields = vec![("Plan", self.plan.json(options))];
         fields.extend(
             self.facts
@@ -196,7 +212,7 @@ impl Explanation {
             self.millis(options)
                 .map(|millis| ("Execution Time", rounded(millis))),
         );
-        format!("{:#}", Value::Array(vec![object(fields)]))
+        object(fields)
     }
 
     fn millis(&self, options: ExplainOptions) -> Option<f64> {

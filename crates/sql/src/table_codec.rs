@@ -37,7 +37,9 @@ use smallvec::{SmallVec, smallvec};
 use std::ops::Bound;
 use std::sync::Arc;
 use txn::kv::{Key, Span};
-use types::row::{RowLayout, RowView};
+use types::packed::Value;
+use types::packed::xid::Xid;
+use types::row::{RowLayout, RowView, put_writer};
 use types::{Datum, Error, FormatContext, Result, Row, SqlType, key};
 
 /// Keys of table locks: in the system shard, so that a granted lock tells of newer definitions, apart from
@@ -140,7 +142,8 @@ pub struct TableCodec {
 
 impl TableCodec {
     pub fn new(table: Arc<Table>) -> Result<TableCodec> {
-        let types: Vec<SqlType> = table.columns.iter().map(|c| c.sql_type.clone()).collect();
+        let stored = table.columns.iter().filter(|c| !c.is_xmin);
+        let types: Vec<SqlType> = stored.map(|c| c.sql_type.clone()).collect();
         let mut missing = Vec::with_capacity(types.len());
         for column in &table.columns {
             missing.push(match &column.missing {
@@ -389,14 +392,28 @@ impl TableCodec {
         out
     }
 
-    pub fn encode_row(&self, row: &[Datum]) -> Result<Vec<u8>> {
+    /// The value of a row that this transaction writes.
+    pub fn encode_row(&self, row: &[Datum], writer: Xid) -> Result<Vec<u8>> {
         let mut out = Vec::with_capacity(ROW_CAPACITY);
-        self.layout.encode(row, &mut out)?;
+        self.put_row(row, writer, &mut out)?;
         Ok(out)
     }
 
-    pub fn layout(&self) -> &RowLayout {
-        &self.layout
+    /// Appends [`TableCodec::encode_row`].
+    pub fn put_row(&self, row: &[Datum], writer: Xid, out: &mut Vec<u8>) -> Result<()> {
+        // Behind the stored columns there may be `xmin`.
+        let stored = &row[..row.len().min(self.layout.len())];
+        self.layout.encode(stored, out)?;
+        put_writer(writer, out);
+        Ok(())
+    }
+
+    /// Gives a row that is being written its `xmin`, if the table shows that.
+    pub fn set_xmin(&self, row: &mut Row, writer: Xid) {
+        if self.table.columns.len() > self.layout.len() {
+            row.truncate(self.layout.len());
+            row.push(writer.pack());
+        }
     }
 
     pub fn view<'a>(&'a self, bytes: &'a [u8]) -> Result<RowView<'a>> {
@@ -406,6 +423,9 @@ impl TableCodec {
     /// One column of a stored row, absent ones filled in.
     pub fn column(&self, view: &RowView<'_>, position: usize) -> Result<Datum> {
         if view.is_absent(position) {
+            if self.table.xmin_column() == Some(position) {
+                return Ok(view.writer().pack());
+            }
             return Ok(self.missing.get(position).cloned().unwrap_or(Datum::Null));
         }
         view.datum(position)
@@ -773,12 +793,17 @@ mod tests {
         let mut old = table();
         let codec = TableCodec::new(Arc::new(old.clone())).unwrap();
         let row = vec![Datum::Int4(7), Datum::Text("q  ".into())];
-        let bytes = codec.encode_row(&row).unwrap();
+        let bytes = codec.encode_row(&row, Xid(77)).unwrap();
         assert_eq!(codec.decode_whole_row(&bytes).unwrap(), row);
         assert_eq!(
             codec.decode_row(&bytes, &[1]).unwrap(),
             vec![row[1].clone()]
         );
+        let wide = TableCodec::new(codec.table().with_xmin(true)).unwrap();
+        let xmin = |bytes: &[u8]| wide.decode_row(bytes, &[2]).unwrap();
+        assert_eq!(xmin(&bytes), [Xid(77).pack()]);
+        let of_earlier_release = &bytes[..bytes.len() - 4];
+        assert_eq!(xmin(of_earlier_release), [Xid::FROZEN.pack()]);
         let mut added = Column::new("c", SqlType::Int8);
         added.missing = Some("42".into());
         old.columns.push(added);

@@ -58,14 +58,14 @@ pub use definition::{AlterSequence, ExtraStatement, LikeClause, RoleChange, Type
 pub use definition::{AttributeChange, ColumnChange, DomainChange, TableChange};
 pub use definition::{PartitionBound, PartitionBy};
 pub use expression::is_variadic;
-pub use expression::{SYMMETRIC, readable};
+pub use expression::{FrameExclusion, SYMMETRIC, readable};
 pub use names::folded;
 pub use parser::MAX_DEPTH;
 pub use query::{Cycle, Search, Traversal};
 pub use query::{KEY_SHARE, NO_KEY_UPDATE, ROWS_FROM, SHARE, UPDATE, is_only, marked_lock};
 pub use statement::{
-    ChannelStatement, Discard, ExplainOptions, Isolation, SetValue, Statement, TransactionModes,
-    changes_rows, is_change,
+    ChannelStatement, Discard, ExplainFormat, ExplainOptions, Isolation, SetValue, Statement,
+    TransactionModes, changes_rows, is_change,
 };
 
 use parser::Parser;

@@ -384,7 +384,7 @@ impl Parser<'_> {
         let mut options = crate::ExplainOptions {
             analyze: false,
             verbose: false,
-            json: false,
+            format: crate::ExplainFormat::Text,
             costs: true,
             timing: true,
             summary: true,
@@ -395,11 +395,19 @@ impl Parser<'_> {
                 let on = !matches!(value, Some("off" | "false" | "0"));
                 match option.as_str() {
                     "format" => match value {
-                        Some("text") => {}
-                        Some("json") => options.json = true,
+                        Some("text") => options.format = crate::ExplainFormat::Text,
+                        Some("json") => options.format = crate::ExplainFormat::Json,
+                        Some("yaml") => options.format = crate::ExplainFormat::Yaml,
+                        Some("xml") => options.format = crate::ExplainFormat::Xml,
                         other => {
                             let format = other.unwrap_or_default();
-                            return Err(Error::unsupported(format!("EXPLAIN (FORMAT {format})")));
+                            let message = format!(
+                                "unrecognized value for EXPLAIN option \"format\": \"{format}\""
+                            );
+                            return Err(Error::new(
+                                types::SqlState::INVALID_PARAMETER_VALUE,
+                                message,
+                            ));
                         }
                     },
                     "analyze" => options.analyze = on,

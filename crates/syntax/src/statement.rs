@@ -294,10 +294,19 @@ impl Statement {
 pub struct ExplainOptions {
     pub analyze: bool,
     pub verbose: bool,
-    pub json: bool,
+    pub format: ExplainFormat,
     pub costs: bool,
     pub timing: bool,
     pub summary: bool,
+}
+
+/// How EXPLAIN writes a plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExplainFormat {
+    Text,
+    Json,
+    Yaml,
+    Xml,
 }
 
 /// Whether the query is a change of rows itself.

@@ -164,9 +164,9 @@ impl AdvisoryLocks {
         id
     }
 
-    /// A number that no other transaction of the gateway has for a long time.
+    /// [`TxnId::number`] of the session's transaction.
     pub fn transaction_number(&self) -> i64 {
-        (self.state.lock().transaction.0 as u64 & i64::MAX as u64) as i64
+        self.state.lock().transaction.number()
     }
 
     /// What the names of all of the session's present locks have in common, those of rows too.

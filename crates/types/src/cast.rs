@@ -37,7 +37,7 @@ pub fn can_cast(from: &SqlType, to: &SqlType) -> Option<CastContext> {
     if from.is_record() && to.is_record() {
         return (from.same_base(&T::Record) || to.same_base(&T::Record)).then_some(Implicit);
     }
-    if matches!(to, T::Void | T::Record | T::Unknown) || matches!(from, T::Void) {
+    if matches!(to, T::Void | T::Record | T::Unknown) || *from == T::Void && !to.is_string() {
         return None;
     }
     if let Some(context) = number_cast(from, to) {

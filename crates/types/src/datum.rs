@@ -45,6 +45,11 @@ pub enum Datum {
 }
 
 impl Datum {
+    /// The one value of type `void`, which is not NULL.
+    pub fn void() -> Datum {
+        Datum::Text("".into())
+    }
+
     pub fn as_bool(&self) -> Option<bool> {
         match self {
             Datum::Bool(v) => Some(*v),

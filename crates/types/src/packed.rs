@@ -16,6 +16,7 @@ pub use crate::binary::Reader;
 pub mod bits;
 pub mod citext;
 pub mod collated;
+pub mod cstring;
 pub mod geometry;
 pub mod hstore;
 pub mod inet;
@@ -33,12 +34,14 @@ pub mod timetz;
 pub mod tsquery;
 pub mod tsvector;
 pub mod vector;
+pub mod xid;
 
 /// All packed types.
 pub static KINDS: &[&Kind] = &[
     &bits::BIT,
     &bits::VARBIT,
     &citext::CITEXT,
+    &cstring::CSTRING,
     &geometry::BOX,
     &geometry::CIRCLE,
     &geometry::LINE,
@@ -73,6 +76,7 @@ pub static KINDS: &[&Kind] = &[
     &tsquery::TSQUERY,
     &tsvector::TSVECTOR,
     &vector::VECTOR,
+    &xid::XID,
 ];
 
 /// An unpacked value. One Rust type may serve several kinds.
@@ -372,6 +376,8 @@ mod tests {
         match kind.name {
             "bit" | "varbit" => &["", "0", "00", "011111111", "1"],
             "citext" => &["a", "B", "c"],
+            "cstring" => &["", "a"],
+            "xid" => &["2", "4294967295"],
             "hstore" => &["", r#""a"=>"1", "bb"=>NULL"#],
             "cidr" => &["10.0.0.0/8", "10.0.0.0/16", "::/0"],
             "inet" => &["10.9.0.1/8", "10.0.0.0/16", "10.0.0.1", "::1"],

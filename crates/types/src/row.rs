@@ -1,7 +1,7 @@
 //! The row encoding: any column can be read without decoding the others.
 //!
 //! ```text
-//! row = version (1) · columns (2) · null bitmap · fixed part · end offsets · variable part
+//! row = version (1) · columns (2) · null bitmap · fixed part · end offsets · variable part · writer (4)
 //! ```
 //!
 //! - `columns` is how many columns the table had when the row was written. A column that was added
@@ -10,6 +10,7 @@
 //!   depends only on the columns before it.
 //! - Each variable-width column has one end offset into the variable part: two bytes, or four if
 //!   the version byte has its high bit set.
+//! - `writer` is the row's `xmin`. Rows of earlier releases end before it, and those releases do not look so far.
 //! - `numeric(p, s)` with p ≤ 18 is a fixed 8-byte mantissa, with p ≤ 38 a 16-byte one: what Arrow's
 //!   Decimal128 builder takes. Everything is little-endian.
 //!
@@ -17,6 +18,7 @@
 //! types are stored alike.
 
 use crate::jsonb::Jsonb;
+use crate::packed::xid::Xid;
 use crate::record;
 use crate::stored::{self, take_array};
 use crate::{Array, Datum, Error, Interval, Numeric, Result, SqlState, SqlType};
@@ -199,6 +201,11 @@ pub fn encode(types: &[SqlType], row: &[Datum], out: &mut Vec<u8>) -> Result<()>
     RowLayout::new(types).encode(row, out)
 }
 
+/// Appends to an encoded row which transaction writes it.
+pub fn put_writer(writer: Xid, out: &mut Vec<u8>) {
+    out.extend_from_slice(&writer.0.to_le_bytes());
+}
+
 /// A stored row, with its columns still in bytes.
 #[derive(Clone, Copy)]
 pub struct RowView<'a> {
@@ -261,6 +268,16 @@ impl<'a> RowView<'a> {
 
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// What [`put_writer`] has left behind the last column.
+    pub fn writer(&self) -> Xid {
+        let end = match self.layout.variable_count[self.columns] as usize {
+            0 => Some(0),
+            count => self.offset(count - 1),
+        };
+        let rest = end.and_then(|end| self.variable.get(end..)?.first_chunk());
+        rest.map_or(Xid::FROZEN, |bytes| Xid(u32::from_le_bytes(*bytes)))
     }
 
     /// The column was added to the table after this row was written.
@@ -534,7 +551,7 @@ fn decode_fixed(bytes: &mut &[u8], sql_type: &SqlType) -> Result<Datum> {
 fn encode_variable(datum: &Datum, sql_type: &SqlType, out: &mut Vec<u8>) -> Result<()> {
     match (datum, sql_type) {
         (Datum::Text(v), t) if t.is_string() => out.extend_from_slice(v.as_bytes()),
-        (Datum::Null, _) => {}
+        (Datum::Null, _) | (_, SqlType::Void) => {}
         (Datum::Bytea(v), SqlType::Bytea) => out.extend_from_slice(v),
         (Datum::Json(v), SqlType::Json) => out.extend_from_slice(v.as_bytes()),
         (Datum::Jsonb(v), SqlType::Jsonb) => v.encode(out),
@@ -557,6 +574,7 @@ fn decode_variable(bytes: &[u8], sql_type: &SqlType) -> Result<Datum> {
     Ok(match sql_type {
         t if t.is_string() => Datum::Text(text()?),
         SqlType::Bytea => Datum::Bytea(Bytes::copy_from_slice(bytes)),
+        SqlType::Void => Datum::void(),
         SqlType::Json => Datum::Json(text()?),
         SqlType::Jsonb => Datum::Jsonb(Jsonb::decode(bytes)?),
         SqlType::Numeric(_) => Datum::Numeric(stored::decode_numeric(bytes)?),

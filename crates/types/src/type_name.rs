@@ -69,7 +69,7 @@ impl SqlType {
             "record" => SqlType::Record,
             "bit" if modifiers.is_empty() => return BIT.declared(&[1]),
             "\"bit\"" => return BIT.declared(modifiers),
-            "xml" | "xid" | "xid8" | "cid" | "tid" | "anyrange" | "anymultirange"
+            "xml" | "xid8" | "cid" | "tid" | "anyrange" | "anymultirange"
             | "anycompatiblerange" | "event_trigger" => {
                 return Err(Error::unsupported(format!("type {name}")));
             }

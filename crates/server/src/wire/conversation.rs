@@ -404,8 +404,9 @@ impl<'a, S: Transport> Conversation<'a, S> {
             }
         }
         self.say_notices();
-        let is_null = value.is_null() && sql_type != types::SqlType::Void;
-        self.io.output.function_result((!is_null).then_some(&bytes));
+        self.io
+            .output
+            .function_result((!value.is_null()).then_some(&bytes));
         self.ready();
         Ok(())
     }

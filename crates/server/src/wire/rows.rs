@@ -95,12 +95,7 @@ impl<'a> RowEncoder<'a> {
     #[inline]
     fn put_datum(&self, datum: &Datum, sql_type: &SqlType, binary: bool, body: &mut Vec<u8>) {
         if matches!(datum, Datum::Null) {
-            // What a function without a result gives is there, and empty.
-            let length = match sql_type {
-                SqlType::Void => [0; 4],
-                _ => NULL_LENGTH,
-            };
-            body.extend_from_slice(&length);
+            body.extend_from_slice(&NULL_LENGTH);
             return;
         }
         put_sized(body, |body| {

@@ -212,6 +212,9 @@ pub struct Column {
     /// It says VIRTUAL. Its values are stored all the same: they are those that a reader would compute.
     #[serde(default)]
     pub is_virtual: bool,
+    /// It is the system column, which only the descriptors of plans have: see [`super::xmin`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_xmin: bool,
     /// For rows stored before the column was added: its value in text format.
     pub missing: Option<String>,
     pub dropped: bool,
@@ -590,6 +593,7 @@ impl Column {
             identity: None,
             generated: None,
             is_virtual: false,
+            is_xmin: false,
             missing: None,
             dropped: false,
             owned_sequence: None,

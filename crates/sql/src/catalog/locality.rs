@@ -160,10 +160,14 @@ impl Table {
         self.region_column().filter(is_hidden)
     }
 
-    /// The live columns but for the hidden one.
+    /// Whether the column at a position is in no `*`: that one, or `xmin`.
+    pub fn hides(&self, position: usize) -> bool {
+        self.columns[position].is_xmin || self.hidden_column() == Some(position)
+    }
+
+    /// The live columns but for the hidden ones.
     pub fn shown_columns(&self) -> impl Iterator<Item = (usize, &super::descriptor::Column)> {
-        let hidden = self.hidden_column();
-        self.live_columns().filter(move |it| Some(it.0) != hidden)
+        self.live_columns().filter(|it| !self.hides(it.0))
     }
 
     /// The region of each bucket; `None` for one whose region was taken away. Empty unless it is regional by row.

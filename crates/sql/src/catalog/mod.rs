@@ -23,6 +23,7 @@ pub mod sharding;
 pub mod shared;
 pub mod store;
 pub mod temporary;
+pub mod xmin;
 
 use crate::access::roles;
 use descriptor::*;

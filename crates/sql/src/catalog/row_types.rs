@@ -34,11 +34,11 @@ pub(crate) fn of_columns(
 }
 
 impl Table {
-    /// The type of its rows, without dropped columns and the hidden one.
+    /// The type of its rows, without dropped columns and hidden ones.
     pub fn row_type(&self) -> CompositeType {
         let oid = row_type_oid(self.oid);
         let mut columns = Cow::from(&self.columns);
-        if let Some(hidden) = self.hidden_column() {
+        for hidden in self.hidden_column().into_iter().chain(self.xmin_column()) {
             columns.to_mut()[hidden].dropped = true;
         }
         of_columns(oid, oid + DERIVED_ID_STEP, &self.name, &columns)

@@ -92,6 +92,11 @@ impl DdlContext<'_> {
         self.statement.settings.authority.role
     }
 
+    /// The `xmin` of the rows that it writes.
+    pub(super) fn xid(&self) -> types::packed::xid::Xid {
+        types::packed::xid::Xid::of(self.txn.id().number())
+    }
+
     pub(super) fn is_superuser(&self) -> bool {
         self.rights().is_superuser
     }

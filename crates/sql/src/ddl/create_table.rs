@@ -283,6 +283,7 @@ async fn add_constraint(
 
 /// Appends a column; 42701 if its name is there, 54011 if there are too many.
 pub(super) fn push_column(table: &mut Table, column: Column) -> Result<usize> {
+    crate::catalog::xmin::refuse_system_name(&column.name)?;
     if table.column_position(&column.name).is_some() {
         return Err(Error::new(
             SqlState::DUPLICATE_COLUMN,

@@ -47,6 +47,9 @@ async fn run(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Result<Strin
             };
             create_sequence(d, request).await?
         }
+        ExtraStatement::CreateSchema { .. } => {
+            return Err(Error::internal("the session runs the elements of a schema"));
+        }
         ExtraStatement::AlterSequence(alter) => alter_sequence(d, alter).await?,
         ExtraStatement::SetSchema {
             name,

@@ -19,6 +19,7 @@ pub(super) async fn rename_column(
             format!("column \"{old}\" does not exist"),
         )
     })?;
+    crate::catalog::xmin::refuse_system_name(&new)?;
     if table.column_position(&new).is_some() {
         return Err(Error::new(
             SqlState::DUPLICATE_COLUMN,

@@ -33,7 +33,7 @@ pub(super) async fn rewrite(
     let codec = TableCodec::new(Arc::clone(new))?;
     let mut rows = Rows::open(d, old).await?;
     let ctx = d.row_context();
-    let mut digest = RowsDigest::default();
+    let (xid, mut digest) = (d.xid(), RowsDigest::default());
     loop {
         let page = rows.next(d.statement).await?;
         if page.is_empty() {
@@ -63,7 +63,7 @@ pub(super) async fn rewrite(
             };
             moved.add(&key, codec.has_primary_key(), |out| {
                 let start = out.len();
-                codec.layout().encode(&row, out)?;
+                codec.put_row(&row, xid, out)?;
                 digest.add(&key, &out[start..]);
                 Ok(())
             })?;

@@ -259,7 +259,13 @@ impl World {
             } else {
                 codec.row_id_key(row, at as i64)
             };
-            txn.put(key, codec.encode_row(row).unwrap()).unwrap();
+            txn.put(
+                key,
+                codec
+                    .encode_row(row, types::packed::xid::Xid::FROZEN)
+                    .unwrap(),
+            )
+            .unwrap();
         }
         txn.commit().await.unwrap();
     }

@@ -182,7 +182,7 @@ pub(super) fn plan_one(
     let own = Own {
         planner,
         schema: &schema,
-        places: &target.live,
+        places: &target.readable,
     };
     let relation = target_factor(planner, &table, statement.name, statement.alias);
     let joined = !statement.from.is_empty();
@@ -225,7 +225,7 @@ pub(super) fn plan_one(
         refuse_update(&table, position)?;
         let column = &table.columns[position];
         let tried = declared.clone();
-        match assigned(planner, expr, column, &schema, &target.live, declared) {
+        match assigned(planner, expr, column, &schema, &target.readable, declared) {
             Ok(Some(value)) => {
                 sets.push((position, SetValue::Value(value)));
                 return Ok(());

@@ -46,9 +46,11 @@ mod tests;
 
 use crate::catalog::Relation;
 use crate::catalog::descriptor::{ObjectId, Table};
+use crate::catalog::xmin::XMIN;
 use crate::context::StatementContext;
 use crate::query::names;
 use crate::query::planner::Planner;
+use crate::query::system_columns::names_column;
 use crate::query::{KeptRows, Runtime};
 use crate::response::ResultColumn;
 pub use constraint_modes::ConstraintModes;
@@ -197,6 +199,7 @@ fn plan_part(
     statement: &ast::Statement,
     declared: &mut Vec<Option<SqlType>>,
 ) -> Result<DmlPlan> {
+    let planner = &planner.showing_xmin(names_column(statement, XMIN));
     let shortened = qualified::shortened(planner, statement);
     let statement = shortened.as_ref().unwrap_or(statement);
     if let Some(plan) = updatable::plan(planner, statement, declared)? {
@@ -559,7 +562,9 @@ fn target_table(planner: &Planner<'_>, name: &ast::ObjectName, event: Event) -> 
             SqlState::WRONG_OBJECT_TYPE,
             format!("cannot change materialized view \"{relation}\""),
         )),
-        Relation::Table(table) => Ok(table),
+        Relation::Table(table) => Ok(table.with_xmin(
+            planner.surrounding.shows_xmin || planner.catalog.triggers_read_xmin(&table),
+        )),
         Relation::View(view) if view.has_instead_of(event) => Ok(Arc::new(view.as_target())),
         Relation::View(_) => Err(Error::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
@@ -585,15 +590,18 @@ fn target_column(table: &Table, name: &ast::ObjectName) -> Result<usize> {
     if parts.len() > 1 && table.column_position(column).is_some() {
         return Err(Error::unsupported("assignment to a part of a column"));
     }
-    table.column_position(column).ok_or_else(|| {
-        Error::new(
-            SqlState::UNDEFINED_COLUMN,
-            format!(
-                "column \"{column}\" of relation \"{}\" does not exist",
-                table.name
-            ),
-        )
-    })
+    let found = table.column_position(column);
+    found
+        .filter(|at| !table.columns[*at].is_xmin)
+        .ok_or_else(|| {
+            Error::new(
+                SqlState::UNDEFINED_COLUMN,
+                format!(
+                    "column \"{column}\" of relation \"{}\" does not exist",
+                    table.name
+                ),
+            )
+        })
 }
 
 fn is_default(expr: &ast::Expr) -> bool {

@@ -134,6 +134,8 @@ pub struct Prepared {
     pub lock_key: Vec<u8>,
     /// Positions of live columns.
     pub live: Vec<usize>,
+    /// The same with `xmin`, if the table shows it: the places of [`Planner::table_schema`].
+    pub readable: Vec<usize>,
     /// Those that are in its row type.
     pub shown: Vec<usize>,
     /// By position.
@@ -177,10 +179,13 @@ impl PreparedSet {
     /// The same for several tables.
     pub fn of_all(planner: &Planner<'_>, mut todo: Vec<Arc<Table>>) -> Result<PreparedSet> {
         let mut set = PreparedSet::default();
+        // A foreign key may lead back to the target.
+        let has_xmin = todo.iter().any(|table| table.has_xmin());
         while let Some(table) = todo.pop() {
             if set.tables.contains_key(&table.oid) {
                 continue;
             }
+            let table = table.with_xmin(has_xmin || planner.catalog.triggers_read_xmin(&table));
             let prepared = Prepared::new(planner, &table)?;
             todo.extend(prepared.incoming.iter().map(|key| key.child.clone()));
             let leaves = prepared.routing.iter().flat_map(Routing::leaves);
@@ -426,7 +431,12 @@ impl Prepared {
             lock_key: writer_lock_key(table, planner.settings.region.as_deref()),
             table: table.clone(),
             codec,
-            live,
+            live: Vec::from_iter(
+                live.iter()
+                    .copied()
+                    .filter(|at| !table.columns[*at].is_xmin),
+            ),
+            readable: live,
             shown: table
                 .shown_columns()
                 .map(|(position, _)| position)
@@ -463,7 +473,7 @@ impl Prepared {
         }
         let input = Input {
             schema: &schema,
-            places: Some(&self.live),
+            places: Some(&self.readable),
         };
         let condition =
             needs_no_query(Scalar::compile(&expr, &input), "COPY FROM WHERE condition")?;
@@ -488,9 +498,21 @@ impl Prepared {
 
     /// Computes generated columns, then looks at NOT NULL and CHECK constraints.
     pub fn complete(&self, row: &mut Row, ctx: &StatementContext) -> Result<()> {
+        self.complete_change(None, row, ctx)
+    }
+
+    /// The same for a row that replaces `old`. A value that stays need not meet what its domain has demanded since, NOT VALID.
+    pub fn complete_change(
+        &self,
+        old: Option<&Row>,
+        row: &mut Row,
+        ctx: &StatementContext,
+    ) -> Result<()> {
         self.generate(row, ctx)?;
         for (position, rules) in &self.domains {
-            rules.check(&row[*position], ctx)?;
+            if old.is_none_or(|old| old[*position] != row[*position]) {
+                rules.check(&row[*position], ctx)?;
+            }
         }
         for position in &self.not_null {
             if row[*position].is_null() {

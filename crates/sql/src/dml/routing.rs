@@ -130,6 +130,7 @@ impl Routing {
                     .insert(member.oid, Level::new(planner, &member, table)?);
                 continue;
             }
+            let member = member.with_xmin(table.has_xmin());
             let positions = table
                 .live_columns()
                 .map(|(at, _)| (at, member.position_of(table, at)));

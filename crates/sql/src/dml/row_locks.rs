@@ -13,6 +13,7 @@ use super::adopt;
 use super::identity::RowIdentity;
 use super::insert::Rows;
 use super::locked_parts::locks_inside;
+use super::returning::select;
 use crate::access::policy::Command;
 use crate::catalog::Relation;
 use crate::catalog::descriptor::{ObjectId, Table};
@@ -29,6 +30,7 @@ use datafusion::common::DFSchema;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::LogicalPlan;
 use sqlparser::ast;
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use txn::kv::{Key, LockMode, ReadScope, WaitPolicy};
@@ -63,8 +65,8 @@ pub struct TracedQuery {
     sources: Vec<Source>,
     /// No two of its rows are made of the same rows of the sources.
     is_of_tables: bool,
-    skip: Option<Scalar>,
-    fetch: Option<Scalar>,
+    skip: Option<Count>,
+    fetch: Option<Count>,
 }
 
 /// A stored table that the query reads.
@@ -255,7 +257,9 @@ impl TracedQuery {
         params: &[Datum],
         later: bool,
     ) -> Result<TracedRows> {
-        let (skip, left) = limits(self.skip.as_ref(), self.fetch.as_ref(), params, ctx)?;
+        let skip = Count::scalar(self.skip.as_ref(), params, ctx, runtime).await?;
+        let fetch = Count::scalar(self.fetch.as_ref(), params, ctx, runtime).await?;
+        let (skip, left) = limits(skip.as_deref(), fetch.as_deref(), params, ctx)?;
         let wanted = left.filter(|_| self.is_of_tables && !later);
         let mut rows = TracedRows {
             found: Rows::new(RowSource::Ready(Vec::new()), &self.query),
@@ -488,7 +492,7 @@ fn take_limit(
     planner: &Planner<'_>,
     query: &mut ast::Query,
     declared: &mut Vec<Option<SqlType>>,
-) -> Result<(Option<Scalar>, Option<Scalar>)> {
+) -> Result<(Option<Count>, Option<Count>)> {
     let (mut limit, mut offset) = (None, None);
     if let Some(ast::LimitClause::LimitOffset {
         limit: rows,
@@ -507,21 +511,52 @@ fn take_limit(
         limit = Some(fetch.quantity.unwrap_or_else(one));
     }
     let schema = DFSchema::empty();
-    let mut compiled = |expr: Option<ast::Expr>| -> Result<Option<Scalar>> {
+    let mut compiled = |expr: Option<ast::Expr>| -> Result<Option<Count>> {
         let Some(expr) = expr else {
             return Ok(None);
         };
         let target = Some((&SqlType::Int8, CastContext::Assignment));
-        let expr = planner.scalar(&expr, &schema, target, declared)?;
+        let bound = planner.scalar(&expr, &schema, target, declared)?;
         let input = Input {
             schema: &schema,
             places: None,
         };
-        let scalar = Scalar::compile(&expr, &input);
-        let refused = || Error::unsupported("FOR UPDATE with a subquery in LIMIT or OFFSET");
-        scalar.ok_or_else(refused).map(Some)
+        if let Some(scalar) = Scalar::compile(&bound, &input) {
+            return Ok(Some(Count::Scalar(scalar)));
+        }
+        let query = select(vec![ast::SelectItem::UnnamedExpr(expr)], Vec::new(), None)?;
+        Ok(Some(Count::Query(Box::new(
+            planner.query(&query, declared)?,
+        ))))
     };
     Ok((compiled(offset)?, compiled(limit)?))
+}
+
+/// What LIMIT or OFFSET says.
+enum Count {
+    Scalar(Scalar),
+    /// Of one value.
+    Query(Box<AnalyzedQuery>),
+}
+
+impl Count {
+    async fn scalar<'c>(
+        count: Option<&'c Count>,
+        params: &[Datum],
+        ctx: &StatementContext,
+        runtime: &Runtime,
+    ) -> Result<Option<Cow<'c, Scalar>>> {
+        Ok(match count {
+            None => None,
+            Some(Count::Scalar(scalar)) => Some(Cow::Borrowed(scalar)),
+            Some(Count::Query(query)) => {
+                let set = Box::pin(runtime.execute(query, params, ctx.clone())).await?;
+                let row = Rows::new(set.rows, query).next().await?;
+                let value = row.and_then(|mut row| row.pop());
+                value.map(|value| Cow::Owned(Scalar::Constant(value)))
+            }
+        })
+    }
 }
 
 /// A FROM item that has a name.

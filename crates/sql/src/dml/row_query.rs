@@ -78,7 +78,7 @@ impl RowQuery {
             for (position, column) in table.live_columns() {
                 places.push(offset + position);
                 types.push(Some(column.sql_type.clone()));
-                let name = match table.hidden_column() == Some(position) {
+                let name = match table.hides(position) {
                     true => format!("\"{HIDDEN}{}\"", column.name),
                     false => quote_ident(&column.name),
                 };

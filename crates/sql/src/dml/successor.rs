@@ -4,6 +4,7 @@ use crate::catalog::descriptor::Table;
 use crate::table_codec::{TableCodec, prefix_span};
 use std::sync::Arc;
 use txn::kv::{Key, Span, TxnId, Value};
+use types::packed::xid::Xid;
 use types::{Datum, Result, Row};
 
 /// In the place of an index id, in the keys of marks.
@@ -55,6 +56,7 @@ impl Successor {
     pub fn entries(
         &self,
         row: &Row,
+        writer: Xid,
         mut values: impl FnMut(usize) -> Result<Option<Vec<Datum>>>,
     ) -> Result<Vec<(Key, Value)>> {
         let key = self.codec.row_key(row);
@@ -64,7 +66,7 @@ impl Successor {
                 entries.extend(self.codec.index_entries(*to, &values, &key)?);
             }
         }
-        let value = self.codec.encode_row(row)?;
+        let value = self.codec.encode_row(row, writer)?;
         entries.push((key.into(), value.into()));
         Ok(entries)
     }

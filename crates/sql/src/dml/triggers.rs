@@ -117,11 +117,12 @@ impl PreparedTrigger {
         settled(ctx, |ctx| condition.holds(&[], &params, ctx)).await
     }
 
-    /// Calls its function. `tables`: all new and all old rows of the statement, as arrays.
+    /// Calls its function. `xmins`: those of the rows, or none. `tables`: all new and all old rows of the statement, as arrays.
     pub async fn fire(
         &self,
         event: Event,
         rows: TriggerRows,
+        xmins: Vec<Datum>,
         tables: &[Datum],
         ctx: &StatementContext,
     ) -> Result<Datum> {
@@ -141,7 +142,8 @@ impl PreparedTrigger {
             relation: self.relation,
             tables,
         };
-        ctx.call(callee, rows.into(), Some(firing)).await
+        let arguments = rows.into_iter().chain(xmins).collect();
+        ctx.call(callee, arguments, Some(firing)).await
     }
 
     /// Fires a trigger FOR EACH STATEMENT if it has this timing and its WHEN holds.
@@ -157,7 +159,7 @@ impl PreparedTrigger {
             && self.trigger.timing == timing
             && self.holds(&rows, ctx).await?
         {
-            self.fire(event, rows, tables, ctx).await?;
+            self.fire(event, rows, Vec::new(), tables, ctx).await?;
         }
         Ok(())
     }

@@ -42,6 +42,7 @@ use std::sync::Arc;
 use txn::kv::{Key, LockMode, ReadScope, Value};
 use txn::{LockedRow, Transaction};
 use types::key::table_prefix;
+use types::packed::xid::Xid;
 use types::routine::Event;
 use types::{Datum, Result, Row};
 
@@ -104,6 +105,8 @@ pub struct Writer<'a> {
     pub events: Vec<Begun>,
     /// Tells whether routines have run statements of their own since it began.
     statement: u32,
+    /// The `xmin` of the rows that it writes.
+    xid: Xid,
     claims: regions::Claims,
     /// The partitions that rows have come to.
     entered: BTreeSet<ObjectId>,
@@ -142,6 +145,7 @@ impl<'a> Writer<'a> {
         Writer {
             events: Vec::new(),
             statement: txn.statements(),
+            xid: Xid::of(txn.id().number()),
             is_origin: true,
             set,
             txn,
@@ -191,7 +195,7 @@ impl<'a> Writer<'a> {
         if self.ctx.queue.is_some() {
             Box::pin(self.settle_calls(prepared, Some((key, old)), Some(&new))).await?;
         }
-        prepared.complete(&mut new, self.ctx)?;
+        prepared.complete_change(Some(old), &mut new, self.ctx)?;
         let (table, codec) = (&prepared.table, &prepared.codec);
         let primary = table.primary_key.as_ref();
         let keeps_key = primary.is_none_or(|primary| same_values(old, &new, &primary.columns));
@@ -212,7 +216,8 @@ impl<'a> Writer<'a> {
             }
             self.txn.delete(key.clone())?;
         }
-        let value = prepared.codec.encode_row(&new)?;
+        let value = codec.encode_row(&new, self.xid)?;
+        codec.set_xmin(&mut new, self.xid);
         self.txn.put(new_key.clone(), value)?;
         self.note_rows(prepared, Use::Update, 1);
         self.change_entries(prepared, Some((key, old)), Some((&new_key, &new)))?;
@@ -321,8 +326,9 @@ impl<'a> Writer<'a> {
         if let Some(mark) = successor.mark(self.txn.id()) {
             return self.txn.put(mark, Value::new());
         }
+        let (xid, ctx) = (self.xid, self.ctx);
         let entries =
-            |row: &Row| successor.entries(row, |index| prepared.index_values(index, row, self.ctx));
+            |row: &Row| successor.entries(row, xid, |index| prepared.index_values(index, row, ctx));
         let old = old.map(entries).transpose()?.unwrap_or_default();
         let mut new = new.map(entries).transpose()?.unwrap_or_default();
         new.sort_unstable_by(|a, b| a.0.cmp(&b.0));

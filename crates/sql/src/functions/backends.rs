@@ -40,16 +40,18 @@ pub(super) fn register(registry: &mut Registry) {
             Array::from_elements(SqlType::Int4, pids.into_iter().map(Datum::Int4).collect()).into(),
         ))
     });
-    d.strict("pg_stat_reset() void", reset_uses);
+    d.strict("pg_stat_reset() void", |context, args| {
+        reset_uses(context, args).map(|_| Datum::void())
+    });
     register_statements_reset(&mut d);
     // Each look at the sessions is a new one.
-    d.strict("pg_stat_clear_snapshot() void", |_, _| Ok(Datum::Null));
+    d.strict("pg_stat_clear_snapshot() void", |_, _| Ok(Datum::void()));
     d.nullable("pg_notify(text, text) void", |context, args| {
         let [channel, payload] = [0, 1].map(|at| args[at].as_str().unwrap_or_default());
         context
             .effects
             .notify(channel, payload)
-            .map(|()| Datum::Null)
+            .map(|()| Datum::void())
     });
     // There is no queue that a slow listener could fill.
     d.strict("pg_notification_queue_usage() float8", |_, _| {

@@ -1,10 +1,12 @@
-//! Functions that read text as the server would: `parse_ident` and `pg_input_is_valid`.
+//! Functions that read text as the server would: `parse_ident`, `pg_input_is_valid`, and those that types are defined by.
 
 use super::define::{Definitions, boolean, format_context, invalid, text, text_array};
 use super::{Registry, Volatility};
 use crate::context::StatementContext;
 use crate::query::{Planner, object_names, type_names};
-use types::{Datum, Error, Result};
+use types::packed::Value;
+use types::packed::cstring::CString;
+use types::{Datum, Error, Result, SqlType};
 
 /// Classes of SQLSTATEs that say what is wrong with a text: its value, a constraint, its syntax or a name in it.
 const BAD_INPUT: [&str; 4] = ["22", "23", "3F", "42"];
@@ -21,6 +23,31 @@ pub(super) fn register(registry: &mut Registry) {
     d.strict("pg_input_is_valid(text, text) bool", |context, args| {
         is_valid(context, text(args, 0)?, text(args, 1)?).map(Datum::Bool)
     });
+    text_forms(&mut d.with(Volatility::Immutable));
+}
+
+/// `uuid_in(md5(…)::cstring)` is how random UUIDs were made without an extension.
+fn text_forms(d: &mut Definitions<'_>) {
+    macro_rules! forms {
+        ($($prefix:literal $name:literal $sql_type:expr;)*) => {$(
+            d.strict(concat!($prefix, "in(cstring) ", $name), |context, args| {
+                Datum::parse_text(&CString::unpack(&args[0])?.0, &$sql_type, &format_context(context))
+            });
+            d.strict(concat!($prefix, "out(", $name, ") cstring"), |context, args| {
+                Ok(CString(args[0].to_text(&$sql_type, &format_context(context))).pack())
+            });
+        )*};
+    }
+    forms! {
+        "bool" "bool" SqlType::Bool;
+        "int2" "int2" SqlType::Int2;
+        "int4" "int4" SqlType::Int4;
+        "int8" "int8" SqlType::Int8;
+        "text" "text" SqlType::Text;
+        "uuid_" "uuid" SqlType::Uuid;
+        "json_" "json" SqlType::Json;
+        "jsonb_" "jsonb" SqlType::Jsonb;
+    }
 }
 
 /// The parts of a qualified name. `is_strict`: nothing may follow the last.

@@ -76,6 +76,15 @@ pub(super) fn register_ages(registry: &mut Registry) {
     for signature in ["age(oid) int4", "mxid_age(oid) int4"] {
         d.strict(signature, |_, _| Ok(Datum::Int4(0)));
     }
+    d.strict("age(xid) int4", |ctx, args| {
+        use types::packed::{Value, xid::Xid};
+        match Xid::unpack(&args[0])? {
+            Xid(number) if number <= Xid::FROZEN.0 => Ok(Datum::Int4(i32::MAX)),
+            own if own == Xid::of(ctx.effects.transaction_number()) => Ok(Datum::Int4(0)),
+            _ => Err(types::Error::unsupported("the age of another transaction")
+                .detail("Transaction ids tell transactions apart, and have no order.")),
+        }
+    });
 }
 
 fn absent(d: &mut Definitions<'_>) {

@@ -53,7 +53,7 @@ pub(super) fn register(registry: &mut Registry) {
     d.strict("pg_drop_replication_slot(name) void", |ctx, args| {
         let (slots, name) = (slots(ctx)?, text(args, 0)?.to_string());
         wait(ctx, "pg_drop_replication_slot", async move {
-            slots.remove(&name, false).await.map(|()| Datum::Null)
+            slots.remove(&name, false).await.map(|()| Datum::void())
         })
     });
 }

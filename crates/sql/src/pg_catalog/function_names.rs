@@ -31,7 +31,7 @@ static FUNCTIONS: LazyLock<Vec<Function>> = LazyLock::new(|| {
 });
 
 /// Types that only functions of the system have, and no value.
-const PSEUDO: &[(u32, &str)] = &[(2275, "cstring"), (2281, "internal")];
+const PSEUDO: &[(u32, &str)] = &[(2281, "internal")];
 
 fn type_oid(name: &str) -> Option<u32> {
     let pseudo = PSEUDO.iter().find(|(_, known)| *known == name);

@@ -1,4 +1,4 @@
-//! Types that `pg_type` lists and no value can have, such as `trigger` and `cstring`: only their names and
+//! Types that `pg_type` lists and no value can have, such as `trigger` and `internal`: only their names and
 //! object ids matter, to `regtype` and `format_type`.
 
 use rustc_hash::FxHashMap;

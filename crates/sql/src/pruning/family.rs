@@ -77,6 +77,7 @@ impl Family {
                 upper.push(member);
                 continue;
             }
+            let member = member.with_xmin(table.has_xmin());
             let found = members.iter().position(|it| are_alike(&it[0], &member));
             let family = found.unwrap_or(members.len());
             members.resize_with(members.len().max(family + 1), Vec::new);

@@ -71,7 +71,7 @@ impl Call {
         let locks = context.effects.advisory_locks()?;
         if self.act == Act::UnlockAll {
             locks.unlock_all();
-            return Ok(Datum::Null);
+            return Ok(Datum::void());
         }
         let database = context
             .catalog
@@ -107,7 +107,7 @@ impl Call {
         };
         Ok(match tries {
             true => Datum::Bool(granted),
-            false => Datum::Null,
+            false => Datum::void(),
         })
     }
 }

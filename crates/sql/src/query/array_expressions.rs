@@ -196,13 +196,13 @@ impl Binder<'_> {
 
     fn subscript_number(&mut self, number: &ast::Expr, site: &Site<'_>) -> Result<Expr> {
         let number = self.expr(number, site)?;
-        let number = self.implicit(number, &SqlType::Int4, |_| {
-            Error::new(
+        if !super::coerce::can_cast(&number.ty, &SqlType::Int4, types::CastContext::Assignment) {
+            return Err(Error::new(
                 SqlState::DATATYPE_MISMATCH,
                 "array subscript must have type integer",
-            )
-        })?;
-        Ok(number.expr)
+            ));
+        }
+        Ok(self.coerce(number, &SqlType::Int4, false)?.expr)
     }
 
     /// `(jsonb_each(x)).key`: one column of a set-returning function that has several.

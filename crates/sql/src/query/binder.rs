@@ -88,6 +88,8 @@ pub(crate) struct Binder<'p> {
     pub unique_outputs: bool,
     /// The statement names `ctid`, so all scans have the keys of their rows.
     pub shows_row_keys: bool,
+    /// The text that is being bound names `xmin`, so its tables have that column.
+    pub shows_xmin: bool,
     /// A function that acts on the cluster is called.
     pub acts: Option<&'static Action>,
     /// Aggregates in subqueries that are over the rows of a query around.
@@ -126,6 +128,7 @@ impl<'p> Binder<'p> {
             windows: Vec::new(),
             unique_outputs: false,
             shows_row_keys: false,
+            shows_xmin: planner.surrounding.shows_xmin,
             acts: None,
             moved_out: Vec::new(),
             operands: Vec::new(),
@@ -162,6 +165,9 @@ impl<'p> Binder<'p> {
         scope: &Scope<'_>,
         target: Option<(&SqlType, CastContext)>,
     ) -> Result<Typed> {
+        if let Some((to, _)) = target {
+            self.expect_fields(expr, to)?;
+        }
         let typed = self.expr(
             expr,
             &super::expressions::Site::plain(scope, "this expression"),

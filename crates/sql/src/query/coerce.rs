@@ -2,6 +2,7 @@
 
 use super::records::common_record;
 use types::packed::citext::CITEXT;
+use types::packed::xid::XID;
 use types::{Error, Result, SqlState, SqlType};
 
 pub use types::cast::CastContext;
@@ -109,6 +110,7 @@ pub(crate) fn comparison_type(left: &SqlType, right: &SqlType) -> Option<SqlType
         (T::Char(_) | T::Name, other) | (other, T::Char(_) | T::Name) if CITEXT.is(other) => {
             T::Text
         }
+        (own, other) | (other, own) if XID.is(own) && other.is_integer() => own.clone(),
         _ if left.is_oid() && (right.is_oid() || right.is_integer()) => {
             if matches!(right, T::Int8) {
                 T::Int8

@@ -107,6 +107,7 @@ struct Column {
 struct Meaning {
     sql_type: SqlType,
     missing: Option<String>,
+    is_xmin: bool,
 }
 
 impl Meaning {
@@ -115,6 +116,7 @@ impl Meaning {
         Some(Meaning {
             sql_type: column.sql_type.clone(),
             missing: column.missing.clone(),
+            is_xmin: column.is_xmin,
         })
     }
 }

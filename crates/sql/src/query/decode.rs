@@ -9,6 +9,7 @@ use datafusion::arrow::array::{
 };
 use datafusion::arrow::datatypes::DataType;
 use std::sync::Arc;
+use types::packed::Value;
 use types::text::FormatContext;
 use types::{Datum, Error, Result, RowView, SqlType};
 
@@ -39,6 +40,7 @@ pub(crate) struct ColumnDecoder {
     builder: Builder,
     /// For rows older than the column.
     missing: Datum,
+    is_xmin: bool,
 }
 
 /// Bytes of text guessed per row, to size buffers.
@@ -92,6 +94,7 @@ impl ColumnDecoder {
             sql_type,
             builder,
             missing,
+            is_xmin: column.is_xmin,
         })
     }
 
@@ -100,7 +103,10 @@ impl ColumnDecoder {
     pub fn push(&mut self, row: &RowView<'_>) -> Result<()> {
         let i = self.position;
         if row.is_absent(i) {
-            let missing = self.missing.clone();
+            let missing = match self.is_xmin {
+                true => row.writer().pack(),
+                false => self.missing.clone(),
+            };
             return self.push_datum(missing);
         }
         if row.is_null(i) {

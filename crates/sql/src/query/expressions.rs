@@ -480,6 +480,7 @@ impl Binder<'_> {
     }
 
     pub fn cast(&mut self, inner: &ast::Expr, to: &SqlType, site: &Site<'_>) -> Result<Typed> {
+        self.expect_fields(inner, to)?;
         if let SqlType::Composite(to) = to
             && let Some(items) = super::predicates::row_items(unnested(inner))
         {

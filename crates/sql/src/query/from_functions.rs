@@ -32,13 +32,26 @@ impl Binder<'_> {
         let scope = left.as_ref().map_or(&empty, |l| l.scope);
         let site = Site::plain(scope, "functions in FROM");
         let is_rows_from = function.to_string() == syntax::ROWS_FROM;
-        let name = &super::names::function_label(match arguments.first() {
-            Some(first) if is_rows_from => call_in_rows_from(first)?.0,
-            _ => function,
-        });
-        let (mut values, returns_set) = match is_rows_from {
-            true => (self.rows_from(arguments, &site)?, true),
-            false => self.function_columns(function, arguments, alias, &site)?,
+        // `trim(… FROM …)`, CAST and their kin stand alone in ROWS FROM.
+        let form = match arguments {
+            [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(form))]
+                if is_rows_from && !matches!(form, ast::Expr::Function(_)) =>
+            {
+                Some(form)
+            }
+            _ => None,
+        };
+        let name = &match (form, arguments.first()) {
+            (Some(form), _) => super::names::output_name(form),
+            (_, Some(first)) if is_rows_from => {
+                super::names::function_label(call_in_rows_from(first)?.0)
+            }
+            _ => super::names::function_label(function),
+        };
+        let (mut values, returns_set) = match form {
+            Some(form) => (vec![(None, self.settled_expr(form, &site)?)], false),
+            None if is_rows_from => (self.rows_from(arguments, &site)?, true),
+            None => self.function_columns(function, arguments, alias, &site)?,
         };
         let keep = returns_set && left.is_some() && kind == JoinType::Left;
         if keep {

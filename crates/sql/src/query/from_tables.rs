@@ -14,6 +14,7 @@ use super::sequence_table::{self, SequenceRow};
 use super::virtual_table::VirtualData;
 use crate::catalog::Relation as CatalogRelation;
 use crate::catalog::descriptor::{Sequence, Table, View};
+use crate::catalog::xmin::{XMIN_ATTRIBUTE, mentions_xmin};
 use crate::pg_catalog::VirtualTable;
 use datafusion::common::{Column, TableReference};
 use datafusion::datasource::provider_as_source;
@@ -154,6 +155,7 @@ impl Binder<'_> {
         only: bool,
     ) -> Result<Factor> {
         self.depends_on(table.oid, table.version);
+        let table = &table.with_xmin(self.shows_xmin);
         let data = match keyed || self.shows_row_keys {
             true => TableData::with_keys(table.clone()),
             false => TableData::new(table.clone()),
@@ -162,13 +164,16 @@ impl Binder<'_> {
         let known = self.known_columns(table.oid);
         let columns = table
             .live_columns()
-            .filter(|(position, _)| *position < known)
+            .filter(|(position, c)| *position < known || c.is_xmin)
             .map(|(position, c)| {
                 (
                     c.name.clone(),
                     c.sql_type.clone(),
                     table.oid,
-                    (position + 1) as i16,
+                    match c.is_xmin {
+                        true => XMIN_ATTRIBUTE,
+                        false => (position + 1) as i16,
+                    },
                 )
             })
             .collect();
@@ -255,7 +260,9 @@ impl Binder<'_> {
         };
         let plan = plan.build().map_err(from_datafusion)?;
         let hidden = table.as_ref().and_then(|it| it.hidden_column());
-        let is_hidden = |attribute: i16| hidden.is_some_and(|at| at + 1 == attribute as usize);
+        let is_hidden = |attribute: i16| {
+            attribute == XMIN_ATTRIBUTE || hidden.is_some_and(|at| at + 1 == attribute as usize)
+        };
         let count = columns.iter().filter(|it| !is_hidden(it.3)).count();
         let mut aliases = column_aliases(alias, &shown, count)?.into_iter();
         let columns = columns
@@ -299,9 +306,11 @@ impl Binder<'_> {
         // The view's text was written where none of this statement's WITH queries is known.
         let hidden = std::mem::take(&mut self.common_tables);
         let outer = self.in_view.replace(Arc::clone(view));
+        let shows_xmin = std::mem::replace(&mut self.shows_xmin, mentions_xmin(&view.query));
         let bound = self.as_view(view, |binder| {
             binder.deeper(|binder| binder.query(&query, None))
         });
+        self.shows_xmin = shows_xmin;
         self.in_view = outer;
         self.common_tables = hidden;
         let bound = self.settle_unknowns(bound?)?;

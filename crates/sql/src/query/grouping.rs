@@ -9,12 +9,12 @@ use super::names::fold;
 use super::ordering::ordinal;
 use super::scope::Scope;
 use super::select_list::Item;
-use super::subexpressions::{collect, mentions_column, named_columns};
+use super::subexpressions::{collect, mentions_column, named_columns, replace};
 use crate::functions::{ArgType, ReturnType, ScalarFunction, Volatility};
 use datafusion::common::Column;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::functions_aggregate::count::count_udaf;
-use datafusion::logical_expr::{Expr, GroupingSet, LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::{Expr, ExprSchemable, GroupingSet, LogicalPlan, LogicalPlanBuilder};
 use datafusion::scalar::ScalarValue;
 use sqlparser::ast;
 use std::sync::Arc;
@@ -254,9 +254,13 @@ impl Binder<'_> {
                 other => vec![other.clone()],
             })
             .collect();
+        let (plan, own) = self.keys_with_parameters(plan, &groups, &plain)?;
         let mut map: Vec<(Expr, Expr)> = plain
             .into_iter()
             .map(|g| {
+                if let Some(computed) = own.iter().find(|(key, _)| *key == g) {
+                    return computed.clone();
+                }
                 let above = match &g {
                     Expr::Column(_) => g.clone(),
                     other => Expr::Column(Column::new_unqualified(other.schema_name().to_string())),
@@ -270,13 +274,57 @@ impl Binder<'_> {
             let one = Expr::Literal(ScalarValue::Int64(Some(1)), None);
             aggregates.push(count_udaf().call(vec![one]));
         }
-        let (aggregates, names) = named_columns(aggregates);
+        let (mut aggregates, names) = named_columns(aggregates);
+        if !own.is_empty() {
+            groups = groups
+                .into_iter()
+                .map(|it| replace(it, &own))
+                .collect::<Result<_>>()?;
+            for (call, (_, name)) in aggregates.iter_mut().zip(&names) {
+                let bare = call.clone().unalias();
+                if matches!(&bare, Expr::AggregateFunction(it) if it.func.name() == "grouping") {
+                    *call = replace(bare, &own)?.alias(name.schema_name().to_string());
+                }
+            }
+        }
         map.extend(names);
         let plan = LogicalPlanBuilder::from(plan)
             .aggregate(groups, aggregates)
             .and_then(|b| b.build())
             .map_err(from_datafusion)?;
         Ok((plan, map))
+    }
+
+    /// DataFusion loses the names of a grouping set's keys when it fills parameters in. So keys that have any become columns
+    /// first. Returns the plan that has those, and each such key with its column.
+    fn keys_with_parameters(
+        &mut self,
+        plan: LogicalPlan,
+        groups: &[Expr],
+        keys: &[Expr],
+    ) -> Result<(LogicalPlan, Vec<(Expr, Expr)>)> {
+        let mut own: Vec<(Expr, Expr)> = Vec::new();
+        if !groups.iter().any(|it| matches!(it, Expr::GroupingSet(_))) {
+            return Ok((plan, own));
+        }
+        let mut exprs = Vec::from_iter(plan.schema().columns().into_iter().map(Expr::Column));
+        let is_given =
+            |it: &Expr| matches!(it, Expr::Placeholder(_) | Expr::OuterReferenceColumn(..));
+        for key in keys {
+            let is_new = own.iter().all(|(known, _)| known != key);
+            if is_new && !collect(std::iter::once(key), is_given).is_empty() {
+                let (_, field) = key.to_field(plan.schema()).map_err(from_datafusion)?;
+                let name = self.qualifier("group#");
+                let value = by_itself(key.clone(), &crate::arrow_bridge::sql_type_of(&field));
+                exprs.push(value.alias(&name));
+                own.push((key.clone(), Expr::Column(Column::new_unqualified(name))));
+            }
+        }
+        if own.is_empty() {
+            return Ok((plan, own));
+        }
+        let plan = LogicalPlanBuilder::from(plan).project(exprs);
+        Ok((plan.and_then(|b| b.build()).map_err(from_datafusion)?, own))
     }
 }
 

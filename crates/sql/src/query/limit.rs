@@ -4,14 +4,17 @@ use super::binder::{Binder, Bound};
 use super::coerce::{CastContext, can_cast};
 use super::errors::from_datafusion;
 use super::expressions::Site;
+use super::functions::FunctionUdf;
 use super::nested::subquery_in;
 use super::scope::Scope;
+use crate::functions::{ArgType, ReturnType, ScalarFunction, Volatility};
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::Column;
 use datafusion::common::tree_node::TreeNode;
+use datafusion::common::{Column, ScalarValue};
 use datafusion::functions_window::expr_fn::{rank, row_number};
-use datafusion::logical_expr::{Expr, ExprFunctionExt, LogicalPlan, LogicalPlanBuilder, lit};
+use datafusion::logical_expr::{Expr, ExprFunctionExt, LogicalPlan, LogicalPlanBuilder, cast, lit};
 use sqlparser::ast;
+use std::sync::Arc;
 use types::{Datum, Error, Result, SqlState, SqlType};
 
 impl Binder<'_> {
@@ -53,8 +56,9 @@ impl Binder<'_> {
         if skip.is_none() && fetch.is_none() {
             return Ok(bound);
         }
-        if query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties) {
-            let plan = with_ties(bound.plan, skip, fetch)?;
+        let with_ties = query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties);
+        if with_ties || skip.iter().chain(&fetch).any(has_subquery) {
+            let plan = numbered(bound.plan, skip, fetch, with_ties)?;
             return Ok(Bound { plan, ..bound });
         }
         let plan = LogicalPlanBuilder::from(bound.plan)
@@ -82,14 +86,6 @@ impl Binder<'_> {
                 ),
             ));
         }
-        if typed
-            .expr
-            .exists(|part| Ok(subquery_in(part).is_some()))
-            .map_err(from_datafusion)?
-        {
-            return Err(Error::unsupported(format!("a subquery in {clause}"))
-                .hint("Number the rows with row_number(), and compare that with the subquery."));
-        }
         let typed = self.coerce(typed, &SqlType::Int8, false)?;
         match super::binder::constant(&typed) {
             Some(Datum::Null) => Ok(None),
@@ -107,41 +103,86 @@ fn negative_row_count(clause: &str) -> Error {
     Error::new(state, format!("{clause} must not be negative"))
 }
 
-/// The rows after the first `skip` whose rank is within the limit: the rank of the last one's equals is
-/// the same as its own.
-fn with_ties(plan: LogicalPlan, skip: Option<Expr>, fetch: Option<Expr>) -> Result<LogicalPlan> {
-    let shown: Vec<Expr> = plan
-        .schema()
-        .columns()
-        .into_iter()
-        .map(Expr::Column)
-        .collect();
-    let (sort, projection) = match plan {
-        LogicalPlan::Sort(sort) => (sort, None),
-        LogicalPlan::Projection(projection) => match projection.input.as_ref() {
-            LogicalPlan::Sort(sort) => (sort.clone(), Some(projection.expr)),
-            _ => return Err(unordered()),
+fn has_subquery(count: &Expr) -> bool {
+    let found = count.exists(|part| Ok(subquery_in(part).is_some()));
+    found.is_ok_and(|found| found)
+}
+
+/// The place of the last row that is skipped, and of the last one that is wanted. `counts`: of OFFSET and of LIMIT.
+fn borders(counts: &[Datum]) -> Result<(i64, i64)> {
+    let count = |at: usize, clause: &str| match counts[at].as_i64() {
+        Some(count) if count < 0 => Err(negative_row_count(clause)),
+        count => Ok(count),
+    };
+    let skip = count(0, "OFFSET")?.unwrap_or(0);
+    let last = count(1, "LIMIT")?.map_or(i64::MAX, |fetch| skip.saturating_add(fetch));
+    Ok((skip, last))
+}
+
+/// Whether a row is wanted. `arguments`: OFFSET, LIMIT, the row's number, and the place by which it counts for LIMIT.
+fn is_within(arguments: Vec<Expr>) -> Expr {
+    let function = ScalarFunction {
+        name: "within limit",
+        arguments: vec![ArgType::Any; 4],
+        variadic: false,
+        returns: ReturnType::Exact(SqlType::Bool),
+        volatility: Volatility::Immutable,
+        strict: false,
+        evaluate: |_, arguments| {
+            let (skip, last) = borders(arguments)?;
+            let [number, place] = [2, 3].map(|at| arguments[at].as_i64());
+            Ok(Datum::Bool(number > Some(skip) && place <= Some(last)))
         },
-        _ => return Err(unordered()),
+        kernel: None,
+        callee: None,
     };
-    let over = |function: Expr| {
-        let built = function.order_by(sort.expr.clone()).build();
-        built.map_err(from_datafusion)
+    FunctionUdf::new(Arc::new(function), vec![SqlType::Int8; 4], SqlType::Bool).call(arguments)
+}
+
+/// What a plan's own limit cannot do, by numbering the rows: counts that subqueries give, and WITH TIES. Then the rows are those
+/// after the first `skip` whose rank is within the limit: the rank of the last one's equals is the same as its own.
+fn numbered(
+    plan: LogicalPlan,
+    skip: Option<Expr>,
+    fetch: Option<Expr>,
+    with_ties: bool,
+) -> Result<LogicalPlan> {
+    let mut shown = Vec::from_iter(plan.schema().columns().into_iter().map(Expr::Column));
+    let (input, order) = match &plan {
+        LogicalPlan::Sort(sort) => (&*sort.input, &sort.expr[..]),
+        LogicalPlan::Projection(projection) => match &*projection.input {
+            LogicalPlan::Sort(sort) => {
+                shown.clone_from(&projection.expr);
+                (&*sort.input, &sort.expr[..])
+            }
+            _ => (&plan, &[][..]),
+        },
+        _ => (&plan, &[][..]),
     };
-    let (number, rank) = (over(row_number())?, over(rank())?);
-    let position = |function: &Expr| {
-        let column = Expr::Column(Column::new_unqualified(function.schema_name().to_string()));
-        datafusion::logical_expr::cast(column, DataType::Int64)
-    };
-    let skip = skip.unwrap_or_else(|| lit(0i64));
-    let mut wanted = position(&number).gt(skip.clone());
-    if let Some(fetch) = fetch {
-        wanted = wanted.and(position(&rank).lt_eq(skip + fetch));
+    if with_ties && order.is_empty() {
+        return Err(unordered());
     }
-    LogicalPlanBuilder::window_plan(sort.input.as_ref().clone(), vec![number, rank])
-        .and_then(|plan| LogicalPlanBuilder::from(plan).filter(wanted))
-        .and_then(|b| b.sort(sort.expr))
-        .and_then(|b| b.project(projection.unwrap_or(shown)))
+    let mut functions = vec![row_number()];
+    functions.extend(with_ties.then(rank));
+    let mut places = Vec::new();
+    for function in &mut functions {
+        if !order.is_empty() {
+            let built = function.clone().order_by(order.to_vec()).build();
+            *function = built.map_err(from_datafusion)?;
+        }
+        let name = format!("{}limit {}", syntax::MARK, places.len());
+        *function = function.clone().alias(&name);
+        places.push(Expr::Column(Column::new_unqualified(name)));
+    }
+    let number = places[0].clone();
+    let counts = [skip, fetch].map(|count| count.unwrap_or(lit(ScalarValue::Int64(None))));
+    let places = [&number, &places[places.len() - 1]].map(|it| cast(it.clone(), DataType::Int64));
+    let wanted = is_within(counts.into_iter().chain(places).collect());
+    LogicalPlanBuilder::from(input.clone())
+        .window(functions)
+        .and_then(|b| b.filter(wanted))
+        .and_then(|b| b.sort([number.sort(true, false)]))
+        .and_then(|b| b.project(shown))
         .and_then(|b| b.build())
         .map_err(from_datafusion)
 }

@@ -328,7 +328,15 @@ impl<'p> Binder<'p> {
         let permission = &mut self.permission;
         let positions = self.planner.catalog.column_names(object.oid);
         let columns = factor.names.relations.iter().flat_map(|it| &it.columns);
-        for ((position, _), visible) in positions.into_iter().zip(columns) {
+        // Nobody has privileges on `xmin` but by those on its table.
+        let xmin = factor
+            .names
+            .relations
+            .iter()
+            .find_map(|it| it.source.as_ref()?.xmin_column());
+        let xmin = xmin.zip(columns.clone().last());
+        let positions = positions.into_iter().map(|(position, _)| position);
+        for (position, visible) in positions.zip(columns).chain(xmin) {
             if is_noted
                 || !permission
                     .rights

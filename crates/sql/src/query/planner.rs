@@ -142,11 +142,7 @@ impl<'a> Planner<'a> {
     /// Analyses a query. `declared` are the parameter types the client gave; `None` is to be inferred.
     pub fn query(&self, query: &ast::Query, declared: &[Option<SqlType>]) -> Result<AnalyzedQuery> {
         let mut binder = Binder::new(self, declared.to_vec());
-        binder.shows_row_keys = super::system_columns::names_ctid(query)
-            || self
-                .surrounding
-                .with
-                .is_some_and(super::system_columns::names_ctid);
+        binder.show_system_columns(query);
         let bound = binder.surrounded(|binder| binder.query(query, None))?;
         let bound = binder.settle_unknowns(bound)?;
         let columns = bound
@@ -181,6 +177,16 @@ impl<'a> Planner<'a> {
             has_effects: parts.has_effects,
             locking: parts.locking,
         })
+    }
+
+    /// The same planner, whose tables have `xmin` if that is `wanted`, or if they had it before.
+    pub(crate) fn showing_xmin(&self, wanted: bool) -> Planner<'a> {
+        let mut surrounding = self.surrounding;
+        surrounding.shows_xmin |= wanted;
+        Planner {
+            surrounding,
+            ..*self
+        }
     }
 
     /// The type that a statement names.
@@ -248,7 +254,7 @@ impl<'a> Planner<'a> {
     /// The columns of a table as a plan's schema: live columns, qualified by `alias`.
     pub fn table_schema(table: &Table, alias: &str) -> Result<DFSchema> {
         let mut schema = super::provider::arrow_schema(table);
-        if let Some(hidden) = table.hidden_column() {
+        for hidden in table.hidden_column().into_iter().chain(table.xmin_column()) {
             let mut fields = schema.fields.to_vec();
             for field in fields
                 .iter_mut()

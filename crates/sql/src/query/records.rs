@@ -52,6 +52,44 @@ impl Binder<'_> {
         self.record("record of", to.unwrap_or(&own), fields)
     }
 
+    /// Before an expression is bound that will be converted to `to`: parameters that are fields of its `ROW(…)`, also within
+    /// `ARRAY[…]` and other rows, get the types of those fields. Bound by itself, a row would make texts of them.
+    pub(super) fn expect_fields(&mut self, expr: &ast::Expr, to: &SqlType) -> Result<()> {
+        if !matches!(to.without_array(), SqlType::Composite(_)) {
+            return Ok(());
+        }
+        let mut left = vec![(expr, to.clone())];
+        while let Some((expr, to)) = left.pop() {
+            match (unnested(expr), &to) {
+                (ast::Expr::Value(value), _) => {
+                    if let ast::Value::Placeholder(name) = &value.value {
+                        let parameter = self.parameter(name)?;
+                        if self.undeclared(&parameter).is_some() {
+                            self.coerce(parameter, &to, false)?;
+                        }
+                    }
+                }
+                (ast::Expr::Array(array), SqlType::Array(element)) => {
+                    for item in &array.elem {
+                        let is_array = matches!(unnested(item), ast::Expr::Array(_));
+                        left.push((
+                            item,
+                            SqlType::clone(if is_array { &to } else { &**element }),
+                        ));
+                    }
+                }
+                (expr, SqlType::Composite(row)) => {
+                    let items = row_items(expr).unwrap_or_default();
+                    if items.len() == row.fields().len() {
+                        left.extend(items.into_iter().zip(row.field_types().cloned()));
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
     /// A record of these fields, of no named type.
     pub(super) fn anonymous_record(&mut self, fields: Fields) -> Result<Typed> {
         self.record("record of", &anonymous(&fields), fields)

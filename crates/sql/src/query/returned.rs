@@ -39,6 +39,8 @@ pub struct Surrounding<'a> {
     pub values: Option<&'a [types::Datum]>,
     /// See [`super::Planner::for_definitions`].
     pub is_definition: bool,
+    /// Its tables have the column `xmin`: see [`crate::catalog::xmin`].
+    pub shows_xmin: bool,
 }
 
 /// A WITH query that changes or locks rows, and was planned.
@@ -54,6 +56,7 @@ impl Binder<'_> {
         let Some(with) = self.planner.surrounding.with else {
             return step(self);
         };
+        self.show_system_columns(with);
         let outer = self.common_tables.len();
         let result = self.with(with, None, None).and_then(|()| step(self));
         self.common_tables.truncate(outer);

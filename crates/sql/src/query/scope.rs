@@ -11,6 +11,7 @@ use types::{Datum, Error, Result, SqlState, SqlType};
 
 use super::provider::ROW_KEY;
 use crate::catalog::descriptor::{FIRST_USER_OBJECT_ID, Table};
+use crate::catalog::xmin::XMIN;
 
 /// An expression with its SQL type.
 #[derive(Clone, Debug)]
@@ -385,8 +386,6 @@ fn table_oid(relation: &Relation) -> Option<Visible> {
         hidden: false,
     })
 }
-
-const XMIN: &str = "xmin";
 
 /// `xmin` of a system catalog, which tools select beside the rest. It is NULL: no transaction has written such a row.
 fn catalog_xmin(relation: &Relation) -> Option<Visible> {

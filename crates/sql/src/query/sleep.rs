@@ -3,7 +3,7 @@
 use super::errors::external;
 use super::functions::broken;
 use super::statement::Statement;
-use crate::arrow_bridge::{datum_at, field, null_scalar};
+use crate::arrow_bridge::{datum_at, field, scalar_value};
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::Result as DfResult;
@@ -41,7 +41,7 @@ impl ScalarUDFImpl for Sleep {
     }
 
     fn return_type(&self, _arguments: &[DataType]) -> DfResult<DataType> {
-        Ok(DataType::Null)
+        Ok(DataType::Utf8)
     }
 
     fn return_field_from_args(&self, _args: ReturnFieldArgs) -> DfResult<FieldRef> {
@@ -75,6 +75,7 @@ impl AsyncScalarUDFImpl for Sleep {
                 context.cancel.check().map_err(external)?;
             }
         }
-        Ok(ColumnarValue::Scalar(null_scalar(&SqlType::Void)))
+        let void = scalar_value(&Datum::void(), &SqlType::Void);
+        void.map(ColumnarValue::Scalar).map_err(external)
     }
 }

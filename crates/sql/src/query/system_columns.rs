@@ -2,10 +2,12 @@
 //!
 //! `ctid` tells rows apart that are otherwise equal, as when a migration deletes duplicates. Here it is the row's key, as a
 //! `bytea`. `xmax` is asked for in the RETURNING of an upsert, where it is zero for an inserted row (`dml/insert/xmax.rs`).
+//! For `xmin` see [`crate::catalog::xmin`].
 
 use super::binder::Binder;
 use super::names::fold;
 use super::scope::{Relation, Scope, Typed};
+use crate::catalog::xmin::XMIN;
 use sqlparser::ast;
 use std::ops::ControlFlow;
 use types::{Error, Result, SqlState};
@@ -31,6 +33,15 @@ pub(crate) fn names_column(syntax: &impl ast::Visit, name: &str) -> bool {
 }
 
 impl Binder<'_> {
+    /// Gives the tables that are bound from now on the system columns that this syntax names.
+    pub(super) fn show_system_columns(&mut self, syntax: &impl ast::Visit) {
+        let _ = syntax::walk::expressions(syntax, |expr| {
+            self.shows_row_keys |= is_column(expr, CTID);
+            self.shows_xmin |= is_column(expr, XMIN);
+            ControlFlow::<()>::Continue(())
+        });
+    }
+
     /// The value of an expression that is the `ctid` of a stored table.
     pub(super) fn ctid(&mut self, expr: &ast::Expr, scope: &Scope<'_>) -> Result<Option<Typed>> {
         if !self.shows_row_keys || !is_column(expr, CTID) {

@@ -59,6 +59,7 @@ fn column(name: &str, ty: SqlType) -> Column {
         identity: None,
         generated: None,
         is_virtual: false,
+        is_xmin: false,
         missing: None,
         dropped: false,
         owned_sequence: None,

@@ -17,6 +17,7 @@ use datafusion::logical_expr::expr::{
 use datafusion::logical_expr::{Expr, WindowFrame, WindowFunctionDefinition, WindowUDF, lit};
 use sqlparser::ast;
 use std::sync::Arc;
+use syntax::FrameExclusion;
 use types::{Datum, Error, Result, SqlState, SqlType};
 
 /// A bound OVER clause.
@@ -51,7 +52,26 @@ impl Binder<'_> {
             .over
             .as_ref()
             .ok_or_else(|| Error::internal("a window call without a window"))?;
-        let window = self.window(over, site)?;
+        let mut spec = match over {
+            ast::WindowType::WindowSpec(spec) => spec.clone(),
+            ast::WindowType::NamedWindow(name) => self.named_window(&fold(name))?,
+        };
+        let exclusion = FrameExclusion::take(&mut spec);
+        let window = self.window(spec, site)?;
+        let mut value = self.call_over(function, call, site, window)?;
+        if let Some(exclusion) = exclusion {
+            value.expr = super::frame_exclusion::excluding(value.expr, exclusion)?;
+        }
+        Ok(value)
+    }
+
+    fn call_over(
+        &mut self,
+        function: &ast::Function,
+        call: &CallParts<'_>,
+        site: &Site<'_>,
+        window: Window,
+    ) -> Result<Typed> {
         if self.is_aggregate(&call.name) {
             if call.distinct {
                 return Err(Error::unsupported(
@@ -227,11 +247,7 @@ impl Binder<'_> {
         Ok(Typed::new(element.call(vec![all, number.expr]), value.ty))
     }
 
-    fn window(&mut self, over: &ast::WindowType, site: &Site<'_>) -> Result<Window> {
-        let spec = match over {
-            ast::WindowType::WindowSpec(spec) => spec.clone(),
-            ast::WindowType::NamedWindow(name) => self.named_window(&fold(name))?,
-        };
+    fn window(&mut self, spec: ast::WindowSpec, site: &Site<'_>) -> Result<Window> {
         let spec = match &spec.window_name {
             Some(base) => {
                 let base = self.named_window(&fold(base))?;

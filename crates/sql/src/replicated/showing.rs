@@ -74,7 +74,11 @@ impl Applier<'_> {
         };
         let encode = |row: &Option<Row>| {
             row.as_ref()
-                .map(|it| prepared.codec.encode_row(it))
+                .map(|it| {
+                    prepared
+                        .codec
+                        .encode_row(it, types::packed::xid::Xid::FROZEN)
+                })
                 .transpose()
         };
         if (is_merged || !is_new) && encode(&new)? == encode(&slot.row)? {

@@ -24,6 +24,9 @@ const TRIGGER_VARIABLES: [&str; 12] = [
     "tg_argv",
 ];
 
+/// Behind those, in a function that may ask for `NEW.xmin` and `OLD.xmin`. No body can write these names.
+pub const XMIN_VARIABLES: [&str; 2] = ["\u{1}new", "\u{1}old"];
+
 /// The parameters that are variables: in SQL, output parameters are only names of columns.
 pub(super) fn variables(routine: &Routine) -> impl Iterator<Item = &Parameter> {
     routine
@@ -47,6 +50,9 @@ pub fn program(routine: &Routine) -> Result<Program> {
     });
     if routine.returns == pseudo::TRIGGER {
         names.extend(TRIGGER_VARIABLES.map(String::from));
+        if crate::catalog::xmin::mentions_xmin(&routine.body) {
+            names.extend(XMIN_VARIABLES.map(String::from));
+        }
     }
     let header = Header {
         name: &routine.name,

@@ -21,6 +21,7 @@ mod declared;
 mod queue;
 mod variables;
 
+pub use declared::XMIN_VARIABLES;
 pub use declared::program;
 pub use queue::{CallQueue, Firing, Request};
 pub use variables::Variables;

@@ -55,6 +55,14 @@ impl Variables {
                     format!("missing FROM-clause entry for table \"{name}\""),
                 )),
             };
+            if let Some(variable) = xmin_of(program, reference).filter(|_| sql_type.is_err()) {
+                return Parameter {
+                    path: reference.path.clone(),
+                    variable,
+                    field: None,
+                    sql_type: Ok(types::packed::xid::XID.sql_type()),
+                };
+            }
             Parameter {
                 path: reference.path.clone(),
                 variable: reference.variable,
@@ -179,6 +187,16 @@ impl Variables {
             .filter(|(_, it)| matches!(it, SqlType::Composite(_)))?;
         syntax::expression(&format!("(${number}).*")).ok()
     }
+}
+
+/// The variable that has a trigger's `NEW.xmin` or `OLD.xmin`, if the reference is one of these.
+fn xmin_of(program: &Program, reference: &Reference) -> Option<VariableId> {
+    let record = &program.variables[reference.variable];
+    let is_xmin = reference.field.as_deref() == Some(crate::catalog::xmin::XMIN)
+        && record.declared == syntax::procedural::Declared::Given;
+    let place = ["new", "old"].iter().position(|it| *it == record.name);
+    let name = super::XMIN_VARIABLES[place.filter(|_| is_xmin)?];
+    program.variables.iter().position(|it| it.name == name)
 }
 
 impl VisitorMut for &Variables {

@@ -10,17 +10,17 @@ use crate::response::{Response, ResultColumn, RowsTag};
 use crate::rows::Choice;
 use datafusion::physical_plan::displayable;
 use std::sync::Arc;
-use syntax::{ExplainOptions, Statement};
+use syntax::{ExplainFormat, ExplainOptions, Statement};
 use types::{Datum, Error, Result, SqlType};
 
 /// The one column of its answer.
 pub(super) fn columns(options: ExplainOptions) -> Arc<[ResultColumn]> {
-    match options.json {
-        true => Arc::new([ResultColumn {
+    match options.format {
+        ExplainFormat::Json => Arc::new([ResultColumn {
             sql_type: SqlType::Json,
             ..text_column("QUERY PLAN")
         }]),
-        false => text_columns(&["QUERY PLAN"]),
+        _ => text_columns(&["QUERY PLAN"]),
     }
 }
 
@@ -57,9 +57,11 @@ impl Session {
         }
         let ctx = self.context_without_rows();
         explanation.plan.name_leaves(&params[..own], &ctx);
-        let values = match options.json {
-            true => vec![Datum::Json(explanation.json(options).into())],
-            false => explanation
+        let values = match options.format {
+            ExplainFormat::Json => vec![Datum::Json(explanation.json(options).into())],
+            ExplainFormat::Yaml => vec![Datum::Text(explanation.yaml(options).into())],
+            ExplainFormat::Xml => vec![Datum::Text(explanation.xml(options).into())],
+            ExplainFormat::Text => explanation
                 .lines(options)
                 .into_iter()
                 .map(|line| Datum::Text(line.into()))

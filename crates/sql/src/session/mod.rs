@@ -43,6 +43,7 @@ mod retry;
 mod routines;
 mod run;
 pub(crate) mod sagas;
+mod schema_elements;
 mod scroll;
 pub mod settings;
 mod settings_foreign;

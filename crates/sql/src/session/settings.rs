@@ -226,11 +226,18 @@ impl Settings {
     }
 
     /// The SET clauses of a routine, until [`Settings::restore`].
-    pub fn override_with(&mut self, values: &[(String, String)]) -> Result<Overridden> {
+    pub fn override_with(
+        &mut self,
+        catalog: &crate::catalog::Catalog,
+        values: &[(String, String)],
+    ) -> Result<Overridden> {
         let (undo, lasting) = (self.undo.len(), self.lasting.len());
-        values
-            .iter()
-            .try_for_each(|(name, value)| self.assign(name, value, true))?;
+        for (name, value) in values {
+            match name.eq_ignore_ascii_case("role") {
+                true => self.set(catalog, name, Some(value), true)?,
+                false => self.assign(name, value, true)?,
+            }
+        }
         Ok(Overridden {
             before: self.undo.split_off(undo),
             undo,

@@ -600,7 +600,7 @@ impl Session {
         Ok("LOCK TABLE")
     }
 
-    async fn run_definition(&mut self, definition: &ast::Statement) -> Result<String> {
+    pub(super) async fn run_definition(&mut self, definition: &ast::Statement) -> Result<String> {
         self.ensure_active();
         self.refuse_if_read_only("a definition")?;
         if let ast::Statement::Truncate(truncate) = definition {
@@ -674,10 +674,13 @@ impl Session {
             .await
     }
 
-    async fn run_extra_definition(
+    pub(super) async fn run_extra_definition(
         &mut self,
         definition: &syntax::ExtraStatement,
     ) -> Result<String> {
+        if let syntax::ExtraStatement::CreateSchema { schema, elements } = definition {
+            return self.create_schema_with(schema, elements).await;
+        }
         self.ensure_active();
         self.refuse_if_read_only("a definition")?;
         self.with_ddl(async |d: &mut DdlContext<'_>| ddl::extra::execute(definition, d).await)

@@ -406,7 +406,7 @@ impl Ended<'_> {
 const SHOWN: ExplainOptions = ExplainOptions {
     analyze: false,
     verbose: false,
-    json: false,
+    format: syntax::ExplainFormat::Text,
     costs: true,
     timing: false,
     summary: false,

@@ -19,6 +19,11 @@ pub enum ExtraStatement {
         owned_by: Option<ObjectName>,
     },
     AlterSequence(AlterSequence),
+    /// With the texts of the definitions that are part of it, in the order in which they run.
+    CreateSchema {
+        schema: Box<sqlparser::ast::Statement>,
+        elements: Vec<String>,
+    },
     /// `ALTER TABLE | VIEW … SET SCHEMA`.
     SetSchema {
         name: ObjectName,

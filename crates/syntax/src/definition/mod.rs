@@ -149,17 +149,68 @@ impl Parser<'_> {
                 false => SchemaName::Simple(name),
             }
         };
-        if self.at_any(&[K::Create, K::Grant]) {
-            return Err(Error::unsupported("CREATE SCHEMA with what is in it"));
+        let elements = self.schema_elements()?;
+        if if_not_exists && !elements.is_empty() {
+            return Err(Error::new(
+                types::SqlState::FEATURE_NOT_SUPPORTED,
+                "CREATE SCHEMA IF NOT EXISTS cannot include schema elements",
+            ));
         }
-        Ok(define(ast::Statement::CreateSchema {
+        let schema_name = match schema_name {
+            SchemaName::UnnamedAuthorization(role) if !elements.is_empty() => {
+                SchemaName::NamedAuthorization(vec![role.clone()].into(), role)
+            }
+            other => other,
+        };
+        let schema = ast::Statement::CreateSchema {
             schema_name,
             if_not_exists,
             with: None,
             options: None,
             default_collate_spec: None,
             clone: None,
-        }))
+        };
+        Ok(match elements.is_empty() {
+            true => define(schema),
+            false => define_extra(ExtraStatement::CreateSchema {
+                schema: Box::new(schema),
+                elements,
+            }),
+        })
+    }
+
+    /// The texts of the definitions within CREATE SCHEMA. One may use those of an earlier kind, wherever they stand.
+    fn schema_elements(&mut self) -> Result<Vec<String>> {
+        const KINDS: [K; 6] = [
+            K::Sequence,
+            K::Table,
+            K::View,
+            K::Index,
+            K::Trigger,
+            K::Grant,
+        ];
+        const BEFORE_KIND: [K; 7] = [
+            K::Create,
+            K::Or,
+            K::Replace,
+            K::Unique,
+            K::Unlogged,
+            K::Recursive,
+            K::Constraint,
+        ];
+        let mut elements = Vec::new();
+        while self.at_any(&[K::Create, K::Grant]) {
+            let first = self.peek();
+            while self.eat_any(&BEFORE_KIND).is_some() {}
+            let Some(kind) = KINDS.iter().position(|kind| self.at(*kind)) else {
+                return Err(self.unexpected());
+            };
+            self.back_to(first.start());
+            self.statement()?;
+            elements.push((kind, self.text_from(first).to_string()));
+        }
+        elements.sort_by_key(|(kind, _)| *kind);
+        Ok(elements.into_iter().map(|(_, text)| text).collect())
     }
 
     fn create_extension(&mut self) -> Result<Statement> {

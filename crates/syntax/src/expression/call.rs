@@ -100,15 +100,20 @@ impl Parser<'_> {
         })
     }
 
-    /// `VARIADIC ARRAY[b, c]` is `b, c`.
+    /// `VARIADIC ARRAY[b, c]` is `b, c`, unless the array gives a parameter its type.
     fn variadic(&mut self) -> Result<Vec<FunctionArg>> {
         // As the tree is printed.
         self.eat(Symbol::Arrow);
+        let is_parameter = |item: &Expr| matches!(item, Expr::Value(it) if matches!(it.value, sqlparser::ast::Value::Placeholder(_)));
         match self.expression()? {
-            Expr::Array(Array { elem, named: true }) if !elem.is_empty() => Ok(elem
-                .into_iter()
-                .map(|item| FunctionArg::Unnamed(item.into()))
-                .collect()),
+            Expr::Array(Array { elem, named: true })
+                if !elem.is_empty() && !elem.iter().any(is_parameter) =>
+            {
+                Ok(elem
+                    .into_iter()
+                    .map(|item| FunctionArg::Unnamed(item.into()))
+                    .collect())
+            }
             array => Ok(vec![FunctionArg::Named {
                 name: Ident::new("VARIADIC"),
                 arg: FunctionArgExpr::Expr(array),

@@ -12,6 +12,7 @@ mod window;
 pub(crate) use call::call_of;
 pub(crate) use call::function_of;
 pub use call::is_variadic;
+pub use window::FrameExclusion;
 
 use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, TokenKind};
@@ -25,12 +26,13 @@ pub const SYMMETRIC: &str = "\u{1}symmetric";
 
 /// The text of a definition's query for people and dumps.
 pub fn readable(text: &str) -> String {
-    crate::sql_json::in_own_words(text)
+    let text = crate::sql_json::in_own_words(text)
         .as_deref()
         .unwrap_or(text)
         .replace(&format!("\"{SYMMETRIC}\"("), "SYMMETRIC (")
         .replace(crate::query::BEFORE_TRAVERSAL, "")
-        .replace("VARIADIC => ", "VARIADIC ")
+        .replace("VARIADIC => ", "VARIADIC ");
+    FrameExclusion::in_own_words(text)
 }
 
 /// Which expressions are read.

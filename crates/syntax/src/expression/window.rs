@@ -1,6 +1,7 @@
 //! Windows (manual, section 4.2.8) and ORDER BY.
 
 use super::primary::interval_of;
+use crate::MARK;
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
 use crate::parser::Parser;
@@ -9,6 +10,74 @@ use sqlparser::ast::{
     WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType,
 };
 use types::{Error, Result};
+
+/// The rows that a frame leaves out. The tree has no place for it, so it stands last in PARTITION BY, as a marked string.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum FrameExclusion {
+    CurrentRow,
+    Group,
+    Ties,
+}
+
+impl std::fmt::Display for FrameExclusion {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            FrameExclusion::CurrentRow => "EXCLUDE CURRENT ROW",
+            FrameExclusion::Group => "EXCLUDE GROUP",
+            FrameExclusion::Ties => "EXCLUDE TIES",
+        })
+    }
+}
+
+impl FrameExclusion {
+    const ALL: [FrameExclusion; 3] = [Self::CurrentRow, Self::Group, Self::Ties];
+
+    /// Takes it out of a window.
+    pub fn take(window: &mut WindowSpec) -> Option<FrameExclusion> {
+        let last = window.partition_by.last()?;
+        let found = Self::ALL.into_iter().find(|it| it.marker() == *last)?;
+        window.partition_by.pop();
+        Some(found)
+    }
+
+    fn marker(self) -> Expr {
+        Expr::value(Value::SingleQuotedString(format!("{MARK}{self}")))
+    }
+
+    /// A printed tree with each marker as the clause that it stands for, at the end of its window.
+    pub(super) fn in_own_words(mut text: String) -> String {
+        for exclusion in Self::ALL {
+            let marker = exclusion.marker().to_string();
+            while let Some(at) = text.find(&marker) {
+                let (before, rest) = (&text[..at], &text[at + marker.len()..]);
+                let (before, rest) = match before.strip_suffix("PARTITION BY ") {
+                    Some(before) => (before, rest.trim_start()),
+                    None => (before.strip_suffix(", ").unwrap_or(before), rest),
+                };
+                let Some(end) = closing_parenthesis(rest) else {
+                    break;
+                };
+                text = format!("{before}{} {exclusion}{}", &rest[..end], &rest[end..]);
+            }
+        }
+        text
+    }
+}
+
+/// Where the parenthesis ends in which a text begins.
+fn closing_parenthesis(text: &str) -> Option<usize> {
+    let mut parser = Parser::new(text).ok()?;
+    let mut depth = 0usize;
+    while !parser.at_end() {
+        if parser.at(Symbol::RightParen) && depth == 0 {
+            return Some(parser.peek().start());
+        }
+        depth += usize::from(parser.at(Symbol::LeftParen));
+        depth -= usize::from(parser.at(Symbol::RightParen));
+        parser.next();
+    }
+    None
+}
 
 impl Parser<'_> {
     /// After OVER.
@@ -37,7 +106,7 @@ impl Parser<'_> {
             true => Some(self.column_id()?),
             false => None,
         };
-        let partition_by = match self.eat(K::Partition) {
+        let mut partition_by = match self.eat(K::Partition) {
             true => {
                 self.expect(K::By)?;
                 self.expressions()?
@@ -55,6 +124,15 @@ impl Parser<'_> {
             None => None,
         };
         let window_frame = units.map(|units| self.frame(units)).transpose()?;
+        if window_frame.is_some() && self.eat(K::Exclude) && !self.eat_all(&[K::No, K::Others]) {
+            let exclusion = match self.eat_any(&[K::Current, K::Group, K::Ties]) {
+                Some(K::Current) => self.expect(K::Row).map(|_| FrameExclusion::CurrentRow)?,
+                Some(K::Group) => FrameExclusion::Group,
+                Some(_) => FrameExclusion::Ties,
+                None => return Err(self.unexpected()),
+            };
+            partition_by.push(exclusion.marker());
+        }
         self.expect(Symbol::RightParen)?;
         Ok(WindowSpec {
             window_name,
@@ -72,9 +150,6 @@ impl Parser<'_> {
         } else {
             (self.frame_bound()?, None)
         };
-        if self.eat(K::Exclude) && !self.eat_all(&[K::No, K::Others]) {
-            return Err(Error::unsupported("EXCLUDE in a window's frame"));
-        }
         Ok(WindowFrame {
             units,
             start_bound,

@@ -295,6 +295,17 @@ impl Parser<'_> {
                 };
                 self.table_function(lateral, function.name, args)
             }
+            // The tree has forms of their own for these.
+            form @ (Expr::Cast { .. }
+            | Expr::Extract { .. }
+            | Expr::Overlay { .. }
+            | Expr::Position { .. }
+            | Expr::Substring { .. }
+            | Expr::Trim { .. }) => {
+                let name = vec![sqlparser::ast::Ident::new(ROWS_FROM)].into();
+                let call = sqlparser::ast::FunctionArg::Unnamed(form.into());
+                self.table_function(lateral, name, vec![call])
+            }
             _ => Err(Error::unsupported(format!(
                 "{} in FROM",
                 self.token_text(first).to_ascii_uppercase()

@@ -128,6 +128,7 @@ async fn copy_batch(
         .primary_key
         .as_ref()
         .map_or(&[][..], |key| &key.columns);
+    let xid = d.xid();
     // Then a row keeps its bytes, and only its key is decoded.
     let is_plain =
         next.indexes.is_empty() && table.columns.iter().all(|column| column.missing.is_none());
@@ -155,7 +156,7 @@ async fn copy_batch(
             d.statement.pace().await?;
             let row = codec.decode_whole_row(&stored)?;
             let made = crate::waiting::settled(d.statement, |ctx| {
-                successor.entries(&row, |at| {
+                successor.entries(&row, xid, |at| {
                     expressions[at].values(&table.indexes[at], &row, ctx)
                 })
             });

@@ -109,10 +109,11 @@ pub(super) async fn step(d: &mut DdlContext<'_>, mut copy: TableCopy) -> Result<
             false => build_index_first(d, &copy).await.map(Some),
         };
     }
+    let xid = d.xid();
     for (_, row) in &copy.rows.rows(d, &codec).await?.unwrap_or_default() {
         d.statement.pace().await?;
         let entries = crate::waiting::settled(d.statement, |ctx| {
-            successor.entries(row, |at| {
+            successor.entries(row, xid, |at| {
                 expressions[at].values(&table.indexes[at], row, ctx)
             })
         });

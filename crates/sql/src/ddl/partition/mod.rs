@@ -62,6 +62,10 @@ pub(super) async fn create(
         return Err(temporary());
     }
     if let Some(by) = by {
+        if table.unlogged {
+            let message = "partitioned tables cannot be unlogged";
+            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
         let partitioning = Some(partitioning(d, &table, by)?);
         table = d.put_table(Table {
             partitioning,

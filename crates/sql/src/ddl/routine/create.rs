@@ -328,12 +328,13 @@ fn check_body(
     calls: &Mutex<PlannedCalls>,
 ) -> Result<()> {
     let program = program(routine)?;
-    if routine.types().any(pseudo::is_polymorphic)
-        || routine
+    // The names in a standard body are looked up now, whatever the routine sets when it runs.
+    let has_own_path = routine.language != Language::StandardSql
+        && routine
             .settings
             .iter()
-            .any(|(name, _)| name == "search_path")
-    {
+            .any(|(name, _)| name == "search_path");
+    if routine.types().any(pseudo::is_polymorphic) || has_own_path {
         return Ok(());
     }
     let callee = Callee::new(d.catalog, routine, None)?;

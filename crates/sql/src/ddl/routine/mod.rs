@@ -122,10 +122,10 @@ fn set_attribute(d: &DdlContext<'_>, routine: &mut Routine, option: &RoutineOpti
             .settings
             .retain(|(known, _)| name.as_ref().is_some_and(|name| name != known)),
         O::Set(name, value) => {
-            if ["role", "session_authorization"].contains(&name.to_lowercase().as_str()) {
+            if name.eq_ignore_ascii_case("session_authorization") {
                 return Err(
                     Error::unsupported(format!("SET {name} in a routine's definition"))
-                        .hint("Make the routine SECURITY DEFINER, and that role its owner."),
+                        .hint("Use SET role."),
                 );
             }
             crate::session::settings::may_set(d.catalog, d.statement.settings.authority, name)?;
@@ -133,7 +133,10 @@ fn set_attribute(d: &DdlContext<'_>, routine: &mut Routine, option: &RoutineOpti
                 .clone()
                 .or_else(|| d.statement.effects.shown_setting(name))
                 .unwrap_or_default();
-            crate::session::settings::Settings::default().assign(name, &value, false)?;
+            // Whether a role can be set depends on the one that calls.
+            if !name.eq_ignore_ascii_case("role") {
+                crate::session::settings::Settings::default().assign(name, &value, false)?;
+            }
             routine.settings.retain(|(known, _)| known != name);
             routine.settings.push((name.clone(), value));
         }

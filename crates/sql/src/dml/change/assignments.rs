@@ -1,6 +1,7 @@
 //! The list behind SET: which columns it names, and their expressions.
 
 use crate::catalog::descriptor::{Identity, Table};
+use crate::catalog::xmin::XMIN;
 use crate::dml::{is_default, target_column};
 use sqlparser::ast;
 use types::{Error, Result, SqlState};
@@ -13,7 +14,15 @@ pub fn each_assignment(
 ) -> Result<()> {
     let mut seen = Vec::new();
     let mut one = |name: &ast::ObjectName, expr: &ast::Expr| -> Result<()> {
-        let position = target_column(table, name)?;
+        let position = target_column(table, name).map_err(|error| {
+            match crate::query::names::object_name(name) == [XMIN] {
+                true => Error::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "cannot assign to system column \"xmin\"",
+                ),
+                false => error,
+            }
+        })?;
         if seen.contains(&position) {
             return Err(Error::syntax(format!(
                 "multiple assignments to same column \"{}\"",

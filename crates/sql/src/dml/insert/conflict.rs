@@ -200,8 +200,8 @@ pub(super) fn plan(
                 .join(&proposed)
                 .map_err(crate::query::errors::from_datafusion)?;
             let width = table.columns.len();
-            let mut places = target.live.clone();
-            places.extend(target.live.iter().map(|position| width + position));
+            let mut places = target.readable.clone();
+            places.extend(target.readable.iter().map(|position| width + position));
             let mut sets = Vec::new();
             change::each_assignment(&update.assignments, table, |position, value| {
                 let column = &table.columns[position];

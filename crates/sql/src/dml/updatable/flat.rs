@@ -218,7 +218,7 @@ impl Flat {
             let below = simple.below.clone();
             views.push((next, simple));
             match below {
-                Relation::Table(table) => break table,
+                Relation::Table(table) => break table.with_xmin(planner.surrounding.shows_xmin),
                 Relation::View(below) if below.has_instead_of(event) => {
                     break Arc::new(below.as_target());
                 }
@@ -263,6 +263,7 @@ impl Flat {
             surrounding: Default::default(),
             ..*planner
         };
+        planner.surrounding.shows_xmin = self.table.has_xmin();
         planner.surrounding.is_stored = true;
         planner.surrounding.is_unchecked = true;
         Mark::Target.put_on(&mut simple.from[0].relation);

@@ -41,6 +41,7 @@ pub(super) fn plan(
     let Some((view, alias, event)) = target_view(planner, statement) else {
         return Ok(None);
     };
+    let planner = &planner.showing_xmin(crate::catalog::xmin::mentions_xmin(&view.query));
     let flat = Flat::of(planner, &view, event)?;
     let through = Through {
         planner,

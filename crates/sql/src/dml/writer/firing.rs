@@ -178,7 +178,8 @@ impl Writer<'_> {
                     std::mem::replace(&mut rows[0], Datum::Null),
                     rows[1].clone(),
                 ];
-                match trigger.fire(event, given, &[], self.ctx).await? {
+                let xmins = xmins(prepared, old.map(|(_, row)| row), None);
+                match trigger.fire(event, given, xmins, &[], self.ctx).await? {
                     Datum::Null => return Ok(false),
                     returned if new.is_some() => rows[0] = returned,
                     _ => {}
@@ -239,7 +240,7 @@ impl Writer<'_> {
                     table,
                     trigger: number,
                     event,
-                    rows: rows.to_vec(),
+                    rows: [&rows[..], &xmins(prepared, old, new)[..]].concat(),
                     role: self.ctx.calling_role(),
                 });
             }
@@ -252,8 +253,9 @@ impl Writer<'_> {
         table: ObjectId,
         trigger: usize,
         event: Event,
-        rows: Row,
+        mut rows: Row,
     ) -> Result<()> {
+        let xmins = rows.split_off(2);
         let tables = self
             .begun(table, event)
             .map_or_else(Vec::new, |it| it.tables.clone());
@@ -262,7 +264,7 @@ impl Writer<'_> {
             .map_err(|_| Error::internal("a trigger without NEW and OLD"))?;
         let _loan = self.ctx.lend(self.txn);
         self.set.get(table)?.triggers[trigger]
-            .fire(event, rows, &tables, self.ctx)
+            .fire(event, rows, xmins, &tables, self.ctx)
             .await
             .map(drop)
     }
@@ -298,7 +300,7 @@ impl Writer<'_> {
                 ctx.remember_calls();
                 let mut new = new.cloned();
                 new.iter_mut()
-                    .try_for_each(|row| prepared.complete(row, ctx))?;
+                    .try_for_each(|row| prepared.complete_change(old.map(|it| it.1), row, ctx))?;
                 for row in old.map(|(_, row)| row).into_iter().chain(&new) {
                     (0..prepared.indexes.len())
                         .try_for_each(|index| prepared.index_values(index, row, ctx).map(drop))?;
@@ -319,10 +321,10 @@ impl Writer<'_> {
                 .map(|value| {
                     prepared
                         .codec
-                        .encode_row(&prepared.codec.decode_whole_row(&value)?)
+                        .encode_row(&prepared.codec.decode_whole_row(&value)?, self.xid)
                 })
                 .transpose()?;
-            if now != Some(prepared.codec.encode_row(old)?) {
+            if now != Some(prepared.codec.encode_row(old, self.xid)?) {
                 let verb = if new.is_some() { "updated" } else { "deleted" };
                 let message = format!(
                     "tuple to be {verb} was already modified by an operation triggered by the current command"
@@ -340,6 +342,15 @@ fn event_of(has_old: bool, has_new: bool) -> Event {
         (true, true) => Event::Update,
         (true, false) => Event::Delete,
     }
+}
+
+/// Those of NEW and OLD, if the table shows them.
+fn xmins(prepared: &Prepared, old: Option<&Row>, new: Option<&Row>) -> Row {
+    let Some(at) = prepared.table.xmin_column() else {
+        return Row::new();
+    };
+    let xmin = |row: Option<&Row>| row.and_then(|row| row.get(at)).cloned();
+    Vec::from([new, old].map(|row| xmin(row).unwrap_or(Datum::Null)))
 }
 
 /// Only for a table that has triggers.

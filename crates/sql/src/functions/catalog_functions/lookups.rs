@@ -5,7 +5,9 @@ use super::*;
 
 pub(super) fn lookups(to: &mut Register<'_>) {
     to.add("to_regclass", &[Text], Regclass, |ctx, args| {
-        let (schema, name) = names::split_qualified(text_at(args, 0)?)?;
+        let Ok((schema, name)) = names::split_qualified(text_at(args, 0)?) else {
+            return Ok(Datum::Null);
+        };
         let found = ctx
             .catalog
             .resolve(database(ctx), &search_path(ctx), schema.as_deref(), &name)
@@ -24,12 +26,22 @@ pub(super) fn lookups(to: &mut Register<'_>) {
         });
         Ok(found.map_or(Datum::Null, Datum::Oid))
     });
+    to.add("to_regtypemod", &[Text], Int4, |ctx, args| {
+        let (path, name) = (search_path(ctx), syntax::data_type(text_at(args, 0)?)?);
+        match crate::query::type_names::in_catalog(&name, &ctx.catalog, database(ctx), &path) {
+            Ok(found) => Ok(Datum::Int4(found.typmod())),
+            Err(error) if error.state == types::SqlState::UNDEFINED_OBJECT => Ok(Datum::Null),
+            Err(error) => Err(error),
+        }
+    });
     to.add(
         "to_regnamespace",
         &[Text],
         SqlType::Regnamespace,
         |ctx, args| {
-            let (_, name) = names::split_qualified(text_at(args, 0)?)?;
+            let Ok((None, name)) = names::split_qualified(text_at(args, 0)?) else {
+                return Ok(Datum::Null);
+            };
             let found = match name.as_str() {
                 "pg_catalog" => Some(PG_CATALOG_OID),
                 "information_schema" => Some(INFORMATION_SCHEMA_OID),
@@ -42,7 +54,9 @@ pub(super) fn lookups(to: &mut Register<'_>) {
         },
     );
     to.add("to_regrole", &[Text], SqlType::Regrole, |ctx, args| {
-        let (_, name) = names::split_qualified(text_at(args, 0)?)?;
+        let Ok((None, name)) = names::split_qualified(text_at(args, 0)?) else {
+            return Ok(Datum::Null);
+        };
         let found = ctx.catalog.role_by_name(&name);
         Ok(found.map_or(Datum::Null, |role| Datum::Oid(role.oid)))
     });

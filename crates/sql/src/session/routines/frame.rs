@@ -84,13 +84,15 @@ impl Frame<'_> {
     ) -> Deep<'_, Result<Datum>> {
         Deep::new(async move {
             if callee.routine.language == Language::Internal {
-                if crate::sagas::routines::has(&callee.routine) {
-                    return Box::pin(session.saga_call(&callee, &arguments)).await;
-                }
-                if crate::replicated::routines::has(&callee.routine) {
-                    return Box::pin(session.replication_call(&callee, &arguments)).await;
-                }
-                return Box::pin(session.large_object_call(&callee.routine.name, &arguments)).await;
+                let value = if crate::sagas::routines::has(&callee.routine) {
+                    Box::pin(session.saga_call(&callee, &arguments)).await?
+                } else if crate::replicated::routines::has(&callee.routine) {
+                    Box::pin(session.replication_call(&callee, &arguments)).await?
+                } else {
+                    Box::pin(session.large_object_call(&callee.routine.name, &arguments)).await?
+                };
+                let is_void = callee.returns == types::SqlType::Void;
+                return Ok(if is_void { Datum::void() } else { value });
             }
             let entered = Entered::new(session, &callee, firing.is_some())?;
             let session = &mut *entered.session;
@@ -157,6 +159,9 @@ impl Frame<'_> {
         for (variable, value) in given.zip(&mut self.values).skip(1) {
             *value = match variable.name.as_str() {
                 "new" | "old" => rows.next().unwrap_or(Datum::Null),
+                name if crate::routines::XMIN_VARIABLES.contains(&name) => {
+                    rows.next().unwrap_or(Datum::Null)
+                }
                 _ if !variable.is_read => continue,
                 "tg_name" => text(&trigger.name),
                 "tg_when" => text(trigger.timing.name()),
@@ -289,7 +294,12 @@ impl<'s> Entered<'s> {
         }
         let own = &routine.settings;
         let settings = (!own.is_empty())
-            .then(|| session.shared.with_settings(|it| it.override_with(own)))
+            .then(|| {
+                let catalog = session.catalog();
+                session
+                    .shared
+                    .with_settings(|it| it.override_with(&catalog, own))
+            })
             .transpose()?;
         let definer = routine
             .security_definer

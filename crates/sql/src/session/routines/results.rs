@@ -3,7 +3,7 @@
 use super::frame::Frame;
 use super::statements::{Outcome, ROWS_AT_ONCE};
 use super::steps::Flow;
-use crate::catalog::routines::pseudo;
+use crate::catalog::routines::{Language, pseudo};
 use std::sync::Arc;
 use syntax::procedural::{FragmentId, Sql};
 use types::{Array, CompositeType, Datum, Error, Result, Row, SqlState, SqlType};
@@ -18,7 +18,10 @@ impl Frame<'_> {
                 std::mem::take(&mut self.set),
             ))),
             Flow::Return(Some(value)) => value,
-            _ if *returns == SqlType::Void => Datum::Text("".into()),
+            _ if *returns == SqlType::Void && routine.language == Language::Plpgsql => {
+                Datum::void()
+            }
+            _ if *returns == SqlType::Void => Datum::Null,
             _ if routine.outputs().next().is_some() => self.outputs(),
             _ => {
                 self.place = (0, "");

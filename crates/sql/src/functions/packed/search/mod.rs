@@ -7,7 +7,7 @@ use crate::functions::typed::{Argument, Texts};
 use types::packed::regconfig::SearchConfig;
 use types::packed::tsquery::{Joint, MAX_DISTANCE, TsQuery};
 use types::packed::tsvector::{self, TsVector};
-use types::{Datum, Error, Result, SqlState};
+use types::{Array, CompositeType, Datum, Error, Result, SqlState, SqlType};
 
 mod covers;
 mod documents;
@@ -18,6 +18,33 @@ mod queries;
 mod rank;
 pub(in crate::functions) mod words;
 
+/// Of a row of `unnest(tsvector)`.
+fn entry_type() -> CompositeType {
+    CompositeType::anonymous(vec![
+        ("lexeme".into(), SqlType::Text),
+        ("positions".into(), SqlType::array_of(SqlType::Int2)),
+        ("weights".into(), SqlType::array_of(SqlType::Text)),
+    ])
+}
+
+fn entries(vector: &TsVector) -> Datum {
+    let array =
+        |element, items: Vec<Datum>| Datum::Array(Array::from_elements(element, items).into());
+    let entry_type = entry_type();
+    let entries = vector.0.iter().map(|(lexeme, positions)| {
+        let mut values = vec![Datum::Text(lexeme.as_str().into())];
+        if !positions.is_empty() {
+            let places = positions.keys().map(|at| Datum::Int2(*at as i16));
+            let letter = |weight: &u8| Some(tsvector::WEIGHTS[usize::from(*weight)].to_string());
+            values.push(array(SqlType::Int2, places.collect()));
+            values.push(text_array(positions.values().map(letter)));
+        }
+        values.resize(entry_type.fields().len(), Datum::Null);
+        entry_type.record(values)
+    });
+    array(SqlType::Composite(entry_type.clone()), entries.collect())
+}
+
 pub(super) fn register(d: &mut Definitions<'_>) {
     vectors(d);
     operators(d);
@@ -26,6 +53,11 @@ pub(super) fn register(d: &mut Definitions<'_>) {
         typed!(|config: SearchConfig, text: &str| words::vector(config, text)?),
     );
     documents::register(d);
+    d.returning(
+        "set unnest(tsvector) text",
+        SqlType::array_of(SqlType::Composite(entry_type())),
+        typed!(|vector: TsVector| entries(&vector)),
+    );
     for signature in [
         "ts_headline(regconfig, text, tsquery) text",
         "ts_headline(regconfig, text, tsquery, text) text",
