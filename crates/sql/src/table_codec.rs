@@ -711,9 +711,11 @@ mod tests {
             clustered_on: None,
             triggers_disabled: false,
             triggers: Vec::new(),
+            rules: Vec::new(),
             successor: None,
             partitioning: None,
             partition: None,
+            inheritance: Default::default(),
             part_comments: Default::default(),
             streamed: Default::default(),
         }

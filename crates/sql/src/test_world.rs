@@ -166,9 +166,11 @@ impl World {
             clustered_on: None,
             triggers_disabled: false,
             triggers: Vec::new(),
+            rules: Vec::new(),
             successor: None,
             partitioning: None,
             partition: None,
+            inheritance: Default::default(),
             part_comments: Default::default(),
             streamed: Default::default(),
         };

@@ -46,16 +46,17 @@ pub use change::{
 };
 pub use copy::{CopyDirection, CopyKind, CopyOptions, CopySource, CopyStatement};
 pub use cursor::{FetchCount, FetchStatement};
-pub use definition::ExclusionClause;
 pub use definition::access;
 pub use definition::collation;
 pub use definition::publication;
 pub use definition::routine::{
     CreateRoutine, Parameter, RoutineName, RoutineOption, RoutineStatement,
 };
+pub use definition::rule;
 pub use definition::trigger::{CreateTrigger, TriggerChange, TriggerStatement};
 pub use definition::{AlterSequence, ExtraStatement, LikeClause, RoleChange, TypeChange};
 pub use definition::{AttributeChange, ColumnChange, DomainChange, TableChange};
+pub use definition::{CheckClause, ExclusionClause};
 pub use definition::{PartitionBound, PartitionBy};
 pub use expression::is_variadic;
 pub use expression::{FrameExclusion, SYMMETRIC, readable};
@@ -63,6 +64,7 @@ pub use names::folded;
 pub use parser::MAX_DEPTH;
 pub use query::{Cycle, Search, Traversal};
 pub use query::{KEY_SHARE, NO_KEY_UPDATE, ROWS_FROM, SHARE, UPDATE, is_only, marked_lock};
+pub use query::{name_parts, relation_name};
 pub use statement::{
     ChannelStatement, Discard, ExplainFormat, ExplainOptions, Isolation, SetValue, Statement,
     TransactionModes, changes_rows, is_change,

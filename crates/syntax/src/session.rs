@@ -554,7 +554,7 @@ impl Parser<'_> {
         self.eat(K::Table);
         let relations = self.list(|p| {
             let first = p.peek();
-            let name = p.relation()?;
+            let name = sqlparser::ast::ObjectName(crate::name_parts(&p.relation()?).to_vec());
             split(&name).ok_or_else(|| p.error_at(first, "syntax error"))
         })?;
         let mut exclusive = true;

@@ -102,7 +102,7 @@ fn syntax_errors_name_the_first_word_that_does_not_fit() {
 #[test]
 fn what_is_not_here_yet_is_no_syntax_error() {
     for (sql, name) in [
-        ("alter table t inherit p", "ALTER TABLE … INHERIT"),
+        ("alter table t of p", "ALTER TABLE … OF"),
         ("select xmlelement(name a)", "XMLELEMENT"),
     ] {
         let error = Statement::parse(sql).unwrap_err();

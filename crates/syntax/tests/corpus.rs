@@ -103,8 +103,7 @@ const DIFFERENT: &[(&str, &str)] = &[
         "NORMALIZE(note",
         "the form is a string for the function behind it",
     ),
-    ("ONLY events", "ONLY is a mark on the name"),
-    ("ONLY r", "the same"),
+    ("ONLY ", "ONLY is a mark on the name"),
     ("LIKE ANY", "LIKE is an operator like others"),
     (
         "(VALUES (7))",

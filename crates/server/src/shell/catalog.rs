@@ -227,7 +227,8 @@ pub fn triggers_of(oid: &str) -> String {
 pub fn partitions_of(oid: &str) -> String {
     format!(
         "SELECT c.relname, pg_catalog.pg_get_expr(c.relpartbound, c.oid) FROM pg_catalog.pg_inherits i \
-         JOIN pg_catalog.pg_class c ON c.oid = i.inhrelid WHERE i.inhparent = {oid} ORDER BY 1"
+         JOIN pg_catalog.pg_class c ON c.oid = i.inhrelid \
+         WHERE i.inhparent = {oid} AND c.relispartition ORDER BY 1"
     )
 }
 

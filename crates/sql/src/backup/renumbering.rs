@@ -17,6 +17,7 @@ const PLACES: &[&str] = &["oid", "database", "schema", "object"];
 const IDS: &[&str] = &[
     "Index",
     "array_oid",
+    "children",
     "clustered_on",
     "constraint_oid",
     "depends_on",
@@ -31,6 +32,7 @@ const IDS: &[&str] = &[
     "owned_sequence",
     "owner",
     "parent",
+    "parents",
     "partitions",
     "referenced_table",
     "replaces",
@@ -39,6 +41,7 @@ const IDS: &[&str] = &[
     "roles",
     "state",
     "type_oid",
+    "withheld",
 ];
 /// Maps whose keys are ids.
 const KEYED: &[&str] = &["check_comments", "inherited", "part_comments"];

@@ -146,6 +146,13 @@ impl Selection {
             if let Descriptor::Table(table) = descriptor {
                 at_rest(table);
                 table.partition.take_if(|_| Some(table.oid) == root);
+                if Some(table.oid) == root {
+                    table.inheritance.parents.clear();
+                    table.inheritance.children.clear();
+                    table.inheritance.given.clear();
+                    // They would go on changing the table that this one may be a copy of.
+                    table.rules.clear();
+                }
                 tables.push(table.clone());
             }
         }

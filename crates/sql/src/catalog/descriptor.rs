@@ -5,9 +5,11 @@
 //! disturb plans over another.
 
 use super::domains::{Domain, DomainUse};
+use super::inheritance::Inheritance;
 use super::locality::{Regions, TableLocality};
 use super::partitions::{Partition, Partitioning};
 use super::routines::{Routine, Trigger};
+use super::rules::Rule;
 use super::sharding::Sharding;
 use crate::access::Grants;
 use crate::access::policy::RowSecurity;
@@ -179,6 +181,9 @@ pub struct Table {
     pub triggers_disabled: bool,
     #[serde(default)]
     pub triggers: Vec<Trigger>,
+    /// In the order of their names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rules: Vec<Rule>,
     /// What the table becomes once all of its rows are in another place, under another data id. Until then writers change
     /// them in both.
     #[serde(default)]
@@ -189,6 +194,8 @@ pub struct Table {
     /// It is a partition of another table.
     #[serde(default)]
     pub partition: Option<Partition>,
+    #[serde(default, skip_serializing_if = "Inheritance::is_empty")]
+    pub inheritance: Inheritance,
     /// Comments on constraints and on the primary key's index, by object id.
     #[serde(default)]
     pub part_comments: BTreeMap<ObjectId, String>,
@@ -414,6 +421,9 @@ pub struct View {
     pub known_columns: Vec<(ObjectId, usize)>,
     #[serde(default)]
     pub triggers: Vec<Trigger>,
+    /// In the order of their names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rules: Vec<Rule>,
     pub comment: Option<String>,
     /// By position.
     #[serde(default)]

@@ -201,10 +201,10 @@ impl Table {
         all.find(|(_, of)| **of == original).map(|(own, _)| *own)
     }
 
-    /// Where it has a live column of a table of the same partition tree.
+    /// Where it has a live column of a table above it, or of the same partition tree.
     pub fn position_of(&self, relative: &Table, position: usize) -> usize {
         let found = self.column_position(&relative.columns[position].name);
-        found.expect("a partition has the columns of its parent")
+        found.expect("a child has the columns of its parent")
     }
 
     /// [`Table::position_of`] for several.
@@ -219,14 +219,10 @@ impl Table {
 impl Catalog {
     /// A table and all partitions below it, each after its parent.
     pub fn partition_tree(&self, table: &Arc<Table>) -> Vec<Arc<Table>> {
-        let (mut tree, mut left) = (Vec::new(), vec![Arc::clone(table)]);
-        while let Some(next) = left.pop() {
-            let below = left.len();
-            left.extend(next.partitions().filter_map(|oid| self.table(oid).cloned()));
-            left[below..].reverse();
-            tree.push(next);
+        match table.partitioning {
+            Some(_) => self.with_descendants(table),
+            None => vec![Arc::clone(table)],
         }
-        tree
     }
 
     /// The tables that hold a table's rows: itself, unless it is partitioned.

@@ -63,6 +63,7 @@ mod tests {
     fn view(oid: ObjectId, schema: ObjectId, name: u8) -> Descriptor {
         Descriptor::View(View {
             triggers: Vec::new(),
+            rules: Vec::new(),
             oid,
             database: 1,
             schema,

@@ -60,9 +60,9 @@ impl Table {
 }
 
 impl Catalog {
-    /// Whether a trigger of the table or of one of its partitions may ask for `OLD.xmin` or `NEW.xmin`.
+    /// Whether a trigger of the table or of one below it may ask for `OLD.xmin` or `NEW.xmin`.
     pub fn triggers_read_xmin(&self, table: &Arc<Table>) -> bool {
-        self.partition_tree(table).iter().any(|member| {
+        self.with_descendants(table).iter().any(|member| {
             let triggers = member.triggers.iter();
             let mut routines = triggers.filter_map(|it| self.routine(it.function));
             routines.any(|routine| mentions_xmin(&routine.body))

@@ -10,6 +10,7 @@ use super::rewrite::{self, NewValue};
 use super::rows;
 use super::sequence::owned_sequence;
 use crate::catalog::descriptor::*;
+use crate::catalog::inheritance::Part;
 use sqlparser::ast::{self, AlterColumnOperation, DataType, Expr, GeneratedAs, Ident};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -27,11 +28,13 @@ pub(super) async fn alter_column(
     let column = &mut changed.columns[position];
     match operation {
         AlterColumnOperation::SetNotNull => {
-            if column.not_null {
+            let was_given = changed.inheritance.given.remove(&Part::NotNull(position));
+            if !column.not_null {
+                column.not_null = true;
+                rows::check_not_null(d, table, &[position]).await?;
+            } else if !was_given {
                 return Ok(());
             }
-            column.not_null = true;
-            rows::check_not_null(d, table, &[position]).await?;
         }
         AlterColumnOperation::DropNotNull => {
             if table

@@ -347,6 +347,8 @@ pub(super) async fn apply(
         AlterTableOperation::ReplicaIdentity { identity } => {
             super::publication::set_identity(d, &table, identity)
         }
+        AlterTableOperation::EnableRule { name } => super::rule::switch(d, &table, name, true),
+        AlterTableOperation::DisableRule { name } => super::rule::switch(d, &table, name, false),
         AlterTableOperation::DisableTrigger { name } => {
             super::trigger::switch(d, &table, name, Enabled::Never)
         }

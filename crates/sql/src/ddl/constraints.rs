@@ -6,7 +6,9 @@ use super::names::{
 };
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
+use crate::catalog::inheritance::Part;
 use crate::catalog::store::NameKind;
+use crate::dml::key_types::are_converted;
 use sqlparser::ast::{
     self, ColumnOption, ConstraintCharacteristics, ConstraintReferenceMatchKind, DeferrableInitial,
     Expr, Ident, NullsDistinctOption, TableConstraint,
@@ -201,7 +203,7 @@ pub(super) fn no_default_class(sql_type: &SqlType, method: &str) -> Error {
     )
 }
 
-fn refuse_duplicate(table: &Table, name: &str) -> Result<()> {
+pub(super) fn refuse_duplicate(table: &Table, name: &str) -> Result<()> {
     if table.has_constraint(name) {
         return Err(Error::new(
             SqlState::DUPLICATE_OBJECT,
@@ -234,6 +236,7 @@ pub(super) async fn add_primary_key(
     let (name, oid) = name_index(d, table, name, None, "pkey", pending).await?;
     for column in &columns {
         table.columns[*column].not_null = true;
+        table.inheritance.given.remove(&Part::NotNull(*column));
     }
     table.primary_key = Some(PrimaryKey {
         oid,
@@ -332,6 +335,13 @@ async fn add_check(
     expr: &Expr,
     not_valid: bool,
 ) -> Result<Added> {
+    let syntax::CheckClause::Check {
+        condition: expr,
+        no_inherit,
+    } = syntax::CheckClause::of(expr)
+    else {
+        return Err(Error::internal("NOT NULL was taken for a check"));
+    };
     if has_subquery(expr) {
         return Err(Error::new(
             SqlState::FEATURE_NOT_SUPPORTED,
@@ -349,7 +359,6 @@ async fn add_check(
             choose_constraint_name(d, table, only.as_deref(), "check")
         }
     };
-    refuse_duplicate(table, &name)?;
     let shared = Arc::new(table.clone());
     let found = d
         .analyser
@@ -363,12 +372,21 @@ async fn add_check(
             ),
         ));
     }
-    table.checks.push(Check {
+    let check = Check {
         oid: d.ids.object_id().await?,
         name,
         expression: super::kept_expression::kept_text(d, Some(&shared), expr, None),
         not_valid,
-    });
+    };
+    if let Some(at) = super::inheritance::redefine_check(d, table, &check, no_inherit)? {
+        return Ok(Added::Check(at));
+    }
+    refuse_duplicate(table, &check.name)?;
+    table
+        .inheritance
+        .withheld
+        .extend(no_inherit.then_some(check.oid));
+    table.checks.push(check);
     Ok(Added::Check(table.checks.len() - 1))
 }
 
@@ -434,7 +452,9 @@ async fn add_foreign_key(
                 "a foreign key between columns of different collations",
             ));
         }
-        if !keys_compare(&from.sql_type, &to.sql_type) {
+        if !keys_compare(&from.sql_type, &to.sql_type)
+            && !are_converted(&from.sql_type, &to.sql_type)
+        {
             if types::cast::can_cast(&from.sql_type, &to.sql_type)
                 == Some(types::cast::CastContext::Implicit)
             {

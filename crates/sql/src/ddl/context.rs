@@ -120,6 +120,7 @@ impl DdlContext<'_> {
         if let Descriptor::Table(table) = &mut descriptor {
             super::replicated::follow(self.catalog, table)?;
             super::partition::check(self.catalog, table)?;
+            super::inheritance::check(table)?;
             super::sharding::check(table)?;
             self.put_rule(table)?;
         }

@@ -2,9 +2,10 @@
 
 use super::DdlContext;
 use super::constraints::{self, Pending};
-use super::names::{INVALID_OBJECT_DEFINITION, ident, object_name};
-use super::{like, locality, sequence, sharding};
+use super::names::{INVALID_OBJECT_DEFINITION, ident, no_column, object_name};
+use super::{inheritance, like, locality, sequence, sharding};
 use crate::catalog::descriptor::*;
+use crate::catalog::inheritance::Part;
 use crate::catalog::sharding::Sharding;
 use crate::catalog::store::{self, NameKind};
 use crate::functions::Volatility;
@@ -14,7 +15,7 @@ use sqlparser::ast::{
     SqlOption, TableConstraint,
 };
 use std::sync::Arc;
-use syntax::MARK;
+use syntax::{CheckClause, MARK};
 use types::row::MAX_COLUMNS;
 use types::{Error, Result, SqlState, SqlType};
 
@@ -43,6 +44,7 @@ pub(super) async fn create_table(
     table
         .columns
         .extend(columns.map(|(_, it)| super::partition::inherited_column(it)));
+    let parents = Box::pin(inheritance::begin(d, &mut table, create)).await?;
     let oid = table.oid;
     let mut pending = Pending::default();
     let mut todo = Vec::new();
@@ -50,9 +52,11 @@ pub(super) async fn create_table(
         let mut column = add_column(d, &mut table, definition, &mut pending).await?;
         todo.append(&mut column);
     }
+    Box::pin(inheritance::merge(d, &mut table, &parents)).await?;
     locality::add_hidden_column(&mut table)?;
     settle_defaults(d, &mut table, &mut pending)?;
     todo.extend(create.constraints.iter().cloned().map(Todo::Table));
+    merge_keys(&table, &mut todo);
     // Keys first, for a foreign key may refer to the table itself.
     for turn in [Turn::PrimaryKey, Turn::Other, Turn::ForeignKey] {
         for constraint in todo.iter().filter(|constraint| constraint.turn() == turn) {
@@ -63,6 +67,9 @@ pub(super) async fn create_table(
     like::set_comments(&mut table, after.column_comments);
     settle_shards(d, &mut table, parent).await?;
     d.put(Descriptor::Table(table))?;
+    for parent in &parents {
+        inheritance::add_child(d, parent.oid, oid)?;
+    }
     for index in &after.indexes {
         super::index::create_index(d, index).await?;
     }
@@ -75,6 +82,9 @@ pub(super) async fn create_table_as(
     columns: &[ResultColumn],
 ) -> Result<Option<ObjectId>> {
     refuse_unsupported(create)?;
+    if create.inherits.is_some() {
+        return Err(Error::syntax("syntax error at or near \"INHERITS\""));
+    }
     let Some(mut table) = begin(d, create).await? else {
         return Ok(None);
     };
@@ -115,7 +125,6 @@ fn refuse_unsupported(create: &ast::CreateTable) -> Result<()> {
     let refused = [
         (create.external, "CREATE EXTERNAL TABLE"),
         (create.or_replace, "CREATE OR REPLACE TABLE"),
-        (create.inherits.is_some(), "CREATE TABLE … INHERITS"),
         (create.clone.is_some(), "CREATE TABLE … CLONE"),
         (create.global == Some(true), "CREATE GLOBAL TABLE"),
         (
@@ -184,9 +193,11 @@ async fn begin(d: &mut DdlContext<'_>, create: &ast::CreateTable) -> Result<Opti
         clustered_on: None,
         triggers_disabled: false,
         triggers: Vec::new(),
+        rules: Vec::new(),
         successor: None,
         partitioning: None,
         partition: None,
+        inheritance: Default::default(),
         part_comments: Default::default(),
         streamed: Default::default(),
     }))
@@ -262,6 +273,73 @@ impl Todo {
             _ => Turn::Other,
         }
     }
+
+    /// Of a primary or unique key: what its index is like, and its name.
+    fn key(&mut self, table: &Table) -> Option<(KeyShape, &mut Option<ast::Ident>)> {
+        let listed = |columns: &[ast::IndexColumn]| {
+            let position = |it: &ast::IndexColumn| match &it.column.expr {
+                Expr::Identifier(name) => table.column_position(&ident(name)),
+                _ => None,
+            };
+            columns.iter().map(position).collect::<Option<Vec<_>>>()
+        };
+        let (columns, name, nulls, given) = match self {
+            Todo::Table(TableConstraint::PrimaryKey(it)) => (
+                listed(&it.columns)?,
+                &mut it.name,
+                None,
+                &it.characteristics,
+            ),
+            Todo::Table(TableConstraint::Unique(it)) => (
+                listed(&it.columns)?,
+                &mut it.name,
+                Some(&it.nulls_distinct),
+                &it.characteristics,
+            ),
+            Todo::Column(at, name, ColumnOption::PrimaryKey(it)) => {
+                (vec![*at], name, None, &it.characteristics)
+            }
+            Todo::Column(at, name, ColumnOption::Unique(it)) => (
+                vec![*at],
+                name,
+                Some(&it.nulls_distinct),
+                &it.characteristics,
+            ),
+            _ => return None,
+        };
+        let nulls_not_distinct = nulls == Some(&ast::NullsDistinctOption::NotDistinct);
+        Some((
+            (
+                columns,
+                nulls_not_distinct,
+                constraints::deferral(given.as_ref()),
+            ),
+            name,
+        ))
+    }
+}
+
+/// A key's columns, whether it says NULLS NOT DISTINCT, and its [`constraints::deferral`].
+type KeyShape = (Vec<usize>, bool, (bool, bool));
+
+/// Leaves out a unique key that is like the primary key or an earlier one. That takes its name, if it has none.
+fn merge_keys(table: &Table, todo: &mut Vec<Todo>) {
+    todo.sort_by_key(|it| it.turn() != Turn::PrimaryKey);
+    let mut kept: Vec<Todo> = Vec::with_capacity(todo.len());
+    for mut next in todo.drain(..) {
+        if next.turn() == Turn::Other
+            && let Some((shape, name)) = next.key(table)
+            && let Some((_, known)) = kept
+                .iter_mut()
+                .filter_map(|it| it.key(table))
+                .find(|(other, _)| *other == shape)
+        {
+            *known = known.take().or(name.take());
+            continue;
+        }
+        kept.push(next);
+    }
+    *todo = kept;
 }
 
 async fn add_constraint(
@@ -272,6 +350,16 @@ async fn add_constraint(
 ) -> Result<()> {
     match constraint {
         Todo::Table(constraint) => {
+            if let TableConstraint::Check(check) = constraint
+                && let CheckClause::NotNull(column) = CheckClause::of(&check.expr)
+            {
+                let name = ident(column);
+                let position = table.column_position(&name);
+                let position = position.ok_or_else(|| no_column(&table.name, &name))?;
+                table.columns[position].not_null = true;
+                table.inheritance.given.remove(&Part::NotNull(position));
+                return Ok(());
+            }
             constraints::add(d, table, constraint, false, pending).await?;
         }
         Todo::Column(position, name, option) => {
@@ -363,7 +451,14 @@ pub(super) async fn define_column(
         None => column_type(d, &name, &definition.data_type).await?,
     };
     let sql_type = super::collation::of_column(d, sql_type, &definition.options)?;
-    let position = push_column(table, Column::new(name.clone(), sql_type.clone()))?;
+    let column = Column::new(name.clone(), sql_type.clone());
+    let position = match inheritance::redefine(d, table, &name) {
+        Some(position) => {
+            table.columns[position] = column;
+            position
+        }
+        None => push_column(table, column)?,
+    };
     if serial.is_none() {
         table.columns[position].domain = d.domain(&definition.data_type).await?;
     }

@@ -185,11 +185,21 @@ fn wrong_kind_to_drop(name: &str, kind: &str, found: &Relation) -> Error {
 }
 
 impl Plan {
-    /// Finds what goes with a table: its partitions, its sequences and what takes values from them, foreign keys to its rows,
+    /// Finds what goes with a table: its children, its sequences and what takes values from them, foreign keys to its rows,
     /// views over it.
     pub fn depend_on_table(&mut self, d: &DdlContext<'_>, table: &Arc<Table>) -> Result<()> {
-        let tree = d.catalog.partition_tree(table);
-        self.tables.extend(tree[1..].iter().map(|it| it.oid));
+        let tree = d.catalog.with_descendants(table);
+        for child in &tree[1..] {
+            if self.tables.insert(child.oid)
+                && let Some(parent) = d
+                    .catalog
+                    .parents(child)
+                    .find(|it| self.tables.contains(&it.oid))
+            {
+                let name = |it: &Table| format!("table {}", shown(d, it.schema, &it.name, it.oid));
+                self.add_dependent(name(child), &name(parent));
+            }
+        }
         tree.iter()
             .try_for_each(|member| self.depend_on_one(d, member))
     }
@@ -362,6 +372,14 @@ impl Plan {
                 .filter(|it| !self.tables.contains(&it.parent))
             {
                 super::partition::forget(d, partition.parent, *oid).await?;
+            }
+            for parent in table
+                .inheritance
+                .parents
+                .iter()
+                .filter(|it| !self.tables.contains(it))
+            {
+                super::inheritance::remove_child(d, *parent, *oid).await?;
             }
             cleanup::mark(d.txn, table.data_id)?;
             d.remove(*oid)?;

@@ -21,6 +21,7 @@ pub async fn execute(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Resu
     let only =
         matches!(statement, ExtraStatement::AlterRelation { name, .. } if syntax::is_only(name));
     Box::pin(super::partition::follow(d, &before, only)).await?;
+    Box::pin(super::rule::follow(d, &before)).await?;
     Ok(tag)
 }
 
@@ -28,6 +29,7 @@ async fn run(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Result<Strin
     let tag = match statement {
         ExtraStatement::Routine(statement) => return super::routine::execute(d, statement).await,
         ExtraStatement::Trigger(statement) => super::trigger::execute(d, statement).await?,
+        ExtraStatement::Rule(it) => Box::pin(super::rule::execute(d, it)).await?,
         ExtraStatement::Collation(it) => Box::pin(super::collation::execute(d, it)).await?,
         ExtraStatement::Publication(it) => Box::pin(super::publication::execute(d, it)).await?,
         ExtraStatement::CreateSequence {

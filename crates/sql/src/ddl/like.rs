@@ -192,7 +192,12 @@ fn constraint_texts(
     if including.constraints {
         for check in &table.checks {
             let name = quote_ident(&check.name);
-            texts.push(format!("CONSTRAINT {name} CHECK ({})", check.expression));
+            let is_withheld = table.inheritance.withheld.contains(&check.oid);
+            let end = if is_withheld { " NO INHERIT" } else { "" };
+            texts.push(format!(
+                "CONSTRAINT {name} CHECK ({}){end}",
+                check.expression
+            ));
         }
     }
     if !including.indexes {

@@ -111,7 +111,9 @@ pub(super) async fn settle(
 
 /// Changes the locality of a locked table, and of its partitions.
 pub(super) async fn change(d: &mut DdlContext<'_>, table: &Table, request: &Request) -> Result<()> {
-    for member in partition::lock_tree(d, table.oid).await? {
+    let mut tree = partition::lock_tree(d, table.oid).await?;
+    tree.retain(|it| it.oid == table.oid || it.partition.is_some());
+    for member in tree {
         let mut changed = (*member).clone();
         place(d, &mut changed, request).await?;
         match changed.region_column() == member.region_column() {

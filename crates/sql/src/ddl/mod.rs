@@ -48,6 +48,7 @@ mod extension;
 pub mod extra;
 mod index;
 mod index_method;
+mod inheritance;
 mod inverted;
 mod kept_expression;
 mod large_objects;
@@ -68,6 +69,7 @@ mod rewrite;
 mod role;
 mod routine;
 mod rows;
+mod rule;
 mod sagas;
 pub mod scram;
 mod sequence;
@@ -141,6 +143,7 @@ pub async fn execute(statement: &Statement, d: &mut DdlContext<'_>) -> Result<St
         _ => false,
     };
     Box::pin(partition::follow(d, &before, only)).await?;
+    Box::pin(rule::follow(d, &before)).await?;
     Ok(tag)
 }
 

@@ -35,7 +35,7 @@ pub(super) fn object_name(
     name: &ObjectName,
 ) -> Result<(Option<String>, String)> {
     let mut parts = Vec::with_capacity(name.0.len());
-    for part in &name.0 {
+    for part in syntax::name_parts(name) {
         match part {
             ObjectNamePart::Identifier(part) => parts.push(ident(part)),
             ObjectNamePart::Function(_) => {

@@ -274,8 +274,15 @@ fn resolve(d: &DdlContext<'_>, member: &said::Member) -> Result<(ObjectId, Strin
 }
 
 fn resolve_table(d: &DdlContext<'_>, name: &ObjectName) -> Result<(ObjectId, String)> {
+    let only = syntax::is_only(name);
     let (schema, name) = object_name(d, name)?;
     let kind = match d.require(schema.as_deref(), &name)? {
+        Relation::Table(table) if table.is_inherited() && !only => {
+            return Err(Error::unsupported(
+                "publishing a table together with those that inherit from it",
+            )
+            .hint("Name each of them, with ONLY."));
+        }
         Relation::Table(table) if d.catalog.is_temporary_schema(table.schema) => "temporary table",
         Relation::Table(table) if table.unlogged => "unlogged table",
         Relation::Table(table) if table.materialized.is_none() => {

@@ -511,18 +511,24 @@ impl Reference {
         if nulls == key.columns.len() || (nulls > 0 && !key.match_full) {
             return Ok(());
         }
+        let link = crate::dml::key_types::Link {
+            key,
+            child: table,
+            parent: &self.table,
+        };
+        let own = Vec::from_iter(key.columns.iter().map(|at| row[*at].clone()));
+        let Some(wanted) = link.in_parent(&own).filter(|_| nulls == 0) else {
+            return Err(missing_reference(table, &self.table, key, row));
+        };
         for Lookup {
             codec,
             access,
             order,
-        } in self.lookups.iter().filter(|_| nulls == 0)
+        } in &self.lookups
         {
             // An integer that the referenced type cannot hold is not there.
             let values = order.iter().map(|(from, to)| {
-                as_key_type(
-                    &row[key.columns[*from]],
-                    &codec.table().columns[*to].sql_type,
-                )
+                as_key_type(&wanted[*from], &codec.table().columns[*to].sql_type)
             });
             let values: Option<Vec<Datum>> = values.collect();
             let places = values.and_then(|values| codec.places(*access, &values, 0));

@@ -40,6 +40,12 @@ pub(super) async fn apply(
         TableChange::Detach(name) => {
             return Box::pin(super::partition::detach(d, table, name)).await;
         }
+        TableChange::Inherit(parent) => {
+            return Box::pin(super::inheritance::inherit(d, table, parent)).await;
+        }
+        TableChange::NoInherit(parent) => {
+            return Box::pin(super::inheritance::disinherit(d, table, parent)).await;
+        }
         TableChange::AttachIndex(_) => {
             return Err(super::context::wrong_kind(&table.name, "an index"));
         }

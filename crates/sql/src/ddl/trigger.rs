@@ -92,17 +92,19 @@ async fn change(d: &mut DdlContext<'_>, statement: &TriggerStatement) -> Result<
 }
 
 /// Locks a table, or a view and gives it as one.
-async fn lock(d: &mut DdlContext<'_>, oid: ObjectId) -> Result<Table> {
+pub(super) async fn lock(d: &mut DdlContext<'_>, oid: ObjectId) -> Result<Table> {
     match d.catalog.view(oid) {
         Some(_) => Ok(d.lock_view(oid).await?.as_target()),
         None => Ok(Table::clone(&*d.lock_table(oid).await?)),
     }
 }
 
-fn put(d: &mut DdlContext<'_>, table: Table) -> Result<()> {
+/// Writes the triggers and rules of what [`lock`] gave.
+pub(super) fn put(d: &mut DdlContext<'_>, table: Table) -> Result<()> {
     match d.catalog.view(table.oid) {
         Some(view) => d.put(Descriptor::View(View {
             triggers: table.triggers,
+            rules: table.rules,
             version: view.version + 1,
             ..View::clone(view)
         })),

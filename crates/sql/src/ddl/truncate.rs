@@ -64,7 +64,11 @@ pub fn truncated_tables(d: &mut DdlContext<'_>, truncate: &ast::Truncate) -> Res
                         "cannot truncate only a partitioned table",
                     ));
                 }
-                for member in d.catalog.partition_tree(&table) {
+                let members = match syntax::is_only(&target.name) {
+                    true => vec![table],
+                    false => d.catalog.with_descendants(&table),
+                };
+                for member in members {
                     if !tables.contains(&member.oid) {
                         tables.push(member.oid);
                     }

@@ -134,6 +134,7 @@ pub(super) async fn create_view(
                 comment: None,
                 column_comments: BTreeMap::new(),
                 triggers: Vec::new(),
+                rules: Vec::new(),
             }
         }
     };
@@ -296,24 +297,13 @@ impl VisitorMut for Binder<'_, '_> {
             // A built-in relation, or one that the analyser will miss.
             return ControlFlow::Continue(());
         };
-
-        if syntax::is_only(relation)
-            && matches!(&found, Relation::Table(it) if it.partitioning.is_some())
-        {
-            return ControlFlow::Break(Error::unsupported(
-                "ONLY with a partitioned table in a stored query",
-            ));
-        }
         self.found.insert(found.oid());
         if let Some(schema) = self.d.catalog.schema(found.schema()) {
-            *relation = ObjectName(vec![quoted(&schema.name), quoted(&name)]);
+            let parts = [quoted_ident(&schema.name), quoted_ident(&name)];
+            *relation = syntax::relation_name(parts, syntax::is_only(relation));
         }
         ControlFlow::Continue(())
     }
-}
-
-fn quoted(name: &str) -> ObjectNamePart {
-    ObjectNamePart::Identifier(quoted_ident(name))
 }
 
 pub(super) fn quoted_ident(name: &str) -> Ident {

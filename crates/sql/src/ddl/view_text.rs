@@ -98,13 +98,30 @@ pub(super) async fn relation_moved(
     Ok(())
 }
 
-struct Moved<'a> {
-    old: [&'a str; 2],
-    new: [&'a str; 2],
+pub(super) struct Moved<'a> {
+    pub old: [&'a str; 2],
+    pub new: [&'a str; 2],
 }
 
 impl VisitorMut for Moved<'_> {
     type Break = Infallible;
+
+    /// In the action of a rule.
+    fn pre_visit_statement(&mut self, statement: &mut ast::Statement) -> ControlFlow<Infallible> {
+        if let ast::Statement::Insert(insert) = statement
+            && let ast::TableObject::TableName(name) = &mut insert.table
+            && object_name(name) == self.old
+        {
+            *name = self.new.map(quoted_ident).to_vec().into();
+            insert
+                .table_alias
+                .get_or_insert_with(|| ast::TableAliasWithoutColumns {
+                    explicit: true,
+                    alias: quoted_ident(self.old[1]),
+                });
+        }
+        ControlFlow::Continue(())
+    }
 
     fn pre_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<Infallible> {
         if let ast::TableFactor::Table {
@@ -115,7 +132,7 @@ impl VisitorMut for Moved<'_> {
         } = factor
             && object_name(name) == self.old
         {
-            *name = self.new.map(quoted_ident).to_vec().into();
+            *name = syntax::relation_name(self.new.map(quoted_ident), syntax::is_only(name));
             alias.get_or_insert_with(|| ast::TableAlias {
                 explicit: true,
                 name: quoted_ident(self.old[1]),

@@ -173,8 +173,8 @@ pub(super) fn plan_one(
     each: Option<EachRow>,
 ) -> Result<DmlPlan> {
     let table = target_table(planner, statement.name, statement.event())?;
-    let set = PreparedSet::new(planner, &table)?;
-    let target = set.get(table.oid)?.clone();
+    let only = syntax::is_only(statement.name);
+    let (set, target) = PreparedSet::with_target(planner, &table, only)?;
     let shown = statement
         .alias
         .map_or_else(|| table.name.clone(), names::fold);
@@ -190,7 +190,6 @@ pub(super) fn plan_one(
     // First the expressions of the row alone; what is left goes through the query.
     let mut items = Vec::new();
     let mut found = relation.clone();
-    let only = syntax::is_only(statement.name);
     if only {
         Mark::Only.put_on(&mut found);
     }

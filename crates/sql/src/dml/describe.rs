@@ -26,6 +26,7 @@ impl DmlPlan {
                     || self.target.routing.is_some() && prepared.table.partition.is_some()
             })
             .map(|prepared| &prepared.lock_key[..])
+            .chain(self.rules.iter().flat_map(|it| it.lock_keys()))
     }
 
     /// Its target has rows of its own, which lie in regions.
@@ -82,6 +83,7 @@ impl DmlPlan {
             }
         };
         is_plain
+            && self.rules.is_none()
             && (self.has_regions() || is_alone())
             && self.view_checks.is_none()
             && self
@@ -173,6 +175,7 @@ impl DmlPlan {
     /// Rows are found without DataFusion.
     pub fn is_direct(&self) -> bool {
         match &self.work {
+            _ if self.rules.is_some() => false,
             Work::Insert(insert) => matches!(insert.source, Source::Values(_)),
             Work::Change(change) => matches!(change.find, Find::Direct { .. }),
             Work::Merge(_) => false,
@@ -181,6 +184,14 @@ impl DmlPlan {
 
     /// For EXPLAIN.
     pub fn explain(&self) -> PlanNode {
+        match &self.rules {
+            Some(rules) => rules.explain(self),
+            None => self.explain_own(),
+        }
+    }
+
+    /// Without what rules make of it.
+    pub(super) fn explain_own(&self) -> PlanNode {
         let verb = match self.command {
             "INSERT" => "Insert",
             "UPDATE" => "Update",

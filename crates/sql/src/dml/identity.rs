@@ -1,6 +1,6 @@
 //! Which rows of a table the rows of a query come from.
 //!
-//! The query shows the table's primary key and region column, or the rows' own keys where there is none or the table is partitioned.
+//! The query shows the table's primary key and region column, or the rows' own keys where there is none or the table has children.
 
 use crate::catalog::descriptor::Table;
 use crate::query::ROW_KEY;
@@ -34,11 +34,7 @@ impl RowIdentity {
                 path,
             )));
         };
-        match table
-            .primary_key
-            .as_ref()
-            .filter(|_| table.partitioning.is_none())
-        {
+        match table.primary_key.as_ref().filter(|_| !table.spans_tables()) {
             Some(key) => {
                 let region = table.region_column().filter(|it| !key.columns.contains(it));
                 let columns = key.columns.iter().chain(&region);
@@ -79,7 +75,7 @@ impl RowIdentity {
         match values {
             _ if values.iter().any(Datum::is_null) => None,
             [Datum::Bytea(key)]
-                if !self.codec.has_primary_key() || self.codec.table().partitioning.is_some() =>
+                if !self.codec.has_primary_key() || self.codec.table().spans_tables() =>
             {
                 Some(key.clone())
             }

@@ -261,7 +261,7 @@ pub fn table_factor(name: &ast::ObjectName, alias: Option<&ast::Ident>) -> ast::
 }
 
 /// The rows of a plain VALUES list.
-fn values_of(query: &ast::Query) -> Option<Vec<&[ast::Expr]>> {
+pub(super) fn values_of(query: &ast::Query) -> Option<Vec<&[ast::Expr]>> {
     let plain = query.with.is_none()
         && query.order_by.is_none()
         && query.limit_clause.is_none()

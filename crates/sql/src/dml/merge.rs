@@ -112,8 +112,12 @@ pub(super) fn plan(
         }
         _ => return Err(Error::unsupported("MERGE into a view")),
     };
-    let set = PreparedSet::new(planner, &table)?;
-    let target = set.get(table.oid)?.clone();
+    if table.rules.iter().any(|it| it.is_enabled) {
+        let message = format!("cannot execute MERGE on relation \"{}\"", table.name);
+        return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .detail("MERGE is not supported for relations with rules."));
+    }
+    let (set, target) = PreparedSet::with_target(planner, &table, syntax::is_only(name))?;
     let own = highest_parameter(merge)
         .min(usize::from(u16::MAX))
         .max(declared.len());

@@ -22,6 +22,7 @@ mod fields;
 mod identity;
 mod images;
 mod insert;
+pub(crate) mod key_types;
 mod locked_parts;
 mod merge;
 mod part_rows;
@@ -34,6 +35,7 @@ pub(crate) mod routing;
 mod row_locks;
 mod row_query;
 mod row_values;
+pub(crate) mod rules;
 mod successor;
 pub mod triggers;
 pub(crate) mod updatable;
@@ -93,6 +95,26 @@ pub struct DmlResult {
     assigned: Vec<Option<Row>>,
     /// Foreign keys to be looked at later: [`run_deferred_checks`].
     pub deferred: DeferredChecks,
+}
+
+impl DmlResult {
+    /// Makes the rows whose RETURNING takes queries.
+    async fn finish_returning(
+        &mut self,
+        returned: &Returning,
+        txn: &mut Transaction,
+        ctx: &StatementContext,
+        runtime: &Runtime,
+        params: &[Datum],
+    ) -> Result<()> {
+        for (row, joined) in std::mem::take(&mut self.unreturned).into_vec() {
+            ctx.pace().await?;
+            let _loan = ctx.lend(txn);
+            let row = returned.queried_row(&row, &joined, params, ctx, runtime);
+            self.rows.push(row.await?);
+        }
+        Ok(())
+    }
 }
 
 /// Checks of deferred constraints, in the order in which they arose. A savepoint keeps a clone, which shares all.
@@ -182,6 +204,8 @@ pub struct DmlPlan {
     pruned: Option<partitions::Pruned>,
     /// It is an action of a MERGE that has RETURNING.
     keeps_images: bool,
+    /// What runs beside it, or in its place.
+    rules: Option<Box<rules::Rewritten>>,
 }
 
 /// Analyses an INSERT, UPDATE or DELETE. `declared` are the parameter types that the client gave.
@@ -202,6 +226,18 @@ fn plan_part(
     let planner = &planner.showing_xmin(names_column(statement, XMIN));
     let shortened = qualified::shortened(planner, statement);
     let statement = shortened.as_ref().unwrap_or(statement);
+    match rules::plan(planner, statement, declared)? {
+        Some(plan) => Ok(plan),
+        None => plan_as_written(planner, statement, declared),
+    }
+}
+
+/// [`plan_part`] without the rules of the relation that the statement names.
+fn plan_as_written(
+    planner: &Planner<'_>,
+    statement: &ast::Statement,
+    declared: &mut Vec<Option<SqlType>>,
+) -> Result<DmlPlan> {
     if let Some(plan) = updatable::plan(planner, statement, declared)? {
         return Ok(plan);
     }
@@ -230,7 +266,10 @@ impl DmlPlan {
             ));
         }
         let savepoint = txn.savepoint();
-        let result = self.run(txn, ctx, runtime, params).await;
+        let result = match &self.rules {
+            None => self.run(txn, ctx, runtime, params).await,
+            Some(rules) => rules.run(self, txn, ctx, runtime, params).await,
+        };
         if result.is_err() {
             txn.rollback_to(savepoint)?;
         }
@@ -261,7 +300,14 @@ impl DmlPlan {
         writer.locks_partitions = self.pruned.is_some() && ctx.parts.is_none();
         if !self.target.triggers.is_empty() || self.target.routing.is_some() {
             for (event, columns) in self.events() {
-                Box::pin(writer.begin_event(&self.target, event, &columns)).await?;
+                let target = match event {
+                    // What MERGE inserts stays in the table itself.
+                    Event::Insert if self.target.table.is_inherited() => {
+                        self.set.get(self.target.table.oid)?
+                    }
+                    _ => &self.target,
+                };
+                Box::pin(writer.begin_event(target, event, &columns)).await?;
             }
         }
         let mut result = match &self.work {
@@ -288,13 +334,8 @@ impl DmlPlan {
         if !deferred.is_empty() {
             result.deferred.add(self.set.clone(), deferred);
         }
-        if let Some(returned) = &self.returned {
-            for (row, joined) in std::mem::take(&mut result.unreturned).into_vec() {
-                ctx.pace().await?;
-                let _loan = ctx.lend(txn);
-                let row = returned.queried_row(&row, &joined, params, ctx, runtime);
-                result.rows.push(row.await?);
-            }
+        if let Some(returned) = self.returned.as_ref().filter(|it| it.takes_queries()) {
+            Box::pin(result.finish_returning(returned, txn, ctx, runtime, params)).await?;
         }
         Ok(result)
     }
@@ -365,6 +406,7 @@ impl DmlPlan {
             view_checks: None,
             pruned: None,
             keeps_images: false,
+            rules: None,
         };
         plan.pruned = partitions::Pruned::of(&plan);
         plan
@@ -518,13 +560,27 @@ fn target_factor(
     alias: Option<&ast::Ident>,
 ) -> ast::TableFactor {
     let schema = planner.catalog.schema(table.schema);
-    let (Some(_), Some(schema), 1) = (planner.surrounding.with, schema, name.0.len()) else {
+    let (Some(_), Some(schema), [_]) = (planner.surrounding.with, schema, syntax::name_parts(name))
+    else {
         return insert::table_factor(name, alias);
     };
     let quoted = |name: &str| ast::Ident::with_quote('"', name);
     let full = ast::ObjectName::from(vec![quoted(&schema.name), quoted(&table.name)]);
     let own = quoted(&table.name);
     insert::table_factor(&full, Some(alias.unwrap_or(&own)))
+}
+
+/// The rights with which a statement's target is looked up.
+fn naming_rights<'a>(planner: &Planner<'a>) -> crate::access::Rights<'a> {
+    match planner
+        .surrounding
+        .through_view
+        .or(planner.surrounding.rule_owner)
+    {
+        // Its name was looked up when the view or the rule was defined.
+        Some(_) => crate::access::Authority::SYSTEM.rights(planner.catalog),
+        None => planner.rights(),
+    }
 }
 
 /// The table that a statement changes.
@@ -552,12 +608,7 @@ fn target_table(planner: &Planner<'_>, name: &ast::ObjectName, event: Event) -> 
         });
     }
     let path = &planner.settings.search_path;
-    let rights = match planner.surrounding.through_view {
-        // Its name was looked up when the view was defined.
-        Some(_) => crate::access::Authority::SYSTEM.rights(planner.catalog),
-        None => planner.rights(),
-    };
-    match rights.relation(planner.database, path, schema, relation)? {
+    match naming_rights(planner).relation(planner.database, path, schema, relation)? {
         Relation::Table(table) if table.materialized.is_some() => Err(Error::new(
             SqlState::WRONG_OBJECT_TYPE,
             format!("cannot change materialized view \"{relation}\""),
@@ -565,7 +616,7 @@ fn target_table(planner: &Planner<'_>, name: &ast::ObjectName, event: Event) -> 
         Relation::Table(table) => Ok(table.with_xmin(
             planner.surrounding.shows_xmin || planner.catalog.triggers_read_xmin(&table),
         )),
-        Relation::View(view) if view.has_instead_of(event) => Ok(Arc::new(view.as_target())),
+        Relation::View(view) if view.carries_out(event) => Ok(Arc::new(view.as_target())),
         Relation::View(_) => Err(Error::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             format!("cannot {verb} view \"{relation}\""),

@@ -20,6 +20,7 @@ pub(super) struct Pruned {
 impl Pruned {
     pub fn of(plan: &DmlPlan) -> Option<Pruned> {
         let routing = plan.target.routing.as_ref()?;
+        plan.target.table.partitioning.as_ref()?;
         let adds_only = match &plan.work {
             Work::Insert(insert) => !insert.updates(),
             Work::Change(change) if matches!(change.find, Find::Direct { .. }) => false,

@@ -1,5 +1,6 @@
 //! A table made ready for writing: its expressions compiled, its keys laid out.
 
+use super::key_types::Link;
 use super::routing::{Place, Routing};
 use super::successor::Successor;
 use super::triggers::PreparedTrigger;
@@ -105,6 +106,8 @@ pub struct Outgoing {
     pub path: AccessPath,
     /// Of a partitioned parent: the way to a leaf, and the path in each.
     pub partitions: Option<(Routing, BTreeMap<ObjectId, AccessPath>)>,
+    /// The path takes other values than the child has: see [`Link::in_parent`].
+    pub converts: bool,
 }
 
 impl Outgoing {
@@ -124,7 +127,19 @@ impl Outgoing {
 pub struct Incoming {
     pub key: ForeignKey,
     pub child: Arc<Table>,
+    parent: Arc<Table>,
+    /// Its parameters are those of [`Link::in_child`].
     pub path: AccessPath,
+}
+
+impl Incoming {
+    pub fn link(&self) -> Link<'_> {
+        Link {
+            key: &self.key,
+            child: &self.child,
+            parent: &self.parent,
+        }
+    }
 }
 
 pub struct Prepared {
@@ -152,7 +167,7 @@ pub struct Prepared {
     /// The states of its rows, if it is replicated between clusters.
     pub(crate) states: Option<Box<States>>,
     pub triggers: Vec<PreparedTrigger>,
-    /// Of a partitioned table.
+    /// Of a partitioned table, and see [`PreparedSet::with_target`].
     pub routing: Option<Routing>,
     /// The rows that it takes as a partition.
     pub place: Place,
@@ -174,6 +189,26 @@ impl PreparedSet {
     /// Prepares `table` and, through ON DELETE and ON UPDATE actions, all that changes of it change.
     pub fn new(planner: &Planner<'_>, table: &Arc<Table>) -> Result<PreparedSet> {
         PreparedSet::of_all(planner, vec![table.clone()])
+    }
+
+    /// The same for an UPDATE, a DELETE or a MERGE, with its target. Unless that is `only` the table, those that inherit from it
+    /// are changed too. The set then has the table as one that stores rows, and the target is the way to them all.
+    pub fn with_target(
+        planner: &Planner<'_>,
+        table: &Arc<Table>,
+        only: bool,
+    ) -> Result<(PreparedSet, Arc<Prepared>)> {
+        if only || !table.is_inherited() {
+            let set = PreparedSet::new(planner, table)?;
+            let target = Arc::clone(set.get(table.oid)?);
+            return Ok((set, target));
+        }
+        let target = Prepared {
+            routing: Some(Routing::below(planner, table)?),
+            ..Prepared::new(planner, table)?
+        };
+        let set = PreparedSet::of_all(planner, planner.catalog.with_descendants(table))?;
+        Ok((set, Arc::new(target)))
     }
 
     /// The same for several tables.
@@ -404,12 +439,18 @@ impl Prepared {
             if let Some((routing, paths)) = &mut partitions {
                 for leaf in routing.leaves() {
                     let columns = leaf.table.positions_of(&parent, &key.referenced_columns);
-                    paths.insert(leaf.table.oid, path_by_columns(&leaf.table, &columns)?);
+                    paths.insert(leaf.table.oid, path_to_key(&leaf.table, &columns)?);
                 }
             }
             outgoing.push(Outgoing {
+                converts: Link {
+                    key,
+                    child: table,
+                    parent: &parent,
+                }
+                .converts(),
                 partitions,
-                path: path_by_columns(&parent, &key.referenced_columns)?,
+                path: path_to_key(&parent, &key.referenced_columns)?,
                 parent,
                 key: key.clone(),
             });
@@ -707,7 +748,10 @@ fn incoming_keys(catalog: &crate::catalog::Catalog, table: &Arc<Table>) -> Resul
                         ..key.clone()
                     },
                     child: child.clone(),
-                    path: path_by_columns(child, &key.columns)?,
+                    parent: Arc::clone(table),
+                    path: path_by_columns(child, &key.columns, |number| {
+                        &referenced.columns[key.referenced_columns[number]].sql_type
+                    })?,
                 });
             }
         }
@@ -715,17 +759,42 @@ fn incoming_keys(catalog: &crate::catalog::Catalog, table: &Arc<Table>) -> Resul
     Ok(incoming)
 }
 
-/// The way to rows by equality of these columns, whose values are the parameters.
-fn path_by_columns(table: &Arc<Table>, columns: &[usize]) -> Result<AccessPath> {
+/// [`path_by_columns`] of a key that is referred to.
+fn path_to_key(table: &Arc<Table>, columns: &[usize]) -> Result<AccessPath> {
+    path_by_columns(table, columns, |number| {
+        &table.columns[columns[number]].sql_type
+    })
+}
+
+/// The way to rows by equality of these columns, whose values are the parameters. `key_type` gives the type of the nth column
+/// that is referred to.
+fn path_by_columns<'t>(
+    table: &Arc<Table>,
+    columns: &[usize],
+    key_type: impl Fn(usize) -> &'t SqlType,
+) -> Result<AccessPath> {
     let codec = Arc::new(TableCodec::new(table.clone())?);
     let terms: Vec<Scalar> = columns
         .iter()
         .enumerate()
-        .map(|(number, position)| Scalar::Compare {
-            comparison: Comparison::Eq,
-            blank_padded: matches!(table.columns[*position].sql_type, SqlType::Char(_)),
-            left: Box::new(Scalar::Column(*position)),
-            right: Box::new(Scalar::Parameter(number)),
+        .map(|(number, position)| {
+            let is_padded = matches!(table.columns[*position].sql_type, SqlType::Char(_));
+            let blank_padded = is_padded || matches!(key_type(number), SqlType::Char(_));
+            let equal = Scalar::Compare {
+                comparison: Comparison::Eq,
+                blank_padded,
+                left: Box::new(Scalar::Column(*position)),
+                right: Box::new(Scalar::Parameter(number)),
+            };
+            match blank_padded && !is_padded {
+                // No index is to be taken: texts that differ in their trailing spaces lie apart there.
+                true => Scalar::Is {
+                    truth: crate::direct::scalar::Truth::True,
+                    negated: false,
+                    operand: Box::new(equal),
+                },
+                false => equal,
+            }
         })
         .collect();
     let condition = if terms.len() == 1 {

@@ -414,7 +414,9 @@ impl Returning {
         ctx: &StatementContext,
     ) -> Result<Cow<'r, [Datum]>> {
         if !self.has_images {
-            return Ok(Cow::Borrowed(changed.row()));
+            // The row of a child has more behind these columns.
+            let row = changed.row();
+            return Ok(Cow::Borrowed(&row[..self.width.min(row.len())]));
         }
         let mut all = changed.side_by_side(self.width);
         if self.has_table_oid {
@@ -473,6 +475,11 @@ impl Returning {
     pub fn is_volatile(&self) -> bool {
         let mut values = self.values.iter();
         values.any(|value| matches!(value, Value::Target(it) | Value::Both(it) if it.is_volatile()))
+    }
+
+    /// It names `old`, `new` or `tableoid`.
+    pub fn has_images(&self) -> bool {
+        self.has_images
     }
 
     pub fn takes_queries(&self) -> bool {

@@ -1,4 +1,7 @@
-//! Which partition a row belongs to, and its columns there.
+//! Which partition or child a row belongs to, and its columns there.
+//!
+//! No bounds tell that of a child's row, and it may have more columns. So it carries both behind its parent's columns: the
+//! child's object id, and then the child's own values.
 
 use super::prepared::{compile_over, parse_expression};
 use crate::catalog::descriptor::{IndexKey, ObjectId, Table};
@@ -19,7 +22,7 @@ pub struct Level {
 /// The levels above a partition, each with the partition that it must choose.
 pub struct Place(Vec<(Level, ObjectId)>);
 
-/// The way from the rows of a partitioned table to its leaves.
+/// The way from the rows of a table with children to those that store them, its leaves.
 pub struct Routing {
     top: ObjectId,
     levels: BTreeMap<ObjectId, Level>,
@@ -30,7 +33,7 @@ pub struct Routing {
     pub has_triggers: bool,
 }
 
-/// A table that holds rows of a partitioned one.
+/// A table that holds rows of one with children, which may be that one itself.
 pub struct Leaf {
     pub table: Arc<Table>,
     codec: TableCodec,
@@ -38,6 +41,8 @@ pub struct Leaf {
     positions: Vec<(usize, usize)>,
     /// Of the partitioned table's rows.
     width: usize,
+    /// The positions of the columns that the parent does not have. `None`: it is a partition.
+    more: Option<Vec<usize>>,
 }
 
 /// A partition key of `table`, over the rows of a table of its tree.
@@ -113,9 +118,15 @@ impl Place {
 impl Routing {
     /// `None` unless the table is partitioned.
     pub fn of(planner: &Planner<'_>, table: &Arc<Table>) -> Result<Option<Routing>> {
-        if table.partitioning.is_none() {
-            return Ok(None);
-        }
+        let routing = table
+            .partitioning
+            .as_ref()
+            .map(|_| Routing::below(planner, table));
+        routing.transpose()
+    }
+
+    /// Of a table with children of either kind.
+    pub fn below(planner: &Planner<'_>, table: &Arc<Table>) -> Result<Routing> {
         let mut routing = Routing {
             top: table.oid,
             levels: BTreeMap::new(),
@@ -123,7 +134,7 @@ impl Routing {
             owners: BTreeMap::new(),
             has_triggers: false,
         };
-        for member in planner.catalog.partition_tree(table) {
+        for member in planner.catalog.with_descendants(table) {
             if member.partitioning.is_some() {
                 routing
                     .levels
@@ -134,7 +145,13 @@ impl Routing {
             let positions = table
                 .live_columns()
                 .map(|(at, _)| (at, member.position_of(table, at)));
+            let more = member.live_columns();
+            let more = more.filter(|(_, it)| table.column_position(&it.name).is_none());
+            let more = table
+                .is_inherited()
+                .then(|| more.map(|(at, _)| at).collect());
             let leaf = Leaf {
+                more,
                 positions: positions.collect(),
                 width: table.columns.len(),
                 codec: TableCodec::new(Arc::clone(&member))?,
@@ -144,7 +161,7 @@ impl Routing {
             routing.owners.insert(leaf.table.data_id, leaf.table.oid);
             routing.leaves.insert(leaf.table.oid, leaf);
         }
-        Ok(Some(routing))
+        Ok(routing)
     }
 
     /// In the order of their object ids.
@@ -159,6 +176,11 @@ impl Routing {
         ctx: &StatementContext,
     ) -> Result<std::result::Result<&Leaf, &Level>> {
         let mut at = self.top;
+        if self.levels.is_empty()
+            && let Some(Datum::Oid(holder)) = row.get(self.leaf(Some(&at))?.width)
+        {
+            at = *holder;
+        }
         while let Some(level) = self.levels.get(&at) {
             match level.choose(row, ctx)? {
                 Some(partition) => at = partition,
@@ -187,6 +209,10 @@ impl Leaf {
         for (there, here) in &self.positions {
             own[*here] = row[*there].clone();
         }
+        let more = self.more.iter().flatten();
+        for (here, value) in more.zip(row.iter().skip(self.width + 1)) {
+            own[*here] = value.clone();
+        }
         own
     }
 
@@ -195,6 +221,13 @@ impl Leaf {
         let mut row = vec![Datum::Null; self.width];
         for (there, here) in &self.positions {
             row[*there] = std::mem::replace(&mut own[*here], Datum::Null);
+        }
+        if let Some(more) = &self.more {
+            row.push(Datum::Oid(self.table.oid));
+            row.extend(
+                more.iter()
+                    .map(|here| std::mem::replace(&mut own[*here], Datum::Null)),
+            );
         }
         row
     }

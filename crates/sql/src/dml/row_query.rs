@@ -129,7 +129,7 @@ impl RowQuery {
     }
 }
 
-/// Makes `inner` the subquery that FROM ends with. As text it would lose what is not printed, such as ONLY.
+/// Makes `inner` the subquery that FROM ends with.
 pub(super) fn put_last(query: &mut ast::Query, inner: &ast::Query) {
     if let ast::SetExpr::Select(select) = &mut *query.body
         && let Some(item) = select.from.last_mut()

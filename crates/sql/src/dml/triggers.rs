@@ -239,6 +239,7 @@ impl View {
                 .map(|(name, sql_type)| Column::new(name, sql_type.clone()))
                 .collect(),
             triggers: self.triggers.clone(),
+            rules: self.rules.clone(),
             ..Table::default()
         }
     }

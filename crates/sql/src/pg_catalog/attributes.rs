@@ -6,6 +6,7 @@ use super::relations::database;
 use super::value::{bool, character, int2, int4, oid, text};
 use super::{deparse, expression_text, with_types};
 use crate::catalog::descriptor::*;
+use crate::catalog::inheritance::Part;
 use crate::context::StatementContext;
 use types::{Datum, Result, Row, SqlType};
 
@@ -85,6 +86,11 @@ pub fn pg_attribute(ctx: &StatementContext) -> Result<Vec<Row>> {
                 Some(_) => "s",
                 None => "",
             };
+            let (parents, is_local) = match table.partition {
+                Some(_) => (1, false),
+                None if column.dropped => (0, true),
+                None => ctx.catalog.origin(table, Part::Column(position)),
+            };
             let mut more = vec![
                 ("attnotnull", bool(column.not_null)),
                 (
@@ -94,8 +100,8 @@ pub fn pg_attribute(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ("atthasmissing", bool(column.missing.is_some())),
                 ("attidentity", text(identity)),
                 ("attgenerated", text(generated)),
-                ("attislocal", bool(table.partition.is_none())),
-                ("attinhcount", int4(table.partition.is_some().into())),
+                ("attislocal", bool(is_local)),
+                ("attinhcount", int4(parents)),
             ];
             more.extend(declared_type(column));
             add(

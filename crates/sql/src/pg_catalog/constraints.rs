@@ -6,6 +6,7 @@ use super::relations::database;
 use super::value::{bool, character, int2_array, oid, text};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::*;
+use crate::catalog::inheritance::Part;
 use crate::context::StatementContext;
 use types::{Datum, Result, Row};
 
@@ -64,20 +65,25 @@ pub fn pg_constraint(ctx: &StatementContext) -> Result<Vec<Row>> {
                        more: &[(&'static str, Datum)]|
          -> Result<()> {
             let original = super::partitions::parent_constraint(&ctx.catalog, table, constraint);
+            let (parents, is_local) = match original {
+                Some(_) => (1, false),
+                None => ctx.catalog.origin(table, Part::Check { oid: constraint }),
+            };
+            let is_withheld = table.inheritance.withheld.contains(&constraint);
             let mut all = vec![
                 ("oid", oid(constraint)),
                 (
                     "conparentid",
                     oid(original.filter(|_| kind != 'c').unwrap_or(0)),
                 ),
-                ("coninhcount", Datum::Int4(original.is_some().into())),
+                ("coninhcount", Datum::Int4(parents as i32)),
                 ("conname", text(name)),
                 ("connamespace", oid(table.schema)),
                 ("contype", character(kind)),
                 ("conrelid", oid(table.oid)),
                 ("convalidated", bool(true)),
-                ("conislocal", bool(original.is_none())),
-                ("connoinherit", bool(kind != 'c')),
+                ("conislocal", bool(is_local)),
+                ("connoinherit", bool(kind != 'c' || is_withheld)),
                 ("confupdtype", character(' ')),
                 ("confdeltype", character(' ')),
                 ("confmatchtype", character(' ')),

@@ -322,8 +322,13 @@ pub fn constraint_definition(
     }
     if let Some(check) = table.checks.iter().find(|check| check.oid == oid) {
         return Some(format!(
-            "CHECK ({}){}",
+            "CHECK ({}){}{}",
             expression_text::shown_as(&check.expression, Some(table), pretty),
+            if table.inheritance.withheld.contains(&oid) {
+                " NO INHERIT"
+            } else {
+                ""
+            },
             if check.not_valid { " NOT VALID" } else { "" }
         ));
     }

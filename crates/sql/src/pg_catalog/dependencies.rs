@@ -1,11 +1,12 @@
-//! What hangs on relations: pg_description, pg_depend, pg_rewrite.
+//! What hangs on relations: pg_description, pg_depend.
 
 use super::attributes::default_oid;
 use super::constraints::referenced_index;
 use super::definitions::RowBuilder;
 use super::indexes::indexes;
 use super::relations::*;
-use super::value::{bool, character, int4, oid, text};
+use super::rules::{PG_REWRITE, rule_oid};
+use super::value::{character, int4, oid, text};
 use crate::catalog::descriptor::*;
 use crate::context::StatementContext;
 use types::{Result, Row};
@@ -85,6 +86,9 @@ pub fn pg_description(ctx: &StatementContext) -> Result<Vec<Row>> {
             &trigger.comment,
         )?;
     }
+    for (_, rule) in ctx.catalog.rules(database) {
+        add(rule.oid, PG_REWRITE, 0, &rule.comment)?;
+    }
     for schema in ctx.catalog.schemas(database) {
         add(schema.oid, PG_NAMESPACE, 0, &schema.comment)?;
     }
@@ -117,6 +121,7 @@ pub fn pg_depend(ctx: &StatementContext) -> Result<Vec<Row>> {
     super::user_types::dependencies(ctx, &mut out)?;
     super::routines::add_dependencies(ctx, &mut out)?;
     super::extensions::dependencies(ctx, &mut out)?;
+    super::rules::dependencies(ctx, &mut out)?;
     let database = database(ctx);
     for view in ctx.catalog.views(database) {
         view_dependencies(ctx, view, &mut out)?;
@@ -176,6 +181,15 @@ pub fn pg_depend(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ])?;
             }
         }
+        for parent in &table.inheritance.parents {
+            out.push(&[
+                ("classid", oid(PG_CLASS)),
+                ("objid", oid(table.oid)),
+                ("refclassid", oid(PG_CLASS)),
+                ("refobjid", oid(*parent)),
+                ("deptype", character('n')),
+            ])?;
+        }
         for key in &table.foreign_keys {
             out.push(&[
                 ("classid", oid(PG_CONSTRAINT)),
@@ -187,31 +201,6 @@ pub fn pg_depend(ctx: &StatementContext) -> Result<Vec<Row>> {
         }
     }
     Ok(out.rows)
-}
-
-/// A view's rewrite rule.
-pub fn pg_rewrite(ctx: &StatementContext) -> Result<Vec<Row>> {
-    let mut out = RowBuilder::new("pg_catalog", "pg_rewrite")?;
-    for view in ctx.catalog.views(database(ctx)) {
-        out.push(&[
-            ("oid", oid(rule_oid(view.oid))),
-            ("rulename", text("_RETURN")),
-            ("ev_class", oid(view.oid)),
-            ("ev_type", character('1')),
-            ("ev_enabled", character('O')),
-            ("is_instead", bool(true)),
-            ("ev_qual", text("<>")),
-            ("ev_action", text(&view.query)),
-        ])?;
-    }
-    Ok(out.rows)
-}
-
-const PG_REWRITE: u32 = 2618;
-
-/// A view's rule has no object id of its own.
-fn rule_oid(view: ObjectId) -> ObjectId {
-    view | 0x8000_0000
 }
 
 /// A view's rule needs its relations, and the primary keys that its GROUP BY relies on.

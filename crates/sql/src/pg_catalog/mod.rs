@@ -24,6 +24,7 @@ pub mod relations;
 mod roles;
 pub mod routine_text;
 pub mod routines;
+pub(crate) mod rules;
 pub(crate) mod server;
 mod session;
 mod shard_views;
@@ -127,7 +128,8 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ("pg_catalog", "pg_sequence", relations::pg_sequence),
     ("pg_catalog", "pg_description", dependencies::pg_description),
     ("pg_catalog", "pg_depend", dependencies::pg_depend),
-    ("pg_catalog", "pg_rewrite", dependencies::pg_rewrite),
+    ("pg_catalog", "pg_rewrite", rules::pg_rewrite),
+    ("pg_catalog", "pg_rules", rules::pg_rules),
     ("pg_catalog", "pg_namespace", server::pg_namespace),
     ("pg_catalog", "pg_database", server::pg_database),
     ("pg_catalog", "pg_roles", roles::pg_roles),

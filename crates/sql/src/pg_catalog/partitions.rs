@@ -25,6 +25,13 @@ pub(super) fn pg_inherits(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ("inhseqno", int4(1)),
             ])?;
         }
+        for (parent, number) in table.inheritance.parents.iter().zip(1..) {
+            out.push(&[
+                ("inhrelid", oid(table.oid)),
+                ("inhparent", oid(*parent)),
+                ("inhseqno", int4(number)),
+            ])?;
+        }
     }
     Ok(out.rows)
 }

@@ -28,7 +28,7 @@ fn shown(ctx: &StatementContext, table: &Table, condition: Option<&String>) -> D
     condition.map_or(Datum::Null, |it| {
         text(&with_types(
             ctx,
-            &expression_text::shown(&syntax::readable(it), Some(table)),
+            &syntax::readable(&expression_text::shown(it, Some(table))),
         ))
     })
 }

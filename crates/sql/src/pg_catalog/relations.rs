@@ -73,13 +73,16 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
                 }),
             ),
             ("relispartition", bool(table.partition.is_some())),
-            ("relhassubclass", bool(table.partitions().next().is_some())),
+            ("relhassubclass", bool(table.children().next().is_some())),
             (
                 "relpartbound",
                 super::partitions::bound_definition(ctx, table).map_or(Datum::Null, |it| text(&it)),
             ),
             ("relispopulated", bool(table.is_populated())),
-            ("relhasrules", bool(table.materialized.is_some())),
+            (
+                "relhasrules",
+                bool(table.materialized.is_some() || !table.rules.is_empty()),
+            ),
             (
                 "relpersistence",
                 persistence(ctx, table.schema, table.unlogged),

@@ -153,7 +153,7 @@ pub fn pg_tables(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("tablename", text(&table.name)),
             ("tableowner", role_name(&ctx.catalog, table.owner)),
             ("hasindexes", bool(!indexes(table).is_empty())),
-            ("hasrules", bool(false)),
+            ("hasrules", bool(!table.rules.is_empty())),
             (
                 "hastriggers",
                 bool(!table.foreign_keys.is_empty() || !table.triggers.is_empty()),

@@ -1,4 +1,6 @@
 //! The leaves of a partitioned table that are stored alike, and the way down to them.
+//!
+//! A table that others inherit from is a leaf beside them. There are no levels then, and all leaves are always read.
 
 use super::Numbers;
 use super::regions::{self, Region};
@@ -23,7 +25,7 @@ const SAMPLED_LEAVES: usize = 16;
 
 /// Leaves with the same columns at the same positions, and the same keys and indexes under the same ids.
 pub struct Family {
-    /// The partitioned table.
+    /// The table that a statement names.
     pub table: Arc<Table>,
     /// That of the first leaf, or of the partitioned table if there is none.
     pub codec: Arc<TableCodec>,
@@ -66,11 +68,11 @@ enum Below {
 }
 
 impl Family {
-    /// Those of a partitioned table: at least one.
+    /// Those of a table with children: at least one.
     pub fn all_of(planner: &Planner<'_>, table: &Arc<Table>) -> Result<Vec<Arc<Family>>> {
         let mut members: Vec<Vec<Arc<Table>>> = Vec::new();
         let (mut upper, mut places) = (Vec::new(), FxHashMap::default());
-        for member in planner.catalog.partition_tree(table) {
+        for member in planner.catalog.with_descendants(table) {
             crate::cancel::check()?;
             if member.partitioning.is_some() {
                 places.insert(member.oid, Below::Level(upper.len()));
@@ -176,7 +178,13 @@ impl Family {
     /// Whether rows that are equal in these columns lie in one leaf.
     pub fn is_decided_by(&self, is_known: impl Fn(usize) -> bool) -> bool {
         let mut keys = self.keys.iter();
-        keys.all(|key| matches!(key.value, Scalar::Column(position) if is_known(position)))
+        !self.is_unbounded()
+            && keys.all(|key| matches!(key.value, Scalar::Column(position) if is_known(position)))
+    }
+
+    /// No bounds say which of its leaves a row lies in.
+    pub(super) fn is_unbounded(&self) -> bool {
+        self.levels.is_empty() && self.leaves.len() > 1
     }
 
     /// Whether the column at a position is a partition key at some level.
@@ -204,8 +212,11 @@ impl Family {
 
     /// The same. `None`: it takes more steps than are `left`.
     pub(super) fn search(&self, regions: &[Region], left: &mut usize) -> Option<Numbers> {
+        if self.levels.is_empty() {
+            return Some((0..self.leaves.len()).collect());
+        }
         let mut found = Numbers::new();
-        for region in regions.iter().filter(|_| !self.levels.is_empty()) {
+        for region in regions {
             let mut levels: SmallVec<[usize; 4]> = smallvec![0];
             while let Some(level) = levels.pop().map(|at| &self.levels[at]) {
                 let keys: SmallVec<[_; 2]> = level.keys.iter().map(|key| &region[*key]).collect();

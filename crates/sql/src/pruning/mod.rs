@@ -65,7 +65,8 @@ impl Pruning {
     /// Whether all rows that meet them lie in one leaf, whatever the values.
     pub fn names_one_leaf(&self) -> bool {
         let mut keys = 0..self.family.keys.len();
-        self.family.leaves.len() < 2 || keys.all(|key| self.test.fixes(key))
+        self.family.leaves.len() < 2
+            || !self.family.is_unbounded() && keys.all(|key| self.test.fixes(key))
     }
 
     /// Whether they have values that come from elsewhere than so many parameters: from the outer rows of a join.

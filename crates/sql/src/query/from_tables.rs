@@ -46,7 +46,17 @@ impl Binder<'_> {
             _ => None,
         });
         let Some(view) = view else {
-            return self.named_relation(name, alias, marks);
+            let role = marks.iter().find_map(|mark| match mark {
+                Mark::As(role) => Some(*role),
+                Mark::Target => self.planner.surrounding.rule_owner,
+                _ => None,
+            });
+            return match role.map(|role| self.planner.rights().of(role)) {
+                Some(rights) => {
+                    self.with_rights(rights, |binder| binder.named_relation(name, alias, marks))
+                }
+                None => self.named_relation(name, alias, marks),
+            };
         };
         let outer = self.in_view.replace(Arc::clone(&view));
         let found = self.as_view(&view, |binder| binder.named_relation(name, alias, marks));
@@ -155,7 +165,10 @@ impl Binder<'_> {
         only: bool,
     ) -> Result<Factor> {
         self.depends_on(table.oid, table.version);
-        let table = &table.with_xmin(self.shows_xmin);
+        let mut table = table.with_xmin(self.shows_xmin);
+        if only && table.is_inherited() {
+            Arc::make_mut(&mut table).inheritance.children.clear();
+        }
         let data = match keyed || self.shows_row_keys {
             true => TableData::with_keys(table.clone()),
             false => TableData::new(table.clone()),
@@ -250,10 +263,10 @@ impl Binder<'_> {
         let shown = alias.map_or_else(|| name.to_string(), |a| fold(&a.name));
         let qualifier = self.qualifier(&shown);
         let reference = TableReference::bare(qualifier.clone());
-        let plan = match table.as_ref().filter(|it| it.partitioning.is_some()) {
-            Some(partitioned) => {
+        let plan = match table.as_ref().filter(|it| it.spans_tables()) {
+            Some(parent) => {
                 let keyed = source.schema().column_with_name(super::ROW_KEY).is_some();
-                self.partition_rows(partitioned, &reference, keyed, only == Some(true))?
+                self.partition_rows(parent, &reference, keyed, only == Some(true))?
             }
             None => LogicalPlanBuilder::scan(reference.clone(), source, None)
                 .map_err(from_datafusion)?,

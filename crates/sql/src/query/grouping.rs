@@ -243,6 +243,8 @@ impl Binder<'_> {
                     .iter()
                     .map(|c| c.value.expr.clone())
                     .filter(|c| !groups.contains(c) && used.iter().any(|u| mentions_column(u, c)))
+                    // A key may also be in children. An aggregate is over all those rows.
+                    .filter(|c| !table.is_inherited() || used.iter().any(|u| shows_column(u, c)))
                     .collect();
                 groups.extend(dependent);
             }
@@ -414,4 +416,16 @@ fn rollup(sets: Vec<Vec<Expr>>) -> GroupingSet {
         .map(|n| sets[..n].iter().flatten().cloned().collect())
         .collect();
     GroupingSet::GroupingSets(prefixes)
+}
+
+/// Whether an expression has a column outside of its aggregates.
+fn shows_column(expr: &Expr, column: &Expr) -> bool {
+    let walked = expr.apply(|part| {
+        Ok(match part {
+            Expr::AggregateFunction(_) => TreeNodeRecursion::Jump,
+            _ if part == column => TreeNodeRecursion::Stop,
+            _ => TreeNodeRecursion::Continue,
+        })
+    });
+    matches!(walked, Ok(TreeNodeRecursion::Stop))
 }

@@ -13,13 +13,26 @@ pub fn fold(identifier: &ast::Ident) -> String {
 
 /// The parts of a dotted name, folded.
 pub fn object_name(name: &ast::ObjectName) -> Vec<String> {
-    name.0
+    syntax::name_parts(name)
         .iter()
         .map(|part| match part {
             ast::ObjectNamePart::Identifier(identifier) => fold(identifier),
             other => other.to_string().to_lowercase(),
         })
         .collect()
+}
+
+/// The end of a name that is from the text of a rule. No text is that long.
+const OF_RULE: u64 = u64::MAX - 1;
+
+/// Marks a name as one that means no variable of the routine whose statement a rule has rewritten.
+pub fn mark_of_rule(name: &mut ast::Ident) {
+    name.span.end.line = OF_RULE;
+}
+
+/// See [`mark_of_rule`].
+pub fn is_of_rule(name: &ast::Ident) -> bool {
+    name.span.end.line == OF_RULE
 }
 
 /// A function's name without its schema, and without the object id that definitions add.

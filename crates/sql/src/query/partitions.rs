@@ -1,4 +1,4 @@
-//! The rows of a partitioned table in plans: a scan for each family of its leaves ([`crate::pruning`]).
+//! The rows of a table with children in plans: a scan for each family of its leaves ([`crate::pruning`]).
 
 use super::binder::Binder;
 use super::errors::from_datafusion;

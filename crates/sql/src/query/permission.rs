@@ -34,13 +34,21 @@ pub(crate) enum Mark {
     /// The table that is changed. Its privileges are checked by `dml::permission`, and only marked policies apply.
     Target,
     Policies(Command),
-    /// It is without its partitions.
+    /// It is without its children.
     Only,
     /// It is from the text of this view.
     OfView(ObjectId),
+    /// It is used with the rights of this role: that of a rule's owner.
+    As(ObjectId),
+    /// The target of the statement that a rule rewrites. That was checked, and only marked policies apply.
+    Checked,
 }
 
-const MARKS: [(Mark, &str); 6] = [
+/// What stands before the role of [`Mark::As`].
+const AS: &str = "\u{1}as ";
+
+const MARKS: [(Mark, &str); 7] = [
+    (Mark::Checked, "\u{1}checked"),
     (Mark::Only, "\u{1}only"),
     (Mark::Keys, ROW_KEY),
     (Mark::Target, "\u{1}target"),
@@ -54,6 +62,11 @@ impl Mark {
         if let ast::TableFactor::Table { with_hints, .. } = factor {
             if let Mark::OfView(oid) = self {
                 with_hints.push(ast::Expr::value(ast::Value::Number(oid.to_string(), false)));
+            }
+            if let Mark::As(role) = self {
+                with_hints.push(ast::Expr::Identifier(ast::Ident::new(format!(
+                    "{AS}{role}"
+                ))));
             }
             let names = MARKS.iter().filter(|(mark, _)| *mark == self);
             with_hints.extend(names.map(|(_, name)| ast::Expr::Identifier(ast::Ident::new(*name))));
@@ -70,11 +83,13 @@ impl Mark {
             .iter()
             .filter(|(_, name)| has(name))
             .map(|(mark, _)| *mark)
-            .chain(
-                hints
-                    .iter()
-                    .filter_map(|hint| hint.to_string().parse().ok().map(Mark::OfView)),
-            )
+            .chain(hints.iter().filter_map(|hint| {
+                let hint = hint.to_string();
+                match hint.strip_prefix(AS) {
+                    Some(role) => role.parse().ok().map(Mark::As),
+                    None => hint.parse().ok().map(Mark::OfView),
+                }
+            }))
             .collect()
     }
 }
@@ -183,7 +198,15 @@ impl<'a> Planner<'a> {
             .surrounding
             .through_view
             .and_then(|oid| self.catalog.view(oid));
-        view.map_or_else(|| self.rights(), |view| self.rights_within(view))
+        view.map_or_else(|| self.statement_rights(), |view| self.rights_within(view))
+    }
+
+    /// Those with which the statement names its target.
+    pub(crate) fn statement_rights(&self) -> Rights<'a> {
+        match self.surrounding.rule_owner {
+            Some(owner) => self.rights().of(owner),
+            None => self.rights(),
+        }
     }
 
     /// The places of the names in an expression that mean columns of a target, and those columns.
@@ -264,9 +287,25 @@ impl<'p> Binder<'p> {
         )))
     }
 
+    /// Binds something that will be bound again. Its columns are noted then.
+    pub(super) fn on_trial<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
+        let (noted, places) = (self.permission.noted.len(), self.permission.places.len());
+        let bound = bind(self);
+        self.permission.noted.truncate(noted);
+        self.permission.places.truncate(places);
+        bound
+    }
+
     /// Binds the query of a view with the rights that it has.
     pub(super) fn as_view<T>(&mut self, view: &View, bind: impl FnOnce(&mut Self) -> T) -> T {
-        let rights = self.planner.rights_within(view);
+        self.with_rights(self.planner.rights_within(view), bind)
+    }
+
+    pub(super) fn with_rights<T>(
+        &mut self,
+        rights: Rights<'p>,
+        bind: impl FnOnce(&mut Self) -> T,
+    ) -> T {
         let outer = std::mem::replace(&mut self.permission.rights, rights);
         let bound = bind(self);
         self.permission.rights = outer;
@@ -287,11 +326,12 @@ impl<'p> Binder<'p> {
             return Err(Error::internal("a FROM item is no relation"));
         };
         let is_target = marks.contains(&Mark::Target);
+        let needs_rights = !is_target && !marks.contains(&Mark::Checked);
         let is_checked =
             !self.planner.surrounding.is_unchecked && !self.permission.rights.is_superuser;
         if is_checked {
             let mut commands = Vec::new();
-            if !is_target {
+            if needs_rights {
                 let rights = &self.permission.rights;
                 rights.require_columns(object, Privileges::SELECT, &[])?;
                 commands.push(Command::Select);
@@ -318,7 +358,7 @@ impl<'p> Binder<'p> {
             Noting::Targets => is_target,
             Noting::Named => self.in_view.is_none(),
         };
-        if is_noted || is_checked && !is_target && !object.grants.columns.is_empty() {
+        if is_noted || is_checked && needs_rights && !object.grants.columns.is_empty() {
             self.watch(object, &factor, is_noted);
         }
         Ok(factor)

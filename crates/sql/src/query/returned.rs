@@ -30,6 +30,10 @@ pub struct Surrounding<'a> {
     pub is_unchecked: bool,
     /// The statement's target is changed with the rights of this view.
     pub through_view: Option<u32>,
+    /// It is an action of a rule: unless through a view, its target is changed with the rights of this role.
+    pub rule_owner: Option<u32>,
+    /// The relations whose rules have led to it, each with the kind of its statement.
+    pub rules: &'a [(u32, types::routine::Event)],
     /// Of the routine that it is a statement of.
     pub variables: Option<&'a crate::routines::Variables>,
     /// Where calls of routines are noted.

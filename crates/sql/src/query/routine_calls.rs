@@ -99,12 +99,9 @@ impl<'a> Planner<'a> {
 impl Binder<'_> {
     /// What a name means within a routine, given what it means as a column.
     pub(super) fn or_variable(&self, parts: &[ast::Ident], column: Result<Typed>) -> Result<Typed> {
-        let Some(variables) = self
-            .planner
-            .surrounding
-            .variables
-            .filter(|_| !self.is_in_view_or_policy())
-        else {
+        let Some(variables) = self.planner.surrounding.variables.filter(|_| {
+            !self.is_in_view_or_policy() && !parts.iter().any(super::names::is_of_rule)
+        }) else {
             return column;
         };
         let path: Vec<String> = parts.iter().map(fold).collect();
@@ -212,9 +209,11 @@ impl Binder<'_> {
             },
             _ => return Ok(None),
         };
-        if matches!(**left, E::Tuple(_))
-            || !super::in_order::has_waiting_call(&self.expr(left, site)?.expr)
-        {
+        if matches!(**left, E::Tuple(_)) {
+            return Ok(None);
+        }
+        let value = self.on_trial(|binder| binder.expr(left, site))?;
+        if !super::in_order::has_waiting_call(&value.expr) {
             return Ok(None);
         }
         self.quantified(

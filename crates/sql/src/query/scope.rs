@@ -338,7 +338,7 @@ pub(crate) const TABLE_OID: &str = "tableoid";
 fn table_oid(relation: &Relation) -> Option<Visible> {
     let first = relation.columns.first()?;
     if let (Some(table), Expr::Column(column)) = (&relation.source, &first.value.expr)
-        && table.partitioning.is_some()
+        && table.spans_tables()
     {
         let leaf = Column::new(column.relation.clone(), super::partitions::LEAF);
         return Some(Visible {

@@ -18,7 +18,7 @@ impl Session {
             .collect();
         for (schema, name) in names {
             if let Relation::Table(table) = self.relation(schema.as_deref(), name)? {
-                tables.extend(ctx.catalog.partition_tree(&table));
+                tables.extend(ctx.catalog.with_descendants(&table));
             }
         }
         let owns_database = ctx

@@ -319,7 +319,9 @@ impl Session {
                     None => quote(&table.name),
                 };
                 // To plan it checks the privileges.
-                let query = syntax::query(&format!("SELECT {} FROM {from}", names.join(", ")))?;
+                let only = if table.is_inherited() { "ONLY " } else { "" };
+                let query =
+                    syntax::query(&format!("SELECT {} FROM {only}{from}", names.join(", ")))?;
                 let prepared = self.plan_plain_query(&query)?;
                 self.table_rows(prepared, table.oid).await?
             }

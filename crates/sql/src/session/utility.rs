@@ -589,7 +589,7 @@ impl Session {
             for member in catalog
                 .table(oid)
                 .into_iter()
-                .flat_map(|it| catalog.partition_tree(it))
+                .flat_map(|it| catalog.with_descendants(it))
             {
                 match exclusive {
                     true => self.lock_out_writers(member.oid, policy).await?,

@@ -1,6 +1,6 @@
 //! ALTER TABLE.
 
-use super::TableChange;
+use super::{CheckClause, TableChange};
 use super::{ExtraStatement, define, define_extra};
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
@@ -111,6 +111,14 @@ impl Parser<'_> {
     fn add(&mut self) -> Result<Operation> {
         if self.at_table_constraint() {
             let (constraint, not_valid) = self.table_constraint()?;
+            if let ast::TableConstraint::Check(check) = &constraint
+                && let CheckClause::NotNull(column) = CheckClause::of(&check.expr)
+            {
+                return Ok(Operation::AlterColumn {
+                    column_name: column.clone(),
+                    op: AlterColumnOperation::SetNotNull,
+                });
+            }
             return Ok(Operation::AddConstraint {
                 constraint,
                 not_valid,

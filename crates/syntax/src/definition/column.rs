@@ -47,7 +47,7 @@ impl Parser<'_> {
         let option = if self.eat(K::Collate) {
             ColumnOption::Collation(self.any_name()?)
         } else if self.eat_all(&[K::Not, K::Null]) {
-            self.no_inherit()?;
+            self.refuse_no_inherit()?;
             ColumnOption::NotNull
         } else if self.eat(K::Null) {
             ColumnOption::Null
@@ -78,9 +78,9 @@ impl Parser<'_> {
             })
         } else if self.eat(K::Check) {
             self.expect(Symbol::LeftParen)?;
-            let expr = Box::new(self.expression()?);
+            let mut expr = Box::new(self.expression()?);
             self.expect(Symbol::RightParen)?;
-            self.no_inherit()?;
+            self.no_inherit(&mut expr);
             ColumnOption::Check(CheckConstraint {
                 name: None,
                 expr,
@@ -105,12 +105,6 @@ impl Parser<'_> {
         };
         options.push(ColumnOptionDef { name, option });
         Ok(true)
-    }
-
-    /// Tables have no children.
-    pub(super) fn no_inherit(&mut self) -> Result<()> {
-        self.eat_all(&[K::No, K::Inherit]);
-        Ok(())
     }
 
     /// After REFERENCES.

@@ -1,11 +1,13 @@
 //! Constraints of tables.
 
+use crate::change::{MARK, marked};
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
 use crate::parser::Parser;
 use sqlparser::ast::{
-    CheckConstraint, ConstraintUsingIndex, Expr, Ident, IndexColumn, KeyOrIndexDisplay,
-    OrderByExpr, OrderByOptions, PrimaryKeyConstraint, TableConstraint, UniqueConstraint,
+    CheckConstraint, ConstraintUsingIndex, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
+    Ident, IndexColumn, KeyOrIndexDisplay, OrderByExpr, OrderByOptions, PrimaryKeyConstraint,
+    TableConstraint, UniqueConstraint,
 };
 use types::{Error, Result};
 
@@ -16,9 +18,77 @@ const BEGIN: &[K] = &[
     K::Primary,
     K::Foreign,
     K::Exclude,
+    K::Not,
 ];
 
+const NO_INHERIT: &str = "no inherit";
+const NOT_NULL: &str = "not null";
+
+/// What the expression of a CHECK in the tree stands for. What the tree cannot say is the call of a marked function there.
+pub enum CheckClause<'e> {
+    Check {
+        condition: &'e Expr,
+        no_inherit: bool,
+    },
+    /// `NOT NULL column`.
+    NotNull(&'e Ident),
+}
+
+impl CheckClause<'_> {
+    pub fn of(expr: &Expr) -> CheckClause<'_> {
+        match marked_argument(expr) {
+            Some((NOT_NULL, Expr::Identifier(column))) => CheckClause::NotNull(column),
+            found => CheckClause::Check {
+                condition: found.map_or(expr, |(_, condition)| condition),
+                no_inherit: found.is_some(),
+            },
+        }
+    }
+}
+
+fn marked_call(clause: &str, argument: Expr) -> Expr {
+    let mut call = crate::expression::function_of(clause, vec![argument]);
+    if let Expr::Function(call) = &mut call {
+        call.name = vec![marked(clause)].into();
+    }
+    call
+}
+
+/// The reverse of [`marked_call`].
+fn marked_argument(expr: &Expr) -> Option<(&str, &Expr)> {
+    let Expr::Function(call) = expr else {
+        return None;
+    };
+    let clause = call.name.0.first()?.as_ident()?.value.strip_prefix(MARK)?;
+    let FunctionArguments::List(list) = &call.args else {
+        return None;
+    };
+    match &list.args[..] {
+        [FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))]
+            if [NO_INHERIT, NOT_NULL].contains(&clause) =>
+        {
+            Some((clause, argument))
+        }
+        _ => None,
+    }
+}
+
 impl Parser<'_> {
+    /// NO INHERIT after the condition of a CHECK.
+    pub(super) fn no_inherit(&mut self, condition: &mut Expr) {
+        if self.eat_all(&[K::No, K::Inherit]) && marked_argument(condition).is_none() {
+            *condition = marked_call(NO_INHERIT, condition.clone());
+        }
+    }
+
+    /// After NOT NULL.
+    pub(super) fn refuse_no_inherit(&self) -> Result<()> {
+        match self.at_all(&[K::No, K::Inherit]) {
+            true => Err(Error::unsupported("NOT NULL … NO INHERIT")),
+            false => Ok(()),
+        }
+    }
+
     pub(super) fn at_table_constraint(&self) -> bool {
         // EXCLUDE may also be a column.
         self.at_any(BEGIN)
@@ -34,9 +104,9 @@ impl Parser<'_> {
         };
         let mut constraint = if self.eat(K::Check) {
             self.expect(Symbol::LeftParen)?;
-            let expr = Box::new(self.expression()?);
+            let mut expr = Box::new(self.expression()?);
             self.expect(Symbol::RightParen)?;
-            self.no_inherit()?;
+            self.no_inherit(&mut expr);
             TableConstraint::Check(CheckConstraint {
                 name,
                 expr,
@@ -83,15 +153,26 @@ impl Parser<'_> {
             }
         } else if self.at(K::Exclude) {
             self.exclusion(start)?
-        } else if self.at_all(&[K::Not, K::Null]) {
-            return Err(Error::unsupported("NOT NULL as a constraint of the table"));
+        } else if self.eat_all(&[K::Not, K::Null]) {
+            let column = Expr::Identifier(self.column_id()?);
+            self.refuse_no_inherit()?;
+            if self.at_all(&[K::Not, K::Valid]) {
+                return Err(Error::unsupported("NOT NULL … NOT VALID"));
+            }
+            TableConstraint::Check(CheckConstraint {
+                name,
+                expr: Box::new(marked_call(NOT_NULL, column)),
+                enforced: None,
+            })
         } else {
             return Err(self.unexpected());
         };
         let not_valid = self.eat_all(&[K::Not, K::Valid]);
         if not_valid {
-            self.no_inherit()?;
             // The rest may follow too.
+            if let TableConstraint::Check(check) = &mut constraint {
+                self.no_inherit(&mut check.expr);
+            }
             if let TableConstraint::ForeignKey(key) = &mut constraint
                 && key.characteristics.is_none()
             {

@@ -9,6 +9,7 @@ use types::enumeration::LabelPlace;
 pub enum ExtraStatement {
     Routine(Box<crate::RoutineStatement>),
     Trigger(Box<crate::TriggerStatement>),
+    Rule(Box<crate::rule::RuleStatement>),
     Collation(Box<crate::collation::CollationStatement>),
     Publication(Box<crate::publication::PublicationStatement>),
     CreateSequence {

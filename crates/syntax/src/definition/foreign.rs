@@ -32,7 +32,6 @@ const KINDS: &[(&str, Verbs)] = &[
         REPLACE | CREATE | ALTER | DROP | COMMENT,
     ),
     ("publication", COMMENT),
-    ("rule", REPLACE | CREATE | ALTER | DROP | COMMENT),
     ("server", CREATE | ALTER | DROP | COMMENT),
     ("statistics", CREATE | ALTER | DROP | COMMENT),
     ("subscription", CREATE | ALTER | DROP | COMMENT),

@@ -22,6 +22,7 @@ mod policy;
 pub mod publication;
 mod role;
 pub(crate) mod routine;
+pub mod rule;
 mod sequence;
 mod table;
 mod table_change;
@@ -29,6 +30,7 @@ pub(crate) mod trigger;
 mod user_type;
 mod view;
 
+pub use constraint::CheckClause;
 pub use exclusion::ExclusionClause;
 pub use extra::{
     AlterSequence, AttributeChange, DomainChange, ExtraStatement, RoleChange, TypeChange,

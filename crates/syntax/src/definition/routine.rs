@@ -85,7 +85,7 @@ pub enum RoutineOption {
 const KINDS: &[K] = &[K::Function, K::Procedure, K::Aggregate, K::Routine];
 
 impl Parser<'_> {
-    /// A statement about a routine or a trigger; `None`, with nothing taken, if another one comes.
+    /// A statement about a routine, a trigger or a rule; `None`, with nothing taken, if another one comes.
     pub(crate) fn routine_statement(&mut self) -> Result<Option<Statement>> {
         let first = self.peek();
         let Some(verb) = self.eat_any(&[K::Create, K::Alter, K::Drop, K::Comment, K::Do, K::Call])
@@ -110,6 +110,10 @@ impl Parser<'_> {
             return Ok(Some(define_extra(ExtraStatement::Trigger(Box::new(
                 statement,
             )))));
+        }
+        if self.eat(K::Rule) {
+            let statement = Box::new(self.rule_statement(verb, or_replace)?);
+            return Ok(Some(define_extra(ExtraStatement::Rule(statement))));
         }
         let word = self.peek();
         let kind = match self.eat_any(KINDS) {

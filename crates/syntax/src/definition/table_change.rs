@@ -25,6 +25,8 @@ pub enum TableChange {
     Logged(bool),
     Attach(ObjectName, super::PartitionBound),
     Detach(ObjectName),
+    Inherit(ObjectName),
+    NoInherit(ObjectName),
     /// `ALTER INDEX … ATTACH PARTITION`.
     AttachIndex(ObjectName),
     /// `None`: SET WITHOUT CLUSTER.
@@ -93,6 +95,10 @@ impl Parser<'_> {
             self.next();
             self.tablespace()?;
             TableChange::Storage
+        } else if self.eat(K::Inherit) {
+            TableChange::Inherit(self.qualified_name()?)
+        } else if self.eat_all(&[K::No, K::Inherit]) {
+            TableChange::NoInherit(self.qualified_name()?)
         } else if self.eat(K::Reset) {
             TableChange::ResetOptions(self.storage_options()?)
         } else {

@@ -31,6 +31,7 @@ pub fn readable(text: &str) -> String {
         .unwrap_or(text)
         .replace(&format!("\"{SYMMETRIC}\"("), "SYMMETRIC (")
         .replace(crate::query::BEFORE_TRAVERSAL, "")
+        .replace(&format!("\"{}\".", crate::query::ONLY), "ONLY ")
         .replace("VARIADIC => ", "VARIADIC ");
     FrameExclusion::in_own_words(text)
 }

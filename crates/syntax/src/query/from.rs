@@ -4,9 +4,9 @@ use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, TokenKind};
 use crate::parser::Parser;
 use sqlparser::ast::{
-    Expr, Join, JoinConstraint, JoinOperator, LimitClause, ObjectName, Query, SetExpr, TableAlias,
-    TableAliasColumnDef, TableFactor, TableFunctionArgs, TableSample, TableSampleKind,
-    TableSampleMethod, TableSampleModifier, TableSampleQuantity, TableSampleSeed,
+    Expr, Ident, Join, JoinConstraint, JoinOperator, LimitClause, ObjectName, ObjectNamePart,
+    Query, SetExpr, TableAlias, TableAliasColumnDef, TableFactor, TableFunctionArgs, TableSample,
+    TableSampleKind, TableSampleMethod, TableSampleModifier, TableSampleQuantity, TableSampleSeed,
     TableSampleSeedModifier, TableWithJoins,
 };
 use types::{Error, Result};
@@ -30,13 +30,26 @@ const JOINS: &[K] = &[
 /// The name of the function in FROM that stands for `ROWS FROM`. No text has such a name without quotes.
 pub const ROWS_FROM: &str = "ROWS FROM";
 
-/// The end of the last part of a relation's name that stood after ONLY. No text is that long.
-const AFTER_ONLY: u64 = u64::MAX;
+/// The first part of a relation's name that stood after ONLY. So it is still there when a tree is printed and read again.
+pub(crate) const ONLY: &str = "\u{1}only";
 
-/// Whether ONLY stood before a relation's name. That is not printed with the name.
+/// Whether ONLY stood before a relation's name.
 pub fn is_only(name: &ObjectName) -> bool {
-    let last = name.0.last().and_then(|part| part.as_ident());
-    last.is_some_and(|last| last.span.end.line == AFTER_ONLY)
+    name_parts(name).len() < name.0.len()
+}
+
+/// A relation's name, with or without ONLY.
+pub fn relation_name(parts: impl IntoIterator<Item = Ident>, only: bool) -> ObjectName {
+    let mark = only.then(|| Ident::with_quote('"', ONLY));
+    Vec::from_iter(mark.into_iter().chain(parts)).into()
+}
+
+/// The parts of a name, without the one that stands for ONLY.
+pub fn name_parts(name: &ObjectName) -> &[ObjectNamePart] {
+    match &name.0[..] {
+        [ObjectNamePart::Identifier(first), rest @ ..] if first.value == ONLY => rest,
+        all => all,
+    }
 }
 
 impl Parser<'_> {
@@ -85,9 +98,8 @@ impl Parser<'_> {
             if has_parens {
                 self.expect(Symbol::RightParen)?;
             }
-            if let Some(sqlparser::ast::ObjectNamePart::Identifier(last)) = name.0.last_mut() {
-                last.span.end.line = AFTER_ONLY;
-            }
+            name.0
+                .insert(0, ObjectNamePart::Identifier(Ident::with_quote('"', ONLY)));
             return Ok(name);
         }
         let name = self.qualified_name()?;

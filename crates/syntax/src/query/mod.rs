@@ -5,7 +5,8 @@ mod locks;
 mod select;
 mod traversal;
 
-pub use from::{ROWS_FROM, is_only};
+pub(crate) use from::ONLY;
+pub use from::{ROWS_FROM, is_only, name_parts, relation_name};
 
 pub(crate) use traversal::BEFORE_TRAVERSAL;
 pub use traversal::{Cycle, Search, Traversal};

@@ -23,15 +23,23 @@ pub fn split_statements(sql: &str) -> Result<Vec<Range<usize>>> {
     let mut current: Option<Range<usize>> = None;
     // BEGIN ATOMIC, and CASE within it, that have not had their END.
     let (mut open, mut before) = (0, TokenKind::End);
+    // Parentheses that are open around the actions of a rule.
+    let mut actions = 0;
     for token in tokenize(sql)? {
         match (std::mem::replace(&mut before, token.kind), token.kind) {
             (TokenKind::Keyword(Keyword::Begin), TokenKind::Keyword(Keyword::Atomic)) => open += 1,
             (_, TokenKind::Keyword(Keyword::Case)) if open > 0 => open += 1,
             (_, TokenKind::Keyword(Keyword::End)) if open > 0 => open -= 1,
+            (
+                TokenKind::Keyword(Keyword::Do | Keyword::Also | Keyword::Instead),
+                TokenKind::Symbol(Symbol::LeftParen),
+            ) => actions += 1,
+            (_, TokenKind::Symbol(Symbol::LeftParen)) if actions > 0 => actions += 1,
+            (_, TokenKind::Symbol(Symbol::RightParen)) if actions > 0 => actions -= 1,
             _ => {}
         }
         if token.kind == TokenKind::End
-            || open == 0 && token.kind == TokenKind::Symbol(Symbol::Semicolon)
+            || open + actions == 0 && token.kind == TokenKind::Symbol(Symbol::Semicolon)
         {
             statements.extend(current.take());
         } else {

@@ -300,12 +300,8 @@ impl VisitorMut for Moved {
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
         if let TableFactor::Table { name, alias, .. } = factor {
             if object_name(name) == self.old {
-                *name = self
-                    .new
-                    .iter()
-                    .map(|part| quoted_ident(part))
-                    .collect::<Vec<_>>()
-                    .into();
+                let parts = self.new.iter().map(|part| quoted_ident(part));
+                *name = syntax::relation_name(parts, syntax::is_only(name));
             }
             if let Some(alias) = alias {
                 self.rename(&mut alias.name);

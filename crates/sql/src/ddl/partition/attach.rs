@@ -26,6 +26,17 @@ pub(in crate::ddl) async fn attach_named(
             format!("\"{}\" is already a partition", table.name),
         ));
     }
+    if table.inheritance.has_relatives() {
+        let kind = if table.inheritance.parents.is_empty() {
+            "parent"
+        } else {
+            "child"
+        };
+        return Err(Error::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("cannot attach inheritance {kind} as partition"),
+        ));
+    }
     if lock_tree(d, table.oid)
         .await?
         .iter()
@@ -165,16 +176,22 @@ fn not_partitioned(table: &Table) -> Error {
 
 /// 42804 unless a table has the columns and checks of its future parent.
 fn must_fit(parent: &Table, table: &Table) -> Result<()> {
-    let mismatch = |message: String| Err(Error::new(SqlState::DATATYPE_MISMATCH, message));
     if let Some((_, extra)) = table
         .live_columns()
         .find(|(_, it)| parent.column_position(&it.name).is_none())
     {
-        return mismatch(format!(
+        let message = format!(
             "table \"{}\" contains column \"{}\" not found in parent \"{}\"",
             table.name, extra.name, parent.name
-        ));
+        );
+        return Err(Error::new(SqlState::DATATYPE_MISMATCH, message));
     }
+    must_have_columns(parent, table)
+}
+
+/// The same for a table that may have more.
+pub(in crate::ddl) fn must_have_columns(parent: &Table, table: &Table) -> Result<()> {
+    let mismatch = |message: String| Err(Error::new(SqlState::DATATYPE_MISMATCH, message));
     for (_, wanted) in parent.live_columns() {
         let name = &wanted.name;
         let Some(own) = table.column_position(name).map(|at| &table.columns[at]) else {
@@ -199,8 +216,7 @@ fn must_fit(parent: &Table, table: &Table) -> Result<()> {
         }
     }
     match parent
-        .checks
-        .iter()
+        .inheritable_checks()
         .find(|it| table.checks.iter().all(|own| own.name != it.name))
     {
         Some(check) => mismatch(format!(

@@ -2,9 +2,10 @@
 
 use super::{key_columns, lock_tree};
 use crate::catalog::descriptor::*;
+use crate::catalog::inheritance::Part;
 use crate::ddl::alter_table::current;
 use crate::ddl::names::ident;
-use crate::ddl::{DdlContext, add_column, table_change};
+use crate::ddl::{DdlContext, add_column, inheritance, table_change};
 use sqlparser::ast::{AlterColumnOperation as OfColumn, AlterTableOperation as Operation};
 use std::sync::Arc;
 use syntax::{ColumnChange, TableChange};
@@ -17,7 +18,10 @@ pub(in crate::ddl) async fn alter(
     change: &TableChange,
     only: bool,
 ) -> Result<()> {
-    refuse_in_partition(d, table, change)?;
+    refuse_in_child(d, table, change)?;
+    if table.is_inherited() {
+        return Box::pin(inheritance::alter(d, table, change, only)).await;
+    }
     if table.partitioning.is_none() {
         return table_change::apply(d, table, change).await;
     }
@@ -92,7 +96,7 @@ pub(in crate::ddl) async fn alter(
     Ok(())
 }
 
-/// A partition's copy of a column. Sequences stay the parent's.
+/// A child's copy of a column. Sequences stay the parent's.
 pub(in crate::ddl) fn inherited_column(column: &Column) -> Column {
     Column {
         identity: None,
@@ -103,7 +107,12 @@ pub(in crate::ddl) fn inherited_column(column: &Column) -> Column {
     }
 }
 
-async fn add(d: &mut DdlContext<'_>, partition: &Arc<Table>, column: &Column) -> Result<()> {
+/// Gives a child a copy of a column that its parent has got.
+pub(in crate::ddl) async fn add(
+    d: &mut DdlContext<'_>,
+    partition: &Arc<Table>,
+    column: &Column,
+) -> Result<()> {
     let mut changed = Table::clone(partition);
     let filling = Column {
         owned_sequence: column.owned_sequence,
@@ -167,13 +176,22 @@ fn refuse_in_key(table: &Table, change: &TableChange) -> Result<()> {
         .map_or(Ok(()), |at| Err(in_key(verb, table, at)))
 }
 
-/// What only its parent can do to a partition.
-fn refuse_in_partition(d: &DdlContext<'_>, table: &Table, change: &TableChange) -> Result<()> {
-    let Some((parent, _)) = d.catalog.bound_of(table) else {
+/// What only its parent can do to a partition, or to a table that inherits.
+fn refuse_in_child(d: &DdlContext<'_>, table: &Table, change: &TableChange) -> Result<()> {
+    let above = d.catalog.bound_of(table).map(|(parent, _)| parent);
+    if above.is_none() && table.inheritance.parents.is_empty() {
         return Ok(());
+    }
+    let is_inherited = |part: Part| {
+        let mut parents = above.into_iter().chain(d.catalog.parents(table));
+        parents.any(|it| it.hands_down(table, part))
+    };
+    let has_check = |name: &str| {
+        let mut named = table.checks.iter().filter(|it| it.name == name);
+        named.any(|it| is_inherited(Part::Check { oid: it.oid }))
     };
     let (verb, name) = match change {
-        TableChange::Known(Operation::AddColumn { .. }) => {
+        TableChange::Known(Operation::AddColumn { .. }) if above.is_some() => {
             return Err(Error::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 "cannot add column to a partition",
@@ -197,35 +215,36 @@ fn refuse_in_partition(d: &DdlContext<'_>, table: &Table, change: &TableChange) 
             op: OfColumn::DropNotNull,
         }) => {
             let name = ident(column_name);
-            return match parent
-                .column_position(&name)
-                .is_some_and(|at| parent.columns[at].not_null)
-            {
-                true => Err(refusal(format!(
-                    "column \"{name}\" is marked NOT NULL in parent table"
-                ))),
-                false => Ok(()),
+            return match table.column_position(&name) {
+                Some(at) if table.columns[at].not_null && is_inherited(Part::NotNull(at)) => {
+                    Err(refusal(format!(
+                        "column \"{name}\" is marked NOT NULL in parent table"
+                    )))
+                }
+                _ => Ok(()),
             };
         }
-        TableChange::Known(Operation::RenameConstraint { old_name, .. }) => {
-            let name = ident(old_name);
-            return match table
-                .checks
-                .iter()
-                .any(|it| it.name == name && table.original_of(it.oid).is_some())
-            {
-                true => Err(refusal(format!(
-                    "cannot rename inherited constraint \"{name}\""
-                ))),
-                false => Ok(()),
-            };
+        TableChange::Known(Operation::RenameConstraint { old_name, .. })
+            if has_check(&ident(old_name)) =>
+        {
+            return Err(refusal(format!(
+                "cannot rename inherited constraint \"{}\"",
+                ident(old_name)
+            )));
+        }
+        TableChange::Known(Operation::DropConstraint { name, .. }) if has_check(&ident(name)) => {
+            return Err(refusal(format!(
+                "cannot drop inherited constraint \"{}\" of relation \"{}\"",
+                ident(name),
+                table.name
+            )));
         }
         _ => return Ok(()),
     };
     match table.column_position(&name) {
-        Some(_) => Err(refusal(format!(
+        Some(at) if is_inherited(Part::Column(at)) => Err(refusal(format!(
             "cannot {verb} inherited column \"{name}\""
         ))),
-        None => Ok(()),
+        _ => Ok(()),
     }
 }

@@ -13,8 +13,8 @@ mod columns;
 mod copies;
 mod parts;
 
-pub(super) use attach::{attach_named, detach, forget};
-pub(super) use columns::{alter, inherited_column};
+pub(super) use attach::{attach_named, detach, forget, must_have_columns};
+pub(super) use columns::{add as add_inherited_column, alter, inherited_column};
 pub(super) use copies::{attach_index, follow};
 
 use super::constraints::{columns_used, must_have_class, parse_expression};
@@ -40,6 +40,11 @@ pub(super) async fn create(
 ) -> Result<()> {
     if create.temporary {
         return Err(temporary());
+    }
+    if create.inherits.is_some() {
+        return Err(invalid(
+            "cannot create partitioned table as inheritance child",
+        ));
     }
     let parent = match of {
         Some((name, _)) => {
@@ -86,7 +91,7 @@ fn invalid(message: impl Into<String>) -> Error {
     Error::new(SqlState::INVALID_OBJECT_DEFINITION, message)
 }
 
-fn owned_table(d: &DdlContext<'_>, name: &ast::ObjectName) -> Result<Arc<Table>> {
+pub(super) fn owned_table(d: &DdlContext<'_>, name: &ast::ObjectName) -> Result<Arc<Table>> {
     let (schema, name) = object_name(d, name)?;
     match d.require(schema.as_deref(), &name)? {
         Relation::Table(table) if table.materialized.is_none() => {
@@ -96,12 +101,12 @@ fn owned_table(d: &DdlContext<'_>, name: &ast::ObjectName) -> Result<Arc<Table>>
     }
 }
 
-/// Locks a table and all partitions below it, and returns them, each after its parent.
+/// Locks a table and all below it, and returns them, each once and after one of its parents.
 pub(super) async fn lock_tree(d: &mut DdlContext<'_>, oid: ObjectId) -> Result<Vec<Arc<Table>>> {
-    let (mut tree, mut left) = (Vec::new(), vec![oid]);
+    let (mut tree, mut left, mut seen) = (Vec::new(), vec![oid], BTreeSet::new());
     while let Some(oid) = left.pop() {
         let table = d.lock_table(oid).await?;
-        left.extend(table.partitions());
+        left.extend(table.children().filter(|it| seen.insert(*it)));
         tree.push(table);
     }
     Ok(tree)

@@ -132,8 +132,7 @@ fn bind_body(d: &DdlContext<'_>, routine: &mut Routine, mut calls: PlannedCalls)
             }
         };
         // Some clauses of changes are not printed as SQL.
-        let shown = syntax::sql_json::in_own_words(&text);
-        let has_marks = shown.as_ref().unwrap_or(&text).contains(syntax::MARK);
+        let has_marks = syntax::readable(&text).contains(syntax::MARK);
         texts.push(
             if !fragment.is_expression && (has_marks || Statement::parse(&text).is_err()) {
                 fragment.text

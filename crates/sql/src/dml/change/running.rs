@@ -74,6 +74,14 @@ impl Change {
                 let Some((Datum::Bytea(key), params)) = params.split_last() else {
                     return Err(Error::internal("a cursor's row without its key"));
                 };
+                let table = &plan.target.table;
+                // With ONLY, the cursor may stand on the row of a child.
+                if table.is_inherited()
+                    && plan.target.routing.is_none()
+                    && !key.starts_with(&types::key::table_prefix(table.data_id))
+                {
+                    return Ok(result);
+                }
                 let policy = writer.ctx.wait_policy();
                 let locked = writer.txn.lock_and_get(key, self.mode, policy).await?;
                 if let Some(value) = found(locked) {

@@ -21,6 +21,8 @@ const NOT_SINGLE: &str = "that do not select from a single table or view";
 
 pub(super) struct Flat {
     pub table: Arc<Table>,
+    /// The innermost view names it with ONLY.
+    only: bool,
     /// The columns of the outermost view, as expressions over [`BASE`].
     pub columns: Vec<(String, Expr)>,
     /// From the innermost view on.
@@ -40,6 +42,7 @@ struct Simple {
     from: Vec<ast::TableWithJoins>,
     condition: Option<Expr>,
     below: Relation,
+    only: bool,
 }
 
 /// The error says which views are not.
@@ -94,6 +97,7 @@ fn simple(catalog: &Catalog, view: &View) -> Result<Simple, &'static str> {
             .and_then(|schema| catalog.relation_in(schema.oid, name)),
         _ => None,
     };
+    let only = syntax::is_only(name);
     let values = select.projection.into_iter().map(|item| match item {
         SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
         _ => None,
@@ -103,6 +107,7 @@ fn simple(catalog: &Catalog, view: &View) -> Result<Simple, &'static str> {
             .collect::<Option<Vec<_>>>()
             .filter(|values| values.len() == view.columns.len())
             .ok_or(NOT_SINGLE)?,
+        only,
         from: select.from,
         condition: select.selection,
         below: below
@@ -177,7 +182,7 @@ pub(crate) fn updatable_columns(catalog: &Catalog, view: &View) -> Vec<bool> {
     vec![false; names.len()]
 }
 
-fn not_updatable(view: &View, event: Event, which: &str) -> Error {
+pub(in crate::dml) fn not_updatable(view: &View, event: Event, which: &str) -> Error {
     let (verb, doing, command) = match event {
         Event::Insert => ("insert into", "inserting into", "INSERT"),
         Event::Update => ("update", "updating", "UPDATE"),
@@ -219,7 +224,10 @@ impl Flat {
             views.push((next, simple));
             match below {
                 Relation::Table(table) => break table.with_xmin(planner.surrounding.shows_xmin),
-                Relation::View(below) if below.has_instead_of(event) => {
+                Relation::View(below)
+                    if below.has_instead_of(event)
+                        || below.rules.iter().any(|it| it.is_for(event)) =>
+                {
                     break Arc::new(below.as_target());
                 }
                 Relation::View(below) if views.len() < MAX_LEVELS => next = below,
@@ -243,12 +251,23 @@ impl Flat {
         let mut flat = Flat {
             columns: columns.collect(),
             table,
+            only: views.last().is_some_and(|(_, simple)| simple.only),
             levels: Vec::new(),
         };
         for (view, simple) in views.into_iter().rev() {
             flat.add(planner, view, simple, event)?;
         }
         Ok(flat)
+    }
+
+    /// The table as the target of an UPDATE or DELETE.
+    pub fn target(&self, catalog: &Catalog) -> ast::TableWithJoins {
+        let mut item = super::target_item(catalog, &self.table, BASE);
+        if let ast::TableFactor::Table { name, .. } = &mut item.relation {
+            let parts = object_name(name);
+            *name = syntax::relation_name(parts.iter().map(|it| quoted(it)), self.only);
+        }
+        item
     }
 
     /// Puts a view on top.
@@ -379,7 +398,7 @@ impl Flat {
         self.levels
             .iter()
             .rev()
-            .zip([planner.rights()].into_iter().chain(owners))
+            .zip([planner.statement_rights()].into_iter().chain(owners))
     }
 
     pub fn require_delete(&self, planner: &Planner<'_>) -> Result<()> {

@@ -19,9 +19,9 @@ use crate::catalog::descriptor::View;
 use crate::query::names::{fold, object_name, output_name};
 use crate::query::planner::Planner;
 use flat::Flat;
+pub(super) use flat::not_updatable;
 pub(crate) use flat::updatable_columns;
 use sqlparser::ast::{self, Expr, Ident, SelectItem};
-use std::sync::Arc;
 use types::routine::Event;
 use types::{Error, Result, SqlState, SqlType};
 
@@ -32,14 +32,17 @@ pub(super) fn quoted(name: &str) -> Ident {
     Ident::with_quote('"', name)
 }
 
-/// `None`: the statement's target is no view, or one whose triggers carry the change out.
+/// `None`: the statement's target is no view, or one whose triggers or rules carry the change out.
 pub(super) fn plan(
     planner: &Planner<'_>,
     statement: &ast::Statement,
     declared: &mut Vec<Option<SqlType>>,
 ) -> Result<Option<DmlPlan>> {
-    let Some((view, alias, event)) = target_view(planner, statement) else {
-        return Ok(None);
+    let (view, alias, event) = match named_target(planner, statement) {
+        Some((Relation::View(view), alias, event)) if !view.carries_out(event) => {
+            (view, alias, event)
+        }
+        _ => return Ok(None),
     };
     let planner = &planner.showing_xmin(crate::catalog::xmin::mentions_xmin(&view.query));
     let flat = Flat::of(planner, &view, event)?;
@@ -65,18 +68,14 @@ pub(super) fn plan(
             through.assignments(&mut update.assignments, from)?;
             through.search(&mut update.selection, from)?;
             through.returning(&mut update.returning, from)?;
-            update.table = target_item(planner.catalog, &flat.table, BASE);
+            update.table = flat.target(planner.catalog);
         }
         ast::Statement::Delete(delete) => {
             flat.require_delete(planner)?;
             let from = delete.using.as_deref().unwrap_or_default();
             through.search(&mut delete.selection, from)?;
             through.returning(&mut delete.returning, from)?;
-            delete.from = ast::FromTable::WithFromKeyword(vec![target_item(
-                planner.catalog,
-                &flat.table,
-                BASE,
-            )]);
+            delete.from = ast::FromTable::WithFromKeyword(vec![flat.target(planner.catalog)]);
         }
         _ => return Ok(None),
     }
@@ -92,10 +91,11 @@ pub(super) fn plan(
     Ok(Some(plan))
 }
 
-fn target_view(
+/// The target of an INSERT, UPDATE or DELETE, and the name that it goes by.
+pub(super) fn named_target(
     planner: &Planner<'_>,
     statement: &ast::Statement,
-) -> Option<(Arc<View>, String, Event)> {
+) -> Option<(Relation, String, Event)> {
     let ((name, alias), event) = match statement {
         ast::Statement::Insert(ast::Insert {
             table: ast::TableObject::TableName(name),
@@ -120,17 +120,10 @@ fn target_view(
     };
     let mut path = object_name(name);
     let (name, schema) = (path.pop()?, path.pop());
-    match planner.rights().relation(
-        planner.database,
-        &planner.settings.search_path,
-        schema.as_deref(),
-        &name,
-    ) {
-        Ok(Relation::View(view)) if !view.has_instead_of(event) => {
-            Some((view, alias.map_or(name, fold), event))
-        }
-        _ => None,
-    }
+    let path = &planner.settings.search_path;
+    let found =
+        super::naming_rights(planner).relation(planner.database, path, schema.as_deref(), &name);
+    Some((found.ok()?, alias.map_or(name, fold), event))
 }
 
 /// Rewrites the clauses of a statement on a view.
@@ -389,6 +382,6 @@ impl Through<'_> {
     }
 }
 
-fn is_overriding(column: &Ident) -> bool {
+pub(super) fn is_overriding(column: &Ident) -> bool {
     [syntax::OVERRIDING_SYSTEM, syntax::OVERRIDING_USER].contains(&column.value.as_str())
 }

@@ -5,7 +5,7 @@ use crate::access::Actor;
 use crate::catalog::descriptor::ReferentialAction;
 use crate::direct::cursor::Reader;
 use crate::dml::prepared::{Incoming, Prepared};
-use crate::dml::{MAX_RESTARTS, violations};
+use crate::dml::{MAX_RESTARTS, key_types, violations};
 use std::sync::Arc;
 use txn::LockedRow;
 use txn::kv::{Isolation, Key, LockMode};
@@ -95,7 +95,10 @@ impl Writer<'_> {
         incoming: &Incoming,
         values: &[Datum],
     ) -> Result<Vec<Key>> {
-        let path = &incoming.path;
+        let (path, Some(values)) = (&incoming.path, incoming.link().in_child(values)) else {
+            return Ok(Vec::new());
+        };
+        let values = &values[..];
         let newest = match self.txn.isolation() {
             // The statement's end has taken a new snapshot.
             Isolation::ReadCommitted => None,
@@ -129,19 +132,28 @@ impl Writer<'_> {
         new_parent: Option<&Row>,
         keys: Vec<Key>,
     ) -> Result<bool> {
-        let mut is_gone = false;
+        let (mut is_gone, link) = (false, incoming.link());
+        let Some(values) = link.in_child(values) else {
+            return Ok(false);
+        };
         let _actor = self.ctx.call_as(Actor::Role(child.table.owner));
         let deletes = action == ReferentialAction::Cascade && new_parent.is_none();
         let mode = match deletes {
             true => LockMode::Exclusive,
             false => child.lock_mode(&incoming.key.columns),
         };
+        let event = if deletes {
+            Event::Delete
+        } else {
+            Event::Update
+        };
+        if child.table.rules.iter().any(|it| it.is_for(event)) {
+            return Err(Error::unsupported(format!(
+                "the action of a foreign key on table \"{}\", which has a rule for it,",
+                child.table.name
+            )));
+        }
         if !child.triggers.is_empty() {
-            let event = if deletes {
-                Event::Delete
-            } else {
-                Event::Update
-            };
             Box::pin(self.begin_event(child, event, &incoming.key.columns)).await?;
         }
         for key in keys {
@@ -152,7 +164,7 @@ impl Writer<'_> {
             let Some(value) = found(locked) else {
                 continue;
             };
-            if !crate::direct::query::matches(&incoming.path, &value, values, self.ctx)? {
+            if !crate::direct::query::matches(&incoming.path, &value, &values, self.ctx)? {
                 self.txn.let_go(&key);
                 continue;
             }
@@ -167,7 +179,10 @@ impl Writer<'_> {
             for (number, position) in incoming.key.columns.iter().enumerate() {
                 new[*position] = match (action, new_parent) {
                     (ReferentialAction::Cascade, Some(parent)) => {
-                        parent[incoming.key.referenced_columns[number]].clone()
+                        let at = incoming.key.referenced_columns[number];
+                        let (own, other) =
+                            (&link.child.columns[*position], &link.parent.columns[at]);
+                        key_types::cascaded(parent[at].clone(), &own.sql_type, &other.sql_type)?
                     }
                     (ReferentialAction::SetDefault, _) => {
                         child.default_value(*position, self.ctx).await?

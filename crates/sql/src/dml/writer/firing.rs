@@ -134,6 +134,7 @@ impl Writer<'_> {
     ) -> SmallVec<[(usize, &'p PreparedTrigger); 4]> {
         let numbers = self
             .begun(prepared.table.oid, event)
+            .filter(|_| prepared.routing.is_none())
             .into_iter()
             .flat_map(|it| &it.triggers);
         let all = numbers.map(|number| (*number, &prepared.triggers[*number]));

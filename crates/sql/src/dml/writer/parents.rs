@@ -2,6 +2,7 @@
 
 use super::{Pending, Writer, found, same_values};
 use crate::direct::cursor::Reader;
+use crate::dml::key_types::Link;
 use crate::dml::prepared::Prepared;
 use crate::dml::{MAX_RESTARTS, violations};
 use txn::LockedRow;
@@ -60,7 +61,17 @@ impl Writer<'_> {
             }
             return Ok(());
         }
-        let point = outgoing.primary_point(values, self.ctx);
+        let link = Link {
+            key,
+            child: &child.table,
+            parent: &outgoing.parent,
+        };
+        let missing =
+            |ctx| violations::missing_parent(child, key, &outgoing.parent.name, values, ctx);
+        let Some(wanted) = link.in_parent(values) else {
+            return Err(missing(self.ctx));
+        };
+        let point = outgoing.primary_point(&wanted, self.ctx);
         let present = match point {
             Some(point) => match point? {
                 Some(point) => {
@@ -69,15 +80,12 @@ impl Writer<'_> {
                 }
                 None => false,
             },
-            None => self.lock_referenced(outgoing, values).await?,
+            None => self.lock_referenced(outgoing, &wanted).await?,
         };
         if present {
             return Ok(());
         }
-        let name = &outgoing.parent.name;
-        Err(violations::missing_parent(
-            child, key, name, values, self.ctx,
-        ))
+        Err(missing(self.ctx))
     }
 
     /// `first` is the key of a row that the check at hand wants to be there: asks for those of the next checks, too, where

@@ -3,6 +3,8 @@
 //! Policies and statement triggers are those of the table that the statement names. Constraints, indexes and row triggers
 //! are the leaf's. An UPDATE that takes a row out of its leaf is a DELETE there and an INSERT into another.
 //!
+//! So too for a table that others inherit from, whose rows never move.
+//!
 //! A statement begins with the locks of the leaves in which it looks for rows. The leaf that a new row goes to is locked when the row
 //! comes. If a definition has changed that leaf since the statement was planned, the session undoes the statement and plans it again.
 
@@ -20,6 +22,11 @@ const CHANGED: &str = "could not serialize access due to a concurrent change of 
 /// Whether a statement has failed because its plan does not fit a partition any more.
 pub fn is_partition_changed(error: &Error) -> bool {
     error.state == SqlState::SERIALIZATION_FAILURE && error.message == CHANGED
+}
+
+/// Whether a row is one that the parent itself stores, so that its transition tables have it already.
+fn is_own(parent: &Prepared, key: &[u8]) -> bool {
+    key.starts_with(&types::key::table_prefix(parent.table.data_id))
 }
 
 impl<'a> Writer<'a> {
@@ -143,7 +150,9 @@ impl<'a> Writer<'a> {
         let written = self.update_or_move(parent, routing, key, old, new).await;
         self.guard = guard;
         let (key, row) = written?;
-        self.after_row(parent, Some(old), Some(&row)).await?;
+        if !is_own(parent, &key) {
+            self.after_row(parent, Some(old), Some(&row)).await?;
+        }
         Ok((key, row))
     }
 
@@ -205,7 +214,10 @@ impl<'a> Writer<'a> {
         self.enter(parent, prepared).await?;
         self.delete_stored(prepared, key, leaf.own_row(&old), None)
             .await?;
-        self.after_row(parent, Some(&old), None).await
+        match is_own(parent, key) {
+            true => Ok(()),
+            false => self.after_row(parent, Some(&old), None).await,
+        }
     }
 
     /// Finds the row that a foreign key's values refer to, and keeps it from going away.

@@ -280,6 +280,9 @@ impl Writer<'_> {
         if values.iter().any(Datum::is_null) {
             return Ok(!outgoing.key.match_full);
         }
+        if outgoing.converts {
+            return Ok(false);
+        }
         let near = outgoing.path.near_place(&values, self.ctx);
         let Some(near) = near.filter(|_| outgoing.partitions.is_none()) else {
             return Ok(false);

@@ -9,14 +9,12 @@ pub(super) fn absent(to: &mut Register<'_>) {
         "pg_get_partition_constraintdef",
         "pg_get_statisticsobjdef",
         "pg_get_statisticsobjdef_columns",
-        "pg_get_ruledef",
         "pg_tablespace_location",
         "pg_relation_filepath",
     ] {
         to.add(name, &[Oid], Text, null);
     }
 
-    to.add("pg_get_ruledef", &[Oid, Bool], Text, null);
     to.add(
         "pg_last_xact_replay_timestamp",
         &[],

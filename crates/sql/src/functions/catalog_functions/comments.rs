@@ -21,6 +21,7 @@ pub(super) fn comments(to: &mut Register<'_>) {
             "pg_type" => PG_TYPE,
             "pg_proc" => crate::pg_catalog::routines::PG_PROC,
             "pg_trigger" => crate::pg_catalog::routines::PG_TRIGGER,
+            "pg_rewrite" => crate::pg_catalog::rules::PG_REWRITE,
             "pg_extension" => PG_EXTENSION,
             "pg_collation" => {
                 let own = ctx.catalog.collation(
@@ -132,6 +133,10 @@ fn comment_of(ctx: &StatementContext, oid: u32, class: u32) -> Datum {
             .triggers(database(ctx))
             .find(|(.., it)| it.oid == oid)
             .and_then(|(.., it)| it.comment.as_deref()),
+        crate::pg_catalog::rules::PG_REWRITE => catalog
+            .rules(database(ctx))
+            .find(|(_, it)| it.oid == oid)
+            .and_then(|(_, it)| it.comment.as_deref()),
         PG_EXTENSION => catalog.extension(oid).and_then(|e| e.comment.as_deref()),
         PG_DATABASE => catalog.database(oid).and_then(|d| d.comment.as_deref()),
         PG_AUTHID => catalog.role(oid).and_then(|r| r.comment.as_deref()),

@@ -1,4 +1,4 @@
-//! Functions about routines and triggers.
+//! Functions about routines, triggers and rules.
 
 use super::{Register, oid_at};
 use crate::catalog::routines::Routine;
@@ -49,6 +49,8 @@ pub(super) fn routines(to: &mut Register<'_>) {
                 .is_routine_visible(&ctx.settings.search_path, it)
         })))
     });
+    to.add("pg_get_ruledef", &[Oid], Text, rule_definition);
+    to.add("pg_get_ruledef", &[Oid, Bool], Text, rule_definition);
     to.add("pg_get_triggerdef", &[Oid], Text, trigger_definition);
     to.add("pg_get_triggerdef", &[Oid, Bool], Text, trigger_definition);
     for (name, returns) in [
@@ -84,6 +86,11 @@ fn about(
             .and_then(|it| say(it))
             .as_deref(),
     ))
+}
+
+fn rule_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
+    let found = crate::pg_catalog::rules::definition(ctx, oid_at(args, 0)?);
+    Ok(optional_text(found.as_deref()))
 }
 
 fn trigger_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {

@@ -1,0 +1,54 @@
+//! Rules of tables and views (manual, chapter 39). They are defined by `ddl::rule` and applied by `dml::rules`.
+
+use super::Catalog;
+use super::descriptor::{ObjectId, View};
+use serde::{Deserialize, Serialize};
+use types::routine::Event;
+
+/// What is done beside or in place of an INSERT, UPDATE or DELETE.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Rule {
+    pub oid: ObjectId,
+    pub name: String,
+    pub event: Event,
+    pub is_instead: bool,
+    /// SQL text of its condition. Here and in the actions, relations are qualified by their schemas.
+    pub when: Option<String>,
+    /// SQL text of each action.
+    pub body: Vec<String>,
+    /// Tables and views that the texts name.
+    pub depends_on: Vec<ObjectId>,
+    pub is_enabled: bool,
+    pub comment: Option<String>,
+}
+
+impl Rule {
+    pub fn is_for(&self, event: Event) -> bool {
+        self.is_enabled && self.event == event
+    }
+
+    /// Nothing is left of a statement that it is for.
+    pub fn replaces(&self) -> bool {
+        self.is_instead && self.when.is_none()
+    }
+}
+
+impl View {
+    /// A trigger or a rule does what such a statement asks, so that it does not go to the relation below.
+    pub fn carries_out(&self, event: Event) -> bool {
+        self.has_instead_of(event)
+            || self
+                .rules
+                .iter()
+                .any(|it| it.is_for(event) && it.replaces())
+    }
+}
+
+impl Catalog {
+    /// The rules of a database, each with its table or view.
+    pub fn rules(&self, database: ObjectId) -> impl Iterator<Item = (ObjectId, &Rule)> {
+        let tables = self.tables(database).map(|it| (it.oid, &it.rules));
+        let views = self.plain_views(database).map(|it| (it.oid, &it.rules));
+        (tables.chain(views)).flat_map(|(oid, all)| all.iter().map(move |it| (oid, it)))
+    }
+}

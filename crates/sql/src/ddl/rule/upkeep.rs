@@ -1,0 +1,124 @@
+//! Keeping rules valid, so that no other definition needs to know of them.
+//!
+//! After a statement that has changed something which a rule may need, the rule gets the new names of its relations and is planned
+//! again. If that fails, the statement is refused; after a DROP with CASCADE the rule goes.
+
+use crate::catalog::descriptor::ObjectId;
+use crate::catalog::rules::Rule;
+use crate::catalog::{Catalog, Relation};
+use crate::ddl::view_text::Moved;
+use crate::ddl::{DdlContext, trigger};
+use crate::pg_catalog::relations::schema_name;
+use sqlparser::ast::VisitMut;
+use std::sync::Arc;
+use types::{Error, Result, SqlState};
+
+/// A relation's schema and name.
+type Name = [String; 2];
+
+/// To be called after a definition, with the catalog from before it.
+pub(in crate::ddl) async fn follow(d: &mut DdlContext<'_>, before: &Catalog) -> Result<()> {
+    let now = Arc::clone(d.catalog);
+    let mut rules = now.rules(d.database).peekable();
+    if rules.peek().is_none() {
+        return Ok(());
+    }
+    // Which of these a rule needs is not kept.
+    let concerns_all = d.changes.keys().any(|oid| {
+        differs(before.routine(*oid), now.routine(*oid))
+            || differs(before.named_type(*oid), now.named_type(*oid))
+            || differs(before.schema(*oid), now.schema(*oid))
+    });
+    let is_changed = |oid: &ObjectId| match (before.relation(*oid), now.relation(*oid)) {
+        (Some(Relation::Table(a)), Some(Relation::Table(b))) => {
+            !Arc::ptr_eq(&a, &b)
+                && (a.schema, &a.name, &a.columns) != (b.schema, &b.name, &b.columns)
+        }
+        (Some(Relation::View(a)), Some(Relation::View(b))) => {
+            (a.schema, &a.name, &a.columns) != (b.schema, &b.name, &b.columns)
+        }
+        (before, _) => before.is_some(),
+    };
+    let concerned = rules.filter(|(relation, rule)| {
+        concerns_all || is_changed(relation) || rule.depends_on.iter().any(is_changed)
+    });
+    for (relation, rule) in Vec::from_iter(concerned) {
+        d.statement.pace().await?;
+        let mut renamed = Some(with_new_names(rule, before, &now)?);
+        if let Some(Err(error)) = renamed.as_ref().map(|it| check(d, &now, relation, it)) {
+            // It may have been invalid before, under this search path.
+            if check(d, &Arc::new(before.clone()), relation, rule).is_err() {
+                continue;
+            }
+            let [_, name] = name_of(&now, relation).unwrap_or_default();
+            let kind = now.relation(relation).map_or("table", |it| it.kind());
+            let what = format!("rule {} on {kind} {name}", rule.name);
+            if !d.cascades {
+                let message =
+                    format!("cannot drop or change an object because {what} depends on it");
+                return Err(Error::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                    .detail(format!("The rule would fail: {}.", error.message))
+                    .hint(
+                        "Use DROP ... CASCADE, or drop the rule and create it again afterwards.",
+                    ));
+            }
+            d.notice(format!("drop cascades to {what}"));
+            renamed = None;
+        }
+        if renamed.as_ref() != Some(rule) {
+            let mut table = trigger::lock(d, relation).await?;
+            if let Some(at) = table.rules.iter().position(|it| it.oid == rule.oid) {
+                table.rules.splice(at..=at, renamed);
+                trigger::put(d, table)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Whether an object that was there has changed or gone.
+fn differs<T>(before: Option<&Arc<T>>, now: Option<&Arc<T>>) -> bool {
+    before.is_some_and(|before| now.is_none_or(|now| !Arc::ptr_eq(before, now)))
+}
+
+fn check(
+    d: &DdlContext<'_>,
+    catalog: &Arc<Catalog>,
+    relation: ObjectId,
+    rule: &Rule,
+) -> Result<()> {
+    let table = match catalog.relation(relation) {
+        Some(Relation::Table(table)) => table,
+        Some(Relation::View(view)) => Arc::new(view.as_target()),
+        _ => return Ok(()),
+    };
+    crate::dml::rules::check(&d.analyser.planner_for(catalog)?, &table, rule)
+}
+
+fn name_of(catalog: &Catalog, relation: ObjectId) -> Option<Name> {
+    let object = catalog.object(relation)?;
+    let schema = schema_name(catalog, catalog.relation(relation)?.schema());
+    Some([schema.to_string(), object.name.to_string()])
+}
+
+fn with_new_names(rule: &Rule, before: &Catalog, now: &Catalog) -> Result<Rule> {
+    fn moved(mut tree: impl VisitMut + ToString, old: &Name, new: &Name) -> String {
+        let [old, new] = [old, new].map(|name| name.each_ref().map(String::as_str));
+        let _ = syntax::walk::visit_mut(&mut tree, &mut Moved { old, new });
+        tree.to_string()
+    }
+    let mut renamed = rule.clone();
+    for oid in &rule.depends_on {
+        let names = name_of(before, *oid).zip(name_of(now, *oid));
+        let Some((old, new)) = names.filter(|(old, new)| old != new) else {
+            continue;
+        };
+        if let Some(text) = &mut renamed.when {
+            *text = moved(syntax::expression(text)?, &old, &new);
+        }
+        for text in &mut renamed.body {
+            *text = moved(syntax::rule::action(text)?, &old, &new);
+        }
+    }
+    Ok(renamed)
+}

@@ -1,0 +1,153 @@
+//! The statements that rules have made of one, run one after the other.
+
+use crate::context::StatementContext;
+use crate::dml::images::Changed;
+use crate::dml::insert::Rows;
+use crate::dml::writer::Writer;
+use crate::dml::{DmlPlan, DmlResult};
+use crate::explain::PlanNode;
+use crate::query::Runtime;
+use crate::query::planner::AnalyzedQuery;
+use futures::future::BoxFuture;
+use std::collections::BTreeSet;
+use txn::Transaction;
+use types::{Datum, Error, Result};
+
+pub(in crate::dml) struct Rewritten {
+    pub(super) steps: Vec<Step>,
+    /// Those of the actions.
+    lock_keys: BTreeSet<Vec<u8>>,
+}
+
+pub(super) struct Step {
+    pub work: Work,
+    /// The command tag has the number of its rows, unless a later one counts.
+    pub counts: bool,
+    /// RETURNING is made of its rows.
+    pub returns: bool,
+}
+
+pub(super) enum Work {
+    /// The plan that has the steps.
+    Original,
+    Change(Box<DmlPlan>),
+    Notify(Box<AnalyzedQuery>),
+}
+
+impl Step {
+    pub const ORIGINAL: Step = Step {
+        work: Work::Original,
+        counts: true,
+        returns: true,
+    };
+}
+
+impl Rewritten {
+    /// The plan that runs these steps.
+    pub(super) fn around(mut plan: DmlPlan, steps: Vec<Step>) -> DmlPlan {
+        let mut lock_keys = BTreeSet::new();
+        for step in &steps {
+            if let Work::Change(action) = &step.work {
+                lock_keys.extend(action.lock_keys().map(<[u8]>::to_vec));
+                plan.tables.extend(&action.tables);
+            }
+        }
+        plan.tables.sort_unstable();
+        plan.tables.dedup();
+        plan.pruned = None;
+        plan.rules = Some(Box::new(Rewritten { steps, lock_keys }));
+        plan
+    }
+
+    pub fn lock_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.lock_keys.iter().map(Vec::as_slice)
+    }
+
+    pub fn explain(&self, plan: &DmlPlan) -> PlanNode {
+        self.steps.iter().fold(PlanNode::new("Query"), |all, step| {
+            all.over(match &step.work {
+                Work::Original => plan.explain_own(),
+                Work::Change(action) => action.explain(),
+                Work::Notify(_) => PlanNode::new("Notify"),
+            })
+        })
+    }
+
+    /// Boxed, since an action may have steps of its own.
+    pub fn run<'a>(
+        &'a self,
+        plan: &'a DmlPlan,
+        txn: &'a mut Transaction,
+        ctx: &'a StatementContext,
+        runtime: &'a Runtime,
+        params: &'a [Datum],
+    ) -> BoxFuture<'a, Result<DmlResult>> {
+        Box::pin(async move {
+            if ctx.is_replica() {
+                return Err(Error::unsupported(
+                    "a statement with rules under session_replication_role = replica",
+                ));
+            }
+            let (mut ctx, mut result) = (ctx.clone(), DmlResult::default());
+            for step in &self.steps {
+                let mut done = match &step.work {
+                    Work::Original => Box::pin(plan.run(txn, &ctx, runtime, params)).await?,
+                    Work::Change(action) => {
+                        let done = Box::pin(action.execute(txn, &ctx, runtime, params)).await?;
+                        match step.returns {
+                            true => returned_by(plan, done, txn, &ctx, runtime, params).await?,
+                            false => done,
+                        }
+                    }
+                    Work::Notify(query) => {
+                        let mut rows = Rows::of(query, &[], &ctx, txn, runtime).await?;
+                        while rows.next().await?.is_some() {}
+                        continue;
+                    }
+                };
+                result.deferred.append(std::mem::take(&mut done.deferred));
+                if step.counts {
+                    result.affected = done.affected;
+                }
+                if step.returns {
+                    (result.rows, result.memory) = (done.rows, done.memory);
+                }
+                ctx.view.overlay = txn.overlay();
+            }
+            Ok(result)
+        })
+    }
+}
+
+/// The statement's RETURNING over the rows that an action has returned for its relation.
+async fn returned_by(
+    plan: &DmlPlan,
+    action: DmlResult,
+    txn: &mut Transaction,
+    ctx: &StatementContext,
+    runtime: &Runtime,
+    params: &[Datum],
+) -> Result<DmlResult> {
+    let mut result = DmlResult {
+        deferred: action.deferred,
+        ..DmlResult::default()
+    };
+    let mut writer = Writer::new(&plan.set, txn, ctx);
+    for values in action.rows.into_vec() {
+        ctx.pace().await?;
+        let mut row = vec![Datum::Null; plan.target.table.columns.len()];
+        for (position, value) in plan.target.shown.iter().zip(values) {
+            row[*position] = value;
+        }
+        let changed = Changed::inserted(&row);
+        plan.give(&mut result, changed, &[], params, &mut writer)
+            .await?;
+    }
+    drop(writer);
+    if let Some(returned) = &plan.returned {
+        result
+            .finish_returning(returned, txn, ctx, runtime, params)
+            .await?;
+    }
+    Ok(result)
+}

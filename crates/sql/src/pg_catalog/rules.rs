@@ -1,0 +1,135 @@
+//! Rules: pg_rewrite, pg_rules, and their definitions as SQL. A view's query is shown as its rule `_RETURN`.
+
+use super::definitions::RowBuilder;
+use super::relations::{PG_CLASS, database, schema_name};
+use super::value::{bool, character, oid, text};
+use super::with_types;
+use crate::catalog::descriptor::ObjectId;
+use crate::catalog::rules::Rule;
+use crate::context::StatementContext;
+use crate::ddl::quote_ident;
+use types::routine::Event;
+use types::{Result, Row};
+
+pub const PG_REWRITE: u32 = 2618;
+
+/// What tells the object id of a view's rule from that of the view.
+const OF_VIEW: ObjectId = 0x8000_0000;
+
+/// A view's rule has no object id of its own.
+pub(super) fn rule_oid(view: ObjectId) -> ObjectId {
+    view | OF_VIEW
+}
+
+pub(super) fn pg_rewrite(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_rewrite")?;
+    for view in ctx.catalog.views(database(ctx)) {
+        out.push(&[
+            ("oid", oid(rule_oid(view.oid))),
+            ("rulename", text("_RETURN")),
+            ("ev_class", oid(view.oid)),
+            ("ev_type", character('1')),
+            ("ev_enabled", character('O')),
+            ("is_instead", bool(true)),
+            ("ev_qual", text("<>")),
+            ("ev_action", text(&view.query)),
+        ])?;
+    }
+    for (relation, rule) in ctx.catalog.rules(database(ctx)) {
+        let event = match rule.event {
+            Event::Update => '2',
+            Event::Insert => '3',
+            _ => '4',
+        };
+        out.push(&[
+            ("oid", oid(rule.oid)),
+            ("rulename", text(&rule.name)),
+            ("ev_class", oid(relation)),
+            ("ev_type", character(event)),
+            (
+                "ev_enabled",
+                character(if rule.is_enabled { 'O' } else { 'D' }),
+            ),
+            ("is_instead", bool(rule.is_instead)),
+            ("ev_qual", text(rule.when.as_deref().unwrap_or("<>"))),
+            ("ev_action", text(&rule.body.join("; "))),
+        ])?;
+    }
+    Ok(out.rows)
+}
+
+pub(super) fn pg_rules(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_rules")?;
+    for (relation, rule) in ctx.catalog.rules(database(ctx)) {
+        let Some(name) = name_of(ctx, relation) else {
+            continue;
+        };
+        out.push(&[
+            ("schemaname", text(&name[0])),
+            ("tablename", text(&name[1])),
+            ("rulename", text(&rule.name)),
+            ("definition", text(&written(ctx, &name, rule))),
+        ])?;
+    }
+    Ok(out.rows)
+}
+
+pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Result<()> {
+    for (relation, rule) in ctx.catalog.rules(database(ctx)) {
+        let named = rule.depends_on.iter().map(|it| (*it, 'n'));
+        for (needed, kind) in named.chain([(relation, 'a')]) {
+            out.push(&[
+                ("classid", oid(PG_REWRITE)),
+                ("objid", oid(rule.oid)),
+                ("refclassid", oid(PG_CLASS)),
+                ("refobjid", oid(needed)),
+                ("deptype", character(kind)),
+            ])?;
+        }
+    }
+    Ok(())
+}
+
+/// `pg_get_ruledef`.
+pub fn definition(ctx: &StatementContext, rule: ObjectId) -> Option<String> {
+    if let Some(view) = ctx.catalog.stored_query(rule ^ OF_VIEW) {
+        let [schema, name] = name_of(ctx, view.oid)?.map(|it| quote_ident(&it));
+        let query = with_types(ctx, &syntax::readable(&view.query));
+        return Some(format!(
+            "CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {schema}.{name} DO INSTEAD  {query};"
+        ));
+    }
+    let (relation, rule) = ctx
+        .catalog
+        .rules(database(ctx))
+        .find(|(_, it)| it.oid == rule)?;
+    Some(written(ctx, &name_of(ctx, relation)?, rule))
+}
+
+/// A relation's schema and name.
+fn name_of(ctx: &StatementContext, relation: ObjectId) -> Option<[String; 2]> {
+    let schema = schema_name(&ctx.catalog, ctx.catalog.relation(relation)?.schema());
+    Some([
+        schema.to_string(),
+        ctx.catalog.object(relation)?.name.to_string(),
+    ])
+}
+
+fn written(ctx: &StatementContext, relation: &[String; 2], rule: &Rule) -> String {
+    let shown = |text: &String| with_types(ctx, &syntax::readable(text));
+    let [schema, table] = relation.each_ref().map(|it| quote_ident(it));
+    let (name, event) = (quote_ident(&rule.name), rule.event.name());
+    let when = rule
+        .when
+        .as_ref()
+        .map_or_else(String::new, |it| format!("\n   WHERE {}", shown(it)));
+    let instead = if rule.is_instead { "INSTEAD " } else { "" };
+    let actions = match &Vec::from_iter(rule.body.iter().map(shown))[..] {
+        [] => "NOTHING".to_string(),
+        [one] => format!(" {one}"),
+        many => format!("( {};\n)", many.join(";\n ")),
+    };
+    format!(
+        "CREATE RULE {name} AS\n    ON {event} TO {schema}.{table}{when} DO {instead}{actions};"
+    )
+}
