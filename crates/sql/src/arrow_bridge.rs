@@ -174,6 +174,9 @@ pub fn arrow_type(sql_type: &SqlType) -> DataType {
         | SqlType::Regtype
         | SqlType::Regproc
         | SqlType::Regprocedure
+        | SqlType::Regoper
+        | SqlType::Regoperator
+        | SqlType::Regdictionary
         | SqlType::Regnamespace
         | SqlType::Regrole => DataType::UInt32,
         SqlType::Int2Vector => list_of(&SqlType::Int2),
@@ -356,6 +359,9 @@ pub fn datum_at(array: &dyn Array, row: usize, sql_type: &SqlType) -> Result<Dat
         | SqlType::Regtype
         | SqlType::Regproc
         | SqlType::Regprocedure
+        | SqlType::Regoper
+        | SqlType::Regoperator
+        | SqlType::Regdictionary
         | SqlType::Regnamespace
         | SqlType::Regrole => Datum::Oid(cast_ref::<UInt32Array>(array, sql_type)?.value(row)),
         SqlType::Int2Vector => list_at(array, row, &SqlType::Int2, sql_type, 0)?,
@@ -666,6 +672,9 @@ pub fn array_from_datums<'a>(
         | SqlType::Regtype
         | SqlType::Regproc
         | SqlType::Regprocedure
+        | SqlType::Regoper
+        | SqlType::Regoperator
+        | SqlType::Regdictionary
         | SqlType::Regnamespace
         | SqlType::Regrole => {
             primitive_column!(data, sql_type, UInt32Array, Datum::Oid(v) => *v)

@@ -15,7 +15,7 @@
 use crate::catalog::descriptor::ObjectId;
 use crate::context::StatementContext;
 use crate::functions::catalog_functions::sizes::Counted;
-use crate::routines::Callee;
+use crate::routines::{Callee, Evaluation};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -149,8 +149,20 @@ impl StatementContext {
         };
         let asked = (Arc::as_ptr(callee).addr(), Call::Value, printed);
         match row.is_settling {
-            true => row.answer(asked, || {
-                MaybeReady::pending(self.call(callee, arguments.to_vec(), None))
+            true => row.answer(asked, || match &callee.evaluation {
+                Evaluation::Elements(each, all) => {
+                    let ctx = StatementContext {
+                        calls: None,
+                        ..self.clone()
+                    };
+                    MaybeReady::pending(for_elements(
+                        ctx,
+                        Arc::clone(each),
+                        *all,
+                        arguments.to_vec(),
+                    ))
+                }
+                _ => MaybeReady::pending(self.call(callee, arguments.to_vec(), None)),
             }),
             false => row
                 .known(&asked)
@@ -203,6 +215,35 @@ impl RowCalls {
             }
         }
     }
+}
+
+/// ANY or ALL of a routine for a value and each element of an array, as one call of the row.
+async fn for_elements(
+    ctx: StatementContext,
+    each: Arc<Callee>,
+    all: bool,
+    arguments: Vec<Datum>,
+) -> Result<Datum> {
+    let [value, Datum::Array(array)] = &arguments[..] else {
+        return Ok(Datum::Null);
+    };
+    let mut answer = Datum::Bool(all);
+    for element in &array.elements {
+        ctx.cancel.check()?;
+        let found = match each.routine.strict && (value.is_null() || element.is_null()) {
+            true => Datum::Null,
+            false => {
+                ctx.call(&each, vec![value.clone(), element.clone()], None)
+                    .await?
+            }
+        };
+        match found {
+            Datum::Bool(found) if found == all => {}
+            Datum::Bool(_) => return Ok(found),
+            _ => answer = Datum::Null,
+        }
+    }
+    Ok(answer)
 }
 
 /// The value of `evaluate`, which may make calls that wait.

@@ -40,6 +40,7 @@ pub mod sql_json;
 mod statement;
 pub mod text;
 pub mod walk;
+pub mod xml;
 
 pub use change::{
     MARK, OVERRIDING_SYSTEM, OVERRIDING_USER, WITH_ELEMENT, WITH_SLICE, current_of, image_names,
@@ -48,6 +49,7 @@ pub use copy::{CopyDirection, CopyKind, CopyOptions, CopySource, CopyStatement};
 pub use cursor::{FetchCount, FetchStatement};
 pub use definition::access;
 pub use definition::collation;
+pub use definition::lesser;
 pub use definition::publication;
 pub use definition::routine::{
     CreateRoutine, Parameter, RoutineName, RoutineOption, RoutineStatement,
@@ -59,7 +61,7 @@ pub use definition::{AttributeChange, ColumnChange, DomainChange, TableChange};
 pub use definition::{CheckClause, ExclusionClause};
 pub use definition::{PartitionBound, PartitionBy};
 pub use expression::is_variadic;
-pub use expression::{FrameExclusion, SYMMETRIC, readable};
+pub use expression::{FrameExclusion, SYMMETRIC, prefixed, readable, words, words_of};
 pub use names::folded;
 pub use parser::MAX_DEPTH;
 pub use query::{Cycle, Search, Traversal};

@@ -351,6 +351,9 @@ impl Parser<'_> {
         if let Some(statement) = self.routine_statement()? {
             return Ok(statement);
         }
+        if let Some(statement) = self.lesser_statement()? {
+            return Ok(statement);
+        }
         let define = match keyword {
             K::Create => Self::create,
             K::Alter => Self::alter,

@@ -103,7 +103,7 @@ fn syntax_errors_name_the_first_word_that_does_not_fit() {
 fn what_is_not_here_yet_is_no_syntax_error() {
     for (sql, name) in [
         ("alter table t of p", "ALTER TABLE … OF"),
-        ("select xmlelement(name a)", "XMLELEMENT"),
+        ("select xmlroot(a, version '1')", "XMLROOT"),
     ] {
         let error = Statement::parse(sql).unwrap_err();
         assert_eq!(error.state, SqlState::FEATURE_NOT_SUPPORTED, "{sql}");

@@ -9,10 +9,11 @@ use crate::interval::MICROS_PER_DAY;
 use crate::packed::{self, citext::CITEXT};
 use crate::text::{FormatContext, fit_char, fit_internal_char, fit_name, fit_varchar};
 use crate::{Array, Datum, Error, Jsonb, Numeric, Result, SqlState, SqlType, json};
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// Where a cast may happen. Ordered: what is allowed implicitly is allowed everywhere.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum CastContext {
     Implicit,
     Assignment,
@@ -96,7 +97,13 @@ fn number_cast(from: &SqlType, to: &SqlType) -> Option<CastContext> {
         }
         _ if from.is_oid() && to.is_oid() => {
             let plain = matches!(from, SqlType::Oid) || matches!(to, SqlType::Oid);
-            plain.then_some(Implicit)
+            use SqlType::{Regoper, Regoperator, Regproc, Regprocedure};
+            let is_same_kind = matches!(
+                (from, to),
+                (Regproc | Regprocedure, Regproc | Regprocedure)
+                    | (Regoper | Regoperator, Regoper | Regoperator)
+            );
+            (plain || is_same_kind).then_some(Implicit)
         }
         _ => None,
     }

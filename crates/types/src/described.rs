@@ -4,7 +4,7 @@
 //! type with all types that have none of their own, and the first byte of a value tells them apart.
 
 use crate::collation::Collation;
-use crate::packed::{Kind, collated};
+use crate::packed::{Kind, collated, range};
 use crate::stored::{put_counted, take_text};
 use crate::{Datum, Error, Jsonb, Result, record};
 
@@ -12,11 +12,17 @@ use crate::{Datum, Error, Jsonb, Result, record};
 const RECORD: u8 = 0xff;
 const PACKED: u8 = 0xfe;
 const COLLATED: u8 = 0xfd;
+const MADE_RANGE: u8 = 0xfc;
 
 /// Appends a value that is not NULL.
 pub fn encode(datum: &Datum, out: &mut Vec<u8>) -> Result<()> {
     match datum {
         Datum::Jsonb(value) => value.encode(out),
+        Datum::Packed(value) if value.kind.made.is_some() => {
+            out.push(MADE_RANGE);
+            put_counted(value.kind.made.map_or("", |it| it.written).as_bytes(), out);
+            out.extend_from_slice(&value.bytes);
+        }
         Datum::Packed(value) => {
             out.push(value.kind.collation.map_or(PACKED, |_| COLLATED));
             out.extend((value.kind.oid as u16).to_be_bytes());
@@ -54,6 +60,10 @@ pub fn decode(bytes: &[u8]) -> Result<Datum> {
             collated::kind_of(collation, u16::from_be_bytes([*high, *low]).into())
                 .map(|kind| kind.datum(rest))
                 .ok_or_else(|| Error::internal("a value of an unknown type"))
+        }
+        [MADE_RANGE, rest @ ..] => {
+            let mut rest = rest;
+            Ok(range::made::read(take_text(&mut rest)?)?.datum(rest))
         }
         [RECORD, rest @ ..] => record::stored::decode_described(rest),
         _ => Jsonb::decode(bytes).map(Datum::Jsonb),

@@ -544,6 +544,9 @@ fn decode_value(reader: &mut Reader<'_, '_>, sql_type: &SqlType) -> Result<Datum
         | SqlType::Regtype
         | SqlType::Regproc
         | SqlType::Regprocedure
+        | SqlType::Regoper
+        | SqlType::Regoperator
+        | SqlType::Regdictionary
         | SqlType::Regnamespace
         | SqlType::Regrole => Datum::Oid(reader.u32()?),
         SqlType::Int2Vector | SqlType::OidVector | SqlType::Array(_) => {

@@ -35,6 +35,7 @@ pub mod tsquery;
 pub mod tsvector;
 pub mod vector;
 pub mod xid;
+pub mod xml;
 
 /// All packed types.
 pub static KINDS: &[&Kind] = &[
@@ -77,6 +78,7 @@ pub static KINDS: &[&Kind] = &[
     &tsvector::TSVECTOR,
     &vector::VECTOR,
     &xid::XID,
+    &xml::XML,
 ];
 
 /// An unpacked value. One Rust type may serve several kinds.
@@ -144,6 +146,8 @@ pub struct Kind {
     pub of_extension: bool,
     /// Of the kinds of [`collated`], which are not in [`KINDS`].
     pub collation: Option<&'static Collation>,
+    /// Of the kinds of [`range::made`], which are not there either.
+    pub made: Option<&'static range::made::MadeRange>,
     /// Checks the number in parentheses after its name, if it takes one.
     modifier: Option<fn(i64) -> Result<u32>>,
     /// Its casts from and to other types, beside those through the text form.
@@ -183,6 +187,7 @@ impl Kind {
             ordered: true,
             of_extension: false,
             collation: None,
+            made: None,
             modifier: None,
             casts: |_, _| None,
             parse: |text, kind, format| Ok(T::parse(text, kind, format)?.pack()),
@@ -344,7 +349,10 @@ impl Serialize for PackedType {
                 self.modifier,
             )
                 .serialize(serializer),
-            None => (self.kind.name, self.modifier).serialize(serializer),
+            None => {
+                let name = self.kind.made.map_or(self.kind.name, |made| made.written);
+                (name, self.modifier).serialize(serializer)
+            }
         }
     }
 }
@@ -353,6 +361,7 @@ impl<'de> Deserialize<'de> for PackedType {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (name, modifier) = <(String, Option<u32>)>::deserialize(deserializer)?;
         let kind = match name.split_once(COLLATE) {
+            _ if name.starts_with(range::made::MARK) => range::made::read(&name).ok(),
             Some((oid, written)) => {
                 let collation = Collation::read(written).map_err(serde::de::Error::custom)?;
                 oid.parse()
@@ -408,6 +417,7 @@ mod tests {
             "tsquery" => &["", "!( 'a':*B | 'b' ) <2> 'c'"],
             "tsvector" => &["", "'a':1A,5 'it''s'"],
             "vector" => &["[-2.5]", "[-1,7]", "[0]", "[0,0]", "[1e+10,1]"],
+            "xml" => &["<a b=\"&lt;\">c</a>", "text<b/>"],
             other => panic!("{other} has no samples"),
         }
     }

@@ -58,6 +58,9 @@ pub enum SqlType {
     Composite(CompositeType),
     /// One of the types of [`crate::packed`].
     Packed(PackedType),
+    Regoper,
+    Regoperator,
+    Regdictionary,
 }
 
 /// What `pg_type` says about one base type.
@@ -94,7 +97,7 @@ const fn facts(
 }
 
 /// All built-in types that are neither arrays nor packed, with no modifier.
-pub const BASE_TYPES: [SqlType; 33] = [
+pub const BASE_TYPES: [SqlType; 36] = [
     SqlType::Bool,
     SqlType::Int2,
     SqlType::Int4,
@@ -123,6 +126,9 @@ pub const BASE_TYPES: [SqlType; 33] = [
     SqlType::Regprocedure,
     SqlType::Regnamespace,
     SqlType::Regrole,
+    SqlType::Regoper,
+    SqlType::Regoperator,
+    SqlType::Regdictionary,
     SqlType::Int2Vector,
     SqlType::OidVector,
     SqlType::Unknown,
@@ -188,6 +194,11 @@ impl SqlType {
             SqlType::Regproc => facts(24, 1008, "regproc", "regproc", 4, 'N', false),
             SqlType::Regprocedure => {
                 facts(2202, 2207, "regprocedure", "regprocedure", 4, 'N', false)
+            }
+            SqlType::Regoper => facts(2203, 2208, "regoper", "regoper", 4, 'N', false),
+            SqlType::Regoperator => facts(2204, 2209, "regoperator", "regoperator", 4, 'N', false),
+            SqlType::Regdictionary => {
+                facts(3769, 3770, "regdictionary", "regdictionary", 4, 'N', false)
             }
             SqlType::Regnamespace => {
                 facts(4089, 4090, "regnamespace", "regnamespace", 4, 'N', false)
@@ -410,6 +421,9 @@ impl SqlType {
                 | SqlType::Regtype
                 | SqlType::Regproc
                 | SqlType::Regprocedure
+                | SqlType::Regoper
+                | SqlType::Regoperator
+                | SqlType::Regdictionary
                 | SqlType::Regnamespace
                 | SqlType::Regrole
         )
@@ -466,6 +480,7 @@ impl SqlType {
         match self {
             SqlType::Enum(own) => Some(own.oid()),
             SqlType::Composite(own) if !own.is_anonymous() => Some(own.oid()),
+            SqlType::Packed(own) if own.kind().made.is_some() => Some(own.kind().oid),
             SqlType::Array(element) => element.user_type(),
             _ => None,
         }

@@ -45,6 +45,11 @@ pub struct FormatContext {
 pub trait ObjectNames: std::fmt::Debug + Send + Sync {
     /// The text of a value of `regclass`, `regtype` or another of these types.
     fn show(&self, oid: u32, sql_type: &SqlType) -> String;
+
+    /// The object id of the text search configuration of this name.
+    fn search_config(&self, _name: &str) -> Option<u32> {
+        None
+    }
 }
 
 impl FormatContext {

@@ -60,6 +60,9 @@ impl SqlType {
             "regtype" => SqlType::Regtype,
             "regproc" => SqlType::Regproc,
             "regprocedure" => SqlType::Regprocedure,
+            "regoper" => SqlType::Regoper,
+            "regoperator" => SqlType::Regoperator,
+            "regdictionary" => SqlType::Regdictionary,
             "regnamespace" => SqlType::Regnamespace,
             "regrole" => SqlType::Regrole,
             "int2vector" => SqlType::Int2Vector,
@@ -69,8 +72,8 @@ impl SqlType {
             "record" => SqlType::Record,
             "bit" if modifiers.is_empty() => return BIT.declared(&[1]),
             "\"bit\"" => return BIT.declared(modifiers),
-            "xml" | "xid8" | "cid" | "tid" | "anyrange" | "anymultirange"
-            | "anycompatiblerange" | "event_trigger" => {
+            "xid8" | "cid" | "tid" | "anyrange" | "anymultirange" | "anycompatiblerange"
+            | "event_trigger" => {
                 return Err(Error::unsupported(format!("type {name}")));
             }
             _ if name.starts_with("interval ") => {
@@ -264,7 +267,7 @@ mod tests {
             state("numeric(1001)"),
             Err(SqlState::INVALID_PARAMETER_VALUE)
         );
-        assert_eq!(state("xml"), Err(SqlState::FEATURE_NOT_SUPPORTED));
+        assert_eq!(state("tid"), Err(SqlState::FEATURE_NOT_SUPPORTED));
         assert_eq!(
             state("timestamp(-1)"),
             Err(SqlState::INVALID_PARAMETER_VALUE)

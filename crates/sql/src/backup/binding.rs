@@ -224,7 +224,15 @@ impl Binding {
             let absent = || refused(SqlState::UNDEFINED_OBJECT, "does not exist");
             let found = *known.get(name).ok_or_else(absent)?;
             let types = there.named_type(*old).zip(here.named_type(found));
-            if types.is_some_and(|(then, now)| !reads(&now.sql_type, &then.sql_type)) {
+            let rows =
+                |catalog: &Catalog, oid| Some(SqlType::Composite(catalog.table(oid)?.row_type()));
+            let has_other_rows = there.may_be_column_type(*old)
+                && !rows(here, found)
+                    .zip(rows(there, *old))
+                    .is_some_and(|(now, then)| reads(&now, &then));
+            if has_other_rows
+                || types.is_some_and(|(then, now)| !reads(&now.sql_type, &then.sql_type))
+            {
                 return Err(refused(SqlState::DATATYPE_MISMATCH, "is another type now"));
             }
             // A name in a policy's subquery that its relation lacks now would mean a column of the restored table.
@@ -267,6 +275,7 @@ fn is_empty(catalog: &Catalog, database: &Database) -> bool {
     schemas.all(|it| catalog.is_temporary_schema(it.oid) || has_nothing(it))
         && database.extensions.installed.is_empty()
         && database.collations.is_empty()
+        && database.lesser.is_empty()
         && database.publications.is_empty()
 }
 
@@ -298,6 +307,9 @@ fn names(catalog: &Catalog, database: ObjectId) -> BTreeMap<ObjectId, String> {
         for it in &database.extensions.installed {
             all.insert(it.oid, format!("extension \"{}\"", it.name));
         }
+        for it in &database.lesser {
+            all.insert(it.oid, catalog.lesser_described(&[], it));
+        }
         for it in &database.collations {
             let name = within("collation", it.schema, &it.name);
             let kind = if it.is_deterministic {
@@ -322,6 +334,9 @@ fn reads(now: &SqlType, then: &SqlType) -> bool {
         (SqlType::Composite(now), SqlType::Composite(then)) => {
             let mut fields = now.fields().iter().zip(then.fields());
             now.numbers() == then.numbers() && fields.all(|(now, then)| reads(&now.1, &then.1))
+        }
+        _ if then.as_made_range().is_some() => {
+            now.as_made_range().map(|it| &it.subtype) == then.as_made_range().map(|it| &it.subtype)
         }
         _ => now == then,
     }

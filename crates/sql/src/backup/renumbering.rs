@@ -28,6 +28,9 @@ const IDS: &[&str] = &[
     "grouped_by_keys",
     "inherited",
     "known_columns",
+    "left_type",
+    "mapping",
+    "of_table",
     "owned_by",
     "owned_sequence",
     "owner",
@@ -37,9 +40,12 @@ const IDS: &[&str] = &[
     "referenced_table",
     "replaces",
     "returns",
+    "right_type",
     "role",
     "roles",
+    "source_type",
     "state",
+    "target_type",
     "type_oid",
     "withheld",
 ];
@@ -84,7 +90,7 @@ fn visit(value: &mut Value, field: &str, map: &mut Map<'_>) {
                 *value = map(id).into();
             }
         }
-        Value::String(text) if field == "Packed" => *text = in_collated_type(text, map),
+        Value::String(text) if field == "Packed" => *text = in_packed_type(text, map),
         Value::String(text) if TEXTS.contains(&field) => *text = in_sql(text, map),
         Value::Array(items) => items.iter_mut().for_each(|item| visit(item, field, map)),
         Value::Object(fields) => {
@@ -99,8 +105,8 @@ fn visit(value: &mut Value, field: &str, map: &mut Map<'_>) {
     }
 }
 
-/// Such a type is stored as its id, `collate`, and [`types::collation::Collation::written`].
-fn in_collated_type(text: &str, map: &mut Map<'_>) -> String {
+/// A collated type is stored as its id, `collate`, and [`types::collation::Collation::written`]; a user's range as `range` and its ids.
+fn in_packed_type(text: &str, map: &mut Map<'_>) -> String {
     let mut words = Vec::from_iter(text.split(' ').map(str::to_owned));
     if let [_, mark, _, id, ..] = &mut words[..]
         && mark == "collate"
@@ -108,10 +114,15 @@ fn in_collated_type(text: &str, map: &mut Map<'_>) -> String {
     {
         *id = map(old).to_string();
     }
+    if text.starts_with(types::packed::range::made::MARK) {
+        for id in words.iter_mut().skip(1).take(2) {
+            *id = user_id(id).map_or(0, &mut *map).to_string();
+        }
+    }
     words.join(" ")
 }
 
-/// Types, routines and collations have their ids in their names, and sequences stand as `'id'::regclass`.
+/// Types, routines, collations and lesser objects have their ids in their names, and sequences stand as `'id'::regclass`.
 fn in_sql(text: &str, map: &mut Map<'_>) -> String {
     // The body of a routine need not be made of tokens. Then it was not bound either.
     let tokens = tokenize(text).unwrap_or_default();
@@ -125,11 +136,12 @@ fn in_sql(text: &str, map: &mut Map<'_>) -> String {
         let id = match token.kind {
             TokenKind::QuotedName => kept_id(token.text(text).trim_matches('"')),
             TokenKind::String if is_relation() => user_id(token.text(text).trim_matches('\'')),
+            TokenKind::String => (token.text(text).strip_suffix("\"'")).and_then(kept_id),
             _ => None,
         };
-        // Either ends with the digits and a quote.
+        // Each ends with the digits and quotes.
         if let Some(id) = id.filter(|id| *id >= FIRST_USER_OBJECT_ID) {
-            let end = token.end() - 1;
+            let end = text[..token.end()].trim_end_matches(['"', '\'']).len();
             let before = text[copied..end].trim_end_matches(|c: char| c.is_ascii_digit());
             out.push_str(&format!("{before}{}", map(id)));
             copied = end;

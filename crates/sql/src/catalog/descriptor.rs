@@ -100,6 +100,8 @@ pub struct Database {
     pub extensions: super::extensions::Extensions,
     #[serde(default)]
     pub collations: Vec<super::collations::NamedCollation>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lesser: Vec<super::lesser::Lesser>,
     #[serde(default)]
     pub publications: Vec<super::publications::Publication>,
     /// Copies of the shards of its tables; `None`: as the cluster says.

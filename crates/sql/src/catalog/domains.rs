@@ -100,6 +100,13 @@ impl Catalog {
 
     /// Whether a column holds values of a type, also within arrays, records and domains.
     pub fn holds_type(&self, column: &Column, oid: ObjectId) -> bool {
+        if let Some(table) =
+            super::row_types::relation_of_rows(&column.sql_type).and_then(|it| self.table(it))
+        {
+            return table
+                .live_columns()
+                .any(|(_, field)| field.sql_type.contains(oid));
+        }
         let declared = self.type_descriptor(&column.sql_type, column.domain);
         declared.is_some_and(|own| {
             own.oid == oid || own.parts().any(|part| self.holds_type(&part, oid))

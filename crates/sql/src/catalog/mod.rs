@@ -11,6 +11,7 @@ pub mod exclusion;
 pub mod extensions;
 pub mod ids;
 pub mod inheritance;
+pub mod lesser;
 pub mod locality;
 pub(crate) mod named_types;
 pub mod partitions;
@@ -20,6 +21,7 @@ pub mod replicated;
 pub mod routines;
 pub mod row_types;
 pub mod rules;
+pub mod search;
 pub mod sequences;
 pub mod sharding;
 pub mod shared;
@@ -93,6 +95,8 @@ pub struct Catalog {
     constraint_tables: BTreeMap<ObjectId, ObjectId>,
     /// Referenced table → referencing tables.
     referencing: BTreeMap<ObjectId, Vec<ObjectId>>,
+    /// Tables whose row types are, or once were, those of columns.
+    column_types: std::collections::BTreeSet<ObjectId>,
     newest: Timestamp,
 }
 

@@ -2,7 +2,7 @@
 
 use super::Catalog;
 use super::descriptor::*;
-use super::row_types::DERIVED_ID_STEP;
+use super::row_types::{DERIVED_ID_STEP, relation_of_rows};
 use crate::context::ExprSettings;
 use std::sync::Arc;
 use types::SqlType;
@@ -156,6 +156,12 @@ impl Catalog {
                 for sql_type in table.types_mut() {
                     self.renewed(sql_type);
                 }
+                let columns = table.live_columns();
+                self.column_types
+                    .extend(columns.filter_map(|(_, it)| relation_of_rows(&it.sql_type)));
+                if self.may_be_column_type(table.oid) {
+                    self.renew_in_relations(&SqlType::Composite(table.row_type()));
+                }
             }
             Descriptor::View(view) => {
                 for (_, sql_type) in &mut view.columns {
@@ -177,23 +183,27 @@ impl Catalog {
                         renew(own, &named.sql_type);
                     }
                 }
-                for table in self.tables.values_mut() {
-                    if table.types().any(uses) {
-                        let types = Arc::make_mut(table).types_mut();
-                        types
-                            .into_iter()
-                            .for_each(|own| renew(own, &named.sql_type));
-                    }
-                }
-                for view in self.views.values_mut() {
-                    if view.columns.iter().any(|(_, sql_type)| uses(sql_type)) {
-                        let columns = &mut Arc::make_mut(view).columns;
-                        let types = columns.iter_mut().map(|(_, own)| own);
-                        types.for_each(|own| renew(own, &named.sql_type));
-                    }
+                if named.sql_type.oid() == named.oid {
+                    self.renew_in_relations(&named.sql_type);
                 }
             }
             _ => {}
+        }
+    }
+
+    fn renew_in_relations(&mut self, new: &SqlType) {
+        let uses = |sql_type: &SqlType| sql_type.contains(new.oid());
+        for table in self.tables.values_mut() {
+            if table.types().any(uses) {
+                let types = Arc::make_mut(table).types_mut();
+                types.into_iter().for_each(|own| renew(own, new));
+            }
+        }
+        for view in self.views.values_mut() {
+            if view.columns.iter().any(|(_, sql_type)| uses(sql_type)) {
+                let columns = &mut Arc::make_mut(view).columns;
+                columns.iter_mut().for_each(|(_, own)| renew(own, new));
+            }
         }
     }
 

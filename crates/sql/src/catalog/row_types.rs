@@ -17,6 +17,11 @@ pub fn row_type_oid(relation: ObjectId) -> ObjectId {
     relation + DERIVED_ID_STEP
 }
 
+/// The relation whose rows, or arrays of them, a type has as its values.
+pub fn relation_of_rows(sql_type: &SqlType) -> Option<ObjectId> {
+    sql_type.user_type()?.checked_sub(DERIVED_ID_STEP)
+}
+
 /// The type whose fields are the live ones of these columns.
 pub(crate) fn of_columns(
     oid: ObjectId,
@@ -77,6 +82,22 @@ impl Relation {
 }
 
 impl Catalog {
+    /// `false`: no column of a table has this relation's row type.
+    pub fn may_be_column_type(&self, relation: ObjectId) -> bool {
+        self.column_types.contains(&relation)
+    }
+
+    /// The columns that have a table's row type, each as its table and its position.
+    pub fn columns_of_rows(&self, table: &Table) -> impl Iterator<Item = (&Arc<Table>, usize)> {
+        let oid = table.oid;
+        self.tables(table.database).flat_map(move |holder| {
+            let own = holder
+                .live_columns()
+                .filter(move |(_, it)| relation_of_rows(&it.sql_type) == Some(oid));
+            own.map(move |(position, _)| (holder, position))
+        })
+    }
+
     /// The composite type that has this object id in `pg_class`.
     pub fn composite_of_class(&self, oid: ObjectId) -> Option<&Arc<NamedType>> {
         self.named_type(oid.checked_sub(DERIVED_ID_STEP)?)

@@ -400,6 +400,7 @@ fn built_in() -> Vec<Descriptor> {
             template,
             extensions: Default::default(),
             collations: Vec::new(),
+            lesser: Vec::new(),
             publications: Vec::new(),
             replication_factor: None,
             regions: Default::default(),

@@ -363,5 +363,5 @@ fn overload<'r>(registry: &'r Registry, name: &str, wanted: &str) -> Option<&'r 
 /// Whether values of a type mean the same without the catalog.
 fn is_plain(sql_type: &SqlType) -> bool {
     let element = sql_type.without_array();
-    !element.is_oid() && !element.is_record()
+    !element.is_oid() && !element.is_record() && !crate::query::object_names::are_read_for(element)
 }

@@ -119,6 +119,7 @@ impl DdlContext<'_> {
         let mut descriptor = super::materialized::with_table(self.catalog, descriptor);
         if let Descriptor::Table(table) = &mut descriptor {
             super::replicated::follow(self.catalog, table)?;
+            super::row_type_columns::check(self.catalog, table)?;
             super::partition::check(self.catalog, table)?;
             super::inheritance::check(table)?;
             super::sharding::check(table)?;

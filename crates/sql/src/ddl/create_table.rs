@@ -431,9 +431,6 @@ fn storable(column: &str, sql_type: SqlType) -> Result<SqlType> {
         );
         return Err(crate::query::collations::indeterminate(message));
     }
-    if sql_type.user_type() >= Some(crate::catalog::row_types::DERIVED_ID_STEP) {
-        return Err(Error::unsupported("a column of a table's row type"));
-    }
     Ok(sql_type)
 }
 

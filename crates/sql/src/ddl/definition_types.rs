@@ -7,13 +7,14 @@ use super::DdlContext;
 use crate::query::names::object_name;
 use crate::query::type_names::{kept_name, sql_type};
 use sqlparser::ast::{
-    ArrayElemTypeDef, DataType, Expr, Ident, ObjectName, ObjectNamePart, Statement, TableFactor,
-    VisitMut, VisitorMut,
+    ArrayElemTypeDef, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments,
+    Ident, ObjectName, ObjectNamePart, Statement, TableFactor, VisitMut, VisitorMut,
 };
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 use syntax::{ColumnChange, TableChange};
-use types::{Error, Result, SqlState};
+use types::packed::regconfig::REGCONFIG;
+use types::{Error, Result, SqlState, SqlType};
 
 /// A statement whose expressions may be kept, with its types bound; `None` if there is nothing to bind.
 pub(super) fn bound(d: &DdlContext<'_>, statement: &Statement) -> Option<Statement> {
@@ -81,8 +82,18 @@ impl VisitorMut for Binder<'_, '_> {
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
         match expr {
-            Expr::Cast { data_type, .. } => self.bind(data_type),
-            Expr::Function(call) => self.bind_function(&mut call.name),
+            Expr::Cast {
+                expr, data_type, ..
+            } => {
+                if let Ok(to) = sql_type(data_type) {
+                    self.bind_literal(expr, &to);
+                }
+                self.bind(data_type)
+            }
+            Expr::Function(call) => {
+                self.bind_configuration(call);
+                self.bind_function(&mut call.name)
+            }
             Expr::TypedString(typed) => self.bind(&mut typed.data_type),
             Expr::Collate { collation, .. } => {
                 if let Some(own) = super::collation::resolve(self.d, collation)
@@ -100,7 +111,49 @@ impl VisitorMut for Binder<'_, '_> {
 }
 
 impl Binder<'_, '_> {
-    /// A function of an extension gets the extension's object id, unless the name may mean a user's.
+    /// The functions of text search that take a configuration have it first.
+    fn bind_configuration(&self, call: &mut Function) {
+        let least = match object_name(&call.name).last().map(String::as_str) {
+            Some("json_to_tsvector" | "jsonb_to_tsvector" | "ts_headline") => 3,
+            Some(
+                "to_tsvector"
+                | "to_tsquery"
+                | "plainto_tsquery"
+                | "phraseto_tsquery"
+                | "websearch_to_tsquery",
+            ) => 2,
+            _ => return,
+        };
+        if let FunctionArguments::List(list) = &mut call.args
+            && list.args.len() >= least
+            && let FunctionArg::Unnamed(FunctionArgExpr::Expr(first)) = &mut list.args[0]
+        {
+            self.bind_literal(first, &REGCONFIG.sql_type());
+        }
+    }
+
+    /// A literal that names a configuration or a dictionary which is not built in gets its object id.
+    fn bind_literal(&self, literal: &mut Expr, to: &SqlType) {
+        let (catalog, settings) = (&self.d.catalog, &self.d.statement.settings);
+        let Expr::Value(value) = literal else {
+            return;
+        };
+        let found = crate::query::literals::string_value(&value.value).and_then(|text| match to {
+            SqlType::Regdictionary => catalog.resolve_dictionary(settings, text).ok(),
+            _ if REGCONFIG.is(to) => catalog.resolve_config(settings, text).ok(),
+            _ => None,
+        });
+        let name = found.and_then(|oid| {
+            let own = catalog.lesser(oid).map(|it| &it.name);
+            let name = own.or_else(|| Some(&catalog.extension(oid)?.name))?;
+            Some(kept_name(&name.replace(['\'', '\\'], "_"), oid))
+        });
+        if let Some(name) = name {
+            value.value = syntax::string_constant(name);
+        }
+    }
+
+    /// A function of an extension gets the extension's object id, and the constructor of a range its type's, unless the name may mean a user's.
     fn bind_function(&self, name: &mut ObjectName) {
         let (d, path) = (self.d, &self.d.statement.settings.search_path);
         if let Some(found) = crate::query::extension_calls::find(d.catalog, d.database, path, name)
@@ -110,6 +163,14 @@ impl Binder<'_, '_> {
             })
         {
             let kept = kept_name(&found.name, found.extension);
+            *name = vec![Ident::with_quote('"', kept.trim_matches('"'))].into();
+        } else if let Some(range) =
+            crate::query::made_ranges::constructed(d.catalog, d.database, path, name)
+            && d.catalog
+                .routines(d.database)
+                .all(|own| own.name != range.name)
+        {
+            let kept = kept_name(&range.name, range.oid);
             *name = vec![Ident::with_quote('"', kept.trim_matches('"'))].into();
         }
     }

@@ -6,6 +6,7 @@ use super::names::{object_name, simple_name};
 use super::{cleanup, rows};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
+use crate::catalog::lesser::Lesser;
 use crate::catalog::row_types::row_type_oid;
 use crate::catalog::store::{self, NameKind};
 use crate::pg_catalog::deparse;
@@ -23,6 +24,7 @@ pub(super) struct Plan {
     pub tables: BTreeSet<ObjectId>,
     pub views: BTreeSet<ObjectId>,
     pub routines: BTreeSet<ObjectId>,
+    pub lesser: BTreeSet<ObjectId>,
     sequences: BTreeSet<ObjectId>,
     /// (referencing table, constraint name).
     foreign_keys: BTreeSet<(ObjectId, String)>,
@@ -671,6 +673,12 @@ pub(super) async fn remove_schema(
         .cloned()
         .collect();
     plan.add_routines(d, &format!("schema {name}"), |it| it.schema == schema.oid);
+    let of_tables = |it: &Lesser| {
+        (it.statistics()).is_some_and(|it| tables.iter().any(|own| own.oid == it.of_table))
+    };
+    plan.add_lesser(d, &format!("schema {name}"), |it| {
+        it.schema == schema.oid && !of_tables(it)
+    });
     let mut of_types = super::drop_type::OfTypes::default();
     for extension in d
         .catalog

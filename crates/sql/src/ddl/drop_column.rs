@@ -34,6 +34,8 @@ pub(super) async fn drop_column(
     };
     let what = format!("column {name} of table {}", table.name);
     let mut plan = super::drop::Plan::default();
+    plan.lesser
+        .extend(super::lesser::statistics::of_column(d, &table, position));
     for view in views_of_column(d, &table, position)? {
         plan.add_view(d, &view, &what);
     }

@@ -100,7 +100,7 @@ impl OfTypes {
         self.add_users(d, named.oid, Some(named), &depended, plan)
     }
 
-    /// The same for a type or a routine, which the texts of definitions name alike.
+    /// The same for a type, a routine or a lesser object, which the texts of definitions name alike.
     pub(super) fn add_users(
         &mut self,
         d: &DdlContext<'_>,
@@ -123,12 +123,17 @@ impl OfTypes {
             !column.dropped && is_collated(&column.sql_type)
                 || named.is_some_and(|named| column.is_of(named))
         };
-        let uses = |text: &str| mentions(text, oid);
+        let with_cast = super::routine::kept_calls::texts_with_cast(d, oid)?;
+        let uses = |text: &str| mentions(text, oid) || with_cast.contains(text);
         let listed = named.map(NamedType::type_oids);
         plan.add_routines(d, depended, |it| {
             it.types()
                 .any(|own| listed.is_some_and(|(one, array)| own == one || own == array))
                 || it.texts().any(|text| uses(text))
+        });
+        plan.add_lesser(d, depended, |it| {
+            let is_type = |own: u32| listed.is_some_and(|(one, array)| own == one || own == array);
+            it.needs().into_iter().any(|own| own == oid || is_type(own))
         });
         for other in d.catalog.named_types(d.database) {
             if self.named.contains(&other.oid) || self.types.contains(&other.oid) {
@@ -257,9 +262,15 @@ impl OfTypes {
             d.put_table(changed)?;
         }
         for (table, oid) in self.indexes {
-            drop_secondary_index(d, table, oid, true).await?;
+            // It may have needed something else that has gone, too.
+            if d.catalog.table_of_index(oid).is_some() {
+                drop_secondary_index(d, table, oid, true).await?;
+            }
         }
         for (table, name) in self.columns {
+            if d.catalog.table(table).is_none() {
+                continue;
+            }
             d.lock_table(table).await?;
             // Another column that went may have taken it along.
             drop_column(d, table, &name, true, true).await?;

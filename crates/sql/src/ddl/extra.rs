@@ -28,6 +28,7 @@ pub async fn execute(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Resu
 async fn run(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Result<String> {
     let tag = match statement {
         ExtraStatement::Routine(statement) => return super::routine::execute(d, statement).await,
+        ExtraStatement::Lesser(it) => return Box::pin(super::lesser::execute(d, it)).await,
         ExtraStatement::Trigger(statement) => super::trigger::execute(d, statement).await?,
         ExtraStatement::Rule(it) => Box::pin(super::rule::execute(d, it)).await?,
         ExtraStatement::Collation(it) => Box::pin(super::collation::execute(d, it)).await?,
@@ -83,6 +84,9 @@ async fn run(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Result<Strin
         }
         ExtraStatement::CreateComposite { name, attributes } => {
             super::composite::create(d, name, attributes).await?
+        }
+        ExtraStatement::CreateRange { name, options } => {
+            super::range_type::create(d, name, options).await?
         }
         ExtraStatement::CreateDomain { name, value } => {
             super::domain::create(d, name, value).await?

@@ -52,6 +52,7 @@ mod inheritance;
 mod inverted;
 mod kept_expression;
 mod large_objects;
+mod lesser;
 mod like;
 mod locality;
 pub(crate) mod materialized;
@@ -62,12 +63,14 @@ mod new_rows;
 pub(crate) mod online;
 mod partition;
 mod publication;
+mod range_type;
 mod regions;
 mod rename;
 pub(crate) mod replicated;
 mod rewrite;
 mod role;
 mod routine;
+mod row_type_columns;
 mod rows;
 mod rule;
 mod sagas;
@@ -115,7 +118,6 @@ pub fn is_ddl(statement: &Statement) -> bool {
             | Statement::CreateType { .. }
             | Statement::CreatePolicy(_)
             | Statement::CreateServer(_)
-            | Statement::CreateOperator(_)
             | Statement::AlterTable(_)
             | Statement::AlterView { .. }
             | Statement::AlterSchema(_)
@@ -216,7 +218,6 @@ async fn run(statement: &Statement, d: &mut DdlContext<'_>) -> Result<String> {
         // Read by `extra`.
         Statement::AlterType(_) => return Err(Error::unsupported("this form of ALTER TYPE")),
         Statement::CreateServer(_) => return Err(Error::unsupported("CREATE SERVER")),
-        Statement::CreateOperator(_) => return Err(Error::unsupported("CREATE OPERATOR")),
 
         other => {
             let text = other.to_string();

@@ -173,6 +173,10 @@ pub(super) async fn alter_type(
                 named.sql_type = SqlType::Enum(own.renamed(&named.name));
             } else if named.class_oid().is_some() {
                 named.sql_type = super::composite::type_of(&named, named.sql_type.array_oid());
+            } else if let (Some(made), None) = (named.sql_type.as_made_range(), &named.domain) {
+                let array_oid = named.sql_type.array_oid();
+                named.sql_type =
+                    SqlType::made_range(named.oid, array_oid, &named.name, &made.subtype)?;
             }
         }
         TypeChange::SetSchema(schema) => {

@@ -108,7 +108,7 @@ pub(super) fn join_columns<'a>(columns: impl IntoIterator<Item = &'a str>) -> St
 }
 
 /// Appends 1, 2, … to the label until the name is free.
-fn choose(
+pub(super) fn choose(
     first: &str,
     second: Option<&str>,
     label: &str,

@@ -163,6 +163,7 @@ pub(super) async fn make_database(
         template: false,
         extensions: Default::default(),
         collations: Vec::new(),
+        lesser: Vec::new(),
         publications: Vec::new(),
         replication_factor: None,
         regions: Default::default(),

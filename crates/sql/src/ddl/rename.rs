@@ -62,6 +62,7 @@ pub(super) async fn rename_column(
     if let Some(materialized) = &mut changed.materialized {
         rename_output(&mut materialized.view, position, &new)?;
     }
+    super::lesser::statistics::rename_column(d, table, position, &new).await?;
     view_text::rename_column(d, table, position, changed).await
 }
 

@@ -285,7 +285,7 @@ impl Scalar {
 /// A cast; NULL stays NULL. The ones that point statements make often go without the settings.
 pub fn convert(value: Datum, cast: &CastUdf, ctx: &StatementContext) -> Result<Datum> {
     match (&value, &cast.to) {
-        _ if cast.rules.is_some() => cast.convert(&value, ctx),
+        _ if cast.rules.is_some() || cast.conversion.is_some() => cast.convert(&value, ctx),
         (Datum::Null, _) | (Datum::Numeric(_), SqlType::Numeric(None)) => Ok(value),
         // Sums and products take integers as numerics that have digits for all of them.
         (Datum::Int4(v), SqlType::Numeric(None | Some((10.., 0)))) => {

@@ -310,7 +310,7 @@ pub(super) fn plan_one(
         for (set, position) in left {
             if let SetValue::Joined { column, cast } = &mut sets[set].1 {
                 let found = &query.columns[*column].sql_type;
-                *cast = assignment_cast(found, &table.columns[position])?;
+                *cast = assignment_cast(planner, found, &table.columns[position])?;
             }
         }
         match identity {

@@ -176,7 +176,7 @@ pub fn plan(
                         if !analyzed.has_sets() {
                             return Err(refusal);
                         }
-                        plan_query(analyzed, to, declared, &mut tables)?
+                        plan_query(planner, analyzed, to, declared, &mut tables)?
                     }
                     (planned, _) => Source::Values(planned?),
                 }
@@ -191,7 +191,7 @@ pub fn plan(
                     columns: &columns,
                     overriding,
                 };
-                plan_query(analyzed, to, declared, &mut tables)?
+                plan_query(planner, analyzed, to, declared, &mut tables)?
             }
         },
     };
@@ -420,7 +420,7 @@ fn plan_values(
                         columns: &[*position],
                         ..to
                     };
-                    let source = plan_query(analyzed, to, declared, tables)?;
+                    let source = plan_query(planner, analyzed, to, declared, tables)?;
                     values.push(Given::Query(Box::new(source)));
                 }
             }
@@ -431,6 +431,7 @@ fn plan_values(
 }
 
 fn plan_query(
+    planner: &Planner<'_>,
     analyzed: AnalyzedQuery,
     to: Destination<'_>,
     declared: &mut Vec<Option<SqlType>>,
@@ -451,7 +452,7 @@ fn plan_query(
                     !column.sql_type.uncollated().is_string(),
                 )))
             } else {
-                assignment_cast(&found.sql_type, column)?
+                assignment_cast(planner, &found.sql_type, column)?
             },
         );
     }
@@ -475,12 +476,16 @@ fn is_literal(query: &AnalyzedQuery, column: usize) -> bool {
 
 /// How a query's column becomes a table's.
 pub fn assignment_cast(
+    planner: &Planner<'_>,
     from: &SqlType,
     column: &crate::catalog::descriptor::Column,
 ) -> Result<Option<Arc<CastUdf>>> {
     let to = &column.sql_type;
     if from.same_base(to) {
         return Ok(remaining_cast(from, to));
+    }
+    if let Some(cast) = planner.user_assignment(from, to)? {
+        return Ok(Some(Arc::new(cast)));
     }
     if !can_cast(from, to, CastContext::Assignment) {
         return Err(type_mismatch(&column.name, to, from));

@@ -56,7 +56,11 @@ impl RowValues {
         for (name, column) in names.iter().zip(found.query.columns.iter()) {
             let position = target_column(table, name)?;
             super::change::refuse_update(table, position)?;
-            casts.push(assignment_cast(&column.sql_type, &table.columns[position])?);
+            casts.push(assignment_cast(
+                planner,
+                &column.sql_type,
+                &table.columns[position],
+            )?);
             positions.push(position);
         }
         Ok(Some(RowValues {

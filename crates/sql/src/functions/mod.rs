@@ -45,9 +45,11 @@ pub mod triggers;
 mod truth;
 mod typed;
 mod unicode;
+pub(crate) mod xml;
 
 pub(crate) use enums::ENUM_RANGE;
 pub(crate) use json::to_jsonb;
+pub(crate) use packed::search::has_stop_words;
 
 use crate::context::StatementContext;
 use datafusion::arrow::array::ArrayRef;
@@ -218,6 +220,7 @@ impl Registry {
         catalog_functions::register(&mut registry);
         packed::register(&mut registry);
         unicode::register(&mut registry);
+        xml::register(&mut registry);
         partitions::register(&mut registry);
         streams::register(&mut registry);
         streams::register_differences(&mut registry);

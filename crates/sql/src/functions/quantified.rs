@@ -39,18 +39,29 @@ fn overloads(name: &str) -> impl Iterator<Item = &'static ScalarFunction> {
 }
 
 fn evaluate(context: &StatementContext, args: &[Datum]) -> Result<Datum> {
+    let operator = overloads(text(args, 2)?).nth(int4(args, 3)? as usize);
+    let operator = operator.ok_or_else(|| Error::internal("an operator is gone"))?;
+    let call = |pair: &[Datum]| operator.call(context, pair);
+    decided(context, args, boolean(args, 4)?, operator.strict, call)
+}
+
+/// ANY or ALL of an operator. `args` begin with the value and the array.
+pub(crate) fn decided(
+    context: &StatementContext,
+    args: &[Datum],
+    all: bool,
+    is_strict: bool,
+    operator: impl Fn(&[Datum]) -> Result<Datum>,
+) -> Result<Datum> {
     let [value, Datum::Array(array), ..] = args else {
         return Ok(Datum::Null);
     };
-    let operator = overloads(text(args, 2)?).nth(int4(args, 3)? as usize);
-    let operator = operator.ok_or_else(|| Error::internal("an operator is gone"))?;
-    let all = boolean(args, 4)?;
     let mut answer = Datum::Bool(all);
     for element in &array.elements {
         context.cancel.check()?;
-        let found = match operator.strict && (value.is_null() || element.is_null()) {
+        let found = match is_strict && (value.is_null() || element.is_null()) {
             true => Datum::Null,
-            false => operator.call(context, &[value.clone(), element.clone()])?,
+            false => operator(&[value.clone(), element.clone()])?,
         };
         match found {
             Datum::Bool(found) if found == all => {}

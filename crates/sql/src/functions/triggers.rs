@@ -2,11 +2,11 @@
 //! All are for BEFORE … FOR EACH ROW.
 
 use super::define::{format_context, invalid};
-use super::packed::search::words;
+use super::packed::search::{Config, words};
 use crate::catalog::Catalog;
 use crate::catalog::routines::Trigger;
 use crate::context::StatementContext;
-use types::packed::regconfig::{REGCONFIG, SearchConfig};
+use types::packed::regconfig::{ConfigId, REGCONFIG};
 use types::packed::{Value, tsvector::TSVECTOR};
 use types::routine::Timing;
 use types::{Datum, Error, FormatContext, Record, Result, SqlState, SqlType};
@@ -27,12 +27,18 @@ static ALL: [BuiltInTrigger; 3] = [
     BuiltInTrigger {
         oid: 3752,
         name: "tsvector_update_trigger",
-        run: |arguments, new, _, _| with_vector(arguments, new, SearchConfig::named),
+        run: |arguments, new, _, context| {
+            with_vector(arguments, new, |name| Config::named(context, name))
+        },
     },
     BuiltInTrigger {
         oid: 3753,
         name: "tsvector_update_trigger_column",
-        run: |arguments, new, _, _| with_vector(arguments, new, |name| config_in(new, name)),
+        run: |arguments, new, _, context| {
+            with_vector(arguments, new, |name| {
+                Config::of(context, config_in(new, name)?)
+            })
+        },
     },
 ];
 
@@ -131,20 +137,20 @@ fn column(row: &Record, name: &str, kind: &str, fits: fn(&SqlType) -> bool) -> R
     }
 }
 
-fn config_in(row: &Record, name: &str) -> Result<SearchConfig> {
+fn config_in(row: &Record, name: &str) -> Result<ConfigId> {
     match &row.values[column(row, name, "regconfig", |own| REGCONFIG.is(own))?] {
         Datum::Null => Err(Error::new(
             SqlState::NULL_VALUE_NOT_ALLOWED,
             format!("configuration column \"{name}\" must not be null"),
         )),
-        value => SearchConfig::unpack(value),
+        value => ConfigId::unpack(value),
     }
 }
 
-fn with_vector(
+fn with_vector<'c>(
     arguments: &[String],
     new: &Record,
-    config: impl Fn(&str) -> Result<SearchConfig>,
+    config: impl Fn(&str) -> Result<Config<'c>>,
 ) -> Result<Datum> {
     let [target, named, sources @ ..] = arguments else {
         return Err(invalid(

@@ -77,11 +77,12 @@ plain!(packed::macaddr8::MacAddress8, unpack, pack);
 plain!(packed::money::Money, unpack, pack);
 plain!(packed::multirange::Multirange, ranges, pack);
 plain!(packed::range::Range, unpack, pack);
-plain!(packed::regconfig::SearchConfig, unpack, pack);
+plain!(packed::regconfig::ConfigId, unpack, pack);
 plain!(packed::timetz::TimeTz, unpack, pack);
 plain!(packed::tsquery::TsQuery, unpack, pack);
 plain!(packed::tsvector::TsVector, unpack, pack);
 plain!(packed::vector::Vector, unpack, pack);
+plain!(packed::xml::Xml, unpack, pack);
 
 fn unpack<T: Value>(args: &[Datum], index: usize) -> Result<T> {
     T::unpack(Argument::read(args, index)?)

@@ -100,6 +100,14 @@ pub fn pg_description(ctx: &StatementContext) -> Result<Vec<Row>> {
             &collation.comment,
         )?;
     }
+    for own in ctx.catalog.lesser_objects(database) {
+        add(
+            own.oid,
+            super::lesser::class_of(own.kind()).0,
+            0,
+            &own.comment,
+        )?;
+    }
     for extension in super::extensions::installed(ctx) {
         add(
             extension.oid,
@@ -122,6 +130,7 @@ pub fn pg_depend(ctx: &StatementContext) -> Result<Vec<Row>> {
     super::routines::add_dependencies(ctx, &mut out)?;
     super::extensions::dependencies(ctx, &mut out)?;
     super::rules::dependencies(ctx, &mut out)?;
+    super::lesser::dependencies(ctx, &mut out)?;
     let database = database(ctx);
     for view in ctx.catalog.views(database) {
         view_dependencies(ctx, view, &mut out)?;

@@ -179,6 +179,9 @@ pub(super) fn type_name(sql_type: &SqlType) -> String {
         SqlType::Array(element) => format!("{}[]", type_name(element)),
         SqlType::Enum(own) => type_names::kept_name(own.name(), own.oid()),
         SqlType::Composite(own) => type_names::kept_name(own.name(), own.oid()),
+        SqlType::Packed(own) if own.kind().made.is_some() => {
+            type_names::kept_name(own.kind().name, own.kind().oid)
+        }
         SqlType::Packed(own) if own.kind().of_extension => {
             let modifier = own.modifier.map(|modifier| format!("({modifier})"));
             type_names::kept_name(own.kind().name, own.kind().oid) + &modifier.unwrap_or_default()
@@ -282,6 +285,7 @@ impl Writer<'_> {
                 Part::new(Kind::Simple, quote_ident(&name), column)
             }
             Expr::Value(value) => match &value.value {
+                _ if syntax::words_of(expression).is_some() => return None,
                 Value::Number(digits, _) => match digits.parse::<i64>() {
                     Ok(n) if i32::try_from(n).is_ok() => simple(digits.clone(), SqlType::Int4),
                     Ok(_) => Part::constant(digits, &SqlType::Int8),

@@ -67,7 +67,7 @@ pub fn indexes(table: &Table) -> Vec<IndexView<'_>> {
 }
 
 /// The default B-tree operator class of a type.
-fn operator_class(sql_type: &SqlType) -> u32 {
+pub(super) fn operator_class(sql_type: &SqlType) -> u32 {
     match sql_type {
         SqlType::Bool => 10003,
         SqlType::Int2 => 1979,

@@ -15,6 +15,7 @@ pub(crate) mod grants;
 pub mod indexes;
 mod information_schema;
 pub mod keywords;
+pub(crate) mod lesser;
 pub mod names;
 pub mod operator_classes;
 pub mod partitions;
@@ -25,6 +26,7 @@ mod roles;
 pub mod routine_text;
 pub mod routines;
 pub(crate) mod rules;
+pub(crate) mod search;
 pub(crate) mod server;
 mod session;
 mod shard_views;
@@ -116,6 +118,7 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
         partitions::pg_partitioned_table,
     ),
     ("pg_catalog", "pg_enum", user_types::pg_enum),
+    ("pg_catalog", "pg_range", user_types::pg_range),
     ("pg_catalog", "pg_proc", routines::pg_proc),
     ("pg_catalog", "pg_aggregate", routines::pg_aggregate),
     ("pg_catalog", "pg_trigger", routines::pg_trigger),
@@ -215,6 +218,14 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ),
     ("pg_catalog", "pg_shdescription", server::pg_shdescription),
     ("pg_catalog", "pg_collation", collations::pg_collation),
+    ("pg_catalog", "pg_operator", lesser::pg_operator),
+    ("pg_catalog", "pg_cast", lesser::pg_cast),
+    ("pg_catalog", "pg_statistic_ext", lesser::pg_statistic_ext),
+    ("pg_catalog", "pg_ts_config", search::pg_ts_config),
+    ("pg_catalog", "pg_ts_config_map", search::pg_ts_config_map),
+    ("pg_catalog", "pg_ts_dict", search::pg_ts_dict),
+    ("pg_catalog", "pg_ts_parser", search::pg_ts_parser),
+    ("pg_catalog", "pg_ts_template", search::pg_ts_template),
     ("pg_catalog", "pg_extension", extensions::pg_extension),
     (
         "pg_catalog",

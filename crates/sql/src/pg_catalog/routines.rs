@@ -286,12 +286,12 @@ pub(super) fn add_dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> 
         }
     }
     for (class, caller, text) in callers {
-        for needed in text
-            .split('"')
-            .filter_map(kept_id)
-            .filter(|it| catalog.routine(*it).is_some())
-        {
-            add(class, caller, PG_PROC, needed)?;
+        for needed in text.split('"').filter_map(kept_id) {
+            if catalog.routine(needed).is_some() {
+                add(class, caller, PG_PROC, needed)?;
+            } else if let Some(own) = catalog.lesser(needed) {
+                add(class, caller, super::lesser::class_of(own.kind()).0, needed)?;
+            }
         }
     }
     catalog

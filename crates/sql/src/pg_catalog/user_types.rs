@@ -5,6 +5,7 @@ use super::relations::database;
 use super::relations::{PG_CLASS, PG_TYPE};
 use super::value::{bool, character, oid, text};
 use crate::catalog::descriptor::NamedType;
+use crate::catalog::row_types::relation_of_rows;
 use crate::context::StatementContext;
 use types::{Datum, Result, Row, SqlType};
 
@@ -13,6 +14,7 @@ const ENUM_FUNCTIONS: [u32; 4] = [3506, 3507, 3532, 3533];
 const ARRAY_FUNCTIONS: [u32; 4] = [750, 751, 2400, 2401];
 const RECORD_FUNCTIONS: [u32; 4] = [2290, 2291, 2402, 2403];
 const DOMAIN_FUNCTIONS: [u32; 4] = [2597, 0, 2598, 0];
+const RANGE_FUNCTIONS: [u32; 4] = [3834, 3835, 3836, 3837];
 const ARRAY_TYPANALYZE: u32 = 3816;
 const ARRAY_SUBSCRIPT_HANDLER: u32 = 6179;
 
@@ -40,6 +42,7 @@ pub fn pg_type(ctx: &StatementContext) -> Result<Vec<Row>> {
             _ if named.domain.is_some() => ('d', DOMAIN_FUNCTIONS),
             SqlType::Enum(_) => ('e', ENUM_FUNCTIONS),
             SqlType::Composite(_) => ('c', RECORD_FUNCTIONS),
+            range if range.as_made_range().is_some() => ('r', RANGE_FUNCTIONS),
             _ => ('b', [0; 4]),
         };
         let mut row = type_row(&named, &named.sql_type, functions);
@@ -97,7 +100,7 @@ fn type_row(
     row
 }
 
-/// Rows of `pg_depend` from types to those that they are made of, by which pg_dump orders them.
+/// Rows of `pg_depend` from types and tables to the types that they are made of, by which pg_dump orders them.
 pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Result<()> {
     let mut add = |class, object, on, kind| {
         out.push(&[
@@ -127,7 +130,44 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
             }
         }
     }
+    for table in ctx.catalog.tables(database(ctx)) {
+        for held in table
+            .live_columns()
+            .filter_map(|(_, it)| relation_of_rows(&it.sql_type))
+        {
+            out.push(&[
+                ("classid", oid(PG_CLASS)),
+                ("objid", oid(table.oid)),
+                ("refclassid", oid(PG_CLASS)),
+                ("refobjid", oid(held)),
+                ("deptype", character('n')),
+            ])?;
+        }
+    }
     Ok(())
+}
+
+/// Those that users made have no multirange types.
+pub fn pg_range(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_range")?;
+    out.rows = definitions::pg_range(ctx)?;
+    for named in ctx.catalog.named_types(database(ctx)) {
+        if let (Some(made), None) = (named.sql_type.as_made_range(), &named.domain) {
+            out.push(&[
+                ("rngtypid", oid(named.oid)),
+                ("rngsubtype", oid(made.subtype.oid())),
+                (
+                    "rngcollation",
+                    oid(crate::catalog::collations::collation_oid(&made.subtype)),
+                ),
+                (
+                    "rngsubopc",
+                    oid(super::indexes::operator_class(&made.subtype)),
+                ),
+            ])?;
+        }
+    }
+    Ok(out.rows)
 }
 
 pub fn pg_enum(ctx: &StatementContext) -> Result<Vec<Row>> {

@@ -6,7 +6,7 @@
 //! comes out needs no further coercion, so the direct road can compile it as it stands.
 
 use super::casts::{cast_expr, format_context, is_read_by_the_clock};
-use super::coerce::{CastContext, can_cast};
+use super::coerce::CastContext;
 use super::outer_aggregates::MovedOut;
 use super::permission::Permission;
 use super::planner::{Locking, Planner};
@@ -69,6 +69,8 @@ pub(crate) struct CommonTable {
 pub(crate) struct Binder<'p> {
     pub planner: &'p Planner<'p>,
     pub permission: Permission<'p>,
+    /// Those of the database, for its operators and casts.
+    pub lesser: &'p [crate::catalog::lesser::Lesser],
     parameters: Vec<Option<SqlType>>,
     /// The numbers of those that were met.
     used_parameters: BTreeSet<usize>,
@@ -116,6 +118,7 @@ impl<'p> Binder<'p> {
         Binder {
             planner,
             permission: Permission::new(planner),
+            lesser: planner.catalog.lesser_objects(planner.database),
             parameters,
             used_parameters: BTreeSet::new(),
             tables: Vec::new(),
@@ -174,7 +177,7 @@ impl<'p> Binder<'p> {
         )?;
         match target {
             Some((to, context)) => {
-                if typed.is_unknown() || can_cast(&typed.ty, to, context) {
+                if typed.is_unknown() || self.can_cast(&typed.ty, to, context) {
                     self.coerce(typed, to, context == CastContext::Explicit)
                 } else {
                     Ok(typed)
@@ -286,6 +289,19 @@ impl<'p> Binder<'p> {
     /// The value converted to `to`, which the caller has found to be allowed. Unknown literals are
     /// read as `to`, with PostgreSQL's error if they do not look like one.
     pub fn coerce(&mut self, typed: Typed, to: &SqlType, explicit: bool) -> Result<Typed> {
+        match self.user_cast(&typed.ty, to, super::casts::cast_context(explicit)) {
+            Some(cast) => self.apply_cast(cast, typed, to, explicit),
+            None => self.coerce_built_in(typed, to, explicit),
+        }
+    }
+
+    /// The same without the casts of users.
+    pub(super) fn coerce_built_in(
+        &mut self,
+        typed: Typed,
+        to: &SqlType,
+        explicit: bool,
+    ) -> Result<Typed> {
         if !typed.is_unknown() {
             if matches!(to, SqlType::Numeric(None)) {
                 // An unconstrained numeric keeps the scale of what it is made from.
@@ -423,7 +439,7 @@ impl<'p> Binder<'p> {
         to: &SqlType,
         mismatch: impl FnOnce(&SqlType) -> Error,
     ) -> Result<Typed> {
-        if can_cast(&typed.ty, to, CastContext::Implicit) {
+        if self.can_cast(&typed.ty, to, CastContext::Implicit) {
             self.coerce(typed, to, false)
         } else {
             Err(mismatch(&typed.ty))
@@ -457,6 +473,7 @@ fn reads_settings(from: &SqlType, to: &SqlType) -> bool {
     let stable = |t: &SqlType| {
         matches!(t, SqlType::TimestampTz(_))
             || t.is_oid()
+            || super::object_names::are_read_for(t)
             || t.is_array()
             || super::casts::holds_times(t)
     };

@@ -5,7 +5,7 @@ use super::coerce::{CastContext, can_cast, numeric_of, numeric_shape};
 use super::expressions::Site;
 use super::functions::FunctionUdf;
 use super::names::object_name;
-use super::overload::{choose, undefined_function};
+use super::overload::undefined_function;
 use super::scope::Typed;
 use crate::cluster::actions::Action;
 use crate::functions::{ArgType, ReturnType, ScalarFunction};
@@ -118,6 +118,9 @@ impl Binder<'_> {
         if let Some(form) = syntax::sql_json::Form::of(function) {
             return self.json_form(Some(function), &form, site);
         }
+        if let Some(form) = syntax::xml::XmlForm::of(function) {
+            return self.xml_form(form, site);
+        }
         if let Some(value) = self.routine_in_expression(function, site)? {
             return Ok(value);
         }
@@ -127,12 +130,18 @@ impl Binder<'_> {
         if let Some(value) = self.extension_in_expression(function, site)? {
             return Ok(value);
         }
+        if let Some(value) = self.range_constructor(function, site)? {
+            return Ok(value);
+        }
         if let Some(ordered) = super::named_arguments::in_order(function)? {
             return self.function(&ordered, site);
         }
         let call = parts(function)?;
         if call.name == "row" {
             return self.row(&call.arguments, None, site);
+        }
+        if call.name == "xmlagg" {
+            return self.xml_aggregate(function, site);
         }
         if function.over.is_some() {
             return self.window_call(function, &call, site);
@@ -336,7 +345,8 @@ impl Binder<'_> {
         }
         let registry = self.planner.registry.clone();
         let types: Vec<SqlType> = arguments.iter().map(|a| a.ty.clone()).collect();
-        let overloads = registry.overloads(name);
+        let overloads =
+            &*super::made_ranges::with_made_range(registry.overloads(name).into(), &types);
         // There is no cast from smallint to boolean, and a function of integers.
         if let ("bool", [argument]) = (name, arguments.as_slice())
             && argument.ty == SqlType::Int2
@@ -358,8 +368,9 @@ impl Binder<'_> {
         {
             return self.coerce(argument.clone(), &to, true);
         }
-        let chosen =
-            choose(overloads, &types, false)?.ok_or_else(|| undefined_function(name, &types))?;
+        let chosen = self
+            .choose(overloads, &types, false)?
+            .ok_or_else(|| undefined_function(name, &types))?;
         let returns = match &chosen.returns {
             SqlType::Numeric(None) => rounded_type(name, &chosen.arguments, &arguments),
             other => other.clone(),

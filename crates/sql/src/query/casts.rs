@@ -24,6 +24,7 @@ use datafusion::logical_expr::{
 };
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
+use types::packed::regconfig::REGCONFIG;
 use types::text::FormatContext;
 use types::{Datum, Result, SqlType, TimeZone};
 
@@ -90,6 +91,8 @@ pub struct CastUdf {
     pub explicit: bool,
     /// What the value must meet, NULL too.
     pub rules: Option<Arc<DomainRules>>,
+    /// What takes the place of the built-in conversion in [`CastUdf::convert`]. No plan has such a one.
+    pub conversion: Option<Arc<super::user_casts::Conversion>>,
     name: String,
     signature: Signature,
 }
@@ -215,6 +218,7 @@ impl CastUdf {
             to,
             explicit,
             rules: None,
+            conversion: None,
             signature: Signature::any(1, volatility),
         }
     }
@@ -248,6 +252,9 @@ impl CastUdf {
 
     /// Converts one value; what the direct road calls.
     pub fn convert(&self, value: &Datum, context: &StatementContext) -> Result<Datum> {
+        if let Some(conversion) = &self.conversion {
+            return conversion.0.eval(&[], std::slice::from_ref(value), context);
+        }
         if let Some(rules) = &self.rules {
             return rules.check(value, context).map(|()| value.clone());
         }
@@ -387,7 +394,9 @@ pub fn cast_datum(
             }
             Ok(Datum::Array(Arc::new(converted)))
         }
-        Datum::Array(_) | Datum::Record(_) if to.uncollated().is_string() => {
+        _ if to.uncollated().is_string()
+            && (matches!(value, Datum::Array(_) | Datum::Record(_)) || REGCONFIG.is(from)) =>
+        {
             let text = value.to_text(from, &format_with_names(context));
             let text = Datum::Text(text.into());
             types::cast::cast(text, &SqlType::Text, to, cast_context(explicit), format)
@@ -414,7 +423,7 @@ pub fn cast_datum(
 }
 
 /// Implicit conversions that reach this point were allowed by the binder.
-fn cast_context(explicit: bool) -> CastContext {
+pub(super) fn cast_context(explicit: bool) -> CastContext {
     if explicit {
         CastContext::Explicit
     } else {

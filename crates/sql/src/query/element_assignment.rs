@@ -1,7 +1,6 @@
 //! `SET a[1] = v`: the parser makes it `SET a = `[`syntax::WITH_ELEMENT`]`(a, v, 1)`, which is bound here.
 
 use super::binder::Binder;
-use super::coerce::can_cast;
 use super::scope::Typed;
 use crate::functions::forms::{WITH_ELEMENT, WITH_MEMBER, WITH_SLICE};
 use types::cast::CastContext;
@@ -65,7 +64,7 @@ impl Binder<'_> {
     }
 
     fn assigned(&mut self, value: Typed, to: &SqlType) -> Result<Typed> {
-        if !can_cast(&value.ty, to, CastContext::Assignment) {
+        if !self.can_cast(&value.ty, to, CastContext::Assignment) {
             let (to, own) = (to.bare_name(), value.ty.bare_name());
             return Err(Error::new(
                 SqlState::DATATYPE_MISMATCH,

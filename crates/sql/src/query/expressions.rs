@@ -1,7 +1,7 @@
 //! Binding of expressions.
 
 use super::binder::{Binder, literal, unnested};
-use super::coerce::{CastContext, can_cast};
+use super::coerce::CastContext;
 use super::interval_fields::Cut;
 use super::literals::{string_value, text_literal, unknown_text};
 use super::names::fold;
@@ -111,7 +111,7 @@ impl Binder<'_> {
         self.boolean(typed, what)
     }
 
-    fn boolean(&mut self, typed: Typed, what: &str) -> Result<Expr> {
+    pub(super) fn boolean(&mut self, typed: Typed, what: &str) -> Result<Expr> {
         let typed = self.implicit(typed, &SqlType::Bool, |found| {
             Error::new(
                 SqlState::DATATYPE_MISMATCH,
@@ -514,7 +514,7 @@ impl Binder<'_> {
     }
 
     pub fn explicit(&mut self, value: Typed, to: &SqlType) -> Result<Typed> {
-        if !can_cast(&value.ty, to, CastContext::Explicit) {
+        if !self.can_cast(&value.ty, to, CastContext::Explicit) {
             return Err(Error::new(
                 SqlState::CANNOT_COERCE,
                 format!(

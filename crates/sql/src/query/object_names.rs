@@ -3,8 +3,10 @@
 use crate::catalog::Catalog;
 use crate::context::ExprSettings;
 use crate::ddl::quote_ident;
-use crate::pg_catalog::{function_names, type_names};
+use crate::pg_catalog::{function_names, lesser, type_names};
 use std::sync::Arc;
+use types::packed::Value;
+use types::packed::regconfig::{ConfigId, REGCONFIG};
 use types::{Datum, Error, FormatContext, Result, SqlState, SqlType};
 
 /// Shown for object id 0, as PostgreSQL does.
@@ -14,7 +16,7 @@ const NO_OBJECT: &str = "-";
 pub fn are_read_for(to: &SqlType) -> bool {
     match to {
         SqlType::Array(element) => are_read_for(element),
-        to => to.is_oid() && *to != SqlType::Oid,
+        to => to.is_oid() && *to != SqlType::Oid || REGCONFIG.is(to),
     }
 }
 
@@ -28,6 +30,10 @@ pub struct CatalogNames {
 impl types::ObjectNames for CatalogNames {
     fn show(&self, oid: u32, sql_type: &SqlType) -> String {
         show(oid, sql_type, &self.catalog, &self.settings)
+    }
+
+    fn search_config(&self, name: &str) -> Option<u32> {
+        self.catalog.resolve_config(&self.settings, name).ok()
     }
 }
 
@@ -64,7 +70,13 @@ pub fn parse(
         return parse_array(text, element, catalog, settings);
     }
     let text = text.trim();
-    if text == NO_OBJECT {
+    if REGCONFIG.is(to) {
+        let oid = text
+            .parse()
+            .or_else(|_| catalog.resolve_config(settings, text))?;
+        return Ok(ConfigId(oid).pack());
+    }
+    if text == NO_OBJECT && *to != SqlType::Regoper {
         return Ok(Datum::Oid(0));
     }
     if text.bytes().all(|b| b.is_ascii_digit())
@@ -80,6 +92,16 @@ pub fn parse(
                 let message = format!("function \"{text}\" does not exist");
                 Error::new(SqlState::UNDEFINED_FUNCTION, message)
             });
+    }
+    match to {
+        SqlType::Regdictionary => {
+            return catalog.resolve_dictionary(settings, text).map(Datum::Oid);
+        }
+        SqlType::Regoper | SqlType::Regoperator => {
+            return lesser::operator_oid(text, *to == SqlType::Regoperator, catalog, settings)
+                .map(Datum::Oid);
+        }
+        _ => {}
     }
     let parts = split_name(text)?;
     let (schema, name) = match parts.as_slice() {
@@ -140,7 +162,7 @@ pub fn parse(
 
 /// Shows an object id by the name of what it stands for, or as a number when there is nothing.
 pub fn show(oid: u32, from: &SqlType, catalog: &Catalog, settings: &ExprSettings) -> String {
-    if oid == 0 {
+    if oid == 0 && !matches!(from, SqlType::Regoper | SqlType::Regoperator) {
         return NO_OBJECT.into();
     }
     let name = match from {
@@ -158,9 +180,18 @@ pub fn show(oid: u32, from: &SqlType, catalog: &Catalog, settings: &ExprSettings
         SqlType::Regproc => function_names::name_of(oid)
             .map(str::to_string)
             .or_else(|| Some(catalog.routine_name(&settings.search_path, catalog.routine(oid)?))),
-        SqlType::Regprocedure => function_names::signature_of(oid).or_else(|| {
-            Some(catalog.routine_signature(&settings.search_path, catalog.routine(oid)?))
-        }),
+        SqlType::Regprocedure => function_names::signature_of(oid)
+            .or_else(|| {
+                Some(catalog.routine_signature(&settings.search_path, catalog.routine(oid)?))
+            })
+            .or_else(|| function_names::name_of(oid).map(str::to_string)),
+        SqlType::Regoper | SqlType::Regoperator => {
+            lesser::operator_name(oid, *from == SqlType::Regoperator, catalog, settings)
+        }
+        SqlType::Regdictionary => catalog.shown_dictionary(&settings.search_path, oid),
+        _ if REGCONFIG.is(from) => {
+            (catalog.lesser(oid)).map(|own| catalog.lesser_name(&settings.search_path, own))
+        }
         _ => None,
     };
     name.unwrap_or_else(|| oid.to_string())

@@ -4,20 +4,57 @@ use super::binder::{Binder, unnested};
 use super::char_arrays::element_length;
 use super::coerce::{comparison_type, numeric_of, numeric_shape};
 use super::expressions::{Site, balanced, binary_expr, is_comparison};
-use super::overload::{choose, undefined_operator};
+use super::overload::undefined_operator;
 use super::scope::Typed;
-use crate::functions::operator_function;
+use crate::functions::{ScalarFunction, operator_function};
 use datafusion::logical_expr::{Expr, Operator};
 use sqlparser::ast;
+use std::borrow::Cow;
 use types::{Error, Result, SqlState, SqlType};
 
-impl Binder<'_> {
+impl<'p> Binder<'p> {
     pub fn binary(
         &mut self,
         left: &ast::Expr,
         op: &ast::BinaryOperator,
         right: &ast::Expr,
         site: &Site<'_>,
+    ) -> Result<Typed> {
+        if syntax::words_of(left).is_some() {
+            let value = self.expr(right, site)?;
+            return self.prefix_operator(op, right, value);
+        }
+        if let Some(negated) = syntax::xml::document_test(right) {
+            return self.document_test(left, negated, site);
+        }
+        if let (Some(operator), ast::Expr::Tuple(_)) = (is_comparison(op), unnested(left)) {
+            return self.row_or_scalar_comparison(left, operator, right, site);
+        }
+        if let (ast::Expr::Tuple(left), ast::BinaryOperator::Overlaps, ast::Expr::Tuple(right)) =
+            (left, op, right)
+        {
+            return self.overlaps(left, right, site);
+        }
+        let written = (Some(left), op, right);
+        let (left, right) = (self.expr(left, site)?, self.expr(right, site)?);
+        if let Some(found) = self.written_operator(written, &[&left.ty, &right.ty])? {
+            return self.apply_operator(found, vec![left, right]);
+        }
+        // With a schema, it is no operator of a user's in another one.
+        let lesser = self.lesser;
+        if matches!(op, ast::BinaryOperator::PGCustomBinaryOperator(parts) if parts.len() > 1) {
+            self.lesser = &[];
+        }
+        let value = self.built_in_binary(left, op, right);
+        self.lesser = lesser;
+        value
+    }
+
+    fn built_in_binary(
+        &mut self,
+        mut left: Typed,
+        op: &ast::BinaryOperator,
+        mut right: Typed,
     ) -> Result<Typed> {
         if let Some(operator) = is_comparison(op) {
             // `~<~` and its like compare bytes.
@@ -26,20 +63,11 @@ impl Binder<'_> {
                 ast::BinaryOperator::Custom(_) | ast::BinaryOperator::PGCustomBinaryOperator(_)
             ) && operator_symbol(op)?.starts_with('~')
             {
-                let (left, right) = (self.expr(left, site)?, self.expr(right, site)?);
-                let (left, right) = (self.uncollated(left)?, self.uncollated(right)?);
-                return self.compare(left, operator, right);
+                (left, right) = (self.uncollated(left)?, self.uncollated(right)?);
             }
-            return self.row_or_scalar_comparison(left, operator, right, site);
-        }
-        if let (ast::Expr::Tuple(left), ast::BinaryOperator::Overlaps, ast::Expr::Tuple(right)) =
-            (left, op, right)
-        {
-            return self.overlaps(left, right, site);
+            return self.compare(left, operator, right);
         }
         let symbol = operator_symbol(op)?;
-        let left = self.expr(left, site)?;
-        let right = self.expr(right, site)?;
         match symbol.as_str() {
             "~~" => self.like_typed(left, right, None, false, false),
             "!~~" => self.like_typed(left, right, None, true, false),
@@ -169,8 +197,16 @@ impl Binder<'_> {
                 false => self.operator(&symbol(), left, right),
             };
         }
-        let common = comparison_type(&left.ty, &right.ty)
-            .ok_or_else(|| undefined_operator(&symbol(), Some(&left.ty), &right.ty))?;
+        let Some(common) = comparison_type(&left.ty, &right.ty) else {
+            return match self.made_comparable([&left, &right])? {
+                Some([left, right]) => self.compare(left, operator, right),
+                None if is_distinct_test => Err(undefined_operator("=", Some(&left.ty), &right.ty)),
+                None => {
+                    let value = self.last_resort(&symbol(), vec![left, right])?;
+                    Ok(Typed::new(self.boolean(value, &symbol())?, SqlType::Bool))
+                }
+            };
+        };
         super::collations::check_determined(&common)?;
         if common == SqlType::Record {
             super::records::check_comparable(&left.ty, &right.ty)?;
@@ -277,14 +313,24 @@ impl Binder<'_> {
             other => return Err(Error::unsupported(format!("operator {other}"))),
         };
         let value = self.expr(expr, site)?;
-        let name = format!("op {symbol}u");
-        let registry = self.planner.registry.clone();
-        let chosen = choose(
-            registry.overloads(&name),
-            std::slice::from_ref(&value.ty),
-            true,
-        )?
-        .ok_or_else(|| undefined_operator(symbol, None, &value.ty))?;
+        self.prefix_operator(&ast::BinaryOperator::Custom(symbol.into()), expr, value)
+    }
+
+    /// `operand` is what `value` was bound from.
+    fn prefix_operator(
+        &mut self,
+        op: &ast::BinaryOperator,
+        operand: &ast::Expr,
+        value: Typed,
+    ) -> Result<Typed> {
+        if let Some(found) = self.written_operator((None, op, operand), &[&value.ty])? {
+            return self.apply_operator(found, vec![value]);
+        }
+        let (symbol, registry) = (operator_symbol(op)?, self.planner.registry);
+        let overloads = registry.overloads(&format!("op {symbol}u"));
+        let Some(chosen) = self.choose(overloads, std::slice::from_ref(&value.ty), true)? else {
+            return self.last_resort(&symbol, vec![value]);
+        };
         let returns = match (&chosen.returns, chosen.arguments.first()) {
             (SqlType::Numeric(None), Some(argument)) => argument.clone(),
             (other, _) => other.clone(),
@@ -345,6 +391,19 @@ impl Binder<'_> {
         })
     }
 
+    /// Those of the registry and of the installed extensions.
+    pub(super) fn operator_overloads(&self, symbol: &str) -> Cow<'p, [ScalarFunction]> {
+        let (planner, name) = (self.planner, operator_function(symbol));
+        let installed = planner.catalog.extensions(planner.database).iter();
+        let installed =
+            installed.flat_map(|own| crate::functions::extensions::Available::named(&own.name));
+        let mut overloads = Cow::Borrowed(planner.registry.overloads(&name));
+        for more in installed.flat_map(|own| own.functions().overloads(&name)) {
+            overloads.to_mut().push(more.clone());
+        }
+        overloads
+    }
+
     /// An operator of the registry.
     pub fn operator(&mut self, symbol: &str, left: Typed, right: Typed) -> Result<Typed> {
         let (left, right) = if symbol == "||" {
@@ -352,21 +411,12 @@ impl Binder<'_> {
         } else {
             (left, right)
         };
-        let name = operator_function(symbol);
-        let registry = self.planner.registry.clone();
         let types = [left.ty.clone(), right.ty.clone()];
-        let installed = self
-            .planner
-            .catalog
-            .extensions(self.planner.database)
-            .iter()
-            .flat_map(|own| crate::functions::extensions::Available::named(&own.name));
-        let mut overloads = std::borrow::Cow::Borrowed(registry.overloads(&name));
-        for more in installed.flat_map(|own| own.functions().overloads(&name)) {
-            overloads.to_mut().push(more.clone());
-        }
-        let chosen = choose(&overloads, &types, true)?
-            .ok_or_else(|| undefined_operator(symbol, Some(&left.ty), &right.ty))?;
+        let overloads =
+            super::made_ranges::with_made_range(self.operator_overloads(symbol), &types);
+        let Some(chosen) = self.choose(&overloads, &types, true)? else {
+            return self.last_resort(symbol, vec![left, right]);
+        };
         let returns = match (&chosen.returns, chosen.arguments.as_slice()) {
             (SqlType::Numeric(None), [l, r]) => numeric_result(symbol, l, r),
             (other, _) => other.clone(),
@@ -411,7 +461,7 @@ fn numeric_result(symbol: &str, left: &SqlType, right: &SqlType) -> SqlType {
     }
 }
 
-pub(super) fn operator_symbol(op: &ast::BinaryOperator) -> Result<String> {
+pub(crate) fn operator_symbol(op: &ast::BinaryOperator) -> Result<String> {
     use ast::BinaryOperator as B;
     Ok(match op {
         // `^` is exclusive or elsewhere, and so the parser calls it.

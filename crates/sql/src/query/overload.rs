@@ -37,9 +37,12 @@ fn matches_exactly(parameter: &ArgType, argument: &SqlType) -> bool {
     }
 }
 
-fn accepts(parameter: &ArgType, argument: &SqlType) -> bool {
+/// Whether a value of the first type becomes one of the second by itself.
+type Converts<'c> = &'c dyn Fn(&SqlType, &SqlType) -> bool;
+
+fn accepts(parameter: &ArgType, argument: &SqlType, converts: Converts<'_>) -> bool {
     match parameter {
-        ArgType::Exact(wanted) => can_cast(argument, wanted, CastContext::Implicit),
+        ArgType::Exact(wanted) => converts(argument, wanted),
         ArgType::Any | ArgType::AnyElement => true,
         ArgType::AnyArray => {
             matches!(argument, SqlType::Unknown) || argument.element_type().is_some()
@@ -114,6 +117,17 @@ pub fn choose<'a>(
     arguments: &[SqlType],
     is_operator: bool,
 ) -> Result<Option<Chosen<'a>>> {
+    let converts = |from: &SqlType, to: &SqlType| can_cast(from, to, CastContext::Implicit);
+    choose_with(overloads, arguments, is_operator, &converts)
+}
+
+/// The same with other implicit casts than the built-in ones.
+pub(super) fn choose_with<'a>(
+    overloads: &'a [ScalarFunction],
+    arguments: &[SqlType],
+    is_operator: bool,
+    converts: Converts<'_>,
+) -> Result<Option<Chosen<'a>>> {
     let unknown = |t: &SqlType| matches!(t, SqlType::Unknown);
     // An exact match wins; for an operator an unknown literal first tries its partner's type, without its modifier:
     // it is not to be rounded or cut.
@@ -143,7 +157,7 @@ pub fn choose<'a>(
         .filter(|f| {
             takes(f, arguments.len())
                 && (0..arguments.len())
-                    .all(|i| parameter(f, i).is_some_and(|p| accepts(p, &arguments[i])))
+                    .all(|i| parameter(f, i).is_some_and(|p| accepts(p, &arguments[i], converts)))
                 && resolve(f, arguments).is_some()
         })
         .collect();
@@ -171,7 +185,7 @@ pub fn choose<'a>(
                 .copied()
                 .filter(|f| {
                     (0..assumed.len())
-                        .all(|i| parameter(f, i).is_some_and(|p| accepts(p, &assumed[i])))
+                        .all(|i| parameter(f, i).is_some_and(|p| accepts(p, &assumed[i], converts)))
                         && resolve(f, &assumed).is_some()
                 })
                 .collect();

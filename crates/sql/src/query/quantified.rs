@@ -209,6 +209,9 @@ impl Binder<'_> {
         all: bool,
         site: &Site<'_>,
     ) -> Result<Typed> {
+        if let Some(value) = self.quantified_by_user((left, op, right), all, site)? {
+            return Ok(value);
+        }
         if let ast::Expr::Subquery(query) = unnested(right) {
             let Some(operator) = is_comparison(op) else {
                 let symbol = super::operators::operator_symbol(op)?;
@@ -298,6 +301,38 @@ impl Binder<'_> {
         self.operator_on_elements(&symbol, value, list, element, all)
     }
 
+    /// `None`: the operator is none of a user's.
+    fn quantified_by_user(
+        &mut self,
+        (left, op, right): (&ast::Expr, &ast::BinaryOperator, &ast::Expr),
+        all: bool,
+        site: &Site<'_>,
+    ) -> Result<Option<Typed>> {
+        if self.lesser.is_empty() || matches!(unnested(left), ast::Expr::Tuple(_)) {
+            return Ok(None);
+        }
+        let symbol = super::operators::operator_symbol(op)?;
+        if self.lesser.iter().all(|own| own.name != symbol) {
+            return Ok(None);
+        }
+        let value = self.expr(left, site)?;
+        let list = match unnested(right) {
+            ast::Expr::Subquery(query) => self.array_subquery(query, site),
+            _ => self.expr(right, site),
+        };
+        // What is wrong with it is said on the other way.
+        let Some(list) = list.ok().filter(|it| it.is_unknown() || it.ty.is_array()) else {
+            return Ok(None);
+        };
+        let element = list.ty.element_type().unwrap_or(SqlType::Unknown);
+        let Some(found) = self.written_operator((Some(left), op, right), &[&value.ty, &element])?
+        else {
+            return Ok(None);
+        };
+        let one = self.apply_to_element(found, value)?;
+        self.for_elements(&symbol, one, list, all).map(Some)
+    }
+
     /// `value op ANY | ALL (list)` with an operator of the registry.
     fn operator_on_elements(
         &mut self,
@@ -307,11 +342,15 @@ impl Binder<'_> {
         element: SqlType,
         all: bool,
     ) -> Result<Typed> {
-        use super::functions::FunctionUdf;
-        use crate::functions::quantified;
-        // The call for one element tells which operator is meant.
         let one = Typed::new(literal(&Datum::Null, &element)?, element);
         let one = self.operator(symbol, value, one)?;
+        self.for_elements(symbol, one, list, all)
+    }
+
+    /// The call for one element tells which operator is meant.
+    fn for_elements(&mut self, symbol: &str, one: Typed, list: Typed, all: bool) -> Result<Typed> {
+        use super::functions::FunctionUdf;
+        use crate::functions::quantified;
         if one.ty != SqlType::Bool {
             return Err(Error::new(
                 SqlState::WRONG_OBJECT_TYPE,
@@ -323,11 +362,14 @@ impl Binder<'_> {
             return Err(refused());
         };
         let chosen = FunctionUdf::of(&call.func).ok_or_else(refused)?;
-        let (Some((function, constants)), [value, _], [left, right]) = (
-            quantified::of(&chosen.function, all),
-            &call.args[..],
-            &chosen.argument_types[..],
-        ) else {
+        let applied = match super::user_operators::over_elements(chosen, all) {
+            Some(function) => Some((function, Vec::new())),
+            None => quantified::of(&chosen.function, all)
+                .map(|(it, constants)| (it, Vec::from(constants))),
+        };
+        let (Some((function, constants)), [value, _], [left, right]) =
+            (applied, &call.args[..], &chosen.argument_types[..])
+        else {
             return Err(refused());
         };
         if right.is_array() {

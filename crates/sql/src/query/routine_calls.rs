@@ -302,7 +302,7 @@ impl Binder<'_> {
         Ok(Some((vec![(column, value)], routine.returns_set)))
     }
 
-    fn routine_call(&mut self, resolved: Resolved, site: &Site<'_>) -> Result<Typed> {
+    pub(super) fn routine_call(&mut self, resolved: Resolved, site: &Site<'_>) -> Result<Typed> {
         let routine = Arc::clone(&resolved.callee.routine);
         let value = self.unchecked_call(resolved, site)?;
         match routine.returns_set {

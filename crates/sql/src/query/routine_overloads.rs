@@ -3,9 +3,10 @@
 use super::binder::Binder;
 use super::expressions::Site;
 use super::names::{fold, object_name};
-use super::overload::{choose, undefined_function};
+use super::overload::{Chosen, undefined_function};
 use super::scope::{Scope, Typed};
 use crate::catalog::routines::{Parameter, Routine, pseudo};
+use crate::functions::extensions::tablefunc;
 use crate::functions::{ArgType, ScalarFunction, Volatility, signature};
 use crate::routines::Callee;
 use sqlparser::ast;
@@ -50,6 +51,13 @@ impl Binder<'_> {
         if within == Some("phantom") {
             routines.extend(crate::sagas::routines::named(name).cloned());
             routines.extend(crate::replicated::routines::named(name).cloned());
+        }
+        let path = &planner.settings.search_path;
+        if name.starts_with(tablefunc::CROSSTAB)
+            && super::extension_calls::find(catalog, planner.database, path, written)
+                .is_some_and(|it| it.name == tablefunc::CROSSTAB)
+        {
+            routines.extend(tablefunc::ROUTINES.iter().cloned());
         }
         if catalog.has_routines() {
             routines.extend(self.visible_routines(written, within, name)?);
@@ -107,7 +115,10 @@ impl Binder<'_> {
             )
             .hint("You might need to add explicit type casts.")
         };
-        let chosen = match choose(&overloads, &types, false).map_err(|_| ambiguous())? {
+        let chosen = match self
+            .choose(&overloads, &types, false)
+            .map_err(|_| ambiguous())?
+        {
             Some(chosen) => chosen,
             None if is_plain => return Ok(None),
             None => return Err(undefined_function(&full.join("."), &types)),
@@ -120,16 +131,7 @@ impl Binder<'_> {
             Some((.., true)) => return Err(ambiguous()),
             Some((routine, places, _)) => (routine, places),
         };
-        let element = chosen
-            .function
-            .arguments
-            .iter()
-            .zip(&chosen.arguments)
-            .find_map(|(wanted, found)| match wanted {
-                ArgType::AnyElement => Some(found.without_typmod()),
-                ArgType::AnyArray => found.without_typmod().element_type(),
-                _ => None,
-            });
+        let element = element_of(&chosen);
         let mut arguments = Vec::new();
         for (at, parameter) in routine.parameters.iter().enumerate() {
             let given = (0..places.len()).filter(|number| places[*number] == at);
@@ -139,7 +141,8 @@ impl Binder<'_> {
             let value = self.argument_for(parameter, &given, element.as_ref())?;
             arguments.extend(value.filter(|_| parameter.mode.is_input()));
         }
-        let is_built_in = routine.language == crate::catalog::routines::Language::Internal;
+        let is_built_in = routine.language == crate::catalog::routines::Language::Internal
+            || tablefunc::has(routine);
         if let Some(calls) = planner.surrounding.calls.filter(|_| !is_built_in) {
             calls
                 .lock()
@@ -238,6 +241,16 @@ impl Binder<'_> {
         let value = self.coerce(value, &wanted, false)?;
         self.as_declared(value, parameter.type_oid).map(Some)
     }
+}
+
+/// What a call makes of polymorphic types.
+pub(super) fn element_of(chosen: &Chosen<'_>) -> Option<SqlType> {
+    let mut pairs = chosen.function.arguments.iter().zip(&chosen.arguments);
+    pairs.find_map(|(wanted, found)| match wanted {
+        ArgType::AnyElement => Some(found.without_typmod()),
+        ArgType::AnyArray => found.without_typmod().element_type(),
+        _ => None,
+    })
 }
 
 fn is_variadic(routine: &Routine) -> bool {

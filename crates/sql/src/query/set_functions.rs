@@ -58,6 +58,7 @@ pub(crate) fn is_set_returning(name: &str) -> bool {
             | "pg_ls_tmpdir"
             | "pg_options_to_table"
             | "pg_get_keywords"
+            | "ts_token_type"
             | "aclexplode"
             | "_pg_expandarray"
             | "pg_partition_tree"
@@ -70,6 +71,7 @@ pub(super) fn columns_of(name: &str) -> &'static [&'static str] {
         "jsonb_each" | "jsonb_each_text" | "json_each" | "json_each_text" => &["key", "value"],
         "pg_options_to_table" => &["option_name", "option_value"],
         "pg_get_keywords" => &["word", "catcode", "barelabel", "catdesc", "baredesc"],
+        "ts_token_type" => &["tokid", "alias", "description"],
         "_pg_expandarray" => &["x", "n"],
         "pg_partition_tree" => &["relid", "parentrelid", "isleaf", "level"],
         "aclexplode" => &["grantor", "grantee", "privilege_type", "is_grantable"],
@@ -166,6 +168,7 @@ impl Binder<'_> {
             }
             "pg_options_to_table"
             | "pg_get_keywords"
+            | "ts_token_type"
             | "aclexplode"
             | "_pg_expandarray"
             | "pg_partition_tree" => self.named_columns(name, &arguments),

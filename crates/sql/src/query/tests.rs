@@ -87,6 +87,7 @@ impl World {
             template: false,
             extensions: Default::default(),
             collations: Vec::new(),
+            lesser: Vec::new(),
             publications: Vec::new(),
             replication_factor: None,
             regions: Default::default(),

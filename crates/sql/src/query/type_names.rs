@@ -266,6 +266,23 @@ pub fn shown(text: &str, catalog: &Catalog, database: ObjectId, search_path: &[S
             rest = &after[digits + 1..];
             continue;
         }
+        if let (Some(own), Some(open)) = (
+            oid.and_then(|oid| catalog.lesser(oid)),
+            rest[..at].rfind('"'),
+        ) && let Some(behind) = after[digits..].strip_prefix('"')
+        {
+            let (before, name) = (&rest[..open], catalog.lesser_name(search_path, own));
+            let operator = before.strip_suffix("OPERATOR(").zip(behind.split_once(')'));
+            let (before, name, behind) = match operator {
+                Some((before, (_, behind))) if name == own.name => (before, name, behind),
+                Some((_, (_, behind))) => (before, name + ")", behind),
+                // It stands in a string.
+                None => (before, name.replace('\'', "''"), behind),
+            };
+            out.extend([before, &name]);
+            rest = behind;
+            continue;
+        }
         let named = oid.and_then(|oid| match catalog.routine(oid) {
             Some(routine) => Some(catalog.routine_name(search_path, routine)),
             None => Some(match catalog.any_type(oid) {

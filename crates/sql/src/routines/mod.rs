@@ -59,6 +59,8 @@ pub enum Evaluation {
     Inline(Scalar),
     /// The value is the same for all rows, and computed before the first: a place in [`PlannedCalls::constants`].
     Constant(usize),
+    /// ANY, or if so said ALL, of what another call gives for the first argument and each element of the second.
+    Elements(Arc<Callee>, bool),
 }
 
 /// What planning has found of routines and triggers in one statement.
@@ -73,7 +75,16 @@ pub struct PlannedCalls {
     pub constants: Vec<(Expr, Scalar)>,
     /// Which routine each name and list of arguments means.
     pub resolved: Vec<(ast::ObjectName, Vec<ast::FunctionArg>, ObjectId)>,
+    /// The same for the operators of users.
+    pub operators: Vec<(WrittenOperator, ObjectId)>,
+    /// One of those is called that the text does not name.
+    pub implies_operator: bool,
+    /// The casts of users that the text converts by.
+    pub casts: std::collections::BTreeSet<ObjectId>,
 }
+
+/// An operator with its operands, of which the left one may be absent.
+pub type WrittenOperator = (Option<ast::Expr>, ast::BinaryOperator, ast::Expr);
 
 impl PlannedCalls {
     pub fn add(&mut self, volatility: Volatility) {
@@ -116,7 +127,10 @@ impl Callee {
     }
 
     pub fn waits(&self) -> bool {
-        matches!(self.evaluation, Evaluation::Session)
+        match &self.evaluation {
+            Evaluation::Elements(each, _) => each.waits(),
+            other => matches!(other, Evaluation::Session),
+        }
     }
 
     /// Its value within an expression.
@@ -132,6 +146,17 @@ impl Callee {
                 known.unwrap_or_else(|| Err(self.misplaced()))
             }
             Evaluation::Session => ctx.routine_answer(self, arguments),
+            Evaluation::Elements(..) if self.waits() => ctx.routine_answer(self, arguments),
+            Evaluation::Elements(each, all) => {
+                let call = |pair: &[Datum]| each.evaluate(ctx, pair);
+                crate::functions::quantified::decided(
+                    ctx,
+                    arguments,
+                    *all,
+                    each.routine.strict,
+                    call,
+                )
+            }
         }
     }
 

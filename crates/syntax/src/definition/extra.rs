@@ -11,6 +11,7 @@ pub enum ExtraStatement {
     Trigger(Box<crate::TriggerStatement>),
     Rule(Box<crate::rule::RuleStatement>),
     Collation(Box<crate::collation::CollationStatement>),
+    Lesser(Box<crate::lesser::LesserStatement>),
     Publication(Box<crate::publication::PublicationStatement>),
     CreateSequence {
         name: ObjectName,
@@ -52,6 +53,10 @@ pub enum ExtraStatement {
     CreateComposite {
         name: ObjectName,
         attributes: Vec<ColumnDef>,
+    },
+    CreateRange {
+        name: ObjectName,
+        options: crate::lesser::Options,
     },
     /// The domain is defined as a column called `value`.
     CreateDomain {

@@ -16,7 +16,6 @@ pub(super) const COMMENT: Verbs = 16;
 /// Longer names first.
 const KINDS: &[(&str, Verbs)] = &[
     ("access method", CREATE | DROP | COMMENT),
-    ("cast", CREATE | DROP | COMMENT),
     ("conversion", CREATE | ALTER | DROP | COMMENT),
     ("default conversion", CREATE),
     ("event trigger", CREATE | ALTER | DROP | COMMENT),
@@ -26,19 +25,15 @@ const KINDS: &[(&str, Verbs)] = &[
     ("large object", COMMENT),
     ("operator class", CREATE | ALTER | DROP | COMMENT),
     ("operator family", CREATE | ALTER | DROP | COMMENT),
-    ("operator", CREATE | ALTER | DROP | COMMENT),
     (
         "procedural language",
         REPLACE | CREATE | ALTER | DROP | COMMENT,
     ),
     ("publication", COMMENT),
     ("server", CREATE | ALTER | DROP | COMMENT),
-    ("statistics", CREATE | ALTER | DROP | COMMENT),
     ("subscription", CREATE | ALTER | DROP | COMMENT),
     ("system", ALTER),
     ("tablespace", CREATE | ALTER | DROP | COMMENT),
-    ("text search configuration", CREATE | ALTER | DROP | COMMENT),
-    ("text search dictionary", CREATE | ALTER | DROP | COMMENT),
     ("text search parser", CREATE | ALTER | DROP | COMMENT),
     ("text search template", CREATE | ALTER | DROP | COMMENT),
     ("transform", REPLACE | CREATE | DROP | COMMENT),

@@ -16,6 +16,7 @@ mod extra;
 mod foreign;
 mod grant;
 mod index;
+pub mod lesser;
 mod options;
 mod partition;
 mod policy;

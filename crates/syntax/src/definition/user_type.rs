@@ -1,4 +1,4 @@
-//! CREATE TYPE and ALTER TYPE: enum and composite types.
+//! CREATE TYPE and ALTER TYPE: enum, composite and range types.
 
 use super::AttributeChange;
 use super::{ExtraStatement, TypeChange, define, define_extra};
@@ -17,8 +17,9 @@ impl Parser<'_> {
         if !self.eat(K::As) {
             return Err(Error::unsupported("CREATE TYPE of a base type"));
         }
-        if self.at(K::Range) {
-            return Err(Error::unsupported("CREATE TYPE AS RANGE"));
+        if self.eat(K::Range) {
+            let options = self.lesser_options()?;
+            return Ok(define_extra(ExtraStatement::CreateRange { name, options }));
         }
         if self.eat(Symbol::LeftParen) {
             let attributes = match self.at(Symbol::RightParen) {

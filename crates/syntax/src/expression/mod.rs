@@ -8,11 +8,13 @@ mod operators;
 mod primary;
 mod special;
 mod window;
+mod words;
 
 pub(crate) use call::call_of;
 pub(crate) use call::function_of;
 pub use call::is_variadic;
 pub use window::FrameExclusion;
+pub use words::{prefixed, words, words_of};
 
 use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, TokenKind};
@@ -91,20 +93,27 @@ impl Parser<'_> {
         let (op, bind) = match token.kind {
             TokenKind::Symbol(Symbol::Minus) => (UnaryOperator::Minus, Bind::Sign),
             TokenKind::Symbol(Symbol::Plus) => (UnaryOperator::Plus, Bind::Sign),
-            TokenKind::Symbol(Symbol::Operator) => (
-                operators::prefix(self.token_text(token))?,
-                Bind::Other.above(),
-            ),
+            TokenKind::Symbol(Symbol::Operator) => {
+                let symbol = self.token_text(token);
+                let Some(op) = operators::prefix(symbol) else {
+                    self.next();
+                    return self.behind_other(BinaryOperator::Custom(symbol.into()), form);
+                };
+                (op, Bind::Other.above())
+            }
             TokenKind::Keyword(K::Operator) if self.is(1, Symbol::LeftParen) => {
                 self.next();
                 let names = self.operator_name()?;
-                let name = names.last().map_or("", String::as_str);
-                let op = match name {
-                    "-" => UnaryOperator::Minus,
-                    "+" => UnaryOperator::Plus,
-                    other => operators::prefix(other)?,
+                let known = match names.as_slice() {
+                    [schema, _] if schema != "pg_catalog" => None,
+                    [.., name] if name == "-" => Some(UnaryOperator::Minus),
+                    [.., name] if name == "+" => Some(UnaryOperator::Plus),
+                    _ => names.last().and_then(|name| operators::prefix(name)),
                 };
-                return self.behind(op, Bind::Other.above(), form);
+                return match known {
+                    Some(op) => self.behind(op, Bind::Other.above(), form),
+                    None => self.behind_other(BinaryOperator::PGCustomBinaryOperator(names), form),
+                };
             }
             TokenKind::Keyword(K::Not) if form == Form::Full => {
                 self.next();
@@ -154,6 +163,14 @@ impl Parser<'_> {
             op,
             expr: Box::new(expr),
         })
+    }
+
+    /// The same for an operator that the tree has only between two operands.
+    fn behind_other(&mut self, op: BinaryOperator, form: Form) -> Result<Expr> {
+        Ok(prefixed(
+            op,
+            self.expression_above(Bind::Other.above(), form)?,
+        ))
     }
 
     /// How tightly what comes next binds, if it is an operator.
@@ -442,7 +459,10 @@ impl Parser<'_> {
                 };
                 return Ok((whole, false));
             }
-            K::Document => return Err(Error::unsupported("IS DOCUMENT")),
+            K::Document => {
+                self.next();
+                return Ok((crate::xml::is_document(*expr, negated), false));
+            }
             K::Json => return Ok((self.json_test(*expr, negated)?, false)),
             _ => return Err(self.unexpected()),
         };

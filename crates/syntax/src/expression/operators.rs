@@ -3,7 +3,7 @@
 use crate::lexer::{Symbol, TokenKind};
 use crate::parser::Parser;
 use sqlparser::ast::{BinaryOperator, CastKind, DataType, Expr, UnaryOperator};
-use types::{Error, Result, SqlState};
+use types::Result;
 
 /// How tightly something binds, loosest first (manual, table 4.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -174,8 +174,8 @@ pub(super) fn binary(symbol: Symbol, text: &str) -> BinaryOperator {
 }
 
 /// An operator before its only operand.
-pub(super) fn prefix(text: &str) -> Result<UnaryOperator> {
-    Ok(match text {
+pub(super) fn prefix(text: &str) -> Option<UnaryOperator> {
+    Some(match text {
         "~" => UnaryOperator::BitwiseNot,
         "@" => UnaryOperator::PGAbs,
         "|/" => UnaryOperator::PGSquareRoot,
@@ -186,13 +186,7 @@ pub(super) fn prefix(text: &str) -> Result<UnaryOperator> {
         "@@" => UnaryOperator::DoubleAt,
         "?-" => UnaryOperator::QuestionDash,
         "?|" => UnaryOperator::QuestionPipe,
-        other => {
-            return Err(Error::new(
-                SqlState::UNDEFINED_FUNCTION,
-                format!("operator does not exist: {other}"),
-            )
-            .hint("No operator of this name stands before its operand."));
-        }
+        _ => return None,
     })
 }
 

@@ -47,15 +47,13 @@ impl Parser<'_> {
                 return self.call(name).map(Some);
             }
             K::Normalize => self.normalize()?,
-            K::Treat
-            | K::Xmlconcat
+            K::Xmlconcat
             | K::Xmlelement
-            | K::Xmlexists
             | K::Xmlforest
             | K::Xmlparse
             | K::Xmlpi
-            | K::Xmlroot
-            | K::Xmlserialize => {
+            | K::Xmlserialize => self.xml_form(keyword)?,
+            K::Treat | K::Xmlexists | K::Xmlroot => {
                 let name = self.token_text(self.peek()).to_ascii_uppercase();
                 return Err(Error::unsupported(name));
             }

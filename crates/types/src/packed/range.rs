@@ -1,7 +1,7 @@
-//! The built-in range types (PostgreSQL's manual, section 8.17).
+//! Range types (PostgreSQL's manual, section 8.17).
 //!
 //! A bound is a [`Cut`] between values: `[1` and `1)` are both just below 1. Lower and upper bounds then have one order, and
-//! each operator is a comparison or two. Ranges of integers and dates keep both cuts below a value: `[1,3)`.
+//! each operator is a comparison or two. The built-in ranges of integers and dates keep both cuts below a value: `[1,3)`.
 
 use super::{Kind, Reader, Value};
 use crate::binary::{read_member, write_member};
@@ -9,6 +9,8 @@ use crate::compare::DatumKey;
 use crate::record::text::{take_field, write_field};
 use crate::{Datum, Error, FormatContext, Result, SqlState, SqlType};
 use crate::{datetime, key};
+
+pub mod made;
 
 pub static INT4RANGE: Kind = Kind::of::<Range>("int4range", 3904, 3905, 'R');
 pub static NUMRANGE: Kind = Kind::of::<Range>("numrange", 3906, 3907, 'R');
@@ -41,13 +43,15 @@ pub struct Range {
 
 /// Whether a type is one of the ranges.
 pub fn is_range(sql_type: &SqlType) -> bool {
-    super::multirange::PAIRS
-        .iter()
-        .any(|(kind, _)| kind.is(sql_type))
+    let mut built_in = super::multirange::PAIRS.iter();
+    built_in.any(|(kind, _)| kind.is(sql_type)) || sql_type.as_made_range().is_some()
 }
 
 /// The type of a range's bounds.
 pub fn subtype(kind: &Kind) -> SqlType {
+    if let Some(made) = kind.made {
+        return made.subtype.clone();
+    }
     match kind.name {
         "int4range" => SqlType::Int4,
         "int8range" => SqlType::Int8,
@@ -79,7 +83,7 @@ impl Cut {
 
     /// Above a value is below the next one, where there is a next one.
     fn canonical(self, kind: &Kind) -> Result<Cut> {
-        let Cut::At { value, above: true } = &self else {
+        let (Cut::At { value, above: true }, None) = (&self, kind.made) else {
             return Ok(self);
         };
         let next = match value.0 {
@@ -196,10 +200,13 @@ impl Value for Range {
         let mut out = vec![if included.0 { b'[' } else { b'(' }];
         for (cut, after) in [(lower, b','), (upper, if included.1 { b']' } else { b')' })] {
             if !cut.value().is_null() {
-                write_field(
-                    cut.value().to_text(&subtype(self.kind), format).as_bytes(),
-                    &mut out,
-                );
+                let (text, start) = (cut.value().to_text(&subtype(self.kind), format), out.len());
+                write_field(text.as_bytes(), &mut out);
+                // Brackets mean nothing in a record.
+                if text.contains(['[', ']']) && out[start] != b'"' {
+                    out.insert(start, b'"');
+                    out.push(b'"');
+                }
             }
             out.push(after);
         }

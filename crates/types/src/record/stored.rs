@@ -19,6 +19,7 @@ const ARRAY: u64 = 1;
 const ENUM: u64 = 2;
 const COMPOSITE: u64 = 3;
 const COLLATED: u64 = 4;
+const MADE_RANGE: u64 = 5;
 
 thread_local! {
     static REMEMBERED: RefCell<Vec<(Vec<u8>, CompositeType)>> = const { RefCell::new(Vec::new()) };
@@ -103,6 +104,10 @@ fn put_type(sql_type: &SqlType, out: &mut Vec<u8>) {
             put_composite(own, out);
         }
         other => {
+            if let Some(made) = other.as_made_range() {
+                put_varint(MADE_RANGE, out);
+                return put_counted(made.written.as_bytes(), out);
+            }
             if let Some(collation) = other.collation() {
                 put_varint(COLLATED, out);
                 put_counted(collation.written().as_bytes(), out);
@@ -134,6 +139,7 @@ fn take_type(bytes: &mut &[u8]) -> Result<SqlType> {
         ARRAY => Some(SqlType::array_of(take_type(bytes)?)),
         ENUM => EnumType::read(take_text(bytes)?).map(SqlType::Enum),
         COMPOSITE => Some(SqlType::Composite(take_composite(bytes)?)),
+        MADE_RANGE => Some(crate::packed::range::made::read(take_text(bytes)?)?.sql_type()),
         COLLATED => {
             let collation = crate::collation::Collation::read(take_text(bytes)?)?;
             Some(take_type(bytes)?.collated(Some(collation)))

@@ -33,6 +33,8 @@ const PORTRAIT: &[&str] = &[
     "SELECT pg_get_triggerdef(oid) FROM pg_trigger WHERE NOT tgisinternal",
     "SELECT policyname, roles::text, qual FROM pg_policies",
     "SELECT tablename FROM pg_publication_tables",
+    "SELECT n::text, (SELECT string_agg(v::text, '' ORDER BY next) FROM noted v), pg_get_viewdef('noted') FROM notes n ORDER BY id",
+    "SELECT pg_get_statisticsobjdef(oid) FROM pg_statistic_ext",
     "SELECT inhrelid::regclass::text, inhparent::regclass::text FROM pg_inherits ORDER BY 1",
     "SELECT defaclnamespace::regnamespace::text, defaclacl::text FROM pg_default_acl",
     "SELECT setconfig::text FROM pg_db_role_setting s JOIN pg_database d ON d.oid = setdatabase WHERE datname = current_database()",

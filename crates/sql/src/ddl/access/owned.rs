@@ -30,6 +30,7 @@ const DROP_ORDER: [&str; 9] = [
 pub(in crate::ddl) fn dependents(catalog: &Catalog, role: ObjectId) -> Vec<String> {
     let mut lines: Vec<String> = crate::ddl::publication::owned_by(catalog, role).collect();
     lines.extend(crate::ddl::collation::owned_by(catalog, role));
+    lines.extend(crate::ddl::lesser::owned_by(catalog, role));
     for object in catalog.objects() {
         let Object { noun, name, .. } = object;
         if object.owner == role {
@@ -117,6 +118,7 @@ pub(super) async fn reassign(d: &mut DdlContext<'_>, names: &[Ident], to: &Ident
     crate::ddl::sagas::hand_over(d, d.database, |owner| roles.contains(&owner), Some(to)).await?;
     crate::ddl::publication::hand_over(d, &roles, Some(to)).await?;
     crate::ddl::collation::hand_over(d, &roles, Some(to), false).await?;
+    Box::pin(crate::ddl::lesser::hand_over(d, &roles, Some(to), false)).await?;
     crate::ddl::large_objects::hand_over(d, d.database, |owner| roles.contains(&owner), Some(to))
         .await
 }
@@ -158,6 +160,7 @@ pub(super) async fn drop_owned(
         };
     }
     Box::pin(crate::ddl::collation::hand_over(d, &roles, None, cascade)).await?;
+    Box::pin(crate::ddl::lesser::hand_over(d, &roles, None, cascade)).await?;
     if cascade {
         return Ok(());
     }

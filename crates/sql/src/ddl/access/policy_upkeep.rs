@@ -128,6 +128,7 @@ fn differs(before: &Catalog, after: &Catalog, oid: ObjectId) -> bool {
             .collect()
     };
     (old.name, old.schema) != (new.name, new.schema)
+        || before.lesser_objects(oid).len() > after.lesser_objects(oid).len()
         || before.column_names(oid) != after.column_names(oid)
         || types(before) != types(after)
 }
@@ -184,8 +185,13 @@ impl Change<'_, '_> {
             .changes
             .keys()
             .filter(|oid| after.object(**oid).is_none());
-        Err(match dropped.find_map(|oid| self.before.object(*oid)) {
-            Some(object) => needed(&format!("{} {}", object.noun, object.name)),
+        let object = dropped.find_map(|oid| self.before.object(*oid));
+        let mut lesser = self.before.lesser_objects(self.d.database).iter();
+        let lesser = lesser.find(|it| after.lesser(it.oid).is_none());
+        let what = (object.map(|it| format!("{} {}", it.noun, it.name)))
+            .or_else(|| Some(self.before.lesser_described(&[], lesser?)));
+        Err(match what {
+            Some(what) => needed(&what),
             None => Error::unsupported("a change that gives a policy's condition another meaning"),
         })
     }

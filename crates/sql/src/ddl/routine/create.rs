@@ -105,6 +105,7 @@ fn bind_body(d: &DdlContext<'_>, routine: &mut Routine, mut calls: PlannedCalls)
         crate::ddl::view::bind_relations(d, &tree)
             .map(|(tree, relations)| (tree.to_string(), relations))
     }
+    calls.must_be_bound()?;
     let mut texts = Vec::new();
     // As one that returns a set, its last query gets no LIMIT.
     for fragment in program(&Routine {

@@ -13,10 +13,11 @@ use syntax::RoutineName;
 use txn::kv::LockMode;
 use types::{Result, SqlState};
 
-/// What goes with routines, beside what [`Plan`] has a place for.
+/// What goes with routines and lesser objects, beside what [`Plan`] has a place for.
 #[derive(Default)]
 pub(in crate::ddl) struct OfRoutines {
     routines: BTreeSet<ObjectId>,
+    lesser: BTreeSet<ObjectId>,
     /// Relation and trigger.
     triggers: BTreeSet<(ObjectId, ObjectId)>,
     /// Conflict rules: the table, and the column unless it is the table's.
@@ -109,16 +110,44 @@ impl OfRoutines {
                         .any(|own| own == row || own == row + DERIVED_ID_STEP)
                         || it.depends_on.contains(&(row - DERIVED_ID_STEP))
                 });
+                if d.catalog.may_be_column_type(row - DERIVED_ID_STEP) {
+                    let named = d.catalog.any_type(row);
+                    found
+                        .callers
+                        .add_users(d, row, named.as_deref(), &what, plan)?;
+                }
+                // Statistics are a part of their table.
+                let lesser = d.catalog.lesser_objects(d.database).iter();
+                let parts = lesser.filter(|it| {
+                    it.statistics()
+                        .is_some_and(|it| row_type_oid(it.of_table) == row)
+                });
+                plan.lesser.extend(parts.map(|it| it.oid));
+                plan.add_lesser(d, &what, |it| {
+                    it.needs()
+                        .into_iter()
+                        .any(|own| own == row || own == row + DERIVED_ID_STEP)
+                });
             }
-            let Some(routine) = plan
+            let routine = plan
                 .routines
                 .difference(&found.routines)
-                .find_map(|oid| d.catalog.routine(*oid))
-            else {
-                return Ok(found);
+                .find_map(|oid| d.catalog.routine(*oid));
+            let lesser = plan
+                .lesser
+                .difference(&found.lesser)
+                .find_map(|oid| d.catalog.lesser(*oid));
+            let (oid, what) = match (routine, lesser) {
+                (Some(routine), _) => {
+                    found.routines.insert(routine.oid);
+                    (routine.oid, shown(d, routine))
+                }
+                (None, Some(own)) => {
+                    found.lesser.insert(own.oid);
+                    (own.oid, crate::ddl::lesser::described(d, own))
+                }
+                (None, None) => return Ok(found),
             };
-            let (oid, what) = (routine.oid, shown(d, routine));
-            found.routines.insert(oid);
             found.callers.add_users(d, oid, None, &what, plan)?;
             for (table, replicated) in d.catalog.replicated_tables(d.database) {
                 let columns = replicated.columns.iter();
@@ -158,6 +187,13 @@ impl OfRoutines {
             }
         }
         Box::pin(self.callers.drop(d)).await?;
+        if !self.lesser.is_empty() {
+            let without = crate::ddl::lesser::change(d, |all| {
+                all.retain(|own| !self.lesser.contains(&own.oid));
+                Ok(())
+            });
+            Box::pin(without).await?;
+        }
         for routine in self.routines {
             remove(d, routine).await?;
         }

@@ -1,23 +1,25 @@
-//! Calls of routines in the expressions and queries that definitions keep as text.
+//! Calls of routines and users' operators in the expressions and queries that definitions keep as text.
 //!
 //! Like types ([`crate::query::type_names`]) they are given their object ids there. Then another name, schema, overload or
 //! search path changes nothing, and DROP finds what depends on a routine.
 
-use crate::catalog::descriptor::{Descriptor, IndexKey, Table};
+use crate::catalog::descriptor::{Descriptor, IndexKey, ObjectId, Table};
 use crate::ddl::DdlContext;
 use crate::dml::triggers::PreparedTrigger;
 use crate::query::Planner;
 use crate::query::type_names::kept_name;
-use crate::routines::PlannedCalls;
+use crate::routines::{PlannedCalls, WrittenOperator};
 use datafusion::common::DFSchema;
 use parking_lot::Mutex;
 use sqlparser::ast::{self, VisitMut, VisitorMut};
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
-use types::Result;
+use types::{Error, Result};
 
 /// Binds the calls in all texts of a descriptor that is about to be written.
 pub(in crate::ddl) fn bind(d: &DdlContext<'_>, descriptor: &mut Descriptor) -> Result<()> {
-    if d.catalog.routines(d.database).next().is_none() {
+    let has_lesser = !d.catalog.lesser_objects(d.database).is_empty();
+    if d.catalog.routines(d.database).next().is_none() && !has_lesser {
         return Ok(());
     }
     let before = d
@@ -32,6 +34,60 @@ pub(in crate::ddl) fn bind(d: &DdlContext<'_>, descriptor: &mut Descriptor) -> R
             .chain(query)
             .collect()
     });
+    let is_new = |text: &String| (has_lesser || text.contains('(')) && !known.contains(text);
+    each_text(d, descriptor, &is_new, &mut |_, calls| {
+        calls.must_be_bound()
+    })
+}
+
+/// The same for one expression over a table's columns.
+pub(in crate::ddl) fn bound_over(
+    d: &DdlContext<'_>,
+    table: &Table,
+    mut text: String,
+) -> Result<String> {
+    let (schema, tree) = (
+        Planner::table_schema(table, &table.name)?,
+        syntax::expression(&text)?,
+    );
+    let calls = bind_text(d, tree, &mut text, |planner, expr| {
+        drop(planner.scalar(expr, &schema, None, &mut Vec::new()))
+    })?;
+    calls.must_be_bound().map(|()| text)
+}
+
+/// The texts of the database's definitions that convert by a user's cast, which they do not name. None for another kind of object.
+pub(in crate::ddl) fn texts_with_cast(
+    d: &DdlContext<'_>,
+    oid: ObjectId,
+) -> Result<BTreeSet<String>> {
+    let mut found = BTreeSet::new();
+    if d.catalog.lesser(oid).is_none_or(|own| own.cast().is_none()) {
+        return Ok(found);
+    }
+    let (catalog, database) = (&d.catalog, d.database);
+    let owners = (catalog.tables(database).map(|it| it.oid))
+        .chain(catalog.plain_views(database).map(|it| it.oid))
+        .chain(catalog.named_types(database).map(|it| it.oid));
+    for mut descriptor in owners.filter_map(|it| catalog.descriptor(it)) {
+        crate::cancel::check()?;
+        each_text(d, &mut descriptor, &|_| true, &mut |text, calls| {
+            if calls.casts.contains(&oid) {
+                found.insert(text);
+            }
+            Ok(())
+        })?;
+    }
+    Ok(found)
+}
+
+/// Binds the texts that are `wanted`, and shows each as it was with what planning has found in it.
+fn each_text(
+    d: &DdlContext<'_>,
+    descriptor: &mut Descriptor,
+    wanted: &dyn Fn(&String) -> bool,
+    show: &mut dyn FnMut(String, PlannedCalls) -> Result<()>,
+) -> Result<()> {
     let table = match &*descriptor {
         Descriptor::Table(table) => Some(table.clone()),
         Descriptor::View(view) => Some(view.as_target()),
@@ -47,7 +103,7 @@ pub(in crate::ddl) fn bind(d: &DdlContext<'_>, descriptor: &mut Descriptor) -> R
     })?;
     for text in expressions(descriptor)
         .into_iter()
-        .filter(|text| text.contains('(') && !known.contains(text))
+        .filter(|text| wanted(text))
     {
         let trigger = table.as_ref().and_then(|table| {
             Some((
@@ -58,7 +114,8 @@ pub(in crate::ddl) fn bind(d: &DdlContext<'_>, descriptor: &mut Descriptor) -> R
                     .find(|it| it.when.as_ref() == Some(text))?,
             ))
         });
-        bind_text(
+        let before = text.clone();
+        let calls = bind_text(
             d,
             syntax::expression(text)?,
             text,
@@ -72,13 +129,16 @@ pub(in crate::ddl) fn bind(d: &DdlContext<'_>, descriptor: &mut Descriptor) -> R
                 None => drop(planner.scalar(expr, &schema, None, &mut Vec::new())),
             },
         )?;
+        show(before, calls)?;
     }
-    let Some(query) = query_of(descriptor).filter(|query| !known.contains(query)) else {
+    let Some(query) = query_of(descriptor).filter(|query| wanted(query)) else {
         return Ok(());
     };
-    bind_text(d, syntax::query(query)?, query, |planner, query| {
+    let before = query.clone();
+    let calls = bind_text(d, syntax::query(query)?, query, |planner, query| {
         drop(planner.query(query, &[]))
-    })
+    })?;
+    show(before, calls)
 }
 
 fn query_of(descriptor: &mut Descriptor) -> Option<&mut String> {
@@ -147,20 +207,86 @@ fn bind_text<T: VisitMut + ToString>(
     mut tree: T,
     text: &mut String,
     plan: impl FnOnce(&Planner<'_>, &T),
-) -> Result<()> {
+) -> Result<PlannedCalls> {
     let calls = Mutex::new(PlannedCalls::default());
     let mut planner = d.analyser.planner_for(d.catalog)?;
     planner.surrounding.calls = Some(&calls);
     plan(&planner, &tree);
     let mut calls = calls.into_inner();
-    if !calls.resolved.is_empty() {
+    if !calls.resolved.is_empty() || !calls.operators.is_empty() {
         let _ = syntax::walk::visit_mut(&mut tree, &mut calls);
         *text = tree.to_string();
     }
-    Ok(())
+    Ok(calls)
 }
 
 impl PlannedCalls {
+    /// 0A000 if the text has no place for the object id of an operator that it needs.
+    pub(super) fn must_be_bound(&self) -> Result<()> {
+        match self.implies_operator {
+            true => Err(Error::unsupported(
+                "a definition in which IN, BETWEEN, LIKE, CASE or NULLIF stands for a user's operator",
+            )
+            .hint("Write the operator itself.")),
+            false => Ok(()),
+        }
+    }
+
+    /// `a + b` becomes `(a OPERATOR("+ #16400".+) b)`. Such an operator binds as those without a place of their own do.
+    fn bind_operator(&self, expr: &mut ast::Expr) -> Option<()> {
+        use ast::Expr as E;
+        let is_prefix = |left: &E| syntax::words_of(left).is_some();
+        let (left, op, right) = match &*expr {
+            E::UnaryOp { op, expr } => (None, ast::BinaryOperator::Custom(op.to_string()), expr),
+            E::BinaryOp { left, op, right } if is_prefix(left) => (None, op.clone(), right),
+            E::BinaryOp { left, op, right }
+            | E::AnyOp {
+                left,
+                compare_op: op,
+                right,
+                ..
+            }
+            | E::AllOp {
+                left,
+                compare_op: op,
+                right,
+            } => (Some(&**left), op.clone(), right),
+            _ => return None,
+        };
+        let is_same = |it: &WrittenOperator| (it.0.as_ref(), &it.1, &it.2) == (left, &op, &**right);
+        let (_, oid) = self.operators.iter().find(|(it, _)| is_same(it))?;
+        let symbol = crate::query::operators::operator_symbol(&op).ok()?;
+        let kept =
+            ast::BinaryOperator::PGCustomBinaryOperator(vec![kept_name(&symbol, *oid), symbol]);
+        let held = |it: &E| match it {
+            E::Identifier(_)
+            | E::CompoundIdentifier(_)
+            | E::Value(_)
+            | E::Function(_)
+            | E::Cast { .. }
+            | E::Nested(_) => it.clone(),
+            _ => E::Nested(Box::new(it.clone())),
+        };
+        let mut whole = syntax::prefixed(kept.clone(), held(right));
+        if let Some(operand) = left.map(held) {
+            if let E::BinaryOp { left, .. } = &mut whole {
+                **left = operand.clone();
+            }
+            if let E::AnyOp {
+                left, compare_op, ..
+            }
+            | E::AllOp {
+                left, compare_op, ..
+            } = expr
+            {
+                (**left, *compare_op) = (operand, kept);
+                whole = expr.clone();
+            }
+        }
+        *expr = E::Nested(Box::new(whole));
+        Some(())
+    }
+
     fn bind(&self, name: &mut ast::ObjectName, arguments: &[ast::FunctionArg]) {
         let same_name = || self.resolved.iter().filter(|(known, ..)| known == name);
         // Planning may have seen the arguments in another form.
@@ -183,6 +309,9 @@ impl VisitorMut for PlannedCalls {
     type Break = ();
 
     fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
+        if !self.operators.is_empty() {
+            self.bind_operator(expr);
+        }
         if let ast::Expr::Function(ast::Function {
             name,
             args: ast::FunctionArguments::List(list),
@@ -190,6 +319,17 @@ impl VisitorMut for PlannedCalls {
         }) = expr
         {
             self.bind(name, &list.args);
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
+        // An operator in a dump has its parentheses already.
+        if let ast::Expr::Nested(inner) = expr
+            && matches!(**inner, ast::Expr::Nested(_))
+            && !self.operators.is_empty()
+        {
+            *expr = (**inner).clone();
         }
         ControlFlow::Continue(())
     }

@@ -214,7 +214,8 @@ pub(super) fn plan(
                     Some(value) => Replacement::Value(value),
                     None => {
                         let query = both_rows(planner, expr, alias, table, declared)?;
-                        let cast = assignment_cast(&query.query.columns[0].sql_type, column)?;
+                        let cast =
+                            assignment_cast(planner, &query.query.columns[0].sql_type, column)?;
                         Replacement::Query(Box::new(query), cast)
                     }
                 };

@@ -7,8 +7,6 @@ pub(super) fn absent(to: &mut Register<'_>) {
     let null: Evaluate = |_, _| Ok(Datum::Null);
     for name in [
         "pg_get_partition_constraintdef",
-        "pg_get_statisticsobjdef",
-        "pg_get_statisticsobjdef_columns",
         "pg_tablespace_location",
         "pg_relation_filepath",
     ] {

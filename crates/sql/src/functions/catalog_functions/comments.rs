@@ -30,7 +30,12 @@ pub(super) fn comments(to: &mut Register<'_>) {
                 );
                 return Ok(optional_text(own.and_then(|own| own.comment.as_deref())));
             }
-            _ => return Ok(Datum::Null),
+            other => {
+                let own = ctx.catalog.lesser(oid_at(args, 0)?);
+                let own =
+                    own.filter(|it| crate::pg_catalog::lesser::class_of(it.kind()).1 == other);
+                return Ok(optional_text(own.and_then(|it| it.comment.as_deref())));
+            }
         };
         Ok(comment_of(ctx, oid_at(args, 0)?, class))
     });

@@ -4,6 +4,7 @@
 mod absent;
 mod comments;
 mod definitions;
+mod lesser;
 mod listed;
 mod lookups;
 mod privileges;
@@ -55,6 +56,7 @@ pub fn register(registry: &mut Registry) {
     privileges::privileges(&mut to);
     lookups::lookups(&mut to);
     listed::listed(&mut to);
+    lesser::lesser(&mut to);
     properties::properties(&mut to);
     routines::routines(&mut to);
     absent::absent(&mut to);

@@ -31,13 +31,9 @@ pub(super) fn visibility(to: &mut Register<'_>) {
     });
     // What these are about is all in pg_catalog.
     for name in [
-        "pg_operator_is_visible",
         "pg_opclass_is_visible",
         "pg_opfamily_is_visible",
         "pg_conversion_is_visible",
-        "pg_statistics_obj_is_visible",
-        "pg_ts_config_is_visible",
-        "pg_ts_dict_is_visible",
         "pg_ts_parser_is_visible",
         "pg_ts_template_is_visible",
     ] {

@@ -26,6 +26,8 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 );
 
 pub(super) fn register(d: &mut Definitions<'_>) {
+    super::ciphers::register(d);
+    super::pgp::register(d);
     for signature in ["digest(text, text) bytea", "digest(bytea, text) bytea"] {
         d.strict(
             signature,
@@ -65,7 +67,7 @@ pub(super) fn register(d: &mut Definitions<'_>) {
     }
 }
 
-fn bytes_of(value: &Datum) -> &[u8] {
+pub(super) fn bytes_of(value: &Datum) -> &[u8] {
     match value {
         Datum::Bytea(bytes) => bytes,
         text => text.as_str().unwrap_or_default().as_bytes(),
@@ -98,7 +100,7 @@ fn hash_with<D: EagerHash>(data: &[u8], key: Option<&[u8]>) -> Vec<u8> {
     mac.chain_update(data).finalize().into_bytes().to_vec()
 }
 
-fn random_bytes(context: &StatementContext, count: i32) -> Result<Bytes> {
+pub(super) fn random_bytes(context: &StatementContext, count: i32) -> Result<Bytes> {
     if !(1..=MAX_RANDOM_BYTES).contains(&count) {
         return Err(Error::new(SqlState(*b"39000"), "Length not in range"));
     }

@@ -7,14 +7,17 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use types::{Error, Result, SqlState};
 
+mod ciphers;
 mod citext;
 mod crypto;
 mod fuzzy;
 mod hstore;
 mod intarray;
 mod ltree;
+mod pgp;
+pub(crate) mod tablefunc;
 pub(crate) mod trigrams;
-mod unaccent;
+pub(super) mod unaccent;
 mod uuids;
 pub mod vector;
 
@@ -118,8 +121,7 @@ pub const AVAILABLE: &[Available] = &[
         name: "pgcrypto",
         version: "1.4",
         comment: "cryptographic functions",
-        refused: "encrypt decrypt encrypt_iv decrypt_iv armor dearmor pgp_key_id \
-            pgp_sym_encrypt pgp_sym_decrypt pgp_sym_encrypt_bytea pgp_sym_decrypt_bytea \
+        refused: "armor dearmor pgp_key_id \
             pgp_pub_encrypt pgp_pub_decrypt pgp_pub_encrypt_bytea pgp_pub_decrypt_bytea",
         register: crypto::register,
     },
@@ -128,6 +130,14 @@ pub const AVAILABLE: &[Available] = &[
         version: "1.0",
         comment: "PL/pgSQL procedural language",
         refused: "",
+        register: |_| {},
+    },
+    Available {
+        name: "tablefunc",
+        version: "1.0",
+        comment: "functions that manipulate whole tables, including crosstab",
+        // Calls of `crosstab` that fit are those of routines, and do not come here.
+        refused: "connectby crosstab crosstab2 crosstab3 crosstab4 normal_rand",
         register: |_| {},
     },
     Available {

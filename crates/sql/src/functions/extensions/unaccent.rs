@@ -13,6 +13,15 @@ pub(super) fn register(d: &mut Definitions<'_>) {
     let mut d = d.with(crate::functions::Volatility::Stable);
     d.strict("unaccent(text) text", typed!(|text: &str| unaccent(text)));
     d.strict(
+        "unaccent(regdictionary, text) text",
+        |context, args| match context.catalog.extension(oid(args, 0)?) {
+            Some(_) => text_datum(unaccent(text(args, 1)?)),
+            None => Err(Error::unsupported(
+                "unaccent with another dictionary than its own",
+            )),
+        },
+    );
+    d.strict(
         "unaccent(text, text) text",
         typed!(
             |dictionary: &str, text: &str| match dictionary.rsplit('.').next() {
@@ -23,7 +32,7 @@ pub(super) fn register(d: &mut Definitions<'_>) {
     );
 }
 
-fn unaccent(text: &str) -> String {
+pub(in crate::functions) fn unaccent(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         if c.is_ascii() {

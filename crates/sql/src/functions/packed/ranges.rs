@@ -44,6 +44,13 @@ pub(super) fn register(d: &mut Definitions<'_>) {
 }
 
 fn constructors(d: &mut Definitions<'_>) {
+    // That of a type which a user made: its first argument is any range of the type.
+    d.nullable("range like(variadic any) int4range", |_, args| match args {
+        [model, bounds @ ..] if bounds.len() >= 2 => {
+            construct(Range::unpack(model)?.kind(), bounds)
+        }
+        _ => Err(invalid("a range has two bounds")),
+    });
     for signature in [
         "int4range(int4, int4) int4range",
         "int4range(int4, int4, text) int4range",

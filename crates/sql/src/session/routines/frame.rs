@@ -121,6 +121,10 @@ impl Frame<'_> {
                 None => frame.take_arguments(arguments),
             }
             frame.ctx.pace().await?;
+            if crate::functions::extensions::tablefunc::has(&callee.routine) {
+                let flow = Box::pin(frame.crosstab()).await?;
+                return frame.result(flow);
+            }
             let flow = frame.steps(&code.program.steps).await;
             flow.and_then(|flow| frame.result(flow))
                 .map_err(|error| error.context(code.describe(frame.place)))

@@ -8,6 +8,7 @@
 
 mod assign;
 mod at_once;
+mod crosstab;
 mod errors;
 mod frame;
 mod loops;

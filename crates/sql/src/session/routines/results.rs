@@ -82,7 +82,7 @@ impl Frame<'_> {
         self.add_to_set(value)
     }
 
-    fn add_to_set(&mut self, value: Datum) -> Result<()> {
+    pub fn add_to_set(&mut self, value: Datum) -> Result<()> {
         // Twice: the caller's plan makes a column of it.
         self.memory.add_bytes(2 * value.memory_size())?;
         self.set.push(value);

@@ -1,11 +1,10 @@
 //! Text search in `json` and `jsonb`: `to_tsvector`, `json_to_tsvector` and `ts_headline`.
 
+use super::Config;
 use super::{config, headline_of, words};
 use crate::functions::define::*;
-use crate::functions::typed::Argument;
 use std::borrow::Cow;
 use types::packed::Value;
-use types::packed::regconfig::SearchConfig;
 use types::packed::tsvector::TsVector;
 use types::{Datum, Jsonb, Result, json};
 
@@ -19,8 +18,8 @@ pub(super) fn register(d: &mut Definitions<'_>) {
         "json_to_tsvector(regconfig, json, jsonb) tsvector",
         "jsonb_to_tsvector(regconfig, jsonb, jsonb) tsvector",
     ] {
-        d.strict(signature, |_, args| {
-            vector(SearchConfig::read(args, 0)?, &args[1..])
+        d.strict(signature, |context, args| {
+            vector(Config::first(context, args)?, &args[1..])
         });
     }
     for signature in [
@@ -29,8 +28,8 @@ pub(super) fn register(d: &mut Definitions<'_>) {
         "ts_headline(regconfig, jsonb, tsquery) jsonb",
         "ts_headline(regconfig, jsonb, tsquery, text) jsonb",
     ] {
-        d.strict(signature, |_, args| {
-            headlines(SearchConfig::read(args, 0)?, &args[1..])
+        d.strict(signature, |context, args| {
+            headlines(Config::first(context, args)?, &args[1..])
         });
     }
 }
@@ -128,7 +127,7 @@ fn wanted(filter: &Jsonb) -> Result<Vec<&'static str>> {
 }
 
 /// `args`: the document, and maybe a filter. A position is left free between two values, so that no phrase spans them.
-fn vector(config: SearchConfig, args: &[Datum]) -> Result<Datum> {
+fn vector(config: Config<'_>, args: &[Datum]) -> Result<Datum> {
     let wanted = match args.get(1) {
         Some(Datum::Jsonb(filter)) => wanted(filter)?,
         _ => vec!["string"],
@@ -150,7 +149,7 @@ fn vector(config: SearchConfig, args: &[Datum]) -> Result<Datum> {
 }
 
 /// The document with the headline of each string in its place. `args` as those of a text's.
-fn headlines(config: SearchConfig, args: &[Datum]) -> Result<Datum> {
+fn headlines(config: Config<'_>, args: &[Datum]) -> Result<Datum> {
     let (mut out, mut of_string) = (Vec::new(), args.to_vec());
     for (kind, token) in tokens(&written(&args[0])) {
         if kind != "string" {

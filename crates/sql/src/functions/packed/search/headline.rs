@@ -1,11 +1,11 @@
 //! `ts_headline`: an excerpt of a document in which the words of a query are marked (manual, section 12.3.4).
 
+use super::Config;
 use super::words;
 use crate::functions::define::invalid;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use types::Result;
-use types::packed::regconfig::SearchConfig;
 use types::packed::tsquery::TsQuery;
 
 struct Options<'a> {
@@ -29,7 +29,7 @@ struct Word {
 
 /// `options`: `name=value` pairs with commas between them.
 pub(super) fn headline(
-    config: SearchConfig,
+    config: Config<'_>,
     text: &str,
     query: &TsQuery,
     options: &str,

@@ -26,10 +26,27 @@ pub(super) fn lexeme(config: SearchConfig, word: &str) -> Option<String> {
     } else {
         config
     };
-    let algorithm = match config {
-        _ if word.contains(|c: char| c.is_ascii_digit()) => return Some(word.into()),
-        _ if STOP_WORDS.contains(&(config.name(), word)) => return None,
-        C::Simple => return Some(word.into()),
+    match word.contains(|c: char| c.is_ascii_digit()) {
+        true => Some(word.into()),
+        false => (!is_stop_word(config, word)).then(|| stemmed(config, word)),
+    }
+}
+
+/// Whether there is a list of them for the language.
+pub(crate) fn has_stop_words(language: SearchConfig) -> bool {
+    static LANGUAGES: LazyLock<FxHashSet<&str>> =
+        LazyLock::new(|| STOP_WORDS.iter().map(|it| it.0).collect());
+    LANGUAGES.contains(language.name())
+}
+
+pub(super) fn is_stop_word(language: SearchConfig, word: &str) -> bool {
+    STOP_WORDS.contains(&(language.name(), word))
+}
+
+pub(super) fn stemmed(language: SearchConfig, word: &str) -> String {
+    use SearchConfig as C;
+    let algorithm = match language {
+        C::Simple => return word.into(),
         C::Arabic => Algorithm::Arabic,
         C::Danish => Algorithm::Danish,
         C::Dutch => Algorithm::Dutch,
@@ -50,7 +67,7 @@ pub(super) fn lexeme(config: SearchConfig, word: &str) -> Option<String> {
         C::Turkish => Algorithm::Turkish,
     };
     let stem = stem(algorithm, word);
-    Some(if stem.is_empty() { word.into() } else { stem })
+    if stem.is_empty() { word.into() } else { stem }
 }
 
 fn stem(algorithm: Algorithm, word: &str) -> String {

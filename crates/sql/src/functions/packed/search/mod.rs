@@ -4,11 +4,12 @@ use crate::context::StatementContext;
 use crate::functions::define::*;
 use crate::functions::typed::typed;
 use crate::functions::typed::{Argument, Texts};
-use types::packed::regconfig::SearchConfig;
+use types::packed::regconfig::ConfigId;
 use types::packed::tsquery::{Joint, MAX_DISTANCE, TsQuery};
 use types::packed::tsvector::{self, TsVector};
 use types::{Array, CompositeType, Datum, Error, Result, SqlState, SqlType};
 
+mod config;
 mod covers;
 mod documents;
 mod headline;
@@ -17,6 +18,9 @@ mod matching;
 mod queries;
 mod rank;
 pub(in crate::functions) mod words;
+
+pub(in crate::functions) use config::Config;
+pub(crate) use languages::has_stop_words;
 
 /// Of a row of `unnest(tsvector)`.
 fn entry_type() -> CompositeType {
@@ -50,7 +54,10 @@ pub(super) fn register(d: &mut Definitions<'_>) {
     operators(d);
     d.strict(
         "to_tsvector(regconfig, text) tsvector",
-        typed!(|config: SearchConfig, text: &str| words::vector(config, text)?),
+        typed!(context, |id: ConfigId, text: &str| words::vector(
+            Config::of(context, id)?,
+            text
+        )?),
     );
     documents::register(d);
     d.returning(
@@ -62,25 +69,37 @@ pub(super) fn register(d: &mut Definitions<'_>) {
         "ts_headline(regconfig, text, tsquery) text",
         "ts_headline(regconfig, text, tsquery, text) text",
     ] {
-        d.strict(signature, |_, args| {
-            headline_of(SearchConfig::read(args, 0)?, &args[1..])
+        d.strict(signature, |context, args| {
+            headline_of(Config::first(context, args)?, &args[1..])
         });
     }
     d.strict(
         "to_tsquery(regconfig, text) tsquery",
-        typed!(|config: SearchConfig, text: &str| queries::written(config, text)?),
+        typed!(context, |id: ConfigId, text: &str| queries::written(
+            Config::of(context, id)?,
+            text
+        )?),
     );
     d.strict(
         "plainto_tsquery(regconfig, text) tsquery",
-        typed!(|config: SearchConfig, text: &str| queries::plain(config, text)?),
+        typed!(context, |id: ConfigId, text: &str| queries::plain(
+            Config::of(context, id)?,
+            text
+        )?),
     );
     d.strict(
         "phraseto_tsquery(regconfig, text) tsquery",
-        typed!(|config: SearchConfig, text: &str| queries::phrase(config, text)?),
+        typed!(context, |id: ConfigId, text: &str| queries::phrase(
+            Config::of(context, id)?,
+            text
+        )?),
     );
     d.strict(
         "websearch_to_tsquery(regconfig, text) tsquery",
-        typed!(|config: SearchConfig, text: &str| queries::web(config, text)?),
+        typed!(context, |id: ConfigId, text: &str| queries::web(
+            Config::of(context, id)?,
+            text
+        )?),
     );
     for signature in [
         "ts_rank_cd(tsvector, tsquery) float4",
@@ -115,7 +134,7 @@ pub(super) fn register(d: &mut Definitions<'_>) {
 }
 
 /// `args`: the document, the query, and maybe options.
-fn headline_of(config: SearchConfig, args: &[Datum]) -> Result<Datum> {
+fn headline_of(config: Config<'_>, args: &[Datum]) -> Result<Datum> {
     let options = args.get(2).and_then(Datum::as_str).unwrap_or_default();
     text_datum(headline::headline(
         config,
@@ -182,8 +201,12 @@ pub(in crate::functions) fn register_stable(d: &mut Definitions<'_>) {
             )
         }),
     );
+    d.strict("ts_lexize(regdictionary, text) text[]", |context, args| {
+        let found = config::lexize(&context.catalog, oid(args, 0)?, text(args, 1)?)?;
+        Ok(found.map_or(Datum::Null, text_array))
+    });
     d.strict("get_current_ts_config() regconfig", |context, _| {
-        Ok(types::packed::Value::pack(&config(context)?))
+        Ok(types::packed::Value::pack(&config_id(context)?))
     });
 }
 
@@ -270,9 +293,14 @@ fn operators(d: &mut Definitions<'_>) {
     );
 }
 
-fn config(context: &StatementContext) -> Result<SearchConfig> {
+fn config(context: &StatementContext) -> Result<Config<'_>> {
+    Config::of(context, config_id(context)?)
+}
+
+fn config_id(context: &StatementContext) -> Result<ConfigId> {
     let name = context.effects.setting("default_text_search_config");
-    name.map_or(Ok(SearchConfig::English), |name| SearchConfig::named(&name))
+    let name = name.as_deref().unwrap_or("english");
+    (context.catalog.resolve_config(&context.settings, name)).map(ConfigId)
 }
 
 fn of_lexemes(texts: Texts) -> Result<TsVector> {

@@ -1,18 +1,18 @@
 //! From a text to a query: `to_tsquery` and its kin. A stop word goes, and widens the phrase that it stood in.
 
+use super::Config;
 use super::words::lexemes;
 use types::Result;
 use types::packed::Value;
-use types::packed::regconfig::SearchConfig;
 use types::packed::tsquery::{Joint, MAX_DISTANCE, TSQUERY, Term, TsQuery};
 
 /// `to_tsquery`: the text has the syntax of a query.
-pub(super) fn written(config: SearchConfig, text: &str) -> Result<TsQuery> {
+pub(super) fn written(config: Config<'_>, text: &str) -> Result<TsQuery> {
     Ok(normalised(config, TsQuery::parse(text, &TSQUERY, &Default::default())?)?.1)
 }
 
 /// `plainto_tsquery`: all of the words.
-pub(super) fn plain(config: SearchConfig, text: &str) -> Result<TsQuery> {
+pub(super) fn plain(config: Config<'_>, text: &str) -> Result<TsQuery> {
     let mut words = lexemes(config, text)?.into_iter().flatten();
     words.try_fold(TsQuery::Empty, |all, lexeme| {
         all.join(
@@ -26,12 +26,12 @@ pub(super) fn plain(config: SearchConfig, text: &str) -> Result<TsQuery> {
 }
 
 /// `phraseto_tsquery`: the words in their order.
-pub(super) fn phrase(config: SearchConfig, text: &str) -> Result<TsQuery> {
+pub(super) fn phrase(config: Config<'_>, text: &str) -> Result<TsQuery> {
     phrase_like(config, text, &Term::default())
 }
 
 /// `websearch_to_tsquery`: words, phrases in quotes, `or`, and `-` for not. No text is an error of syntax.
-pub(super) fn web(config: SearchConfig, mut text: &str) -> Result<TsQuery> {
+pub(super) fn web(config: Config<'_>, mut text: &str) -> Result<TsQuery> {
     let separates = |c: char| c.is_whitespace() || "!&|()<:".contains(c);
     let (mut any, mut all) = (TsQuery::Empty, None::<TsQuery>);
     while !text.is_empty() {
@@ -60,7 +60,7 @@ pub(super) fn web(config: SearchConfig, mut text: &str) -> Result<TsQuery> {
     any.join(Joint::Or, all.unwrap_or_default())
 }
 
-fn phrase_like(config: SearchConfig, text: &str, like: &Term) -> Result<TsQuery> {
+fn phrase_like(config: Config<'_>, text: &str, like: &Term) -> Result<TsQuery> {
     let (mut all, mut distance) = (TsQuery::Empty, 0);
     for lexeme in lexemes(config, text)? {
         distance = MAX_DISTANCE.min(distance + 1);
@@ -75,7 +75,7 @@ fn phrase_like(config: SearchConfig, text: &str, like: &Term) -> Result<TsQuery>
 }
 
 /// The query with lexemes for its words, between the distances that it has lost at its left and at its right end.
-fn normalised(config: SearchConfig, query: TsQuery) -> Result<(u16, TsQuery, u16)> {
+fn normalised(config: Config<'_>, query: TsQuery) -> Result<(u16, TsQuery, u16)> {
     let (left, joint, right) = match query {
         TsQuery::Empty => return Ok((0, query, 0)),
         TsQuery::Term(term) => return Ok((0, phrase_like(config, &term.lexeme, &term)?, 0)),

@@ -3,10 +3,12 @@
 //! The tokens are those of PostgreSQL's default parser (manual, section 12.5) as far as one regular expression tells them. Each
 //! token takes a position; a hyphenated word and a URL also give their parts.
 
+use super::Config;
+use super::config::Shape;
+use crate::catalog::search::Token;
 use regex::Regex;
 use std::sync::LazyLock;
 use types::Result;
-use types::packed::regconfig::SearchConfig;
 use types::packed::tsvector::TsVector;
 
 /// Longer words are not indexed, as in PostgreSQL.
@@ -31,14 +33,13 @@ static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 /// The lexeme at each position; `None` for a stop word.
-pub(super) fn lexemes(config: SearchConfig, text: &str) -> Result<Vec<Option<String>>> {
-    let of_word = |word: &str| super::languages::lexeme(config, word);
+pub(super) fn lexemes(config: Config<'_>, text: &str) -> Result<Vec<Option<String>>> {
     let (text, mut at, mut all) = (text.to_lowercase(), 0, Vec::new());
     for done in 1.. {
         types::long_work::check(done)?;
         if let Some(word) = plain_word(&text, at) {
             at = word.end;
-            all.push(of_word(&text[word]));
+            all.extend(config.lexeme(&text[word], Shape::Word));
             continue;
         }
         let Some(token) = TOKEN.captures_at(&text, at) else {
@@ -46,16 +47,23 @@ pub(super) fn lexemes(config: SearchConfig, text: &str) -> Result<Vec<Option<Str
         };
         at = token.get(0).map_or(text.len(), |whole| whole.end());
         let whole = &token[0];
-        if token.name("markup").is_some() || whole.len() > MAX_WORD_BYTES {
-            continue;
-        }
-        if token.name("word").is_some() {
-            all.extend(whole.contains('-').then(|| of_word(whole)));
-            all.extend(whole.split('-').map(of_word));
-        } else if token.name("path").is_some() {
-            all.extend([whole, &token["host"], &token["path"]].map(|part| Some(part.to_string())));
-        } else {
-            all.push(Some(whole.to_string()));
+        let mut add = |part: &str, shape| all.extend(config.lexeme(part, shape));
+        let has = |name: &str| token.name(name).is_some();
+        match whole {
+            _ if whole.len() > MAX_WORD_BYTES => {}
+            _ if has("markup") => add(whole, Shape::Markup),
+            _ if has("word") && whole.contains('-') => {
+                add(whole, Shape::Compound);
+                whole.split('-').for_each(|part| add(part, Shape::Part));
+            }
+            _ if has("word") => add(whole, Shape::Word),
+            _ if has("path") => {
+                add(whole, Shape::Is(Token::Url));
+                add(&token["host"], Shape::Is(Token::Host));
+                add(&token["path"], Shape::Is(Token::UrlPath));
+            }
+            _ if has("host") => add(whole, Shape::Is(Token::Host)),
+            _ => add(whole, Shape::Other),
         }
     }
     Ok(all)
@@ -100,7 +108,7 @@ pub(super) fn places(text: &str) -> (Vec<std::ops::Range<usize>>, Vec<std::ops::
 }
 
 /// `to_tsvector`.
-pub(in crate::functions) fn vector(config: SearchConfig, text: &str) -> Result<TsVector> {
+pub(in crate::functions) fn vector(config: Config<'_>, text: &str) -> Result<TsVector> {
     let mut vector = TsVector::default();
     for (lexeme, position) in lexemes(config, text)?.iter().zip(1..) {
         if let Some(lexeme) = lexeme {
