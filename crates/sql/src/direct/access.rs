@@ -34,7 +34,7 @@ pub enum List {
 }
 
 impl List {
-    fn eval(&self, params: &[Datum], ctx: &StatementContext) -> Result<Vec<Datum>> {
+    pub(crate) fn eval(&self, params: &[Datum], ctx: &StatementContext) -> Result<Vec<Datum>> {
         match self {
             List::Values(values) => values
                 .iter()

@@ -288,7 +288,7 @@ pub(super) fn equality_on(term: &Scalar, column: usize) -> Option<&Scalar> {
 }
 
 /// The values that a column has in the rows that meet the term, and whether that is all the term asks for.
-fn list_on(term: &Scalar, column: usize) -> Option<(List, bool)> {
+pub(crate) fn list_on(term: &Scalar, column: usize) -> Option<(List, bool)> {
     match term {
         Scalar::Or(list) => {
             let found = alternatives(list)?;

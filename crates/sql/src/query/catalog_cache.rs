@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::sync::{Arc, Weak};
+use types::Datum;
 
 /// Those that tools read often, and that show nothing but definitions.
 const KEPT: &[&str] = &[
@@ -47,6 +48,8 @@ pub(crate) struct CatalogRows {
     pub table: Arc<VirtualTable>,
     pub batch: RecordBatch,
     indexes: Vec<OnceLock<HashIndex>>,
+    /// Of the columns that were read, but for numbers: a datum is copied much faster than it is made.
+    datums: Vec<OnceLock<Vec<Datum>>>,
 }
 
 impl std::fmt::Debug for CatalogRows {
@@ -59,21 +62,34 @@ impl CatalogRows {
     pub fn new(table: Arc<VirtualTable>, batch: RecordBatch) -> CatalogRows {
         CatalogRows {
             indexes: vec![OnceLock::new(); batch.num_columns()],
+            datums: vec![OnceLock::new(); batch.num_columns()],
             table,
             batch,
         }
+    }
+
+    fn made(&self, column: usize, row: usize) -> Datum {
+        let of = &self.table.columns[column].1;
+        datum_at(self.batch.column(column), row, of).expect("the column was made of datums")
+    }
+
+    pub fn value(&self, column: usize, row: usize) -> Datum {
+        if self.batch.column(column).data_type().is_primitive() {
+            return self.made(column, row);
+        }
+        let all = || {
+            (0..self.batch.num_rows())
+                .map(|row| self.made(column, row))
+                .collect()
+        };
+        self.datums[column].get_or_init(all)[row].clone()
     }
 
     pub fn index(&self, column: usize) -> &HashIndex {
         self.indexes[column].get_or_init(|| {
             let mut index = HashIndex::default();
             for row in 0..self.batch.num_rows() {
-                let value = datum_at(
-                    self.batch.column(column),
-                    row,
-                    &self.table.columns[column].1,
-                )
-                .expect("the column was made of datums");
+                let value = self.made(column, row);
                 index.entry(hash_of([&value])).or_default().push(row as u32);
             }
             index
@@ -81,7 +97,7 @@ impl CatalogRows {
     }
 
     /// The rows whose column has the hash of this value.
-    pub fn like(&self, column: usize, value: &types::Datum) -> &[u32] {
+    pub fn like(&self, column: usize, value: &Datum) -> &[u32] {
         self.index(column)
             .get(&hash_of([value]))
             .map_or(&[], |rows| rows)

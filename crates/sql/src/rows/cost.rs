@@ -23,13 +23,21 @@ pub const BATCH_ROW: f64 = 0.03;
 /// DataFusion: each pair of rows in a join without an equality.
 pub const BATCH_PAIR: f64 = 0.003;
 
-/// One part of an expression. Constants are free: long lists of them are looked up.
-pub fn of_expression(part: &Scalar) -> f64 {
-    match part {
-        Scalar::Column(_) | Scalar::Constant(_) | Scalar::Parameter(_) => 0.0,
-        Scalar::Call { integers: None, .. } | Scalar::Like { .. } => 0.15,
-        _ => 0.02,
-    }
+/// One evaluation of an expression. The values of a list are free if they are the same for all rows: long lists are looked up.
+pub fn of_expression(scalar: &Scalar) -> f64 {
+    let mut work = 0.0;
+    scalar.any(&mut |part| {
+        work += match part {
+            Scalar::Column(_) | Scalar::Constant(_) | Scalar::Parameter(_) => 0.0,
+            Scalar::Call { integers: None, .. } | Scalar::Like { .. } => 0.15,
+            Scalar::InList { list, .. } if list.iter().all(Scalar::is_row_independent) => {
+                0.02 - list.iter().map(of_expression).sum::<f64>()
+            }
+            _ => 0.02,
+        };
+        false
+    });
+    f64::max(work, 0.0)
 }
 
 /// What a step and its inputs are expected to give and to take.

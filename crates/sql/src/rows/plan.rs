@@ -2,6 +2,7 @@
 
 use super::cost::Estimate;
 use super::value::{Conditions, Slot, Value};
+use crate::direct::access::List;
 use crate::direct::{AccessPath, Scalar};
 use crate::functions::aggregates::RowAggregate;
 use std::sync::Arc;
@@ -28,11 +29,11 @@ pub struct Node {
 pub enum Operator {
     Scan(Box<Scan>),
     Nearest(Box<Nearest>),
-    /// A virtual table, perhaps only the rows whose column has the hash of a value.
+    /// A virtual table, perhaps only the rows whose column has the hash of one of some values.
     Catalog {
         table: usize,
         first: Slot,
-        probe: Option<(usize, Scalar)>,
+        probe: Option<(usize, List)>,
     },
     Source(Source),
     Step(Step, Box<Node>),
@@ -319,7 +320,9 @@ impl Node {
             }
             Operator::Nearest(nearest) => needed.extend(&nearest.query.reads),
             Operator::Catalog { probe, .. } => {
-                probe.iter().for_each(|(_, it)| it.collect_columns(needed))
+                if let Some((_, List::Values(values))) = probe {
+                    values.iter().for_each(|it| it.collect_columns(needed))
+                }
             }
             Operator::Source(source) => source.collect_reads(needed),
             Operator::Step(_, input) => input.finish(needed, nodes),

@@ -54,7 +54,7 @@ pub enum Test {
 
 impl Value {
     pub fn new(scalar: Scalar, subqueries: Vec<Subquery>) -> Value {
-        let (mut reads, mut work) = (Vec::new(), 0.0);
+        let (mut reads, work) = (Vec::new(), super::cost::of_expression(&scalar));
         scalar.collect_columns(&mut reads);
         for subquery in &subqueries {
             reads.extend(&subquery.output.reads);
@@ -65,10 +65,6 @@ impl Value {
         reads.retain(|slot| subqueries.iter().all(|it| it.slot != *slot));
         reads.sort_unstable();
         reads.dedup();
-        scalar.any(&mut |part| {
-            work += super::cost::of_expression(part);
-            false
-        });
         Value {
             scalar,
             subqueries,

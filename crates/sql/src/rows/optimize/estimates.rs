@@ -21,6 +21,8 @@ const PATTERN_SHARE: f64 = 0.05;
 const RANGE_SHARE: f64 = 0.005;
 pub const UNKNOWN_DISTINCT: f64 = 200.0;
 const UNKNOWN_ELEMENTS: f64 = 10.0;
+/// Of a longer list, so many values are looked at. Each order of joins asks again.
+const LIST_SAMPLE: usize = 32;
 
 /// No estimate is zero, so that they can be divided by.
 const LEAST_SHARE: f64 = 1e-12;
@@ -124,12 +126,10 @@ impl Planner<'_> {
                 ..
             } => {
                 let slot = plain_column(operand)?;
-                unless(
-                    *negated,
-                    list.iter()
-                        .map(|it| self.equal_share(slot, it, among))
-                        .sum(),
-                )
+                let sample = list.iter().step_by(list.len().div_ceil(LIST_SAMPLE).max(1));
+                let scale = list.len() as f64 / sample.len().max(1) as f64;
+                let share: f64 = sample.map(|it| self.equal_share(slot, it, among)).sum();
+                unless(*negated, scale * share)
             }
             Scalar::Call {
                 function,

@@ -3,7 +3,7 @@
 use super::derived::Candidate;
 use super::{Demand, evaluating, filter, split};
 use crate::direct::access::{List, OrderColumn, conjuncts};
-use crate::direct::choice::{matching, plain_column};
+use crate::direct::choice::{list_on, matching, plain_column};
 use crate::direct::scalar::Truth;
 use crate::direct::{AccessPath, Locator, Scalar};
 use crate::rows::cost::{self, Estimate};
@@ -257,11 +257,18 @@ impl Planner<'_> {
         let (catalog, first) = (&self.catalogs[table], relation.slots.start);
         let all = catalog.batch.num_rows().max(1) as f64;
         let probes = conditions.iter().filter_map(|it| {
-            let (column, value) = it.sides(&relation.slots)?;
-            Some((
-                self.selectivity(std::slice::from_ref(it), relation, all),
-                (plain_column(column)? - first, value.clone()),
-            ))
+            let (slot, values) = match it.sides(&relation.slots) {
+                Some((column, value)) => (plain_column(column)?, List::Values(vec![value.clone()])),
+                None => {
+                    let slot = *it.reads.iter().find(|it| relation.slots.contains(it))?;
+                    let of = &catalog.table.columns[slot - first].1;
+                    let is_hashable = of.is_integer() || of.is_oid() || of.is_string();
+                    let list = list_on(&it.scalar, slot).filter(|_| is_hashable)?;
+                    (slot, list.0)
+                }
+            };
+            let share = self.selectivity(std::slice::from_ref(it), relation, all);
+            Some((share, (slot - first, values)))
         });
         let (found, probe) = probes.min_by(|a, b| a.0.total_cmp(&b.0)).unzip();
         let (found, share) = (
@@ -272,9 +279,14 @@ impl Planner<'_> {
         self.made
             .batch_rows
             .insert(first, all * cost::SEEK / cost::BATCH_ROW);
+        let keys = match &probe {
+            Some((_, List::Values(values))) => values.len() as f64,
+            Some((_, List::Array(array))) => self.elements(array),
+            None => 1.0,
+        };
         let estimate = Estimate {
             rows: all * found,
-            start: cost::PASS,
+            start: keys * cost::PASS,
             ..Estimate::default()
         }
         .each(cost::KEEP);

@@ -2,8 +2,8 @@
 
 use super::kept::{Rows, Table};
 use super::{Consumer, Execution, Flow};
-use crate::arrow_bridge::datum_at;
 use crate::direct::Scalar;
+use crate::direct::access::List;
 use crate::query::series::{self, Series};
 use crate::rows::cost;
 use crate::rows::plan::{Node, Output, Source};
@@ -95,21 +95,33 @@ impl<'e> Execution<'e> {
         node: &Node,
         table: usize,
         first: Slot,
-        probe: Option<&(usize, Scalar)>,
+        probe: Option<&(usize, List)>,
         consumer: Consumer<'_, 'e>,
     ) -> Flow {
         let catalog = &self.catalogs[table];
-        let found = probe
-            .map(|(column, value)| self.eval(value).map(|value| catalog.like(*column, &value)))
-            .transpose()?;
+        let mut several = Vec::new();
+        let found = match probe {
+            None => None,
+            Some((column, List::Values(values))) if values.len() == 1 => {
+                Some(catalog.like(*column, &self.eval(&values[0])?))
+            }
+            Some((column, list)) => {
+                for value in list.eval(&self.slots, self.ctx)? {
+                    self.spend(cost::PASS)?;
+                    several.extend(catalog.like(*column, &value));
+                    // A list may name one value again and again.
+                    if several.len() > 2 * catalog.batch.num_rows() {
+                        several = distinct(several);
+                    }
+                }
+                several = distinct(several);
+                Some(&several[..])
+            }
+        };
         for number in 0..found.map_or(catalog.batch.num_rows(), <[u32]>::len) {
             let row = found.map_or(number, |found| found[number] as usize);
             for slot in &node.slots {
-                self.slots[*slot] = datum_at(
-                    catalog.batch.column(slot - first),
-                    row,
-                    &catalog.table.columns[slot - first].1,
-                )?;
+                self.slots[*slot] = catalog.value(slot - first, row);
             }
             self.spend(cost::KEEP)?;
             consumer(self)?;
@@ -171,4 +183,10 @@ impl<'e> Execution<'e> {
             _ => Set::Null,
         })
     }
+}
+
+fn distinct(mut rows: Vec<u32>) -> Vec<u32> {
+    rows.sort_unstable();
+    rows.dedup();
+    rows
 }

@@ -14,6 +14,8 @@ use types::Datum;
 
 /// After so many rows it pays to compute the constant parts of a filter, and to make sets of its lists.
 const ROWS_BEFORE_FOLDING: u32 = 8;
+/// With a list of so many values it pays from the second row on.
+const LONG_LIST: usize = 64;
 
 impl Execution<'_> {
     pub(super) fn eval(&self, scalar: &Scalar) -> Flow<Datum> {
@@ -33,8 +35,11 @@ impl Execution<'_> {
     }
 
     pub(super) fn meets(&mut self, filter: &Node, conditions: &[Arc<Value>]) -> Flow<bool> {
+        let is_long = |it: &Arc<Value>| matches!(&it.scalar, Scalar::InList { list, .. } if list.len() >= LONG_LIST);
         match &mut self.states[filter.id] {
-            State::Tested(ROWS_BEFORE_FOLDING) => {
+            State::Tested(rows)
+                if *rows == ROWS_BEFORE_FOLDING || *rows == 1 && conditions.iter().any(is_long) =>
+            {
                 self.states[filter.id] = State::Tests(
                     conditions
                         .iter()
