@@ -14,6 +14,7 @@ pub mod inheritance;
 pub mod lesser;
 pub mod locality;
 pub(crate) mod named_types;
+mod newer;
 pub mod partitions;
 pub mod publications;
 mod relation_names;

@@ -8,6 +8,8 @@ use super::{Session, modes, run};
 use crate::access::Privileges;
 use crate::catalog::Relation;
 use crate::catalog::descriptor::Index;
+use crate::catalog::shared::CatalogChange;
+use crate::cluster::require_version;
 use crate::ddl::{self, DdlContext};
 use crate::query::type_names::from_text;
 use crate::response::{Notice, Response, ResultColumn, RowSet, RowSource, RowsTag};
@@ -16,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use syntax::{Discard, SetValue, Statement, TransactionModes};
 use txn::kv::WaitPolicy;
+use types::release::Release;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
 /// How long a table's lock is waited for at a time, if writers are not to notice, and how long they go first then.
@@ -729,6 +732,16 @@ impl Session {
         let mut result = serving.server.run(run(&mut d)).await;
         if result.is_ok()
             && let Err(error) = ddl::access::follow_changes(&mut d).await
+        {
+            result = Err(error);
+        }
+        let newer = d.changes.values().find_map(|change| match change {
+            CatalogChange::Put(descriptor) => descriptor.part_of_release_0_2(),
+            CatalogChange::Remove(_) => None,
+        });
+        if let (Ok(_), Some(what)) = (&result, newer)
+            && let Err(error) =
+                require_version(instance.cluster.get().cloned(), Release::V0_2, what).await
         {
             result = Err(error);
         }

@@ -304,7 +304,7 @@ impl<'a> Images<'a> {
             if insert.columns.is_empty() {
                 let names = target.map(|it| self.source.planner.catalog.column_names(it.oid()));
                 let names = names.into_iter().flatten().take(values.len());
-                insert.columns = names.map(|(_, name)| vec![quoted(&name)].into()).collect();
+                insert.columns = names.map(|(_, name)| vec![quoted(name)].into()).collect();
             }
             let mut given = values.iter().map(|it| !is_default(it));
             insert.columns.retain(|_| given.next().unwrap_or(true));

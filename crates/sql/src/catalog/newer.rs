@@ -1,0 +1,31 @@
+//! Definitions that the previous release would not understand, and that therefore wait for the cluster version.
+
+use super::descriptor::Descriptor;
+use types::SqlType;
+use types::packed::xml::XML;
+
+impl Descriptor {
+    /// What it has that came with release 0.2, as an error names it. An older node would ignore that, or fail to read the catalog.
+    pub fn part_of_release_0_2(&self) -> Option<&'static str> {
+        match self {
+            Descriptor::Table(table) if !table.inheritance.is_empty() => Some("table inheritance"),
+            Descriptor::Table(table) if !table.rules.is_empty() => Some("a rule"),
+            Descriptor::View(view) if !view.rules.is_empty() => Some("a rule"),
+            Descriptor::Database(database) if !database.lesser.is_empty() => {
+                Some("an operator, cast, statistics object or text search object")
+            }
+            Descriptor::Table(table) => table.types().find_map(newer_type),
+            Descriptor::View(view) => view.columns.iter().find_map(|(_, it)| newer_type(it)),
+            Descriptor::Type(named) => newer_type(&named.sql_type),
+            _ => None,
+        }
+    }
+}
+
+fn newer_type(sql_type: &SqlType) -> Option<&'static str> {
+    match sql_type.without_array() {
+        SqlType::Composite(row) => row.field_types().find_map(newer_type),
+        own if own.as_made_range().is_some() => Some("a range type"),
+        own => (*own == XML.sql_type()).then_some("the type xml"),
+    }
+}
