@@ -14,6 +14,7 @@ mod pgbench;
 mod plan;
 mod replication;
 mod result;
+mod routines;
 mod sagas;
 mod search;
 mod shop;
@@ -202,6 +203,7 @@ impl Bench {
                 ..
             } => query.prepare(&server.dsn()).await,
             Kind::Pgbench { .. } => pgbench::prepare(&self.tools, &server.dsn()),
+            Kind::Language(load) => load.prepare(server).await,
             Kind::CopyIn => copy_in::prepare(),
             Kind::Analytics => tpch::load(&self.tools, server).await,
             Kind::CreateTable | Kind::ManyTables => Ok(()),
@@ -222,6 +224,7 @@ impl Bench {
                     server_cpu_micros: Some(figures.server_cpu_micros),
                 });
             }
+            Kind::Language(load) => load.measure(server).await?,
             Kind::CopyIn => copy_in::measure(&self.tools, server).await?,
             Kind::Analytics => self.tpch.run_all(side, server).await?,
             Kind::CreateTable => ddl::create_table_ms(server).await?,

@@ -42,6 +42,7 @@ pub enum Kind {
     Analytics,
     CreateTable,
     ManyTables,
+    Language(super::routines::Load),
 }
 
 impl Kind {
@@ -57,6 +58,7 @@ impl Kind {
                 ..
             } => query.size.1,
             Kind::Pgbench { .. } => pgbench::DATA,
+            Kind::Language(load) => load.data(),
             Kind::CopyIn => "copy",
             Kind::Analytics => "tpch",
             Kind::CreateTable | Kind::ManyTables => "none",
@@ -148,6 +150,17 @@ pub fn workloads() -> Vec<Workload> {
         Unit::Seconds,
         Target::AtMost(20.0),
     ));
+    all.extend(super::routines::LOADS.map(|(name, load)| {
+        let target = match name {
+            "triggers, none" => Target::None,
+            _ => Target::Ratio {
+                floor: 1.0,
+                goal: 1.5,
+            },
+        };
+        let name = format!("language: {name}");
+        other(&name, Kind::Language(load), Unit::Milliseconds, target)
+    }));
     for query in super::shop::SIZES
         .into_iter()
         .flat_map(super::shop::queries)
