@@ -15,7 +15,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
 use txn::kv::{Key, ScanPage, ScanRequest, Shards, Span, Value};
 use types::long_work::Many;
-use types::{Error, MaybeReady, Result, Row, Timestamp};
+use types::{Error, MaybeReady, Result, Row, TimeZone, Timestamp};
 
 /// A read-only view of the database at one timestamp, with the transaction's own writes on top.
 /// Cheap to clone; outlives the statement that made it, so rows can stream from it.
@@ -166,8 +166,7 @@ impl ReadView {
 /// Settings that change what expressions mean. A copy per statement.
 #[derive(Clone, Debug)]
 pub struct ExprSettings {
-    /// IANA name, or an offset as `SET TIME ZONE` takes.
-    pub time_zone: Arc<str>,
+    pub time_zone: SessionZone,
     /// How dates, intervals, floats and bytea look.
     pub style: types::text::Style,
     pub user: Arc<str>,
@@ -184,6 +183,23 @@ pub struct ExprSettings {
     /// Unix microseconds: `now()` and `statement_timestamp()`.
     pub transaction_micros: i64,
     pub statement_micros: i64,
+}
+
+/// The setting `TimeZone`.
+#[derive(Clone, Debug)]
+pub struct SessionZone {
+    /// IANA name, or an offset as `SET TIME ZONE` takes.
+    pub name: Arc<str>,
+    pub zone: TimeZone,
+}
+
+impl From<&str> for SessionZone {
+    fn from(name: &str) -> Self {
+        SessionZone {
+            name: name.into(),
+            zone: TimeZone::parse(name).unwrap_or_default(),
+        }
+    }
 }
 
 /// A statement's surroundings, for both roads and all functions.
@@ -406,6 +422,16 @@ pub trait SessionEffects: Send + Sync {
     /// Whether admission has moved the statement to the threads for long work, and this was not asked since.
     fn take_moved(&self) -> bool {
         false
+    }
+    /// See [`StatementContext::try_call`].
+    fn try_call(
+        &self,
+        _ctx: &StatementContext,
+        _callee: &Arc<crate::routines::Callee>,
+        _arguments: &[types::Datum],
+        _firing: Option<&crate::routines::Firing>,
+    ) -> Option<types::Datum> {
+        None
     }
     /// How many triggers are running within each other.
     fn trigger_depth(&self) -> i32 {

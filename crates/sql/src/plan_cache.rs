@@ -63,7 +63,11 @@ impl PlanCache {
             database,
             row_security,
         } = settings.authority;
-        let rest = (&settings.search_path, &settings.time_zone, settings.style);
+        let rest = (
+            &settings.search_path,
+            &settings.time_zone.name,
+            settings.style,
+        );
         // Privileges are checked when a plan is made, so no choice of settings may lead to the space of another role.
         let digest = Sha256::new()
             .chain_update(role.to_be_bytes())

@@ -241,17 +241,19 @@ impl RowChunk {
             RowChunk::Rows(rows) => return Ok(rows),
             RowChunk::Batch(batch) => batch,
         };
-        let datum = |row: usize, column: usize| {
-            let array = batch.column(column).as_ref();
-            crate::arrow_bridge::datum_at(array, row, &columns[column].sql_type)
-        };
-        (0..batch.num_rows())
-            .map(|row| {
-                (0..batch.num_columns())
-                    .map(|column| datum(row, column))
-                    .collect()
-            })
-            .collect()
+        let mut rows = Vec::with_capacity(batch.num_rows());
+        for number in 0..batch.num_rows() {
+            let mut row = Vec::with_capacity(columns.len());
+            for (at, array) in batch.columns().iter().enumerate() {
+                row.push(crate::arrow_bridge::datum_at(
+                    array,
+                    number,
+                    &columns[at].sql_type,
+                )?);
+            }
+            rows.push(row);
+        }
+        Ok(rows)
     }
 }
 

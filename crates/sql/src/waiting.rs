@@ -15,7 +15,7 @@
 use crate::catalog::descriptor::ObjectId;
 use crate::context::StatementContext;
 use crate::functions::catalog_functions::sizes::Counted;
-use crate::routines::{Callee, Evaluation};
+use crate::routines::{Callee, Evaluation, trial};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -136,20 +136,34 @@ impl StatementContext {
 
     /// The same as [`StatementContext::answer`] for a routine.
     pub fn routine_answer(&self, callee: &Arc<Callee>, arguments: &[Datum]) -> Result<Datum> {
-        let mut row = self
-            .calls
-            .as_ref()
-            .ok_or_else(|| callee.misplaced())?
-            .row
-            .lock();
+        if trial::is_only_way() {
+            let given_up = || Error::internal(String::new());
+            return self.try_call(callee, arguments, None).ok_or_else(given_up);
+        }
+        let calls = self.calls.as_ref().ok_or_else(|| callee.misplaced())?;
+        let row = calls.row.lock();
         let printed = if row.by_arguments {
             format!("{arguments:?}")
         } else {
             String::new()
         };
         let asked = (Arc::as_ptr(callee).addr(), Call::Value, printed);
-        match row.is_settling {
-            true => row.answer(asked, || match &callee.evaluation {
+        if !row.is_settling {
+            let known = row.known(&asked).filter(|_| row.by_arguments);
+            return known.ok_or_else(|| callee.misplaced());
+        }
+        if let Some(known) = row.known(&asked) {
+            return Ok(known);
+        }
+        drop(row);
+        let tried = self.try_call(callee, arguments, None);
+        let mut row = calls.row.lock();
+        match tried {
+            Some(value) => {
+                row.made.push((asked, value.clone()));
+                Ok(value)
+            }
+            None => row.answer(asked, || match &callee.evaluation {
                 Evaluation::Elements(each, all) => {
                     let ctx = StatementContext {
                         calls: None,
@@ -164,10 +178,6 @@ impl StatementContext {
                 }
                 _ => MaybeReady::pending(self.call(callee, arguments.to_vec(), None)),
             }),
-            false => row
-                .known(&asked)
-                .filter(|_| row.by_arguments)
-                .ok_or_else(|| callee.misplaced()),
         }
     }
 
@@ -192,6 +202,12 @@ impl StatementContext {
 }
 
 impl RowCalls {
+    fn begin(&mut self) {
+        self.made.clear();
+        (self.is_settling, self.site, self.by_arguments) = (true, 0, false);
+        self.waiting = None;
+    }
+
     fn known(&self, asked: &Asked) -> Option<Datum> {
         self.made
             .iter()
@@ -253,20 +269,13 @@ pub async fn settled<T>(
 ) -> Result<T> {
     let own;
     let (ctx, calls) = match &ctx.calls {
-        Some(calls) => (ctx, calls.clone()),
+        Some(calls) => (ctx, calls),
         None => {
-            let calls = Arc::<Calls>::default();
-            own = StatementContext {
-                calls: Some(calls.clone()),
-                ..ctx.clone()
-            };
-            (&own, calls)
+            own = ctx.with_calls();
+            (&own, own.calls.as_ref().expect("it was made with them"))
         }
     };
-    *calls.row.lock() = RowCalls {
-        is_settling: true,
-        ..RowCalls::default()
-    };
+    calls.row.lock().begin();
     loop {
         let (asked, pending) = {
             let result = evaluate(ctx);

@@ -134,7 +134,7 @@ impl Instance {
             // No function of a fragment looks at the names or the role, which has no rights.
             settings: Arc::new(ExprSettings {
                 region: None,
-                time_zone: settings.time_zone.into(),
+                time_zone: settings.time_zone.as_str().into(),
                 style: settings.style,
                 user: "".into(),
                 session_user: "".into(),

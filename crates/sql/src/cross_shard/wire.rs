@@ -86,7 +86,7 @@ pub(super) fn encode_fragment(
     let settings = Settings {
         version: VERSION.to_owned(),
         at: context.view.at.0,
-        time_zone: context.settings.time_zone.to_string(),
+        time_zone: context.settings.time_zone.name.to_string(),
         style: context.settings.style,
         transaction_micros: context.settings.transaction_micros,
         statement_micros: context.settings.statement_micros,

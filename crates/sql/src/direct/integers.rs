@@ -33,6 +33,7 @@ impl IntegerOperator {
         }
     }
 
+    #[inline]
     fn apply(self, left: i64, right: i64) -> Option<i64> {
         let value = match self.symbol {
             b'+' => left.checked_add(right),
@@ -48,36 +49,75 @@ impl IntegerOperator {
 impl Scalar {
     /// The value, if all parts are integers and nothing is NULL or fails. Otherwise the general way tells.
     #[inline]
-    pub(super) fn integer(&self, row: &[Datum], params: &[Datum]) -> Option<i64> {
-        let value = match self {
-            Scalar::Column(place) => row.get(*place)?,
-            Scalar::Parameter(number) => params.get(*number)?,
-            Scalar::Constant(value) => value,
-            _ => return self.computed_integer(row, params),
-        };
-        match value {
-            Datum::Int4(value) => Some(i64::from(*value)),
-            Datum::Int8(value) => Some(*value),
-            _ => None,
+    pub(crate) fn integer(&self, row: &[Datum], params: &[Datum]) -> Option<i64> {
+        match self.standing(row, params) {
+            Some(value) => integer_in(value),
+            None => self.computed_integer(row, params),
         }
     }
 
+    /// The same for a comparison.
+    #[inline]
+    pub(crate) fn integers_hold(&self, row: &[Datum], params: &[Datum]) -> Option<bool> {
+        let Scalar::Compare {
+            comparison,
+            left,
+            right,
+            ..
+        } = self
+        else {
+            return None;
+        };
+        let left = left.integer(row, params)?;
+        Some(comparison.holds(left.cmp(&right.integer(row, params)?)))
+    }
+
+    #[inline(never)]
     fn computed_integer(&self, row: &[Datum], params: &[Datum]) -> Option<i64> {
         match self {
             Scalar::Call {
                 integers: Some(operator),
                 arguments,
                 ..
-            } => operator.apply(
-                arguments[0].integer(row, params)?,
-                arguments[1].integer(row, params)?,
-            ),
+            } => {
+                // In a chain of operators the left side is the long one, and need not be tried in vain.
+                let right = arguments[1].integer(row, params)?;
+                operator.apply(arguments[0].integer(row, params)?, right)
+            }
             Scalar::Cast { operand, cast }
                 if matches!(cast.to, SqlType::Int8) && cast.rules.is_none() =>
             {
                 operand.integer(row, params)
             }
+            Scalar::Call {
+                function,
+                arguments,
+                ..
+            } => {
+                let [array, at] = &arguments[..] else {
+                    return None;
+                };
+                let Datum::Array(array) = array.standing(row, params)? else {
+                    return None;
+                };
+                let ([dimension], "array_subscript") = (&array.dims[..], function.name) else {
+                    return None;
+                };
+                let at = at
+                    .integer(row, params)?
+                    .checked_sub(dimension.lower_bound.into())?;
+                integer_in(array.elements.get(usize::try_from(at).ok()?)?)
+            }
             _ => None,
         }
+    }
+}
+
+#[inline(always)]
+fn integer_in(value: &Datum) -> Option<i64> {
+    match value {
+        Datum::Int4(value) => Some(i64::from(*value)),
+        Datum::Int8(value) => Some(*value),
+        _ => None,
     }
 }

@@ -47,6 +47,8 @@ pub enum Scalar {
     Constant(Datum),
     /// A parameter, from zero.
     Parameter(usize),
+    /// A field of a parameter that is a record, in a routine.
+    Field(usize, usize),
     Compare {
         comparison: Comparison,
         blank_padded: bool,
@@ -148,6 +150,25 @@ pub fn is_large(value: &Datum) -> bool {
 }
 
 impl Scalar {
+    /// The value, if it stands somewhere already.
+    #[inline]
+    pub(super) fn standing<'a>(
+        &'a self,
+        row: &'a [Datum],
+        params: &'a [Datum],
+    ) -> Option<&'a Datum> {
+        match self {
+            Scalar::Column(place) => row.get(*place),
+            Scalar::Constant(value) => Some(value),
+            Scalar::Parameter(number) => params.get(*number),
+            Scalar::Field(number, field) => match params.get(*number)? {
+                Datum::Record(record) => record.values.get(*field),
+                _ => Some(&Datum::Null),
+            },
+            _ => None,
+        }
+    }
+
     /// Whether the value is the same for all rows.
     pub fn is_row_independent(&self) -> bool {
         !self.any(&mut |node| matches!(node, Scalar::Column(_) | Scalar::Physical(_)))
@@ -186,20 +207,15 @@ impl Scalar {
             } => size_argument(function.name)
                 .and_then(|size| arguments.get(size))
                 .is_some_and(|size| !size.is_small(params)),
-            Scalar::Constant(value) => is_large(value),
-            Scalar::Parameter(number) => params.get(*number).is_some_and(is_large),
-            _ => false,
+            _ => node.standing(&[], params).is_some_and(is_large),
         })
     }
 
     fn is_small(&self, params: &[Datum]) -> bool {
-        let value = match self {
-            Scalar::Constant(value) => Some(value),
-            Scalar::Parameter(number) => params.get(*number),
-            Scalar::Cast { operand, .. } => return operand.is_small(params),
-            _ => None,
-        };
-        match value {
+        if let Scalar::Cast { operand, .. } = self {
+            return operand.is_small(params);
+        }
+        match self.standing(&[], params) {
             Some(Datum::Int4(number)) => i64::from(*number) <= SMALL_ARGUMENT,
             Some(Datum::Int8(number)) => *number <= SMALL_ARGUMENT,
             // A width in a format, of four digits at least.
@@ -250,6 +266,7 @@ impl Scalar {
             Scalar::Column(_)
             | Scalar::Constant(_)
             | Scalar::Parameter(_)
+            | Scalar::Field(..)
             | Scalar::Physical(_)
             | Scalar::Member(_) => Vec::new(),
             Scalar::Compare { left, right, .. }
@@ -294,6 +311,7 @@ impl Scalar {
             Scalar::Column(_)
             | Scalar::Constant(_)
             | Scalar::Parameter(_)
+            | Scalar::Field(..)
             | Scalar::Physical(_) => false,
             Scalar::Compare { left, right, .. } | Scalar::Distinct { left, right, .. } => {
                 left.any(test) || right.any(test)

@@ -2,39 +2,62 @@
 
 use super::scalar::{LikeKind, Scalar, Truth};
 use crate::context::StatementContext;
-use crate::functions::comparison;
+use crate::functions::{ScalarFunction, comparison};
 use crate::query::casts::CastUdf;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::sync::Arc;
 use types::{Datum, Error, Result, SqlType};
 
 impl Scalar {
     /// The value for one row.
+    #[inline]
     pub fn eval(&self, row: &[Datum], params: &[Datum], ctx: &StatementContext) -> Result<Datum> {
-        if let Scalar::Call {
-            integers: Some(operator),
-            ..
-        } = self
-            && let Some(value) = self.integer(row, params)
-        {
-            return Ok(operator.datum(value));
+        match self.standing(row, params) {
+            Some(value) => Ok(value.clone()),
+            None => self.compute(row, params, ctx),
         }
-        self.eval_ref(row, params, ctx).map(Cow::into_owned)
+    }
+
+    /// The value, borrowed where it stands already.
+    #[inline]
+    pub fn eval_ref<'a>(
+        &'a self,
+        row: &'a [Datum],
+        params: &'a [Datum],
+        ctx: &StatementContext,
+    ) -> Result<Cow<'a, Datum>> {
+        match self.standing(row, params) {
+            Some(value) => Ok(Cow::Borrowed(value)),
+            None => self.compute(row, params, ctx).map(Cow::Owned),
+        }
+    }
+
+    /// The value, at the place where it is needed: see [`store`].
+    #[inline(always)]
+    fn eval_into(
+        &self,
+        place: &mut Datum,
+        row: &[Datum],
+        params: &[Datum],
+        ctx: &StatementContext,
+    ) -> Result<()> {
+        match self.standing(row, params) {
+            Some(Datum::Int4(value)) => *place = Datum::Int4(*value),
+            Some(Datum::Int8(value)) => *place = Datum::Int8(*value),
+            Some(Datum::Float8(value)) => *place = Datum::Float8(*value),
+            Some(Datum::Text(value)) => *place = Datum::Text(Arc::clone(value)),
+            Some(value) => *place = value.clone(),
+            None => return store(place, self.compute(row, params, ctx)),
+        }
+        Ok(())
     }
 
     /// A condition: only TRUE is true.
     pub fn holds(&self, row: &[Datum], params: &[Datum], ctx: &StatementContext) -> Result<bool> {
-        if let Scalar::Compare {
-            comparison,
-            left,
-            right,
-            ..
-        } = self
-            && let Some(left) = left.integer(row, params)
-            && let Some(right) = right.integer(row, params)
-        {
-            return Ok(comparison.holds(left.cmp(&right)));
+        if let Some(holds) = self.integers_hold(row, params) {
+            return Ok(holds);
         }
         // Policies rely on this: no term sees a row for which one before it is false or NULL.
         if let Scalar::And(terms) = self {
@@ -184,29 +207,35 @@ impl Scalar {
         }
     }
 
-    /// The value, borrowed where it stands already.
-    pub fn eval_ref<'a>(
-        &'a self,
-        row: &'a [Datum],
-        params: &'a [Datum],
-        ctx: &StatementContext,
-    ) -> Result<Cow<'a, Datum>> {
-        let value = match self {
-            Scalar::Column(place) => {
-                return row
-                    .get(*place)
-                    .map(Cow::Borrowed)
-                    .ok_or_else(|| Error::internal(format!("row has no column {place}")));
+    /// The value of what does not stand anywhere. Each branch ends in the call that makes it, so that it is not copied.
+    fn compute(&self, row: &[Datum], params: &[Datum], ctx: &StatementContext) -> Result<Datum> {
+        match self {
+            Scalar::Call {
+                function,
+                arguments,
+                integers,
+            } => match integers.and_then(|it| Some((it, self.integer(row, params)?))) {
+                Some((operator, value)) => Ok(operator.datum(value)),
+                None => call(function, arguments, row, params, ctx),
+            },
+            Scalar::Cast { operand, cast } => {
+                let mut value = Datum::Null;
+                operand.eval_into(&mut value, row, params, ctx)?;
+                convert(value, cast, ctx)
             }
-            Scalar::Constant(datum) => return Ok(Cow::Borrowed(datum)),
-            Scalar::Parameter(number) => {
-                return params.get(*number).map(Cow::Borrowed).ok_or_else(|| {
-                    Error::new(
-                        types::SqlState::UNDEFINED_PARAMETER,
-                        format!("there is no parameter ${}", number + 1),
-                    )
-                });
-            }
+            _ => self.choose(row, params, ctx),
+        }
+    }
+
+    /// The rarer kinds.
+    #[inline(never)]
+    fn choose(&self, row: &[Datum], params: &[Datum], ctx: &StatementContext) -> Result<Datum> {
+        match self {
+            Scalar::Column(place) => Err(Error::internal(format!("row has no column {place}"))),
+            Scalar::Parameter(number) | Scalar::Field(number, _) => Err(Error::new(
+                types::SqlState::UNDEFINED_PARAMETER,
+                format!("there is no parameter ${}", number + 1),
+            )),
             Scalar::Case {
                 operand,
                 blank_padded,
@@ -227,58 +256,100 @@ impl Scalar {
                         None => when.holds(row, params, ctx)?,
                     };
                     if taken {
-                        return then.eval_ref(row, params, ctx);
+                        return then.eval(row, params, ctx);
                     }
                 }
-                return match otherwise {
-                    Some(otherwise) => otherwise.eval_ref(row, params, ctx),
-                    None => Ok(Cow::Owned(Datum::Null)),
-                };
+                match otherwise {
+                    Some(otherwise) => otherwise.eval(row, params, ctx),
+                    None => Ok(Datum::Null),
+                }
             }
             Scalar::Coalesce(list) => {
                 for item in list {
-                    let value = item.eval_ref(row, params, ctx)?;
+                    let value = item.eval(row, params, ctx)?;
                     if !value.is_null() {
                         return Ok(value);
                     }
                 }
-                Datum::Null
+                Ok(Datum::Null)
             }
             Scalar::NullIf(left, right) => {
-                let left = left.eval_ref(row, params, ctx)?;
+                let left = left.eval(row, params, ctx)?;
                 let right = right.eval_ref(row, params, ctx)?;
-                if comparison::compare(&left, &right, false) == Some(Ordering::Equal) {
-                    Datum::Null
-                } else {
-                    return Ok(left);
+                match comparison::compare(&left, &right, false) {
+                    Some(Ordering::Equal) => Ok(Datum::Null),
+                    _ => Ok(left),
                 }
             }
-            Scalar::Cast { operand, cast } => {
-                let value = operand.eval(row, params, ctx)?;
-                convert(value, cast, ctx)?
-            }
-            Scalar::Call {
-                function,
-                arguments,
-                ..
-            } => {
-                let mut values: SmallVec<[Datum; 4]> = SmallVec::new();
-                for argument in arguments {
-                    let value = argument.eval(row, params, ctx)?;
-                    if function.strict && value.is_null() {
-                        return Ok(Cow::Owned(Datum::Null));
-                    }
-                    values.push(value);
+            Scalar::Physical(physical) => physical.eval(row, params, ctx),
+            _ => Ok(self
+                .truth(row, params, ctx)?
+                .map_or(Datum::Null, Datum::Bool)),
+        }
+    }
+}
+
+/// `*place = value?`. A processor stalls when it reads as a whole what it has just written in small parts, and that was a third
+/// of the time of an expression. So the frequent small values are moved by their parts.
+#[inline(always)]
+pub(crate) fn store(place: &mut Datum, value: Result<Datum>) -> Result<()> {
+    match value {
+        Ok(Datum::Int4(value)) => *place = Datum::Int4(value),
+        Ok(Datum::Int8(value)) => *place = Datum::Int8(value),
+        Ok(Datum::Float8(value)) => *place = Datum::Float8(value),
+        Ok(Datum::Text(value)) => *place = Datum::Text(value),
+        other => *place = other?,
+    }
+    Ok(())
+}
+
+/// A strict function's arguments are evaluated up to the first that is NULL.
+#[inline]
+fn call(
+    function: &ScalarFunction,
+    arguments: &[Scalar],
+    row: &[Datum],
+    params: &[Datum],
+    ctx: &StatementContext,
+) -> Result<Datum> {
+    let ends = |value: &Datum| function.strict && value.is_null();
+    match arguments {
+        [only] => {
+            let mut computed = Datum::Null;
+            let value = match only.standing(row, params) {
+                Some(value) => value,
+                None => {
+                    store(&mut computed, only.compute(row, params, ctx))?;
+                    &computed
                 }
-                function.call(ctx, &values)?
+            };
+            match ends(value) {
+                true => Ok(Datum::Null),
+                false => function.call(ctx, std::slice::from_ref(value)),
             }
-            Scalar::Physical(physical) => physical.eval(row, params, ctx)?,
-            _ => match self.truth(row, params, ctx)? {
-                Some(value) => Datum::Bool(value),
-                None => Datum::Null,
-            },
-        };
-        Ok(Cow::Owned(value))
+        }
+        [first, second] => {
+            let mut values = [Datum::Null, Datum::Null];
+            first.eval_into(&mut values[0], row, params, ctx)?;
+            if ends(&values[0]) {
+                return Ok(Datum::Null);
+            }
+            second.eval_into(&mut values[1], row, params, ctx)?;
+            match ends(&values[1]) {
+                true => Ok(Datum::Null),
+                false => function.call(ctx, &values),
+            }
+        }
+        _ => {
+            let mut values: SmallVec<[Datum; 4]> = SmallVec::new();
+            for argument in arguments {
+                values.push(argument.eval(row, params, ctx)?);
+                if values.last().is_some_and(ends) {
+                    return Ok(Datum::Null);
+                }
+            }
+            function.call(ctx, &values)
+        }
     }
 }
 
@@ -295,6 +366,10 @@ pub fn convert(value: Datum, cast: &CastUdf, ctx: &StatementContext) -> Result<D
             Ok(Datum::Numeric((*v).into()))
         }
         (Datum::Int4(v), SqlType::Int8) => Ok(Datum::Int8(i64::from(*v))),
+        (Datum::Int4(v), SqlType::Float8) => Ok(Datum::Float8(f64::from(*v))),
+        (Datum::Int4(v), SqlType::Text) if matches!(cast.from, SqlType::Int4) => {
+            Ok(Datum::Text(v.to_string().into()))
+        }
         (Datum::Int4(_), SqlType::Int4) | (Datum::Int8(_), SqlType::Int8) => Ok(value),
         (Datum::Text(_), SqlType::Text) if !matches!(cast.from, SqlType::Char(_)) => Ok(value),
         _ => cast.convert(&value, ctx),

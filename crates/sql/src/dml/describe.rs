@@ -65,15 +65,8 @@ impl DmlPlan {
     /// Foreign keys take a snapshot of their own at the statement's end, which for a table with regions is worth relying on.
     pub fn reads_no_other_rows(&self) -> bool {
         let table = &self.target.table;
-        let is_plain = match &self.work {
-            Work::Insert(insert) => {
-                insert.is_plain() && (self.has_regions() || !insert.has_conflict_clause())
-            }
-            Work::Change(change) => {
-                matches!(change.find, Find::Direct { .. }) && change.row_values.is_empty()
-            }
-            Work::Merge(_) => false,
-        };
+        let has_conflict_clause =
+            matches!(&self.work, Work::Insert(it) if it.has_conflict_clause());
         let is_alone = || match &self.pruned {
             Some(pruned) => pruned.plain_tables == Some(self.tables.len()),
             None => {
@@ -82,19 +75,31 @@ impl DmlPlan {
                     && table.foreign_keys.is_empty()
             }
         };
-        is_plain
-            && self.rules.is_none()
-            && (self.has_regions() || is_alone())
-            && self.view_checks.is_none()
-            && self
-                .guard
-                .as_ref()
-                .is_none_or(|guard| guard.tables().next().is_none())
+        self.runs_no_query()
+            && (self.has_regions() || !has_conflict_clause && is_alone())
             && self.target.successor.is_none()
             && table
                 .indexes
                 .iter()
                 .all(|index| index.valid && !index.is_searched())
+    }
+
+    /// Whether all that it reads, it reads through its transaction.
+    pub fn runs_no_query(&self) -> bool {
+        let is_plain = match &self.work {
+            Work::Insert(insert) => insert.is_plain(),
+            Work::Change(change) => {
+                matches!(change.find, Find::Direct { .. }) && change.row_values.is_empty()
+            }
+            Work::Merge(_) => false,
+        };
+        is_plain
+            && self.rules.is_none()
+            && self.view_checks.is_none()
+            && self
+                .guard
+                .as_ref()
+                .is_none_or(|guard| guard.tables().next().is_none())
             && !self.returned.as_ref().is_some_and(Returning::takes_queries)
     }
 

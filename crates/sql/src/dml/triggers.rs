@@ -10,6 +10,7 @@ use crate::query::{CastContext, Planner};
 use crate::routines::{Callee, Firing, Variables};
 use crate::waiting::settled;
 use datafusion::common::DFSchema;
+use smallvec::SmallVec;
 use std::sync::Arc;
 use syntax::procedural::{Header, Program};
 use types::routine::{Event, Timing, Volatility};
@@ -142,8 +143,11 @@ impl PreparedTrigger {
             relation: self.relation,
             tables,
         };
-        let arguments = rows.into_iter().chain(xmins).collect();
-        ctx.call(callee, arguments, Some(firing)).await
+        let arguments: SmallVec<[Datum; 2]> = rows.into_iter().chain(xmins).collect();
+        match ctx.try_call(callee, &arguments, Some(&firing)) {
+            Some(returned) => Ok(returned),
+            None => ctx.call(callee, arguments.into_vec(), Some(firing)).await,
+        }
     }
 
     /// Fires a trigger FOR EACH STATEMENT if it has this timing and its WHEN holds.

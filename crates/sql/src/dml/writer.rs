@@ -192,7 +192,7 @@ impl<'a> Writer<'a> {
         if let Some(routing) = &prepared.routing {
             return Box::pin(self.update_in_leaf(prepared, routing, key, old, new)).await;
         }
-        if self.ctx.queue.is_some() {
+        if self.has_calls_to_settle(prepared) {
             Box::pin(self.settle_calls(prepared, Some((key, old)), Some(&new))).await?;
         }
         prepared.complete_change(Some(old), &mut new, self.ctx)?;
@@ -281,7 +281,7 @@ impl<'a> Writer<'a> {
         old: Row,
         moved: Option<&Row>,
     ) -> Result<()> {
-        if self.ctx.queue.is_some() {
+        if self.has_calls_to_settle(prepared) {
             Box::pin(self.settle_calls(prepared, Some((key, &old)), None)).await?;
         }
 

@@ -7,7 +7,6 @@ use types::datetime_fn::{
     date_minus_date, date_plus_days, time_plus_interval, timestamp_minus_timestamp,
     timestamp_plus_interval, timestamptz_plus_interval,
 };
-use types::timezone::TimeZone;
 use types::{Datum, Error, Interval, Numeric, Result, SqlState, SqlType};
 
 pub fn integer_out_of_range() -> Error {
@@ -297,10 +296,6 @@ pub fn float_power(base: f64, exponent: f64) -> Result<f64> {
 
 // ---- dates and times --------------------------------------------------------------------------
 
-fn zone(context: &StatementContext) -> Result<TimeZone> {
-    TimeZone::parse(&context.settings.time_zone)
-}
-
 fn moved(context: &StatementContext, when: &Datum, by: &Interval) -> Result<Datum> {
     match when {
         Datum::Date(days) => {
@@ -309,7 +304,8 @@ fn moved(context: &StatementContext, when: &Datum, by: &Interval) -> Result<Datu
         }
         Datum::Timestamp(micros) => timestamp_plus_interval(*micros, by).map(Datum::Timestamp),
         Datum::TimestampTz(micros) => {
-            timestamptz_plus_interval(*micros, by, &zone(context)?).map(Datum::TimestampTz)
+            timestamptz_plus_interval(*micros, by, &context.settings.time_zone.zone)
+                .map(Datum::TimestampTz)
         }
         Datum::Time(micros) => Ok(Datum::Time(time_plus_interval(*micros, by))),
         _ => Err(wrong_arguments("interval arithmetic")),

@@ -230,7 +230,7 @@ pub(super) fn format_context(context: &StatementContext) -> FormatContext {
 }
 
 pub(super) fn zone(context: &StatementContext) -> types::TimeZone {
-    types::TimeZone::parse(&context.settings.time_zone).unwrap_or_default()
+    context.settings.time_zone.zone.clone()
 }
 
 pub(super) fn invalid(message: impl Into<String>) -> Error {

@@ -149,6 +149,8 @@ impl ScalarFunction {
             _ => 0,
         };
         let made = match (self.name, &self.returns) {
+            // They look at an array that is in memory anyway.
+            ("array_subscript" | "array_length" | "array_upper" | "cardinality", _) => return 0,
             ("repeat", _) => given.saturating_mul(times),
             ("lpad" | "rpad", _) => times,
             ("replace", _) => match arguments {

@@ -26,12 +26,12 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use types::packed::regconfig::REGCONFIG;
 use types::text::FormatContext;
-use types::{Datum, Result, SqlType, TimeZone};
+use types::{Datum, Result, SqlType};
 
 /// What reading and writing text depends on, from a statement's settings.
 pub fn format_context(settings: &ExprSettings) -> FormatContext {
     FormatContext {
-        time_zone: TimeZone::parse(&settings.time_zone).unwrap_or_default(),
+        time_zone: settings.time_zone.zone.clone(),
         now: settings.transaction_micros,
         style: settings.style,
         ..FormatContext::default()

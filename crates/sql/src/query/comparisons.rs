@@ -274,7 +274,7 @@ pub fn slice() -> ScalarFunction {
     }
 }
 
-fn integers(numbers: &[Datum]) -> Vec<i32> {
+fn integers(numbers: &[Datum]) -> smallvec::SmallVec<[i32; 4]> {
     let integer = |number: &Datum| match number {
         Datum::Int4(number) => Some(*number),
         _ => None,

@@ -44,9 +44,6 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use types::{Datum, Error, Result, SqlType};
 
-/// Rows between two looks at the cancel token.
-const CANCEL_CHECK_ROWS: usize = 256;
-
 /// Whether an expression has a call that is to be waited for, outside of its subqueries.
 pub(crate) fn has_waiting_call(expr: &Expr) -> bool {
     has_call(expr, ScalarFunction::waits)
@@ -673,24 +670,20 @@ impl AsyncScalarUDFImpl for InOrder {
         results.resize_with(self.scalars.len(), || Vec::with_capacity(rows));
         let mut row = Vec::with_capacity(arguments.len());
         for number in 0..rows {
-            if number % CANCEL_CHECK_ROWS == 0 {
-                context.cancel.check().map_err(external)?;
-            }
+            context.pace().await.map_err(external)?;
             row.clear();
             for (array, sql_type) in arguments.iter().zip(&self.argument_types) {
                 row.push(datum_at(array, number, sql_type).map_err(external)?);
             }
             context.expect_rows(rows - number);
             let values = settled(&context, |ctx| {
-                let values = self
-                    .scalars
-                    .iter()
-                    .map(|scalar| scalar.eval(&row, &[], ctx));
-                values.collect::<Result<Vec<_>>>()
+                for (column, scalar) in results.iter_mut().zip(&self.scalars) {
+                    column.truncate(number);
+                    column.push(scalar.eval(&row, &[], ctx)?);
+                }
+                Ok(())
             });
-            for (column, value) in results.iter_mut().zip(values.await.map_err(external)?) {
-                column.push(value);
-            }
+            values.await.map_err(external)?;
         }
         let columns = results.iter().zip(&self.result_types);
         let columns = columns.map(|(values, ty)| array_from_datums(values.iter(), ty));

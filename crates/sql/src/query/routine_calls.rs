@@ -434,7 +434,7 @@ impl Binder<'_> {
         }
         let is_immutable =
             [binder.volatility, volatility(&body.expr)] == [Volatility::Immutable; 2];
-        let body = without_rows(&variables.in_place(body.expr)?)?;
+        let body = without_rows(&variables.renumbered(body.expr)?)?;
         (!body.waits()).then_some((body, is_immutable))
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::catalog::descriptor::ObjectId;
 use crate::ddl::quote_ident;
+use crate::direct::Scalar;
 use crate::query::names::{fold, object_name};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::logical_expr::Expr;
@@ -124,7 +125,7 @@ impl Variables {
     }
 
     /// The expression with all variables of the routine as its parameters; `None` if it reads fields.
-    pub fn in_place(&self, expr: Expr) -> Option<Expr> {
+    pub fn renumbered(&self, expr: Expr) -> Option<Expr> {
         let renumbered = expr.transform_up(|mut part| {
             if let Expr::Placeholder(own) = &mut part
                 && let Some(known) = own.id[1..]
@@ -140,6 +141,24 @@ impl Variables {
             .iter()
             .all(|it| it.field.is_none())
             .then_some(renumbered.ok()?.data)
+    }
+
+    /// The same for a compiled one, which may read fields; `None` if DataFusion computes a part of it.
+    pub fn in_place(&self, scalar: &Scalar) -> Option<Scalar> {
+        let (mut scalar, mut is_whole) = (scalar.clone(), true);
+        scalar.rewrite(&mut |part| {
+            let known = match part {
+                Scalar::Parameter(number) => self.parameters.get(*number),
+                Scalar::Physical(_) => None,
+                _ => return None,
+            };
+            is_whole &= known.is_some();
+            known.map(|it| match it.field {
+                Some(field) => Scalar::Field(it.variable, field),
+                None => Scalar::Parameter(it.variable),
+            })
+        });
+        is_whole.then_some(scalar)
     }
 
     /// The number and type of the parameter that a name means.

@@ -3,6 +3,7 @@
 //! made from has changed, which a version number tells.
 
 use super::read_time::Past;
+use super::routines::Shortcuts;
 use super::shared::Effects;
 use super::traces::TraceSettings;
 use super::{Session, TransactionStatus};
@@ -19,7 +20,6 @@ use std::time::Duration;
 use syntax::Isolation;
 use types::encoding::Encoding;
 use types::text::FormatContext;
-use types::timezone::TimeZone;
 
 /// See the module.
 pub(super) struct Kept {
@@ -30,6 +30,8 @@ pub(super) struct Kept {
     /// Version of the committed catalog when `context` was made; `None` if that has a working copy.
     catalog_version: Option<u64>,
     context: Arc<SessionContext>,
+    /// Those of `context`.
+    pub shortcuts: Arc<Shortcuts>,
     format: Arc<FormatContext>,
     /// `None`: the client speaks UTF-8.
     client_encoding: Option<&'static Encoding>,
@@ -58,6 +60,7 @@ impl Kept {
             reported_version: 0,
             catalog_version: None,
             context: Arc::new(context),
+            shortcuts: Arc::default(),
             format: Arc::default(),
             client_encoding: None,
             lock_timeout: None,
@@ -160,7 +163,7 @@ impl Session {
             Some("datafusion") => Executor::DataFusion,
             _ => Executor::Auto,
         };
-        copy.time_zone = settings.get("timezone").unwrap_or_default().into();
+        copy.time_zone = settings.get("timezone").unwrap_or_default()[..].into();
         copy.application_name = settings.get("application_name").unwrap_or_default().into();
         copy.search_path = settings.search_path(&copy.user).into();
         let kept = &mut self.kept;
@@ -214,7 +217,7 @@ impl Session {
         let catalog = self.catalog();
         self.kept.catalog_version = self.working_catalog().is_none().then_some(version);
         self.kept.format = Arc::new(FormatContext {
-            time_zone: TimeZone::parse(&self.expr_settings.time_zone).unwrap_or_default(),
+            time_zone: self.expr_settings.time_zone.zone.clone(),
             now: self.expr_settings.transaction_micros,
             style: self.expr_settings.style,
             object_names: Some(Arc::new(CatalogNames {
@@ -230,10 +233,13 @@ impl Session {
             Some(bytes) => runtime.limited_to(bytes),
             None => runtime.large_values(),
         };
+        self.kept.shortcuts.close();
+        self.kept.shortcuts = Arc::new(Shortcuts::new(self.kept.settings_version, self.plan_space));
         self.kept.context = Arc::new(SessionContext {
             effects: Arc::new(Effects {
                 shared: Arc::clone(&self.shared),
                 catalog: Arc::clone(&catalog),
+                shortcuts: Some(Arc::clone(&self.kept.shortcuts)),
             }),
             catalog,
             cancel: self.shared.cancel.clone(),

@@ -148,6 +148,7 @@ impl Session {
             effects: Arc::new(Effects {
                 shared: Arc::clone(&shared),
                 catalog: Arc::clone(&catalog),
+                shortcuts: None,
             }),
             catalog,
             cancel: shared.cancel.clone(),

@@ -305,6 +305,10 @@ impl Session {
                 }
                 Plan::Change(plan) => {
                     ctx.calls = Some(Arc::default());
+                    if let Some(own) = ctx.view.overlay.as_mut().filter(|_| plan.runs_no_query()) {
+                        // While a view shares the transaction's writes, each further one copies a part of them.
+                        *own = txn::Overlay::default();
+                    }
                     match plan.execute(txn, &ctx, runtime, &params).await {
                         Err(error) if dml::writer::is_partition_changed(&error) => continue,
                         result => result?,
@@ -465,7 +469,7 @@ impl Session {
         let coordinator = &self.instance.coordinator;
         let level = super::modes::level(isolation);
         let txn = coordinator.begin_for(&self.shared.advisory, level, read_only);
-        self.shared.note_number(false);
+        self.shared.begin_transaction();
         let started = self.expr_settings.statement_micros;
         self.set_transaction_time(started);
         self.active = Some(Box::new(Active::new(txn, isolation, state, started)));

@@ -6,6 +6,7 @@ use super::modes::ShownModes;
 use super::settings::Settings;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
+use crate::catalog::sequences::LOG_AHEAD;
 use crate::cluster::{ClusterActions, ClusterStatus};
 use crate::context::{CancelToken, SessionEffects};
 use crate::instance::Instance;
@@ -31,6 +32,8 @@ pub struct SessionShared {
     /// Of the running statement's transaction.
     pub(super) modes: ShownModes,
     sequences: Mutex<SequenceValues>,
+    /// Their `drawn` is of this transaction.
+    has_drawn: AtomicBool,
     pub(super) statements: Listed<ListedStatement>,
     pub(super) cursors: Listed<ListedCursor>,
     pub(crate) advisory: Arc<AdvisoryLocks>,
@@ -64,6 +67,8 @@ pub struct SessionShared {
 struct SequenceValues {
     current: BTreeMap<ObjectId, i64>,
     last: Option<ObjectId>,
+    /// How many values the transaction has drawn of each.
+    drawn: BTreeMap<ObjectId, usize>,
 }
 
 impl SessionShared {
@@ -77,6 +82,7 @@ impl SessionShared {
             settings_version: AtomicU64::new(1),
             modes: ShownModes::default(),
             sequences: Mutex::default(),
+            has_drawn: AtomicBool::new(false),
             statements: Listed::default(),
             cursors: Listed::default(),
             channels: Mutex::default(),
@@ -98,6 +104,23 @@ impl SessionShared {
             was_moved: AtomicBool::new(false),
             has_warnings: AtomicBool::new(false),
         }
+    }
+
+    pub(super) fn begin_transaction(&self) {
+        self.note_number(false);
+        self.has_drawn.store(false, Ordering::Relaxed);
+    }
+
+    /// Counts a value of a sequence. Returns how many more to expect: a transaction that has drawn many, one by one as its
+    /// triggers do, may draw half as many again.
+    fn draw(&self, sequence: ObjectId) -> usize {
+        let drawn = &mut self.sequences.lock().drawn;
+        if !self.has_drawn.swap(true, Ordering::Relaxed) {
+            drawn.clear();
+        }
+        let drawn = drawn.entry(sequence).or_default();
+        *drawn += 1;
+        drawn.saturating_sub(LOG_AHEAD as usize) / 2
     }
 
     pub(super) fn note_number(&self, is_given: bool) {
@@ -155,6 +178,7 @@ pub(super) struct Effects {
     pub shared: Arc<SessionShared>,
     /// As the statement sees it: a sequence may be of this transaction.
     pub catalog: Arc<Catalog>,
+    pub shortcuts: Option<Arc<super::routines::Shortcuts>>,
 }
 
 impl SessionEffects for Effects {
@@ -170,7 +194,20 @@ impl SessionEffects for Effects {
         Some(Arc::new(Effects {
             shared: Arc::clone(&self.shared),
             catalog: Arc::clone(catalog),
+            shortcuts: None,
         }))
+    }
+
+    fn try_call(
+        &self,
+        ctx: &crate::context::StatementContext,
+        callee: &Arc<crate::routines::Callee>,
+        arguments: &[types::Datum],
+        firing: Option<&crate::routines::Firing>,
+    ) -> Option<types::Datum> {
+        let version = self.shared.settings_version.load(Ordering::Acquire);
+        let shortcuts = self.shortcuts.as_ref()?;
+        shortcuts.call(version, ctx, callee, arguments, firing)
     }
 
     fn nextval(&self, sequence: ObjectId, rows: usize) -> MaybeReady<Result<i64>> {
@@ -180,6 +217,7 @@ impl SessionEffects for Effects {
                 let database = self.catalog.database(descriptor.database);
                 database.is_some_and(|it| !it.regions.names.is_empty())
             };
+            let rows = rows.max(self.shared.draw(sequence));
             Ok(instance.sequences.nextval(descriptor, rows, has_regions))
         });
         next.unwrap_or_else(|error| MaybeReady::ready(Err(error)))

@@ -287,6 +287,10 @@ impl Writer<'_> {
         Ok(())
     }
 
+    pub(super) fn has_calls_to_settle(&self, prepared: &Prepared) -> bool {
+        self.ctx.queue.is_some() && (prepared.waits || self.txn.statements() != self.statement)
+    }
+
     /// Makes the calls that generated columns, checks and indexes need for these rows, so that they can be evaluated without
     /// waiting. 27000 if a routine has meanwhile changed the row that is about to be written.
     pub async fn settle_calls(

@@ -33,7 +33,7 @@ impl Writer<'_> {
         if let Some(routing) = &prepared.routing {
             return Box::pin(self.insert_into_leaf(prepared, routing, row)).await;
         }
-        if self.ctx.queue.is_some() {
+        if self.has_calls_to_settle(prepared) {
             Box::pin(self.settle_calls(prepared, None, Some(&row))).await?;
         }
         prepared.complete(&mut row, self.ctx)?;

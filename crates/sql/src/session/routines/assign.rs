@@ -1,8 +1,14 @@
 //! Giving values to variables, and to their fields and elements.
 
+use super::code::subscripts;
 use super::frame::Frame;
+use super::machine::{Machine, Operand};
+use super::statements::Planned;
+use crate::context::StatementContext;
+use crate::direct::Scalar;
+use crate::functions::ArgType;
 use crate::functions::forms::assign_member;
-use crate::query::casts::cast_datum;
+use crate::query::casts::{cast_datum, format_context, format_with_names};
 use crate::query::coerce::{CastContext, can_cast};
 use crate::routines::Variables;
 use smallvec::SmallVec;
@@ -10,7 +16,7 @@ use std::sync::Arc;
 use syntax::procedural::{Access, Target, VariableId};
 use types::{Array, CompositeType, Datum, Error, Result, Row, SqlState, SqlType};
 
-impl Frame<'_> {
+impl Machine<'_> {
     /// By an assignment cast, or else through text. Records are converted field by field, as far as both have fields.
     #[inline]
     pub fn convert(&self, value: Datum, from: &SqlType, to: &SqlType) -> Result<Datum> {
@@ -21,7 +27,7 @@ impl Frame<'_> {
     }
 
     fn cast(&self, value: Datum, from: &SqlType, to: &SqlType) -> Result<Datum> {
-        let format = self.session.format_context();
+        let format = &format_context(&self.ctx.settings);
         match (&value, to) {
             (Datum::Null, _)
             | (Datum::Record(_), SqlType::Record)
@@ -35,7 +41,7 @@ impl Frame<'_> {
                 cast_datum(&value, from, to, false, format, &self.ctx)
             }
             _ => cast_datum(
-                &Datum::Text(value.to_text(from, format).into()),
+                &Datum::Text(value.to_text(from, &format_with_names(&self.ctx)).into()),
                 &SqlType::Text,
                 to,
                 true,
@@ -73,23 +79,90 @@ impl Frame<'_> {
         Ok(())
     }
 
-    pub async fn assign(&mut self, target: &Target, value: Datum, from: &SqlType) -> Result<()> {
+    /// Whether a value of this type may simply take the place of the target's. Not so in arrays, which may grow in place.
+    #[inline]
+    pub fn takes_as_it_is(&self, target: &Target, from: &SqlType) -> bool {
+        target.path.is_empty()
+            && self.code.domains.is_empty()
+            && !self.code.program.variables[target.variable].not_null
+            && !matches!(from, SqlType::Array(_))
+            && *from == self.code.types[target.variable]
+    }
+
+    /// `array[i] := value`, or `array := array || value` without a copy of the array. `false`: the assignment is another one, and
+    /// nothing is done.
+    pub fn set_element(&mut self, target: &Target, value: &Planned) -> Result<bool> {
+        let Some((at, element)) = self.element_and_place(target, value) else {
+            return Ok(false);
+        };
+        let element = element.eval(&[], &self.values, &self.ctx)?;
+        if let Datum::Array(array) = &mut self.values[target.variable] {
+            put_element(array, &[at], element, &self.ctx)?;
+        }
+        Ok(true)
+    }
+
+    fn element_and_place<'p>(
+        &self,
+        target: &Target,
+        value: &'p Planned,
+    ) -> Option<(i32, &'p Scalar)> {
+        let (of, scalar) = (&self.code.types[target.variable], value.scalar.as_ref()?);
+        let (Datum::Array(array), SqlType::Array(element)) = (&self.values[target.variable], of)
+        else {
+            return None;
+        };
+        match (&target.path[..], scalar, &array.dims[..]) {
+            _ if !self.code.domains.is_empty() => None,
+            ([Access::Subscript(at)], _, _) if **element == *value.value_type() => {
+                let at = self.computed(*at).filter(|it| it.is_integer)?;
+                let at = at.scalar.as_ref()?.integer(&[], &self.values)?;
+                Some((at.try_into().ok()?, scalar))
+            }
+            (
+                [],
+                Scalar::Call {
+                    function,
+                    arguments,
+                    ..
+                },
+                [dimension],
+            ) => {
+                let [Scalar::Parameter(variable), element] = &arguments[..] else {
+                    return None;
+                };
+                let appends = *variable == target.variable
+                    && matches!(function.name, "op ||" | "array_append")
+                    && matches!(
+                        function.arguments[..],
+                        [ArgType::AnyArray, ArgType::AnyElement]
+                    )
+                    && value.value_type() == of;
+                let at = dimension.lower_bound.checked_add(dimension.len)?;
+                appends.then_some((at, element))
+            }
+            _ => None,
+        }
+    }
+
+    /// `subscripts`: the values of those in the target.
+    #[inline]
+    pub fn assign_at(
+        &mut self,
+        target: &Target,
+        subscripts: &[Operand<'_>],
+        value: Datum,
+        from: &SqlType,
+    ) -> Result<()> {
         if target.path.is_empty() {
             return self.set(target.variable, value, from);
-        }
-        let mut subscripts = Vec::new();
-        for access in &target.path {
-            if let Access::Subscript(id) = access {
-                let (value, planned) = self.evaluate(*id).await?;
-                subscripts.push((value, planned.value_type().clone()));
-            }
         }
         let name = &self.code.program.variables[target.variable].name;
         let mut whole = std::mem::replace(&mut self.values[target.variable], Datum::Null);
         let part = Part {
             name,
             path: &target.path,
-            subscripts: &subscripts,
+            subscripts,
         };
         let done = self.put(
             &mut whole,
@@ -179,7 +252,7 @@ impl Frame<'_> {
                     value,
                     from,
                 )?;
-                self.put_element(array, &own, item)?;
+                put_element(array, &own, item, &self.ctx)?;
             }
         }
         Ok(())
@@ -195,28 +268,42 @@ impl Frame<'_> {
         }
     }
 
-    fn put_element(&self, array: &mut Arc<Array>, subscripts: &[i32], item: Datum) -> Result<()> {
-        let offset = match (subscripts, &array.dims[..]) {
-            ([at], [dimension]) => Some(i64::from(*at) - i64::from(dimension.lower_bound)),
-            _ => None,
-        };
-        let _held = self
-            .ctx
-            .large_values
-            .hold(offset.unwrap_or(0).unsigned_abs() as usize * size_of::<Datum>())?;
-        match offset.and_then(|it| usize::try_from(it).ok()) {
-            Some(at) if at < array.elements.len() => Arc::make_mut(array).elements[at] = item,
-            Some(at) if at == array.elements.len() => {
-                let array = Arc::make_mut(array);
-                array.elements.push(item);
-                array.dims[0].len += 1;
+    /// Gives a row to one record, or its values to several targets, none of which has subscripts.
+    pub fn set_row(
+        &mut self,
+        targets: &[Target],
+        row: Row,
+        row_type: &CompositeType,
+    ) -> Result<()> {
+        if let [Target { variable, path }] = targets
+            && path.is_empty()
+            && self.code.types[*variable].is_record()
+        {
+            // In a loop, the record of the last turn is used again.
+            if let Datum::Record(own) = &mut self.values[*variable]
+                && own.row_type == *row_type
+                && self.code.domains.is_empty()
+                && let Some(own) = Arc::get_mut(own)
+            {
+                own.values = row;
+                return Ok(());
             }
-            _ => *array = Arc::new(array.assign(subscripts, item)?),
+            return self.set(*variable, row_type.record(row), &SqlType::Record);
+        }
+        for (target, (value, from)) in targets.iter().zip(padded(row, row_type)) {
+            self.assign_at(target, &[], value, from)?;
         }
         Ok(())
     }
+}
 
-    /// Gives a row to one record, or its values to several targets. Without a row they are NULL.
+impl Frame<'_> {
+    pub async fn assign(&mut self, target: &Target, value: Datum, from: &SqlType) -> Result<()> {
+        let subscripts = self.operands(subscripts(target)).await?;
+        self.assign_at(target, &subscripts, value, from)
+    }
+
+    /// Like [`Machine::set_row`], for any targets. Without a row they are NULL.
     pub async fn assign_row(
         &mut self,
         targets: &[Target],
@@ -224,23 +311,57 @@ impl Frame<'_> {
         row_type: &CompositeType,
     ) -> Result<()> {
         let row = row.unwrap_or_else(|| vec![Datum::Null; row_type.fields().len()]);
-        if let [Target { variable, path }] = targets
-            && path.is_empty()
-            && self.code.types[*variable].is_record()
-        {
-            return self.set(*variable, row_type.record(row), &SqlType::Record);
+        if !have_subscripts(targets) {
+            return self.set_row(targets, row, row_type);
         }
-        let mut values = row.into_iter();
-        for (at, target) in targets.iter().enumerate() {
-            let from = row_type
-                .fields()
-                .get(at)
-                .map_or(&SqlType::Text, |(_, from)| from);
-            self.assign(target, values.next().unwrap_or(Datum::Null), from)
-                .await?;
+        for (target, (value, from)) in targets.iter().zip(padded(row, row_type)) {
+            Box::pin(self.assign(target, value, from)).await?;
         }
         Ok(())
     }
+}
+
+pub(super) fn have_subscripts(targets: &[Target]) -> bool {
+    targets.iter().any(|it| subscripts(it).next().is_some())
+}
+
+/// A row's values with their types, then NULLs without an end.
+fn padded(row: Row, row_type: &CompositeType) -> impl Iterator<Item = (Datum, &SqlType)> {
+    let nulls = std::iter::repeat((Datum::Null, &SqlType::Text));
+    row.into_iter().zip(row_type.field_types()).chain(nulls)
+}
+
+fn put_element(
+    array: &mut Arc<Array>,
+    subscripts: &[i32],
+    item: Datum,
+    ctx: &StatementContext,
+) -> Result<()> {
+    let offset = match (subscripts, &array.dims[..]) {
+        ([at], [dimension]) => Some(i64::from(*at) - i64::from(dimension.lower_bound)),
+        _ => None,
+    };
+    let hold = || {
+        let elements = offset.unwrap_or(0).unsigned_abs() as usize;
+        ctx.large_values.hold(elements * size_of::<Datum>())
+    };
+    match offset.and_then(|it| usize::try_from(it).ok()) {
+        Some(at) if at < array.elements.len() => Arc::make_mut(array).elements[at] = item,
+        Some(at) if at == array.elements.len() => {
+            let array = Arc::make_mut(array);
+            let _held = match at == array.elements.capacity() {
+                true => hold()?,
+                false => None,
+            };
+            array.elements.push(item);
+            array.dims[0].len += 1;
+        }
+        _ => {
+            let _held = hold()?;
+            *array = Arc::new(array.assign(subscripts, item)?);
+        }
+    }
+    Ok(())
 }
 
 /// The rest of the way into a variable, with the values of its subscripts.
@@ -248,5 +369,5 @@ impl Frame<'_> {
 struct Part<'a> {
     name: &'a str,
     path: &'a [Access],
-    subscripts: &'a [(Datum, SqlType)],
+    subscripts: &'a [Operand<'a>],
 }

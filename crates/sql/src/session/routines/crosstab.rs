@@ -2,7 +2,6 @@
 
 use super::frame::Frame;
 use super::statements::{Outcome, ROWS_AT_ONCE};
-use super::steps::Flow;
 use rustc_hash::FxHashMap;
 use syntax::procedural::{FragmentId, Sql};
 use types::{CompositeType, Datum, Error, FormatContext, Result, Row, SqlState, SqlType};
@@ -12,7 +11,7 @@ type Categories = FxHashMap<String, usize>;
 
 impl Frame<'_> {
     /// Takes the place of the routine's steps.
-    pub async fn crosstab(&mut self) -> Result<Flow> {
+    pub async fn crosstab(&mut self) -> Result<()> {
         let SqlType::Composite(wanted) = self.code.callee.returns.clone() else {
             let message =
                 "function returning record called in context that cannot accept type record";
@@ -70,7 +69,7 @@ impl Frame<'_> {
         if let Some((_, done)) = pivoted {
             self.add_to_set(wanted.record(done))?;
         }
-        Ok(Flow::Return(None))
+        Ok(())
     }
 
     async fn query_of(&mut self, text: FragmentId) -> Result<Outcome> {

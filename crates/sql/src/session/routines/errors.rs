@@ -1,9 +1,10 @@
 //! RAISE, ASSERT, handlers of errors, GET DIAGNOSTICS.
 
+use super::code::Guard;
 use super::frame::Frame;
-use super::steps::Flow;
+use super::steps::Returned;
 use crate::response::Notice;
-use syntax::procedural::{Block, FragmentId, Item, Raise, Target, condition_code};
+use syntax::procedural::{FragmentId, Item, Raise, Target, condition_code};
 use types::{Datum, Error, Result, SqlState, SqlType};
 
 /// Of a block with handlers. No client can write this name.
@@ -13,12 +14,14 @@ const MAX_NOTICES: usize = 100_000;
 
 impl Frame<'_> {
     /// Runs a block whose changes are undone if it fails. Variables keep their values.
-    pub async fn with_handlers(&mut self, block: &Block) -> Result<Flow> {
+    pub async fn with_handlers(&mut self, block: &Guard) -> Result<Returned> {
         self.session.set_savepoint(SAVEPOINT)?;
         let may_commit = std::mem::take(&mut self.may_commit);
-        let outcome = self.steps(&block.body).await;
+        let loops = self.loops.len();
+        let outcome = self.run(block.body.clone()).await;
         self.may_commit = may_commit;
         if outcome.is_err() {
+            self.loops.truncate(loops);
             self.session.rollback_to_savepoint(SAVEPOINT)?;
             self.leave_statement();
         }
@@ -27,17 +30,17 @@ impl Frame<'_> {
         let handler = block
             .handlers
             .iter()
-            .find(|it| it.conditions.iter().any(|it| catches(*it, error.state)));
-        let Some(handler) = handler.filter(|_| !self.ctx.cancel.is_canceled()) else {
+            .find(|(conditions, _)| conditions.iter().any(|it| catches(*it, error.state)));
+        let Some((_, handler)) = handler.filter(|_| !self.ctx.cancel.is_canceled()) else {
             return Err(error);
         };
         let error = self.session.with_names(error);
         self.values[block.state] = Datum::Text(error.state.as_str().into());
         self.values[block.state + 1] = Datum::Text(error.message.as_str().into());
-        let outer = self.caught.replace((error, self.place));
-        let flow = self.steps(&handler.body).await;
+        let outer = self.caught.replace((error, self.machine.place));
+        let returned = self.run(handler.clone()).await;
         self.caught = outer;
-        flow
+        returned
     }
 
     pub async fn raise(&mut self, raise: &Raise) -> Result<()> {

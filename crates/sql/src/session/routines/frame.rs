@@ -1,24 +1,25 @@
-//! One call of a routine: its variables, and what it has changed in its session.
+//! One call of a routine in its session, and what it has changed there.
 
+use super::code::{Instruction, instructions};
+use super::machine::Machine;
 use super::statements::Plans;
 use crate::access::{Actor, Privileges};
-use crate::catalog::Relation;
 use crate::catalog::routines::Language;
-use crate::context::StatementContext;
-use crate::query::KeptRows;
 use crate::query::domains::DomainRules;
 use crate::routines::{Callee, Firing, Variables, program};
 use crate::session::Session;
 use crate::session::acting::Acting;
 use crate::session::settings::Overridden;
 use futures::future::BoxFuture;
-
+use std::borrow::Cow;
+use std::ops::{Deref, DerefMut};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use syntax::procedural::Program;
-use types::{Array, Datum, Error, Result, SqlState, SqlType};
+use types::routine::RoutineKind;
+use types::{Datum, Error, Result, SqlState, SqlType};
 
 /// Calls within each other. Each takes some ten kilobytes.
 const MAX_DEPTH: usize = 1000;
@@ -27,11 +28,15 @@ const STACK_NEEDED_BYTES: usize = 1 << 20;
 const STACK_ADDED_BYTES: usize = 8 << 20;
 /// Sets of types for which one polymorphic routine is kept compiled.
 const MAX_VARIANTS: usize = 16;
+/// Fuel of a call up to its first pause. Until then it may be on a thread that answers others.
+const FIRST_FUEL: i32 = 4096;
 
 /// A body with the types of one kind of call.
 pub(super) struct Compiled {
     pub callee: Arc<Callee>,
+    /// Without its steps, which have become the instructions.
     pub program: Program,
+    pub instructions: Vec<Instruction>,
     /// Of all variables.
     pub types: Vec<SqlType>,
     /// The variables that were declared with a domain.
@@ -46,16 +51,9 @@ pub(super) type Place = (u32, &'static str);
 
 pub(super) struct Frame<'s> {
     pub session: &'s mut Session,
-    pub code: &'s Compiled,
-    /// For expressions that read no rows.
-    pub ctx: StatementContext,
-    pub values: Vec<Datum>,
+    pub machine: Machine<'s>,
     /// Transition tables.
     pub tables: Vec<(String, Datum)>,
-    pub place: Place,
-    /// What RETURN NEXT and RETURN QUERY have given.
-    pub set: Vec<Datum>,
-    pub memory: KeptRows,
     pub row_count: u64,
     /// The error whose handler runs, and where it was raised.
     pub caught: Option<(Error, Place)>,
@@ -98,101 +96,55 @@ impl Frame<'_> {
             let session = &mut *entered.session;
             let code = session.compiled(&callee, firing.as_ref().map_or(0, |it| it.trigger.oid))?;
             session.routines.stack.push((Arc::clone(&code), (0, "")));
-            let ctx = session.context_without_rows();
+            let is_plain = entered.settings.is_none()
+                && entered.definer.is_none()
+                && callee.routine.language == Language::Plpgsql;
+            let around = (
+                Cow::Owned(session.context_without_rows()),
+                session.plan_space,
+            );
+            if is_plain
+                && callee.routine.kind == RoutineKind::Function
+                && !callee.routine.returns_set
+            {
+                session.kept.shortcuts.add(&callee, &code);
+            }
+            let arguments = arguments.into_iter();
             let mut frame = Frame {
                 session,
-                code: &code,
-                values: vec![Datum::Null; code.types.len()],
-                tables: Vec::new(),
-                place: (0, ""),
-                set: Vec::new(),
-                memory: ctx.large_values.kept_rows(),
-                ctx,
+                machine: Machine::new(&code, around, arguments, firing.as_ref(), FIRST_FUEL),
+                tables: firing.map_or_else(Vec::new, |it| it.tables),
                 row_count: 0,
                 caught: None,
-                may_commit: may_commit
-                    && entered.settings.is_none()
-                    && entered.definer.is_none()
-                    && callee.routine.language == Language::Plpgsql,
+                may_commit: may_commit && is_plain,
             };
-            frame.set_found(false);
-            match firing {
-                Some(firing) => frame.take_firing(arguments, firing),
-                None => frame.take_arguments(arguments),
-            }
             frame.ctx.pace().await?;
             if crate::functions::extensions::tablefunc::has(&callee.routine) {
-                let flow = Box::pin(frame.crosstab()).await?;
-                return frame.result(flow);
+                Box::pin(frame.crosstab()).await?;
+                return frame.result(None);
             }
-            let flow = frame.steps(&code.program.steps).await;
-            flow.and_then(|flow| frame.result(flow))
+            let returned = frame.run(0..code.instructions.len()).await;
+            returned
+                .and_then(|returned| {
+                    frame.close_loops(0)?;
+                    frame.result(returned.flatten())
+                })
                 .map_err(|error| error.context(code.describe(frame.place)))
         })
     }
+}
 
-    pub fn set_found(&mut self, found: bool) {
-        self.values[self.code.callee.types.len()] = Datum::Bool(found);
+impl<'s> Deref for Frame<'s> {
+    type Target = Machine<'s>;
+
+    fn deref(&self) -> &Machine<'s> {
+        &self.machine
     }
+}
 
-    fn take_arguments(&mut self, arguments: Vec<Datum>) {
-        let routine = &self.code.callee.routine;
-        let places = (0..).filter(|at| {
-            routine.language != Language::Plpgsql || routine.parameters[*at].mode.is_input()
-        });
-        for (argument, at) in arguments.into_iter().zip(places) {
-            self.values[at] = argument;
-        }
-    }
-
-    fn take_firing(&mut self, rows: Vec<Datum>, firing: Firing) {
-        let (trigger, catalog) = (&firing.trigger, &self.ctx.catalog);
-        let text = |text: &str| Datum::Text(text.into());
-        let relation = || match catalog.relation(firing.relation)? {
-            Relation::Table(it) => Some((it.schema, text(&it.name))),
-            Relation::View(it) => Some((it.schema, text(&it.name))),
-            _ => None,
-        };
-        let mut rows = rows.into_iter();
-        let given = self
-            .code
-            .program
-            .variables
-            .iter()
-            .take_while(|it| it.declared == syntax::procedural::Declared::Given);
-        for (variable, value) in given.zip(&mut self.values).skip(1) {
-            *value = match variable.name.as_str() {
-                "new" | "old" => rows.next().unwrap_or(Datum::Null),
-                name if crate::routines::XMIN_VARIABLES.contains(&name) => {
-                    rows.next().unwrap_or(Datum::Null)
-                }
-                _ if !variable.is_read => continue,
-                "tg_name" => text(&trigger.name),
-                "tg_when" => text(trigger.timing.name()),
-                "tg_level" => text(if trigger.for_each_row {
-                    "ROW"
-                } else {
-                    "STATEMENT"
-                }),
-                "tg_op" => text(firing.event.name()),
-                "tg_relid" => Datum::Oid(firing.relation),
-                "tg_relname" | "tg_table_name" => relation().map_or(Datum::Null, |(_, name)| name),
-                "tg_table_schema" => relation()
-                    .and_then(|(oid, _)| catalog.schema(oid))
-                    .map_or(Datum::Null, |it| text(&it.name)),
-                "tg_nargs" => Datum::Int4(trigger.arguments.len() as i32),
-                _ if trigger.arguments.is_empty() => Datum::Null,
-                _ => {
-                    let mut all = Array::from_elements(
-                        SqlType::Text,
-                        trigger.arguments.iter().map(|it| text(it)).collect(),
-                    );
-                    all.dims[0].lower_bound = 0;
-                    Datum::Array(Arc::new(all))
-                }
-            };
-        }
-        self.tables = firing.tables;
+impl DerefMut for Frame<'_> {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.machine
     }
 }
 
@@ -239,7 +191,7 @@ impl Session {
         if routine.language == Language::Plpgsql && routine.aggregate.is_none() {
             catalog.require_plpgsql(self.database_oid)?;
         }
-        let program = program(routine)?;
+        let mut program = program(routine)?;
         let types = callee.variable_types(&program, &catalog, self.database_oid, path)?;
         let mut domains = Vec::new();
         for (id, (variable, sql_type)) in program.variables.iter().zip(&types).enumerate() {
@@ -258,6 +210,7 @@ impl Session {
             types,
             domains,
             plans: program.fragments.iter().map(|_| Plans::default()).collect(),
+            instructions: instructions(&mut program),
             program,
             signature: if is_anonymous {
                 routine.name.clone()

@@ -1,196 +1,243 @@
 //! Loops, and the cursors that some go over.
 
+use super::assign::have_subscripts;
 use super::frame::Frame;
+use super::machine::{Machine, Operand};
 use super::statements::{Outcome, ROWS_AT_ONCE, count_in, row_type};
-use super::steps::Flow;
 use crate::response::Response;
 use std::sync::Arc;
-use syntax::procedural::{Action, FragmentId, Open, Over, Step, Target, VariableId};
+use syntax::procedural::{FragmentId, Open, Sql, Target, VariableId};
 use syntax::{FetchCount, FetchStatement, Statement};
 use types::{Array, Datum, Error, Result, Row, SqlState, SqlType};
 
-/// A loop between two of its turns.
-enum Progress<'a> {
-    Condition(Option<FragmentId>),
+/// A FOR or FOREACH between two of its turns.
+pub(super) struct Loop<'c> {
+    progress: Progress,
+    targets: &'c [Target],
+    has_run: bool,
+}
+
+enum Progress {
     Integers {
         variable: VariableId,
         next: i64,
         last: i64,
         by: i64,
     },
-    Rows(&'a [Target], Outcome, std::vec::IntoIter<Row>),
-    Cursor(&'a [Target], String),
-    Elements(&'a [Target], SqlType, std::vec::IntoIter<Datum>),
+    Rows(Box<Outcome>, std::vec::IntoIter<Row>),
+    Cursor(String),
+    Elements(SqlType, std::vec::IntoIter<Datum>),
 }
 
-impl Frame<'_> {
-    pub async fn repeat(&mut self, level: usize, over: &Over, body: &[Step]) -> Result<Flow> {
-        let place = self.place;
-        let mut progress = Box::pin(self.begin_loop(over, body)).await?;
-        let (mut has_run, mut rest) = (false, Vec::new());
-        let flow = loop {
-            self.place = place;
-            self.ctx.pace().await?;
-            if !self.advance(&mut progress, has_run).await? {
-                break Flow::Next;
+impl Loop<'_> {
+    /// The cursor that has to be closed with it.
+    pub fn cursor(&self) -> Option<&str> {
+        match &self.progress {
+            Progress::Cursor(name) => Some(name),
+            _ => None,
+        }
+    }
+}
+
+impl<'c> Machine<'c> {
+    fn begin_loop(&mut self, targets: &'c [Target], progress: Progress) {
+        self.loops.push(Loop {
+            progress,
+            targets,
+            has_run: false,
+        });
+    }
+
+    pub fn end_loop(&mut self) {
+        let ended = self.loops.pop().expect("a loop ends after it has begun");
+        self.set_found(ended.has_run);
+    }
+
+    pub fn begin_integers(
+        &mut self,
+        variable: VariableId,
+        reverse: bool,
+        operands: &[Operand<'_>],
+    ) -> Result<()> {
+        let mut numbers = [0, 0, 1];
+        let names = ["lower bound", "upper bound", "BY value"];
+        for (((value, from), number), name) in operands.iter().zip(&mut numbers).zip(names) {
+            let value = self.convert(value.clone(), from, &SqlType::Int4)?;
+            *number = value.as_i64().ok_or_else(|| {
+                let message = format!("{name} of FOR loop cannot be null");
+                Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, message)
+            })?;
+        }
+        let [next, last, by] = numbers;
+        if by <= 0 {
+            return Err(Error::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                "BY value of FOR loop must be greater than zero",
+            ));
+        }
+        let progress = Progress::Integers {
+            variable,
+            next,
+            last,
+            by: if reverse { -by } else { by },
+        };
+        self.begin_loop(&[], progress);
+        Ok(())
+    }
+
+    pub fn begin_elements(
+        &mut self,
+        targets: &'c [Target],
+        slice: usize,
+        array: Datum,
+        of: &SqlType,
+    ) -> Result<()> {
+        let (of, elements) = match (array, of.element_type()) {
+            (Datum::Array(array), Some(element)) if slice == 0 => {
+                (element, Arc::unwrap_or_clone(array).elements)
             }
-            has_run = true;
-            let mut flow = self.run_at_once(body, &mut rest)?;
-            for steps in &rest {
-                if let Flow::Next = flow {
-                    flow = self.run_steps(steps).await?;
-                }
+            (Datum::Array(array), _) => (of.clone(), slices(&array, slice)?),
+            (Datum::Null, _) => {
+                return Err(Error::new(
+                    SqlState::NULL_VALUE_NOT_ALLOWED,
+                    "FOREACH expression must not be null",
+                ));
             }
-            rest.clear();
-            match flow {
-                Flow::Next => {}
-                Flow::Leave {
-                    level: left,
-                    continues: true,
-                } if left == level => {}
-                Flow::Leave { level: left, .. } if left == level => break Flow::Next,
-                outwards => break outwards,
+            _ => {
+                let of = of.bare_name();
+                return Err(Error::new(
+                    SqlState::DATATYPE_MISMATCH,
+                    format!("FOREACH expression must yield an array, not type {of}"),
+                ));
             }
         };
-        if let Progress::Cursor(_, name) = &progress {
-            self.session.run_close(Some(name))?;
-        }
-        if !matches!(progress, Progress::Condition(_)) {
-            self.set_found(has_run);
-        }
-        Ok(flow)
+        self.begin_loop(targets, Progress::Elements(of, elements.into_iter()));
+        Ok(())
     }
 
-    async fn begin_loop<'a>(&mut self, over: &'a Over, body: &[Step]) -> Result<Progress<'a>> {
-        Ok(match over {
-            Over::Condition(condition) => Progress::Condition(*condition),
-            Over::Integers {
-                variable,
-                from,
-                to,
-                by,
-                reverse,
-            } => {
-                let next = self
-                    .evaluate_integer(*from, "lower bound of FOR loop")
-                    .await?
-                    .into();
-                let last = self
-                    .evaluate_integer(*to, "upper bound of FOR loop")
-                    .await?
-                    .into();
-                let by: i64 = match by {
-                    Some(by) => self
-                        .evaluate_integer(*by, "BY value of FOR loop")
-                        .await?
-                        .into(),
-                    None => 1,
-                };
-                if by <= 0 {
-                    return Err(Error::new(
-                        SqlState::INVALID_PARAMETER_VALUE,
-                        "BY value of FOR loop must be greater than zero",
-                    ));
-                }
-                Progress::Integers {
-                    variable: *variable,
-                    next,
-                    last,
-                    by: if *reverse { -by } else { by },
-                }
-            }
-            Over::Rows(targets, sql) => {
-                Progress::Rows(targets, self.run_sql(sql).await?, Default::default())
-            }
-            Over::Cursor(targets, open) => Progress::Cursor(
-                targets,
-                self.open(open, self.may_commit && may_end_transaction(body))
-                    .await?,
-            ),
-            Over::Array {
-                targets,
-                slice,
-                array,
-            } => {
-                let (value, planned) = self.evaluate(*array).await?;
-                let whole = planned.value_type();
-                match (value, whole.element_type()) {
-                    (Datum::Array(array), Some(element)) if *slice == 0 => {
-                        Progress::Elements(targets, element, array.elements.clone().into_iter())
-                    }
-                    (Datum::Array(array), _) => Progress::Elements(
-                        targets,
-                        whole.clone(),
-                        slices(&array, *slice)?.into_iter(),
-                    ),
-                    (Datum::Null, _) => {
-                        return Err(Error::new(
-                            SqlState::NULL_VALUE_NOT_ALLOWED,
-                            "FOREACH expression must not be null",
-                        ));
-                    }
-                    _ => {
-                        return Err(Error::new(
-                            SqlState::DATATYPE_MISMATCH,
-                            format!(
-                                "FOREACH expression must yield an array, not type {}",
-                                whole.bare_name()
-                            ),
-                        ));
-                    }
-                }
-            }
-        })
+    /// Like [`Machine::turn`], if the loop is over integers.
+    #[inline]
+    pub fn count(&mut self) -> Option<bool> {
+        let own = self.loops.last_mut()?;
+        let Progress::Integers {
+            variable,
+            next,
+            last,
+            by,
+        } = &mut own.progress
+        else {
+            return None;
+        };
+        if (*last - *next) * by.signum() < 0 {
+            return Some(false);
+        }
+        match &mut self.values[*variable] {
+            Datum::Int4(value) => *value = *next as i32,
+            other => *other = Datum::Int4(*next as i32),
+        }
+        *next += *by;
+        own.has_run = true;
+        Some(true)
     }
 
-    /// Sets the loop's variables for its next turn. `false`: there is none.
-    async fn advance(&mut self, progress: &mut Progress<'_>, has_run: bool) -> Result<bool> {
-        match progress {
-            Progress::Condition(None) => {}
-            Progress::Condition(Some(condition)) => {
-                return match self.holds_at_once(*condition)? {
-                    Some(holds) => Ok(holds),
-                    None => self.holds(*condition).await,
+    /// Sets the variables of the innermost loop for its next turn. `false`: there is none. `None`: that takes the session.
+    pub fn turn(&mut self) -> Result<Option<bool>> {
+        let own = self.loops.last_mut().expect("a turn is one of a loop");
+        let targets = own.targets;
+        match &mut own.progress {
+            Progress::Integers { .. } => return Ok(self.count()),
+            _ if have_subscripts(targets) => return Ok(None),
+            Progress::Cursor(_) => return Ok(None),
+            Progress::Rows(outcome, ready) => {
+                let Some(row) = ready.next() else {
+                    return Ok(None);
                 };
+                let row_type = outcome.planned.row_type.clone();
+                self.set_row(targets, row, &row_type)?;
             }
-            Progress::Integers {
-                variable,
-                next,
-                last,
-                by,
-            } => {
-                if (*last - *next) * by.signum() < 0 {
-                    return Ok(false);
+            Progress::Elements(of, elements) => {
+                let (of, Some(element)) = (of.clone(), elements.next()) else {
+                    return Ok(Some(false));
+                };
+                own.has_run = true;
+                match element {
+                    Datum::Record(it) if targets.len() > 1 => {
+                        self.set_row(targets, it.values.clone(), &it.row_type)?
+                    }
+                    element => self.assign_at(&targets[0], &[], element, &of)?,
                 }
-                self.values[*variable] = Datum::Int4(*next as i32);
-                *next += *by;
             }
-            Progress::Rows(targets, outcome, ready) => {
+        }
+        Ok(Some(true))
+    }
+}
+
+impl<'s> Frame<'s> {
+    pub async fn begin_rows(&mut self, targets: &'s [Target], sql: &Sql) -> Result<()> {
+        let outcome = Box::new(self.run_sql(sql).await?.in_pieces());
+        self.begin_loop(targets, Progress::Rows(outcome, Default::default()));
+        Ok(())
+    }
+
+    pub async fn begin_cursor(
+        &mut self,
+        targets: &'s [Target],
+        open: &Open,
+        may_end_transaction: bool,
+    ) -> Result<()> {
+        let hold = self.may_commit && may_end_transaction;
+        let name = self.open(open, hold).await?;
+        self.begin_loop(targets, Progress::Cursor(name));
+        Ok(())
+    }
+
+    /// Ends the innermost loops until so many are left.
+    pub fn close_loops(&mut self, left: usize) -> Result<()> {
+        while self.loops.len() > left {
+            if let Some(name) = self.machine.loops.last().and_then(Loop::cursor) {
+                self.session.run_close(Some(name))?;
+            }
+            self.end_loop();
+        }
+        Ok(())
+    }
+
+    /// What [`Machine::turn`] has left.
+    pub async fn turn_with_session(&mut self) -> Result<bool> {
+        let mut own = self.loops.pop().expect("a turn is one of a loop");
+        let targets = own.targets;
+        let has_turn = match &mut own.progress {
+            Progress::Integers { .. } => unreachable!("the machine counts"),
+            Progress::Rows(outcome, ready) => {
                 if ready.len() == 0 {
                     *ready = outcome.take(ROWS_AT_ONCE).await?.into_iter();
                 }
                 let has_row = ready.len() > 0;
-                if has_row || !has_run {
+                if has_row || !own.has_run {
                     self.assign_row(targets, ready.next(), &outcome.planned.row_type)
                         .await?;
                 }
-                return Ok(has_row);
+                has_row
             }
-            Progress::Cursor(targets, name) => {
-                return Ok(
-                    Box::pin(self.fetch(name.clone(), FetchCount::Rows(1), targets)).await? > 0,
-                );
+            Progress::Cursor(name) => {
+                Box::pin(self.fetch(name.clone(), FetchCount::Rows(1), targets)).await? > 0
             }
-            Progress::Elements(targets, from, elements) => match elements.next() {
-                None => return Ok(false),
-                Some(Datum::Record(it)) if targets.len() > 1 => {
-                    self.assign_row(targets, Some(it.values.clone()), &it.row_type)
-                        .await?
+            Progress::Elements(of, elements) => {
+                let has_element = elements.len() > 0;
+                match elements.next() {
+                    None => {}
+                    Some(Datum::Record(it)) if targets.len() > 1 => {
+                        self.assign_row(targets, Some(it.values.clone()), &it.row_type)
+                            .await?
+                    }
+                    Some(element) => self.assign(&targets[0], element, of).await?,
                 }
-                Some(element) => self.assign(&targets[0], element, from).await?,
-            },
-        }
-        Ok(true)
+                has_element
+            }
+        };
+        own.has_run |= has_turn;
+        self.loops.push(own);
+        Ok(has_turn)
     }
 
     /// Returns the cursor's name. `hold`: it outlives a commit.
@@ -288,15 +335,6 @@ impl Frame<'_> {
             _ => Ok(0),
         }
     }
-}
-
-fn may_end_transaction(steps: &[Step]) -> bool {
-    steps.iter().any(|it| {
-        matches!(
-            it.action,
-            Action::EndTransaction { .. } | Action::Call { .. }
-        ) || it.action.bodies().into_iter().any(may_end_transaction)
-    })
 }
 
 /// The parts of an array that have its last dimensions.

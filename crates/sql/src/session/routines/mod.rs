@@ -1,22 +1,26 @@
 //! Running routines: the session's side of [`crate::routines`].
 //!
-//! `serving` answers the calls of a statement. Each call gets a `frame` with its variables, which goes through the `steps` of the
-//! body. The `statements` in it are planned when they first run, kept for the session, and then run like a client's.
+//! `serving` answers the calls of a statement. Each call gets a `frame`. Its `machine` has the variables and runs the body's `code`,
+//! but for the `steps` that need the session. The `statements` in it are planned when they first run, kept for the session, and then run like a client's.
 //!
 //! **Guarantee:** a statement can be dropped at any await, as a cancel request does. Whatever a call has moved or changed in the
 //! session (the transaction, settings, savepoints) is put back by the `Drop` of the value that moved it.
 
 mod assign;
-mod at_once;
+mod code;
 mod crosstab;
 mod errors;
 mod frame;
 mod loops;
+mod machine;
 mod results;
 mod serving;
+mod shortcuts;
 mod statements;
 mod steps;
 mod truncate;
+
+pub(super) use shortcuts::Shortcuts;
 
 use super::Session;
 use super::prepared::{Plan, Prepared};

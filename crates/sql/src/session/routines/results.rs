@@ -1,23 +1,23 @@
 //! What a routine returns.
 
 use super::frame::Frame;
+use super::machine::Machine;
 use super::statements::{Outcome, ROWS_AT_ONCE};
-use super::steps::Flow;
 use crate::catalog::routines::{Language, pseudo};
 use std::sync::Arc;
 use syntax::procedural::{FragmentId, Sql};
 use types::{Array, CompositeType, Datum, Error, Result, Row, SqlState, SqlType};
 
-impl Frame<'_> {
-    /// The routine's value once its steps have ended so.
-    pub fn result(&mut self, flow: Flow) -> Result<Datum> {
+impl Machine<'_> {
+    /// The routine's value once it has ended. `returned`: that of RETURN's expression.
+    pub fn result(&mut self, returned: Option<Datum>) -> Result<Datum> {
         let (routine, returns) = (&self.code.callee.routine, &self.code.callee.returns);
-        Ok(match flow {
+        Ok(match returned {
             _ if routine.returns_set => Datum::Array(Arc::new(Array::from_elements(
                 returns.clone(),
                 std::mem::take(&mut self.set),
             ))),
-            Flow::Return(Some(value)) => value,
+            Some(value) => value,
             _ if *returns == SqlType::Void && routine.language == Language::Plpgsql => {
                 Datum::void()
             }
@@ -38,7 +38,7 @@ impl Frame<'_> {
         })
     }
 
-    fn outputs(&self) -> Datum {
+    pub fn outputs(&self) -> Datum {
         let callee = &self.code.callee;
         let mut values = callee
             .routine
@@ -52,9 +52,8 @@ impl Frame<'_> {
         }
     }
 
-    /// The expression of RETURN or RETURN NEXT.
-    pub async fn returned(&mut self, id: FragmentId) -> Result<Datum> {
-        let (value, planned) = self.evaluate(id).await?;
+    /// The value of RETURN or RETURN NEXT, as one of the routine's type.
+    pub fn returned(&self, value: Datum, from: &SqlType) -> Result<Datum> {
         let returns = &self.code.callee.returns;
         match (&value, returns) {
             (Datum::Record(record), SqlType::Composite(to)) => require_alike(
@@ -71,24 +70,20 @@ impl Frame<'_> {
             }
             _ => {}
         }
-        self.convert(value, planned.value_type(), returns)
-    }
-
-    pub async fn return_next(&mut self, value: Option<FragmentId>) -> Result<()> {
-        let value = match value {
-            Some(value) => self.returned(value).await?,
-            None => self.outputs(),
-        };
-        self.add_to_set(value)
+        self.convert(value, from, returns)
     }
 
     pub fn add_to_set(&mut self, value: Datum) -> Result<()> {
+        let budget = &self.ctx.large_values;
+        let memory = self.memory.get_or_insert_with(|| budget.kept_rows());
         // Twice: the caller's plan makes a column of it.
-        self.memory.add_bytes(2 * value.memory_size())?;
+        memory.add_bytes(2 * value.memory_size())?;
         self.set.push(value);
         Ok(())
     }
+}
 
+impl Frame<'_> {
     pub async fn return_query(&mut self, sql: &Sql) -> Result<()> {
         let outcome = self.run_sql(sql).await?;
         let wanted = match &self.code.callee.returns {
@@ -113,40 +108,33 @@ impl Frame<'_> {
             }
             for row in rows {
                 self.ctx.pace().await?;
-                self.add_to_set(self.value_of(row, &outcome.planned.row_type)?)?;
+                let value = self.value_of(row, &outcome.planned.row_type)?;
+                self.add_to_set(value)?;
             }
         }
     }
 
     /// The last statement of a function in SQL.
-    pub async fn return_result(&mut self, query: FragmentId) -> Result<Flow> {
+    pub async fn return_result(&mut self, query: FragmentId) -> Result<Option<Datum>> {
         let callee = &self.code.callee;
         if self.code.program.fragments[query].is_expression && !callee.routine.returns_set {
             if callee.returns == SqlType::Void {
                 self.evaluate(query).await?;
-                return Ok(Flow::Return(Some(Datum::Null)));
+                return Ok(Some(Datum::Null));
             }
-            return Ok(Flow::Return(Some(
-                self.evaluate_as(query, &callee.returns).await?,
-            )));
+            return self.evaluate_as(query, &callee.returns).await.map(Some);
         }
         let mut outcome = self.run_sql(&Sql::Static(query)).await?;
         if callee.returns == SqlType::Void {
-            return outcome
-                .finish()
-                .await
-                .map(|_| Flow::Return(Some(Datum::Null)));
+            return outcome.finish().await.map(|_| Some(Datum::Null));
         }
         callee.check_result(outcome.planned.prepared.columns.as_deref())?;
         if callee.routine.returns_set {
-            return self.return_rows(outcome).await.map(|()| Flow::Next);
+            return self.return_rows(outcome).await.map(|()| None);
         }
         let first = outcome.take(1).await?.pop();
-        Ok(Flow::Return(Some(
-            first.map_or(Ok(Datum::Null), |row| {
-                self.value_of(row, &outcome.planned.row_type)
-            })?,
-        )))
+        let value = first.map(|row| self.value_of(row, &outcome.planned.row_type));
+        value.unwrap_or(Ok(Datum::Null)).map(Some)
     }
 
     fn value_of(&self, mut row: Row, row_type: &CompositeType) -> Result<Datum> {

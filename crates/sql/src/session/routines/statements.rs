@@ -4,13 +4,13 @@ use super::frame::Frame;
 use crate::catalog::routines::Language;
 use crate::direct::Scalar;
 use crate::query::routine_calls::without_rows;
-use crate::response::{Response, ResultColumn, RowCursor};
-use crate::routines::Variables;
+use crate::response::{Response, ResultColumn, RowChunk, RowCursor, RowSet, RowSource};
+use crate::routines::{Evaluation, Variables};
 use crate::session::prepared::{Plan, Prepared};
 use crate::session::run::prevents_block;
 use datafusion::logical_expr::{Expr, LogicalPlan};
+use futures::{TryStreamExt, stream};
 use parking_lot::Mutex;
-use smallvec::SmallVec;
 use sqlparser::ast;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -27,13 +27,18 @@ pub(super) struct Planned {
     /// The records that it reads, with the type of the row that each had.
     records: Vec<(VariableId, SqlType)>,
     pub row_type: CompositeType,
-    /// Of a query of one value that reads no rows and waits for nothing. It needs no snapshot.
-    scalar: Option<Scalar>,
+    /// Of a query of one value that reads no rows and waits for nothing but routines. It needs no snapshot.
+    pub scalar: Option<Scalar>,
     /// Its parameters are the variables themselves.
-    is_in_place: bool,
-    /// Also, evaluating it twice does nothing twice.
-    is_immediate: bool,
-    may_take_long: bool,
+    pub is_in_place: bool,
+    /// Evaluating it twice does nothing twice, if its routines are only tried.
+    pub is_repeatable: bool,
+    pub calls_routines: bool,
+    pub may_take_long: bool,
+    /// It is repeatable, calls no routines and does not take long: nothing keeps it from being evaluated.
+    pub is_plain: bool,
+    /// Its type is `integer` or `bigint`.
+    pub is_integer: bool,
     /// The fragment is `[NOT] EXISTS (query)`, and this is its value if there is a row.
     exists: Option<bool>,
 }
@@ -43,6 +48,13 @@ pub(super) struct Planned {
 pub(super) struct Plans {
     first: OnceLock<Arc<Planned>>,
     last: Mutex<Option<Arc<Planned>>>,
+}
+
+impl Plans {
+    #[inline]
+    pub fn first(&self) -> Option<&Planned> {
+        self.first.get().map(|it| &**it)
+    }
 }
 
 /// What a statement gave.
@@ -67,6 +79,19 @@ impl Outcome {
         Ok(taken)
     }
 
+    /// For a reader of one row after the other: they are made from columns shortly before they are needed.
+    pub fn in_pieces(mut self) -> Outcome {
+        self.rows = self.rows.map(|rows| {
+            let mut set = rows.into_rest();
+            if let RowSource::Stream(chunks) = set.rows {
+                let pieces = |it: RowChunk| stream::iter(it.pieces(ROWS_AT_ONCE).map(Ok));
+                set.rows = RowSource::Stream(Box::pin(chunks.map_ok(pieces).try_flatten()));
+            }
+            RowCursor::new(set)
+        });
+        self
+    }
+
     /// Runs it to its end.
     pub async fn finish(mut self) -> Result<u64> {
         match self.rows.take() {
@@ -78,11 +103,29 @@ impl Outcome {
 
 impl Planned {
     /// Of an expression.
+    #[inline]
     pub fn value_type(&self) -> &SqlType {
         match self.exists {
             Some(_) => &SqlType::Bool,
             None => &self.row_type.fields()[0].1,
         }
+    }
+
+    #[inline]
+    pub fn operand_type(&self) -> Cow<'_, SqlType> {
+        Cow::Borrowed(self.value_type())
+    }
+
+    /// Whether the records that it reads still have the types that it was planned for.
+    #[inline]
+    pub fn fits_records(&self, values: &[Datum]) -> bool {
+        self.records
+            .iter()
+            .all(|(variable, before)| match (&values[*variable], before) {
+                (Datum::Record(now), SqlType::Composite(before)) => now.row_type == *before,
+                (Datum::Record(_), _) => false,
+                (_, before) => matches!(before, SqlType::Record),
+            })
     }
 }
 
@@ -93,8 +136,8 @@ impl<'s> Frame<'s> {
             Some(planned) => planned,
             None => Cow::Owned(Box::pin(self.plan_fragment(id)).await?),
         };
-        let value = match self.evaluate_at_once(&planned) {
-            Some(value) => value?,
+        let value = match self.evaluate_at_once(&planned)? {
+            Some(value) => value,
             None => Box::pin(self.evaluate_query(&planned)).await?,
         };
         Ok((value, planned))
@@ -131,26 +174,12 @@ impl<'s> Frame<'s> {
         }
     }
 
-    /// An expression over the variables themselves and its type, if the fragment is known to be one.
-    #[inline]
-    pub fn immediate(&self, id: FragmentId) -> Option<(&'s Scalar, &'s SqlType)> {
-        let planned = self.code.plans[id].first.get()?;
-        let fits = planned.is_immediate
-            && planned.records.is_empty()
-            && planned
-                .prepared
-                .is_of(self.session.plan_space, &self.ctx.catalog);
-        fits.then(|| Some((planned.scalar.as_ref()?, planned.value_type())))?
-    }
-
-    fn evaluate_at_once(&self, planned: &Planned) -> Option<Result<Datum>> {
-        let scalar = planned.scalar.as_ref()?;
-        if planned.is_in_place {
-            return Some(scalar.eval(&[], &self.values, &self.ctx));
+    /// Routines that it calls have been tried by the machine already, if they can be.
+    fn evaluate_at_once(&mut self, planned: &Planned) -> Result<Option<Datum>> {
+        match planned.calls_routines {
+            true => Ok(None),
+            false => self.compute(planned),
         }
-        let params: SmallVec<[Datum; 4]> = planned.variables.values(&self.values).collect();
-        (!planned.may_take_long || !scalar.makes_large_value(&params))
-            .then(|| scalar.eval(&[], &params, &self.ctx))
     }
 
     async fn evaluate_query(&mut self, planned: &Arc<Planned>) -> Result<Datum> {
@@ -175,10 +204,10 @@ impl<'s> Frame<'s> {
     pub async fn run_sql(&mut self, sql: &Sql) -> Result<Outcome> {
         let (planned, params) = self.prepare(sql).await?;
         if let (Sql::Static(_), Some(columns)) = (sql, &planned.prepared.columns)
-            && let Some(value) = self.evaluate_at_once(&planned)
+            && let Some(value) = self.evaluate_at_once(&planned)?
         {
-            let rows = crate::response::RowSource::Ready(vec![vec![value?]]);
-            let rows = Some(RowCursor::new(crate::response::RowSet {
+            let rows = RowSource::Ready(vec![vec![value]]);
+            let rows = Some(RowCursor::new(RowSet {
                 columns: Arc::clone(columns),
                 rows,
             }));
@@ -277,7 +306,7 @@ impl<'s> Frame<'s> {
         routines.variables = Some(Arc::clone(&planned.variables));
         routines.may_commit = self.may_commit;
         if let Some((_, place)) = routines.stack.last_mut() {
-            *place = self.place;
+            *place = self.machine.place;
         }
         params.extend(self.tables.iter().map(|(_, rows)| rows.clone()));
         params
@@ -286,7 +315,8 @@ impl<'s> Frame<'s> {
     /// Settings, the catalog or the transaction may be others now.
     pub fn leave_statement(&mut self) {
         self.session.refresh_settings();
-        self.ctx = self.session.context_without_rows();
+        self.machine.ctx = Cow::Owned(self.session.context_without_rows());
+        self.machine.space = self.session.plan_space;
     }
 
     fn admit(&self, prepared: &Prepared) -> Result<()> {
@@ -348,11 +378,7 @@ impl<'s> Frame<'s> {
     }
 
     fn fits(&self, planned: &Planned) -> bool {
-        self.session.is_current(&planned.prepared)
-            && planned
-                .records
-                .iter()
-                .all(|(variable, before)| self.variable_type(*variable) == *before)
+        self.session.is_current(&planned.prepared) && planned.fits_records(&self.values)
     }
 
     async fn plan_fragment(&mut self, id: FragmentId) -> Result<Arc<Planned>> {
@@ -371,7 +397,9 @@ impl<'s> Frame<'s> {
             .map_or(&fragment.statement, |(query, _)| query);
         let mut planned = self.plan(&fragment.text, statement, variables).await?;
         planned.exists = subquery.and_then(|(_, exists)| exists);
-        planned.scalar = planned.scalar.filter(|_| planned.exists.is_none());
+        if planned.exists.is_some() {
+            (planned.scalar, planned.is_in_place) = (None, false);
+        }
         let columns = planned.row_type.fields().len();
         if fragment.is_expression && planned.exists.is_none() && columns != 1 {
             return Err(Error::syntax(format!("query returned {columns} columns")));
@@ -428,17 +456,18 @@ impl<'s> Frame<'s> {
             .into_iter()
             .map(crate::dml::known_or_text)
             .collect();
-        let value = lone_value(&prepared);
-        let scalar = value.and_then(without_rows).filter(|it| !it.waits());
-        let may_take_long = scalar.as_ref().is_some_and(Scalar::may_take_long);
-        let in_place = value
-            .filter(|_| scalar.is_some() && !may_take_long)
-            .and_then(|it| without_rows(&variables.in_place(it.clone())?));
+        let scalar = lone_value(&prepared);
+        let in_place = scalar.as_ref().and_then(|it| variables.in_place(it));
+        let has = |test: fn(&Scalar) -> bool| scalar.as_ref().is_some_and(test);
+        let row_type = row_type(prepared.columns.as_deref().unwrap_or_default());
         Ok(Planned {
-            row_type: row_type(prepared.columns.as_deref().unwrap_or_default()),
-            may_take_long,
+            is_integer: matches!(row_type.fields(), [(_, SqlType::Int4 | SqlType::Int8)]),
+            row_type,
+            may_take_long: has(Scalar::may_take_long),
+            calls_routines: has(Scalar::waits),
+            is_repeatable: has(is_repeatable),
+            is_plain: has(|it| is_repeatable(it) && !it.waits() && !it.may_take_long()),
             is_in_place: in_place.is_some(),
-            is_immediate: in_place.as_ref().is_some_and(|it| !it.is_volatile()),
             scalar: in_place.or(scalar),
             prepared: Arc::new(prepared),
             variables,
@@ -473,17 +502,49 @@ fn present_type(declared: &SqlType, value: &Datum) -> SqlType {
     }
 }
 
-fn lone_value(prepared: &Prepared) -> Option<&Expr> {
-    if let Plan::Query { analyzed, .. } = &prepared.plan
-        && let LogicalPlan::Projection(projection) = &analyzed.plan
-        && let (LogicalPlan::EmptyRelation(source), [value]) =
-            (&*projection.input, &projection.expr[..])
-        && source.produce_one_row
-        && !analyzed.has_effects
-    {
-        return Some(value);
-    }
-    None
+/// See [`Planned::scalar`].
+fn lone_value(prepared: &Prepared) -> Option<Scalar> {
+    let Plan::Query { analyzed, .. } = &prepared.plan else {
+        return None;
+    };
+    let LogicalPlan::Projection(projection) = &analyzed.plan else {
+        return None;
+    };
+    let is_literal = |it: &Expr| matches!(it.clone().unalias(), Expr::Literal(..));
+    let source = match &*projection.input {
+        // A literal without a type is given one in a projection of its own.
+        LogicalPlan::Projection(inner) if inner.expr.iter().all(is_literal) => &*inner.input,
+        source => source,
+    };
+    let (LogicalPlan::EmptyRelation(source), [value]) = (source, &projection.expr[..]) else {
+        return None;
+    };
+    let scalar = without_rows(value).filter(|_| source.produce_one_row)?;
+    let is_computed = match scalar.waits() {
+        true => is_repeatable(&scalar),
+        false => !analyzed.has_effects,
+    };
+    is_computed.then_some(scalar)
+}
+
+/// See [`Planned::is_repeatable`].
+fn is_repeatable(scalar: &Scalar) -> bool {
+    !scalar.any(&mut |part| match part {
+        Scalar::Call { function, .. } => match function.callee.as_ref().map(|it| &it.evaluation) {
+            Some(Evaluation::Session) => false,
+            Some(Evaluation::Inline(body)) => !is_repeatable(body),
+            Some(Evaluation::Constant(_) | Evaluation::Elements(..)) => true,
+            None => {
+                function.volatility == crate::functions::Volatility::Volatile
+                    || function.waits()
+                    // Only the session counts it.
+                    || function.name == "pg_trigger_depth"
+            }
+        },
+        Scalar::Cast { cast, .. } => cast.rules.as_ref().is_some_and(|it| it.waits()),
+        Scalar::Physical(_) => true,
+        _ => false,
+    })
 }
 
 /// The query of `(query)` or `[NOT] EXISTS (query)`. By itself it may run on the direct executor.

@@ -1,174 +1,132 @@
-//! The interpreter of a routine's steps.
+//! The instructions that need the session.
 
+use super::code::{Guard, Instruction, Op};
 use super::frame::{Deep, Frame};
+use super::machine::{Operand, Stop};
 use crate::session::prepared::Plan;
 use crate::session::transaction::BlockState;
+use std::borrow::Cow;
+use std::ops::Range;
 use syntax::Statement;
-use syntax::procedural::{Action, Block, FragmentId, Into, Sql, Step, Target, VariableId};
-use types::{CompositeType, Datum, Error, Result, SqlState, SqlType};
+use syntax::procedural::{Action, FragmentId, Into, Sql, Target};
+use types::{Datum, Error, Result, SqlState, SqlType};
 
-/// How a step has ended.
-pub(super) enum Flow {
-    Next,
-    /// EXIT or CONTINUE of the block or loop at this level.
-    Leave {
-        level: usize,
-        continues: bool,
-    },
-    /// With a value of the routine's type, if RETURN has an expression.
-    Return(Option<Datum>),
-}
+/// Fuel between two pauses: some tenths of a millisecond.
+const FUEL_PER_PAUSE: i32 = 1 << 16;
 
-impl Frame<'_> {
-    pub fn steps<'a>(&'a mut self, steps: &'a [Step]) -> Deep<'a, Result<Flow>> {
-        Deep::new(self.run_steps(steps))
-    }
+/// `None`: the call goes on at its next instruction. Else RETURN has ended it, perhaps with a value.
+pub(super) type Returned = Option<Option<Datum>>;
 
-    /// The frequent steps are here. Others have futures of their own, so that this one stays small.
-    pub async fn run_steps(&mut self, steps: &[Step]) -> Result<Flow> {
-        for Step { line, action } in steps {
-            self.place = (*line, action.name());
-            let flow = match action {
-                Action::Assign(target, value) => {
-                    let (value, planned) = self.evaluate(*value).await?;
-                    self.assign(target, value, planned.value_type()).await?;
-                    continue;
+impl<'s> Frame<'s> {
+    /// Runs these instructions from the first, until a jump leaves them.
+    pub async fn run(&mut self, range: Range<usize>) -> Result<Returned> {
+        self.next = range.start;
+        loop {
+            match self.machine.run(&range)? {
+                Stop::Left => return Ok(None),
+                Stop::Return(value) => return Ok(Some(value)),
+                Stop::Tired => {
+                    self.ctx.pause().await?;
+                    self.fuel = FUEL_PER_PAUSE;
                 }
-                Action::If {
-                    branches,
-                    otherwise,
-                } => match self.branch(branches).await?.unwrap_or(otherwise) {
-                    [] => continue,
-                    body => self.steps(body).await?,
-                },
-                Action::Leave {
-                    level,
-                    continues,
-                    when,
-                } => {
-                    if let Some(condition) = when
-                        && !self.holds(*condition).await?
-                    {
-                        continue;
-                    }
-                    Flow::Leave {
-                        level: *level,
-                        continues: *continues,
+                Stop::Waits => {
+                    self.ctx.pace().await?;
+                    let code = self.code;
+                    if let Some(value) = self.step(&code.instructions[self.next]).await? {
+                        return Ok(Some(value));
                     }
                 }
-                Action::Return(None) => Flow::Return(None),
-                Action::Return(Some(value)) => Flow::Return(Some(self.returned(*value).await?)),
-                Action::Block(block) => self.block(block).await?,
-                other => self.other_step(other).await?,
-            };
-            if !matches!(flow, Flow::Next) {
-                return Ok(flow);
             }
         }
-        Ok(Flow::Next)
     }
 
-    fn other_step<'a>(&'a mut self, action: &'a Action) -> Deep<'a, Result<Flow>> {
-        Deep::new(async move {
-            match action {
-                Action::Loop { level, over, body } => {
-                    return Box::pin(self.repeat(*level, over, body)).await;
-                }
-                Action::Case {
-                    subject,
-                    branches,
-                    otherwise,
-                } => return self.case(*subject, branches, otherwise.as_deref()).await,
-                Action::Result(query) => return self.return_result(*query).await,
-                Action::ReturnNext(value) => self.return_next(*value).await?,
-                Action::ReturnQuery(sql) => self.return_query(sql).await?,
-                Action::Raise(raise) => self.raise(raise).await?,
-                Action::RaiseAgain => return Err(self.raise_again()),
-                Action::Assert { condition, message } => self.assert(*condition, *message).await?,
-                Action::Diagnostics(items) => self.diagnostics(items).await?,
-                Action::Run { sql, into } => self.run_into(sql, into.as_ref()).await?,
-                Action::Perform(query) => {
-                    let count = self.run_sql(&Sql::Static(*query)).await?.finish().await?;
-                    self.set_count(count);
-                }
-                Action::Call { call, targets } => self.call_procedure(*call, targets).await?,
-                Action::Open(open) => drop(Box::pin(self.open(open, false)).await?),
-                Action::Fetch {
-                    cursor,
-                    direction,
-                    count,
-                    targets,
-                } => Box::pin(self.fetch_step(*cursor, *direction, *count, targets)).await?,
-                Action::Close(cursor) => self
-                    .session
-                    .run_close(Some(&self.cursor_name(*cursor)?))
-                    .map(drop)?,
-                Action::EndTransaction { commits, chain } => {
-                    Box::pin(self.end_transaction(*commits, *chain)).await?
-                }
-                _ => return Err(Error::internal("a frequent step is among the others")),
+    /// The frequent ones are here. Others have futures of their own, so that this one stays small.
+    async fn step(&mut self, instruction: &'s Instruction) -> Result<Returned> {
+        let mut next = self.next + 1;
+        match &instruction.op {
+            Op::Other(Action::Run { sql, into }) => self.run_into(sql, into.as_ref()).await?,
+            Op::Other(Action::Result(query)) => {
+                return Box::pin(self.return_result(*query)).await.map(Some);
             }
-            Ok(Flow::Next)
-        })
+            Op::Other(action) => Box::pin(self.other_step(action)).await?,
+            Op::Guard(guard) => return self.guarded(guard).await,
+            Op::BeginRows(targets, sql) => Box::pin(self.begin_rows(targets, sql)).await?,
+            Op::BeginCursor {
+                targets,
+                open,
+                may_end_transaction,
+            } => Box::pin(self.begin_cursor(targets, open, *may_end_transaction)).await?,
+            Op::Turn(end) => {
+                if !Box::pin(self.turn_with_session()).await? {
+                    next = *end;
+                }
+            }
+            Op::End => self.close_loops(self.loops.len() - 1)?,
+            op => {
+                let mut operands = self.operands(instruction.operands.iter().copied()).await?;
+                return Ok(match self.apply(op, &mut operands)? {
+                    Some(Stop::Return(value)) => Some(value),
+                    Some(_) => unreachable!("the machine has all other instructions"),
+                    None => None,
+                });
+            }
+        }
+        self.next = next;
+        Ok(None)
+    }
+
+    /// In a box, because it runs instructions itself.
+    fn guarded<'a>(&'a mut self, guard: &'a Guard) -> Deep<'a, Result<Returned>> {
+        Deep::new(self.with_handlers(guard))
+    }
+
+    pub async fn operands(
+        &mut self,
+        fragments: impl Iterator<Item = FragmentId>,
+    ) -> Result<Vec<Operand<'s>>> {
+        let mut operands = Vec::new();
+        for id in fragments {
+            let (value, planned) = self.evaluate(id).await?;
+            operands.push((value, Cow::Owned(planned.value_type().clone())));
+        }
+        Ok(operands)
+    }
+
+    async fn other_step(&mut self, action: &Action) -> Result<()> {
+        match action {
+            Action::ReturnQuery(sql) => self.return_query(sql).await?,
+            Action::Raise(raise) => self.raise(raise).await?,
+            Action::RaiseAgain => return Err(self.raise_again()),
+            Action::Assert { condition, message } => self.assert(*condition, *message).await?,
+            Action::Diagnostics(items) => self.diagnostics(items).await?,
+            Action::Perform(query) => {
+                let count = self.run_sql(&Sql::Static(*query)).await?.finish().await?;
+                self.set_count(count);
+            }
+            Action::Call { call, targets } => self.call_procedure(*call, targets).await?,
+            Action::Open(open) => drop(Box::pin(self.open(open, false)).await?),
+            Action::Fetch {
+                cursor,
+                direction,
+                count,
+                targets,
+            } => Box::pin(self.fetch_step(*cursor, *direction, *count, targets)).await?,
+            Action::Close(cursor) => {
+                let name = self.cursor_name(*cursor)?;
+                self.session.run_close(Some(&name))?;
+            }
+            Action::EndTransaction { commits, chain } => {
+                Box::pin(self.end_transaction(*commits, *chain)).await?
+            }
+            _ => unreachable!("it has become instructions"),
+        }
+        Ok(())
     }
 
     /// Sets ROW_COUNT and FOUND.
     pub fn set_count(&mut self, count: u64) {
         self.row_count = count;
         self.set_found(count > 0);
-    }
-
-    async fn branch<'b>(
-        &mut self,
-        branches: &'b [(FragmentId, Vec<Step>)],
-    ) -> Result<Option<&'b [Step]>> {
-        for (condition, body) in branches {
-            if self.holds(*condition).await? {
-                return Ok(Some(body));
-            }
-        }
-        Ok(None)
-    }
-
-    async fn case(
-        &mut self,
-        subject: Option<(FragmentId, VariableId)>,
-        branches: &[(FragmentId, Vec<Step>)],
-        otherwise: Option<&[Step]>,
-    ) -> Result<Flow> {
-        if let Some((value, record)) = subject {
-            let (value, planned) = self.evaluate(value).await?;
-            self.values[record] =
-                CompositeType::anonymous(vec![("value".into(), planned.value_type().clone())])
-                    .record(vec![value]);
-        }
-        match self.branch(branches).await?.or(otherwise) {
-            Some(body) => self.steps(body).await,
-            None => Err(Error::new(SqlState::CASE_NOT_FOUND, "case not found")
-                .hint("CASE statement is missing ELSE part.")),
-        }
-    }
-
-    async fn block(&mut self, block: &Block) -> Result<Flow> {
-        for id in &block.variables {
-            let variable = &self.code.program.variables[*id];
-            self.values[*id] = variable
-                .cursor
-                .as_ref()
-                .map_or(Datum::Null, |_| Datum::Text(variable.name.as_str().into()));
-            if let Some(default) = variable.default {
-                let (value, planned) = self.evaluate(default).await?;
-                self.set(*id, value, planned.value_type())?;
-            }
-        }
-        let flow = match block.handlers.is_empty() {
-            true => self.steps(&block.body).await?,
-            false => self.with_handlers(block).await?,
-        };
-        Ok(match flow {
-            Flow::Leave { level, .. } if level == block.level => Flow::Next,
-            other => other,
-        })
     }
 
     async fn run_into(&mut self, sql: &Sql, into: Option<&Into>) -> Result<()> {
@@ -218,7 +176,7 @@ impl Frame<'_> {
             }
         };
         if sets_found {
-            self.set_found(self.row_count > 0);
+            self.machine.set_found(self.row_count > 0);
         }
         Ok(())
     }
