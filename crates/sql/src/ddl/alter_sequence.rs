@@ -8,6 +8,7 @@ use super::set_schema::refuse_owned;
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
 use crate::catalog::store::sequence_key;
+use crate::pg_catalog::relations::schema_name;
 use syntax::AlterSequence;
 use txn::kv::LockMode;
 use types::{Error, Result, SqlType};
@@ -62,7 +63,7 @@ pub(super) async fn alter_sequence(
     Ok("ALTER SEQUENCE")
 }
 
-/// Moves a relation's name to another schema.
+/// Moves a relation's name to another schema, also in the views that have it.
 pub(super) async fn move_name(
     d: &mut DdlContext<'_>,
     from: ObjectId,
@@ -75,6 +76,8 @@ pub(super) async fn move_name(
         return Ok(());
     }
     d.claim_name(NameKind::Relation, to, name, oid).await?;
+    let [old, new] = [from, to].map(|it| schema_name(d.catalog, it).to_string());
+    super::view_text::relation_moved(d, oid, [&old, name], [&new, name]).await?;
     d.free_name(NameKind::Relation, from, name).await
 }
 

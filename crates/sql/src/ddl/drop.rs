@@ -299,8 +299,9 @@ impl Plan {
         Ok(())
     }
 
-    /// Finds defaults that take values from a sequence.
+    /// Finds views and defaults that take values from a sequence.
     fn depend_on_values(&mut self, d: &DdlContext<'_>, sequence: &Sequence) {
+        self.depend_on_relation(d, sequence.oid, &format!("sequence {}", sequence.name));
         for table in d.catalog.tables(sequence.database) {
             for (position, column) in table.live_columns() {
                 if column.default_sequences().contains(&sequence.oid)

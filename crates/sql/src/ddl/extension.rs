@@ -87,6 +87,23 @@ pub(super) async fn alter(
     Ok("ALTER EXTENSION")
 }
 
+/// ALTER LANGUAGE … OWNER TO, which dumps have. It is checked and not kept: there are no privileges on languages.
+pub(super) fn alter_language(
+    d: &DdlContext<'_>,
+    name: &Ident,
+    owner: ObjectId,
+) -> Result<&'static str> {
+    let name = ident(name);
+    if !has_plpgsql(d, &name) && !matches!(&name[..], "sql" | "c" | "internal") {
+        let message = format!("language \"{name}\" does not exist");
+        return Err(Error::new(SqlState::UNDEFINED_OBJECT, message));
+    }
+    if owner != store::BOOTSTRAP_ROLE_OID {
+        d.must_own(store::BOOTSTRAP_ROLE_OID, "language", &name)?;
+    }
+    Ok("ALTER LANGUAGE")
+}
+
 pub(super) async fn comment(
     d: &mut DdlContext<'_>,
     name: &str,

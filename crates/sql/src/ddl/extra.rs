@@ -97,6 +97,9 @@ async fn run(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Result<Strin
         ExtraStatement::AlterExtension { name, schema } => {
             super::extension::alter(d, name, schema.as_ref()).await?
         }
+        ExtraStatement::AlterLanguage { name, owner } => {
+            super::extension::alter_language(d, name, namespace::role_of(d, owner)?)?
+        }
         ExtraStatement::DropDomain {
             names,
             if_exists,

@@ -7,8 +7,8 @@ use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
 use crate::catalog::store::{self, NameKind};
 use sqlparser::ast::{
-    DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName,
-    SequenceOptions, UnaryOperator, Value,
+    DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, SequenceOptions,
+    UnaryOperator, Value, ValueWithSpan,
 };
 use std::ops::ControlFlow;
 use types::{Error, Result, SqlState, SqlType};
@@ -290,17 +290,9 @@ pub(super) fn nextval_text(sequence: ObjectId) -> String {
 pub(super) fn bind_sequence_names(d: &DdlContext<'_>, expr: &Expr) -> Result<Expr> {
     let mut bound = expr.clone();
     let outcome = syntax::walk::expressions_mut(&mut bound, |part| {
-        let Expr::Function(function) = part else {
-            return ControlFlow::Continue(());
-        };
-        let name = function.name.to_string().to_ascii_lowercase();
-        let name = name.strip_prefix("pg_catalog.").unwrap_or(&name);
-        if !matches!(name, "nextval" | "currval" | "setval") {
-            return ControlFlow::Continue(());
-        }
-        match bind_argument(d, function) {
-            Ok(()) => ControlFlow::Continue(()),
-            Err(error) => ControlFlow::Break(error),
+        match sequence_argument(part).map(|(argument, name)| bind_argument(d, argument, &name)) {
+            Some(Err(error)) => ControlFlow::Break(error),
+            _ => ControlFlow::Continue(()),
         }
     });
     match outcome {
@@ -309,34 +301,70 @@ pub(super) fn bind_sequence_names(d: &DdlContext<'_>, expr: &Expr) -> Result<Exp
     }
 }
 
-fn bind_argument(d: &DdlContext<'_>, function: &mut Function) -> Result<()> {
-    let FunctionArguments::List(list) = &mut function.args else {
-        return Ok(());
-    };
-    let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))) = list.args.first_mut() else {
-        return Ok(());
-    };
-    let literal = match &*argument {
-        Expr::Cast { expr, .. } => (**expr).clone(),
-        other => other.clone(),
-    };
-    let Expr::Value(value) = &literal else {
-        return Ok(());
-    };
-    let Value::SingleQuotedString(text) = &value.value else {
-        return Ok(());
-    };
-    if text.bytes().all(|b| b.is_ascii_digit()) {
-        return Ok(());
-    }
+fn bind_argument(d: &DdlContext<'_>, argument: &mut Expr, text: &str) -> Result<()> {
     let (schema, name) = crate::pg_catalog::names::split_qualified(text)?;
     let oid = match d.require(schema.as_deref(), &name)? {
         Relation::Sequence(sequence) => sequence.oid,
         _ => return Err(super::context::wrong_kind(&name, "a sequence")),
     };
-    let bound = super::constraints::parse_expression(&format!("'{oid}'::regclass"))?;
-    *argument = bound;
+    *argument = super::constraints::parse_expression(&format!("'{oid}'::regclass"))?;
     Ok(())
+}
+
+/// The argument of `nextval`, `currval` or `setval` that is a sequence's name as a constant, and that name.
+fn sequence_argument(call: &mut Expr) -> Option<(&mut Expr, String)> {
+    let Expr::Function(function) = call else {
+        return None;
+    };
+    let name = function.name.to_string().to_ascii_lowercase();
+    let name = name.strip_prefix("pg_catalog.").unwrap_or(&name);
+    let ("nextval" | "currval" | "setval", FunctionArguments::List(list)) =
+        (name, &mut function.args)
+    else {
+        return None;
+    };
+    let FunctionArg::Unnamed(FunctionArgExpr::Expr(argument)) = list.args.first_mut()? else {
+        return None;
+    };
+    let text = constant_text(argument)?.clone();
+    (!text.bytes().all(|b| b.is_ascii_digit())).then_some((argument, text))
+}
+
+/// Of a string, with or without a cast.
+fn constant_text(argument: &mut Expr) -> Option<&mut String> {
+    let literal = match argument {
+        Expr::Cast { expr, .. } => &mut **expr,
+        other => other,
+    };
+    match literal {
+        Expr::Value(ValueWithSpan {
+            value: Value::SingleQuotedString(text),
+            ..
+        }) => Some(text),
+        _ => None,
+    }
+}
+
+/// For texts that keep relations by their names: if `call` names a sequence, `rename` may give it a schema and a name.
+/// A name that is cast to `text` is looked up when the call is made, as in PostgreSQL.
+pub(super) fn rename_in_call(
+    call: &mut Expr,
+    rename: impl FnOnce(Option<&str>, &str) -> Option<[String; 2]>,
+) {
+    if let Some((argument, text)) = sequence_argument(call)
+        && !matches!(
+            argument,
+            Expr::Cast {
+                data_type: DataType::Text,
+                ..
+            }
+        )
+        && let Ok((schema, name)) = crate::pg_catalog::names::split_qualified(&text)
+        && let Some(parts) = rename(schema.as_deref(), &name)
+        && let Some(text) = constant_text(argument)
+    {
+        *text = parts.map(|it| super::names::quote_ident(&it)).join(".");
+    }
 }
 
 #[cfg(test)]

@@ -30,9 +30,6 @@ pub(super) async fn set_schema(
         return Err(wrong_kind(&name, "a table"));
     }
     let schema = d.target_schema(relation.schema(), schema).await?;
-    let from = crate::pg_catalog::relations::schema_name(d.catalog, relation.schema());
-    super::view_text::relation_moved(d, relation.oid(), [&from, &name], [&schema.name, &name])
-        .await?;
     match relation {
         Relation::Table(table) => {
             d.must_own(table.owner, "table", &name)?;

@@ -250,7 +250,7 @@ impl VisitorMut for Binder<'_, '_> {
         ControlFlow::Continue(())
     }
 
-    /// Relations go by their aliases here, so `schema.table.column` loses its schema.
+    /// Relations go by their aliases here, so `schema.table.column` loses its schema. A sequence that a call names gets its own.
     fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<Error> {
         if let ast::Expr::CompoundIdentifier(path) = expr
             && let [schema, table, _] = path.as_slice()
@@ -261,6 +261,14 @@ impl VisitorMut for Binder<'_, '_> {
         {
             path.remove(0);
         }
+        super::sequence::rename_in_call(expr, |schema, name| {
+            let Relation::Sequence(found) = self.d.resolve(schema, name)? else {
+                return None;
+            };
+            self.found.insert(found.oid);
+            let schema = self.d.catalog.schema(found.schema)?;
+            Some([schema.name.clone(), name.to_owned()])
+        });
         ControlFlow::Continue(())
     }
 

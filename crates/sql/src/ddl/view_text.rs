@@ -106,6 +106,13 @@ pub(super) struct Moved<'a> {
 impl VisitorMut for Moved<'_> {
     type Break = Infallible;
 
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
+        super::sequence::rename_in_call(expr, |schema, name| {
+            ([schema?, name] == self.old).then(|| self.new.map(str::to_owned))
+        });
+        ControlFlow::Continue(())
+    }
+
     /// In the action of a rule.
     fn pre_visit_statement(&mut self, statement: &mut ast::Statement) -> ControlFlow<Infallible> {
         if let ast::Statement::Insert(insert) = statement

@@ -258,7 +258,7 @@ pub(super) fn plan_one(
         || !left.is_empty()
         || statement
             .selection
-            .is_some_and(crate::query::system_columns::names_ctid);
+            .is_some_and(crate::query::system_columns::names_place);
     if let Some(expr) = statement.selection
         && current_of(Some(expr)).is_none()
         && !needs_query

@@ -23,11 +23,11 @@ pub fn are_converted(child: &SqlType, parent: &SqlType) -> bool {
     )
 }
 
-/// What ON UPDATE CASCADE gives a child's column.
+/// What ON UPDATE CASCADE gives a child's column. Types that compare as they are may still differ in width, length or scale.
 pub fn cascaded(value: Datum, child: &SqlType, parent: &SqlType) -> Result<Datum> {
-    match are_converted(child, parent) {
-        true => assigned(value, parent, child),
-        false => Ok(value),
+    match child == parent {
+        true => Ok(value),
+        false => assigned(value, parent, child),
     }
 }
 

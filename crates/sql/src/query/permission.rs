@@ -13,6 +13,7 @@ use super::expressions::Site;
 use super::from::Factor;
 use super::names::object_name;
 use super::scope::Scope;
+use super::system_columns::names_ctid;
 use super::{Planner, ROW_KEY};
 use crate::access::policy::{Command, Rows};
 use crate::access::{Object, Privileges, Rights, denied};
@@ -238,7 +239,11 @@ impl<'a> Planner<'a> {
         binder.permission.noting = noting;
         let clause = match noting {
             Noting::Named => "POLICY",
-            _ => "WHERE",
+            _ => {
+                binder.shows_row_keys |=
+                    condition.is_some_and(names_ctid) || items.iter().any(names_ctid);
+                "WHERE"
+            }
         };
         binder.surrounded(|binder| {
             let (_, scope) = binder.from(from, None)?;

@@ -24,6 +24,17 @@ pub(crate) fn names_ctid(syntax: &impl ast::Visit) -> bool {
     names_column(syntax, CTID)
 }
 
+/// Whether it names `ctid` or `tableoid`, which only queries give.
+pub(crate) fn names_place(syntax: &impl ast::Visit) -> bool {
+    syntax::walk::expressions(syntax, |expr| {
+        match is_column(expr, CTID) || is_column(expr, super::TABLE_OID) {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(()),
+        }
+    })
+    .is_break()
+}
+
 pub(crate) fn names_column(syntax: &impl ast::Visit, name: &str) -> bool {
     syntax::walk::expressions(syntax, |expr| match is_column(expr, name) {
         true => ControlFlow::Break(()),

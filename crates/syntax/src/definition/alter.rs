@@ -20,6 +20,9 @@ impl Parser<'_> {
         if self.eat_all(&[K::Default, K::Privileges]) {
             return self.default_privileges();
         }
+        if self.eat(K::Procedural) || keyword == K::Language {
+            return self.alter_language();
+        }
         let read = match keyword {
             K::Table => Self::alter_table,
             K::Index => Self::alter_index,
@@ -54,6 +57,20 @@ impl Parser<'_> {
         Ok(super::define_extra(
             super::ExtraStatement::AlterLargeObject { oid, owner },
         ))
+    }
+
+    fn alter_language(&mut self) -> Result<Statement> {
+        self.expect(K::Language)?;
+        let name = self.column_id()?;
+        if self.at(K::Rename) {
+            return Err(Error::unsupported("ALTER LANGUAGE … RENAME"));
+        }
+        self.expect_all(&[K::Owner, K::To])?;
+        let owner = self.owner()?;
+        Ok(super::define_extra(super::ExtraStatement::AlterLanguage {
+            name,
+            owner,
+        }))
     }
 
     fn alter_index(&mut self) -> Result<Statement> {

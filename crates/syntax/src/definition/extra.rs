@@ -72,6 +72,11 @@ pub enum ExtraStatement {
         name: Ident,
         schema: Option<Ident>,
     },
+    /// `OWNER TO`.
+    AlterLanguage {
+        name: Ident,
+        owner: sqlparser::ast::Owner,
+    },
     DropDomain {
         names: Vec<ObjectName>,
         if_exists: bool,

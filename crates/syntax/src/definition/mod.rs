@@ -81,6 +81,7 @@ impl Parser<'_> {
                 return self.create_sequence(temporary);
             }
             _ if temporary || unlogged => return Err(self.unexpected()),
+            K::Trusted | K::Procedural | K::Language => return self.create_language(or_replace),
             _ => {}
         }
         if or_replace {
@@ -214,6 +215,24 @@ impl Parser<'_> {
         }
         elements.sort_by_key(|(kind, _)| *kind);
         Ok(elements.into_iter().map(|(_, text)| text).collect())
+    }
+
+    /// Without a handler it means the extension of that name, as in PostgreSQL. Old dumps have it.
+    fn create_language(&mut self, or_replace: bool) -> Result<Statement> {
+        self.eat(K::Trusted);
+        self.eat(K::Procedural);
+        self.expect(K::Language)?;
+        let name = self.column_id()?;
+        if self.at(K::Handler) {
+            return Err(Error::unsupported("CREATE LANGUAGE with a handler"));
+        }
+        Ok(define(ast::Statement::CreateExtension(CreateExtension {
+            name,
+            if_not_exists: or_replace,
+            cascade: false,
+            schema: None,
+            version: None,
+        })))
     }
 
     fn create_extension(&mut self) -> Result<Statement> {

@@ -322,6 +322,9 @@ impl VisitorMut for Moved {
         {
             self.rename(qualifier);
         }
+        crate::ddl::sequence::rename_in_call(expr, |schema, name| {
+            (self.old == [schema?, name]).then(|| self.new.clone())
+        });
         ControlFlow::Continue(())
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! A rule keeps its condition and its actions as text, as a view keeps its query. `upkeep` sees to it that they stay valid.
 
+mod columns;
 mod upkeep;
 
 pub(super) use upkeep::follow;

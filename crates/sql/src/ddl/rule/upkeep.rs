@@ -44,7 +44,8 @@ pub(in crate::ddl) async fn follow(d: &mut DdlContext<'_>, before: &Catalog) -> 
     });
     for (relation, rule) in Vec::from_iter(concerned) {
         d.statement.pace().await?;
-        let mut renamed = Some(with_new_names(rule, before, &now)?);
+        let written = super::columns::written_out(rule, relation, before, &now)?;
+        let mut renamed = Some(with_new_names(&written, before, &now)?);
         if let Some(Err(error)) = renamed.as_ref().map(|it| check(d, &now, relation, it)) {
             // It may have been invalid before, under this search path.
             if check(d, &Arc::new(before.clone()), relation, rule).is_err() {
@@ -95,7 +96,7 @@ fn check(
     crate::dml::rules::check(&d.analyser.planner_for(catalog)?, &table, rule)
 }
 
-fn name_of(catalog: &Catalog, relation: ObjectId) -> Option<Name> {
+pub(super) fn name_of(catalog: &Catalog, relation: ObjectId) -> Option<Name> {
     let object = catalog.object(relation)?;
     let schema = schema_name(catalog, catalog.relation(relation)?.schema());
     Some([schema.to_string(), object.name.to_string()])

@@ -19,8 +19,10 @@ use super::{DmlPlan, plan_as_written, plan_part};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::Table;
 use crate::catalog::rules::Rule;
+use crate::catalog::xmin::XMIN;
 use crate::query::planner::Planner;
 use crate::query::returned::Surrounding;
+use crate::query::system_columns::names_column;
 use running::{Step, Work};
 use source::Source;
 use sqlparser::ast;
@@ -81,6 +83,7 @@ pub(crate) fn check(planner: &Planner<'_>, table: &Arc<Table>, rule: &Rule) -> R
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             SqlState::INSUFFICIENT_PRIVILEGE,
         ];
+        let planner = &planner.showing_xmin(names_column(&action, XMIN));
         match plan_as_written(planner, &action, declared) {
             Err(error) if for_later.contains(&error.state) => {}
             plan => must_return_rows_of(table, &plan?)?,
@@ -139,7 +142,7 @@ fn rewrite(
     }
     let instead = Vec::from_iter(rules.iter().copied().filter(|it| it.is_instead));
     if !instead.is_empty() {
-        must_have_returning(&source, &plan, &steps)?;
+        must_have_returning(&source, statement, &plan, &steps)?;
     }
     if !instead.iter().any(|it| it.replaces()) {
         if !instead.is_empty() {
@@ -224,7 +227,12 @@ fn must_return_rows_of(table: &Table, action: &DmlPlan) -> Result<()> {
 }
 
 /// Where there are INSTEAD rules, what a statement returns comes from one of them.
-fn must_have_returning(source: &Source<'_>, original: &DmlPlan, steps: &[Step]) -> Result<()> {
+fn must_have_returning(
+    source: &Source<'_>,
+    statement: &ast::Statement,
+    original: &DmlPlan,
+    steps: &[Step],
+) -> Result<()> {
     let (Some(returned), command) = (&original.returned, original.command) else {
         return Ok(());
     };
@@ -239,9 +247,17 @@ fn must_have_returning(source: &Source<'_>, original: &DmlPlan, steps: &[Step]) 
             )),
         );
     }
-    match returned.has_images() || source.is_joined() {
+    let items = match statement {
+        ast::Statement::Insert(it) => &it.returning,
+        ast::Statement::Update(it) => &it.returning,
+        ast::Statement::Delete(it) => &it.returning,
+        _ => &None,
+    };
+    let names_xmin =
+        names_column(items, XMIN) && source.table.shown_columns().all(|(_, it)| it.name != XMIN);
+    match returned.has_images() || source.is_joined() || names_xmin {
         true => Err(Error::unsupported(
-            "RETURNING with OLD, NEW, tableoid or other tables in a statement that a rule replaces",
+            "RETURNING with OLD, NEW, system columns or other tables in a statement that a rule replaces",
         )),
         false => Ok(()),
     }

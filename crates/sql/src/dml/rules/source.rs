@@ -136,7 +136,7 @@ impl<'a> Source<'a> {
             declared,
         )?;
         source.is_searched =
-            !read.is_empty() || crate::query::system_columns::names_ctid(&source.selection);
+            !read.is_empty() || crate::query::system_columns::names_place(&source.selection);
         mark_checked(planner, &mut target.relation, plan);
         if syntax::is_only(target_relation(named)?.0) {
             Mark::Only.put_on(&mut target.relation);
