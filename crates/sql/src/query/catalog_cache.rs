@@ -48,7 +48,7 @@ pub(crate) struct CatalogRows {
     pub table: Arc<VirtualTable>,
     pub batch: RecordBatch,
     indexes: Vec<OnceLock<HashIndex>>,
-    /// Of the columns that were read, but for numbers: a datum is copied much faster than it is made.
+    /// Of the columns that were read, but for numbers: a datum is copied much faster than it is made. None unless the rows are kept.
     datums: Vec<OnceLock<Vec<Datum>>>,
 }
 
@@ -60,9 +60,13 @@ impl std::fmt::Debug for CatalogRows {
 
 impl CatalogRows {
     pub fn new(table: Arc<VirtualTable>, batch: RecordBatch) -> CatalogRows {
+        let kept_columns = match CatalogCache::keeps(&table) {
+            true => batch.num_columns(),
+            false => 0,
+        };
         CatalogRows {
             indexes: vec![OnceLock::new(); batch.num_columns()],
-            datums: vec![OnceLock::new(); batch.num_columns()],
+            datums: vec![OnceLock::new(); kept_columns],
             table,
             batch,
         }
@@ -74,7 +78,7 @@ impl CatalogRows {
     }
 
     pub fn value(&self, column: usize, row: usize) -> Datum {
-        if self.batch.column(column).data_type().is_primitive() {
+        if self.datums.is_empty() || self.batch.column(column).data_type().is_primitive() {
             return self.made(column, row);
         }
         let all = || {
