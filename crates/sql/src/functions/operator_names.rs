@@ -8,7 +8,6 @@ const NAMES: &[(&str, &str)] = &[
     ("||", "textcat(text, text) text"),
     ("||", "byteacat(bytea, bytea) bytea"),
     ("||", "bitcat(varbit, varbit) varbit"),
-    ("||", "tsvector_concat(tsvector, tsvector) tsvector"),
     ("||", "jsonb_concat(jsonb, jsonb) jsonb"),
     ("-", "jsonb_delete(jsonb, text) jsonb"),
     ("-", "jsonb_delete(jsonb, int4) jsonb"),
