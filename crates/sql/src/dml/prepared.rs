@@ -106,7 +106,7 @@ pub struct Outgoing {
     pub path: AccessPath,
     /// Of a partitioned parent: the way to a leaf, and the path in each.
     pub partitions: Option<(Routing, BTreeMap<ObjectId, AccessPath>)>,
-    /// The path takes other values than the child has: see [`Link::in_parent`].
+    /// The path takes other values than the child has: see `Link::in_parent`.
     pub converts: bool,
 }
 
@@ -128,7 +128,7 @@ pub struct Incoming {
     pub key: ForeignKey,
     pub child: Arc<Table>,
     parent: Arc<Table>,
-    /// Its parameters are those of [`Link::in_child`].
+    /// Its parameters are those of `Link::in_child`.
     pub path: AccessPath,
 }
 

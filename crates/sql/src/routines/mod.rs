@@ -14,7 +14,7 @@
 //!   lent, such as the check of a new constraint: no call ever waits for the transaction.
 //!
 //! Two kinds of calls need no queue while rows are read, and so can choose an index or stand in any condition ([`Evaluation`]).
-//! Others are first tried without it ([`trial`]).
+//! Others are first tried without it (`trial`).
 
 pub(crate) mod built_in;
 mod checks;
