@@ -2,7 +2,6 @@
 
 use super::failure::{failure, put_failure};
 use super::fields::*;
-use super::request::{ends, lease, mode, put_ends, put_lease, put_mode};
 use super::{history, near};
 use crate::history::HistoryPage;
 use crate::kv::{Committed, Key, Opened, ScanPage, Value, Version};

@@ -1,10 +1,20 @@
 //! The fields that frames are made of. Everything that reads is `None` where the bytes are malformed.
 
-use crate::kv::{Key, Span, TxnId};
+use crate::kv::{Key, LockMode, Span, TxnId};
+use crate::shard_server::LeaseId;
 use bytes::Bytes;
 use sharding::ShardId;
 use types::Timestamp;
 use types::codec::{Reader, put_bytes, put_varint};
+
+const MODES: [LockMode; 6] = [
+    LockMode::KeyShare,
+    LockMode::Share,
+    LockMode::NoKeyUpdate,
+    LockMode::Update,
+    LockMode::Probe,
+    LockMode::Exclusive,
+];
 
 pub(super) fn put_timestamp(out: &mut Vec<u8>, at: Timestamp) {
     out.extend_from_slice(&at.0.to_le_bytes());
@@ -122,4 +132,42 @@ pub(super) fn span(reader: &mut Reader) -> Option<Span> {
 pub(super) fn text(reader: &mut Reader) -> Option<String> {
     let bytes: Bytes = reader.bytes()?;
     String::from_utf8(bytes.to_vec()).ok()
+}
+
+pub(super) fn put_ends(out: &mut Vec<u8>, (first, last): &(Key, Key)) {
+    put_bytes(out, first);
+    put_bytes(out, last);
+}
+
+pub(super) fn ends(reader: &mut Reader) -> Option<(Key, Key)> {
+    Some((reader.bytes()?, reader.bytes()?))
+}
+
+pub(super) fn put_mode(out: &mut Vec<u8>, mode: LockMode) {
+    out.push(match mode {
+        LockMode::KeyShare => 0,
+        LockMode::Share => 1,
+        LockMode::NoKeyUpdate => 2,
+        LockMode::Update => 3,
+        LockMode::Probe => 4,
+        LockMode::Exclusive => 5,
+    });
+}
+
+pub(super) fn mode(reader: &mut Reader) -> Option<LockMode> {
+    MODES.get(usize::from(reader.u8()?)).copied()
+}
+
+pub(super) fn put_lease(out: &mut Vec<u8>, lease: LeaseId) {
+    put_varint(out, lease.group.0);
+    put_varint(out, lease.term);
+    put_varint(out, lease.confirmed);
+}
+
+pub(super) fn lease(reader: &mut Reader) -> Option<LeaseId> {
+    Some(LeaseId {
+        group: ShardId(reader.varint()?),
+        term: reader.varint()?,
+        confirmed: reader.varint()?,
+    })
 }
