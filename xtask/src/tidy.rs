@@ -240,7 +240,7 @@ fn blocking_calls(root: &Path, files: &[PathBuf]) -> Vec<String> {
         let name = file.to_string_lossy();
         let is_source =
             name.starts_with("crates/") && name.contains("/src/") && name.ends_with(".rs");
-        let is_test = ["tests/", "tests.rs", "/fakes.rs"];
+        let is_test = ["tests/", "tests.rs", "/fakes"];
         let is_test = is_test.iter().any(|part| name.contains(part));
         if !is_source || is_test || MAY_BLOCK.iter().any(|known| name.starts_with(known)) {
             continue;
