@@ -48,6 +48,7 @@ pub use change::{
 pub use copy::{CopyDirection, CopyKind, CopyOptions, CopySource, CopyStatement};
 pub use cursor::{FetchCount, FetchStatement};
 pub use definition::access;
+pub use definition::amendment::Amendment;
 pub use definition::collation;
 pub use definition::lesser;
 pub use definition::publication;

@@ -31,6 +31,7 @@ mod alter_constraint;
 mod alter_sequence;
 mod alter_table;
 pub mod analysis;
+mod attached;
 pub mod cleanup;
 mod collation;
 mod comment;

@@ -1,16 +1,17 @@
 //! CREATE, ALTER, COMMENT ON and DROP TRIGGER; ENABLE and DISABLE TRIGGER.
 
 use super::DdlContext;
+use super::attached::{self, lock, position, put};
 use super::context::wrong_kind;
 use super::names::{ident, no_column, object_name};
 use crate::access::{Privileges, denied};
 use crate::catalog::Relation;
-use crate::catalog::descriptor::{Descriptor, ObjectId, Table, View};
+use crate::catalog::descriptor::{ObjectId, Table};
 use crate::catalog::routines::{Enabled, Trigger, pseudo};
 use crate::dml::triggers::PreparedTrigger;
 use crate::functions::triggers::{BuiltInTrigger, MODDATETIME};
 use sqlparser::ast;
-use syntax::{CreateTrigger, RoutineName, TriggerChange, TriggerStatement};
+use syntax::{Amendment, CreateTrigger, RoutineName, TriggerChange, TriggerStatement};
 use txn::kv::LockMode;
 use types::routine::{Event, RoutineKind, Timing};
 use types::{Error, Result, SqlState};
@@ -19,19 +20,9 @@ pub(super) async fn execute(
     d: &mut DdlContext<'_>,
     statement: &TriggerStatement,
 ) -> Result<&'static str> {
+    let may_miss = statement.change == TriggerChange::Amend(Amendment::Drop { if_exists: true });
     match change(d, statement).await {
-        Err(missing)
-            if statement.change == (TriggerChange::Drop { if_exists: true })
-                && [
-                    SqlState::UNDEFINED_OBJECT,
-                    SqlState::UNDEFINED_TABLE,
-                    SqlState::INVALID_SCHEMA_NAME,
-                ]
-                .contains(&missing.state) =>
-        {
-            d.notice(format!("{}, skipping", missing.message));
-            Ok("DROP TRIGGER")
-        }
+        Err(error) if may_miss => attached::skip_missing::<Trigger>(d, error),
         done => done,
     }
 }
@@ -50,7 +41,7 @@ async fn change(d: &mut DdlContext<'_>, statement: &TriggerStatement) -> Result<
         }
         _ => return Err(wrong_kind(&relation, "a table or view")),
     };
-    let place = position(&table, &name);
+    let place = position(&table.triggers, &table.name, &name);
     let tag = match &statement.change {
         TriggerChange::Create(create) => {
             let mut trigger = define(d, &table, name, create).await?;
@@ -61,55 +52,10 @@ async fn change(d: &mut DdlContext<'_>, statement: &TriggerStatement) -> Result<
             table.triggers.push(trigger);
             "CREATE TRIGGER"
         }
-        TriggerChange::Rename(name) => {
-            table.triggers[place?].name = ident(name);
-            "ALTER TRIGGER"
-        }
-        TriggerChange::Comment(comment) => {
-            table.triggers[place?].comment.clone_from(comment);
-            "COMMENT"
-        }
-        TriggerChange::Drop { .. } => {
-            table.triggers.remove(place?);
-            "DROP TRIGGER"
-        }
+        TriggerChange::Amend(amendment) => attached::amend(&mut table.triggers, place?, amendment),
     };
-    table.triggers.sort_by(|a, b| a.name.cmp(&b.name));
-    if let Some(pair) = table
-        .triggers
-        .windows(2)
-        .find(|pair| pair[0].name == pair[1].name)
-    {
-        return Err(Error::new(
-            SqlState::DUPLICATE_OBJECT,
-            format!(
-                "trigger \"{}\" for relation \"{relation}\" already exists",
-                pair[0].name
-            ),
-        ));
-    }
+    attached::sort(&mut table.triggers, &relation)?;
     put(d, table).map(|()| tag)
-}
-
-/// Locks a table, or a view and gives it as one.
-pub(super) async fn lock(d: &mut DdlContext<'_>, oid: ObjectId) -> Result<Table> {
-    match d.catalog.view(oid) {
-        Some(_) => Ok(d.lock_view(oid).await?.as_target()),
-        None => Ok(Table::clone(&*d.lock_table(oid).await?)),
-    }
-}
-
-/// Writes the triggers and rules of what [`lock`] gave.
-pub(super) fn put(d: &mut DdlContext<'_>, table: Table) -> Result<()> {
-    match d.catalog.view(table.oid) {
-        Some(view) => d.put(Descriptor::View(View {
-            triggers: table.triggers,
-            rules: table.rules,
-            version: view.version + 1,
-            ..View::clone(view)
-        })),
-        None => d.put_table(table).map(drop),
-    }
 }
 
 pub(super) async fn remove(
@@ -120,19 +66,6 @@ pub(super) async fn remove(
     let mut table = lock(d, relation).await?;
     table.triggers.retain(|it| it.oid != trigger);
     put(d, table)
-}
-
-fn position(table: &Table, name: &str) -> Result<usize> {
-    let found = table.triggers.iter().position(|it| it.name == name);
-    found.ok_or_else(|| {
-        Error::new(
-            SqlState::UNDEFINED_OBJECT,
-            format!(
-                "trigger \"{name}\" for table \"{}\" does not exist",
-                table.name
-            ),
-        )
-    })
 }
 
 /// The object id of a trigger's function, which is kept from being dropped meanwhile.
@@ -329,7 +262,9 @@ pub(super) fn switch(
                 changed.triggers_disabled = enabled == Enabled::Never;
             }
         }
-        (_, name) => changed.triggers[position(table, name)?].enabled = enabled,
+        (_, name) => {
+            changed.triggers[position(&table.triggers, &table.name, name)?].enabled = enabled
+        }
     }
     d.put_table(changed).map(drop)
 }

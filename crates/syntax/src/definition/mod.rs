@@ -6,6 +6,7 @@
 pub mod access;
 mod alter;
 mod alter_table;
+pub(crate) mod amendment;
 pub mod collation;
 mod column;
 mod constraint;

@@ -1,5 +1,6 @@
 //! CREATE, ALTER, DROP and COMMENT ON RULE.
 
+use super::amendment::Amendment;
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
 use crate::parser::Parser;
@@ -23,11 +24,7 @@ pub enum RuleChange {
         or_replace: bool,
         query: Box<Query>,
     },
-    Rename(Ident),
-    Comment(Option<String>),
-    Drop {
-        if_exists: bool,
-    },
+    Amend(Amendment),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -58,17 +55,7 @@ impl Parser<'_> {
         }
         self.expect(K::On)?;
         let relation = self.qualified_name()?;
-        let change = match verb {
-            K::Comment => RuleChange::Comment(self.comment_text()?),
-            K::Alter => {
-                self.expect_all(&[K::Rename, K::To])?;
-                RuleChange::Rename(self.column_id()?)
-            }
-            _ => {
-                self.drop_behavior();
-                RuleChange::Drop { if_exists }
-            }
-        };
+        let change = RuleChange::Amend(self.amendment(verb, if_exists)?);
         Ok(RuleStatement {
             name,
             relation,

@@ -1,5 +1,6 @@
 //! CREATE, ALTER, DROP and COMMENT ON TRIGGER.
 
+use super::amendment::Amendment;
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
 use crate::parser::Parser;
@@ -17,9 +18,7 @@ pub struct TriggerStatement {
 #[derive(Clone, Debug, PartialEq)]
 pub enum TriggerChange {
     Create(Box<CreateTrigger>),
-    Rename(Ident),
-    Comment(Option<String>),
-    Drop { if_exists: bool },
+    Amend(Amendment),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -56,17 +55,10 @@ impl Parser<'_> {
         }
         self.expect(K::On)?;
         let relation = self.qualified_name()?;
-        let change = match verb {
-            K::Comment => TriggerChange::Comment(self.comment_text()?),
-            K::Alter if self.eat_all(&[K::Rename, K::To]) => {
-                TriggerChange::Rename(self.column_id()?)
-            }
-            K::Alter => return Err(self.unsupported_action("ALTER TRIGGER")),
-            _ => {
-                self.drop_behavior();
-                TriggerChange::Drop { if_exists }
-            }
-        };
+        if verb == K::Alter && !self.at_all(&[K::Rename, K::To]) {
+            return Err(self.unsupported_action("ALTER TRIGGER"));
+        }
+        let change = TriggerChange::Amend(self.amendment(verb, if_exists)?);
         Ok(TriggerStatement {
             name,
             relation,

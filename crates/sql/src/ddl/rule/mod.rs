@@ -7,10 +7,11 @@ mod upkeep;
 
 pub(super) use upkeep::follow;
 
+use super::attached::{self, position};
 use super::context::wrong_kind;
 use super::names::{ident, object_name};
 use super::view::{bind_relations, quoted_ident};
-use super::{DdlContext, cleanup, definition_types, rows, trigger};
+use super::{DdlContext, cleanup, definition_types, rows};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
 use crate::catalog::rules::Rule;
@@ -19,6 +20,7 @@ use sqlparser::ast::{self, VisitMut};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use syntax::Amendment;
 use syntax::rule::{CreateRule, RuleChange, RuleStatement};
 use types::{Error, Result, SqlState};
 
@@ -29,19 +31,9 @@ pub(super) async fn execute(
     d: &mut DdlContext<'_>,
     statement: &RuleStatement,
 ) -> Result<&'static str> {
-    const MISSING: [SqlState; 3] = [
-        SqlState::UNDEFINED_OBJECT,
-        SqlState::UNDEFINED_TABLE,
-        SqlState::INVALID_SCHEMA_NAME,
-    ];
+    let may_miss = statement.change == RuleChange::Amend(Amendment::Drop { if_exists: true });
     match change(d, statement).await {
-        Err(missing)
-            if statement.change == (RuleChange::Drop { if_exists: true })
-                && MISSING.contains(&missing.state) =>
-        {
-            d.notice(format!("{}, skipping", missing.message));
-            Ok("DROP RULE")
-        }
+        Err(error) if may_miss => attached::skip_missing::<Rule>(d, error),
         done => done,
     }
 }
@@ -54,7 +46,7 @@ pub(super) fn switch(
     is_enabled: bool,
 ) -> Result<()> {
     let mut changed = table.clone();
-    changed.rules[position(table, &ident(name))?].is_enabled = is_enabled;
+    changed.rules[position(&table.rules, &table.name, &ident(name))?].is_enabled = is_enabled;
     d.put_table(changed).map(drop)
 }
 
@@ -65,8 +57,9 @@ async fn change(d: &mut DdlContext<'_>, statement: &RuleStatement) -> Result<&'s
         return Err(wrong_kind(&relation, "a table or view"));
     }
     let oid = d.owned(found.oid())?;
-    let mut table = trigger::lock(d, oid).await?;
-    let (place, is_view) = (position(&table, &name), matches!(found, Relation::View(_)));
+    let mut table = attached::lock(d, oid).await?;
+    let place = position(&table.rules, &table.name, &name);
+    let is_view = matches!(found, Relation::View(_));
     let tag = match &statement.change {
         RuleChange::Select {
             or_replace: false, ..
@@ -94,42 +87,20 @@ async fn change(d: &mut DdlContext<'_>, statement: &RuleStatement) -> Result<&'s
             table.rules.push(rule);
             "CREATE RULE"
         }
-        RuleChange::Drop { .. } if is_view && name == RETURN => {
+        RuleChange::Amend(Amendment::Drop { .. }) if is_view && name == RETURN => {
             let message = format!(
                 "cannot drop rule {RETURN} on view {relation} because view {relation} requires it"
             );
             return Err(Error::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
-        RuleChange::Rename(name) => {
-            table.rules[place?].name = ident(name);
-            "ALTER RULE"
-        }
-        RuleChange::Comment(comment) => {
-            table.rules[place?].comment.clone_from(comment);
-            "COMMENT"
-        }
-        RuleChange::Drop { .. } => {
-            table.rules.remove(place?);
-            "DROP RULE"
-        }
+        RuleChange::Amend(amendment) => attached::amend(&mut table.rules, place?, amendment),
     };
-    table.rules.sort_by(|a, b| a.name.cmp(&b.name));
+    attached::sort(&mut table.rules, &table.name)?;
     check_together(&table)?;
-    trigger::put(d, table).map(|()| tag)
+    attached::put(d, table).map(|()| tag)
 }
 
 fn check_together(table: &Table) -> Result<()> {
-    if let Some(pair) = table
-        .rules
-        .windows(2)
-        .find(|pair| pair[0].name == pair[1].name)
-    {
-        let message = format!(
-            "rule \"{}\" for relation \"{}\" already exists",
-            pair[0].name, table.name
-        );
-        return Err(Error::new(SqlState::DUPLICATE_OBJECT, message));
-    }
     if table.rules.iter().any(|it| it.name == RETURN) {
         return Err(invalid(format!(
             "non-view rule for \"{}\" must not be named \"{RETURN}\"",
@@ -154,20 +125,6 @@ fn check_together(table: &Table) -> Result<()> {
         }
     }
     Ok(())
-}
-
-fn position(table: &Table, name: &str) -> Result<usize> {
-    table
-        .rules
-        .iter()
-        .position(|it| it.name == name)
-        .ok_or_else(|| {
-            let message = format!(
-                "rule \"{name}\" for relation \"{}\" does not exist",
-                table.name
-            );
-            Error::new(SqlState::UNDEFINED_OBJECT, message)
-        })
 }
 
 fn invalid(message: impl Into<String>) -> Error {

@@ -7,7 +7,7 @@ use crate::catalog::descriptor::ObjectId;
 use crate::catalog::rules::Rule;
 use crate::catalog::{Catalog, Relation};
 use crate::ddl::view_text::Moved;
-use crate::ddl::{DdlContext, trigger};
+use crate::ddl::{DdlContext, attached};
 use crate::pg_catalog::relations::schema_name;
 use sqlparser::ast::VisitMut;
 use std::sync::Arc;
@@ -67,10 +67,10 @@ pub(in crate::ddl) async fn follow(d: &mut DdlContext<'_>, before: &Catalog) -> 
             renamed = None;
         }
         if renamed.as_ref() != Some(rule) {
-            let mut table = trigger::lock(d, relation).await?;
+            let mut table = attached::lock(d, relation).await?;
             if let Some(at) = table.rules.iter().position(|it| it.oid == rule.oid) {
                 table.rules.splice(at..=at, renamed);
-                trigger::put(d, table)?;
+                attached::put(d, table)?;
             }
         }
     }
