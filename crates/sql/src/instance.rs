@@ -189,7 +189,7 @@ impl Instance {
         };
         let catalog = store::load(&view).await?;
         txn.rollback();
-        let registry = Arc::new(Registry::with_all());
+        let registry = Arc::clone(Registry::built_in());
         let runtime = Runtime::new(
             options.query_memory_bytes,
             options.column_cache_bytes,

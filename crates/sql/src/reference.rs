@@ -53,7 +53,7 @@ pub struct Setting {
 
 /// In their order.
 pub fn functions() -> Vec<Function> {
-    let mut all = registered(&Registry::with_all(), None);
+    let mut all = registered(Registry::built_in(), None);
     for extension in AVAILABLE {
         all.extend(registered(extension.functions(), Some(extension.name)));
     }

@@ -54,7 +54,7 @@ pub(crate) use packed::search::has_stop_words;
 use crate::context::StatementContext;
 use datafusion::arrow::array::ArrayRef;
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use types::{Datum, Result, SqlType};
 
 pub use types::routine::Volatility;
@@ -195,8 +195,13 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// Every function and operator there is.
-    pub fn with_all() -> Registry {
+    /// Every function and operator there is, but those of extensions. It is made once for the process.
+    pub fn built_in() -> &'static Arc<Registry> {
+        static ALL: LazyLock<Arc<Registry>> = LazyLock::new(|| Arc::new(Registry::with_all()));
+        &ALL
+    }
+
+    fn with_all() -> Registry {
         let mut registry = Registry::default();
         operators::register(&mut registry);
         strings::register(&mut registry);

@@ -6,7 +6,6 @@ use super::define::{boolean, int4, text};
 use super::extensions::AVAILABLE;
 use super::{Registry, ScalarFunction, signature};
 use crate::context::StatementContext;
-use std::sync::LazyLock;
 use types::{Datum, Error, Result, SqlType};
 
 /// The function, and the arguments that it takes behind the value and the array.
@@ -32,9 +31,8 @@ pub(crate) fn of(
 }
 
 fn overloads(name: &str) -> impl Iterator<Item = &'static ScalarFunction> {
-    static BUILT_IN: LazyLock<Registry> = LazyLock::new(Registry::with_all);
     let of_extensions = AVAILABLE.iter().map(|own| own.functions());
-    let registries = std::iter::once(&*BUILT_IN).chain(of_extensions);
+    let registries = std::iter::once(Registry::built_in().as_ref()).chain(of_extensions);
     registries.flat_map(move |registry| registry.overloads(name))
 }
 

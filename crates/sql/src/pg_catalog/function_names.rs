@@ -70,7 +70,7 @@ pub fn oid_of(text: &str) -> Option<u32> {
 /// The other built-in functions have no rows in pg_proc. They are numbered by name, from an id that PostgreSQL leaves free.
 static UNLISTED: LazyLock<Vec<(u32, &str)>> = LazyLock::new(|| {
     (7000..)
-        .zip(crate::functions::Registry::with_all().names())
+        .zip(crate::functions::Registry::built_in().names())
         .collect()
 });
 

@@ -149,11 +149,9 @@ impl World {
             });
             catalog.put(Descriptor::Table(table));
         }
-        let mut registry = Registry::with_all();
-        stand_ins(&mut registry);
         World {
             catalog: Arc::new(catalog),
-            registry: Arc::new(registry),
+            registry: Arc::clone(Registry::built_in()),
             settings: Arc::new(ExprSettings {
                 region: None,
                 executor: crate::rows::Executor::DataFusion,
@@ -256,50 +254,6 @@ impl World {
     pub fn types(&self, sql: &str) -> Vec<String> {
         let query = self.analyze(sql).unwrap_or_else(|e| panic!("{sql}: {e}"));
         query.columns.iter().map(|c| c.sql_type.name()).collect()
-    }
-}
-
-/// The two functions that the TPC-H queries call, if the registry has none of that name.
-fn stand_ins(registry: &mut Registry) {
-    use crate::functions::{ArgType, ReturnType, ScalarFunction, Volatility};
-    let function = |name, arguments: &[SqlType], returns, evaluate| ScalarFunction {
-        name,
-        arguments: arguments.iter().cloned().map(ArgType::Exact).collect(),
-        variadic: false,
-        returns: ReturnType::Exact(returns),
-        volatility: Volatility::Immutable,
-        strict: true,
-        evaluate,
-        kernel: None,
-        callee: None,
-    };
-    if registry.overloads("extract").is_empty() {
-        registry.add(function(
-            "extract",
-            &[SqlType::Text, SqlType::Date],
-            SqlType::Numeric(None),
-            |_, arguments| match arguments {
-                [Datum::Text(field), Datum::Date(days)] if field.as_ref() == "year" => {
-                    let year = types::datetime::Civil::from_date(*days).year;
-                    Ok(Datum::Numeric(types::Numeric::from(year)))
-                }
-                other => Err(Error::internal(format!("{other:?}"))),
-            },
-        ));
-    }
-    if registry.overloads("substring").is_empty() {
-        registry.add(function(
-            "substring",
-            &[SqlType::Text, SqlType::Int4, SqlType::Int4],
-            SqlType::Text,
-            |_, arguments| match arguments {
-                [Datum::Text(text), Datum::Int4(from), Datum::Int4(length)] => {
-                    let taken = text.chars().skip(*from as usize - 1).take(*length as usize);
-                    Ok(Datum::Text(taken.collect::<String>().into()))
-                }
-                other => Err(Error::internal(format!("{other:?}"))),
-            },
-        ));
     }
 }
 

@@ -8,13 +8,12 @@ use super::scope::Typed;
 use crate::context::StatementContext;
 use crate::functions::{Registry, ScalarFunction};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use types::{Datum, Error, Result, SqlState, SqlType};
 
-static REGISTRY: LazyLock<Registry> = LazyLock::new(Registry::with_all);
-
 fn variadic(name: &str) -> Option<&'static ScalarFunction> {
-    REGISTRY.overloads(name).iter().find(|it| it.variadic)
+    let overloads = Registry::built_in().overloads(name);
+    overloads.iter().find(|it| it.variadic)
 }
 
 impl Binder<'_> {
