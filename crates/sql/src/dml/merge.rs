@@ -12,13 +12,14 @@ mod returning;
 use super::identity::RowIdentity;
 use super::images::Changed;
 use super::insert::Rows;
+use super::join_search::JoinSearch;
 use super::permission::Guard;
 use super::permission::target_item;
 use super::prepared::PreparedSet;
 use super::returning::select;
 use super::updatable::{BASE, columns, quoted};
 use super::writer::Writer;
-use super::{DmlPlan, DmlResult, MAX_RESTARTS, Work, adopt, change, highest_parameter, is_default};
+use super::{DmlPlan, DmlResult, Work, adopt, change, highest_parameter, is_default};
 use crate::access::{Privileges, policy};
 use crate::catalog::descriptor::Table;
 use crate::query::Runtime;
@@ -28,7 +29,6 @@ use crate::query::planner::{AnalyzedQuery, Planner};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{self, Expr, MergeAction, MergeClauseKind, SelectItem};
 use std::collections::BTreeSet;
-use txn::LockedRow;
 use txn::kv::LockMode;
 use types::routine::Event;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
@@ -507,9 +507,10 @@ impl Merge {
         runtime: &Runtime,
         params: &[Datum],
     ) -> Result<Vec<(&DmlPlan, Row)>> {
-        let (mut ctx, mode) = (writer.ctx.clone(), LockMode::NoKeyUpdate);
-        for _ in 0..=MAX_RESTARTS {
-            let mut rows = Rows::of(&self.query, params, &ctx, writer.txn, runtime).await?;
+        let mut search = JoinSearch::new(writer);
+        loop {
+            let ctx = &search.ctx;
+            let mut rows = Rows::of(&self.query, params, ctx, writer.txn, runtime).await?;
             let (mut found, mut keys) = (Vec::new(), BTreeSet::new());
             while let Some(row) = rows.next().await? {
                 ctx.pace().await?;
@@ -522,28 +523,11 @@ impl Merge {
                 writer.keep(&row)?;
                 found.push((action, row));
             }
-            let (keys, mut changed) = (Vec::from_iter(keys), false);
-            for (at, key) in keys.iter().enumerate() {
-                ctx.pace().await?;
-                let next = writer.txn.far_rows(keys[at..].iter().cloned(), mode);
-                writer.txn.lock_ahead(next, mode).await?;
-                changed |= matches!(
-                    writer.txn.lock_row(key, mode, ctx.wait_policy()).await?,
-                    LockedRow::Changed(_)
-                );
-            }
-            if !changed {
+            let keys = Vec::from_iter(keys);
+            if search.lock(writer, &keys, LockMode::NoKeyUpdate).await? {
                 return Ok(found);
             }
-            if !writer.txn.restart_statement().await? {
-                break;
-            }
-            ctx.view.at = writer.txn.read_timestamp()?;
         }
-        Err(Error::new(
-            SqlState::SERIALIZATION_FAILURE,
-            "could not serialize access due to concurrent update",
-        ))
     }
 }
 

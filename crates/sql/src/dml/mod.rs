@@ -22,6 +22,7 @@ mod fields;
 mod identity;
 mod images;
 mod insert;
+mod join_search;
 pub(crate) mod key_types;
 mod locked_parts;
 mod merge;

@@ -9,6 +9,7 @@ use crate::direct::query::{decode_wanted, matches};
 use crate::dml::identity::RowIdentity;
 use crate::dml::images::Changed;
 use crate::dml::insert::Rows;
+use crate::dml::join_search::JoinSearch;
 use crate::dml::writer::{Writer, found};
 use crate::dml::{DmlPlan, DmlResult, MAX_RESTARTS};
 use crate::query::Runtime;
@@ -320,10 +321,11 @@ impl Change {
         identity: &RowIdentity,
         params: &[Datum],
     ) -> Result<Vec<(Key, Row)>> {
-        let mut ctx: StatementContext = writer.ctx.clone();
-        for _ in 0..=MAX_RESTARTS {
-            let mut rows = Rows::of(query, params, &ctx, writer.txn, runtime).await?;
-            let mut ordered = Vec::new();
+        let mut search = JoinSearch::new(writer);
+        loop {
+            let ctx = &search.ctx;
+            let mut rows = Rows::of(query, params, ctx, writer.txn, runtime).await?;
+            let (mut keys, mut joined) = (Vec::new(), Vec::new());
             let mut known = BTreeSet::new();
             while let Some(row) = rows.next().await? {
                 ctx.pace().await?;
@@ -331,31 +333,14 @@ impl Change {
                     && known.insert(key.clone())
                 {
                     writer.keep(&row)?;
-                    ordered.push((key, row));
+                    keys.push(key);
+                    joined.push(row);
                 }
             }
-            let mut changed = false;
-            for (number, (key, _)) in ordered.iter().enumerate() {
-                ctx.pace().await?;
-                let next = ordered[number..].iter().map(|(key, _)| key.clone());
-                let next = writer.txn.far_rows(next, self.mode);
-                writer.txn.lock_ahead(next, self.mode).await?;
-                let policy = ctx.wait_policy();
-                let locked = writer.txn.lock_row(key, self.mode, policy).await?;
-                changed |= matches!(locked, LockedRow::Changed(_));
+            if search.lock(writer, &keys, self.mode).await? {
+                return Ok(keys.into_iter().zip(joined).collect());
             }
-            if !changed {
-                return Ok(ordered);
-            }
-            if !writer.txn.restart_statement().await? {
-                break;
-            }
-            ctx.view.at = writer.txn.read_timestamp()?;
         }
-        Err(Error::new(
-            SqlState::SERIALIZATION_FAILURE,
-            "could not serialize access due to concurrent update",
-        ))
     }
 
     /// `held`: how the row is locked, if that may be too weak. `false`: it is, and others are in the way of a stronger
