@@ -24,6 +24,33 @@ use types::{Datum, Error, MaybeReady, Result, Row, SqlType};
 const DATABASE: ObjectId = 5;
 const SCHEMA: ObjectId = 2200;
 
+/// An ascending index of one column.
+pub fn index_on(oid: u32, id: u16, name: &str, column: usize, unique: bool) -> Index {
+    Index {
+        oid,
+        id,
+        name: name.into(),
+        columns: vec![IndexColumn {
+            key: IndexKey::Column(column),
+            descending: false,
+            nulls_first: false,
+        }],
+        unique,
+        nulls_not_distinct: false,
+        deferred_unique: None,
+        constraint_oid: None,
+        valid: true,
+        ready: true,
+        becomes_primary: false,
+        predicate: None,
+        method: "btree".into(),
+        kind: Default::default(),
+        tuning: Default::default(),
+        include: Vec::new(),
+        comment: None,
+    }
+}
+
 pub struct World {
     _store: Arc<node::Store>,
     pub coordinator: Coordinator,
@@ -134,14 +161,11 @@ impl World {
             .iter_mut()
             .for_each(|column| column.not_null = true);
         let mut table = Table {
-            first_row_id: Default::default(),
             oid,
             database: DATABASE,
             schema: SCHEMA,
             name: name.into(),
             owner: 10,
-            grants: Default::default(),
-            row_security: Default::default(),
             version: 1,
             data_id: oid,
             columns,
@@ -151,28 +175,8 @@ impl World {
                 name: format!("{name}_pkey"),
                 columns: (0..key).collect(),
             }),
-            indexes: Vec::new(),
-            checks: Vec::new(),
-            foreign_keys: Vec::new(),
             next_index_id: 100,
-            comment: None,
-            options: Vec::new(),
-            sharding: Default::default(),
-            replication_factor: None,
-            locality: None,
-            unlogged: false,
-            on_commit: None,
-            materialized: None,
-            clustered_on: None,
-            triggers_disabled: false,
-            triggers: Vec::new(),
-            rules: Vec::new(),
-            successor: None,
-            partitioning: None,
-            partition: None,
-            inheritance: Default::default(),
-            part_comments: Default::default(),
-            streamed: Default::default(),
+            ..Table::default()
         };
         change(&mut table);
         Arc::make_mut(&mut self.catalog).put(Descriptor::Table(table));

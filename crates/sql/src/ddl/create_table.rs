@@ -6,7 +6,6 @@ use super::names::{INVALID_OBJECT_DEFINITION, ident, no_column, object_name};
 use super::{inheritance, like, locality, sequence, sharding};
 use crate::catalog::descriptor::*;
 use crate::catalog::inheritance::Part;
-use crate::catalog::sharding::Sharding;
 use crate::catalog::store::{self, NameKind};
 use crate::functions::Volatility;
 use crate::response::ResultColumn;
@@ -171,35 +170,13 @@ async fn begin(d: &mut DdlContext<'_>, create: &ast::CreateTable) -> Result<Opti
         schema: schema.oid,
         name,
         owner: d.owner(),
-        grants: Default::default(),
-        row_security: Default::default(),
         version: 1,
-        data_id: 0,
         columns: Vec::with_capacity(create.columns.len()),
-        primary_key: None,
-        indexes: Vec::new(),
-        checks: Vec::new(),
-        foreign_keys: Vec::new(),
         next_index_id: FIRST_INDEX_ID,
-        first_row_id: 0,
-        comment: None,
         options,
-        sharding: Sharding::default(),
-        replication_factor: None,
-        locality: None,
         unlogged: create.transient,
         on_commit: super::temporary::on_commit(create, &schema)?,
-        materialized: None,
-        clustered_on: None,
-        triggers_disabled: false,
-        triggers: Vec::new(),
-        rules: Vec::new(),
-        successor: None,
-        partitioning: None,
-        partition: None,
-        inheritance: Default::default(),
-        part_comments: Default::default(),
-        streamed: Default::default(),
+        ..Table::default()
     }))
 }
 

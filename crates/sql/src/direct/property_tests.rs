@@ -5,9 +5,9 @@
     reason = "a test's thread is its own, and may wait"
 )]
 
-use crate::catalog::descriptor::{Index, IndexColumn, IndexKey, Table};
+use crate::catalog::descriptor::Table;
 use crate::catalog::sharding::{ShardGroup, Sharding};
-use crate::test_world::World;
+use crate::test_world::{World, index_on};
 use proptest::prelude::*;
 use std::cell::Cell;
 use std::cmp::Ordering;
@@ -383,29 +383,11 @@ impl Case {
 }
 
 fn add_index(table: &mut Table, column: usize, descending: bool, nulls_first: bool) {
-    table.indexes.push(Index {
-        oid: table.oid + 500_000,
-        id: 2,
-        name: format!("{}_idx", table.name),
-        columns: vec![IndexColumn {
-            key: IndexKey::Column(column),
-            descending,
-            nulls_first,
-        }],
-        unique: false,
-        nulls_not_distinct: false,
-        deferred_unique: None,
-        constraint_oid: None,
-        valid: true,
-        ready: true,
-        becomes_primary: false,
-        predicate: None,
-        method: "btree".into(),
-        kind: Default::default(),
-        tuning: Default::default(),
-        include: Vec::new(),
-        comment: None,
-    });
+    let name = format!("{}_idx", table.name);
+    let mut index = index_on(table.oid + 500_000, 2, &name, column, false);
+    index.columns[0].descending = descending;
+    index.columns[0].nulls_first = nulls_first;
+    table.indexes.push(index);
 }
 
 fn compare_rows(a: &Row, b: &Row) -> Ordering {

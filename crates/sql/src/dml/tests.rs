@@ -1,34 +1,8 @@
 use crate::catalog::descriptor::*;
-use crate::test_world::World;
+use crate::test_world::{World, index_on};
 use std::sync::Arc;
 use txn::kv::Isolation;
 use types::{Datum, SqlState, SqlType};
-
-fn unique_index(oid: u32, id: u16, name: &str, column: usize, unique: bool) -> Index {
-    Index {
-        oid,
-        id,
-        name: name.into(),
-        columns: vec![IndexColumn {
-            key: IndexKey::Column(column),
-            descending: false,
-            nulls_first: false,
-        }],
-        unique,
-        nulls_not_distinct: false,
-        deferred_unique: None,
-        constraint_oid: None,
-        valid: true,
-        ready: true,
-        becomes_primary: false,
-        predicate: None,
-        method: "btree".into(),
-        kind: Default::default(),
-        tuning: Default::default(),
-        include: Vec::new(),
-        comment: None,
-    }
-}
 
 fn world() -> World {
     let mut world = World::new();
@@ -42,12 +16,8 @@ fn world() -> World {
         ],
         1,
         |table| {
-            table
-                .indexes
-                .push(unique_index(90_001, 2, "t_b_key", 2, true));
-            table
-                .indexes
-                .push(unique_index(90_002, 3, "t_a_idx", 1, false));
+            table.indexes.push(index_on(90_001, 2, "t_b_key", 2, true));
+            table.indexes.push(index_on(90_002, 3, "t_a_idx", 1, false));
             table.columns[3].default = Some("1.5".into());
             table.checks.push(Check {
                 oid: 90_003,
@@ -558,9 +528,9 @@ async fn generated_columns_and_clever_indexes() {
         1,
         |table| {
             table.columns[2].generated = Some("a * 2".into());
-            let mut expression = unique_index(90_020, 2, "g_expr", 0, true);
+            let mut expression = index_on(90_020, 2, "g_expr", 0, true);
             expression.columns[0].key = IndexKey::Expression("name || '!'".into(), SqlType::Text);
-            let mut partial = unique_index(90_021, 3, "g_partial", 1, true);
+            let mut partial = index_on(90_021, 3, "g_partial", 1, true);
             partial.predicate = Some("a > 10".into());
             table.indexes = vec![expression, partial];
         },

@@ -53,24 +53,6 @@ impl Drop for World {
     }
 }
 
-fn column(name: &str, ty: SqlType) -> Column {
-    Column {
-        domain: None,
-        name: name.into(),
-        sql_type: ty,
-        not_null: false,
-        default: None,
-        identity: None,
-        generated: None,
-        is_virtual: false,
-        is_xmin: false,
-        missing: None,
-        dropped: false,
-        owned_sequence: None,
-        comment: None,
-    }
-}
-
 /// Name, columns as name and type, rows in text form.
 pub type TestTable<'a> = (
     &'a str,
@@ -110,7 +92,7 @@ impl World {
             let oid = FIRST_USER_OBJECT_ID + index as u32 * 10;
             let columns: Vec<Column> = columns
                 .iter()
-                .map(|(name, ty)| column(name, SqlType::parse(ty).expect("type")))
+                .map(|(name, ty)| Column::new(*name, SqlType::parse(ty).expect("type")))
                 .collect();
             let types: Vec<SqlType> = columns.iter().map(|c| c.sql_type.clone()).collect();
             let layout = RowLayout::new(&types);
@@ -139,7 +121,10 @@ impl World {
                 name: (*name).into(),
                 data_id: oid,
                 columns,
-                ..empty_table()
+                owner: 10,
+                version: 1,
+                next_index_id: 2,
+                ..Table::default()
             };
             table.primary_key = Some(PrimaryKey {
                 oid: oid + 1,
@@ -255,15 +240,6 @@ impl World {
         let query = self.analyze(sql).unwrap_or_else(|e| panic!("{sql}: {e}"));
         query.columns.iter().map(|c| c.sql_type.name()).collect()
     }
-}
-
-fn empty_table() -> Table {
-    serde_json::from_value(serde_json::json!({
-        "oid": 0, "database": 0, "schema": 0, "name": "", "owner": 10, "version": 1, "data_id": 0,
-        "columns": [], "primary_key": null, "indexes": [], "checks": [], "foreign_keys": [],
-        "next_index_id": 2, "comment": null, "options": []
-    }))
-    .expect("table")
 }
 
 fn shop() -> World {
