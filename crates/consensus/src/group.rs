@@ -224,14 +224,6 @@ impl Group {
         }
     }
 
-    /// Whether an election is going on here: then, and while messages are unanswered, it is ticked.
-    pub fn is_candidate(&self) -> bool {
-        matches!(
-            self.node.raft.state,
-            StateRole::Candidate | StateRole::PreCandidate
-        )
-    }
-
     pub fn term(&self) -> u64 {
         self.node.raft.term
     }

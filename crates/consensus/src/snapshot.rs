@@ -33,11 +33,6 @@ impl Snapshot {
         })
     }
 
-    /// Of a message, if it carries one.
-    pub fn of_message(message: &eraftpb::Message) -> Option<Self> {
-        Self::from_raft(message.get_snapshot())
-    }
-
     /// Puts this one in the place of that of the message.
     pub fn replace_in(&self, message: &mut eraftpb::Message) {
         message.set_snapshot(self.to_raft());

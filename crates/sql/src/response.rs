@@ -171,16 +171,6 @@ impl RowCursor {
         Ok(taken.into_vec())
     }
 
-    /// Whether no row is left.
-    pub async fn is_exhausted(&mut self) -> Result<bool> {
-        while self.ready.len() == 0 {
-            if !self.fetch().await? {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
     /// All that is left, as a set of its own.
     pub fn into_rest(self) -> RowSet {
         let rows = match self.source {

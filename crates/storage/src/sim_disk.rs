@@ -139,11 +139,6 @@ impl SimDisk {
     pub fn is_stalled(&self) -> bool {
         self.shared.lock().faults.stalled
     }
-
-    /// Batches that a crash may lose now.
-    pub fn unsynced_batches(&self) -> usize {
-        self.shared.lock().unsynced.len()
-    }
 }
 
 impl State {

@@ -138,15 +138,6 @@ pub fn age(a: i64, b: i64) -> Result<Interval> {
     ))
 }
 
-/// The wall clock of an instant in a zone, and back: `AT TIME ZONE` in both directions.
-pub fn timestamptz_at_zone(micros: i64, zone: &TimeZone) -> i64 {
-    zone.to_local(micros)
-}
-
-pub fn timestamp_at_zone(micros: i64, zone: &TimeZone) -> i64 {
-    zone.to_utc(micros)
-}
-
 /// `date_bin(stride, source, origin)`.
 pub fn date_bin(stride: &Interval, source: i64, origin: i64) -> Result<i64> {
     if stride.months != 0 {

@@ -319,11 +319,6 @@ impl Jsonb {
             other => Jsonb::string(&other.to_text(sql_type, ctx)),
         })
     }
-
-    /// `jsonb_build_object(k, v, …)` over keys in text form.
-    pub fn build_object(pairs: Pairs) -> Jsonb {
-        Jsonb::object(pairs)
-    }
 }
 
 fn array_to_json<'a>(

@@ -103,38 +103,6 @@ pub(crate) use view::qualified;
 use sqlparser::ast::{self, Statement};
 use types::{Error, Result};
 
-/// Whether [`execute`] takes the statement.
-pub fn is_ddl(statement: &Statement) -> bool {
-    matches!(
-        statement,
-        Statement::CreateTable(_)
-            | Statement::CreateIndex(_)
-            | Statement::CreateView(_)
-            | Statement::CreateSchema { .. }
-            | Statement::CreateDatabase { .. }
-            | Statement::CreateSequence { .. }
-            | Statement::CreateRole(_)
-            | Statement::CreateUser(_)
-            | Statement::CreateExtension(_)
-            | Statement::CreateType { .. }
-            | Statement::CreatePolicy(_)
-            | Statement::CreateServer(_)
-            | Statement::AlterTable(_)
-            | Statement::AlterView { .. }
-            | Statement::AlterSchema(_)
-            | Statement::AlterRole { .. }
-            | Statement::AlterUser(_)
-            | Statement::AlterType(_)
-            | Statement::AlterPolicy(_)
-            | Statement::Drop { .. }
-            | Statement::DropExtension(_)
-            | Statement::Truncate(_)
-            | Statement::Comment { .. }
-            | Statement::Grant(_)
-            | Statement::Revoke(_)
-    )
-}
-
 /// Runs one statement and returns its command tag. `CREATE TABLE AS` is
 /// [`create_table_as`], for the session has the rows.
 pub async fn execute(statement: &Statement, d: &mut DdlContext<'_>) -> Result<String> {
