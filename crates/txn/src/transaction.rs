@@ -528,12 +528,18 @@ impl Transaction {
     /// Undoes what was written since, and releases the locks first taken since. The savepoint
     /// stays set. A lock that was strengthened since keeps its strength.
     pub fn rollback_to(&mut self, savepoint: SavepointId) -> Result<()> {
+        let locks = self.undo_writes_to(savepoint)?;
+        self.unlock_since(locks);
+        Ok(())
+    }
+
+    /// The same, but all locks stay. Returns how many there were at the savepoint.
+    pub fn undo_writes_to(&mut self, savepoint: SavepointId) -> Result<usize> {
         self.known.forget();
         let undone = self.buffer.rollback_to(savepoint);
         let (locks, freed) = undone.ok_or_else(no_savepoint)?;
         self.charge.remove(freed);
-        self.unlock_since(locks);
-        Ok(())
+        Ok(locks)
     }
 
     pub fn has_writes(&self) -> bool {

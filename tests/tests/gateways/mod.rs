@@ -3,6 +3,7 @@
 
 mod check;
 mod names;
+mod needs;
 mod numbers;
 mod prepared;
 pub mod random;

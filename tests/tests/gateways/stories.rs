@@ -72,7 +72,7 @@ async fn of_two_who_drop_an_index_one_finds_it_gone() {
     let waiting = tokio::spawn(async move { b.fails("DROP INDEX t_a").await });
     wait_for_waiters(&world, 1).await;
     a.ok("COMMIT").await;
-    assert_eq!(waiting.await.expect("it does not panic"), "42P01");
+    assert_eq!(waiting.await.expect("it does not panic"), "42704");
     world.end().await;
 }
 

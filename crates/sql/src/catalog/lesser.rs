@@ -1,4 +1,4 @@
-//! Lesser objects: operators, casts, extended statistics, and configurations and dictionaries of text search.
+//! Lesser objects: operators, casts, extended statistics, event triggers, and configurations and dictionaries of text search.
 //!
 //! A database has few of them, so they have no descriptors: they are one list in that of the database. All are named, owned,
 //! commented on and dropped alike, and differ in their [`Definition`].
@@ -8,6 +8,7 @@
 
 use super::Catalog;
 use super::descriptor::ObjectId;
+use super::event_triggers::EventTrigger;
 use super::search::{Dictionary, Mapping};
 use crate::ddl::quote_ident;
 use crate::query::type_names::kept_id;
@@ -20,7 +21,7 @@ pub use syntax::lesser::LesserKind;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Lesser {
     pub oid: ObjectId,
-    /// A cast is in `pg_catalog`, has an empty name, and the owner of built-in objects.
+    /// A cast is in `pg_catalog`, has an empty name, and the owner of built-in objects. An event trigger is there, too.
     pub schema: ObjectId,
     pub name: String,
     pub owner: ObjectId,
@@ -35,6 +36,7 @@ pub enum Definition {
     Statistics(Statistics),
     Configuration { mapping: Mapping },
     Dictionary(Dictionary),
+    EventTrigger(EventTrigger),
 }
 
 /// Types are object ids, as in the signature of a routine.
@@ -99,6 +101,7 @@ impl Lesser {
             Definition::Statistics(_) => LesserKind::Statistics,
             Definition::Configuration { .. } => LesserKind::Configuration,
             Definition::Dictionary(_) => LesserKind::Dictionary,
+            Definition::EventTrigger(_) => LesserKind::EventTrigger,
         }
     }
 
@@ -159,6 +162,7 @@ impl Lesser {
             }
             Definition::Configuration { mapping } => needed.extend(mapping.values().flatten()),
             Definition::Dictionary(_) => {}
+            Definition::EventTrigger(own) => needed.push(own.function),
         }
         needed.sort_unstable();
         needed.dedup();

@@ -7,6 +7,7 @@
 pub mod collations;
 pub mod descriptor;
 pub mod domains;
+pub mod event_triggers;
 pub mod exclusion;
 pub mod extensions;
 pub mod ids;
@@ -223,6 +224,24 @@ impl Catalog {
         }
         let role = self.roles.get(&oid)?;
         Some(Descriptor::Role((**role).clone()))
+    }
+
+    /// Whether both pictures have an object from the same [`Catalog::put`], or neither has it.
+    pub fn shares_descriptor(&self, other: &Catalog, oid: ObjectId) -> bool {
+        fn place<T>(of: &BTreeMap<ObjectId, Arc<T>>, oid: ObjectId) -> Option<*const ()> {
+            of.get(&oid).map(|it| Arc::as_ptr(it).cast())
+        }
+        let place_in = |catalog: &Catalog| {
+            place(&catalog.tables, oid)
+                .or_else(|| place(&catalog.views, oid))
+                .or_else(|| place(&catalog.sequences, oid))
+                .or_else(|| place(&catalog.types, oid))
+                .or_else(|| place(&catalog.routines.by_oid, oid))
+                .or_else(|| place(&catalog.schemas, oid))
+                .or_else(|| place(&catalog.databases, oid))
+                .or_else(|| place(&catalog.roles, oid))
+        };
+        place_in(self) == place_in(other)
     }
 
     /// Of everything that has a descriptor.

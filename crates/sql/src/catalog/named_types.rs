@@ -108,7 +108,7 @@ impl Catalog {
         )
     }
 
-    pub(super) fn listed_in(&self, database: ObjectId, oid: u32) -> Option<(Arc<NamedType>, bool)> {
+    pub(crate) fn listed_in(&self, database: ObjectId, oid: u32) -> Option<(Arc<NamedType>, bool)> {
         self.user_type(oid).or_else(|| {
             let named = self.extension_of_type(database, oid)?.named_type()?;
             let is_array = named.sql_type.oid() != oid;

@@ -1,6 +1,7 @@
 //! Definitions that the previous release would not understand, and that therefore wait for the cluster version.
 
 use super::descriptor::Descriptor;
+use super::routines::pseudo;
 use types::SqlType;
 use types::packed::xml::XML;
 
@@ -12,7 +13,10 @@ impl Descriptor {
             Descriptor::Table(table) if !table.rules.is_empty() => Some("a rule"),
             Descriptor::View(view) if !view.rules.is_empty() => Some("a rule"),
             Descriptor::Database(database) if !database.lesser.is_empty() => {
-                Some("an operator, cast, statistics object or text search object")
+                Some("an operator, cast, event trigger, statistics object or text search object")
+            }
+            Descriptor::Routine(routine) if routine.returns == pseudo::EVENT_TRIGGER => {
+                Some("the type event_trigger")
             }
             Descriptor::Table(table) => table.types().find_map(newer_type),
             Descriptor::View(view) => view.columns.iter().find_map(|(_, it)| newer_type(it)),

@@ -14,6 +14,7 @@ use types::{Error, Result, SqlState, SqlType};
 pub mod pseudo {
 
     pub const TRIGGER: u32 = 2279;
+    pub const EVENT_TRIGGER: u32 = 3838;
     /// `anyelement`, `anynonarray`, `anyenum`, `anycompatible`, `anycompatiblenonarray`.
     pub const ANY_ELEMENT: [u32; 5] = [2283, 2776, 3500, 5077, 5079];
     /// `anyarray`, `anycompatiblearray`.
@@ -295,6 +296,7 @@ impl Catalog {
     pub fn declared_type(&self, oid: u32, element: Option<&SqlType>) -> Result<SqlType> {
         let found = match oid {
             pseudo::TRIGGER => Some(SqlType::Record),
+            pseudo::EVENT_TRIGGER => Some(SqlType::Void),
             _ if pseudo::ANY_ELEMENT.contains(&oid) => element.cloned(),
             _ if pseudo::ANY_ARRAY.contains(&oid) => element.cloned().map(SqlType::array_of),
             _ => self.sql_type(oid, -1),

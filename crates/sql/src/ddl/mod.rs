@@ -16,6 +16,7 @@
 //! - A table that is changed is also locked by its table key, which every writer of rows holds in
 //!   `KeyShare`: a change waits for open transactions that wrote to the table, and they for it. A table
 //!   with regions has several such keys (`table_codec::LockOut`).
+//! - What a definition comes to need is locked after it has run, and it runs again if that has changed (`concurrent`).
 //!
 //! # What it does with rows
 //! Building an index, checking a new constraint and rewriting a table go through the rows in pages
@@ -36,6 +37,7 @@ pub mod cleanup;
 mod collation;
 mod comment;
 mod composite;
+pub(crate) mod concurrent;
 mod constraints;
 mod context;
 mod create_table;
@@ -44,6 +46,7 @@ mod domain;
 mod drop;
 mod drop_column;
 mod drop_type;
+pub(crate) mod events;
 mod exclusion;
 mod extension;
 pub mod extra;

@@ -1,4 +1,4 @@
-//! Operators, casts and extended statistics: their catalogs, `regoperator`, and what all lesser objects have in `pg_depend`.
+//! Operators, casts, event triggers and extended statistics: their catalogs, `regoperator`, and what all lesser objects have in `pg_depend`.
 
 use super::definitions::{self, RowBuilder};
 use super::relations::{PG_CLASS, PG_NAMESPACE, PG_TYPE, database, schema_name};
@@ -37,6 +37,7 @@ pub fn class_of(kind: LesserKind) -> (u32, &'static str) {
         LesserKind::Statistics => (3381, "pg_statistic_ext"),
         LesserKind::Configuration => (3602, "pg_ts_config"),
         LesserKind::Dictionary => (3600, "pg_ts_dict"),
+        LesserKind::EventTrigger => (3466, "pg_event_trigger"),
     }
 }
 
@@ -114,6 +115,29 @@ pub fn pg_cast(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("castfunc", oid(cast.function.unwrap_or(0))),
             ("castcontext", character(context)),
             ("castmethod", character(cast.function.map_or('i', |_| 'f'))),
+        ])?;
+    }
+    Ok(out.rows)
+}
+
+pub fn pg_event_trigger(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_event_trigger")?;
+    for (own, trigger) in ctx.catalog.event_triggers(database(ctx)) {
+        let tags = match trigger.tags.is_empty() {
+            true => Datum::Null,
+            false => array(
+                SqlType::Text,
+                trigger.tags.iter().map(|it| text(it)).collect(),
+            ),
+        };
+        out.push(&[
+            ("oid", oid(own.oid)),
+            ("evtname", text(&own.name)),
+            ("evtevent", text(trigger.event.name())),
+            ("evtowner", oid(own.owner)),
+            ("evtfoid", oid(trigger.function)),
+            ("evtenabled", character(trigger.enabled)),
+            ("evttags", tags),
         ])?;
     }
     Ok(out.rows)
@@ -312,10 +336,11 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
             };
             Some((class, id, 'n'))
         });
-        let schema = own
-            .cast()
-            .is_none()
-            .then_some((PG_NAMESPACE, own.schema, 'n'));
+        let schema = (own.cast().is_none() && own.event_trigger().is_none()).then_some((
+            PG_NAMESPACE,
+            own.schema,
+            'n',
+        ));
         let table = own.statistics().map(|it| (PG_CLASS, it.of_table, 'a'));
         for (class, id, kind) in needs.chain(schema).chain(table) {
             out.push(&[

@@ -1,7 +1,7 @@
 //! `pg_catalog` and `information_schema` as virtual tables: rows made from the catalog on demand.
 
 pub(crate) mod activity;
-mod attributes;
+pub(crate) mod attributes;
 pub(crate) mod collations;
 mod constraints;
 pub mod definitions;
@@ -220,6 +220,7 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ("pg_catalog", "pg_collation", collations::pg_collation),
     ("pg_catalog", "pg_operator", lesser::pg_operator),
     ("pg_catalog", "pg_cast", lesser::pg_cast),
+    ("pg_catalog", "pg_event_trigger", lesser::pg_event_trigger),
     ("pg_catalog", "pg_statistic_ext", lesser::pg_statistic_ext),
     ("pg_catalog", "pg_ts_config", search::pg_ts_config),
     ("pg_catalog", "pg_ts_config_map", search::pg_ts_config_map),

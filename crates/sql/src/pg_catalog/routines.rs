@@ -26,6 +26,7 @@ pub fn pg_proc(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_proc")?;
     out.rows = definitions::pg_proc(ctx)?;
     let built_in = crate::large_objects::routines::ALL.iter();
+    let built_in = built_in.chain(crate::ddl::events::ROUTINES.iter());
     for it in built_in.chain(ctx.catalog.routines(database(ctx))) {
         let all = || it.parameters.iter();
         let has_modes = all().any(|it| it.mode != Mode::In);

@@ -17,7 +17,7 @@ pub const PG_REWRITE: u32 = 2618;
 const OF_VIEW: ObjectId = 0x8000_0000;
 
 /// A view's rule has no object id of its own.
-pub(super) fn rule_oid(view: ObjectId) -> ObjectId {
+pub(crate) fn rule_oid(view: ObjectId) -> ObjectId {
     view | OF_VIEW
 }
 

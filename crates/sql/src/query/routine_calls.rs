@@ -326,7 +326,7 @@ impl Binder<'_> {
             )
             .hint("To call a procedure, use CALL."));
         }
-        if routine.returns == pseudo::TRIGGER {
+        if matches!(routine.returns, pseudo::TRIGGER | pseudo::EVENT_TRIGGER) {
             return Err(Error::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
                 "trigger functions can only be called as triggers",

@@ -46,6 +46,11 @@ impl Binder<'_> {
         };
         let within = schema.last().map(String::as_str);
         let built_in = crate::large_objects::routines::named(name)
+            .chain(
+                crate::ddl::events::ROUTINES
+                    .iter()
+                    .filter(|it| it.name == *name),
+            )
             .filter(|_| matches!(within, None | Some("pg_catalog")));
         let mut routines: Vec<_> = built_in.cloned().collect();
         if within == Some("phantom") {

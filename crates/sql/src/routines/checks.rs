@@ -31,7 +31,9 @@ impl Callee {
                 (Declared::Given, "tg_relid") => SqlType::Oid,
                 (Declared::Given, "tg_nargs") => SqlType::Int4,
                 (Declared::Given, "tg_argv") => SqlType::array_of(SqlType::Text),
-                (Declared::Given, "tg_op" | "tg_when" | "tg_level") => SqlType::Text,
+                (Declared::Given, "tg_op" | "tg_when" | "tg_level" | "tg_event" | "tg_tag") => {
+                    SqlType::Text
+                }
                 (Declared::Given, name) if super::XMIN_VARIABLES.contains(&name) => {
                     types::packed::xid::XID.sql_type()
                 }

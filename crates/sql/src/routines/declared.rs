@@ -48,6 +48,9 @@ pub fn program(routine: &Routine) -> Result<Program> {
     } else {
         "found".into()
     });
+    if routine.returns == pseudo::EVENT_TRIGGER {
+        names.extend(["tg_event", "tg_tag"].map(String::from));
+    }
     if routine.returns == pseudo::TRIGGER {
         names.extend(TRIGGER_VARIABLES.map(String::from));
         if crate::catalog::xmin::mentions_xmin(&routine.body) {
@@ -156,5 +159,6 @@ fn pseudo_type(declared: &Declared) -> Option<u32> {
     };
     let oid =
         crate::pg_catalog::type_names::type_oid(&name.to_string().to_lowercase().replace('"', ""))?;
-    (pseudo::is_polymorphic(oid) || oid == pseudo::TRIGGER).then_some(oid)
+    (pseudo::is_polymorphic(oid) || matches!(oid, pseudo::TRIGGER | pseudo::EVENT_TRIGGER))
+        .then_some(oid)
 }

@@ -25,6 +25,7 @@ mod constraints;
 mod copy;
 mod copy_encoding;
 mod cursors;
+mod defining;
 mod explain;
 pub mod extended;
 mod function_call;

@@ -209,6 +209,7 @@ const ACCEPTED: &[Definition] = &[
     silent("array_nulls", Kind::Stays(&["on", "off"]), "on"),
     silent("backslash_quote", Kind::Text, "safe_encoding"),
     silent("check_function_bodies", Kind::Bool, "on"),
+    silent("event_triggers", Kind::Bool, "on"),
     silent("constraint_exclusion", Kind::Text, "partition"),
     silent("cursor_tuple_fraction", Kind::Real, "0.1"),
     silent("default_table_access_method", Kind::Text, "heap"),

@@ -198,6 +198,11 @@ impl Active {
         self.txn.release_savepoint(mark.id)
     }
 
+    /// Its locks stay, and so does the mark.
+    pub fn undo_writes_to(&mut self, mark: &Mark) -> Result<()> {
+        self.txn.undo_writes_to(mark.id).map(drop)
+    }
+
     pub fn undo_to(&mut self, mark: Mark) -> Result<()> {
         self.txn.rollback_to(mark.id)?;
         self.txn.release_savepoint(mark.id)?;

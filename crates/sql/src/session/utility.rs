@@ -3,13 +3,12 @@
 
 use super::prepared::{Prepared, columns_changed, same_columns};
 use super::settings::isolation_name;
-use super::transaction::{BlockState, SessionMark, Working};
+use super::transaction::{BlockState, SessionMark};
 use super::{Session, modes, run};
 use crate::access::Privileges;
 use crate::catalog::Relation;
 use crate::catalog::descriptor::Index;
-use crate::catalog::shared::CatalogChange;
-use crate::cluster::require_version;
+use crate::ddl::events::Subject;
 use crate::ddl::{self, DdlContext};
 use crate::query::type_names::from_text;
 use crate::response::{Notice, Response, ResultColumn, RowSet, RowSource, RowsTag};
@@ -18,7 +17,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use syntax::{Discard, SetValue, Statement, TransactionModes};
 use txn::kv::WaitPolicy;
-use types::release::Release;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
 /// How long a table's lock is waited for at a time, if writers are not to notice, and how long they go first then.
@@ -51,6 +49,18 @@ impl Session {
     }
 
     pub(super) async fn run_other(
+        &mut self,
+        prepared: &Prepared,
+        params: &[Datum],
+    ) -> Result<Response> {
+        match Subject::of(&prepared.statement) {
+            Some(subject) => Box::pin(self.run_with_events(subject, prepared, params)).await,
+            None => self.run_from_syntax(prepared, params).await,
+        }
+    }
+
+    /// The same without event triggers.
+    pub(super) async fn run_from_syntax(
         &mut self,
         prepared: &Prepared,
         params: &[Datum],
@@ -628,9 +638,8 @@ impl Session {
         let clock = Arc::clone(&self.instance.env.clock);
         loop {
             let wait = self.short_wait();
-            let attempt = self.with_ddl_waiting(wait, async |d: &mut DdlContext<'_>| {
-                ddl::execute(definition, d).await
-            });
+            let run = async |d: &mut DdlContext<'_>| ddl::execute(definition, d).await;
+            let attempt = self.with_ddl_waiting(wait, run, |run| Some(*run));
             match attempt.await {
                 Err(error)
                     if error.state == SqlState::LOCK_NOT_AVAILABLE
@@ -688,76 +697,6 @@ impl Session {
         self.refuse_if_read_only("a definition")?;
         self.with_ddl(async |d: &mut DdlContext<'_>| ddl::extra::execute(definition, d).await)
             .await
-    }
-
-    /// Runs a definition on the transaction's copy of the catalog, undone if it fails.
-    pub(super) async fn with_ddl<T>(
-        &mut self,
-        run: impl AsyncFnOnce(&mut DdlContext<'_>) -> Result<T>,
-    ) -> Result<T> {
-        self.with_ddl_waiting(self.wait_policy(), run).await
-    }
-
-    pub(super) async fn with_ddl_waiting<T>(
-        &mut self,
-        wait: WaitPolicy,
-        run: impl AsyncFnOnce(&mut DdlContext<'_>) -> Result<T>,
-    ) -> Result<T> {
-        self.begin_statement().await?;
-        self.check_temporary()?;
-        let mut statement = self.statement_context(false)?.with_calls();
-        let analyser = self.analyser();
-        let instance = Arc::clone(&self.instance);
-        let (database, is_alone) = (self.database_oid, self.is_alone);
-        let mut notices = Vec::new();
-        let active = self.active_mut()?;
-        let mark = active.mark();
-        // Routines that the definition calls see the catalog from before it.
-        let working = active.working.clone();
-        let mut working = working.unwrap_or_else(|| Working::new(&instance.catalog));
-        let mut serving = self.serving(&mut statement)?;
-        let mut d = DdlContext {
-            txn: &mut serving.txn,
-            catalog: &mut working.catalog,
-            changes: &mut working.changes,
-            database,
-            statement: &statement,
-            notices: &mut notices,
-            ids: &instance.ids,
-            analyser: &analyser,
-            wait,
-            jobs: is_alone.then(Vec::new),
-            cascades: false,
-        };
-        let mut result = serving.server.run(run(&mut d)).await;
-        if result.is_ok()
-            && let Err(error) = ddl::access::follow_changes(&mut d).await
-        {
-            result = Err(error);
-        }
-        let newer = d.changes.values().find_map(|change| match change {
-            CatalogChange::Put(descriptor) => descriptor.part_of_release_0_2(),
-            CatalogChange::Remove(_) => None,
-        });
-        if let (Ok(_), Some(what)) = (&result, newer)
-            && let Err(error) =
-                require_version(instance.cluster.get().cloned(), Release::V0_2, what).await
-        {
-            result = Err(error);
-        }
-        let jobs = d.jobs.take();
-        drop(serving);
-        let active = self.active_mut()?;
-        match &result {
-            Ok(_) => {
-                active.working = (!working.changes.is_empty()).then_some(working);
-                active.keep(mark)?;
-            }
-            Err(_) => active.undo_to(mark)?,
-        }
-        self.notices.append(&mut notices);
-        self.jobs = jobs.filter(|_| result.is_ok()).unwrap_or_default();
-        result
     }
 
     async fn run_create_table_as(

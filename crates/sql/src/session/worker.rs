@@ -164,7 +164,10 @@ impl Session {
             Work::Deletion(_) | Work::Sagas(_) | Work::Backup | Work::Nothing => None,
         };
         let _acting = owner.map(|owner| self.act_as(Actor::Role(owner)));
-        if self.with_ddl_waiting(self.short_wait(), step).await? {
+        if self
+            .with_ddl_waiting(self.short_wait(), step, |_| None)
+            .await?
+        {
             next.finish(clock.wall_micros(), failure);
         }
         // Without the commit, which takes its time however few rows there are.

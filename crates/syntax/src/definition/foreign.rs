@@ -18,7 +18,6 @@ const KINDS: &[(&str, Verbs)] = &[
     ("access method", CREATE | DROP | COMMENT),
     ("conversion", CREATE | ALTER | DROP | COMMENT),
     ("default conversion", CREATE),
-    ("event trigger", CREATE | ALTER | DROP | COMMENT),
     ("foreign data wrapper", CREATE | ALTER | DROP | COMMENT),
     ("foreign table", CREATE | ALTER | DROP | COMMENT),
     ("language", DROP | COMMENT),

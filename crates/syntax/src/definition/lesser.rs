@@ -1,4 +1,4 @@
-//! CREATE, ALTER, DROP and COMMENT ON of operators, casts, extended statistics, and configurations and dictionaries of text search.
+//! CREATE, ALTER, DROP and COMMENT ON of operators, casts, extended statistics, event triggers, and configurations and dictionaries of text search.
 
 use super::routine::RoutineName;
 use super::{ExtraStatement, TypeChange, define_extra};
@@ -18,6 +18,7 @@ pub enum LesserKind {
     Statistics,
     Configuration,
     Dictionary,
+    EventTrigger,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -43,6 +44,13 @@ pub enum LesserAction {
         kinds: Vec<Ident>,
         keys: Vec<Expr>,
         table: ObjectName,
+    },
+    CreateEventTrigger {
+        name: Ident,
+        event: String,
+        /// `WHEN variable IN (values) AND …`
+        filters: Vec<(String, Vec<String>)>,
+        function: ObjectName,
     },
     Alter {
         name: LesserName,
@@ -71,6 +79,8 @@ pub enum LesserChange {
     /// Of its name, its schema or its owner.
     Place(TypeChange),
     Options(Options),
+    /// ENABLE or DISABLE, by the letter of `evtenabled`.
+    Enabled(char),
     /// SET STATISTICS; -1 is the default.
     Target(i64),
     /// ADD MAPPING, or with `replaces` ALTER MAPPING.
@@ -102,6 +112,19 @@ pub enum OptionValue {
     Text(String),
 }
 
+impl LesserStatement {
+    /// Its command tag.
+    pub fn tag(&self) -> String {
+        let verb = match self.action {
+            LesserAction::Comment(..) => return "COMMENT".into(),
+            LesserAction::Alter { .. } => "ALTER",
+            LesserAction::Drop { .. } => "DROP",
+            _ => "CREATE",
+        };
+        format!("{verb} {}", self.kind.words())
+    }
+}
+
 impl LesserKind {
     /// As statements have it.
     pub fn words(self) -> &'static str {
@@ -111,6 +134,7 @@ impl LesserKind {
             LesserKind::Statistics => "STATISTICS",
             LesserKind::Configuration => "TEXT SEARCH CONFIGURATION",
             LesserKind::Dictionary => "TEXT SEARCH DICTIONARY",
+            LesserKind::EventTrigger => "EVENT TRIGGER",
         }
     }
 
@@ -122,6 +146,7 @@ impl LesserKind {
             LesserKind::Statistics => "statistics object",
             LesserKind::Configuration => "text search configuration",
             LesserKind::Dictionary => "text search dictionary",
+            LesserKind::EventTrigger => "event trigger",
         }
     }
 }
@@ -153,6 +178,7 @@ impl Parser<'_> {
         let action = match (verb, kind) {
             (K::Create, LesserKind::Cast) => self.create_cast()?,
             (K::Create, LesserKind::Statistics) => self.create_statistics()?,
+            (K::Create, LesserKind::EventTrigger) => self.create_event_trigger()?,
             (K::Create, LesserKind::Operator) => {
                 LesserAction::Create(self.qualified_operator()?, self.lesser_options()?)
             }
@@ -186,6 +212,8 @@ impl Parser<'_> {
             LesserKind::Configuration
         } else if is_search && self.is(2, K::Dictionary) {
             LesserKind::Dictionary
+        } else if self.at(K::Event) && self.is(1, K::Trigger) {
+            LesserKind::EventTrigger
         } else {
             return None;
         };
@@ -336,6 +364,7 @@ impl Parser<'_> {
 
     fn lesser_change(&mut self, kind: LesserKind) -> Result<LesserChange> {
         Ok(match kind {
+            LesserKind::EventTrigger => self.event_trigger_change()?,
             LesserKind::Operator if self.at(K::Rename) => return Err(self.unexpected()),
             LesserKind::Operator if self.is(1, Symbol::LeftParen) && self.eat(K::Set) => {
                 LesserChange::Options(self.lesser_options()?)

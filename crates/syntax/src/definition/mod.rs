@@ -12,6 +12,7 @@ mod column;
 mod constraint;
 mod domain;
 mod drop;
+mod event_trigger;
 mod exclusion;
 mod extra;
 mod foreign;

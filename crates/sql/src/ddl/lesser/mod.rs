@@ -1,6 +1,7 @@
 //! CREATE, ALTER, DROP and COMMENT ON of lesser objects ([`crate::catalog::lesser`]): changes of a list in the database's descriptor.
 
 mod cast;
+mod event_trigger;
 mod operator;
 mod search;
 pub(super) mod statistics;
@@ -53,6 +54,12 @@ pub(super) async fn execute(d: &mut DdlContext<'_>, statement: &LesserStatement)
             keys,
             table,
         } => statistics::create(d, name.as_ref(), *if_not_exists, kinds, keys, table).await?,
+        LesserAction::CreateEventTrigger {
+            name,
+            event,
+            filters,
+            function,
+        } => event_trigger::create(d, ident(name), event, filters, function).await?,
         LesserAction::Alter {
             name,
             if_exists,
@@ -79,13 +86,7 @@ pub(super) async fn execute(d: &mut DdlContext<'_>, statement: &LesserStatement)
             put(d, own)?;
         }
     }
-    let verb = match action {
-        LesserAction::Comment(..) => return Ok("COMMENT".into()),
-        LesserAction::Alter { .. } => "ALTER",
-        LesserAction::Drop { .. } => "DROP",
-        _ => "CREATE",
-    };
-    Ok(format!("{verb} {}", kind.words()))
+    Ok(statement.tag())
 }
 
 /// REASSIGN OWNED, or without a new owner DROP OWNED.
@@ -164,6 +165,10 @@ async fn alter(d: &mut DdlContext<'_>, mut own: Lesser, change: &LesserChange) -
         (LesserChange::Place(TypeChange::SetOwner(role)), _) => {
             own.owner = super::namespace::role_of(d, &sqlparser::ast::Owner::Ident(role.clone()))?;
             d.rights().must_become(own.owner)?;
+            event_trigger::check_owner(d, &own)?;
+        }
+        (LesserChange::Enabled(letter), Definition::EventTrigger(trigger)) => {
+            trigger.enabled = *letter;
         }
         (LesserChange::Options(options), Definition::Operator(operator)) => {
             operator::alter(operator, options)?;
@@ -233,7 +238,7 @@ fn taken(d: &DdlContext<'_>, own: &Lesser) -> Error {
             SqlState::UNIQUE_VIOLATION,
             format!("{noun} \"{name}\" already exists"),
         ),
-        _ if is_new => (
+        _ if is_new || own.event_trigger().is_some() => (
             SqlState::DUPLICATE_OBJECT,
             format!("{noun} \"{name}\" already exists"),
         ),
@@ -267,6 +272,9 @@ fn owned_if_exists(
 fn owned(d: &DdlContext<'_>, kind: LesserKind, name: &LesserName) -> Result<Lesser> {
     let (name, types) = match name {
         LesserName::Cast(source, target) => return cast::owned(d, [source, target]),
+        LesserName::Plain(name) if kind == LesserKind::EventTrigger => {
+            return event_trigger::owned(d, name);
+        }
         LesserName::Plain(name) => (name, Vec::new()),
         LesserName::Operator(name, left, right) => {
             let types = left.iter().chain([right]).map(|it| type_oid(d, it));

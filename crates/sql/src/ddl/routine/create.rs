@@ -269,6 +269,12 @@ fn result_type(d: &DdlContext<'_>, routine: &Routine, create: &CreateRoutine) ->
         _ => return Err(invalid("function result type must be specified")),
     };
     match returns {
+        pseudo::EVENT_TRIGGER if routine.language != Language::Plpgsql => {
+            Err(invalid("SQL functions cannot return type event_trigger"))
+        }
+        pseudo::EVENT_TRIGGER if !routine.parameters.is_empty() || routine.returns_set => Err(
+            invalid("event trigger functions cannot have declared arguments"),
+        ),
         pseudo::TRIGGER if routine.language != Language::Plpgsql => {
             Err(invalid("SQL functions cannot return type trigger"))
         }

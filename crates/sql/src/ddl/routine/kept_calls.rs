@@ -141,7 +141,7 @@ fn each_text(
     show(before, calls)
 }
 
-fn query_of(descriptor: &mut Descriptor) -> Option<&mut String> {
+pub(in crate::ddl) fn query_of(descriptor: &mut Descriptor) -> Option<&mut String> {
     match descriptor {
         Descriptor::View(view) => Some(&mut view.query),
         Descriptor::Table(table) => table.materialized.as_mut().map(|it| &mut it.view.query),
@@ -149,7 +149,7 @@ fn query_of(descriptor: &mut Descriptor) -> Option<&mut String> {
     }
 }
 
-fn expressions(descriptor: &mut Descriptor) -> Vec<&mut String> {
+pub(in crate::ddl) fn expressions(descriptor: &mut Descriptor) -> Vec<&mut String> {
     match descriptor {
         Descriptor::Table(Table {
             columns,

@@ -86,6 +86,11 @@ impl Frame<'_> {
                     Box::pin(session.saga_call(&callee, &arguments)).await?
                 } else if crate::replicated::routines::has(&callee.routine) {
                     Box::pin(session.replication_call(&callee, &arguments)).await?
+                } else if crate::ddl::events::ROUTINES
+                    .iter()
+                    .any(|it| it.oid == callee.routine.oid)
+                {
+                    session.event_call(&callee)?
                 } else {
                     Box::pin(session.large_object_call(&callee.routine.name, &arguments)).await?
                 };

@@ -8,7 +8,7 @@ use super::frame::{Compiled, Place};
 use super::loops::Loop;
 use super::statements::Planned;
 use crate::catalog::Relation;
-use crate::catalog::routines::Language;
+use crate::catalog::routines::{Language, pseudo};
 use crate::context::StatementContext;
 use crate::direct::store;
 use crate::query::KeptRows;
@@ -316,6 +316,11 @@ impl<'c> Machine<'c> {
 
     fn take_arguments(&mut self, arguments: impl Iterator<Item = Datum>) {
         let routine = &self.code.callee.routine;
+        if routine.returns == pseudo::EVENT_TRIGGER {
+            // TG_EVENT and TG_TAG come behind FOUND.
+            (self.values.iter_mut().skip(1).zip(arguments)).for_each(|(own, it)| *own = it);
+            return;
+        }
         let places = (0..).filter(|at| {
             routine.language != Language::Plpgsql || routine.parameters[*at].mode.is_input()
         });

@@ -10,6 +10,7 @@ mod assign;
 mod code;
 mod crosstab;
 mod errors;
+mod events;
 mod frame;
 mod loops;
 mod machine;
@@ -48,6 +49,7 @@ pub(super) struct Routines {
     may_commit: bool,
     /// A procedure has committed since the client's statement began, which therefore is never tried again.
     pub has_committed: bool,
+    pub events: events::Events,
     /// By routine and trigger. All are dropped when the catalog changes.
     compiled: FxHashMap<(ObjectId, ObjectId), Vec<Arc<Compiled>>>,
     catalog: Option<Arc<Catalog>>,

@@ -25,6 +25,7 @@ const OF_SUPERUSERS: &[&str] = &[
     PRIORITY,
     MAX_STATEMENTS,
     MAX_QUERY_MEMORY,
+    "event_triggers",
     "session_replication_role",
     "log_statement",
     "log_min_messages",
