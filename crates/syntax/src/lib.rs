@@ -41,6 +41,7 @@ mod statement;
 pub mod text;
 pub mod walk;
 pub mod xml;
+pub mod xml_table;
 
 pub use change::{
     MARK, OVERRIDING_SYSTEM, OVERRIDING_USER, WITH_ELEMENT, WITH_SLICE, current_of, image_names,

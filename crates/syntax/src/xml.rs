@@ -23,6 +23,10 @@ pub enum XmlForm<'e> {
         attributes: Named<'e>,
         content: Vec<&'e Expr>,
     },
+    Exists {
+        path: &'e Expr,
+        document: &'e Expr,
+    },
     Forest(Named<'e>),
     Instruction {
         name: String,
@@ -63,6 +67,10 @@ impl<'e> XmlForm<'e> {
                     attributes: all_named(&attributes.unwrap_or_default().1)?,
                 }
             }
+            ("xmlexists", [only]) => {
+                let (path, _, document) = sides(only)?;
+                XmlForm::Exists { path, document }
+            }
             ("xmlparse", [only]) => {
                 let (_, form, text) = sides(only)?;
                 let is_document = form == "DOCUMENT";
@@ -93,7 +101,7 @@ pub(crate) fn is_document(value: Expr, negated: bool) -> Expr {
     followed(value, "IS", test.to_string())
 }
 
-fn parts(call: &Function) -> Option<(&str, Vec<&Expr>)> {
+pub(crate) fn parts(call: &Function) -> Option<(&str, Vec<&Expr>)> {
     let ([ObjectNamePart::Identifier(name)], FunctionArguments::List(list)) =
         (&call.name.0[..], &call.args)
     else {
@@ -109,7 +117,7 @@ fn parts(call: &Function) -> Option<(&str, Vec<&Expr>)> {
     Some((&name.value, arguments.collect::<Option<_>>()?))
 }
 
-fn sides(expr: &Expr) -> Option<(&Expr, &str, &Expr)> {
+pub(crate) fn sides(expr: &Expr) -> Option<(&Expr, &str, &Expr)> {
     match expr {
         Expr::BinaryOp {
             left,
@@ -120,7 +128,7 @@ fn sides(expr: &Expr) -> Option<(&Expr, &str, &Expr)> {
     }
 }
 
-fn all_named<'e>(arguments: &[&'e Expr]) -> Option<Named<'e>> {
+pub(crate) fn all_named<'e>(arguments: &[&'e Expr]) -> Option<Named<'e>> {
     let named = |argument: &&'e Expr| {
         let (value, _, name) = sides(argument)?;
         Some((name_in(words_of(name)?)?, value))
@@ -132,11 +140,15 @@ fn name_in(text: &str) -> Option<String> {
     Some(folded(&Parser::new(text).ok()?.label().ok()?))
 }
 
-fn followed(value: Expr, word: &str, text: String) -> Expr {
+pub(crate) fn followed(value: Expr, word: &str, text: String) -> Expr {
+    joined(value, word, words(text))
+}
+
+pub(crate) fn joined(left: Expr, word: &str, right: Expr) -> Expr {
     Expr::BinaryOp {
-        left: Box::new(value),
+        left: Box::new(left),
         op: BinaryOperator::Custom(word.into()),
-        right: Box::new(words(text)),
+        right: Box::new(right),
     }
 }
 
@@ -148,6 +160,7 @@ impl Parser<'_> {
         self.expect(Symbol::LeftParen)?;
         let arguments = match keyword {
             K::Xmlconcat => self.expressions()?,
+            K::Xmlexists => vec![self.xml_passing()?],
             K::Xmlforest => self.list(|p| p.xml_named("element"))?,
             K::Xmlelement | K::Xmlpi => self.xml_element(keyword)?,
             _ => vec![self.xml_conversion(keyword)?],

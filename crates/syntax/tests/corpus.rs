@@ -87,6 +87,7 @@ const DIFFERENT: &[(&str, &str)] = &[
         "JSON_",
         "a form of SQL/JSON is the call of a marked function",
     ),
+    ("XMLTABLE(", "it is the call of a function"),
     ("xmlforest(id)", "the name of an element is written out"),
     ("vector '", "a type of an extension is a name like others"),
     ("box '", "geometric types are names like others"),

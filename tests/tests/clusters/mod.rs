@@ -7,3 +7,4 @@ mod rules;
 mod stage;
 mod streams;
 mod sweep;
+mod xmin;

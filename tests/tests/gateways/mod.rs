@@ -9,6 +9,7 @@ mod prepared;
 pub mod random;
 mod stories;
 mod temporary;
+mod versions;
 
 use sql::instance::{Instance, InstanceOptions, StartupParams};
 use sql::response::Response;

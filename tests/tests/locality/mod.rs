@@ -4,6 +4,7 @@
 mod alike;
 mod near;
 mod races;
+mod xmin;
 
 use crate::gateways::Client;
 use parking_lot::Mutex;

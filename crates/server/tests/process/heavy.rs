@@ -6,7 +6,11 @@ use std::time::{Duration, Instant};
 use tokio_postgres::Client;
 
 /// Each goes on for ever, or for hours, in another part of the program.
-const HEAVY: [(&str, &str); 11] = [
+const HEAVY: [(&str, &str); 12] = [
+    (
+        "XPath",
+        "SELECT xpath('//*[//*[//*[//*[//*[0]]]]]', ('<a>' || repeat('<b/>', 1000) || '</a>')::xml)",
+    ),
     (
         "a join that finds much",
         "SELECT sum(x.a + y.a + z.a) FROM big x, big y, big z",

@@ -57,6 +57,7 @@ const TEXTS: &[&str] = &[
     "body",
     "check",
     "default",
+    "defaults",
     "expression",
     "finish",
     "generated",

@@ -410,6 +410,9 @@ pub struct View {
     /// The domains of columns, by position.
     #[serde(default)]
     pub domains: BTreeMap<usize, DomainUse>,
+    /// SQL text of the defaults of columns, by position.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub defaults: BTreeMap<usize, String>,
     /// SQL text of the query, relations qualified by their schemas.
     pub query: String,
     /// Tables and views that the query names.
@@ -477,8 +480,14 @@ impl View {
         let (name, sql_type) = self.columns[position].clone();
         Column {
             domain: self.domains.get(&position).copied(),
+            default: self.defaults.get(&position).cloned(),
             ..Column::new(name, sql_type)
         }
+    }
+
+    /// The columns that have a default, with their positions.
+    pub fn columns_with_defaults(&self) -> impl Iterator<Item = (usize, Column)> {
+        self.defaults.keys().map(|at| (*at, self.column(*at)))
     }
 
     /// Whether a Boolean option is on.

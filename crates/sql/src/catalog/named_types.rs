@@ -160,7 +160,9 @@ impl Catalog {
                 self.column_types
                     .extend(columns.filter_map(|(_, it)| relation_of_rows(&it.sql_type)));
                 if self.may_be_column_type(table.oid) {
-                    self.renew_in_relations(&SqlType::Composite(table.row_type()));
+                    let row = SqlType::Composite(table.row_type());
+                    self.renew_in_types(row.oid(), &row);
+                    self.renew_in_relations(&row);
                 }
             }
             Descriptor::View(view) => {
@@ -173,21 +175,26 @@ impl Catalog {
                     .inner_types_mut()
                     .into_iter()
                     .for_each(|own| self.renewed(own));
-                let uses = |sql_type: &SqlType| sql_type.contains(named.oid);
-                for other in self
-                    .types
-                    .values_mut()
-                    .filter(|other| uses(&other.sql_type))
-                {
-                    for own in Arc::make_mut(other).inner_types_mut() {
-                        renew(own, &named.sql_type);
-                    }
-                }
+                let parts = named.parts();
+                self.column_types
+                    .extend(parts.filter_map(|it| relation_of_rows(&it.sql_type)));
+                self.renew_in_types(named.oid, &named.sql_type);
                 if named.sql_type.oid() == named.oid {
                     self.renew_in_relations(&named.sql_type);
                 }
             }
             _ => {}
+        }
+    }
+
+    fn renew_in_types(&mut self, oid: ObjectId, new: &SqlType) {
+        for other in self
+            .types
+            .values_mut()
+            .filter(|it| it.sql_type.contains(oid))
+        {
+            let types = Arc::make_mut(other).inner_types_mut();
+            types.into_iter().for_each(|own| renew(own, new));
         }
     }
 

@@ -5,6 +5,8 @@ use super::routines::pseudo;
 use types::SqlType;
 use types::packed::xml::XML;
 
+const ROWS: &str = "a table's row type within another type";
+
 impl Descriptor {
     /// What it has that came with release 0.2, as an error names it. An older node would ignore that, or fail to read the catalog.
     pub fn part_of_release_0_2(&self) -> Option<&'static str> {
@@ -18,12 +20,26 @@ impl Descriptor {
             Descriptor::Routine(routine) if routine.returns == pseudo::EVENT_TRIGGER => {
                 Some("the type event_trigger")
             }
+            Descriptor::View(view) if !view.defaults.is_empty() => {
+                Some("a default of a view's column")
+            }
+            Descriptor::Routine(routine)
+                if routine.aggregate.is_some() && routine.parameters.is_empty() =>
+            {
+                Some("an aggregate without arguments")
+            }
+            Descriptor::Table(table) if table.types().any(has_rows) => Some(ROWS),
+            Descriptor::Type(named) if has_rows(&named.sql_type) => Some(ROWS),
             Descriptor::Table(table) => table.types().find_map(newer_type),
             Descriptor::View(view) => view.columns.iter().find_map(|(_, it)| newer_type(it)),
             Descriptor::Type(named) => newer_type(&named.sql_type),
             _ => None,
         }
     }
+}
+
+fn has_rows(sql_type: &SqlType) -> bool {
+    !super::row_types::relations_within(sql_type).is_empty()
 }
 
 fn newer_type(sql_type: &SqlType) -> Option<&'static str> {

@@ -75,6 +75,7 @@ mod tests {
             columns: Vec::new(),
             query: String::new(),
             domains: BTreeMap::new(),
+            defaults: BTreeMap::new(),
             depends_on: Vec::new(),
             grouped_by_keys: Vec::new(),
             known_columns: Vec::new(),

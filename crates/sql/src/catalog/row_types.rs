@@ -22,6 +22,15 @@ pub fn relation_of_rows(sql_type: &SqlType) -> Option<ObjectId> {
     sql_type.user_type()?.checked_sub(DERIVED_ID_STEP)
 }
 
+/// The same for it and for its fields, at any depth.
+pub fn relations_within(sql_type: &SqlType) -> Vec<ObjectId> {
+    let mut found = Vec::from_iter(relation_of_rows(sql_type));
+    if let SqlType::Composite(row) = sql_type.without_array() {
+        found.extend(row.field_types().flat_map(relations_within));
+    }
+    found
+}
+
 /// The type whose fields are the live ones of these columns.
 pub(crate) fn of_columns(
     oid: ObjectId,
@@ -82,18 +91,18 @@ impl Relation {
 }
 
 impl Catalog {
-    /// `false`: no column of a table has this relation's row type.
+    /// `false`: no column of a table, and no other type, has this relation's row type.
     pub fn may_be_column_type(&self, relation: ObjectId) -> bool {
         self.column_types.contains(&relation)
     }
 
-    /// The columns that have a table's row type, each as its table and its position.
+    /// The columns that have a table's row type, or a type with it within, each as its table and its position.
     pub fn columns_of_rows(&self, table: &Table) -> impl Iterator<Item = (&Arc<Table>, usize)> {
         let oid = table.oid;
         self.tables(table.database).flat_map(move |holder| {
             let own = holder
                 .live_columns()
-                .filter(move |(_, it)| relation_of_rows(&it.sql_type) == Some(oid));
+                .filter(move |(_, it)| it.sql_type.contains(row_type_oid(oid)));
             own.map(move |(position, _)| (holder, position))
         })
     }

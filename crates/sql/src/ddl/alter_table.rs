@@ -216,15 +216,14 @@ async fn alter_other(
                 let new = new_name(table_name)?;
                 index::rename_index(d, table.oid, *oid, &new).await?;
             }
-            (
-                Relation::View(_),
-                AlterTableOperation::AlterColumn {
-                    op:
-                        ast::AlterColumnOperation::SetDefault { .. }
-                        | ast::AlterColumnOperation::DropDefault,
-                    ..
-                },
-            ) => return Err(Error::unsupported("a default for a column of a view")),
+            (Relation::View(view), AlterTableOperation::AlterColumn { column_name, op }) => {
+                let value = match op {
+                    ast::AlterColumnOperation::SetDefault { value } => Some(value),
+                    ast::AlterColumnOperation::DropDefault => None,
+                    _ => return Err(wrong_kind(name, "a table")),
+                };
+                super::view::set_default(d, view.oid, &ident(column_name), value).await?;
+            }
             // An index goes with its table.
             (Relation::Index(..), AlterTableOperation::OwnerTo { .. }) => {}
             _ => return Err(wrong_kind(name, "a table")),

@@ -10,7 +10,7 @@ use super::create_table::column_type;
 use super::names::{ident, no_column};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Column, Descriptor, IndexKey, NamedType, ObjectId, Table};
-use crate::catalog::row_types::{of_columns, relation_of_rows};
+use crate::catalog::row_types::of_columns;
 use sqlparser::ast::{ColumnDef, ObjectName};
 use std::sync::Arc;
 use syntax::AttributeChange;
@@ -68,9 +68,7 @@ pub(super) async fn part(
     let name = ident(&definition.name);
     let mut column = Column::new(&name, column_type(d, &name, &definition.data_type).await?);
     column.domain = d.domain(&definition.data_type).await?;
-    if relation_of_rows(&column.sql_type).is_some() {
-        return Err(Error::unsupported("a table's row type within another type"));
-    }
+    super::row_type_columns::check_attribute(d.catalog, of, &column.sql_type)?;
     if column.sql_type.contains(of.oid) {
         let message = format!(
             "composite type {} cannot be made a member of itself",

@@ -577,7 +577,8 @@ pub(super) fn default_text(
     {
         return Ok(None);
     }
-    let value = sequence::bind_sequence_names(d, value)?;
+    let mut value = sequence::bind_sequence_names(d, value)?;
+    super::definition_types::bind_literal(d, &mut value, &column.sql_type);
     if constraints::has_subquery(&value) {
         return Err(Error::new(
             SqlState::FEATURE_NOT_SUPPORTED,

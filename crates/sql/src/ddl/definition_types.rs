@@ -60,6 +60,11 @@ pub(super) fn bound_expression(d: &DdlContext<'_>, expr: &Expr) -> Expr {
     bound
 }
 
+/// The same for a literal that is assigned to this type.
+pub(super) fn bind_literal(d: &DdlContext<'_>, literal: &mut Expr, to: &SqlType) {
+    Binder { d }.bind_literal(literal, to);
+}
+
 struct Binder<'a, 'b> {
     d: &'a DdlContext<'b>,
 }
@@ -70,11 +75,12 @@ impl VisitorMut for Binder<'_, '_> {
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Infallible> {
         if let TableFactor::Table {
             name,
-            args: Some(_),
+            args: Some(sqlparser::ast::TableFunctionArgs { args, .. }),
             ..
         }
-        | TableFactor::Function { name, .. } = factor
+        | TableFactor::Function { name, args, .. } = factor
         {
+            syntax::xml_table::change_types(name, args, |it| self.bind(it));
             self.bind_function(name);
         }
         ControlFlow::Continue(())

@@ -277,6 +277,29 @@ impl Plan {
         self.depend_on_relation(d, view.oid, &what);
     }
 
+    /// Adds the defaults of those columns of views that `needs` picks, as dependent on `what`.
+    pub fn add_defaults_of_views(
+        &mut self,
+        d: &DdlContext<'_>,
+        what: &str,
+        needs: impl Fn(&Column) -> bool,
+    ) {
+        for view in d.catalog.plain_views(d.database) {
+            for (position, column) in view.columns_with_defaults() {
+                if needs(&column)
+                    && !self.views.contains(&view.oid)
+                    && self.defaults.insert((view.oid, position))
+                {
+                    let default = format!(
+                        "default value for column {} of view {}",
+                        column.name, view.name
+                    );
+                    self.add_dependent(default, what);
+                }
+            }
+        }
+    }
+
     fn depend_on_sequence(&mut self, d: &DdlContext<'_>, sequence: &Sequence) -> Result<()> {
         for table in d.catalog.tables(sequence.database) {
             for (_, column) in table.live_columns() {
@@ -302,6 +325,9 @@ impl Plan {
     /// Finds views and defaults that take values from a sequence.
     fn depend_on_values(&mut self, d: &DdlContext<'_>, sequence: &Sequence) {
         self.depend_on_relation(d, sequence.oid, &format!("sequence {}", sequence.name));
+        self.add_defaults_of_views(d, &format!("sequence {}", sequence.name), |column| {
+            column.default_sequences().contains(&sequence.oid)
+        });
         for table in d.catalog.tables(sequence.database) {
             for (position, column) in table.live_columns() {
                 if column.default_sequences().contains(&sequence.oid)
@@ -346,6 +372,10 @@ impl Plan {
             d.put_table(changed)?;
         }
         for (table, position) in &self.defaults {
+            if let Some(view) = d.catalog.view(*table).cloned() {
+                super::view::set_default(d, view.oid, &view.columns[*position].0, None).await?;
+                continue;
+            }
             let table = d.lock_table(*table).await?;
             let mut changed = (*table).clone();
             changed.columns[*position].default = None;

@@ -214,6 +214,7 @@ impl OfTypes {
                 plan.depend_on_relation(d, view.oid, &format!("view {}", view.name));
             }
         }
+        plan.add_defaults_of_views(d, depended, |it| it.default.as_deref().is_some_and(uses));
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! Columns whose type is the row type of a table.
+//! Columns, attributes and domains whose type is the row type of a table.
 //!
 //! They have a copy of that type, which the catalog renews, and their values name fields by attribute number. So the table can
 //! gain, lose and rename columns as a composite type can its attributes ([`super::composite`]). Such columns do not nest, which
@@ -6,36 +6,21 @@
 
 use super::composite::has_fields_by_position;
 use crate::catalog::Catalog;
-use crate::catalog::descriptor::{Column, Table};
-use crate::catalog::row_types::{relation_of_rows, row_type_oid};
-use types::{Error, Result, SqlState};
+use crate::catalog::descriptor::{Column, NamedType, Table};
+use crate::catalog::row_types::{relations_within, row_type_oid};
+use types::{Error, Result, SqlState, SqlType};
 
 /// Of a table that is about to be written.
 pub(super) fn check(catalog: &Catalog, table: &Table) -> Result<()> {
-    let has_rows = |table: &Table| {
-        table
-            .live_columns()
-            .any(|(_, it)| relation_of_rows(&it.sql_type).is_some())
-    };
-    let nested =
-        || Error::unsupported("a column of the row type of a table that has such a column");
-    for held in table
-        .live_columns()
-        .filter_map(|(_, it)| relation_of_rows(&it.sql_type))
-    {
-        if held == table.oid {
+    for (_, column) in table.live_columns() {
+        if column.sql_type.contains(row_type_oid(table.oid)) {
             let message = format!(
                 "composite type {} cannot be made a member of itself",
                 table.name
             );
             return Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
-        if catalog.view(held).is_some() {
-            return Err(Error::unsupported("a column of a view's row type"));
-        }
-        if catalog.table(held).is_some_and(|it| has_rows(it)) {
-            return Err(nested());
-        }
+        check_held(catalog, &column.sql_type)?;
     }
     let Some(before) = catalog
         .table(table.oid)
@@ -57,10 +42,13 @@ pub(super) fn check(catalog: &Catalog, table: &Table) -> Result<()> {
         kept().any(|(then, now)| then.sql_type != now.sql_type) || added.any(has_value);
     let moves_fields = before.row_type().numbers() != table.row_type().numbers();
     let oid = row_type_oid(table.oid);
+    let mut types = catalog.named_types(table.database);
+    let is_held = catalog.columns_of_rows(table).next().is_some()
+        || types.any(|it| it.sql_type.contains(oid));
+    if is_held && has_rows(table) {
+        return Err(nested());
+    }
     for (holder, position) in catalog.columns_of_rows(table) {
-        if has_rows(table) {
-            return Err(nested());
-        }
         if changes_values || moves_fields && has_fields_by_position(holder, position, oid) {
             let message = format!(
                 "cannot alter table \"{}\" because column \"{}.{}\" uses its row type",
@@ -70,4 +58,39 @@ pub(super) fn check(catalog: &Catalog, table: &Table) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Of the type of a column, an attribute or a domain.
+fn check_held(catalog: &Catalog, sql_type: &SqlType) -> Result<()> {
+    for held in relations_within(sql_type) {
+        if catalog.view(held).is_some() {
+            return Err(Error::unsupported("a column of a view's row type"));
+        }
+        if catalog.table(held).is_some_and(|it| has_rows(it)) {
+            return Err(nested());
+        }
+    }
+    Ok(())
+}
+
+/// Of a composite type that is to have this attribute, or a domain that is to be over it: no table that is held itself comes to hold rows by it.
+pub(super) fn check_attribute(catalog: &Catalog, of: &NamedType, sql_type: &SqlType) -> Result<()> {
+    check_held(catalog, sql_type)?;
+    let held = relations_within(sql_type);
+    let is_held = |it: &Table| held.contains(&it.oid) || catalog.may_be_column_type(it.oid);
+    let mut tables = catalog.tables(of.database);
+    match !held.is_empty()
+        && tables.any(|it| is_held(it) && it.types().any(|own| own.contains(of.oid)))
+    {
+        true => Err(nested()),
+        false => Ok(()),
+    }
+}
+
+fn has_rows(table: &Table) -> bool {
+    (table.live_columns()).any(|(_, it)| !relations_within(&it.sql_type).is_empty())
+}
+
+fn nested() -> Error {
+    Error::unsupported("a column of the row type of a table that has such a column")
 }

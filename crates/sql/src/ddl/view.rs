@@ -127,6 +127,7 @@ pub(super) async fn create_view(
                 version: 1,
                 columns,
                 domains,
+                defaults: BTreeMap::new(),
                 query: query.to_string(),
                 depends_on,
                 known_columns,
@@ -147,6 +148,25 @@ pub(super) async fn create_view(
         }
     }
     Ok("CREATE VIEW")
+}
+
+/// SET DEFAULT, or without a value DROP DEFAULT.
+pub(super) async fn set_default(
+    d: &mut DdlContext<'_>,
+    view: ObjectId,
+    column: &str,
+    value: Option<&ast::Expr>,
+) -> Result<()> {
+    let mut view = (*d.lock_view(view).await?).clone();
+    let position = view.columns.iter().position(|(name, _)| name == column);
+    let position = position.ok_or_else(|| super::names::no_column(&view.name, column))?;
+    let text = value.map(|it| super::create_table::default_text(d, &view.column(position), it));
+    match text.transpose()?.flatten() {
+        Some(text) => view.defaults.insert(position, text),
+        None => view.defaults.remove(&position),
+    };
+    view.version += 1;
+    d.put(Descriptor::View(view))
 }
 
 pub(super) fn check_options(d: &DdlContext<'_>, view: &View) -> Result<()> {

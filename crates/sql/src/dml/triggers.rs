@@ -237,11 +237,10 @@ impl View {
             owner: self.owner,
             grants: self.grants.clone(),
             version: self.version,
-            columns: self
-                .columns
-                .iter()
-                .map(|(name, sql_type)| Column::new(name, sql_type.clone()))
-                .collect(),
+            columns: Vec::from_iter((0..self.columns.len()).map(|at| Column {
+                domain: None,
+                ..self.column(at)
+            })),
             triggers: self.triggers.clone(),
             rules: self.rules.clone(),
             ..Table::default()

@@ -46,10 +46,12 @@ mod truth;
 mod typed;
 mod unicode;
 pub(crate) mod xml;
+pub(crate) mod xpath;
 
 pub(crate) use enums::ENUM_RANGE;
 pub(crate) use json::to_jsonb;
 pub(crate) use packed::search::has_stop_words;
+pub(crate) use packed::search::rewrite::BY_QUERY as REWRITE_BY_QUERY;
 
 use crate::context::StatementContext;
 use datafusion::arrow::array::ArrayRef;
@@ -228,6 +230,7 @@ impl Registry {
         packed::register(&mut registry);
         unicode::register(&mut registry);
         xml::register(&mut registry);
+        xpath::register(&mut registry);
         partitions::register(&mut registry);
         streams::register(&mut registry);
         streams::register_differences(&mut registry);

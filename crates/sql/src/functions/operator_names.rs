@@ -1,8 +1,10 @@
 //! Operators under the names of their functions. Aggregates are defined by those, and drivers that take `?` for a parameter
 //! call them in the operators' place.
 
-use super::define::constant;
-use super::{Registry, ScalarFunction, operator_function};
+use super::comparison::Comparison;
+use super::define::{Definitions, constant};
+use super::{Registry, ScalarFunction, Volatility, operator_function};
+use types::Datum;
 
 const NAMES: &[(&str, &str)] = &[
     ("||", "textcat(text, text) text"),
@@ -53,8 +55,25 @@ const NAMES: &[(&str, &str)] = &[
     ("/", "numeric_div(numeric, numeric) numeric"),
 ];
 
+/// The six comparisons of each type, under what their names begin with.
+macro_rules! comparisons {
+    ($d:ident: $($start:literal $type:literal),*) => {$(
+        comparisons!($d, $start, $type: "eq" Eq, "ne" NotEq, "lt" Lt, "le" LtEq, "gt" Gt, "ge" GtEq);
+    )*};
+    ($d:ident, $start:literal, $type:literal: $($end:literal $comparison:ident),*) => {$(
+        $d.strict(concat!($start, $end, "(", $type, ", ", $type, ") bool"), |_, args| {
+            Ok(Datum::Bool(Comparison::$comparison.holds(args[0].compare(&args[1]))))
+        });
+    )*};
+}
+
 /// After all operators.
 pub(super) fn register(registry: &mut Registry) {
+    let mut d = Definitions::new(registry, Volatility::Immutable);
+    comparisons!(d: "bool" "bool", "bytea" "bytea", "float4" "float4", "float8" "float8", "int2" "int2", "int4" "int4");
+    comparisons!(d: "int8" "int8", "oid" "oid", "date_" "date", "interval_" "interval", "jsonb_" "jsonb", "numeric_" "numeric");
+    comparisons!(d: "time_" "time", "timestamp_" "timestamp", "timestamptz_" "timestamptz", "uuid_" "uuid");
+    comparisons!(d, "text", "text": "eq" Eq, "ne" NotEq, "_lt" Lt, "_le" LtEq, "_gt" Gt, "_ge" GtEq);
     for (symbol, signature) in NAMES {
         let named = constant(signature);
         let mut operators = registry.overloads(&operator_function(symbol)).iter();

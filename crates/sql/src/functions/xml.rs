@@ -101,6 +101,11 @@ fn element(context: &StatementContext, args: &[Datum]) -> Result<Datum> {
             &written(&pair[1], false, &format)?,
             &['"', '\t', '\n', '\r'],
         );
+        let in_ascii = |it: char| match it.is_ascii() {
+            true => it.to_string(),
+            false => format!("&#x{:X};", u32::from(it)),
+        };
+        let value: String = value.chars().map(in_ascii).collect();
         out.push_str(&format!(" {}=\"{value}\"", text(pair, 0)?));
     }
     if content.iter().all(Datum::is_null) {
@@ -211,7 +216,7 @@ fn written(value: &Datum, escapes: bool, format: &FormatContext) -> Result<Strin
 }
 
 /// With references for the signs of markup, and for `also`.
-fn escaped(text: &str, also: &[char]) -> String {
+pub(super) fn escaped(text: &str, also: &[char]) -> String {
     let mut out = String::with_capacity(text.len());
     for character in text.chars() {
         match character {

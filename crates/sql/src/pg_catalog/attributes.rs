@@ -134,13 +134,9 @@ pub fn pg_attribute(ctx: &StatementContext) -> Result<Vec<Row>> {
     }
     for view in ctx.catalog.plain_views(database) {
         for (at, (name, sql_type)) in view.columns.iter().enumerate() {
-            add(
-                view.oid,
-                at + 1,
-                name,
-                sql_type,
-                &declared_type(&view.column(at)),
-            )?;
+            let mut more = declared_type(&view.column(at));
+            more.push(("atthasdef", bool(view.defaults.contains_key(&at))));
+            add(view.oid, at + 1, name, sql_type, &more)?;
         }
     }
     for named in ctx.catalog.named_types(database) {
@@ -197,7 +193,15 @@ pub fn default_shown(ctx: &StatementContext, table: &Table, column: &Column) -> 
 
 pub fn pg_attrdef(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_attrdef")?;
-    for table in ctx.catalog.tables(database(ctx)) {
+    let views = ctx.catalog.plain_views(database(ctx));
+    let views = views.filter(|it| !it.defaults.is_empty());
+    let views = Vec::from_iter(views.map(|it| it.as_target()));
+    for table in ctx
+        .catalog
+        .tables(database(ctx))
+        .map(|it| &**it)
+        .chain(&views)
+    {
         for (position, column) in table.live_columns() {
             if let Some(shown) = default_shown(ctx, table, column) {
                 out.push(&[

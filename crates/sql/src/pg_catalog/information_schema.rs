@@ -253,7 +253,10 @@ pub fn columns(ctx: &StatementContext) -> Result<Vec<Row>> {
     for view in shown_views(ctx) {
         let schema = schema_name(&ctx.catalog, view.schema);
         for (at, (name, sql_type)) in view.columns.iter().enumerate() {
-            let more = Vec::from_iter(super::domains::column_facts(ctx, &view.column(at)));
+            let column = view.column(at);
+            let mut more = Vec::from_iter(super::domains::column_facts(ctx, &column));
+            let default = super::attributes::default_shown(ctx, &Default::default(), &column);
+            more.push(("column_default", optional_text(default.as_deref())));
             add(&schema, &view.name, at + 1, name, sql_type, more)?;
         }
     }

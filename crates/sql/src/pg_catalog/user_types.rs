@@ -130,19 +130,22 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
             }
         }
     }
-    for table in ctx.catalog.tables(database(ctx)) {
-        for held in table
-            .live_columns()
-            .filter_map(|(_, it)| relation_of_rows(&it.sql_type))
-        {
-            out.push(&[
-                ("classid", oid(PG_CLASS)),
-                ("objid", oid(table.oid)),
-                ("refclassid", oid(PG_CLASS)),
-                ("refobjid", oid(held)),
-                ("deptype", character('n')),
-            ])?;
-        }
+    let columns = ctx.catalog.tables(database(ctx)).flat_map(|table| {
+        let columns = table.live_columns();
+        columns.filter_map(|(_, it)| Some((PG_CLASS, table.oid, relation_of_rows(&it.sql_type)?)))
+    });
+    let parts = ctx.catalog.named_types(database(ctx)).flat_map(|named| {
+        let parts = named.parts();
+        parts.filter_map(|it| Some((PG_TYPE, named.oid, relation_of_rows(&it.sql_type)?)))
+    });
+    for (class, object, held) in columns.chain(parts) {
+        out.push(&[
+            ("classid", oid(class)),
+            ("objid", oid(object)),
+            ("refclassid", oid(PG_CLASS)),
+            ("refobjid", oid(held)),
+            ("deptype", character('n')),
+        ])?;
     }
     Ok(())
 }

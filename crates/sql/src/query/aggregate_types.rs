@@ -151,6 +151,7 @@ pub(crate) fn resolve(name: &str, types: &[SqlType], distinct: bool) -> Result<R
             _ => return Err(missing()),
         },
         ("avg", [T::Float4 | T::Float8]) => float(df::average::avg_udaf(), 1),
+        ("min" | "max", [ty]) if !ty.is_orderable() => return Err(missing()),
         ("min", [ty]) if has_extremes(ty) => same(df::min_max::min_udaf(), &text_if_unknown(ty)),
         ("max", [ty]) if has_extremes(ty) => same(df::min_max::max_udaf(), &text_if_unknown(ty)),
         ("bool_and" | "every", [T::Bool]) => same(df::bool_and_or::bool_and_udaf(), &T::Bool),

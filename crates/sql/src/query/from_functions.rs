@@ -202,6 +202,9 @@ impl Binder<'_> {
                 _ => (vec![(None, self.json_form(None, &form, site)?)], false),
             });
         }
+        if let Some(table) = syntax::xml_table::XmlTable::of(function, arguments) {
+            return Ok((vec![(None, self.xml_table(&table, site)?)], true));
+        }
         if let Some(found) = self.routine_in_from(function, arguments, alias, site)? {
             return Ok(found);
         }

@@ -4,7 +4,7 @@ use types::{Error, SqlType};
 
 /// A feature, and the functions with which its use begins.
 const FUNCTIONS: &[(&str, &str)] = &[
-    ("full-text search", "ts_rewrite ts_stat ts_debug ts_parse"),
+    ("full-text search", "ts_stat ts_debug ts_parse"),
     (
         "a snapshot of transaction ids",
         "pg_current_snapshot pg_snapshot_xmin pg_snapshot_xmax pg_snapshot_xip pg_visible_in_snapshot txid_current_snapshot \
@@ -17,7 +17,7 @@ const FUNCTIONS: &[(&str, &str)] = &[
     ("a file on the server", "lo_import lo_export"),
     (
         "XML",
-        "xmlexists xmlvalidate xpath xpath_exists cursor_to_xml cursor_to_xmlschema database_to_xml \
+        "xmlvalidate cursor_to_xml cursor_to_xmlschema database_to_xml \
          database_to_xmlschema database_to_xml_and_xmlschema query_to_xml query_to_xmlschema query_to_xml_and_xmlschema \
          schema_to_xml schema_to_xmlschema schema_to_xml_and_xmlschema table_to_xml table_to_xmlschema table_to_xml_and_xmlschema",
     ),

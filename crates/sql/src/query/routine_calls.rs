@@ -135,7 +135,15 @@ impl Binder<'_> {
         call: &ast::Function,
         site: &Site<'_>,
     ) -> Result<Option<Typed>> {
-        let Some(mut resolved) = self.resolve_routine(&call.name, arguments_of(call), site)? else {
+        let list = arguments_of(call);
+        let has_star = matches!(
+            list,
+            [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Wildcard)]
+        );
+        let resolved = self.resolve_routine(&call.name, if has_star { &[] } else { list }, site)?;
+        let Some(mut resolved) =
+            resolved.filter(|it| !has_star || it.callee.routine.aggregate.is_some())
+        else {
             return Ok(None);
         };
         let (routine, element) = (
@@ -144,6 +152,12 @@ impl Binder<'_> {
         );
         let has_clauses = matches!(&call.args, ast::FunctionArguments::List(list) if !list.clauses.is_empty() || list.duplicate_treatment.is_some());
         if let Some(aggregate) = &routine.aggregate {
+            if list.is_empty() {
+                let name = &routine.name;
+                let message =
+                    format!("{name}(*) must be used to call a parameterless aggregate function");
+                return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
             let state = self
                 .planner
                 .catalog
@@ -234,7 +248,11 @@ impl Binder<'_> {
         resolved: &mut Resolved,
         site: &Site<'_>,
     ) -> Result<()> {
-        let arguments: Vec<String> = arguments_of(call).iter().map(ToString::to_string).collect();
+        let mut arguments = Vec::from_iter(arguments_of(call).iter().map(ToString::to_string));
+        if resolved.callee.types.is_empty() {
+            // Its rows are only counted.
+            (arguments, resolved.callee.types) = (vec!["true".into()], vec![SqlType::Bool]);
+        }
         let mut collecting = call.clone();
         collecting.name = vec![ast::Ident::new("pg_catalog"), ast::Ident::new("array_agg")].into();
         if let ast::FunctionArguments::List(list) = &mut collecting.args {

@@ -45,12 +45,10 @@ impl Binder<'_> {
             return Ok(None);
         };
         let within = schema.last().map(String::as_str);
+        let others = crate::ddl::events::ROUTINES.iter();
+        let others = others.chain([&*crate::functions::REWRITE_BY_QUERY]);
         let built_in = crate::large_objects::routines::named(name)
-            .chain(
-                crate::ddl::events::ROUTINES
-                    .iter()
-                    .filter(|it| it.name == *name),
-            )
+            .chain(others.filter(|it| it.name == *name))
             .filter(|_| matches!(within, None | Some("pg_catalog")));
         let mut routines: Vec<_> = built_in.cloned().collect();
         if within == Some("phantom") {

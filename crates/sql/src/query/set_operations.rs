@@ -19,7 +19,7 @@ use datafusion::logical_expr::{
 };
 use sqlparser::ast;
 use std::sync::Arc;
-use types::{Error, Result, SqlState};
+use types::{Error, Result, SqlState, SqlType};
 
 impl Binder<'_> {
     pub fn set_expr(&mut self, body: &ast::SetExpr, parent: Option<&Scope<'_>>) -> Result<Bound> {
@@ -82,6 +82,19 @@ impl Binder<'_> {
             {
                 return Err(self.mismatch("implicit", [a.oid, b.oid]));
             }
+        }
+        let has_no_equality =
+            |it: &&SqlType| **it == SqlType::Json || types::packed::xml::XML.is(it);
+        if let Some(ty) = common
+            .iter()
+            .find(has_no_equality)
+            .filter(|_| !all || word != "UNION")
+        {
+            let message = format!(
+                "could not identify an equality operator for type {}",
+                ty.bare_name()
+            );
+            return Err(Error::new(SqlState::UNDEFINED_FUNCTION, message));
         }
         let left = self.coerce_columns(left, &common)?;
         let right = self.coerce_columns(right, &common)?;

@@ -6,10 +6,13 @@ use super::literals::text_literal;
 use super::overload::undefined_function;
 use super::scope::Typed;
 use crate::functions::xml::{self, name_for};
+use crate::functions::xpath;
 use sqlparser::ast;
 use syntax::xml::{Named, XmlForm};
+use syntax::xml_table::XmlTable;
 use types::packed::xml::XML;
-use types::{Datum, Error, Result, SqlState, SqlType};
+use types::row::MAX_COLUMNS;
+use types::{CompositeType, Datum, Error, Result, SqlState, SqlType};
 
 impl Binder<'_> {
     pub(super) fn xml_form(&mut self, form: XmlForm<'_>, site: &Site<'_>) -> Result<Typed> {
@@ -19,6 +22,13 @@ impl Binder<'_> {
                     .into_iter()
                     .map(|it| self.operand(it, &XML.sql_type(), "XMLCONCAT", site));
                 (xml::CONCAT, parts.collect::<Result<_>>()?)
+            }
+            XmlForm::Exists { path, document } => {
+                let arguments = vec![
+                    self.operand(path, &SqlType::Text, "XMLEXISTS", site)?,
+                    self.operand(document, &XML.sql_type(), "XMLEXISTS", site)?,
+                ];
+                return self.call(xpath::EXISTS, arguments);
             }
             XmlForm::Forest(members) => (xml::FOREST, self.with_names(members, site)?),
             XmlForm::Element {
@@ -73,6 +83,61 @@ impl Binder<'_> {
             } => return self.serialized(value, is_document, &to, site),
         };
         self.internal_call(function, arguments, XML.sql_type())
+    }
+
+    /// Its rows, as an array of records.
+    pub(super) fn xml_table(&mut self, table: &XmlTable<'_>, site: &Site<'_>) -> Result<Typed> {
+        const FORM: &str = "XMLTABLE";
+        check_names(table)?;
+        let constant = |value: Datum, ty: SqlType| -> Result<Typed> {
+            Ok(Typed::new(literal(&value, &ty)?, ty))
+        };
+        let mut arguments = vec![
+            self.operand(table.document, &XML.sql_type(), FORM, site)?,
+            self.operand(table.rows, &SqlType::Text, FORM, site)?,
+            constant(Datum::Int4(table.namespaces.len() as i32), SqlType::Int4)?,
+        ];
+        for (prefix, uri) in &table.namespaces {
+            arguments.extend([
+                text_literal(prefix),
+                self.operand(uri, &SqlType::Text, FORM, site)?,
+            ]);
+        }
+        let mut fields = Vec::new();
+        for column in &table.columns {
+            let (flags, ty) = match &column.data_type {
+                None => (xpath::ORDINALITY, SqlType::Int4),
+                Some(named) if self.planner.domain(named)?.is_some() => {
+                    return Err(Error::unsupported(
+                        "a domain as the type of a column of XMLTABLE",
+                    ));
+                }
+                Some(named) => (
+                    xpath::NOT_NULL * i32::from(column.not_null),
+                    self.planner.sql_type(named)?,
+                ),
+            };
+            arguments.push(constant(Datum::Int4(flags), SqlType::Int4)?);
+            arguments.push(match column.path {
+                Some(path) => self.operand(path, &SqlType::Text, FORM, site)?,
+                None => text_literal(&column.name),
+            });
+            let default = match column.default {
+                Some(value) => self.operand(value, &ty, FORM, site)?,
+                None => constant(Datum::Null, ty.clone())?,
+            };
+            // It would be computed once for all rows.
+            if default.expr.is_volatile() {
+                return Err(Error::unsupported("a volatile DEFAULT in XMLTABLE"));
+            }
+            arguments.push(default);
+            fields.push((column.name.clone(), ty));
+        }
+        let nulls = vec![Datum::Null; fields.len()];
+        let row = CompositeType::anonymous(fields);
+        let (template, row) = (row.record(nulls), SqlType::Composite(row));
+        arguments.insert(0, constant(template, row.clone())?);
+        self.internal_call(xpath::TABLE, arguments, SqlType::array_of(row))
     }
 
     /// `value IS [NOT] DOCUMENT`
@@ -176,5 +241,30 @@ impl Binder<'_> {
             return Err(Error::new(SqlState::DATATYPE_MISMATCH, message));
         }
         self.coerce(value, to, false)
+    }
+}
+
+fn check_names(table: &XmlTable<'_>) -> Result<()> {
+    if table.columns.len() > MAX_COLUMNS {
+        let message = format!("functions in FROM can return at most {MAX_COLUMNS} columns");
+        return Err(Error::new(SqlState::TOO_MANY_COLUMNS, message));
+    }
+    if table
+        .columns
+        .iter()
+        .filter(|it| it.data_type.is_none())
+        .count()
+        > 1
+    {
+        return Err(Error::syntax("only one FOR ORDINALITY column is allowed"));
+    }
+    let columns = table.columns.iter().map(|it| ("column", &it.name));
+    let prefixes = table.namespaces.iter().map(|(it, _)| ("namespace", it));
+    let mut seen = std::collections::BTreeSet::new();
+    match columns.chain(prefixes).find(|it| !seen.insert(*it)) {
+        Some((what, name)) => Err(Error::syntax(format!(
+            "{what} name \"{name}\" is not unique"
+        ))),
+        None => Ok(()),
     }
 }

@@ -173,9 +173,6 @@ impl Parser<'_> {
 
     fn create_routine(&mut self, kind: RoutineKind, or_replace: bool) -> Result<CreateRoutine> {
         let name = self.function_name_to_find()?;
-        if kind == RoutineKind::Aggregate && self.is(1, Symbol::Star) {
-            return Err(Error::unsupported("an aggregate without arguments"));
-        }
         // In the old form the one argument is among the options.
         let is_old_form = kind == RoutineKind::Aggregate && self.is(2, Symbol::Equal);
         let mut create = CreateRoutine {
@@ -184,7 +181,7 @@ impl Parser<'_> {
             name,
             parameters: match is_old_form {
                 true => Vec::new(),
-                false => self.parameters()?,
+                false => self.parameters_of(Some(kind))?,
             },
             returns: None,
             returns_set: false,
@@ -383,7 +380,7 @@ impl Parser<'_> {
         let name = self.function_name_to_find()?;
         let parameters = self
             .at(Symbol::LeftParen)
-            .then(|| self.parameters())
+            .then(|| self.parameters_of(kind))
             .transpose()?;
         Ok(RoutineName {
             kind,
@@ -399,6 +396,15 @@ impl Parser<'_> {
         }
         let first = self.label()?;
         self.rest_of_name(first)
+    }
+
+    /// An aggregate without any has `(*)`.
+    fn parameters_of(&mut self, kind: Option<RoutineKind>) -> Result<Vec<Parameter>> {
+        if kind != Some(RoutineKind::Aggregate) || !self.is(1, Symbol::Star) {
+            return self.parameters();
+        }
+        self.in_parens(|p| p.expect(Symbol::Star))
+            .map(|_| Vec::new())
     }
 
     /// `(IN a int, b text DEFAULT 'x', VARIADIC c int[])`

@@ -49,11 +49,12 @@ impl Parser<'_> {
             K::Normalize => self.normalize()?,
             K::Xmlconcat
             | K::Xmlelement
+            | K::Xmlexists
             | K::Xmlforest
             | K::Xmlparse
             | K::Xmlpi
             | K::Xmlserialize => self.xml_form(keyword)?,
-            K::Treat | K::Xmlexists | K::Xmlroot => {
+            K::Treat | K::Xmlroot => {
                 let name = self.token_text(self.peek()).to_ascii_uppercase();
                 return Err(Error::unsupported(name));
             }

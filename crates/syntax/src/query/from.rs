@@ -191,7 +191,8 @@ impl Parser<'_> {
                 return self.rows_from(lateral);
             }
             TokenKind::Keyword(K::Xmltable) if self.is(1, Symbol::LeftParen) => {
-                return Err(Error::unsupported("XMLTABLE"));
+                let (name, args) = self.xml_table()?;
+                return self.table_function(lateral, name, args);
             }
             TokenKind::Keyword(K::Only) if !lateral => {
                 let name = self.relation()?;

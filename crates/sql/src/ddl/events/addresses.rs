@@ -98,6 +98,16 @@ impl Address {
         }
     }
 
+    /// That of the default of this column.
+    fn of_default(&self, position: usize) -> Address {
+        Address {
+            key: (PG_ATTRDEF, default_oid(self.oid(), position), 0),
+            kind: "default value",
+            identity: format!("for {}", self.identity),
+            ..self.clone()
+        }
+    }
+
     fn commented(self, comment: Option<&String>) -> Address {
         let comment = comment.cloned();
         Address { comment, ..self }
@@ -137,6 +147,9 @@ pub(super) fn addresses(catalog: &Catalog, oid: ObjectId) -> Vec<Address> {
                         .commented(view.column_comments.get(&at)),
                 );
             }
+            for (at, column) in view.columns_with_defaults() {
+                all.push(own.column(at, &column.name).of_default(at));
+            }
             all.extend(reactions(&own, &view.triggers, &view.rules));
             all
         }
@@ -175,12 +188,7 @@ fn of_table(catalog: &Catalog, table: &Table, own: Address) -> Vec<Address> {
     for (at, column) in table.shown_columns() {
         let shown = own.column(at, &column.name);
         if column.identity.is_none() && (column.default.is_some() || column.generated.is_some()) {
-            all.push(Address {
-                key: (PG_ATTRDEF, default_oid(table.oid, at), 0),
-                kind: "default value",
-                identity: format!("for {}", shown.identity),
-                ..shown.clone()
-            });
+            all.push(shown.of_default(at));
         }
         all.push(shown.commented(column.comment.as_ref()));
     }

@@ -38,14 +38,13 @@ pub(super) fn complete(
     }
     let state = state.ok_or_else(|| invalid("aggregate stype must be specified"))?;
     let transition = transition.ok_or_else(|| invalid("aggregate sfunc must be specified"))?;
-    if routine.parameters.is_empty()
-        || routine
-            .parameters
-            .iter()
-            .any(|it| it.mode != types::routine::Mode::In)
+    if routine
+        .parameters
+        .iter()
+        .any(|it| it.mode != types::routine::Mode::In)
     {
         return Err(Error::unsupported(
-            "an aggregate without plain input parameters",
+            "an aggregate with VARIADIC or output parameters",
         ));
     }
     let transition = part(
@@ -60,6 +59,11 @@ pub(super) fn complete(
                 "return type of transition function is not {}",
                 d.catalog.declared_name(&[], state)
             ),
+        ));
+    }
+    if transition.strict && initial.is_none() && routine.parameters.is_empty() {
+        return Err(invalid(
+            "must not omit initial value when transition function is strict and transition type is not compatible with input type",
         ));
     }
     let finish = finish.map(|name| part(d, name, &[state])).transpose()?;

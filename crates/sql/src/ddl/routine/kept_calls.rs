@@ -181,6 +181,7 @@ pub(in crate::ddl) fn expressions(descriptor: &mut Descriptor) -> Vec<&mut Strin
             .triggers
             .iter_mut()
             .flat_map(|it| &mut it.when)
+            .chain(view.defaults.values_mut())
             .collect(),
         Descriptor::Type(named) => named
             .domain

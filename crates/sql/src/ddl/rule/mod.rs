@@ -252,6 +252,7 @@ async fn define_view(d: &mut DdlContext<'_>, table: Table, query: &ast::Query) -
                 .map(|it| (it.name.clone(), it.sql_type.clone()))
                 .collect(),
             domains: Default::default(),
+            defaults: Default::default(),
             query: "SELECT".into(),
             depends_on: Vec::new(),
             grouped_by_keys: Vec::new(),

@@ -25,6 +25,8 @@ pub(super) struct Flat {
     only: bool,
     /// The columns of the outermost view, as expressions over [`BASE`].
     pub columns: Vec<(String, Expr)>,
+    /// Those that the views have for columns of the table, by the names of these.
+    pub defaults: std::collections::BTreeMap<String, Expr>,
     /// From the innermost view on.
     pub levels: Vec<Level>,
 }
@@ -252,10 +254,16 @@ impl Flat {
             columns: columns.collect(),
             table,
             only: views.last().is_some_and(|(_, simple)| simple.only),
+            defaults: Default::default(),
             levels: Vec::new(),
         };
         for (view, simple) in views.into_iter().rev() {
-            flat.add(planner, view, simple, event)?;
+            flat.add(planner, Arc::clone(&view), simple, event)?;
+            for (position, text) in &view.defaults {
+                if let Some(name) = plain_column(&flat.columns[*position].1) {
+                    flat.defaults.insert(fold(name), syntax::expression(text)?);
+                }
+            }
         }
         Ok(flat)
     }

@@ -8,6 +8,7 @@
 //! the view, and goes by a name that the statement cannot have used, so that nothing which the view hides comes into reach.
 
 pub(super) mod columns;
+mod defaults;
 mod flat;
 
 use super::DmlPlan;
@@ -215,19 +216,28 @@ impl Through<'_> {
                 ast::AssignmentTarget::ColumnName(name) => std::slice::from_mut(name),
                 ast::AssignmentTarget::Tuple(names) => names,
             };
+            let defaults = Vec::from_iter(names.iter().map(|it| self.default_of(it)));
             self.columns(names, Privileges::UPDATE)?;
             super::change::each_value(assignment, |value| self.expression(value, from))?;
-            // The default is the view's, which has none.
             let values = match &mut assignment.value {
                 Expr::Tuple(values) => &mut values[..],
                 one => std::slice::from_mut(one),
             };
-            values
-                .iter_mut()
-                .filter(|value| super::is_default(value))
-                .for_each(|value| *value = Expr::value(ast::Value::Null));
+            for (value, default) in values.iter_mut().zip(defaults) {
+                if super::is_default(value) {
+                    *value = syntax::expression(default)?;
+                }
+            }
         }
         Ok(())
+    }
+
+    /// What DEFAULT means in an assignment: the view's, also where only the table has one.
+    fn default_of(&self, column: &ast::ObjectName) -> &str {
+        let name = object_name(column).into_iter().next();
+        let mut all = self.view.defaults.iter();
+        let found = all.find(|(at, _)| Some(&self.view.columns[**at].0) == name.as_ref());
+        found.map_or("NULL", |(_, text)| text)
     }
 
     fn search(&self, condition: &mut Option<Expr>, from: &[ast::TableWithJoins]) -> Result<()> {
@@ -345,6 +355,9 @@ impl Through<'_> {
             insert.columns.splice(0..0, names);
         }
         self.columns(&mut insert.columns, Privileges::INSERT)?;
+        if !self.flat.defaults.is_empty() {
+            defaults::fill_in(insert, &self.flat.defaults)?;
+        }
         if let Some(ast::OnInsert::OnConflict(on)) = &mut insert.on {
             self.on_conflict(on)?;
         }

@@ -287,6 +287,7 @@ fn fold_of(name: &str, ty: &SqlType) -> Option<(FoldKind, SqlType)> {
             T::Interval(_) => Some((FoldKind::IntervalSum, T::Interval(None))),
             _ => None,
         },
+        "min" | "max" if !ty.is_orderable() => None,
         // DataFusion orders floats well.
         "min" | "max" if has_own_equality(ty) && !ty.is_float() && *ty != T::Jsonb => {
             let kind = if name == "min" {

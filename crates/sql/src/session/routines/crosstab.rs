@@ -23,6 +23,10 @@ impl Frame<'_> {
             _ => Some(self.categories(&format).await?),
         };
         let mut source = self.query_of(0).await?;
+        if categories.as_ref().is_some_and(Categories::is_empty) && source.take(1).await?.is_empty()
+        {
+            return Ok(());
+        }
         let given = source.planned.row_type.clone();
         // The name and the extra columns, before the category and the value.
         let leading = leading_columns(&given, &wanted, categories.as_ref())?;

@@ -321,8 +321,10 @@ impl<'c> Machine<'c> {
             (self.values.iter_mut().skip(1).zip(arguments)).for_each(|(own, it)| *own = it);
             return;
         }
+        // An aggregate gets its rows, also if it has no parameter.
         let places = (0..).filter(|at| {
-            routine.language != Language::Plpgsql || routine.parameters[*at].mode.is_input()
+            routine.language != Language::Plpgsql
+                || (routine.parameters.get(*at)).is_none_or(|it| it.mode.is_input())
         });
         for (argument, at) in arguments.zip(places) {
             self.values[at] = argument;

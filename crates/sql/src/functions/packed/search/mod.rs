@@ -17,6 +17,7 @@ mod languages;
 mod matching;
 mod queries;
 mod rank;
+pub(in crate::functions) mod rewrite;
 pub(in crate::functions) mod words;
 
 pub(in crate::functions) use config::Config;
@@ -287,6 +288,14 @@ fn operators(d: &mut Definitions<'_>) {
         typed!(|a: TsQuery, b: TsQuery, distance: i32| a.join(phrase(distance)?, b)?),
     );
     d.strict("op !!u(tsquery) tsquery", typed!(|a: TsQuery| a.negated()?));
+    d.strict(
+        "ts_rewrite(tsquery, tsquery, tsquery) tsquery",
+        typed!(|a: TsQuery, b: TsQuery, c: TsQuery| rewrite::rewritten(a, b, c)?),
+    );
+    d.strict(
+        "tsquery sorted(tsquery) tsquery",
+        typed!(|a: TsQuery| rewrite::sorted(&a)?),
+    );
     d.strict(
         "numnode(tsquery) int4",
         typed!(|a: TsQuery| a.nodes().len() as i32),
