@@ -1,6 +1,7 @@
 //! A definition that comes to need an object, beside one that drops or changes it. Whichever comes second waits, and then
 //! does what it would have done after the other.
 
+use super::stories::wait_for_waiters;
 use super::{Client, World};
 
 const OBJECTS: &str = "CREATE SCHEMA here; SET search_path = here;
@@ -72,22 +73,21 @@ const PAIRS: &[(&str, &str, &str)] = &[
     (ATOMIC, "DROP FUNCTION f", "42883"),
 ];
 
-/// Two sessions at two gateways, and one that looks at the second.
-struct Stage {
+/// Two sessions at two gateways.
+struct Stage<'w> {
+    world: &'w World,
     first: Client,
     second: Client,
-    observer: Client,
 }
 
-impl Stage {
-    async fn new(world: &World) -> Stage {
+impl<'w> Stage<'w> {
+    async fn new(world: &'w World) -> Stage<'w> {
         let (first, mut second) = world.clients().await;
         second.ok("SET search_path = here").await;
-        let observer = world.client(1).await;
         Stage {
+            world,
             first,
             second,
-            observer,
         }
     }
 
@@ -100,15 +100,9 @@ impl Stage {
         self.second.ok("BEGIN").await;
         let result = {
             let mut running = std::pin::pin!(self.second.run(second));
-            let waits = async {
-                let waiting = "SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock'";
-                while self.observer.ok(waiting).await.is_empty() {
-                    tokio::task::yield_now().await;
-                }
-            };
             tokio::select! {
                 result = &mut running => panic!("{second} did not wait for {first}: {result:?}"),
-                () = waits => {}
+                () = wait_for_waiters(self.world, 1) => {}
             }
             self.first.ok("COMMIT").await;
             running.await
