@@ -153,10 +153,13 @@ impl Frame<'_> {
                 .rev()
                 .skip(1)
                 .map(|(code, place)| code.describe(*place));
-            std::iter::once(self.code.describe(place))
-                .chain(callers)
-                .collect::<Vec<_>>()
-                .join("\n")
+            let mut lines =
+                Vec::from_iter(std::iter::once(self.code.describe(place)).chain(callers));
+            // Event triggers find out by it what they fire for.
+            if let Some((depth, line)) = self.session.routines.events.context() {
+                lines.insert(lines.len().saturating_sub(depth), line);
+            }
+            lines.join("\n")
         };
         Ok(match (item, self.caught.clone()) {
             (Item::CallStack, _) => stack_from(self.place),

@@ -22,7 +22,15 @@ pub(in crate::session) enum Events {
     /// It runs, and has done this so far.
     Recording(Option<Change>),
     /// With the place of a rewrite among the effects.
-    Firing(DdlEvent, Arc<Effects>, usize),
+    Firing(DdlEvent, Arc<Definition>, usize),
+}
+
+/// One whose triggers fire.
+pub(in crate::session) struct Definition {
+    text: Arc<str>,
+    /// The calls of routines that it runs within.
+    depth: usize,
+    effects: Effects,
 }
 
 /// What the session had before a definition.
@@ -34,6 +42,16 @@ struct Within<'s> {
 impl Events {
     pub fn is_recording(&self) -> bool {
         matches!(self, Events::Recording(_))
+    }
+
+    /// The definition whose trigger runs, if a routine has given it: how many calls it is within, and its line of a context.
+    pub fn context(&self) -> Option<(usize, String)> {
+        match self {
+            Events::Firing(_, it, _) if it.depth > 0 => {
+                Some((it.depth, format!("SQL statement \"{}\"", it.text)))
+            }
+            _ => None,
+        }
     }
 
     /// A step of the definition is done.
@@ -78,15 +96,23 @@ impl Session {
             outer,
         };
         let (session, tag) = (&mut *within.session, subject.tag.as_str());
+        let depth = session.routines.stack.len();
+        let with = |effects| {
+            Arc::new(Definition {
+                text: Arc::clone(&prepared.text),
+                depth,
+                effects,
+            })
+        };
         // Large tables are left to jobs as they are without triggers.
         let is_alone = session.is_alone;
         session
-            .fire(DdlEvent::Start, tag, &Arc::default(), 0)
+            .fire(DdlEvent::Start, tag, &with(Effects::default()), 0)
             .await?;
         session.is_alone = is_alone;
         session.routines.events = Events::Recording(None);
         let response = session.run_from_syntax(prepared, params).await?;
-        let effects = Arc::new(match std::mem::take(&mut session.routines.events) {
+        let done = with(match std::mem::take(&mut session.routines.events) {
             Events::Recording(Some(change)) => {
                 let path = &session.expr_settings.search_path;
                 Effects::of(&subject, &change, session.database_oid, path)
@@ -94,15 +120,13 @@ impl Session {
             _ => Effects::default(),
         });
         let jobs = std::mem::take(&mut session.jobs);
-        for place in 0..effects.rewritten.len() {
-            session
-                .fire(DdlEvent::Rewrite, tag, &effects, place)
-                .await?;
+        for place in 0..done.effects.rewritten.len() {
+            session.fire(DdlEvent::Rewrite, tag, &done, place).await?;
         }
-        if !effects.dropped.is_empty() {
-            session.fire(DdlEvent::Drop, tag, &effects, 0).await?;
+        if !done.effects.dropped.is_empty() {
+            session.fire(DdlEvent::Drop, tag, &done, 0).await?;
         }
-        session.fire(DdlEvent::End, tag, &effects, 0).await?;
+        session.fire(DdlEvent::End, tag, &done, 0).await?;
         session.jobs = jobs;
         Ok(response)
     }
@@ -111,11 +135,11 @@ impl Session {
         &mut self,
         event: DdlEvent,
         tag: &str,
-        effects: &Arc<Effects>,
+        definition: &Arc<Definition>,
         place: usize,
     ) -> Result<()> {
         let (catalog, is_replica) = (self.catalog(), self.context_without_rows().is_replica());
-        self.routines.events = Events::Firing(event, Arc::clone(effects), place);
+        self.routines.events = Events::Firing(event, Arc::clone(definition), place);
         for (_, trigger) in catalog.event_triggers(self.database_oid) {
             if !trigger.is_for(event, tag, is_replica) {
                 continue;
@@ -137,16 +161,16 @@ impl Session {
         let (name, values) = (callee.routine.name.as_str(), &[]);
         let arguments = Arguments { callee, values };
         let place = match (name, &self.routines.events) {
-            (COMMANDS, Events::Firing(_, effects, _)) => {
-                return arguments.set_of(effects.commands.clone());
+            (COMMANDS, Events::Firing(_, it, _)) => {
+                return arguments.set_of(it.effects.commands.clone());
             }
             (COMMANDS, _) => "an",
-            (DROPPED, Events::Firing(DdlEvent::Drop, effects, _)) => {
-                return arguments.set_of(effects.dropped.clone());
+            (DROPPED, Events::Firing(DdlEvent::Drop, it, _)) => {
+                return arguments.set_of(it.effects.dropped.clone());
             }
             (DROPPED, _) => "a sql_drop",
-            (_, Events::Firing(DdlEvent::Rewrite, effects, place)) => {
-                let (table, reason) = effects.rewritten[*place];
+            (_, Events::Firing(DdlEvent::Rewrite, it, place)) => {
+                let (table, reason) = it.effects.rewritten[*place];
                 return Ok(match name {
                     REWRITTEN => Datum::Oid(table),
                     _ => Datum::Int4(reason),
