@@ -8,6 +8,7 @@
     reason = "this crate owns the real clocks, sockets, threads and tasks"
 )]
 
+pub mod allocator;
 mod backup_locations;
 pub mod cert;
 pub mod cli;

@@ -1,12 +1,13 @@
 //! The `phantomdb` program.
 
 use clap::Parser;
+use server::allocator::Allocator;
 use server::cli::{Cli, Command};
 use server::config::Config;
 use std::process::ExitCode;
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> ExitCode {
     server::memory::prefer_small_pages();
