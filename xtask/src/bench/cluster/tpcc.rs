@@ -14,7 +14,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use crate::bench::pgbench::At;
 use crate::bench::result::Sample;
 use crate::cluster::{Cluster, spread};
-use crate::peer::{Session, connect, describe};
+use crate::peer::{Session, connect, describe, sqlstate};
 use terminal::{Counts, Terminal};
 
 const TABLES: &str = include_str!("tpcc/tables.sql");
@@ -54,18 +54,17 @@ pub async fn prepare(dsn: &str, warehouses: i32, told: impl Fn(i32)) -> Result<(
 /// from the items, which are only read.
 pub async fn split(dsn: &str, warehouses: i32) -> Result<()> {
     let session = connect(dsn).await?;
-    for table in LARGE {
-        for first in BTreeSet::from([1, 1 + warehouses / 3, 1 + 2 * warehouses / 3]) {
-            let split = format!("SELECT phantom.split_shard('{table}', {first})");
-            run_all(&session, &split).await?;
+    let firsts = BTreeSet::from([1, 1 + warehouses / 3, 1 + 2 * warehouses / 3]);
+    let large = LARGE
+        .iter()
+        .flat_map(|it| firsts.iter().map(move |at| (*it, *at)));
+    for (table, first) in large.chain([("warehouse", 1), ("item", 1)]) {
+        let split = format!("SELECT phantom.split_shard('{table}', {first})");
+        match session.batch_execute(&split).await {
+            // The cluster has split there by itself, for the load of filling the tables.
+            Err(error) if sqlstate(&error) == Some("42710") => {}
+            done => done.map_err(|error| anyhow!("{}: {split}", describe(&error)))?,
         }
-    }
-    for table in ["warehouse", "item"] {
-        run_all(
-            &session,
-            &format!("SELECT phantom.split_shard('{table}', 1)"),
-        )
-        .await?;
     }
     spread::wait_for_leases(dsn).await
 }
