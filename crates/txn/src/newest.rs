@@ -21,6 +21,9 @@ pub(crate) fn newest(
             };
             MaybeReady::ready(judge(found, at, fixed_snapshot))
         }
+        MaybeReady::Ready(Some(Ok(None))) if at == Timestamp::MAX => {
+            MaybeReady::ready(Ok(LockedRow::Unchanged(None)))
+        }
         // Never there, or deleted: when?
         MaybeReady::Ready(Some(Ok(None))) => shards
             .newest_version(key)

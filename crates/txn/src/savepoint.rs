@@ -30,6 +30,8 @@ struct Savepoint {
     /// Length of the undo log, and of the caller's lock log, when it was set.
     undo: usize,
     locks: usize,
+    /// Locks that are taken after it need not be released by a rollback to it.
+    may_keep_locks: bool,
 }
 
 /// What was buffered for a key before: nothing, or a value, or a deletion.
@@ -126,8 +128,9 @@ impl WriteBuffer {
         Ok((freed, taken))
     }
 
-    pub(crate) fn has_savepoints(&self) -> bool {
-        !self.savepoints.is_empty()
+    /// Whether a rollback to a savepoint would have to release the locks that are taken now.
+    pub(crate) fn must_release_locks(&self) -> bool {
+        self.savepoints.iter().any(|it| !it.may_keep_locks)
     }
 
     /// The last savepoint, if it was set in the present period.
@@ -141,7 +144,7 @@ impl WriteBuffer {
         self.savepoint_now().is_some_and(|last| !last.is_at_start)
     }
 
-    pub(crate) fn savepoint(&mut self, locks: usize) -> SavepointId {
+    pub(crate) fn savepoint(&mut self, locks: usize, may_keep_locks: bool) -> SavepointId {
         let id = SavepointId(self.next_savepoint);
         self.next_savepoint += 1;
         self.savepoints.push(Savepoint {
@@ -150,6 +153,7 @@ impl WriteBuffer {
             is_at_start: self.now.writes.memory.is_empty(),
             undo: self.now.undo.len(),
             locks,
+            may_keep_locks,
         });
         id
     }
@@ -338,7 +342,7 @@ mod tests {
                 let chosen = usize::from(n).checked_rem(savepoints.len());
                 match (kind, chosen) {
                     (0 | 1, _) if buffer.bytes() > 0 => charged -= buffer.spill(&scratch).unwrap().0,
-                    (2..=4, _) => savepoints.push((buffer.savepoint(0), model.clone())),
+                    (2..=4, _) => savepoints.push((buffer.savepoint(0, false), model.clone())),
                     (5, Some(at)) => {
                         charged -= buffer.release(savepoints[at].0).unwrap();
                         savepoints.truncate(at);

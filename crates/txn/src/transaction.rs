@@ -21,7 +21,7 @@
 //! # Many new rows
 //! A bulk load locks and buffers a batch at a time ([`Transaction::lock_fresh`],
 //! [`Transaction::put_fresh`]): the same locks, without a note for each. They are held until the end of
-//! the transaction, so there are no batches while a savepoint is set.
+//! the transaction, so there are no batches while a savepoint is set, but for a statement's own.
 //!
 //! # Uniqueness
 //! `lock_and_get(key, Exclusive)` and finding nothing makes `key` the transaction's own to insert: a
@@ -431,9 +431,9 @@ impl Transaction {
 
     /// Whether batches of new rows are worth a try.
     pub fn takes_fresh(&self) -> bool {
-        !self.read_only
+        self.may_write()
             && !self.validates()
-            && !self.buffer.has_savepoints()
+            && !self.buffer.must_release_locks()
             && self.fresh_refused < FRESH_REFUSALS
     }
 
@@ -515,7 +515,13 @@ impl Transaction {
     }
 
     pub fn savepoint(&mut self) -> SavepointId {
-        self.buffer.savepoint(self.lock_log.len())
+        self.buffer.savepoint(self.lock_log.len(), false)
+    }
+
+    /// A savepoint that undoes a statement which has failed. The transaction then ends, or runs the statement again, so the locks of
+    /// batches may stay.
+    pub fn statement_savepoint(&mut self) -> SavepointId {
+        self.buffer.savepoint(self.lock_log.len(), true)
     }
 
     /// Forgets the savepoint and those after it; what was done since stays.

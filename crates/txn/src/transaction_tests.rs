@@ -302,6 +302,11 @@ fn a_batch_of_new_rows_is_read_changed_and_committed() {
     begin(&mut txn);
     assert!(insert(&mut txn, &["c", "a"]));
     assert!(insert(&mut txn, &["e", "d"]));
+    let statement = txn.statement_savepoint();
+    assert!(insert(&mut txn, &["x", "y"]));
+    txn.rollback_to(statement).expect("known");
+    txn.release_savepoint(statement).expect("known");
+    assert_eq!(read(&mut txn, "x"), None);
     // A key that is there, or was written by the transaction, is for the slow road.
     assert!(!insert(&mut txn, &["b", "f"]));
     assert!(!insert(&mut txn, &["e"]));

@@ -30,8 +30,7 @@ use sqlparser::ast;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use syntax::{OVERRIDING_SYSTEM, OVERRIDING_USER};
-use txn::kv::{Key, LockMode};
-use types::key::table_prefix;
+use txn::kv::Key;
 use types::routine::Event;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
@@ -497,9 +496,9 @@ pub fn assignment_cast(
     ))))
 }
 
-/// Rows that are computed before the first of them is written, where another node holds the lease: their keys are locked
-/// together.
+/// Rows that are computed before the first of them is written, so that their keys are locked together; and their memory, in bytes.
 const ROWS_AT_ONCE: usize = 256;
+const BYTES_AT_ONCE: usize = 1 << 20;
 
 #[derive(Default)]
 struct Written {
@@ -508,8 +507,9 @@ struct Written {
     touched: BTreeSet<Key>,
     /// Computed, and not written yet.
     waiting: Vec<Row>,
-    /// As many may wait.
-    at_once: usize,
+    waiting_bytes: usize,
+    /// Each row is written before the next one is computed.
+    is_one_by_one: bool,
 }
 
 impl Insert {
@@ -520,19 +520,14 @@ impl Insert {
         runtime: &Runtime,
         params: &[Datum],
     ) -> Result<DmlResult> {
-        let first = table_prefix(plan.target.table.data_id);
         // `RETURNING currval(…)` is about the row before it, and routines see the rows before theirs.
-        let alone = writer.ctx.queue.is_some()
+        let is_one_by_one = writer.ctx.queue.is_some()
             || plan.returned.as_ref().is_some_and(Returning::is_volatile);
-        let is_by_row = plan.target.table.is_by_row();
-        if is_by_row {
+        if plan.target.table.is_by_row() {
             writer.note_defaults(&plan.target, |position| self.is_defaulted(position));
         }
         let mut written = Written {
-            at_once: match !alone && (is_by_row || writer.txn.is_far(&first, LockMode::Exclusive)) {
-                true => ROWS_AT_ONCE,
-                false => 1,
-            },
+            is_one_by_one,
             ..Written::default()
         };
         let found = self.write_all(plan, writer, runtime, params, &mut written);
@@ -690,8 +685,12 @@ impl Insert {
                 )
                 .await;
         }
+        written.waiting_bytes += row.iter().map(Datum::memory_size).sum::<usize>();
         written.waiting.push(row);
-        if written.waiting.len() >= written.at_once {
+        if written.is_one_by_one
+            || written.waiting.len() >= ROWS_AT_ONCE
+            || written.waiting_bytes >= BYTES_AT_ONCE
+        {
             self.write_waiting(plan, writer, params, written).await?;
         }
         Ok(())
@@ -705,6 +704,7 @@ impl Insert {
         written: &mut Written,
     ) -> Result<()> {
         let rows = std::mem::take(&mut written.waiting);
+        written.waiting_bytes = 0;
         for row in writer.insert_all(&plan.target, rows).await? {
             plan.give(
                 &mut written.result,

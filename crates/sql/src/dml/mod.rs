@@ -60,6 +60,7 @@ pub use constraint_modes::ConstraintModes;
 use images::Changed;
 use prepared::{Prepared, PreparedSet};
 use returning::Returning;
+pub(crate) use returning::select;
 pub use row_locks::{TracedQuery, TracedRows};
 pub(crate) use row_query::highest_parameter;
 use rpds::VectorSync;
@@ -266,7 +267,7 @@ impl DmlPlan {
                 format!("cannot execute {} in a read-only transaction", self.command),
             ));
         }
-        let savepoint = txn.savepoint();
+        let savepoint = txn.statement_savepoint();
         let result = match &self.rules {
             None => self.run(txn, ctx, runtime, params).await,
             Some(rules) => rules.run(self, txn, ctx, runtime, params).await,

@@ -247,7 +247,7 @@ impl Transaction {
 
     /// Whether it takes an exchange with another node to lock and read the row.
     pub fn is_far(&self, key: &[u8], mode: LockMode) -> bool {
-        self.is_open(key, mode) && self.shared.shards.is_elsewhere(key)
+        self.shared.shards.is_elsewhere(key) && self.is_open(key, mode)
     }
 
     fn is_open(&self, key: &[u8], mode: LockMode) -> bool {
@@ -317,6 +317,31 @@ impl Transaction {
             (Isolation::ReadCommitted, Err(_)) => Timestamp::MAX,
             (_, Err(error)) => return MaybeReady::ready(Err(error)),
         };
+        self.lock_and_judge(key, mode, policy, at)
+    }
+
+    /// The same in `Exclusive` mode, for a caller that only asks whether the key is free. Under READ COMMITTED nothing counts as
+    /// changed, which spares looking for when a row was deleted.
+    pub fn lock_to_insert(
+        &mut self,
+        key: &[u8],
+        policy: WaitPolicy,
+    ) -> MaybeReady<Result<LockedRow>> {
+        let mode = LockMode::Exclusive;
+        match self.isolation {
+            Isolation::ReadCommitted => self.lock_and_judge(key, mode, policy, Timestamp::MAX),
+            _ => self.lock_and_get(key, mode, policy),
+        }
+    }
+
+    /// What was committed after `at` counts as changed.
+    fn lock_and_judge(
+        &mut self,
+        key: &[u8],
+        mode: LockMode,
+        policy: WaitPolicy,
+        at: Timestamp,
+    ) -> MaybeReady<Result<LockedRow>> {
         let own = match self.buffer.writes().get(key) {
             Ok(own) => own,
             Err(error) => return MaybeReady::ready(Err(error)),

@@ -21,7 +21,7 @@ impl Writer<'_> {
         let mode = LockMode::Exclusive;
         let before = self.txn.locks_asked();
         // Free keys are by far the most usual, and take one exchange.
-        let locked = self.txn.lock_and_get(key, mode, WaitPolicy::SkipLocked);
+        let locked = self.txn.lock_to_insert(key, WaitPolicy::SkipLocked);
         let mut stored = locked.await?;
         if stored == LockedRow::Skipped {
             stored = self.lock_and_get(key, LockMode::Probe).await?;
