@@ -49,6 +49,12 @@ pub(crate) fn has_waiting_call(expr: &Expr) -> bool {
     has_call(expr, ScalarFunction::waits)
 }
 
+pub(super) fn has_volatile_call(expr: &Expr) -> bool {
+    has_call(expr, |it| {
+        it.volatility == crate::functions::Volatility::Volatile
+    })
+}
+
 fn has_call(expr: &Expr, test: fn(&ScalarFunction) -> bool) -> bool {
     let waits = |expr: &Expr| match expr {
         Expr::ScalarFunction(call) => {
@@ -130,6 +136,10 @@ pub(super) async fn physical_plan(
     state: &SessionState,
 ) -> DfResult<Arc<dyn ExecutionPlan>> {
     super::nested::check_depth(&plan, 0)?;
+    let plan = match Statement::of(state.config().options()) {
+        Ok(context) => super::limit::with_constant_counts(plan, context)?,
+        Err(_) => plan,
+    };
     if !is_needed(&plan) {
         return state.create_physical_plan(&plan).await;
     }

@@ -1,16 +1,19 @@
 //! LIMIT, OFFSET and FETCH.
 
-use super::binder::{Binder, Bound};
+use super::binder::{Binder, Bound, literal};
 use super::coerce::{CastContext, can_cast};
-use super::errors::from_datafusion;
+use super::errors::{external, from_datafusion};
 use super::expressions::Site;
 use super::functions::FunctionUdf;
+use super::in_order::{has_volatile_call, has_waiting_call};
 use super::nested::subquery_in;
+use super::routine_calls::without_rows;
 use super::scope::Scope;
+use crate::context::StatementContext;
 use crate::functions::{ArgType, ReturnType, ScalarFunction, Volatility};
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::TreeNode;
-use datafusion::common::{Column, ScalarValue};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::{Column, Result as DfResult, ScalarValue};
 use datafusion::functions_window::expr_fn::{rank, row_number};
 use datafusion::logical_expr::{Expr, ExprFunctionExt, LogicalPlan, LogicalPlanBuilder, cast, lit};
 use sqlparser::ast;
@@ -76,7 +79,14 @@ impl Binder<'_> {
     ) -> Result<Option<Expr>> {
         let Some(expr) = expr else { return Ok(None) };
         let scope = Scope::nested_in(parent);
-        let typed = self.expr(expr, &Site::plain(&scope, clause))?;
+        let site = Site::plain(&scope, clause);
+        let mut typed = self.expr(expr, &site)?;
+        if has_waiting_call(&typed.expr) {
+            // As a subquery it is evaluated once, at a place where calls can be waited for.
+            let item = ast::SelectItem::UnnamedExpr(expr.clone());
+            let query = crate::dml::select(vec![item], Vec::new(), None)?;
+            typed = self.expr(&ast::Expr::Subquery(Box::new(query)), &site)?;
+        }
         if !can_cast(&typed.ty, &SqlType::Int8, CastContext::Assignment) {
             return Err(Error::new(
                 SqlState::DATATYPE_MISMATCH,
@@ -93,6 +103,26 @@ impl Binder<'_> {
             _ => Ok(Some(typed.expr)),
         }
     }
+}
+
+/// The plan with values for its volatile counts, as in `OFFSET random() * 10`. DataFusion takes only those that it can fold.
+pub(super) fn with_constant_counts(
+    plan: LogicalPlan,
+    ctx: &StatementContext,
+) -> DfResult<LogicalPlan> {
+    let constant = |count: Expr| match has_volatile_call(&count).then(|| without_rows(&count)) {
+        Some(Some(scalar)) => {
+            let value = scalar.eval(&[], &[], ctx);
+            let value = value.and_then(|value| literal(&value, &SqlType::Int8));
+            value.map(Transformed::yes).map_err(external)
+        }
+        _ => Ok(Transformed::no(count)),
+    };
+    let in_node = |node: LogicalPlan| match node {
+        LogicalPlan::Limit(_) => node.map_expressions(constant),
+        _ => Ok(Transformed::no(node)),
+    };
+    plan.transform_up_with_subqueries(in_node).data()
 }
 
 fn negative_row_count(clause: &str) -> Error {
