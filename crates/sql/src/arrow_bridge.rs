@@ -27,11 +27,13 @@
 pub mod arrays;
 mod building;
 mod reading;
+mod rows;
 #[cfg(test)]
 mod tests;
 
 pub use building::{array_from_datums, arrow_interval, decimal128_mantissa, decimal256_mantissa};
 pub use reading::datum_at;
+pub use rows::BatchRows;
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, ListArray};
 use datafusion::arrow::datatypes::{

@@ -1,5 +1,6 @@
 //! What a statement answers: a command tag, rows, or a COPY conversation.
 
+use crate::arrow_bridge::BatchRows;
 use crate::query::KeptRows;
 use datafusion::arrow::record_batch::RecordBatch;
 use futures::stream::BoxStream;
@@ -143,7 +144,45 @@ pub struct RowCursor {
     pub columns: Arc<[ResultColumn]>,
     source: RowSource,
     /// Rows fetched from a stream and not yet taken.
-    ready: std::vec::IntoIter<Row>,
+    ready: Ready,
+}
+
+enum Ready {
+    Rows(std::vec::IntoIter<Row>),
+    Batch(BatchRows),
+}
+
+impl Ready {
+    fn of(chunk: RowChunk, columns: &[ResultColumn]) -> Ready {
+        match chunk {
+            RowChunk::Rows(rows) => Ready::Rows(rows.into_iter()),
+            RowChunk::Batch(batch) => {
+                let types = columns.iter().map(|it| &it.sql_type);
+                Ready::Batch(BatchRows::new(batch.columns(), types, batch.num_rows()))
+            }
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        match self {
+            Ready::Rows(rows) => rows.len() == 0,
+            Ready::Batch(rows) => rows.is_empty(),
+        }
+    }
+
+    fn take(&mut self, most: usize) -> Result<Vec<Row>> {
+        match self {
+            Ready::Rows(rows) => Ok(rows.take(most).collect()),
+            Ready::Batch(rows) => rows.take(most),
+        }
+    }
+
+    fn into_rows(self) -> Result<Vec<Row>> {
+        match self {
+            Ready::Rows(rows) => Ok(rows.collect()),
+            Ready::Batch(mut rows) => rows.take(usize::MAX),
+        }
+    }
 }
 
 impl RowCursor {
@@ -155,30 +194,38 @@ impl RowCursor {
         RowCursor {
             columns: set.columns,
             source,
-            ready,
+            ready: Ready::Rows(ready),
         }
     }
 
     /// Up to `limit` rows; fewer only at the end. They are added to `memory`.
     pub async fn take(&mut self, limit: usize, memory: &mut KeptRows) -> Result<Vec<Row>> {
-        let mut taken = Many::from(self.ready.by_ref().take(limit).collect::<Vec<Row>>());
+        let mut taken = Many::from(self.ready.take(limit)?);
         memory.add(&taken)?;
         while taken.len() < limit && self.fetch().await? {
             let before = taken.len();
-            taken.extend(self.ready.by_ref().take(limit - before));
+            taken.extend(self.ready.take(limit - before)?);
             memory.add(&taken[before..])?;
         }
         Ok(taken.into_vec())
     }
 
+    /// Puts the next row in the place of `row`, if it is there without waiting. `false`: it is not, and `row` is as it was.
+    pub fn read_ready(&mut self, row: &mut Row) -> Result<bool> {
+        match &mut self.ready {
+            Ready::Rows(rows) => Ok(rows.next().map(|next| *row = next).is_some()),
+            Ready::Batch(rows) => rows.read_into(row),
+        }
+    }
+
     /// All that is left, as a set of its own.
     pub fn into_rest(self) -> RowSet {
-        let rows = match self.source {
-            RowSource::Ready(_) => RowSource::Ready(self.ready.collect()),
-            RowSource::Stream(stream) if self.ready.len() == 0 => RowSource::Stream(stream),
-            RowSource::Stream(stream) => {
-                let ready = RowChunk::Rows(self.ready.collect());
-                let first = futures::stream::once(async move { Ok(ready) });
+        let rows = match (self.source, self.ready) {
+            (RowSource::Ready(_), Ready::Rows(rows)) => RowSource::Ready(rows.collect()),
+            (RowSource::Ready(_), Ready::Batch(_)) => unreachable!("batches come from streams"),
+            (RowSource::Stream(stream), ready) if ready.is_empty() => RowSource::Stream(stream),
+            (RowSource::Stream(stream), ready) => {
+                let first = futures::stream::once(async { ready.into_rows().map(RowChunk::Rows) });
                 RowSource::Stream(Box::pin(futures::StreamExt::chain(first, stream)))
             }
         };
@@ -194,7 +241,7 @@ impl RowCursor {
         };
         match futures::StreamExt::next(stream).await {
             Some(chunk) => {
-                self.ready = chunk?.into_rows(&self.columns)?.into_iter();
+                self.ready = Ready::of(chunk?, &self.columns);
                 Ok(true)
             }
             None => Ok(false),
@@ -227,23 +274,7 @@ impl RowChunk {
     }
 
     pub fn into_rows(self, columns: &[ResultColumn]) -> Result<Vec<Row>> {
-        let batch = match self {
-            RowChunk::Rows(rows) => return Ok(rows),
-            RowChunk::Batch(batch) => batch,
-        };
-        let mut rows = Vec::with_capacity(batch.num_rows());
-        for number in 0..batch.num_rows() {
-            let mut row = Vec::with_capacity(columns.len());
-            for (at, array) in batch.columns().iter().enumerate() {
-                row.push(crate::arrow_bridge::datum_at(
-                    array,
-                    number,
-                    &columns[at].sql_type,
-                )?);
-            }
-            rows.push(row);
-        }
-        Ok(rows)
+        Ready::of(self, columns).into_rows()
     }
 }
 

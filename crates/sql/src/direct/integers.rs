@@ -1,8 +1,9 @@
 //! Arithmetic and comparisons of integers without datums in between: the bulk of what loops and conditions compute.
 
 use super::Scalar;
+use crate::context::StatementContext;
 use crate::functions::{ArgType, ScalarFunction};
-use types::{Datum, SqlType};
+use types::{Datum, Error, Result, SqlType};
 
 /// A built-in operator on two `integer`s or two `bigint`s.
 #[derive(Clone, Copy)]
@@ -72,6 +73,65 @@ impl Scalar {
         Some(comparison.holds(left.cmp(&right.integer(row, params)?)))
     }
 
+    /// The value of any expression whose type is an integer's; `None` is NULL.
+    #[inline(always)]
+    fn eval_integer(
+        &self,
+        row: &[Datum],
+        params: &[Datum],
+        ctx: &StatementContext,
+    ) -> Result<Option<i64>> {
+        match self.standing(row, params) {
+            Some(value) => integer_or_null(value),
+            None => self.compute_integer(row, params, ctx),
+        }
+    }
+
+    /// Only the parts that are no arithmetic become datums.
+    pub(super) fn compute_integer(
+        &self,
+        row: &[Datum],
+        params: &[Datum],
+        ctx: &StatementContext,
+    ) -> Result<Option<i64>> {
+        match self {
+            Scalar::Call {
+                integers: Some(operator),
+                function,
+                arguments,
+            } => {
+                let Some(left) = arguments[0].eval_integer(row, params, ctx)? else {
+                    return Ok(None);
+                };
+                let Some(right) = arguments[1].eval_integer(row, params, ctx)? else {
+                    return Ok(None);
+                };
+                match operator.apply(left, right) {
+                    Some(value) => Ok(Some(value)),
+                    // The function has the error.
+                    None => {
+                        let both = [operator.datum(left), operator.datum(right)];
+                        integer_or_null(&function.call(ctx, &both)?)
+                    }
+                }
+            }
+            Scalar::Cast { operand, cast }
+                if matches!((&cast.from, &cast.to), (SqlType::Int4, SqlType::Int8))
+                    && cast.rules.is_none()
+                    && cast.conversion.is_none() =>
+            {
+                operand.eval_integer(row, params, ctx)
+            }
+            _ => match self.computed_integer(row, params) {
+                Some(value) => Ok(Some(value)),
+                None => match &self.compute(row, params, ctx) {
+                    Ok(value) => integer_or_null(value),
+                    Err(error) => Err(error.clone()),
+                },
+            },
+        }
+    }
+
     #[inline(never)]
     fn computed_integer(&self, row: &[Datum], params: &[Datum]) -> Option<i64> {
         match self {
@@ -119,5 +179,17 @@ fn integer_in(value: &Datum) -> Option<i64> {
         Datum::Int4(value) => Some(i64::from(*value)),
         Datum::Int8(value) => Some(*value),
         _ => None,
+    }
+}
+
+#[inline(always)]
+fn integer_or_null(value: &Datum) -> Result<Option<i64>> {
+    match value {
+        Datum::Int4(value) => Ok(Some(i64::from(*value))),
+        Datum::Null => Ok(None),
+        other => match other.as_i64() {
+            Some(value) => Ok(Some(value)),
+            None => Err(Error::internal("an operand is no integer")),
+        },
     }
 }

@@ -44,11 +44,7 @@ impl Scalar {
         ctx: &StatementContext,
     ) -> Result<()> {
         match self.standing(row, params) {
-            Some(Datum::Int4(value)) => *place = Datum::Int4(*value),
-            Some(Datum::Int8(value)) => *place = Datum::Int8(*value),
-            Some(Datum::Float8(value)) => *place = Datum::Float8(*value),
-            Some(Datum::Text(value)) => *place = Datum::Text(Arc::clone(value)),
-            Some(value) => *place = value.clone(),
+            Some(value) => copy(place, value),
             None => return store(place, self.compute(row, params, ctx)),
         }
         Ok(())
@@ -208,16 +204,25 @@ impl Scalar {
     }
 
     /// The value of what does not stand anywhere. Each branch ends in the call that makes it, so that it is not copied.
-    fn compute(&self, row: &[Datum], params: &[Datum], ctx: &StatementContext) -> Result<Datum> {
+    pub(super) fn compute(
+        &self,
+        row: &[Datum],
+        params: &[Datum],
+        ctx: &StatementContext,
+    ) -> Result<Datum> {
         match self {
+            Scalar::Call {
+                integers: Some(operator),
+                ..
+            } => {
+                let value = self.compute_integer(row, params, ctx)?;
+                Ok(value.map_or(Datum::Null, |value| operator.datum(value)))
+            }
             Scalar::Call {
                 function,
                 arguments,
-                integers,
-            } => match integers.and_then(|it| Some((it, self.integer(row, params)?))) {
-                Some((operator, value)) => Ok(operator.datum(value)),
-                None => call(function, arguments, row, params, ctx),
-            },
+                ..
+            } => call(function, arguments, row, params, ctx),
             Scalar::Cast { operand, cast } => {
                 let mut value = Datum::Null;
                 operand.eval_into(&mut value, row, params, ctx)?;
@@ -301,6 +306,20 @@ pub(crate) fn store(place: &mut Datum, value: Result<Datum>) -> Result<()> {
         other => *place = other?,
     }
     Ok(())
+}
+
+/// `*place = value.clone()`, by parts as in [`store`].
+#[inline(always)]
+pub(crate) fn copy(place: &mut Datum, value: &Datum) {
+    match value {
+        Datum::Int4(value) => *place = Datum::Int4(*value),
+        Datum::Int8(value) => *place = Datum::Int8(*value),
+        Datum::Float8(value) => *place = Datum::Float8(*value),
+        Datum::Oid(value) => *place = Datum::Oid(*value),
+        Datum::Bool(value) => *place = Datum::Bool(*value),
+        Datum::Text(value) => *place = Datum::Text(Arc::clone(value)),
+        value => *place = value.clone(),
+    }
 }
 
 /// A strict function's arguments are evaluated up to the first that is NULL.

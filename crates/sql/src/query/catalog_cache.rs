@@ -7,6 +7,7 @@
 use crate::arrow_bridge::datum_at;
 use crate::catalog::Catalog;
 use crate::context::{ExprSettings, StatementContext};
+use crate::direct::copy;
 use crate::pg_catalog::VirtualTable;
 use crate::rows::{HashIndex, hash_of};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -77,16 +78,18 @@ impl CatalogRows {
         datum_at(self.batch.column(column), row, of).expect("the column was made of datums")
     }
 
-    pub fn value(&self, column: usize, row: usize) -> Datum {
+    /// Puts a value in its place.
+    pub fn read(&self, column: usize, row: usize, place: &mut Datum) {
         if self.datums.is_empty() || self.batch.column(column).data_type().is_primitive() {
-            return self.made(column, row);
+            *place = self.made(column, row);
+            return;
         }
         let all = || {
             (0..self.batch.num_rows())
                 .map(|row| self.made(column, row))
                 .collect()
         };
-        self.datums[column].get_or_init(all)[row].clone()
+        copy(place, &self.datums[column].get_or_init(all)[row]);
     }
 
     pub fn index(&self, column: usize) -> &HashIndex {

@@ -18,7 +18,8 @@ use super::functions::FunctionUdf;
 use super::nested_function::ListOf;
 use super::scope::Typed;
 use super::statement::Statement;
-use crate::arrow_bridge::{array_from_datums, datum_at, field, sql_type_of};
+use crate::arrow_bridge::{BatchRows, array_from_datums, field, sql_type_of};
+use crate::context::StatementContext;
 use crate::direct::{Input, Scalar};
 use crate::functions::ScalarFunction;
 use crate::waiting::settled;
@@ -669,6 +670,9 @@ impl ScalarUDFImpl for InOrder {
     }
 }
 
+/// Rows of a batch that are tried in vain before the rest is not.
+const MISSES_OF_TRIALS: usize = 8;
+
 #[async_trait]
 impl AsyncScalarUDFImpl for InOrder {
     async fn invoke_async_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
@@ -678,22 +682,29 @@ impl AsyncScalarUDFImpl for InOrder {
         let arguments = arguments.collect::<DfResult<Vec<_>>>()?;
         let mut results: Vec<Vec<Datum>> = Vec::new();
         results.resize_with(self.scalars.len(), || Vec::with_capacity(rows));
-        let mut row = Vec::with_capacity(arguments.len());
+        let mut source = BatchRows::new(&arguments, &self.argument_types, rows);
+        let mut row = Vec::new();
+        let is_repeatable = self.scalars.iter().all(Scalar::is_repeatable);
+        let mut misses = 0;
         for number in 0..rows {
             context.pace().await.map_err(external)?;
-            row.clear();
-            for (array, sql_type) in arguments.iter().zip(&self.argument_types) {
-                row.push(datum_at(array, number, sql_type).map_err(external)?);
-            }
-            context.expect_rows(rows - number);
-            let values = settled(&context, |ctx| {
+            source.read_into(&mut row).map_err(external)?;
+            let mut evaluate = |ctx: &StatementContext| -> Result<()> {
                 for (column, scalar) in results.iter_mut().zip(&self.scalars) {
                     column.truncate(number);
                     column.push(scalar.eval(&row, &[], ctx)?);
                 }
                 Ok(())
-            });
-            values.await.map_err(external)?;
+            };
+            // A row whose calls are all tried needs no notes of them.
+            if is_repeatable && misses <= MISSES_OF_TRIALS {
+                match context.try_all(|| evaluate(&context)) {
+                    Some(()) => continue,
+                    None => misses += 1,
+                }
+            }
+            context.expect_rows(rows - number);
+            settled(&context, evaluate).await.map_err(external)?;
         }
         let columns = results.iter().zip(&self.result_types);
         let columns = columns.map(|(values, ty)| array_from_datums(values.iter(), ty));

@@ -10,7 +10,8 @@ use super::functions::FunctionUdf;
 use super::statement::Statement;
 use crate::arrow_bridge::{array_from_datums, datum_at};
 use crate::context::StatementContext;
-use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::array::{Int64Array, RecordBatch, RecordBatchOptions};
+use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DataFusionError, Result as DfResult};
@@ -119,6 +120,27 @@ impl Series {
         }
         self.last = Some(next.clone());
         Ok(Some(next))
+    }
+
+    /// The next elements, at most so many, if they are integers.
+    fn next_integers(&mut self, most: usize) -> Option<Vec<i64>> {
+        let (Step::Integer(step), to) = (&self.step, self.to.as_i64()?) else {
+            return None;
+        };
+        let first = match &self.last {
+            Some(last) => last.as_i64()?.checked_add(*step),
+            None => self.from.as_i64(),
+        };
+        let all = std::iter::successors(first, |it| it.checked_add(*step));
+        let within = all.take_while(|it| if self.ascending { *it <= to } else { *it >= to });
+        let values: Vec<i64> = within.take(most).collect();
+        if let Some(&last) = values.last() {
+            self.last = Some(match self.from {
+                Datum::Int4(_) => Datum::Int4(last as i32),
+                _ => Datum::Int8(last),
+            });
+        }
+        Some(values)
     }
 
     /// An element's successor, unless an integer has none.
@@ -261,6 +283,11 @@ fn batch(
     schema: &SchemaRef,
     element: &SqlType,
 ) -> DfResult<Option<RecordBatch>> {
+    if let Some(values) = series.next_integers(BATCH_ROWS) {
+        let array = cast(&Int64Array::from(values), schema.field(0).data_type())?;
+        let batch = RecordBatch::try_new(Arc::clone(schema), vec![array])?;
+        return Ok((batch.num_rows() > 0).then_some(batch));
+    }
     let mut values = Vec::new();
     while values.len() < BATCH_ROWS {
         match series.next() {

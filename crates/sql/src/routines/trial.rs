@@ -9,11 +9,13 @@
 //!
 //! A trial is a plain function call. The routines that it calls are tried too, on the same fuel, which the thread keeps meanwhile.
 
-use super::{Callee, Firing};
+use super::{Callee, Evaluation, Firing};
 use crate::context::StatementContext;
+use crate::direct::Scalar;
+use crate::functions::Volatility;
 use std::cell::Cell;
 use std::sync::Arc;
-use types::Datum;
+use types::{Datum, Result};
 
 /// For a call of a statement: some hundred instructions. Statements pause after 128 rows.
 const FUEL: i32 = 16_384;
@@ -60,10 +62,46 @@ impl StatementContext {
         arguments: &[Datum],
         firing: Option<&Firing>,
     ) -> Option<Datum> {
-        // Only the session can take another role's name.
-        if !is_only_way() && self.queue.as_ref()?.actor.lock().is_some() {
-            return None;
+        match is_only_way() || self.may_try() {
+            true => self.effects.try_call(self, callee, arguments, firing),
+            false => None,
         }
-        self.effects.try_call(self, callee, arguments, firing)
+    }
+
+    /// Evaluates expressions that are [repeatable](Scalar::is_repeatable). `None`: one fails, or trials do not give all their calls.
+    pub fn try_all<T>(&self, evaluate: impl FnOnce() -> Result<T>) -> Option<T> {
+        let mut fuel = FUEL;
+        self.may_try()
+            .then(|| with_fuel(&mut fuel, evaluate).ok())?
+    }
+
+    /// Only the session can take another role's name.
+    fn may_try(&self) -> bool {
+        let queue = self.queue.as_ref();
+        queue.is_some_and(|queue| queue.actor.lock().is_none())
+    }
+}
+
+impl Scalar {
+    /// Whether evaluating it twice does nothing twice, if its routines are only tried.
+    pub fn is_repeatable(&self) -> bool {
+        !self.any(&mut |part| match part {
+            Scalar::Call { function, .. } => {
+                match function.callee.as_ref().map(|it| &it.evaluation) {
+                    Some(Evaluation::Session) => false,
+                    Some(Evaluation::Inline(body)) => !body.is_repeatable(),
+                    Some(Evaluation::Constant(_) | Evaluation::Elements(..)) => true,
+                    None => {
+                        function.volatility == Volatility::Volatile
+                        || function.waits()
+                        // Only the session counts it.
+                        || function.name == "pg_trigger_depth"
+                    }
+                }
+            }
+            Scalar::Cast { cast, .. } => cast.rules.as_ref().is_some_and(|it| it.waits()),
+            Scalar::Physical(_) => true,
+            _ => false,
+        })
     }
 }

@@ -20,7 +20,7 @@ use super::planner::Plan;
 use super::value::Slot;
 use crate::catalog::descriptor::ObjectId;
 use crate::context::StatementContext;
-use crate::direct::{Scalar, limits};
+use crate::direct::{Scalar, copy, limits};
 use crate::explain::Measured;
 use crate::monitor::Use;
 use crate::query::KeptRows;
@@ -361,7 +361,7 @@ impl<'e> Execution<'e> {
         slots
             .iter()
             .zip(row)
-            .for_each(|(slot, value)| self.slots[*slot] = value.clone());
+            .for_each(|(slot, value)| copy(&mut self.slots[*slot], value));
         self.spend(cost::PASS)
     }
 

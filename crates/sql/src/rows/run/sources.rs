@@ -121,7 +121,7 @@ impl<'e> Execution<'e> {
         for number in 0..found.map_or(catalog.batch.num_rows(), <[u32]>::len) {
             let row = found.map_or(number, |found| found[number] as usize);
             for slot in &node.slots {
-                self.slots[*slot] = catalog.value(slot - first, row);
+                catalog.read(slot - first, row, &mut self.slots[*slot]);
             }
             self.spend(cost::KEEP)?;
             consumer(self)?;

@@ -1,7 +1,7 @@
 //! Giving values to variables, and to their fields and elements.
 
 use super::code::subscripts;
-use super::frame::Frame;
+use super::frame::{Compiled, Frame};
 use super::machine::{Machine, Operand};
 use super::statements::Planned;
 use crate::context::StatementContext;
@@ -279,13 +279,8 @@ impl Machine<'_> {
             && path.is_empty()
             && self.code.types[*variable].is_record()
         {
-            // In a loop, the record of the last turn is used again.
-            if let Datum::Record(own) = &mut self.values[*variable]
-                && own.row_type == *row_type
-                && self.code.domains.is_empty()
-                && let Some(own) = Arc::get_mut(own)
-            {
-                own.values = row;
+            if let Some(own) = record_to_fill(self.code, &mut self.values, targets, row_type) {
+                *own = row;
                 return Ok(());
             }
             return self.set(*variable, row_type.record(row), &SqlType::Record);
@@ -318,6 +313,26 @@ impl Frame<'_> {
             Box::pin(self.assign(target, value, from)).await?;
         }
         Ok(())
+    }
+}
+
+/// The values of the record that is the one target, if it has a row of this type and nothing shares it: a loop uses it for each row.
+#[inline]
+pub(super) fn record_to_fill<'v>(
+    code: &Compiled,
+    values: &'v mut [Datum],
+    targets: &[Target],
+    row_type: &CompositeType,
+) -> Option<&'v mut Row> {
+    let [Target { variable, path }] = targets else {
+        return None;
+    };
+    let is_whole = path.is_empty() && code.domains.is_empty();
+    match &mut values[*variable] {
+        Datum::Record(own) if is_whole && own.row_type == *row_type => {
+            Arc::get_mut(own).map(|own| &mut own.values)
+        }
+        _ => None,
     }
 }
 

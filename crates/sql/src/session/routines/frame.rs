@@ -114,10 +114,12 @@ impl Frame<'_> {
             {
                 session.kept.shortcuts.add(&callee, &code);
             }
-            let arguments = arguments.into_iter();
+            let machine = Machine::new(&code, around, &arguments, firing.as_ref(), FIRST_FUEL);
+            // What nothing else shares is changed in place.
+            drop(arguments);
             let mut frame = Frame {
                 session,
-                machine: Machine::new(&code, around, arguments, firing.as_ref(), FIRST_FUEL),
+                machine,
                 tables: firing.map_or_else(Vec::new, |it| it.tables),
                 row_count: 0,
                 caught: None,

@@ -1,9 +1,9 @@
 //! Loops, and the cursors that some go over.
 
-use super::assign::have_subscripts;
+use super::assign::{have_subscripts, record_to_fill};
 use super::frame::Frame;
 use super::machine::{Machine, Operand};
-use super::statements::{Outcome, ROWS_AT_ONCE, count_in, row_type};
+use super::statements::{Outcome, count_in, row_type};
 use crate::response::Response;
 use std::sync::Arc;
 use syntax::procedural::{FragmentId, Open, Sql, Target, VariableId};
@@ -24,7 +24,7 @@ enum Progress {
         last: i64,
         by: i64,
     },
-    Rows(Box<Outcome>, std::vec::IntoIter<Row>),
+    Rows(Box<Outcome>),
     Cursor(String),
     Elements(SqlType, std::vec::IntoIter<Datum>),
 }
@@ -148,11 +148,21 @@ impl<'c> Machine<'c> {
             Progress::Integers { .. } => return Ok(self.count()),
             _ if have_subscripts(targets) => return Ok(None),
             Progress::Cursor(_) => return Ok(None),
-            Progress::Rows(outcome, ready) => {
-                let Some(row) = ready.next() else {
+            Progress::Rows(outcome) => {
+                let (Some(rows), row_type) = (&mut outcome.rows, &outcome.planned.row_type) else {
                     return Ok(None);
                 };
-                let row_type = outcome.planned.row_type.clone();
+                if let Some(row) = record_to_fill(self.code, &mut self.values, targets, row_type) {
+                    let has_row = rows.read_ready(row)?;
+                    own.has_run |= has_row;
+                    return Ok(has_row.then_some(true));
+                }
+                let mut row = Row::new();
+                if !rows.read_ready(&mut row)? {
+                    return Ok(None);
+                }
+                own.has_run = true;
+                let row_type = row_type.clone();
                 self.set_row(targets, row, &row_type)?;
             }
             Progress::Elements(of, elements) => {
@@ -174,8 +184,8 @@ impl<'c> Machine<'c> {
 
 impl<'s> Frame<'s> {
     pub async fn begin_rows(&mut self, targets: &'s [Target], sql: &Sql) -> Result<()> {
-        let outcome = Box::new(self.run_sql(sql).await?.in_pieces());
-        self.begin_loop(targets, Progress::Rows(outcome, Default::default()));
+        let outcome = Box::new(self.run_sql(sql).await?);
+        self.begin_loop(targets, Progress::Rows(outcome));
         Ok(())
     }
 
@@ -208,13 +218,11 @@ impl<'s> Frame<'s> {
         let targets = own.targets;
         let has_turn = match &mut own.progress {
             Progress::Integers { .. } => unreachable!("the machine counts"),
-            Progress::Rows(outcome, ready) => {
-                if ready.len() == 0 {
-                    *ready = outcome.take(ROWS_AT_ONCE).await?.into_iter();
-                }
-                let has_row = ready.len() > 0;
+            Progress::Rows(outcome) => {
+                let row = outcome.take(1).await?.pop();
+                let has_row = row.is_some();
                 if has_row || !own.has_run {
-                    self.assign_row(targets, ready.next(), &outcome.planned.row_type)
+                    self.assign_row(targets, row, &outcome.planned.row_type)
                         .await?;
                 }
                 has_row

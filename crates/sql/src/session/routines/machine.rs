@@ -10,7 +10,7 @@ use super::statements::Planned;
 use crate::catalog::Relation;
 use crate::catalog::routines::{Language, pseudo};
 use crate::context::StatementContext;
-use crate::direct::store;
+use crate::direct::{Scalar, copy, store};
 use crate::query::KeptRows;
 use crate::routines::{Firing, XMIN_VARIABLES, trial};
 use smallvec::SmallVec;
@@ -63,7 +63,7 @@ impl<'c> Machine<'c> {
     pub fn new(
         code: &'c Compiled,
         (ctx, space): (Cow<'c, StatementContext>, u64),
-        arguments: impl Iterator<Item = Datum>,
+        arguments: &[Datum],
         firing: Option<&Firing>,
         fuel: i32,
     ) -> Self {
@@ -107,36 +107,18 @@ impl<'c> Machine<'c> {
             self.place = instruction.place;
             self.fuel -= INSTRUCTION_FUEL;
             self.ctx.cancel.check()?;
-            if let Some(planned) = planned.filter(|it| it.is_plain)
+            if let Some(planned) = planned.filter(|it| it.is_repeatable && !it.may_take_long)
                 && let Some(scalar) = &planned.scalar
             {
-                // The most frequent ones go without an operand, which would be copied several times on its way.
-                match &instruction.op {
-                    Op::JumpUnless(to) if matches!(planned.value_type(), SqlType::Bool) => {
-                        let holds = scalar.holds(&[], &self.values, &self.ctx)?;
-                        self.next = if holds { self.next + 1 } else { *to };
-                        continue;
-                    }
-                    Op::Assign(target) if self.takes_as_it_is(target, planned.value_type()) => {
-                        let value = scalar.eval(&[], &self.values, &self.ctx);
-                        store(&mut self.values[target.variable], value)?;
-                        self.next += 1;
-                        continue;
-                    }
-                    Op::Return if *planned.value_type() == self.code.callee.returns => {
-                        let value = scalar.eval(&[], &self.values, &self.ctx)?;
-                        return Ok(Stop::Return(Some(value)));
-                    }
-                    Op::ReturnNext if *planned.value_type() == self.code.callee.returns => {
-                        self.add_to_set(scalar.eval(&[], &self.values, &self.ctx)?)?;
-                        self.next += 1;
-                        continue;
-                    }
-                    Op::Assign(target) if self.set_element(target, planned)? => {
-                        self.next += 1;
-                        continue;
-                    }
-                    _ => {}
+                let op = &instruction.op;
+                if matches!(op, Op::Return) && *planned.value_type() == self.code.callee.returns {
+                    let value = self.tried(planned, |it| scalar.eval(&[], &it.values, &it.ctx))?;
+                    return Ok(value.map_or(Stop::Waits, |value| Stop::Return(Some(value))));
+                }
+                match self.tried(planned, |it| it.on_one_value(op, planned, scalar))? {
+                    Some(true) => continue,
+                    Some(false) => {}
+                    None => return Ok(Stop::Waits),
                 }
             }
             if let Some(stop) = self.on_any_values(instruction)? {
@@ -179,6 +161,49 @@ impl<'c> Machine<'c> {
             _ => return None,
         }
         Some(self.next + 1)
+    }
+
+    /// Carries out the most frequent instructions without an operand, which would be copied several times on its way. `false`: it
+    /// is another one.
+    #[inline(always)]
+    fn on_one_value(&mut self, op: &Op, planned: &Planned, scalar: &Scalar) -> Result<bool> {
+        let of = planned.value_type();
+        let mut next = self.next + 1;
+        match op {
+            Op::JumpUnless(to) if matches!(of, SqlType::Bool) => {
+                if !scalar.holds(&[], &self.values, &self.ctx)? {
+                    next = *to;
+                }
+            }
+            Op::Assign(target) if self.takes_as_it_is(target, of) => {
+                let value = scalar.eval(&[], &self.values, &self.ctx);
+                store(&mut self.values[target.variable], value)?;
+            }
+            Op::Assign(target) if self.set_element(target, planned)? => {}
+            Op::ReturnNext if *of == self.code.callee.returns => {
+                self.add_to_set(scalar.eval(&[], &self.values, &self.ctx)?)?
+            }
+            _ => return Ok(false),
+        }
+        self.next = next;
+        Ok(true)
+    }
+
+    /// Does work that evaluates `planned`, whose routines are only tried. `None`: it takes the session. If it has failed for a reason
+    /// of its own, it does so again there.
+    #[inline(always)]
+    fn tried<T>(
+        &mut self,
+        planned: &Planned,
+        work: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<Option<T>> {
+        if !planned.calls_routines {
+            return work(self).map(Some);
+        }
+        let mut fuel = self.fuel;
+        let done = trial::with_fuel(&mut fuel, || work(self));
+        self.fuel = fuel;
+        Ok(done.ok())
     }
 
     #[inline(never)]
@@ -229,23 +254,14 @@ impl<'c> Machine<'c> {
         let Some(scalar) = &planned.scalar else {
             return Ok(None);
         };
-        let own: Vec<Datum>;
-        let params = match planned.is_in_place {
-            true => &self.values,
-            false => {
-                own = planned.variables.values(&self.values).collect();
-                &own
-            }
-        };
-        if planned.may_take_long && scalar.makes_large_value(params) {
+        let own: Option<Vec<Datum>> =
+            (!planned.is_in_place).then(|| planned.variables.values(&self.values).collect());
+        if planned.may_take_long && scalar.makes_large_value(own.as_ref().unwrap_or(&self.values)) {
             return Ok(None);
         }
-        let evaluate = || scalar.eval(&[], params, &self.ctx);
-        match planned.calls_routines {
-            // If it fails for a reason of its own, it does so again.
-            true => Ok(trial::with_fuel(&mut self.fuel, evaluate).ok()),
-            false => evaluate().map(Some),
-        }
+        self.tried(planned, |it| {
+            scalar.eval(&[], own.as_ref().unwrap_or(&it.values), &it.ctx)
+        })
     }
 
     /// Carries out an instruction whose operands are evaluated.
@@ -311,10 +327,13 @@ impl<'c> Machine<'c> {
     }
 
     pub fn set_found(&mut self, found: bool) {
-        self.values[self.code.callee.types.len()] = Datum::Bool(found);
+        match &mut self.values[self.code.callee.types.len()] {
+            Datum::Bool(own) => *own = found,
+            other => *other = Datum::Bool(found),
+        }
     }
 
-    fn take_arguments(&mut self, arguments: impl Iterator<Item = Datum>) {
+    fn take_arguments(&mut self, arguments: &[Datum]) {
         let routine = &self.code.callee.routine;
         if routine.returns == pseudo::EVENT_TRIGGER {
             // TG_EVENT and TG_TAG come behind FOUND.
@@ -326,12 +345,13 @@ impl<'c> Machine<'c> {
             routine.language != Language::Plpgsql
                 || (routine.parameters.get(*at)).is_none_or(|it| it.mode.is_input())
         });
-        for (argument, at) in arguments.zip(places) {
-            self.values[at] = argument;
+        for (argument, at) in arguments.iter().zip(places) {
+            copy(&mut self.values[at], argument);
         }
     }
 
-    fn take_firing(&mut self, mut rows: impl Iterator<Item = Datum>, firing: &Firing) {
+    fn take_firing(&mut self, rows: &[Datum], firing: &Firing) {
+        let mut rows = rows.iter().cloned();
         let (trigger, catalog) = (&firing.trigger, &self.ctx.catalog);
         let text = |text: &str| Datum::Text(text.into());
         let relation = || match catalog.relation(firing.relation)? {

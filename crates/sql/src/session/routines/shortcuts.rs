@@ -88,7 +88,7 @@ impl Shortcuts {
         let shortcut = Arc::clone(shortcut);
         drop(all);
         let (code, fuel) = (&shortcut.code, trial::fuel() - CALL_FUEL);
-        let (around, arguments) = ((Cow::Borrowed(ctx), self.space), arguments.iter().cloned());
+        let around = (Cow::Borrowed(ctx), self.space);
         let mut machine = Machine::new(code, around, arguments, firing, fuel);
         machine.is_trial = true;
         let run = || machine.run(&(0..code.instructions.len()));

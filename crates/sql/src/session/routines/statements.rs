@@ -4,12 +4,11 @@ use super::frame::Frame;
 use crate::catalog::routines::Language;
 use crate::direct::Scalar;
 use crate::query::routine_calls::without_rows;
-use crate::response::{Response, ResultColumn, RowChunk, RowCursor, RowSet, RowSource};
-use crate::routines::{Evaluation, Variables};
+use crate::response::{Response, ResultColumn, RowCursor, RowSet, RowSource};
+use crate::routines::Variables;
 use crate::session::prepared::{Plan, Prepared};
 use crate::session::run::prevents_block;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use futures::{TryStreamExt, stream};
 use parking_lot::Mutex;
 use sqlparser::ast;
 use std::borrow::Cow;
@@ -31,12 +30,10 @@ pub(super) struct Planned {
     pub scalar: Option<Scalar>,
     /// Its parameters are the variables themselves.
     pub is_in_place: bool,
-    /// Evaluating it twice does nothing twice, if its routines are only tried.
+    /// See [`Scalar::is_repeatable`].
     pub is_repeatable: bool,
     pub calls_routines: bool,
     pub may_take_long: bool,
-    /// It is repeatable, calls no routines and does not take long: nothing keeps it from being evaluated.
-    pub is_plain: bool,
     /// Its type is `integer` or `bigint`.
     pub is_integer: bool,
     /// The fragment is `[NOT] EXISTS (query)`, and this is its value if there is a row.
@@ -77,19 +74,6 @@ impl Outcome {
         let taken = rows.take(limit, &mut Default::default()).await?;
         self.count += taken.len() as u64;
         Ok(taken)
-    }
-
-    /// For a reader of one row after the other: they are made from columns shortly before they are needed.
-    pub fn in_pieces(mut self) -> Outcome {
-        self.rows = self.rows.map(|rows| {
-            let mut set = rows.into_rest();
-            if let RowSource::Stream(chunks) = set.rows {
-                let pieces = |it: RowChunk| stream::iter(it.pieces(ROWS_AT_ONCE).map(Ok));
-                set.rows = RowSource::Stream(Box::pin(chunks.map_ok(pieces).try_flatten()));
-            }
-            RowCursor::new(set)
-        });
-        self
     }
 
     /// Runs it to its end.
@@ -465,8 +449,7 @@ impl<'s> Frame<'s> {
             row_type,
             may_take_long: has(Scalar::may_take_long),
             calls_routines: has(Scalar::waits),
-            is_repeatable: has(is_repeatable),
-            is_plain: has(|it| is_repeatable(it) && !it.waits() && !it.may_take_long()),
+            is_repeatable: has(Scalar::is_repeatable),
             is_in_place: in_place.is_some(),
             scalar: in_place.or(scalar),
             prepared: Arc::new(prepared),
@@ -521,30 +504,10 @@ fn lone_value(prepared: &Prepared) -> Option<Scalar> {
     };
     let scalar = without_rows(value).filter(|_| source.produce_one_row)?;
     let is_computed = match scalar.waits() {
-        true => is_repeatable(&scalar),
+        true => scalar.is_repeatable(),
         false => !analyzed.has_effects,
     };
     is_computed.then_some(scalar)
-}
-
-/// See [`Planned::is_repeatable`].
-fn is_repeatable(scalar: &Scalar) -> bool {
-    !scalar.any(&mut |part| match part {
-        Scalar::Call { function, .. } => match function.callee.as_ref().map(|it| &it.evaluation) {
-            Some(Evaluation::Session) => false,
-            Some(Evaluation::Inline(body)) => !is_repeatable(body),
-            Some(Evaluation::Constant(_) | Evaluation::Elements(..)) => true,
-            None => {
-                function.volatility == crate::functions::Volatility::Volatile
-                    || function.waits()
-                    // Only the session counts it.
-                    || function.name == "pg_trigger_depth"
-            }
-        },
-        Scalar::Cast { cast, .. } => cast.rules.as_ref().is_some_and(|it| it.waits()),
-        Scalar::Physical(_) => true,
-        _ => false,
-    })
 }
 
 /// The query of `(query)` or `[NOT] EXISTS (query)`. By itself it may run on the direct executor.
