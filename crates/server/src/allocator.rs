@@ -15,6 +15,7 @@ const MALLOC_ALIGNMENT: usize = 16;
 /// See the module.
 pub struct Allocator;
 
+#[inline]
 fn is_given(alignment: usize, size: usize) -> bool {
     alignment <= MALLOC_ALIGNMENT.min(size)
 }

@@ -94,6 +94,7 @@ impl CancelToken {
     }
 
     /// Fails once the statement is to end.
+    #[inline]
     pub fn check(&self) -> Result<()> {
         if self.is_canceled() || self.is_late() {
             Err(self.error())

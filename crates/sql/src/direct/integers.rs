@@ -34,7 +34,7 @@ impl IntegerOperator {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn apply(self, left: i64, right: i64) -> Option<i64> {
         let value = match self.symbol {
             b'+' => left.checked_add(right),

@@ -38,16 +38,24 @@ impl Binder<'_> {
         call: &CallParts<'_>,
         site: &Site<'_>,
     ) -> Result<Typed> {
-        if !site.aggregates {
-            return Err(Error::new(
+        let misplaced = || {
+            Error::new(
                 SqlState::GROUPING_ERROR,
                 match site.clause {
                     "aggregate" => "aggregate function calls cannot be nested".to_string(),
                     clause => format!("aggregate functions are not allowed in {clause}"),
                 },
-            ));
+            )
+        };
+        if !site.aggregates && (site.scope.parent.is_none() || site.clause == "aggregate") {
+            return Err(misplaced());
         }
         let aggregate = self.aggregate_in(function, call, site, &Form::Plain)?;
+        // One of an outer query is a constant here.
+        if !site.aggregates && super::outer_aggregates::owner(&aggregate.expr, site.scope).is_none()
+        {
+            return Err(misplaced());
+        }
         self.at_its_level(aggregate, site.scope)
     }
 

@@ -150,6 +150,9 @@ impl Binder<'_> {
             return self.aggregate_call(function, &call, site);
         }
         if super::windows::is_window_only(&call.name) {
+            if !function.within_group.is_empty() {
+                return Err(Error::unsupported(format!("{} … WITHIN GROUP", call.name)));
+            }
             return Err(Error::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 format!("window function {} requires an OVER clause", call.name),

@@ -214,7 +214,8 @@ impl Binder<'_> {
                 return Ok((right.plan, names));
             }
             if kind != JoinType::Inner {
-                return Err(Error::unsupported("LEFT JOIN LATERAL with a condition"));
+                let join = of_subquery(join, &right.names)?;
+                return self.join((left_plan, left_names), before, &join, parent);
             }
             let filter = super::expressions::balanced(rest, Operator::And);
             let plan = LogicalPlanBuilder::from(right.plan)
@@ -402,9 +403,10 @@ impl Binder<'_> {
                     None => self.deeper(|binder| binder.query(subquery, parent))?,
                 };
                 let bound = self.settle_unknowns(bound)?;
-                let name = alias
-                    .as_ref()
-                    .map_or_else(|| "unnamed_subquery".to_string(), |a| fold(&a.name));
+                let name = match alias {
+                    Some(alias) => fold(&alias.name),
+                    None => self.qualifier("unnamed subquery"),
+                };
                 self.derived(bound, &name, alias.as_ref(), *lateral)
             }
             ast::TableFactor::NestedJoin {
@@ -458,6 +460,37 @@ fn looks_left(item: &ast::TableWithJoins) -> bool {
     };
     let lateral = is_lateral(&item.relation) || item.joins.iter().any(|j| is_lateral(&j.relation));
     lateral && !item.joins.iter().any(whole)
+}
+
+/// The join with `LATERAL (SELECT * FROM function)` in the place of its function, whose `names` are known. A function's rows are put
+/// beside each row to its left before a condition can see them; those of a subquery can be tested first.
+fn of_subquery(join: &ast::Join, names: &Scope<'_>) -> Result<ast::Join> {
+    let ([own], false) = (
+        &names.relations[..],
+        matches!(join.relation, ast::TableFactor::Derived { .. }),
+    ) else {
+        return Err(Error::unsupported("LEFT JOIN LATERAL with this condition"));
+    };
+    let function = ast::TableWithJoins {
+        relation: join.relation.clone(),
+        joins: Vec::new(),
+    };
+    let all = ast::SelectItem::Wildcard(Default::default());
+    let relation = ast::TableFactor::Derived {
+        lateral: true,
+        subquery: Box::new(crate::dml::select(vec![all], vec![function], None)?),
+        alias: Some(ast::TableAlias {
+            explicit: true,
+            name: ast::Ident::with_quote('"', &own.alias),
+            columns: Vec::new(),
+            at: None,
+        }),
+        sample: None,
+    };
+    Ok(ast::Join {
+        relation,
+        ..join.clone()
+    })
 }
 
 fn is_lateral(factor: &ast::TableFactor) -> bool {

@@ -65,7 +65,7 @@ impl Binder<'_> {
 }
 
 /// The innermost query whose columns an expression is over, if that is not the one that it stands in.
-fn owner<'s>(expr: &Expr, scope: &'s Scope<'s>) -> Option<&'s Scope<'s>> {
+pub(super) fn owner<'s>(expr: &Expr, scope: &'s Scope<'s>) -> Option<&'s Scope<'s>> {
     let mut columns: Vec<Column> = Vec::new();
     let mut own = false;
     let walked = expr.apply(|e| {

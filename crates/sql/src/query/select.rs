@@ -238,8 +238,12 @@ impl Binder<'_> {
                 *expr = replace(expr.clone(), &map)?;
             }
         }
-        let sets = collect(all.iter(), |e| matches!(e, Expr::Unnest(_)));
-        if !sets.is_empty() {
+        // Sets that are arguments of others come first.
+        loop {
+            let sets = collect(all.iter(), is_innermost_set);
+            if sets.is_empty() {
+                break;
+            }
             plan = self.unnest(plan, &sets, all.iter_mut())?;
         }
         // Back to where they came from.
@@ -306,6 +310,11 @@ impl Binder<'_> {
             .and_then(|b| b.build())
             .map_err(from_datafusion)
     }
+}
+
+fn is_innermost_set(expr: &Expr) -> bool {
+    let is_set = |it: &Expr| matches!(it, Expr::Unnest(_));
+    matches!(expr, Expr::Unnest(set) if collect(std::iter::once(&*set.expr), is_set).is_empty())
 }
 
 /// The position in the select list of an expression with a subquery that is written there too. Bound twice, it would not be

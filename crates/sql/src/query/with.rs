@@ -107,8 +107,22 @@ impl Binder<'_> {
         if query.order_by.is_some() || query.limit_clause.is_some() || query.fetch.is_some() {
             return Err(Error::unsupported("ORDER BY or LIMIT in a recursive query"));
         }
-        if query.with.is_some() {
-            return Err(Error::unsupported("WITH inside a recursive query"));
+        if let Some(with) = &query.with {
+            if (with.cte_tables.iter()).any(|it| mentions(&it.query, name) > 0) {
+                return Err(Error::unsupported(
+                    "a recursive reference in a WITH inside of its query",
+                ));
+            }
+            let rest = ast::Query {
+                with: None,
+                ..query.clone()
+            };
+            let outer_tables = self.common_tables.len();
+            let bound = self
+                .deeper(|binder| binder.with(with, parent, Some(query)))
+                .and_then(|()| self.recursive_table(name, aliases, &rest, traversal, parent));
+            self.common_tables.truncate(outer_tables);
+            return bound;
         }
         let ast::SetExpr::SetOperation {
             op: ast::SetOperator::Union,

@@ -9,7 +9,12 @@ use sqlparser::ast::{
     Distinct, Expr, GroupByExpr, Select, SelectFlavor, SelectInto, SelectItem,
     SelectItemQualifiedWildcardKind, WildcardAdditionalOptions,
 };
-use types::{Error, Result};
+use types::{Error, Result, SqlState};
+
+/// PostgreSQL's bound.
+const MAX_GROUPING_SETS: usize = 4096;
+/// Of the text of a ROLLUP or CUBE, once for each set that is made of it.
+const MAX_COPIED_BYTES: usize = 256 << 10;
 
 /// A SELECT without anything.
 fn nothing() -> Box<Select> {
@@ -155,7 +160,7 @@ impl Parser<'_> {
             if p.at_all(&[K::Grouping, K::Sets]) {
                 p.next();
                 p.next();
-                return p.grouping_items(true).map(Expr::GroupingSets);
+                return p.grouping_sets().map(Expr::GroupingSets);
             }
             if p.at(Symbol::LeftParen) && p.is(1, Symbol::RightParen) {
                 p.next();
@@ -163,30 +168,78 @@ impl Parser<'_> {
                 return Ok(Expr::Tuple(Vec::new()));
             }
             match p.is(1, Symbol::LeftParen) {
-                true if p.eat(K::Cube) => p.grouping_items(false).map(Expr::Cube),
-                true if p.eat(K::Rollup) => p.grouping_items(false).map(Expr::Rollup),
+                true if p.eat(K::Cube) => p.in_parens(Self::grouping_item).map(Expr::Cube),
+                true if p.eat(K::Rollup) => p.in_parens(Self::grouping_item).map(Expr::Rollup),
                 _ => p.expression(),
             }
         })?;
         Ok(GroupByExpr::Expressions(items, Vec::new()))
     }
 
-    /// `(a, (b, c), ())`
-    fn grouping_items(&mut self, with_empty: bool) -> Result<Vec<Vec<Expr>>> {
+    /// `(a, (b, c), (), ROLLUP (d, e))`. The tree has no sets within others, so these are spelled out.
+    fn grouping_sets(&mut self) -> Result<Vec<Vec<Expr>>> {
+        let mut all = Vec::new();
         self.in_parens(|p| {
-            if with_empty && p.at(Symbol::LeftParen) && p.is(1, Symbol::RightParen) {
-                p.next();
-                p.next();
-                return Ok(Vec::new());
+            all.extend(p.nested(Self::sets_of_item)?);
+            match all.len() <= MAX_GROUPING_SETS {
+                true => Ok(()),
+                false => Err(too_many_sets()),
             }
-            if p.at_all(&[K::Grouping, K::Sets]) {
-                return Err(Error::unsupported("GROUPING SETS within others"));
-            }
-            Ok(match p.expression()? {
-                Expr::Tuple(items) => items,
-                Expr::Nested(only) => vec![*only],
-                other => vec![other],
-            })
+        })?;
+        Ok(all)
+    }
+
+    fn sets_of_item(&mut self) -> Result<Vec<Vec<Expr>>> {
+        if self.at_all(&[K::Grouping, K::Sets]) {
+            self.next();
+            self.next();
+            return self.grouping_sets();
+        }
+        if self.at(Symbol::LeftParen) && self.is(1, Symbol::RightParen) {
+            self.next();
+            self.next();
+            return Ok(vec![Vec::new()]);
+        }
+        let is_call = self.is(1, Symbol::LeftParen);
+        let is_cube = is_call && self.eat(K::Cube);
+        if !(is_cube || is_call && self.eat(K::Rollup)) {
+            return Ok(vec![self.grouping_item()?]);
+        }
+        let first = self.peek();
+        let items = self.in_parens(Self::grouping_item)?;
+        let sets = match is_cube {
+            true => 2usize.saturating_pow(items.len() as u32),
+            false => items.len() + 1,
+        };
+        if sets > MAX_GROUPING_SETS || sets * self.text_from(first).len() > MAX_COPIED_BYTES {
+            return Err(too_many_sets());
+        }
+        if !is_cube {
+            return Ok((0..=items.len())
+                .rev()
+                .map(|n| items[..n].concat())
+                .collect());
+        }
+        let subset = |left_out: usize| {
+            let kept = (0..items.len()).filter(|at| left_out >> at & 1 == 0);
+            kept.flat_map(|at| items[at].clone()).collect()
+        };
+        Ok((0..sets).map(subset).collect())
+    }
+
+    /// `a` or `(b, c)`
+    fn grouping_item(&mut self) -> Result<Vec<Expr>> {
+        Ok(match self.expression()? {
+            Expr::Tuple(items) => items,
+            Expr::Nested(only) => vec![*only],
+            other => vec![other],
         })
     }
+}
+
+fn too_many_sets() -> Error {
+    Error::new(
+        SqlState::STATEMENT_TOO_COMPLEX,
+        format!("too many grouping sets present (maximum {MAX_GROUPING_SETS})"),
+    )
 }

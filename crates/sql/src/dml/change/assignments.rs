@@ -82,7 +82,12 @@ fn sources(value: &ast::Expr, count: usize) -> Result<Vec<ast::Expr>> {
                 ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(value)) => Ok(value.clone()),
                 _ => Err(Error::syntax("syntax error in ROW")),
             });
-            return values.collect();
+            let values = values.collect::<Result<Vec<ast::Expr>>>()?;
+            let [ast::Expr::QualifiedWildcard(table, _)] = &values[..] else {
+                return Ok(values);
+            };
+            // `ROW(excluded.*)`
+            &syntax::query(&format!("SELECT {table}.*"))?
         }
         ast::Expr::Subquery(query) => query,
         _ => {
