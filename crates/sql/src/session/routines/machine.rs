@@ -337,7 +337,7 @@ impl<'c> Machine<'c> {
         let routine = &self.code.callee.routine;
         if routine.returns == pseudo::EVENT_TRIGGER {
             // TG_EVENT and TG_TAG come behind FOUND.
-            (self.values.iter_mut().skip(1).zip(arguments)).for_each(|(own, it)| *own = it);
+            (self.values.iter_mut().skip(1).zip(arguments)).for_each(|(own, it)| copy(own, it));
             return;
         }
         // An aggregate gets its rows, also if it has no parameter.
