@@ -162,3 +162,94 @@ async fn who_has_waited_takes_the_new_object_into_account() {
     }
     world.end().await;
 }
+
+#[tokio::test]
+async fn what_takes_nothing_away_goes_beside_new_objects() {
+    let world = World::new().await;
+    let mut stage = Stage::new(&world).await;
+    stage.first.ok(OBJECTS).await;
+    stage.second.ok("SET lock_timeout = '20s'").await;
+    let making = "CREATE TABLE n (a int); CREATE TEMP TABLE m (a int); CREATE POLICY p ON u USING (a = f(1))";
+    stage.first.ok(&format!("BEGIN; {making}")).await;
+    for other in [
+        "GRANT USAGE ON SCHEMA here TO public",
+        "COMMENT ON SCHEMA here IS 'ours'",
+        "ALTER SCHEMA here OWNER TO current_user",
+        "CREATE EXTENSION citext",
+        "CREATE COLLATION plain FROM \"C\"",
+        "CREATE OPERATOR ==== (function = abs, rightarg = int)",
+        "CREATE TABLE o (a int, b int); CREATE STATISTICS ab ON a, b FROM o; CREATE PUBLICATION news FOR TABLE o",
+        "DROP TABLE o",
+    ] {
+        stage.second.ok(other).await;
+    }
+    // Neither overwrites what the other has added.
+    stage
+        .first
+        .ok("CREATE EXTENSION hstore; ALTER TABLE n ADD b citext, ADD c text COLLATE plain")
+        .await;
+    stage.second.ok("CREATE TABLE beside (a citext)").await;
+    stage.first.ok("COMMIT").await;
+    assert_eq!(
+        stage
+            .second
+            .ok("SELECT ==== -1 WHERE 'a=>1'::hstore ? 'a'")
+            .await,
+        ["1"]
+    );
+    // What is taken from the database's lists on the way is still waited for.
+    let view = "CREATE VIEW v AS SELECT #! 1";
+    stage
+        .first
+        .ok("CREATE SCHEMA there; CREATE OPERATOR there.#! (function = abs, rightarg = int)")
+        .await;
+    stage
+        .first
+        .ok(&format!(
+            "BEGIN; SET LOCAL search_path = here, there; {view}"
+        ))
+        .await;
+    {
+        let mut dropping = std::pin::pin!(stage.second.ok("DROP SCHEMA there CASCADE"));
+        tokio::select! {
+            _ = &mut dropping => panic!("the operator went beside a view that needs it"),
+            () = wait_for_waiters(&world, 1) => {}
+        }
+        stage.first.ok("COMMIT").await;
+        dropping.await;
+    }
+    assert_eq!(
+        stage
+            .first
+            .ok("SELECT count(*) FROM pg_class WHERE relname = 'v'")
+            .await,
+        ["0"]
+    );
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_migration_with_one_snapshot_is_not_overtaken_by_a_grant() {
+    let world = World::new().await;
+    let mut stage = Stage::new(&world).await;
+    let first = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; CREATE TABLE n ()";
+    let state = stage.race(first, "GRANT USAGE ON SCHEMA here TO public");
+    assert_eq!(state.await, "00000");
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_policy_does_not_hold_the_namesakes_of_another_schema() {
+    let world = World::new().await;
+    let mut stage = Stage::new(&world).await;
+    stage.first.ok(OBJECTS).await;
+    stage.second.ok(&OBJECTS.replace("here", "her")).await;
+    stage.first.ok(&format!("BEGIN; {POLICY}; {RULE}")).await;
+    stage.second.ok("SET lock_timeout = '20s'").await;
+    stage
+        .second
+        .ok("DROP FUNCTION f; DROP TYPE e; ALTER SCHEMA her RENAME TO gone")
+        .await;
+    stage.first.ok("COMMIT").await;
+    world.end().await;
+}

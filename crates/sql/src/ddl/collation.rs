@@ -17,7 +17,10 @@ pub(super) async fn execute(
     d: &mut DdlContext<'_>,
     statement: &CollationStatement,
 ) -> Result<&'static str> {
-    d.lock_database(d.database).await?;
+    match statement {
+        CollationStatement::Create { .. } => d.lock_lists().await?,
+        _ => d.lock_database(d.database).await?,
+    };
     Ok(match statement {
         CollationStatement::Create {
             name,
@@ -294,7 +297,7 @@ pub(super) async fn replace(
     oid: ObjectId,
     by: Option<NamedCollation>,
 ) -> Result<()> {
-    let mut database = (*d.lock_database(d.database).await?).clone();
+    let mut database = (*d.lock_lists().await?).clone();
     database.collations.retain(|own| own.oid != oid);
     database.collations.extend(by);
     d.put(Descriptor::Database(database))

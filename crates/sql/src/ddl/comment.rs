@@ -63,17 +63,20 @@ pub(super) async fn comment_on(
         }
         CommentObject::Schema => {
             let schema = d.require_schema(&simple_name(name)?)?;
-            let mut changed = (*d.lock_schema(d.owned(schema.oid)?).await?).clone();
-            changed.comment = comment;
-            d.put(Descriptor::Schema(changed))?;
+            if let Descriptor::Schema(mut changed) = d.lock_descriptor(d.owned(schema.oid)?).await?
+            {
+                changed.comment = comment;
+                d.put(Descriptor::Schema(changed))?;
+            }
         }
         CommentObject::Database => {
             let name = simple_name(name)?;
             let found = d.catalog.database_by_name(&name).map(|found| found.oid);
             let oid = found.ok_or_else(|| super::namespace::database_missing(&name))?;
-            let mut changed = (*d.lock_database(d.owned(oid)?).await?).clone();
-            changed.comment = comment;
-            d.put(Descriptor::Database(changed))?;
+            if let Descriptor::Database(mut changed) = d.lock_descriptor(d.owned(oid)?).await? {
+                changed.comment = comment;
+                d.put(Descriptor::Database(changed))?;
+            }
         }
         CommentObject::Role | CommentObject::User => {
             let oid = d.require_role(&simple_name(name)?)?;

@@ -235,14 +235,18 @@ pub(super) fn has_fields_by_position(table: &Table, at: usize, oid: ObjectId) ->
 }
 
 /// A view, a domain, or one of these columns' tables, whose definition does not mean what it meant `before`.
-fn broken_definition(
+pub(super) fn broken_definition(
     d: &DdlContext<'_>,
     before: &Arc<Catalog>,
     columns: &[(Arc<Table>, usize)],
 ) -> Result<Option<String>> {
     for view in before.views(d.database) {
-        let query = syntax::query(&view.query)?;
-        let types = |catalog| {
+        // The same statement may have dropped it, or changed names in it.
+        let Some(now) = d.catalog.stored_query(view.oid) else {
+            continue;
+        };
+        let types = |catalog, text: &str| {
+            let query = syntax::query(text).ok()?;
             let columns = d.analyser.query(catalog, &query).ok()?;
             Some(
                 columns
@@ -251,7 +255,7 @@ fn broken_definition(
                     .collect::<Vec<_>>(),
             )
         };
-        if types(before) != types(d.catalog) {
+        if types(before, &view.query) != types(d.catalog, &now.query) {
             return Ok(Some(format!("view \"{}\"", view.name)));
         }
     }

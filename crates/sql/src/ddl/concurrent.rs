@@ -8,15 +8,21 @@
 //!    need what it changed, it is undone and runs again with the newer picture, and with the locks that it has.
 //!
 //! Operators, casts, collations and extensions are in the descriptor of their database, which is locked for them. Roles are not held.
+//!
+//! Nearly all definitions need a schema and the database. So a change of those that takes nothing away, such as GRANT or CREATE
+//! EXTENSION, holds them only in `NoKeyUpdate`, and concerns nobody who merely needs them.
 
 use super::DdlContext;
+use super::lesser::may_be_needed;
 use super::routine::kept_calls::{expressions, query_of};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Column, Descriptor, FIRST_USER_OBJECT_ID, ObjectId};
+use crate::catalog::lesser::Lesser;
 use crate::catalog::routines::Trigger;
 use crate::catalog::row_types::DERIVED_ID_STEP;
 use crate::catalog::rules::Rule;
 use crate::catalog::store::descriptor_key;
+use crate::pg_catalog::relations::schema_name;
 use crate::query::type_names::kept_id;
 use std::collections::BTreeSet;
 use txn::kv::LockMode;
@@ -27,6 +33,8 @@ use types::{Result, SqlType};
 pub(crate) struct Footprint {
     /// Written or removed.
     pub changed: BTreeSet<ObjectId>,
+    /// Those of them that others cannot go on relying on.
+    upset: BTreeSet<ObjectId>,
     /// It relies on their being as its picture has them.
     needed: BTreeSet<ObjectId>,
 }
@@ -46,12 +54,15 @@ impl Footprint {
     /// Of the definition that has just run, with its locks taken.
     pub async fn locked(d: &mut DdlContext<'_>) -> Result<Footprint> {
         let before = &d.statement.catalog;
+        let path = Some(&d.statement.settings.search_path[..]);
         let mut found = Footprint::default();
         for oid in d.changes.keys() {
             if !d.catalog.shares_descriptor(before, *oid) {
                 d.statement.pace().await?;
                 found.changed.insert(*oid);
-                found.needed.extend(new_needs(before, d.catalog, *oid));
+                found
+                    .needed
+                    .extend(new_needs(before, d.catalog, *oid, path));
             }
         }
         for oid in &found.changed {
@@ -61,11 +72,18 @@ impl Footprint {
                 d.txn.lock(&key, LockMode::Update, d.wait).await?;
                 found.needed.insert(*oid);
             }
+            if is_upset(before, d.catalog, *oid) {
+                found.upset.insert(*oid);
+                if before.schema(*oid).is_some() || before.database(*oid).is_some() {
+                    let key = descriptor_key(*oid);
+                    d.txn.lock(&key, LockMode::Update, d.wait).await?;
+                }
+            }
         }
         for oid in &found.needed {
             if !d.changes.contains_key(oid) {
-                let key = descriptor_key(*oid);
-                d.txn.lock(&key, LockMode::KeyShare, d.wait).await?;
+                let (key, mode) = (descriptor_key(*oid), d.holding_mode());
+                d.txn.lock(&key, mode, d.wait).await?;
             }
         }
         Ok(found)
@@ -82,9 +100,13 @@ impl Footprint {
             return false;
         }
         let differs = |oid: &ObjectId| differs(before, now, *oid);
-        self.needed.iter().any(differs)
+        let is_overtaken = |oid: &ObjectId| match self.changed.contains(oid) {
+            true => differs(oid),
+            false => is_upset(before, now, *oid),
+        };
+        self.needed.iter().any(is_overtaken)
             || (now.object_ids().filter(differs))
-                .any(|oid| !new_needs(before, now, oid).is_disjoint(&self.changed))
+                .any(|oid| !new_needs(before, now, oid, None).is_disjoint(&self.upset))
     }
 }
 
@@ -99,8 +121,41 @@ fn differs(before: &Catalog, now: &Catalog, oid: ObjectId) -> bool {
     !now.shares_descriptor(before, oid) && now.descriptor(oid) != before.descriptor(oid)
 }
 
-/// The descriptors that are needed by those parts of an object which it has only in `now`.
-fn new_needs(before: &Catalog, now: &Catalog, oid: ObjectId) -> BTreeSet<ObjectId> {
+/// Whether an object has changed in a way that matters to those who need it.
+fn is_upset(before: &Catalog, now: &Catalog, oid: ObjectId) -> bool {
+    if !differs(before, now, oid) {
+        return false;
+    }
+    if let Some((old, new)) = before.schema(oid).zip(now.schema(oid)) {
+        return old.name != new.name;
+    }
+    let Some((old, new)) = before.database(oid).zip(now.database(oid)) else {
+        return true;
+    };
+    let mut lesser = old.lesser.iter().filter(|it| may_be_needed(it.kind()));
+    let is_there = |own: &Lesser| {
+        let same = |it: &Lesser| {
+            (it.oid, it.schema, &it.name, &it.definition)
+                == (own.oid, own.schema, &own.name, &own.definition)
+        };
+        new.lesser.iter().any(same)
+    };
+    let (had, has) = (&old.extensions, &new.extensions);
+    (&old.regions, old.replication_factor) != (&new.regions, new.replication_factor)
+        || !lesser.all(is_there)
+        || !old.collations.iter().all(|it| new.collations.contains(it))
+        || !had.installed.iter().all(|it| has.installed.contains(it))
+        || has.plpgsql_dropped && !had.plpgsql_dropped
+}
+
+/// The descriptors that are needed by those parts of an object which it has only in `now`. `path`: the search path that they
+/// were defined with, if it is known.
+fn new_needs(
+    before: &Catalog,
+    now: &Catalog,
+    oid: ObjectId,
+    path: Option<&[String]>,
+) -> BTreeSet<ObjectId> {
     let Some(database) = now.object(oid).map(|it| it.database) else {
         return BTreeSet::new();
     };
@@ -129,7 +184,7 @@ fn new_needs(before: &Catalog, now: &Catalog, oid: ObjectId) -> BTreeSet<ObjectI
         );
         if matches!(part, Part::NamingText(..)) {
             ids.extend([oid, database]);
-            ids.extend(possibly_named(now, database, text));
+            ids.extend(possibly_named(now, database, text, path));
         }
     }
     // A lock that the definition waited for may have shown that an object is gone.
@@ -144,13 +199,29 @@ fn new_needs(before: &Catalog, now: &Catalog, oid: ObjectId) -> BTreeSet<ObjectI
     holders.filter(|it| !now.is_temporary_schema(*it)).collect()
 }
 
-/// The objects whose names are somewhere in a text. One too many only costs a lock.
-fn possibly_named(catalog: &Catalog, database: ObjectId, text: &str) -> Vec<ObjectId> {
-    let text = text.to_lowercase();
+/// The objects whose names are somewhere in a text, of the schemas that are in it or on the path. One too many only costs a lock.
+fn possibly_named(
+    catalog: &Catalog,
+    database: ObjectId,
+    text: &str,
+    path: Option<&[String]>,
+) -> Vec<ObjectId> {
+    let words = |text: &str| -> BTreeSet<String> {
+        let all = text.split(|it: char| !it.is_alphanumeric() && it != '_');
+        all.filter(|it| !it.is_empty())
+            .map(str::to_lowercase)
+            .collect()
+    };
+    let written = words(text);
+    let is_written = |name: &str| words(name).is_subset(&written);
+    let is_in_reach = |schema: ObjectId| {
+        let name = schema_name(catalog, schema);
+        is_written(&name) || path.is_none_or(|all| all.iter().any(|it| *it == *name))
+    };
     let routines = catalog.routines(database).map(|it| it.object());
     let types = catalog.named_types(database).map(|it| it.object());
     (routines.chain(types))
-        .filter(|it| text.contains(&it.name.to_lowercase()))
+        .filter(|it| is_written(it.name) && it.schema.is_none_or(is_in_reach))
         .flat_map(|it| it.schema.into_iter().chain([it.oid]))
         .collect()
 }

@@ -21,7 +21,7 @@ use sqlparser::ast::DataType;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use txn::Transaction;
-use txn::kv::{LockMode, ReadScope, WaitPolicy};
+use txn::kv::{Isolation, LockMode, ReadScope, WaitPolicy};
 use types::key::FIRST_SEPARATE_TABLE_ID;
 use types::{Error, Result, SqlState, SqlType};
 
@@ -392,8 +392,12 @@ impl DdlContext<'_> {
         Ok(found)
     }
 
-    pub(super) async fn lock_schema(&mut self, oid: ObjectId) -> Result<Arc<Schema>> {
-        self.refresh(oid, LockMode::Update).await?;
+    pub(super) async fn lock_schema(
+        &mut self,
+        oid: ObjectId,
+        mode: LockMode,
+    ) -> Result<Arc<Schema>> {
+        self.refresh(oid, mode).await?;
         self.catalog.schema(oid).cloned().ok_or_else(|| gone(oid))
     }
 
@@ -411,11 +415,20 @@ impl DdlContext<'_> {
         Ok(self.catalog.table(oid).cloned())
     }
 
-    /// Keeps the current database as it is while something is made in it.
+    /// The lock that keeps an object for a definition that needs it. A transaction with one snapshot could not read a schema or a
+    /// database again after any change of it (40001), so it admits none.
+    pub(super) fn holding_mode(&self) -> LockMode {
+        match self.txn.isolation() {
+            Isolation::ReadCommitted => LockMode::KeyShare,
+            _ => LockMode::Share,
+        }
+    }
+
+    /// Keeps the current database while something is made in it.
     pub(super) async fn hold_database(&mut self) -> Result<()> {
         match self.catalog.database(self.database) {
             Some(_) => self
-                .refresh(self.database, LockMode::KeyShare)
+                .refresh(self.database, self.holding_mode())
                 .await
                 .map(drop),
             None => Ok(()),
@@ -425,6 +438,26 @@ impl DdlContext<'_> {
     pub(super) async fn lock_database(&mut self, oid: ObjectId) -> Result<Arc<Database>> {
         self.refresh(oid, LockMode::Update).await?;
         self.catalog.database(oid).cloned().ok_or_else(|| gone(oid))
+    }
+
+    /// The newest descriptor of the current database, to change its lists. Those who only hold it are not waited for, unless the
+    /// definition turns out to take something from them ([`super::concurrent`]).
+    pub(super) async fn lock_lists(&mut self) -> Result<Arc<Database>> {
+        let oid = self.database;
+        self.refresh(oid, LockMode::NoKeyUpdate).await?;
+        self.catalog.database(oid).cloned().ok_or_else(|| gone(oid))
+    }
+
+    /// The newest descriptor of any kind, to change its owner, privileges or comment. Writers of a table's rows are not waited for,
+    /// nor those who make something in a schema or a database.
+    pub(super) async fn lock_descriptor(&mut self, oid: ObjectId) -> Result<Descriptor> {
+        let mode = match self.catalog.schema(oid).is_some() || self.catalog.database(oid).is_some()
+        {
+            true => LockMode::NoKeyUpdate,
+            false => LockMode::Update,
+        };
+        self.refresh(oid, mode).await?;
+        self.catalog.descriptor(oid).ok_or_else(|| gone(oid))
     }
 
     /// What is committed now with the own writes on top, whatever the transaction's snapshot: for rows of
@@ -467,7 +500,7 @@ impl DdlContext<'_> {
         }
         let found = self.require_schema(name)?;
         self.rights().require(found.object(), Privileges::CREATE)?;
-        self.refresh(found.oid, LockMode::KeyShare).await?;
+        self.refresh(found.oid, self.holding_mode()).await?;
         self.catalog
             .schema(found.oid)
             .cloned()

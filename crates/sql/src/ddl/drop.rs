@@ -657,7 +657,7 @@ pub(super) async fn remove_schema(
     cascade: bool,
 ) -> Result<()> {
     let name = &schema.name;
-    let schema = d.lock_schema(schema.oid).await?;
+    let schema = d.lock_schema(schema.oid, txn::kv::LockMode::Update).await?;
     let mut plan = Plan::default();
     let tables: Vec<Arc<Table>> = d
         .catalog

@@ -25,7 +25,7 @@ pub(super) async fn create(
     };
     if !exists(d) {
         d.rights().require_on(d.database, Privileges::CREATE)?;
-        d.lock_database(d.database).await?;
+        d.lock_lists().await?;
     }
     if exists(d) {
         let text = format!("extension \"{name}\" already exists");
@@ -151,7 +151,7 @@ pub(super) async fn change(
     d: &mut DdlContext<'_>,
     edit: impl FnOnce(&mut Extensions),
 ) -> Result<()> {
-    let mut database = (*d.lock_database(d.database).await?).clone();
+    let mut database = (*d.lock_lists().await?).clone();
     edit(&mut database.extensions);
     d.put(Descriptor::Database(database))
 }

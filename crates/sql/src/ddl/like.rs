@@ -70,13 +70,8 @@ pub(super) fn expand(
                 }
             }
             Relation::View(view) => {
-                for (name, sql_type) in &view.columns {
-                    texts.push(format!(
-                        "{} {}{}",
-                        quote_ident(name),
-                        sql_type.name(),
-                        collate(sql_type)
-                    ));
+                for position in 0..view.columns.len() {
+                    texts.push(column_text(d, &view.column(position), including)?);
                 }
             }
             _ => return Err(wrong_kind(&name, "a table or view")),

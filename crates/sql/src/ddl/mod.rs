@@ -74,7 +74,7 @@ pub(crate) mod replicated;
 mod rewrite;
 mod role;
 mod routine;
-mod row_type_columns;
+pub(crate) mod row_type_columns;
 mod rows;
 mod rule;
 mod sagas;

@@ -83,7 +83,12 @@ pub(super) async fn alter_schema(
         return Ok("ALTER SCHEMA");
     };
     d.must_own(schema.owner, "schema", &name)?;
-    let schema = d.lock_schema(schema.oid).await?;
+    let renames = |it: &AlterSchemaOperation| matches!(it, AlterSchemaOperation::Rename { .. });
+    let mode = match alter.operations.iter().any(renames) {
+        true => LockMode::Update,
+        false => LockMode::NoKeyUpdate,
+    };
+    let schema = d.lock_schema(schema.oid, mode).await?;
     let mut changed = (*schema).clone();
     for operation in &alter.operations {
         match operation {

@@ -16,7 +16,7 @@ pub(super) async fn execute(
     d: &mut DdlContext<'_>,
     statement: &PublicationStatement,
 ) -> Result<&'static str> {
-    let mut database = (*d.lock_database(d.database).await?).clone();
+    let mut database = (*d.lock_lists().await?).clone();
     let all = &mut database.publications;
     let tag = match statement {
         PublicationStatement::Create {
@@ -81,7 +81,7 @@ pub(super) async fn hand_over(
     if !d.catalog.publications(d.database).iter().any(is_theirs) {
         return Ok(());
     }
-    let mut database = (*d.lock_database(d.database).await?).clone();
+    let mut database = (*d.lock_lists().await?).clone();
     database.publications.retain_mut(|publication| {
         let stays = !is_theirs(publication) || to.is_some();
         if let Some(to) = to.filter(|_| is_theirs(publication)) {

@@ -4,10 +4,12 @@
 //! gain, lose and rename columns as a composite type can its attributes ([`super::composite`]). Such columns do not nest, which
 //! bounds the copies and keeps a table from holding itself.
 
-use super::composite::has_fields_by_position;
+use super::DdlContext;
+use super::composite::{broken_definition, has_fields_by_position};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Column, NamedType, Table};
 use crate::catalog::row_types::{relations_within, row_type_oid};
+use std::sync::Arc;
 use types::{Error, Result, SqlState, SqlType};
 
 /// Of a table that is about to be written.
@@ -56,6 +58,41 @@ pub(super) fn check(catalog: &Catalog, table: &Table) -> Result<()> {
             );
             return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
+    }
+    Ok(())
+}
+
+/// After any definition: no other one names, as a field of such a value, a column that a table has lost or renamed.
+pub(crate) fn check_fields(d: &DdlContext<'_>) -> Result<()> {
+    let before = &d.statement.catalog;
+    for oid in d
+        .changes
+        .keys()
+        .filter(|it| before.may_be_column_type(**it))
+    {
+        let Some((old, new)) = before.table(*oid).zip(d.catalog.table(*oid)) else {
+            continue;
+        };
+        let mut columns = old.columns.iter().zip(&new.columns);
+        let Some((then, now)) = columns.find(|(then, now)| then.name != now.name) else {
+            continue;
+        };
+        let holders = d.catalog.columns_of_rows(new);
+        let holders = Vec::from_iter(holders.map(|(holder, at)| (Arc::clone(holder), at)));
+        let Some(what) = broken_definition(d, before, &holders)? else {
+            continue;
+        };
+        let table = &old.name;
+        return Err(if now.dropped && !d.cascades {
+            let column = format!("column {} of table {table}", then.name);
+            let message = format!("cannot drop {column} because other objects depend on it");
+            Error::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .detail(format!("{what} depends on {column}"))
+        } else {
+            let message =
+                format!("cannot alter table \"{table}\" because {what} uses its row type");
+            Error::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+        });
     }
     Ok(())
 }

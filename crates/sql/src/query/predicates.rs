@@ -74,23 +74,23 @@ impl Binder<'_> {
         let symmetric = symmetric_bound(low);
         let low = self.expr(symmetric.unwrap_or(low), site)?;
         let high = self.expr(high, site)?;
-        let mut inside = self.within(value.clone(), low.clone(), high.clone())?;
+        let mut expr = self.within(value.clone(), negated, low.clone(), high.clone())?;
         if symmetric.is_some() {
-            let turned = self.within(value, high, low)?;
-            inside = binary_expr(inside, Operator::Or, turned);
+            let turned = self.within(value, negated, high, low)?;
+            let joint = if negated { Operator::And } else { Operator::Or };
+            expr = binary_expr(expr, joint, turned);
         }
-        let expr = if negated {
-            Expr::Not(Box::new(inside))
-        } else {
-            inside
-        };
         Ok(Typed::new(expr, SqlType::Bool))
     }
 
-    fn within(&mut self, value: Typed, low: Typed, high: Typed) -> Result<Expr> {
-        let from = self.compare(value.clone(), Operator::GtEq, low)?;
-        let to = self.compare(value, Operator::LtEq, high)?;
-        Ok(binary_expr(from.expr, Operator::And, to.expr))
+    fn within(&mut self, value: Typed, negated: bool, low: Typed, high: Typed) -> Result<Expr> {
+        let (with_low, joint, with_high) = match negated {
+            true => (Operator::Lt, Operator::Or, Operator::Gt),
+            false => (Operator::GtEq, Operator::And, Operator::LtEq),
+        };
+        let from = self.compare(value.clone(), with_low, low)?;
+        let to = self.compare(value, with_high, high)?;
+        Ok(binary_expr(from.expr, joint, to.expr))
     }
 
     pub fn in_list(
@@ -101,20 +101,12 @@ impl Binder<'_> {
         site: &Site<'_>,
     ) -> Result<Typed> {
         if let ast::Expr::Tuple(_) = unnested(value) {
+            let (test, joint) = operators_of_in(negated);
             let mut tests = Vec::new();
             for item in list {
-                tests.push(
-                    self.row_or_scalar_comparison(value, Operator::Eq, item, site)?
-                        .expr,
-                );
+                tests.push(self.row_or_scalar_comparison(value, test, item, site)?.expr);
             }
-            let any = balanced(tests, Operator::Or);
-            let expr = if negated {
-                Expr::Not(Box::new(any))
-            } else {
-                any
-            };
-            return Ok(Typed::new(expr, SqlType::Bool));
+            return Ok(Typed::new(balanced(tests, joint), SqlType::Bool));
         }
         let mut value = self.expr(value, site)?;
         let mut items = Vec::with_capacity(list.len());
@@ -159,17 +151,12 @@ impl Binder<'_> {
         items: Vec<Typed>,
         negated: bool,
     ) -> Result<Typed> {
+        let (test, joint) = operators_of_in(negated);
         let mut tests = Vec::with_capacity(items.len());
         for item in items {
-            tests.push(self.compare(value.clone(), Operator::Eq, item)?.expr);
+            tests.push(self.compare(value.clone(), test, item)?.expr);
         }
-        let any = balanced(tests, Operator::Or);
-        let expr = if negated {
-            Expr::Not(Box::new(any))
-        } else {
-            any
-        };
-        Ok(Typed::new(expr, SqlType::Bool))
+        Ok(Typed::new(balanced(tests, joint), SqlType::Bool))
     }
 
     pub fn like(
@@ -331,5 +318,13 @@ pub(crate) fn symmetric_bound(low: &ast::Expr) -> Option<&ast::Expr> {
             Some(bound)
         }
         _ => None,
+    }
+}
+
+/// What compares with an item of a list, and what joins the answers. A user's `<>` need not be the opposite of `=`.
+fn operators_of_in(negated: bool) -> (Operator, Operator) {
+    match negated {
+        true => (Operator::NotEq, Operator::And),
+        false => (Operator::Eq, Operator::Or),
     }
 }

@@ -150,5 +150,6 @@ impl Session {
 /// What follows every definition.
 async fn completed(d: &mut DdlContext<'_>) -> Result<Footprint> {
     ddl::access::follow_changes(d).await?;
+    ddl::row_type_columns::check_fields(d)?;
     Footprint::locked(d).await
 }

@@ -16,7 +16,6 @@ use crate::access::{Object, ObjectKind, PUBLIC, Privileges, Rights, denied};
 use crate::catalog::descriptor::*;
 use sqlparser::ast::Ident;
 use syntax::access::AccessStatement;
-use txn::kv::LockMode;
 use types::Result;
 
 pub(super) async fn execute(
@@ -98,12 +97,6 @@ impl DdlContext<'_> {
         let object = self.catalog.object(oid).ok_or_else(|| gone(oid))?;
         self.must_own(object.owner, object.noun, object.name)
             .map(|()| oid)
-    }
-
-    /// The newest descriptor of any kind. Writers of a table's rows are not waited for.
-    async fn lock_descriptor(&mut self, oid: ObjectId) -> Result<Descriptor> {
-        self.refresh(oid, LockMode::Update).await?;
-        self.catalog.descriptor(oid).ok_or_else(|| gone(oid))
     }
 
     pub(super) async fn change_owner(&mut self, oid: ObjectId, new: ObjectId) -> Result<()> {

@@ -28,8 +28,13 @@ const MISSING: [SqlState; 3] = [
 
 /// Returns the command tag.
 pub(super) async fn execute(d: &mut DdlContext<'_>, statement: &LesserStatement) -> Result<String> {
-    d.lock_database(d.database).await?;
     let (kind, action) = (statement.kind, &statement.action);
+    match action {
+        LesserAction::Alter { .. } | LesserAction::Drop { .. } if may_be_needed(kind) => {
+            d.lock_database(d.database).await?
+        }
+        _ => d.lock_lists().await?,
+    };
     match action {
         LesserAction::Create(name, options) => {
             let definition = match kind {
@@ -89,6 +94,11 @@ pub(super) async fn execute(d: &mut DdlContext<'_>, statement: &LesserStatement)
     Ok(statement.tag())
 }
 
+/// Whether other definitions can rely on an object of this kind.
+pub(super) fn may_be_needed(kind: LesserKind) -> bool {
+    !matches!(kind, LesserKind::Statistics | LesserKind::EventTrigger)
+}
+
 /// REASSIGN OWNED, or without a new owner DROP OWNED.
 pub(super) async fn hand_over(
     d: &mut DdlContext<'_>,
@@ -128,7 +138,7 @@ pub(super) async fn change(
     d: &mut DdlContext<'_>,
     edit: impl FnOnce(&mut Vec<Lesser>) -> Result<()>,
 ) -> Result<()> {
-    let mut database = (*d.lock_database(d.database).await?).clone();
+    let mut database = (*d.lock_lists().await?).clone();
     edit(&mut database.lesser)?;
     d.put(Descriptor::Database(database))
 }

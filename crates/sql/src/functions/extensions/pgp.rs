@@ -192,6 +192,9 @@ impl Derivation {
 /// `args`: the data, the password, and maybe options.
 fn encrypted(context: &StatementContext, args: &[Datum]) -> Result<Datum> {
     let mut derivation = Derivation::of(args.get(2))?;
+    if args[1].as_str() == Some("") {
+        return Err(failed("Illegal argument to function"));
+    }
     if derivation.way != UNSALTED {
         derivation.salt = random_bytes(context, SALT_BYTES as i32)?.to_vec();
     }
