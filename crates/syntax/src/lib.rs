@@ -60,7 +60,7 @@ pub use definition::rule;
 pub use definition::trigger::{CreateTrigger, TriggerChange, TriggerStatement};
 pub use definition::{AlterSequence, ExtraStatement, LikeClause, RoleChange, TypeChange};
 pub use definition::{AttributeChange, ColumnChange, DomainChange, TableChange};
-pub use definition::{CheckClause, ExclusionClause};
+pub use definition::{CheckClause, ExclusionClause, two_lists};
 pub use definition::{PartitionBound, PartitionBy};
 pub use expression::is_variadic;
 pub use expression::{FrameExclusion, SYMMETRIC, prefixed, readable, words, words_of};

@@ -31,6 +31,7 @@ const IDS: &[&str] = &[
     "left_type",
     "mapping",
     "of_table",
+    "origins",
     "owned_by",
     "owned_sequence",
     "owner",

@@ -374,6 +374,9 @@ pub struct ForeignKey {
     /// Positions in the referenced table.
     pub referenced_columns: Vec<usize>,
     pub on_delete: ReferentialAction,
+    /// Of ON DELETE SET … with a list: places in `columns`. Empty: all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub set_on_delete: Vec<usize>,
     pub on_update: ReferentialAction,
     /// DEFERRABLE constraints are checked at commit when INITIALLY DEFERRED.
     pub deferrable: bool,
@@ -384,6 +387,16 @@ pub struct ForeignKey {
     /// Added NOT VALID: older rows may break it.
     #[serde(default)]
     pub not_valid: bool,
+}
+
+impl ForeignKey {
+    /// The positions that ON DELETE SET NULL or SET DEFAULT sets.
+    pub fn columns_set_on_delete(&self) -> Vec<usize> {
+        match self.set_on_delete.is_empty() {
+            true => self.columns.clone(),
+            false => Vec::from_iter(self.set_on_delete.iter().map(|at| self.columns[*at])),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -413,6 +426,9 @@ pub struct View {
     /// SQL text of the defaults of columns, by position.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub defaults: BTreeMap<usize, String>,
+    /// The table and `attnum` of the columns that show a table's, by position.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub origins: BTreeMap<usize, (ObjectId, i16)>,
     /// SQL text of the query, relations qualified by their schemas.
     pub query: String,
     /// Tables and views that the query names.

@@ -13,6 +13,11 @@ impl Descriptor {
         match self {
             Descriptor::Table(table) if !table.inheritance.is_empty() => Some("table inheritance"),
             Descriptor::Table(table) if !table.rules.is_empty() => Some("a rule"),
+            Descriptor::Table(table)
+                if (table.foreign_keys.iter()).any(|key| !key.set_on_delete.is_empty()) =>
+            {
+                Some("ON DELETE SET with a list of columns")
+            }
             Descriptor::View(view) if !view.rules.is_empty() => Some("a rule"),
             Descriptor::Database(database) if !database.lesser.is_empty() => {
                 Some("an operator, cast, event trigger, statistics object or text search object")

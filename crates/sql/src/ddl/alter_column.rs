@@ -198,10 +198,11 @@ async fn set_data_type(
     }
     let only_wider = using.is_none() && is_widening(&old.sql_type, &sql_type);
     let in_place = only_wider && same_storage(&old.sql_type, &sql_type);
-    if in_place || rows::is_empty(d, table).await? {
+    if in_place {
         d.put_table(changed)?;
         return Ok(());
     }
+    let is_empty = rows::is_empty(d, table).await?;
     let source = match using {
         Some(expression) => {
             if has_subquery(expression) {
@@ -210,7 +211,7 @@ async fn set_data_type(
                     "cannot use subquery in transform expression",
                 ));
             }
-            if !only_casts(expression, &old.name) {
+            if !is_empty && !only_casts(expression, &old.name) {
                 super::replicated::refuse_computed(table, "USING with more than a cast")?;
             }
             expression.clone()
@@ -237,7 +238,15 @@ async fn set_data_type(
                 ))
             }
             _ => error,
-        })?;
+        });
+    if is_empty {
+        // A migration that would fail on rows fails without them, too. What cannot be computed here need not be.
+        return match found {
+            Err(error) if error.state != SqlState::FEATURE_NOT_SUPPORTED => Err(error),
+            _ => d.put_table(changed).map(drop),
+        };
+    }
+    let found = found?;
     changed.data_id = d.data_id_for(&changed).await?;
     for column in &mut changed.columns {
         column.missing = None;

@@ -64,14 +64,19 @@ pub(super) async fn add(
     }
     match constraint {
         TableConstraint::PrimaryKey(key) => {
-            let columns = key_columns(&key.columns)?;
+            let (columns, included) = key_columns(&key.columns)?;
+            if !included.is_empty() {
+                return Err(Error::unsupported("INCLUDE in a primary key")
+                    .hint("A primary key has all columns of its rows."));
+            }
             refuse_deferrable(key.characteristics.as_ref(), "DEFERRABLE PRIMARY KEY")?;
             add_primary_key(d, table, key.name.as_ref(), &columns, pending).await
         }
         TableConstraint::Unique(key) => {
-            let columns = key_columns(&key.columns)?;
+            let (columns, included) = key_columns(&key.columns)?;
             let (deferrable, deferred) = deferral(key.characteristics.as_ref());
             let added = Unique {
+                included,
                 nulls_not_distinct: key.nulls_distinct == NullsDistinctOption::NotDistinct,
                 deferred: deferrable.then_some(deferred),
             };
@@ -114,6 +119,7 @@ pub(super) async fn add_at_column(
         ColumnOption::Unique(key) => {
             let (deferrable, deferred) = deferral(key.characteristics.as_ref());
             let added = Unique {
+                included: Vec::new(),
                 nulls_not_distinct: key.nulls_distinct == NullsDistinctOption::NotDistinct,
                 deferred: deferrable.then_some(deferred),
             };
@@ -141,17 +147,26 @@ fn refuse_deferrable(given: Option<&ConstraintCharacteristics>, what: &str) -> R
     }
 }
 
-/// The plain column names of a key.
-fn key_columns(columns: &[ast::IndexColumn]) -> Result<Vec<String>> {
-    columns
-        .iter()
-        .map(|column| match &column.column.expr {
-            Expr::Identifier(name) => Ok(ident(name)),
-            other => Err(Error::syntax(format!(
-                "syntax error at or near \"{other}\""
-            ))),
-        })
-        .collect()
+/// The plain column names of a key, and those of its INCLUDE.
+fn key_columns(columns: &[ast::IndexColumn]) -> Result<(Vec<String>, Vec<String>)> {
+    let names = columns.iter().map(|column| match &column.column.expr {
+        Expr::Identifier(name) => Ok(name.clone()),
+        other => Err(Error::syntax(format!(
+            "syntax error at or near \"{other}\""
+        ))),
+    });
+    let (keys, included) = syntax::two_lists(&names.collect::<Result<Vec<_>>>()?);
+    let folded = |names: Vec<Ident>| names.iter().map(ident).collect();
+    Ok((folded(keys), folded(included)))
+}
+
+fn key_position(table: &Table, name: &str) -> Result<usize> {
+    table.column_position(name).ok_or_else(|| {
+        Error::new(
+            SqlState::UNDEFINED_COLUMN,
+            format!("column \"{name}\" named in key does not exist"),
+        )
+    })
 }
 
 fn positions(table: &Table, columns: &[String], what: &str) -> Result<Vec<usize>> {
@@ -163,12 +178,7 @@ fn positions(table: &Table, columns: &[String], what: &str) -> Result<Vec<usize>
     }
     let mut out = Vec::with_capacity(columns.len());
     for name in columns {
-        let position = table.column_position(name).ok_or_else(|| {
-            Error::new(
-                SqlState::UNDEFINED_COLUMN,
-                format!("column \"{name}\" named in key does not exist"),
-            )
-        })?;
+        let position = key_position(table, name)?;
         if out.contains(&position) {
             return Err(Error::new(
                 SqlState::DUPLICATE_COLUMN,
@@ -270,6 +280,7 @@ pub(super) async fn name_index(
 
 /// What a UNIQUE constraint says beside its columns.
 struct Unique {
+    included: Vec<String>,
     nulls_not_distinct: bool,
     /// Of a DEFERRABLE one: whether it is INITIALLY DEFERRED.
     deferred: Option<bool>,
@@ -284,7 +295,9 @@ async fn add_unique(
     pending: &mut Pending,
 ) -> Result<Added> {
     let positions = positions(table, columns, "unique")?;
-    let keys = join_columns(columns.iter().map(String::as_str));
+    let include = added.included.iter().map(|name| key_position(table, name));
+    let include = include.collect::<Result<_>>()?;
+    let keys = join_columns(columns.iter().chain(&added.included).map(String::as_str));
     let (name, oid) = name_index(d, table, name, Some(&keys), "key", pending).await?;
     let id = take_index_id(table)?;
     table.indexes.push(Index {
@@ -310,7 +323,7 @@ async fn add_unique(
         method: "btree".into(),
         kind: Default::default(),
         tuning: Default::default(),
-        include: Vec::new(),
+        include,
         comment: None,
     });
     Ok(Added::Index(table.indexes.len() - 1))
@@ -400,18 +413,35 @@ async fn add_foreign_key(
     if key.match_kind == Some(ConstraintReferenceMatchKind::Partial) {
         return Err(Error::unsupported("MATCH PARTIAL"));
     }
-    let mut positions = Vec::with_capacity(columns.len());
-    for name in columns {
-        positions.push(table.column_position(name).ok_or_else(|| {
+    let position = |name: &str| {
+        table.column_position(name).ok_or_else(|| {
             Error::new(
                 SqlState::UNDEFINED_COLUMN,
                 format!("column \"{name}\" referenced in foreign key constraint does not exist"),
             )
-        })?);
+        })
+    };
+    let positions = columns.iter().map(|name| position(name));
+    let positions = positions.collect::<Result<Vec<_>>>()?;
+    let (referred, set) = syntax::two_lists(&key.referred_columns);
+    let mut set_on_delete = Vec::new();
+    for name in set.iter().map(ident) {
+        let wanted = position(&name)?;
+        let Some(place) = positions.iter().position(|it| *it == wanted) else {
+            return Err(Error::new(
+                SqlState::INVALID_COLUMN_REFERENCE,
+                format!(
+                    "column \"{name}\" referenced in ON DELETE SET action must be part of foreign key"
+                ),
+            ));
+        };
+        if !set_on_delete.contains(&place) {
+            set_on_delete.push(place);
+        }
     }
     let referenced = referenced_table(d, table, &key.foreign_table).await?;
     super::temporary::check_reference(d, table, &referenced)?;
-    let referenced_columns = referenced_columns(&referenced, &key.referred_columns)?;
+    let referenced_columns = referenced_columns(&referenced, &referred)?;
     d.rights().require_columns(
         referenced.object(),
         crate::access::Privileges::REFERENCES,
@@ -484,6 +514,7 @@ async fn add_foreign_key(
         referenced_table: referenced.oid,
         referenced_columns,
         on_delete: action(key.on_delete),
+        set_on_delete,
         on_update: action(key.on_update),
         deferrable,
         initially_deferred,

@@ -222,7 +222,9 @@ fn constraint_texts(
             ""
         };
         let columns = column_list(table, &positions.collect::<Vec<_>>());
-        texts.push(format!("UNIQUE{nulls} ({columns})"));
+        let included = crate::pg_catalog::deparse::included(table, index);
+        let deferral = crate::pg_catalog::deparse::deferral(index);
+        texts.push(format!("UNIQUE{nulls} ({columns}){included}{deferral}"));
     }
 }
 

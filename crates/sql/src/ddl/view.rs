@@ -52,6 +52,10 @@ pub(super) async fn create_view(
         .enumerate()
         .filter_map(|(at, column)| Some((at, d.catalog.result_domain(column)?)))
         .collect();
+    let origins = (found.iter().enumerate())
+        .filter(|(_, column)| column.table != 0)
+        .map(|(at, column)| (at, (column.table, column.attribute)))
+        .collect();
     let mut columns: Vec<(String, SqlType)> = Vec::with_capacity(found.len());
     for (at, column) in found.into_iter().enumerate() {
         let name = match create.columns.get(at) {
@@ -106,6 +110,7 @@ pub(super) async fn create_view(
             changed.version += 1;
             changed.columns = columns;
             changed.domains = domains;
+            changed.origins = origins;
             changed.query = query.to_string();
             changed.depends_on = depends_on;
             changed.grouped_by_keys = grouped_by_keys;
@@ -128,6 +133,7 @@ pub(super) async fn create_view(
                 columns,
                 domains,
                 defaults: BTreeMap::new(),
+                origins,
                 query: query.to_string(),
                 depends_on,
                 known_columns,

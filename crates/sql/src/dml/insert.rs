@@ -24,7 +24,6 @@ use crate::query::planner::{AnalyzedQuery, Planner};
 use crate::response::{RowChunk, RowSource};
 use conflict::Conflict;
 use datafusion::common::DFSchema;
-use datafusion::logical_expr::{Expr, LogicalPlan};
 use futures::StreamExt;
 use sqlparser::ast;
 use std::collections::BTreeSet;
@@ -442,35 +441,22 @@ fn plan_query(
     for (number, (found, position)) in analyzed.columns.iter().zip(columns).enumerate() {
         refuse_given(to, *position)?;
         let column = &table.columns[*position];
-        casts.push(
-            if found.sql_type == SqlType::Text && is_literal(&analyzed, number) {
-                // A quoted literal has no type of its own: it is read as the column's.
-                Some(Arc::new(CastUdf::new(
-                    SqlType::Text,
-                    column.sql_type.clone(),
-                    !column.sql_type.uncollated().is_string(),
-                )))
-            } else {
-                assignment_cast(planner, &found.sql_type, column)?
-            },
-        );
+        casts.push(if analyzed.untyped.contains(&number) {
+            // A quoted literal has no type of its own: it is read as the column's.
+            Some(Arc::new(CastUdf::new(
+                SqlType::Text,
+                column.sql_type.clone(),
+                !column.sql_type.uncollated().is_string(),
+            )))
+        } else {
+            assignment_cast(planner, &found.sql_type, column)?
+        });
     }
     tables.extend(analyzed.tables.iter().copied());
     Ok(Source::Query {
         query: analyzed,
         casts,
     })
-}
-
-fn is_literal(query: &AnalyzedQuery, column: usize) -> bool {
-    let LogicalPlan::Projection(projection) = &query.plan else {
-        return false;
-    };
-    let mut expr = projection.expr.get(column);
-    while let Some(Expr::Alias(alias)) = expr {
-        expr = Some(&alias.expr);
-    }
-    matches!(expr, Some(Expr::Literal(..)))
 }
 
 /// How a query's column becomes a table's.

@@ -340,6 +340,7 @@ fn family(on_delete: ReferentialAction, on_update: ReferentialAction, deferred: 
                 referenced_table: parent,
                 referenced_columns: vec![0],
                 on_delete,
+                set_on_delete: Vec::new(),
                 on_update,
                 deferrable: deferred,
                 initially_deferred: deferred,

@@ -2,8 +2,10 @@
 
 use super::define::*;
 use super::{Registry, Volatility};
+use crate::context::StatementContext;
 use md5::{Digest, Md5};
 use std::sync::Arc;
+use types::packed::{Value, hstore::Hstore};
 use types::{Array, Datum, Error, Jsonb, Result, SqlState};
 
 /// Whether the row with a key is in a sample of so many percent, for a seed or by chance.
@@ -14,12 +16,15 @@ pub(crate) const WITH_ELEMENT: &str = "with element";
 pub(crate) const WITH_SLICE: &str = "with slice";
 /// A document with a value at the end of a path, which is made as far as it is missing.
 pub(crate) const WITH_MEMBER: &str = "with member";
+/// An `hstore`, or NULL for an empty one, with a value at a key.
+pub(crate) const WITH_PAIR: &str = "with pair";
 
 /// An assignment far behind the end of a JSON array fills it with nulls, up to so many elements; guards memory.
 const MAX_FILLED: usize = 1 << 20;
 
 pub(super) fn register(registry: &mut Registry) {
     let mut d = Definitions::new(registry, Volatility::Immutable);
+    d.nullable("with pair(hstore, text, text) hstore", with_pair);
     for signature in [
         "overlaps(timestamptz, timestamptz, timestamptz, timestamptz) bool",
         "overlaps(timestamp, timestamp, timestamp, timestamp) bool",
@@ -97,6 +102,23 @@ pub(super) fn register(registry: &mut Registry) {
             f64::from(drawn) < percent / 100.0 * 2_f64.powi(32),
         ))
     });
+}
+
+fn with_pair(_: &StatementContext, args: &[Datum]) -> Result<Datum> {
+    let Some(key) = args[1].as_str() else {
+        return Err(Error::new(
+            SqlState::NULL_VALUE_NOT_ALLOWED,
+            "hstore subscript in assignment must not be null",
+        ));
+    };
+    let mut whole = match &args[0] {
+        Datum::Null => Hstore(Default::default()),
+        given => Hstore::unpack(given)?,
+    };
+    whole
+        .0
+        .insert(key.into(), args[2].as_str().map(String::from));
+    Ok(whole.pack())
 }
 
 /// Periods are half open, or one instant; their ends may come in any order. `None`: a missing end leaves it open.

@@ -43,6 +43,7 @@ pub(crate) mod text_format;
 pub mod triggers;
 #[cfg(test)]
 mod truth;
+mod type_facts;
 mod typed;
 mod unicode;
 pub(crate) mod xml;
@@ -236,6 +237,7 @@ impl Registry {
         streams::register_differences(&mut registry);
         server::register(&mut registry);
         server::register_ages(&mut registry);
+        type_facts::register(&mut registry);
         operator_names::register(&mut registry);
         registry
     }
@@ -267,6 +269,7 @@ pub(crate) fn needs_gateway(name: &str) -> bool {
         catalog_functions::register(&mut registry);
         streams::register(&mut registry);
         server::register(&mut registry);
+        type_facts::register(&mut registry);
         packed::search::register_stable(&mut define::Definitions::new(
             &mut registry,
             Volatility::Stable,

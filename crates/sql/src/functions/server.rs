@@ -3,10 +3,11 @@
 //! Much of it is about parts that do not exist here. The answer is then what a PostgreSQL without them would say: NULL, or no rows.
 
 use super::define::{Definitions, oid};
+use super::extensions::AVAILABLE;
 use super::{Evaluate, Registry, Volatility};
 use crate::context::StatementContext;
 use crate::pg_catalog::definitions::{RowsFunction, definition};
-use crate::pg_catalog::value::array;
+use crate::pg_catalog::value::{array, text};
 use crate::pg_catalog::{activity, server};
 use crate::statistics::store;
 use std::net::SocketAddr;
@@ -42,6 +43,20 @@ pub(super) fn register(registry: &mut Registry) {
         set_of(columns_of("pg_settings")),
         |ctx, _| rows_of(ctx, "pg_settings", server::pg_settings),
     );
+    d.returning(
+        "set pg_available_extensions() text",
+        set_of(extension()),
+        |_, _| {
+            let rows = AVAILABLE
+                .iter()
+                .map(|it| [it.name, it.version, it.comment].map(text));
+            let rows = rows.map(|row| extension().record(row.into()));
+            Ok(array(SqlType::Composite(extension()), rows.collect()))
+        },
+    );
+    d.strict("pg_stat_get_dead_tuples(oid) int8", |_, _| {
+        Ok(Datum::Int8(0))
+    });
     absent(d);
 
     let d = &mut d.with(Volatility::Volatile);
@@ -49,6 +64,9 @@ pub(super) fn register(registry: &mut Registry) {
         "pg_stat_get_last_analyze_time(oid) timestamptz",
         analysed_at,
     );
+    d.strict("pg_stat_get_live_tuples(oid) int8", |ctx, args| {
+        crate::monitor::functions::live_rows(ctx, oid(args, 0)?)
+    });
     d.strict(
         "pg_stat_get_db_stat_reset_time(oid) timestamptz",
         |ctx, args| crate::monitor::functions::reset_time(ctx, oid(args, 0)?),
@@ -164,6 +182,14 @@ fn set_of(row: CompositeType) -> SqlType {
 
 fn none_of(row: CompositeType) -> Datum {
     array(SqlType::Composite(row), Vec::new())
+}
+
+fn extension() -> CompositeType {
+    row_type([
+        ("name", SqlType::Name),
+        ("default_version", Text),
+        ("comment", Text),
+    ])
 }
 
 fn file() -> CompositeType {

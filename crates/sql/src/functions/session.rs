@@ -60,6 +60,7 @@ const WAITING: &[&str] = &[
     "pg_stat_statements_reset",
     "pg_stat_get_db_stat_reset_time",
     "pg_stat_get_last_analyze_time",
+    "pg_stat_get_live_tuples",
     "pg_control_system",
     "nextval",
     "setval",

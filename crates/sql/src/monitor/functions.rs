@@ -1,7 +1,8 @@
-//! The functions that make the monitors of all nodes forget, and that tell when they did.
+//! The functions that make the monitors of all nodes forget, and those that ask them for one number.
 
 use super::Ask;
 use super::tally::StatementKey;
+use super::views::{Uses, number};
 use crate::access::denied;
 use crate::context::StatementContext;
 use types::{Datum, MaybeReady, Result};
@@ -36,6 +37,26 @@ pub(crate) fn reset_time(ctx: &StatementContext, database: u32) -> Result<Datum>
         MaybeReady::pending(async move {
             let report = instance.ask_monitors(Ask::Info).await;
             Ok(report.database(database).reset_time())
+        })
+    })
+}
+
+/// `pg_stat_get_live_tuples(oid)`: the rows at the last analysis, or else those that were inserted and not deleted.
+pub(crate) fn live_rows(ctx: &StatementContext, table: u32) -> Result<Datum> {
+    let Some(data_id) = ctx.catalog.table(table).map(|it| it.data_id) else {
+        return Ok(number(0));
+    };
+    let (instance, _) = ctx.effects.session()?;
+    let (shards, catalog) = (ctx.view.shards.clone(), ctx.catalog.clone());
+    ctx.answer_value("pg_stat_get_live_tuples", || {
+        MaybeReady::pending(async move {
+            if let Some(analysed) = crate::statistics::store::analysed(&shards, data_id).await? {
+                return Ok(number(analysed.rows as u64));
+            }
+            let report = instance.ask_monitors(Ask::Uses).await;
+            Ok(number(
+                Uses::of(&catalog, &report.uses).table(table).kept_rows(),
+            ))
         })
     })
 }

@@ -36,6 +36,12 @@ pub(super) struct TableUses {
     deleted: u64,
 }
 
+impl TableUses {
+    pub fn kept_rows(&self) -> u64 {
+        self.inserted.saturating_sub(self.deleted)
+    }
+}
+
 impl Uses {
     pub fn of(catalog: &Catalog, counts: &[((ObjectId, Use), u64)]) -> Uses {
         let mut uses = Uses::default();
@@ -257,10 +263,7 @@ async fn tables(ctx: &StatementContext, report: &Report) -> Result<Vec<Row>> {
                 "last_analyze",
                 analysed_at.map_or(Datum::Null, Datum::TimestampTz),
             ),
-            (
-                "n_live_tup",
-                number(live.unwrap_or(own.inserted.saturating_sub(own.deleted))),
-            ),
+            ("n_live_tup", number(live.unwrap_or(own.kept_rows()))),
         ])?;
     }
     Ok(out.rows)

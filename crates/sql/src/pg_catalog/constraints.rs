@@ -161,6 +161,13 @@ pub fn pg_constraint(ctx: &StatementContext) -> Result<Vec<Row>> {
                         "confmatchtype",
                         character(if key.match_full { 'f' } else { 's' }),
                     ),
+                    (
+                        "confdelsetcols",
+                        match key.set_on_delete.is_empty() {
+                            true => Datum::Null,
+                            false => numbers(&key.columns_set_on_delete()),
+                        },
+                    ),
                     ("conkey", numbers(&key.columns)),
                     ("confkey", numbers(&key.referenced_columns)),
                 ],

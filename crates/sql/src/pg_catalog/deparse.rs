@@ -104,6 +104,18 @@ pub fn index_column(table: &Table, column: &IndexColumn, pretty: bool) -> String
     }
 }
 
+/// The same as it stands in CREATE INDEX: an expression that is no function call has parentheses of its own.
+pub fn index_key(table: &Table, column: &IndexColumn, pretty: bool) -> String {
+    match &column.key {
+        IndexKey::Expression(text, _) => match crate::ddl::parse_expression(text) {
+            Ok(Expr::Function(_)) => index_column(table, column, pretty),
+            Ok(Expr::Collate { .. }) => index_column(table, column, true),
+            _ => format!("({})", index_column(table, column, pretty)),
+        },
+        IndexKey::Column(_) => index_column(table, column, pretty),
+    }
+}
+
 /// What follows a key column of an index: operator class and order.
 pub fn key_options(
     catalog: &Catalog,
@@ -195,26 +207,23 @@ fn key_texts(
         .iter()
         .enumerate()
         .map(|(at, column)| {
-            let key = match &column.key {
-                // An expression that is no function call stands in parentheses of its own.
-                IndexKey::Expression(text, _) => match crate::ddl::parse_expression(text) {
-                    Ok(Expr::Function(_)) => index_column(table, column, pretty),
-                    Ok(Expr::Collate { .. }) => index_column(table, column, true),
-                    _ => format!("({})", index_column(table, column, pretty)),
-                },
-                IndexKey::Column(_) => index_column(table, column, pretty),
-            };
+            let key = index_key(table, column, pretty);
             format!("{key}{}", key_options(catalog, path, table, index, at))
         })
         .collect()
 }
 
+/// The INCLUDE of an index with a blank before it, or nothing.
+pub fn included(table: &Table, index: &Index) -> String {
+    match index.include.is_empty() {
+        true => String::new(),
+        false => format!(" INCLUDE ({})", names(table, &index.include)),
+    }
+}
+
 /// What stands between the keys of an index and its predicate.
 fn after_keys(table: &Table, index: &Index) -> String {
-    let mut out = String::new();
-    if !index.include.is_empty() {
-        out.push_str(&format!(" INCLUDE ({})", names(table, &index.include)));
-    }
+    let mut out = included(table, index);
     if index.nulls_not_distinct {
         out.push_str(" NULLS NOT DISTINCT");
     }
@@ -265,7 +274,7 @@ pub fn exclusion_definition(
     ))
 }
 
-fn deferral(index: &Index) -> &'static str {
+pub fn deferral(index: &Index) -> &'static str {
     match index.deferral() {
         None => "",
         Some(false) => " DEFERRABLE",
@@ -314,9 +323,9 @@ pub fn constraint_definition(
         } else {
             ""
         };
-        let deferral = deferral(index);
+        let (included, deferral) = (included(table, index), deferral(index));
         return Some(format!(
-            "UNIQUE{distinct} ({}){deferral}",
+            "UNIQUE{distinct} ({}){included}{deferral}",
             columns.join(", ")
         ));
     }
@@ -355,6 +364,12 @@ pub fn constraint_definition(
     }
     if key.on_delete != ReferentialAction::NoAction {
         out.push_str(&format!(" ON DELETE {}", action(key.on_delete)));
+    }
+    if !key.set_on_delete.is_empty() {
+        out.push_str(&format!(
+            " ({})",
+            names(table, &key.columns_set_on_delete())
+        ));
     }
     if key.deferrable {
         out.push_str(" DEFERRABLE");

@@ -99,7 +99,7 @@ pub fn tables(ctx: &StatementContext) -> Result<Vec<Row>> {
 }
 
 /// What the standard says about a column's type.
-pub(super) fn type_facts(ctx: &StatementContext, sql_type: &SqlType) -> Vec<(&'static str, Datum)> {
+pub(crate) fn type_facts(ctx: &StatementContext, sql_type: &SqlType) -> Vec<(&'static str, Datum)> {
     let number = |value: i32| Datum::Int4(value);
     let mut facts = Vec::new();
     if let Some(own) = sql_type.collation().and_then(|it| {

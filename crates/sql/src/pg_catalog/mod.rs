@@ -13,7 +13,7 @@ pub mod extensions;
 pub(crate) mod function_names;
 pub(crate) mod grants;
 pub mod indexes;
-mod information_schema;
+pub(crate) mod information_schema;
 pub mod keywords;
 pub(crate) mod lesser;
 pub mod names;

@@ -28,7 +28,7 @@ pub fn database(ctx: &StatementContext) -> ObjectId {
         .map_or(0, |database| database.oid)
 }
 
-fn schema_oid(name: &str) -> ObjectId {
+pub(super) fn schema_oid(name: &str) -> ObjectId {
     match name {
         "pg_catalog" => PG_CATALOG_OID,
         _ => INFORMATION_SCHEMA_OID,
@@ -192,6 +192,7 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
     for definition in definitions() {
         add(&[
             ("oid", oid(definition.oid)),
+            ("reltype", oid(row_type_oid(definition.oid))),
             ("relname", text(definition.name)),
             ("relnamespace", oid(schema_oid(definition.schema))),
             ("relowner", oid(crate::catalog::store::BOOTSTRAP_ROLE_OID)),

@@ -4,7 +4,7 @@ use super::definitions::RowBuilder;
 use super::relations::{PG_CLASS, database, schema_name};
 use super::value::{bool, character, oid, text};
 use super::with_types;
-use crate::catalog::descriptor::ObjectId;
+use crate::catalog::descriptor::{ObjectId, View};
 use crate::catalog::rules::Rule;
 use crate::context::StatementContext;
 use crate::ddl::quote_ident;
@@ -32,7 +32,7 @@ pub(super) fn pg_rewrite(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("ev_enabled", character('O')),
             ("is_instead", bool(true)),
             ("ev_qual", text("<>")),
-            ("ev_action", text(&view.query)),
+            ("ev_action", text(&query_tree(&view))),
         ])?;
     }
     for (relation, rule) in ctx.catalog.rules(database(ctx)) {
@@ -56,6 +56,22 @@ pub(super) fn pg_rewrite(ctx: &StatementContext) -> Result<Vec<Row>> {
         ])?;
     }
     Ok(out.rows)
+}
+
+/// Of PostgreSQL's tree of a view's query, the part that tools read: where its columns come from. PostgREST finds the keys of views so.
+fn query_tree(view: &View) -> String {
+    let entry = |at: usize| {
+        let (table, attribute) = view.origins.get(&at).copied().unwrap_or_default();
+        let number = at + 1;
+        format!(
+            "{{TARGETENTRY :resno {number} :resorigtbl {table} :resorigcol {attribute} :resjunk false}}"
+        )
+    };
+    let entries = match view.columns.len() {
+        0 => "<>".to_owned(),
+        count => format!("({})", Vec::from_iter((0..count).map(entry)).join(" ")),
+    };
+    format!("({{QUERY :commandType 1 :targetList {entries} :onConflict <>}})")
 }
 
 pub(super) fn pg_rules(ctx: &StatementContext) -> Result<Vec<Row>> {

@@ -1,6 +1,8 @@
 //! Types that `pg_type` lists and no value can have, such as `trigger` and `internal`: only their names and
 //! object ids matter, to `regtype` and `format_type`.
 
+use super::definitions::definition_by_oid;
+use crate::catalog::row_types::DERIVED_ID_STEP;
 use rustc_hash::FxHashMap;
 use std::sync::OnceLock;
 use types::SqlType;
@@ -34,18 +36,27 @@ pub fn type_oid(text: &str) -> Option<u32> {
     if let Ok(known) = SqlType::parse(text) {
         return Some(known.oid());
     }
-    let name = text.trim().to_ascii_lowercase();
-    let name = name.strip_prefix("pg_catalog.").unwrap_or(&name);
-    let name = name.trim_matches('"');
-    let name = match name.strip_suffix("[]") {
-        Some(element) => format!("_{element}"),
-        None => name.to_string(),
+    let text = text.trim();
+    let element = text.strip_suffix("[]");
+    let (schema, name) = super::names::split_qualified(element.unwrap_or(text)).ok()?;
+    if schema.is_some_and(|schema| schema != "pg_catalog") {
+        return None;
+    }
+    let name = match element {
+        Some(_) => format!("_{name}"),
+        None => name,
     };
     names().by_name.get(name.as_str()).copied()
 }
 
 /// What `format_type` shows for a type that [`SqlType`] does not have.
 pub fn shown(oid: u32) -> Option<String> {
+    if let Some(relation) = oid.checked_sub(DERIVED_ID_STEP).and_then(definition_by_oid) {
+        return Some(match relation.schema {
+            "pg_catalog" => relation.name.to_owned(),
+            schema => format!("{schema}.{}", relation.name),
+        });
+    }
     let name = *names().by_oid.get(&oid)?;
     Some(match name.strip_prefix('_') {
         Some(element) => format!("{}[]", crate::ddl::quote_ident(element)),

@@ -1,11 +1,11 @@
 //! Types: pg_type, which has those that users made after the built-in ones, and pg_enum.
 
 use super::definitions::{self, RowBuilder};
-use super::relations::database;
 use super::relations::{PG_CLASS, PG_TYPE};
+use super::relations::{database, schema_oid};
 use super::value::{bool, character, oid, text};
 use crate::catalog::descriptor::NamedType;
-use crate::catalog::row_types::relation_of_rows;
+use crate::catalog::row_types::{relation_of_rows, row_type_oid};
 use crate::context::StatementContext;
 use types::{Datum, Result, Row, SqlType};
 
@@ -21,6 +21,7 @@ const ARRAY_SUBSCRIPT_HANDLER: u32 = 6179;
 pub fn pg_type(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_type")?;
     out.rows = definitions::pg_type(ctx)?;
+    row_types_of_catalogs(&mut out)?;
     let (catalog, database) = (&ctx.catalog, database(ctx));
     let relations = catalog
         .tables(database)
@@ -71,6 +72,33 @@ pub fn pg_type(ctx: &StatementContext) -> Result<Vec<Row>> {
         out.push(&row)?;
     }
     Ok(out.rows)
+}
+
+/// Nothing can be declared with them, but tools expect every relation's `reltype` here.
+fn row_types_of_catalogs(out: &mut RowBuilder) -> Result<()> {
+    let [input, output, receive, send] = RECORD_FUNCTIONS.map(oid);
+    for relation in definitions::definitions() {
+        out.push(&[
+            ("oid", oid(row_type_oid(relation.oid))),
+            ("typname", text(relation.name)),
+            ("typnamespace", oid(schema_oid(relation.schema))),
+            ("typowner", oid(crate::catalog::store::BOOTSTRAP_ROLE_OID)),
+            ("typlen", Datum::Int2(-1)),
+            ("typtype", character('c')),
+            ("typcategory", character('C')),
+            ("typisdefined", bool(true)),
+            ("typdelim", character(',')),
+            ("typrelid", oid(relation.oid)),
+            ("typinput", input.clone()),
+            ("typoutput", output.clone()),
+            ("typreceive", receive.clone()),
+            ("typsend", send.clone()),
+            ("typalign", character('d')),
+            ("typstorage", character('x')),
+            ("typtypmod", Datum::Int4(-1)),
+        ])?;
+    }
+    Ok(())
 }
 
 fn type_row(

@@ -2,7 +2,7 @@
 
 use super::binder::Binder;
 use super::scope::Typed;
-use crate::functions::forms::{WITH_ELEMENT, WITH_MEMBER, WITH_SLICE};
+use crate::functions::forms::{WITH_ELEMENT, WITH_MEMBER, WITH_PAIR, WITH_SLICE};
 use types::cast::CastContext;
 use types::{Error, Result, SqlState, SqlType};
 
@@ -25,8 +25,13 @@ impl Binder<'_> {
             return self.call(WITH_MEMBER, all);
         }
         if types::packed::hstore::HSTORE.is(&whole.ty) {
-            return Err(Error::unsupported("assignment to a key of an hstore")
-                .hint("Use SET h = h || hstore(key, value)."));
+            let (Some(key), None) = (arguments.next(), arguments.next()) else {
+                let message = "hstore allows only one subscript";
+                return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            };
+            let key = self.assigned(key, &SqlType::Text)?;
+            let value = self.assigned(value, &SqlType::Text)?;
+            return self.call(WITH_PAIR, vec![whole, key, value]);
         }
         let element = whole
             .ty

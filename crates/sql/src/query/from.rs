@@ -137,7 +137,11 @@ impl Binder<'_> {
                 plan: &left_plan,
                 scope: &scope,
             });
-            self.factor(&join.relation, parent, lateral, kind)?
+            let right = self.factor(&join.relation, parent, lateral, kind)?;
+            match kind == JoinType::Left && right.absorbed_left && !is_on_true(constraint) {
+                true => self.as_lateral_query(&join.relation, &right.names, &scope)?,
+                false => right,
+            }
         };
         let right = match needs_rows(&right.plan) {
             Some(_) if kind == JoinType::Left => right,
@@ -213,10 +217,6 @@ impl Binder<'_> {
             if rest.is_empty() {
                 return Ok((right.plan, names));
             }
-            if kind != JoinType::Inner {
-                let join = of_subquery(join, &right.names)?;
-                return self.join((left_plan, left_names), before, &join, parent);
-            }
             let filter = super::expressions::balanced(rest, Operator::And);
             let plan = LogicalPlanBuilder::from(right.plan)
                 .filter(filter)
@@ -233,6 +233,29 @@ impl Binder<'_> {
         .and_then(|b| b.build())
         .map_err(from_datafusion)?;
         Ok((plan, names))
+    }
+
+    /// A function in FROM as `LATERAL (SELECT * FROM function)`, whose rows a condition can drop before a left join adds its NULLs.
+    /// `names`: those that the function has by itself.
+    fn as_lateral_query(
+        &mut self,
+        function: &ast::TableFactor,
+        names: &Scope<'static>,
+        left: &Scope<'_>,
+    ) -> Result<Factor> {
+        let mut query = syntax::query("SELECT * FROM f")?;
+        let (ast::SetExpr::Select(select), [own]) = (query.body.as_mut(), &names.relations[..])
+        else {
+            return Err(Error::unsupported("LEFT JOIN LATERAL with a condition"));
+        };
+        select.from[0].relation = function.clone();
+        let bound = self.deeper(|binder| binder.query(&query, Some(left)))?;
+        let bound = self.settle_unknowns(bound)?;
+        let mut factor = self.derived(bound, &own.alias, None, true)?;
+        for relation in &mut factor.names.relations {
+            relation.scalar = own.scalar;
+        }
+        Ok(factor)
     }
 
     /// USING and NATURAL: equal columns, each visible once.
@@ -462,37 +485,6 @@ fn looks_left(item: &ast::TableWithJoins) -> bool {
     lateral && !item.joins.iter().any(whole)
 }
 
-/// The join with `LATERAL (SELECT * FROM function)` in the place of its function, whose `names` are known. A function's rows are put
-/// beside each row to its left before a condition can see them; those of a subquery can be tested first.
-fn of_subquery(join: &ast::Join, names: &Scope<'_>) -> Result<ast::Join> {
-    let ([own], false) = (
-        &names.relations[..],
-        matches!(join.relation, ast::TableFactor::Derived { .. }),
-    ) else {
-        return Err(Error::unsupported("LEFT JOIN LATERAL with this condition"));
-    };
-    let function = ast::TableWithJoins {
-        relation: join.relation.clone(),
-        joins: Vec::new(),
-    };
-    let all = ast::SelectItem::Wildcard(Default::default());
-    let relation = ast::TableFactor::Derived {
-        lateral: true,
-        subquery: Box::new(crate::dml::select(vec![all], vec![function], None)?),
-        alias: Some(ast::TableAlias {
-            explicit: true,
-            name: ast::Ident::with_quote('"', &own.alias),
-            columns: Vec::new(),
-            at: None,
-        }),
-        sample: None,
-    };
-    Ok(ast::Join {
-        relation,
-        ..join.clone()
-    })
-}
-
 fn is_lateral(factor: &ast::TableFactor) -> bool {
     match factor {
         ast::TableFactor::Derived { lateral, .. } => *lateral,
@@ -500,6 +492,13 @@ fn is_lateral(factor: &ast::TableFactor) -> bool {
         ast::TableFactor::Table { args, .. } => args.is_some(),
         _ => false,
     }
+}
+
+fn is_on_true(constraint: &ast::JoinConstraint) -> bool {
+    let ast::JoinConstraint::On(condition) = constraint else {
+        return false;
+    };
+    matches!(super::binder::unnested(condition), ast::Expr::Value(it) if it.value == ast::Value::Boolean(true))
 }
 
 /// The lateral query of an item that DataFusion cannot turn into a join.

@@ -336,8 +336,10 @@ impl Binder<'_> {
         bound.columns.truncate(self.known_columns(view.oid));
         let shown = alias.map_or_else(|| view.name.clone(), |a| fold(&a.name));
         let mut factor = self.derived(bound, &shown, alias, false)?;
+        let schema = self.planner.catalog.schema(view.schema);
         for relation in &mut factor.names.relations {
             relation.row.view = Some(Arc::clone(view));
+            relation.schema = schema.filter(|_| alias.is_none()).map(|it| it.name.clone());
         }
         Ok(factor)
     }

@@ -107,7 +107,22 @@ pub fn parse(
     let (schema, name) = match parts.as_slice() {
         [name] => (None, name.as_str()),
         [schema, name] => (Some(schema.as_str()), name.as_str()),
-        _ => return Err(Error::syntax(format!("invalid name syntax: \"{text}\""))),
+        _ if !matches!(to, SqlType::Regclass | SqlType::Regtype) => {
+            return Err(Error::new(SqlState::INVALID_NAME, "invalid name syntax"));
+        }
+        [database, schema, name] if **database == *settings.database => {
+            (Some(schema.as_str()), name.as_str())
+        }
+        [_, _, _] => {
+            let name = parts.join(".");
+            let message = format!("cross-database references are not implemented: \"{name}\"");
+            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        _ => {
+            let name = parts.join(".");
+            let message = format!("improper relation name (too many dotted names): {name}");
+            return Err(Error::syntax(message));
+        }
     };
     let database = catalog.database_by_name(&settings.database).map(|d| d.oid);
     let undefined =

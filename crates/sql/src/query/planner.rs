@@ -41,6 +41,8 @@ pub struct AnalyzedQuery {
     pub row_plans: Arc<RowPlans>,
     /// What the client sees. Names may repeat; the plan's own are unique.
     pub columns: Arc<[ResultColumn]>,
+    /// The columns that are text only because nothing says what they are: quoted literals, and NULL.
+    pub untyped: Vec<usize>,
     pub parameter_types: Vec<SqlType>,
     /// The same without those that it does not use, whose types other parts of its statement may decide.
     pub used_types: Vec<Option<SqlType>>,
@@ -144,6 +146,9 @@ impl<'a> Planner<'a> {
         let mut binder = Binder::new(self, declared.to_vec());
         binder.show_system_columns(query);
         let bound = binder.surrounded(|binder| binder.query(query, None))?;
+        let untyped = (0..bound.columns.len())
+            .filter(|at| bound.columns[*at].ty == SqlType::Unknown)
+            .collect();
         let bound = binder.settle_unknowns(bound)?;
         let columns = bound
             .columns
@@ -170,6 +175,7 @@ impl<'a> Planner<'a> {
             takes_turns: parts.has_effects && super::in_order::may_end_early(&plan),
             plan,
             columns,
+            untyped,
             parameter_types: parts.parameter_types,
             used_types: parts.used_types,
             tables: parts.tables,

@@ -140,10 +140,10 @@ fn sql_type_with(data_type: &ast::DataType, find: Find<'_>) -> Result<SqlType> {
                 _ => None,
             };
             let built_in = match schema {
-                Some(_) => Err(Error::new(
-                    SqlState::UNDEFINED_OBJECT,
-                    format!("type \"{}\" does not exist", parts.join(".")),
-                )),
+                Some(schema) => standard_domain(schema, &text).ok_or_else(|| {
+                    let message = format!("type \"{}\" does not exist", parts.join("."));
+                    Error::new(SqlState::UNDEFINED_OBJECT, message)
+                }),
                 // What `pg_current_xact_id()` gives here.
                 None if text == "xid8" && modifiers.is_empty() => Ok(SqlType::Int8),
                 None => SqlType::from_name(&text, &modifiers),
@@ -175,6 +175,19 @@ fn sql_type_with(data_type: &ast::DataType, find: Find<'_>) -> Result<SqlType> {
             let text = other.to_string();
             or_found(SqlType::parse(&text), None, &text.to_ascii_lowercase())?
         }
+    })
+}
+
+/// The domains of the information schema stand for their base types.
+fn standard_domain(schema: &str, name: &str) -> Option<SqlType> {
+    Some(match name {
+        _ if schema != "information_schema" => return None,
+        "sql_identifier" => SqlType::Name,
+        "character_data" => SqlType::Varchar(None),
+        "yes_or_no" => SqlType::Varchar(Some(3)),
+        "cardinal_number" => SqlType::Int4,
+        "time_stamp" => SqlType::TimestampTz(Some(2)),
+        _ => return None,
     })
 }
 

@@ -104,7 +104,9 @@ impl Applier<'_> {
             }
             let gone = format!("its parent in table {} is gone", outgoing.parent.name);
             let mut new = row.clone();
-            (outgoing.key.columns.iter()).for_each(|position| new[*position] = Datum::Null);
+            for position in outgoing.key.columns_set_on_delete() {
+                new[position] = Datum::Null;
+            }
             let sets_null = outgoing.key.on_delete == ReferentialAction::SetNull;
             if sets_null
                 && misfit(self.complete(prepared, &mut new).await)?.is_ok()

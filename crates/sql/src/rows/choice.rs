@@ -23,6 +23,8 @@ use types::{Datum, Result};
 
 const WRONG_BY: f64 = 100.0;
 const PATIENCE: f64 = 3.0;
+/// A query with so many may take long to plan, which is work for the threads that compute.
+const MANY_SCANS: usize = 8;
 /// Work that may be done on the thread of a session.
 const SHORT_WORK: f64 = 2000.0;
 /// What DataFusion is taken to need for a recursion: it plans and reads anew for each round.
@@ -342,6 +344,9 @@ impl RowPlans {
             .statistics
             .of_tables(&self.tables().stored, ctx, is_doubted)
             .await;
+        if self.tables().scans >= MANY_SCANS {
+            ctx.env.spawn.make_way().await;
+        }
         let planner = Planner {
             ctx,
             params: &request.params[..types.len()],

@@ -14,6 +14,8 @@ pub struct Tables {
     pub stored: Vec<Arc<Table>>,
     pub catalogs: Vec<Arc<VirtualTable>>,
     pub has_recursion: bool,
+    /// How often they are named.
+    pub scans: usize,
     /// The names of the WITH queries that were looked into.
     seen: Vec<String>,
 }
@@ -46,6 +48,7 @@ impl Tables {
     }
 
     fn add_scan(&mut self, scan: &TableScan) {
+        self.scans += 1;
         if let Some(table) = table_of(&scan.source) {
             self.add_stored(table);
         } else if let Some(family) = partitions::family_of(&scan.source) {

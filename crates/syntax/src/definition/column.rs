@@ -114,7 +114,7 @@ impl Parser<'_> {
     ) -> Result<ForeignKeyConstraint> {
         use sqlparser::ast::ConstraintReferenceMatchKind as Match;
         let foreign_table = self.qualified_name()?;
-        let referred_columns = self.optional_columns()?;
+        let mut referred_columns = self.optional_columns()?;
         let mut match_kind = None;
         if self.eat(K::Match) {
             match_kind = Some(match self.eat_any(&[K::Full, K::Partial, K::Simple]) {
@@ -127,9 +127,22 @@ impl Parser<'_> {
         let (mut on_delete, mut on_update) = (None, None);
         loop {
             if on_delete.is_none() && self.eat_all(&[K::On, K::Delete]) {
-                on_delete = Some(self.referential_action()?);
+                let action = self.referential_action()?;
+                if self.at_columns_of(action) {
+                    referred_columns.extend(self.second_list()?);
+                }
+                on_delete = Some(action);
             } else if on_update.is_none() && self.eat_all(&[K::On, K::Update]) {
-                on_update = Some(self.referential_action()?);
+                let action = self.referential_action()?;
+                if self.at_columns_of(action) {
+                    return Err(Error::new(
+                        types::SqlState::FEATURE_NOT_SUPPORTED,
+                        format!(
+                            "a column list with {action} is only supported for ON DELETE actions"
+                        ),
+                    ));
+                }
+                on_update = Some(action);
             } else {
                 break;
             }
@@ -149,21 +162,24 @@ impl Parser<'_> {
 
     fn referential_action(&mut self) -> Result<sqlparser::ast::ReferentialAction> {
         use sqlparser::ast::ReferentialAction as Action;
-        let action = match self.eat_any(&[K::Cascade, K::Restrict, K::Set, K::No]) {
-            Some(K::Cascade) => Action::Cascade,
-            Some(K::Restrict) => Action::Restrict,
-            Some(K::No) => {
-                self.expect(K::Action)?;
-                Action::NoAction
-            }
-            Some(_) if self.eat(K::Null) => Action::SetNull,
-            Some(_) if self.eat(K::Default) => Action::SetDefault,
-            _ => return Err(self.unexpected()),
-        };
-        if matches!(action, Action::SetNull | Action::SetDefault) && self.at(Symbol::LeftParen) {
-            return Err(Error::unsupported("ON DELETE SET … of some columns"));
-        }
-        Ok(action)
+        Ok(
+            match self.eat_any(&[K::Cascade, K::Restrict, K::Set, K::No]) {
+                Some(K::Cascade) => Action::Cascade,
+                Some(K::Restrict) => Action::Restrict,
+                Some(K::No) => {
+                    self.expect(K::Action)?;
+                    Action::NoAction
+                }
+                Some(_) if self.eat(K::Null) => Action::SetNull,
+                Some(_) if self.eat(K::Default) => Action::SetDefault,
+                _ => return Err(self.unexpected()),
+            },
+        )
+    }
+
+    fn at_columns_of(&self, action: sqlparser::ast::ReferentialAction) -> bool {
+        use sqlparser::ast::ReferentialAction as Action;
+        matches!(action, Action::SetNull | Action::SetDefault) && self.at(Symbol::LeftParen)
     }
 
     /// `DEFERRABLE INITIALLY DEFERRED` and its like.

@@ -46,6 +46,18 @@ impl CheckClause<'_> {
     }
 }
 
+/// The columns of a key, and those that the tree has no place for: of UNIQUE its INCLUDE, of REFERENCES those that ON DELETE sets.
+pub fn two_lists(names: &[Ident]) -> (Vec<Ident>, Vec<Ident>) {
+    let (mut first, mut second) = (Vec::new(), Vec::new());
+    for name in names {
+        match name.value.strip_prefix(MARK) {
+            Some(own) => second.push(Ident::with_quote('"', own)),
+            None => first.push(name.clone()),
+        }
+    }
+    (first, second)
+}
+
 fn marked_call(clause: &str, argument: Expr) -> Expr {
     let mut call = crate::expression::function_of(clause, vec![argument]);
     if let Expr::Function(call) = &mut call {
@@ -79,6 +91,15 @@ impl Parser<'_> {
         if self.eat_all(&[K::No, K::Inherit]) && marked_argument(condition).is_none() {
             *condition = marked_call(NO_INHERIT, condition.clone());
         }
+    }
+
+    /// Columns in parentheses that [`two_lists`] tells from those before them.
+    pub(super) fn second_list(&mut self) -> Result<Vec<Ident>> {
+        let mark = |name: &Ident| match name.quote_style {
+            Some(_) => marked(&name.value),
+            None => marked(&name.value.to_ascii_lowercase()),
+        };
+        Ok(self.columns()?.iter().map(mark).collect())
     }
 
     /// After NOT NULL.
@@ -194,7 +215,7 @@ impl Parser<'_> {
     }
 
     fn key_columns(&mut self) -> Result<Vec<IndexColumn>> {
-        let columns = self.in_parens(|p| {
+        let mut columns = self.in_parens(|p| {
             let name = p.column_id()?;
             match p.at_all(&[K::Without, K::Overlaps]) {
                 true => {
@@ -203,8 +224,8 @@ impl Parser<'_> {
                 false => Ok(name),
             }
         })?;
-        if self.at(K::Include) {
-            return Err(Error::unsupported("INCLUDE in a constraint"));
+        if self.eat(K::Include) {
+            columns.extend(self.second_list()?);
         }
         let columns = columns.into_iter().map(|name| IndexColumn {
             column: OrderByExpr {

@@ -33,7 +33,7 @@ pub(crate) mod trigger;
 mod user_type;
 mod view;
 
-pub use constraint::CheckClause;
+pub use constraint::{CheckClause, two_lists};
 pub use exclusion::ExclusionClause;
 pub use extra::{
     AlterSequence, AttributeChange, DomainChange, ExtraStatement, RoleChange, TypeChange,

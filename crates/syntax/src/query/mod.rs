@@ -22,7 +22,7 @@ use sqlparser::ast::{
     Parens, Query, SetExpr, SetOperator, SetQuantifier, TableAlias, TableAliasColumnDef, Value,
     Values, With,
 };
-use types::{Error, Result};
+use types::Result;
 
 /// A query that is nothing but its body.
 pub(crate) fn query_of(body: SetExpr) -> Box<Query> {
@@ -284,12 +284,7 @@ impl Parser<'_> {
             self.expect_all(&[K::With, K::Ties])?;
         }
         match quantity {
-            Some(count) if !matches!(count, Expr::Value(_)) => match with_ties {
-                true => Err(Error::unsupported(
-                    "FETCH … WITH TIES with anything but a number",
-                )),
-                false => Ok(Err(count)),
-            },
+            Some(count) if !with_ties && !matches!(count, Expr::Value(_)) => Ok(Err(count)),
             quantity => Ok(Ok(Fetch {
                 with_ties,
                 percent: false,

@@ -253,6 +253,7 @@ async fn define_view(d: &mut DdlContext<'_>, table: Table, query: &ast::Query) -
                 .collect(),
             domains: Default::default(),
             defaults: Default::default(),
+            origins: Default::default(),
             query: "SELECT".into(),
             depends_on: Vec::new(),
             grouped_by_keys: Vec::new(),

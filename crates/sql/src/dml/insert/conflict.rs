@@ -6,7 +6,7 @@ use crate::catalog::descriptor::{Index, IndexKey, Table};
 use crate::direct::{Input, Scalar, convert};
 use crate::dml::change;
 use crate::dml::prepared::{Assigned, Prepared, assigned, parse_expression};
-use crate::dml::row_query::RowQuery;
+use crate::dml::row_query::{RowQuery, highest_parameter};
 use crate::dml::writer::{Writer, found};
 use crate::dml::{DmlPlan, target_column};
 use crate::query::Runtime;
@@ -20,6 +20,7 @@ use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use sqlparser::ast;
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use syntax::{MARK, Statement};
 use txn::kv::{Key, LockMode};
@@ -162,9 +163,10 @@ pub(super) fn plan(
         }
         Some(ast::ConflictTarget::Columns(names)) if matches!(names.as_slice(), [name] if name.value.starts_with(MARK)) => {
             infer_clause(
-                &planner.for_definitions(),
+                planner,
                 target,
                 &names[0].value[MARK.len_utf8()..],
+                declared,
             )?
         }
         Some(ast::ConflictTarget::Columns(names)) => {
@@ -279,6 +281,7 @@ fn infer_clause(
     planner: &Planner<'_>,
     target: &Prepared,
     clause: &str,
+    declared: &mut Vec<Option<SqlType>>,
 ) -> Result<Vec<Option<usize>>> {
     let table = &target.table;
     let text = format!("CREATE UNIQUE INDEX ON t {clause}");
@@ -286,10 +289,16 @@ fn infer_clause(
     let Statement::Define(defined) = Statement::parse(&text)? else {
         return Err(broken());
     };
-    let ast::Statement::CreateIndex(wanted) = *defined else {
+    let ast::Statement::CreateIndex(mut wanted) = *defined else {
         return Err(broken());
     };
     let schema = Planner::table_schema(table, &table.name)?;
+    let mut is_known = true;
+    if let Some(condition) = (wanted.predicate.as_mut()).filter(|it| highest_parameter(&**it) > 0) {
+        planner.scalar(condition, &schema, None, declared)?;
+        is_known = write_values(planner, condition, declared);
+    }
+    let planner = &planner.for_definitions();
     let bound = |expr: &ast::Expr| planner.scalar(expr, &schema, None, &mut Vec::new());
     let conjuncts =
         |expr: &ast::Expr| -> Result<Vec<Expr>> { Ok(split_conjunction_owned(bound(expr)?)) };
@@ -298,8 +307,8 @@ fn infer_clause(
         keys.push(bound(&column.column.expr)?);
     }
     let given = match &wanted.predicate {
-        Some(condition) => conjuncts(condition)?,
-        None => Vec::new(),
+        Some(condition) if is_known => conjuncts(condition)?,
+        _ => Vec::new(),
     };
     let column_key = |position: usize| {
         let relation = datafusion::common::TableReference::bare(table.name.as_str());
@@ -325,6 +334,7 @@ fn infer_clause(
         }
         let implied = match &index.predicate {
             None => true,
+            Some(_) if !is_known => true,
             Some(text) => {
                 let own = conjuncts(&parse_expression(text)?)?;
                 own.iter().all(|c| given.contains(c))
@@ -335,6 +345,49 @@ fn infer_clause(
         }
     }
     some_arbiter(found)
+}
+
+/// Puts the values of parameters in their places, as a predicate would have them: without the casts by which drivers say their types.
+/// `false`: they are not known yet, and the statement will be planned again with them.
+fn write_values(
+    planner: &Planner<'_>,
+    condition: &mut ast::Expr,
+    types: &[Option<SqlType>],
+) -> bool {
+    let surrounding = &planner.surrounding;
+    let Some((values, calls)) = surrounding.values.zip(surrounding.calls) else {
+        return true;
+    };
+    if values.len() < highest_parameter(&*condition) {
+        calls.lock().needs_values = true;
+        return false;
+    }
+    let place = |expr: &ast::Expr| match expr {
+        ast::Expr::Value(_) => highest_parameter(expr).checked_sub(1),
+        _ => None,
+    };
+    let _ = syntax::walk::expressions_mut(condition, |expr| {
+        if let ast::Expr::Cast { expr: inner, .. } = expr
+            && place(inner).is_some()
+        {
+            *expr = (**inner).clone();
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    let _ = syntax::walk::expressions_mut(condition, |expr| {
+        if let Some(at) = place(expr) {
+            let own = types.get(at).cloned().flatten().unwrap_or(SqlType::Text);
+            let text = || values[at].to_text(&own, &Default::default());
+            let literal = match &values[at] {
+                Datum::Null => ast::Value::Null,
+                _ if own.is_integer() => ast::Value::Number(text(), false),
+                _ => ast::Value::SingleQuotedString(text()),
+            };
+            *expr = ast::Expr::Value(literal.into());
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    true
 }
 
 fn some_arbiter(found: Vec<Option<usize>>) -> Result<Vec<Option<usize>>> {

@@ -138,9 +138,15 @@ impl Writer<'_> {
         };
         let _actor = self.ctx.call_as(Actor::Role(child.table.owner));
         let deletes = action == ReferentialAction::Cascade && new_parent.is_none();
+        let set = match new_parent {
+            None if !deletes && !incoming.key.set_on_delete.is_empty() => {
+                &incoming.key.columns_set_on_delete()
+            }
+            _ => &incoming.key.columns,
+        };
         let mode = match deletes {
             true => LockMode::Exclusive,
-            false => child.lock_mode(&incoming.key.columns),
+            false => child.lock_mode(set),
         };
         let event = if deletes {
             Event::Delete
@@ -154,7 +160,7 @@ impl Writer<'_> {
             )));
         }
         if !child.triggers.is_empty() {
-            Box::pin(self.begin_event(child, event, &incoming.key.columns)).await?;
+            Box::pin(self.begin_event(child, event, set)).await?;
         }
         for key in keys {
             self.ctx.pace().await?;
@@ -176,7 +182,7 @@ impl Writer<'_> {
                 continue;
             }
             let mut new = old.clone();
-            for (number, position) in incoming.key.columns.iter().enumerate() {
+            for (number, position) in set.iter().enumerate() {
                 new[*position] = match (action, new_parent) {
                     (ReferentialAction::Cascade, Some(parent)) => {
                         let at = incoming.key.referenced_columns[number];

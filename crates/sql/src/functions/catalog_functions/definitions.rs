@@ -168,7 +168,7 @@ fn index_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
     let shown = all.iter().find(|index| index.oid == oid).and_then(|index| {
         let at = usize::try_from(number - 1).ok()?;
         match index.columns.get(at) {
-            Some(column) => Some(deparse::index_column(table, column, pretty)),
+            Some(column) => Some(deparse::index_key(table, column, pretty)),
             // INCLUDE columns come after those of the key.
             None => {
                 let include = index.index?.include.get(at - index.columns.len())?;
