@@ -16,7 +16,6 @@ mod histories;
 mod large;
 mod locality;
 mod locks;
-mod lulls;
 mod pruning;
 mod queues;
 mod retries;
