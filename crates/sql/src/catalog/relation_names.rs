@@ -62,6 +62,7 @@ mod tests {
 
     fn view(oid: ObjectId, schema: ObjectId, name: u8) -> Descriptor {
         Descriptor::View(View {
+            origins: Default::default(),
             triggers: Vec::new(),
             rules: Vec::new(),
             oid,

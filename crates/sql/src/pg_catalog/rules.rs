@@ -32,7 +32,7 @@ pub(super) fn pg_rewrite(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("ev_enabled", character('O')),
             ("is_instead", bool(true)),
             ("ev_qual", text("<>")),
-            ("ev_action", text(&query_tree(&view))),
+            ("ev_action", text(&query_tree(view))),
         ])?;
     }
     for (relation, rule) in ctx.catalog.rules(database(ctx)) {
