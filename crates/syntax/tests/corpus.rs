@@ -105,6 +105,7 @@ const DIFFERENT: &[(&str, &str)] = &[
         "NORMALIZE(note",
         "the form is a string for the function behind it",
     ),
+    ("SETS (ROLLUP", "sets within others are spelled out"),
     ("ONLY ", "ONLY is a mark on the name"),
     ("LIKE ANY", "LIKE is an operator like others"),
     (
