@@ -16,6 +16,7 @@ mod histories;
 mod large;
 mod locality;
 mod locks;
+mod lulls;
 mod pruning;
 mod queues;
 mod retries;

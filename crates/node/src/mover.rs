@@ -30,7 +30,7 @@ use crate::registry::Registry;
 use consensus::{Change, ReplicaId};
 use futures::channel::oneshot;
 use futures::future::{Either, select};
-use shard::Replica as LocalReplica;
+use shard::{Lull, Replica as LocalReplica};
 use sharding::{Replica, ShardDescriptor, ShardId};
 use std::pin::pin;
 use std::sync::Arc;
@@ -51,6 +51,8 @@ const SHORT: Duration = Duration::from_millis(400);
 /// Spans in a row without a long transaction before a busy shard's lease moves. After one, the next of a series of long
 /// transactions would have just begun.
 const SHORT_SPANS: u32 = 2;
+/// Lulls that are tried on a busy shard. Where transactions keep waiting for each other over its borders none succeeds.
+const LULLS: u32 = 3;
 /// How often a step is begun that others come between: for longer than standing leases take to end.
 const TRIES: u32 = 14;
 /// Entries that a learner may lack when it becomes a voter: what it gets with the next messages.
@@ -298,12 +300,30 @@ impl Mover {
         self.change(shard, vec![leave], descriptor).await
     }
 
-    /// A transaction loses its locks with the lease, so a move that can wait does: for a moment without locks, or on a busy shard
-    /// until it has seen only short transactions, which are cheap to repeat. It is put off if neither comes.
-    pub(crate) async fn spare_transactions(&self, shard: ShardId) -> Result<()> {
+    /// A transaction loses its locks with the lease, so a move that can wait does, for a lull. That holds others up, so it is
+    /// tried only while all transactions are short; the move is put off if they are not. After the last try it goes ahead.
+    pub(crate) async fn spare_transactions(&self, shard: ShardId) -> Result<Option<Lull>> {
         let Some(replica) = self.registry.replicas.get(shard) else {
-            return Ok(());
+            return Ok(None);
         };
+        let mut tries = 0;
+        loop {
+            self.until_all_are_short(&replica).await?;
+            let lull = Lull::begin(Arc::clone(&replica), &*self.clock, SHORT).await;
+            tries += 1;
+            if replica.lock_holders().is_empty() && !replica.has_parts() || tries == LULLS {
+                return Ok(Some(lull));
+            }
+        }
+    }
+
+    /// The same of a move that cannot wait: it spares those that are about to end.
+    pub(crate) async fn spare_the_shortest(&self, shard: ShardId) -> Option<Lull> {
+        let replica = self.registry.replicas.get(shard)?;
+        Some(Lull::begin(replica, &*self.clock, Lull::BRIEF).await)
+    }
+
+    async fn until_all_are_short(&self, replica: &LocalReplica) -> Result<()> {
         let mut earlier = replica.lock_holders();
         let (mut waited, mut short_spans) = (Duration::ZERO, 0);
         loop {

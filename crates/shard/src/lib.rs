@@ -40,6 +40,6 @@ pub use lease_end::LeaseEnd;
 pub use local_shards::{LocalShards, Peers};
 pub use lock_manager::LockManager;
 pub use metrics::{Metrics, seconds};
-pub use replica::{Replica, Shared};
+pub use replica::{Lull, Replica, Shared};
 pub use replicas::Replicas;
 pub use store_loop::{Proposal, StoreLoop};

@@ -15,7 +15,7 @@ pub use nearby::Peers;
 
 use crate::lock_manager::LockManager;
 use crate::read_leases;
-use crate::replica::{Body, Frozen, Replica, Request, lease_moved};
+use crate::replica::{Body, Frozen, Lull, Replica, Request, lease_moved};
 use crate::replicas::Replicas;
 use committing::{COMMIT_PATIENCE, check_keys};
 use futures::future::select;
@@ -223,6 +223,19 @@ impl LocalShards {
         Failure::Refused(Refusal::Mismatch { newer })
     }
 
+    /// The lease under which the transaction gets locks now.
+    fn lease_for_locks(
+        &self,
+        replica: &Replica,
+        txn: TxnId,
+    ) -> std::result::Result<LeaseId, Failure> {
+        let lease = replica.lease().ok_or_else(|| replica.not_holder())?;
+        match replica.keeps_out(txn, &*self.clock) {
+            true => Err(holder_is_unknown()),
+            false => Ok(lease),
+        }
+    }
+
     fn is_late(&self, replica: &Replica) -> bool {
         let now = self.time.peek();
         now > replica.lease_end() && (replica.lease_may_go_on(now) || replica.has_lapsed(now))
@@ -257,6 +270,8 @@ impl LocalShards {
         right: ShardId,
     ) -> std::result::Result<(), Failure> {
         let replica = self.replica(shard)?;
+        // A commit that is on its way with writes on both sides would be refused.
+        let _lull = Lull::begin(Arc::clone(&replica), &*self.clock, Lull::BRIEF).await;
         let begun = replica.begin_split(at, right, || self.time.now());
         let applied = begun.map_err(|failure| match failure {
             // Whoever asks here for a key of another shard has to learn of that one.
@@ -606,9 +621,7 @@ impl ShardServer for LocalShards {
     ) -> Answer<Granted> {
         let replica = ready!(self.replica(shard));
         ready!(self.check_key(&replica, key));
-        let Some(lease) = replica.lease() else {
-            return MaybeReady::ready(Err(replica.not_holder()));
-        };
+        let lease = ready!(self.lease_for_locks(&replica, txn));
         replica.load.locked(key);
         let locked = self.locks.lock(txn, key, mode, policy);
         if replica.has_prepared() {
@@ -634,9 +647,7 @@ impl ShardServer for LocalShards {
             ready!(self.check_key(&replica, first));
             ready!(self.check_key(&replica, last));
         }
-        let Some(lease) = replica.lease() else {
-            return MaybeReady::ready(Err(replica.not_holder()));
-        };
+        let lease = ready!(self.lease_for_locks(&replica, txn));
         // Locks first: whoever wrote one of the keys has released it after that was applied.
         let locked = ready!(self.locks.lock_fresh(txn, keys).map_err(Failure::from));
         let undecided = || {

@@ -207,6 +207,11 @@ impl LockManager {
         self.state.lock().table.holders(start, end)
     }
 
+    /// See [`LockTable::is_newcomer`].
+    pub fn is_newcomer(&self, txn: TxnId, start: &[u8], end: Option<&[u8]>) -> bool {
+        self.state.lock().table.is_newcomer(txn, start, end)
+    }
+
     /// Whether the transaction holds or waits for any lock here.
     pub fn is_known(&self, txn: TxnId) -> bool {
         self.state.lock().table.is_known(txn)

@@ -12,6 +12,7 @@ mod holds;
 #[cfg(test)]
 mod lapse_tests;
 mod leasing;
+mod lull;
 mod merging;
 mod reading;
 mod scanning;
@@ -22,6 +23,7 @@ mod timestamp_tests;
 
 pub use deciding::{Told, Unfinished};
 pub use errors::{lease_moved, unknown_outcome};
+pub use lull::Lull;
 pub use merging::{Frozen, not_merged};
 pub use splitting::not_split;
 
@@ -98,6 +100,7 @@ pub struct Shared {
     /// Tables whose rows are gone.
     pub cleared: Cleared,
     noting: NotingShards,
+    split_holders: Mutex<lull::SplitHolders>,
     pub meters: Arc<Meters>,
     /// By how much clocks may differ, in milliseconds.
     pub offset_millis: u64,
@@ -130,6 +133,7 @@ impl Shared {
             promises: Promises::default(),
             cleared: Cleared::default(),
             noting: NotingShards::default(),
+            split_holders: Mutex::default(),
             meters: Arc::default(),
             offset_millis,
         }
@@ -219,6 +223,8 @@ pub struct Replica {
     given_up: AtomicBool,
     /// See [`Replica::begin_move`].
     moving: AtomicBool,
+    /// Until when there is a [`Lull`]; 0: there is none.
+    lull_nanos: AtomicU64,
     /// See [`Replica::cancel_move`].
     move_cancelled: AtomicBool,
     /// The newest commit of this lease, or where the lease began.
@@ -326,6 +332,7 @@ impl Replica {
             peers: AtomicBool::new(false),
             given_up: AtomicBool::new(false),
             moving: AtomicBool::new(false),
+            lull_nanos: AtomicU64::new(0),
             move_cancelled: AtomicBool::new(false),
             newest: AtomicU64::new(0),
             demand: Mutex::default(),

@@ -399,26 +399,32 @@ impl LockTable {
 
     /// The transactions that hold a key from `start` to below `end`, but for advisory locks. Ascending.
     pub fn holders(&self, start: &[u8], end: Option<&[u8]>) -> Vec<TxnId> {
-        let is_inside = |key: &[u8]| start <= key && end.is_none_or(|end| key < end);
-        let single = self.transactions.iter();
-        let single = single.filter(|(_, held)| held.keys.iter().any(|key| is_inside(key)));
-        let spanning = self.escalated.iter();
-        let spanning = spanning.filter(|(_, spans)| spans.mode(start, end).is_some());
-        let batched = self.batched.iter().filter(|batched| {
-            let mut batches = batched.keys.runs().flatten();
-            batches.any(|keys| {
-                let first = keys.partition_point(|key| &key[..] < start);
-                keys.get(first).is_some_and(|key| is_inside(key))
-            })
-        });
-        let mut holders: Vec<TxnId> = (single.map(|(txn, _)| *txn))
-            .chain(spanning.map(|(txn, _)| *txn))
-            .chain(batched.map(|batched| batched.txn))
-            .filter(|txn| !advisory::is_name_of_locks(*txn))
+        let known = self.transactions.keys().chain(self.escalated.keys());
+        let mut holders: Vec<TxnId> = (known.chain(self.batched.iter().map(|it| &it.txn)))
+            .copied()
+            .filter(|txn| !advisory::is_name_of_locks(*txn) && self.holds_any(*txn, start, end))
             .collect();
         holders.sort_unstable();
         holders.dedup();
         holders
+    }
+
+    /// Whether a lock from `start` to below `end` would make it one more of the [`LockTable::holders`].
+    pub fn is_newcomer(&self, txn: TxnId, start: &[u8], end: Option<&[u8]>) -> bool {
+        !advisory::is_name_of_locks(txn) && !self.holds_any(txn, start, end)
+    }
+
+    fn holds_any(&self, txn: TxnId, start: &[u8], end: Option<&[u8]>) -> bool {
+        let is_inside = |key: &[u8]| start <= key && end.is_none_or(|end| key < end);
+        let batched = self.batched.iter().filter(|batched| batched.txn == txn);
+        let mut batches = batched.flat_map(|batched| batched.keys.runs().flatten());
+        let (single, spans) = (self.transactions.get(&txn), self.escalated.get(&txn));
+        single.is_some_and(|held| held.keys.iter().any(|key| is_inside(key)))
+            || spans.is_some_and(|spans| spans.mode(start, end).is_some())
+            || batches.any(|keys| {
+                let first = keys.partition_point(|key| &key[..] < start);
+                keys.get(first).is_some_and(|key| is_inside(key))
+            })
     }
 
     /// Leaves the queue. Returns who is granted because of it. No effect on a granted ticket.

@@ -230,9 +230,10 @@ impl Manager {
             Move::Replace { shard, from, to } => mover.replace(shard, generation, from, to).await,
             Move::TransferLease { shard, to } => {
                 mover.until_able_to_lead(shard, to).await?;
-                if !self.is_draining() {
-                    mover.spare_transactions(shard).await?;
-                }
+                let _lull = match self.is_draining() {
+                    true => mover.spare_the_shortest(shard).await,
+                    false => mover.spare_transactions(shard).await?,
+                };
                 mover.transfer_lease(shard, to).await
             }
         }
@@ -260,9 +261,11 @@ impl Manager {
         let others =
             others.filter(|r| r.store != self.identity.store && replica.voters.contains(&r.id));
         let matched = |id| seen.matched.get(&ReplicaId(id)).copied();
-        if let Some(other) = others.max_by_key(|other| matched(other.id))
-            && let Err(error) = self.mover.transfer_lease(shard, other.store).await
-        {
+        let Some(other) = others.max_by_key(|other| matched(other.id)) else {
+            return;
+        };
+        let _lull = self.mover.spare_the_shortest(shard).await;
+        if let Err(error) = self.mover.transfer_lease(shard, other.store).await {
             tracing::warn!(%error, shard = shard.0, "a lease is not handed over");
         }
     }

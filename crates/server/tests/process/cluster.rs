@@ -253,3 +253,27 @@ async fn leases_wait_for_a_transaction_that_is_open_while_nodes_join() {
     until(&operator, holders, 3).await;
     assert_eq!(number(&operator, "SELECT count(*) FROM t").await, 6);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_outlives_splits_around_its_locks_and_the_balance_after_them() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let first = start(&folder.path().join("1"), "127.0.0.1:0", "");
+    let (writer, operator) = (first.connect().await, first.connect().await);
+    let table = "CREATE TABLE t (id int4 PRIMARY KEY)";
+    operator.batch_execute(table).await.expect("a table");
+    let rows = "BEGIN; INSERT INTO t VALUES (0), (9)";
+    writer.batch_execute(rows).await.expect("rows");
+    for border in 1..6 {
+        let split = format!("SELECT phantom.split_shard('t', {border})");
+        at_last(async || operator.execute(&split, &[]).await).await;
+    }
+
+    let join = rpc_of(&first);
+    let _others = ["2", "3"].map(|name| start(&folder.path().join(name), "127.0.0.1:0", &join));
+    let tried = "SELECT least(count(*), 1) FROM phantom.moves
+        WHERE move LIKE 'hand the lease%' AND state <> 'running'";
+    until(&operator, tried, 1).await;
+    let rest = "INSERT INTO t VALUES (3); COMMIT";
+    writer.batch_execute(rest).await.expect("its locks");
+    assert_eq!(number(&operator, "SELECT count(*) FROM t").await, 3);
+}

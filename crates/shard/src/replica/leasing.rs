@@ -119,22 +119,6 @@ impl Replica {
         state
     }
 
-    /// Whether a transaction has locks in the shard, which it would lose with the lease.
-    pub fn has_locks(&self) -> bool {
-        let descriptor = self.descriptor();
-        let (start, end) = (&descriptor.start, descriptor.end.as_deref());
-        self.shared.locks.has_any(start, end)
-    }
-
-    /// The transactions that would fail if the lease moved now. Ascending.
-    pub fn lock_holders(&self) -> Vec<txn::kv::TxnId> {
-        let descriptor = self.descriptor();
-        let (start, end) = (&descriptor.start, descriptor.end.as_deref());
-        let mut holders = self.shared.locks.holders(start, end);
-        holders.retain(|holder| !self.is_hold(*holder));
-        holders
-    }
-
     /// Whether the lease was interrupted not long ago, and may be confirmed yet.
     pub fn has_lapsed(&self, now: Timestamp) -> bool {
         self.state.lock().has_lapsed(now)

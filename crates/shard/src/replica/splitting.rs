@@ -130,6 +130,8 @@ impl Replica {
 
     /// A split is applied: this is the left shard from now on. The right one must be there already.
     pub fn split_done(&self, left: ShardDescriptor) {
+        // While it still knows the holds of both parts.
+        self.note_split(&self.descriptor());
         let mut state = self.state.lock();
         state
             .prepared

@@ -432,7 +432,7 @@ pub(super) fn locks(router: &Router, touches: &Touches) -> Result<Elsewhere> {
                 touch.shard.0
             )));
         }
-        for heir in heirs {
+        for heir in heirs.iter().filter(|heir| touch.reach.meets(heir.shard)) {
             let shard = heir.shard.id;
             locks.push((Touch { shard, ..*touch }, lease));
         }

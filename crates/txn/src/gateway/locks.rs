@@ -3,7 +3,7 @@
 use super::asking::{Asked, Shared, Target};
 use super::commit::locks_lost;
 use super::opening::ended;
-use super::touched::{LeaseMoved, Touch, stores};
+use super::touched::{LeaseMoved, Reach, Touch, stores};
 use crate::kv::{Key, LockMode, TxnId, WaitPolicy};
 use crate::shard_server::{Answer, Failure, Granted, LeaseId, ShardServer};
 use sharding::ShardId;
@@ -45,7 +45,7 @@ impl Shared {
             server.lock(shard, self.store, txn, key, mode, policy)
         };
         let wanted = || Wanted::Key(Key::copy_from_slice(key), mode, policy);
-        self.lock_at_holder(txn, key, ask, wanted)
+        self.lock_at_holder(txn, key, Reach::of(key), ask, wanted)
     }
 
     pub(super) fn lock_fresh(
@@ -65,13 +65,20 @@ impl Shared {
         }
         let ask = |server: &dyn ShardServer, shard| server.lock_fresh(shard, self.store, txn, keys);
         let wanted = || Wanted::Fresh(Arc::clone(keys));
-        self.lock_at_holder(txn, first, ask, wanted)
+        self.lock_at_holder(
+            txn,
+            first,
+            Reach::of(first).with(Reach::of(last)),
+            ask,
+            wanted,
+        )
     }
 
     fn lock_at_holder(
         self: &Arc<Self>,
         txn: TxnId,
         key: &[u8],
+        reach: Reach,
         ask: impl FnOnce(&dyn ShardServer, ShardId) -> Answer<Granted>,
         wanted: impl FnOnce() -> Wanted,
     ) -> MaybeReady<Result<bool>> {
@@ -84,6 +91,7 @@ impl Shared {
                 shard: route.shard.id,
                 span_since: route.span_since,
                 lease: None,
+                reach,
             };
             let answer = if store == self.store {
                 match ask(&*self.local, route.shard.id) {
@@ -111,7 +119,7 @@ impl Shared {
             begun = Some((Asked::new(store, &route), answer));
         }
         let key = Key::copy_from_slice(key);
-        let lock = Arc::clone(self).lock_slowly(txn, key, wanted(), begun);
+        let lock = Arc::clone(self).lock_slowly(txn, key, reach, wanted(), begun);
         MaybeReady::pending(lock)
     }
 
@@ -119,6 +127,7 @@ impl Shared {
         self: Arc<Self>,
         txn: TxnId,
         key: Key,
+        reach: Reach,
         wanted: Wanted,
         begun: Option<(Asked, Answer<Granted>)>,
     ) -> Result<bool> {
@@ -126,7 +135,7 @@ impl Shared {
         let ask = {
             let shared = Arc::clone(&self);
             move |server: &dyn ShardServer, asked: &Asked| {
-                shared.note_asked(txn, touch_of(asked, None));
+                shared.note_asked(txn, touch_of(asked));
                 let shard = asked.shard.id;
                 if let Wanted::Fresh(keys) = &wanted
                     && !keys.iter().all(|key| asked.shard.holds(key))
@@ -147,7 +156,11 @@ impl Shared {
         if !granted.granted {
             return Ok(false);
         }
-        let touch = touch_of(&asked, Some(granted.lease));
+        let touch = Touch {
+            lease: Some(granted.lease),
+            reach,
+            ..touch_of(&asked)
+        };
         match self.touched.note_if_live(txn, touch) {
             Some(noted) => noted_as(noted, true),
             None => {
@@ -209,12 +222,14 @@ fn with(asked: Asked, answer: Answer<Granted>) -> Answer<(Asked, Granted)> {
     answer.map(move |granted| Ok((asked, granted?)))
 }
 
-pub(super) fn touch_of(asked: &Asked, lease: Option<LeaseId>) -> Touch {
+/// Where nothing is granted yet.
+pub(super) fn touch_of(asked: &Asked) -> Touch {
     Touch {
         store: asked.store,
         shard: asked.shard.id,
         span_since: asked.span_since,
-        lease,
+        lease: None,
+        reach: Reach::default(),
     }
 }
 

@@ -9,7 +9,7 @@
 use super::asking::{Asked, Shared};
 use super::commit::locks_lost;
 use super::snapshot::{named, routes_in};
-use super::touched::{LeaseMoved, Touch};
+use super::touched::{LeaseMoved, Reach, Touch};
 use crate::kv::{
     Key, LockMode, Opened, Opening, ReadScope, Span, TxnId, Value, Version, WaitPolicy,
 };
@@ -102,7 +102,7 @@ impl Shared {
             if !is_there(&route) {
                 return None;
             }
-            touches.push(touch(store, &route));
+            touches.push(touch(store, &route, Reach::of(key)));
             tables.push((route.shard.id, Key::copy_from_slice(key)));
         }
         let only_reads = touches.is_empty() && opening.point.is_none_or(|it| it.lock.is_none());
@@ -132,7 +132,7 @@ impl Shared {
         let point = opening.point.map(|point| {
             let route = router.route(point.key);
             if point.lock.is_some() {
-                touches.push(touch(store, &route));
+                touches.push(touch(store, &route, Reach::of(point.key)));
             }
             let key = Key::copy_from_slice(point.key);
             (route.shard.id, key, point.lock)
@@ -187,7 +187,7 @@ impl Shared {
         let store = route.holder.filter(|holder| *holder != self.store)?;
         let here = keys.iter().take_while(|key| route.shard.holds(key));
         let keys: Vec<Key> = here.cloned().collect();
-        let touch = touch(store, &route);
+        let touch = touch(store, &route, Reach::of_all(&keys));
         // Before it is asked, so that a roll call never misses it.
         self.note_asked(txn, touch);
         let server = self.server(store);
@@ -302,12 +302,13 @@ impl Scope {
     }
 }
 
-fn touch(store: StoreId, route: &Route<'_>) -> Touch {
+fn touch(store: StoreId, route: &Route<'_>, reach: Reach) -> Touch {
     Touch {
         store,
         shard: route.shard.id,
         span_since: route.span_since,
         lease: None,
+        reach,
     }
 }
 

@@ -92,7 +92,7 @@ impl Shared {
                 search.learned();
                 continue;
             }
-            self.note_asked(txn, touch_of(&asked, None));
+            self.note_asked(txn, touch_of(&asked));
             let number = numbers.fetch_add(1, Ordering::Relaxed);
             let server = self.server(asked.store);
             match server

@@ -291,6 +291,17 @@ fn locks_go_along_with_a_split_under_the_same_lease_only() {
 }
 
 #[test]
+fn a_part_that_was_split_off_without_locks_may_move() {
+    let cluster = Cluster::new(3);
+    let client = Client::at(&cluster, 1);
+    client.lock(T1, "a", LockMode::Update).expect("granted");
+    cluster.split("m", 2);
+    cluster.move_lease(2, Some(2));
+    client.try_get("x").expect("learned");
+    client.commit(write(T1, &["a"])).expect("its lock stands");
+}
+
+#[test]
 fn the_lock_of_a_table_in_another_shard_must_stand_at_the_commit() {
     let cluster = three_shards();
     let client = Client::at(&cluster, 2);

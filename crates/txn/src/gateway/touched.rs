@@ -4,10 +4,10 @@
 //! stores are remembered that were asked for locks (all must be told of its end), and the lease of each
 //! shard that granted some (a commit is only as good as all of them).
 
-use crate::kv::TxnId;
+use crate::kv::{Key, TxnId};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
-use sharding::ShardId;
+use sharding::{ShardDescriptor, ShardId};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use types::StoreId;
@@ -26,6 +26,50 @@ pub(super) struct Touch {
     pub(super) span_since: u64,
     /// Nothing was granted yet, as far as is known, if `None`.
     pub(super) lease: Option<LeaseId>,
+    /// Of the locks that were granted. After a split, shards beyond it have none of them.
+    pub(super) reach: Reach,
+}
+
+/// Bytes of a key that a [`Reach`] keeps: its table, its index, and a number.
+const HEAD_BYTES: usize = 16;
+
+/// The lowest and the highest of some keys, as far as their first bytes tell.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Reach {
+    low: [u8; HEAD_BYTES],
+    high: [u8; HEAD_BYTES],
+}
+
+impl Reach {
+    pub(super) fn of(key: &[u8]) -> Reach {
+        let (low, high) = (head(key), head(key));
+        Reach { low, high }
+    }
+
+    pub(super) fn of_all(keys: &[Key]) -> Reach {
+        let each = keys.iter().map(|key| Reach::of(key));
+        each.reduce(Reach::with).unwrap_or_default()
+    }
+
+    /// Whether one of the keys may lie in the shard.
+    pub(super) fn meets(&self, shard: &ShardDescriptor) -> bool {
+        head(&shard.start) <= self.high
+            && shard.end.as_ref().is_none_or(|end| self.low <= head(end))
+    }
+
+    pub(super) fn with(self, other: Reach) -> Reach {
+        Reach {
+            low: self.low.min(other.low),
+            high: self.high.max(other.high),
+        }
+    }
+}
+
+/// Of two keys, the lower one never has the higher head.
+fn head(key: &[u8]) -> [u8; HEAD_BYTES] {
+    let (mut head, length) = ([0; HEAD_BYTES], key.len().min(HEAD_BYTES));
+    head[..length].copy_from_slice(&key[..length]);
+    head
 }
 
 /// Two: the table's lock in the system shard, the rows' locks in theirs.
@@ -122,7 +166,10 @@ fn remember(touches: &mut Touches, touch: Touch) {
         Some(known) => match (known.lease, touch.lease) {
             // Of what was refused the span says nothing.
             (None, Some(_)) => *known = touch,
-            (Some(_), Some(_)) => known.span_since = known.span_since.min(touch.span_since),
+            (Some(_), Some(_)) => {
+                known.span_since = known.span_since.min(touch.span_since);
+                known.reach = known.reach.with(touch.reach);
+            }
             (_, None) => {}
         },
         None => touches.push(touch),
@@ -146,6 +193,7 @@ mod tests {
             store: StoreId(store),
             shard: ShardId(shard),
             span_since: 1,
+            reach: Reach::default(),
             lease: term.map(|term| LeaseId {
                 term,
                 ..LeaseId::default()
