@@ -229,18 +229,20 @@ async fn shards_of_a_table_that_is_gone_go_and_others_stay() {
         set_at_last(&cluster.nodes[0].coordinator, letter, "1").await;
     }
     until_rows(store, 5).await;
-    let gone = Span {
-        start: Bytes::from_static(b"m"),
-        end: Bytes::from_static(b"t"),
+    let span = |start: &'static str, end: &'static str| Span {
+        start: Bytes::from(start),
+        end: Bytes::from(end),
     };
-    store.release_span(gone).await.expect("it is noted");
-    cluster.until_all_settled(2).await;
+    // Without the border at its end: merged first, that would bring a row into the last shard.
+    let released = store.release_span(span("m", "s")).await;
+    released.expect("it is noted");
+    cluster.until_all_settled(3).await;
     let moves = store.cluster_state().await.expect("an answer").moves;
-    let reasons = moves.iter().filter(|it| it.what.starts_with("take in"));
-    assert!(
-        reasons.clone().any(|it| it.reason.contains("is gone")),
-        "{moves:?}"
-    );
+    let mut merges = moves.iter().filter(|it| it.what.starts_with("take in"));
+    assert!(merges.any(|it| it.reason.contains("is gone")), "{moves:?}");
+    let released = store.release_span(span("s", "t")).await;
+    released.expect("it is noted");
+    cluster.until_all_settled(2).await;
     until_rows(store, 2).await;
     for letter in ["a", "e", "z"] {
         let found = get(&cluster.nodes[2].coordinator, letter).await;
