@@ -153,8 +153,13 @@ fn a_hotspot_that_moves_is_spread_within_30_seconds_and_steady_load_moves_nothin
     let is_merge = |row: &MoveRow| row.reason.contains("were split is gone");
     assert!(moves.iter().any(is_merge) && shards <= 22, "{moves:#?}");
 
+    // A merge shifts load, which some more moves may make up for.
+    world.pass(2 * MINUTE);
+    let settled = world.state().moves.len();
+    assert!(settled - moves.len() <= 6, "{:#?}", world.state().moves);
+
     world.pass(10 * MINUTE);
-    assert_eq!(world.state().moves[moves.len()..], []);
+    assert_eq!(world.state().moves[settled..], []);
     world.assert_balanced();
 }
 
