@@ -183,6 +183,10 @@ fn cast_value(
         (Datum::Text(text), SqlType::Int4) if *from == SqlType::InternalChar => Ok(Datum::Int4(
             i32::from(text.as_bytes().first().copied().unwrap_or(0) as i8),
         )),
+        // Only in a literal do the fields of the type say what a number without a unit means.
+        (Datum::Text(text), SqlType::Interval(Some(_))) => {
+            Ok(Datum::parse_text(text, &SqlType::Interval(None), ctx)?.fit_time(to))
+        }
         (Datum::Text(text), _) => {
             // Blank padding is no part of a char(n)'s value.
             let text = match from {

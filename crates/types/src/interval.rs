@@ -156,11 +156,14 @@ impl Interval {
         let tidy = |v: f64| (v * 1e6).round() / 1e6;
         let month_days = tidy((months - months.trunc()) * DAYS_PER_MONTH as f64);
         let day_seconds = tidy((days - days.trunc() + month_days - month_days.trunc()) * 86_400.0);
-        let rest = (micros + day_seconds * 1e6).round_ties_even();
+        // What is left of months and of days may be a whole day together.
+        let more_days = (day_seconds / 86_400.0).trunc();
+        let rest = (micros + (day_seconds - more_days * 86_400.0) * 1e6).round_ties_even();
         if rest.is_nan() || rest.abs() >= 9_223_372_036_854_775_807.0 {
             return Err(out_of_range());
         }
-        whole.checked_add(&Interval::new(0, month_days.trunc() as i32, rest as i64))
+        let days = (month_days.trunc() + more_days) as i32;
+        whole.checked_add(&Interval::new(0, days, rest as i64))
     }
 
     /// Moves whole 24-hour spans of time into days.

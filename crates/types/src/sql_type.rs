@@ -1,7 +1,7 @@
 //! SQL types and their PostgreSQL object ids.
 
 use crate::packed::{KINDS, PackedType};
-use crate::{CompositeType, EnumType};
+use crate::{CompositeType, EnumType, IntervalModifier};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -33,7 +33,7 @@ pub enum SqlType {
     Time(Option<u8>),
     Timestamp(Option<u8>),
     TimestampTz(Option<u8>),
-    Interval(Option<u8>),
+    Interval(Option<IntervalModifier>),
     Uuid,
     Json,
     Jsonb,
@@ -140,8 +140,6 @@ pub const BASE_TYPES: [SqlType; 36] = [
 pub const MAX_CHARACTER_LENGTH: u32 = 10_485_760;
 /// What PostgreSQL adds to a length to make a type modifier of it.
 const TYPMOD_HEADER: i32 = 4;
-/// The upper half of an interval's modifier: all fields from years to seconds.
-const INTERVAL_FULL_RANGE: i32 = 0x7fff << 16;
 
 impl SqlType {
     /// `bpchar`: blank-padded text of no declared length.
@@ -299,10 +297,7 @@ impl SqlType {
             SqlType::Time(_) => SqlType::Time(u8::try_from(typmod).ok()),
             SqlType::Timestamp(_) => SqlType::Timestamp(u8::try_from(typmod).ok()),
             SqlType::TimestampTz(_) => SqlType::TimestampTz(u8::try_from(typmod).ok()),
-            SqlType::Interval(_) => {
-                let digits = (typmod >= 0).then_some(typmod & 0xffff);
-                SqlType::Interval(digits.and_then(|digits| u8::try_from(digits).ok()))
-            }
+            SqlType::Interval(_) => SqlType::Interval(IntervalModifier::of_typmod(typmod)),
             SqlType::Array(element) => SqlType::array_of(element.with_typmod(typmod)),
             other => other,
         }
@@ -319,7 +314,7 @@ impl SqlType {
             SqlType::Time(Some(digits))
             | SqlType::Timestamp(Some(digits))
             | SqlType::TimestampTz(Some(digits)) => i32::from(*digits),
-            SqlType::Interval(Some(digits)) => INTERVAL_FULL_RANGE | i32::from(*digits),
+            SqlType::Interval(Some(modifier)) => modifier.typmod(),
             SqlType::Array(element) => element.typmod(),
             SqlType::Packed(own) => own.modifier.map_or(-1, |modifier| modifier as i32),
             _ => -1,
@@ -343,7 +338,7 @@ impl SqlType {
             SqlType::Time(Some(digits)) => format!("time({digits}) without time zone"),
             SqlType::Timestamp(Some(digits)) => format!("timestamp({digits}) without time zone"),
             SqlType::TimestampTz(Some(digits)) => format!("timestamp({digits}) with time zone"),
-            SqlType::Interval(Some(digits)) => format!("interval({digits})"),
+            SqlType::Interval(Some(modifier)) => format!("interval{modifier}"),
             SqlType::Array(element) => format!("{}[]", element.name()),
             SqlType::Enum(own) => own.quoted_name(),
             SqlType::Composite(own) => quoted(own.name()),

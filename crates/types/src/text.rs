@@ -101,9 +101,14 @@ impl Datum {
                 Datum::TimestampTz(datetime_parse::parse_timestamptz(text, ctx.parsing())?)
                     .fit_time(sql_type)
             }
-            SqlType::Interval(_) => {
-                Datum::Interval(intervals::read_interval(text, ctx.style.interval)?)
-                    .fit_time(sql_type)
+            SqlType::Interval(modifier) => {
+                let interval = match modifier.and_then(|it| it.fields()) {
+                    Some((first, last)) => {
+                        crate::interval_parse::parse_interval_in(text, first, last)?
+                    }
+                    None => intervals::read_interval(text, ctx.style.interval)?,
+                };
+                Datum::Interval(interval).fit_time(sql_type)
             }
             SqlType::Uuid => Datum::Uuid(read_uuid(text)?),
             SqlType::Json => {

@@ -12,10 +12,12 @@ impl Datum {
     /// Rounds a time to what its type keeps; other values stay as they are. Halves go away from zero, which for
     /// moments is the year 2000, as in PostgreSQL.
     pub fn fit_time(self, sql_type: &SqlType) -> Datum {
+        if let (Datum::Interval(interval), SqlType::Interval(Some(modifier))) = (&self, sql_type) {
+            return Datum::Interval(modifier.fit(*interval));
+        }
         let (SqlType::Time(Some(digits))
         | SqlType::Timestamp(Some(digits))
-        | SqlType::TimestampTz(Some(digits))
-        | SqlType::Interval(Some(digits))) = sql_type
+        | SqlType::TimestampTz(Some(digits))) = sql_type
         else {
             return self;
         };
@@ -28,10 +30,6 @@ impl Datum {
             Datum::Time(micros) => Datum::Time(round(micros, *digits)),
             Datum::Timestamp(micros) => Datum::Timestamp(moment(micros)),
             Datum::TimestampTz(micros) => Datum::TimestampTz(moment(micros)),
-            Datum::Interval(mut interval) => {
-                interval.micros = round(interval.micros, *digits);
-                Datum::Interval(interval)
-            }
             other => other,
         }
     }

@@ -4,7 +4,7 @@ use crate::numeric::MAX_PRECISION;
 use crate::packed::{Kind, bits::BIT};
 use crate::sql_type::MAX_CHARACTER_LENGTH;
 use crate::time_precision::MOST_DIGITS;
-use crate::{Error, Result, SqlState, SqlType};
+use crate::{Error, IntervalModifier, Result, SqlState, SqlType};
 
 /// The scale bounds of a `numeric(p, s)` declaration.
 const NUMERIC_SCALE_RANGE: std::ops::RangeInclusive<i64> = -1000..=1000;
@@ -51,7 +51,10 @@ impl SqlType {
             "timestamptz" | "timestamp with time zone" => {
                 return precise(SqlType::TimestampTz, "TIMESTAMP", modifiers);
             }
-            "interval" => return precise(SqlType::Interval, "INTERVAL", modifiers),
+            "interval" => {
+                let with = |digits| SqlType::Interval(IntervalModifier::of_digits(digits));
+                return precise(with, "INTERVAL", modifiers);
+            }
             "uuid" => SqlType::Uuid,
             "json" => SqlType::Json,
             "jsonb" => SqlType::Jsonb,
@@ -72,14 +75,17 @@ impl SqlType {
             "record" => SqlType::Record,
             "bit" if modifiers.is_empty() => return BIT.declared(&[1]),
             "\"bit\"" => return BIT.declared(modifiers),
-            "xid8" | "cid" | "tid" | "anyrange" | "anymultirange" | "anycompatiblerange"
-            | "event_trigger" => {
+            "xid8" | "cid" | "tid" | "event_trigger" => {
                 return Err(Error::unsupported(format!("type {name}")));
             }
-            _ if name.starts_with("interval ") => {
-                return Err(Error::unsupported("type interval with fields"));
-            }
             _ => {
+                if let Some(fields) = name.strip_prefix("interval ")
+                    && IntervalModifier::of_fields(fields, None).is_some()
+                {
+                    let with =
+                        |digits| SqlType::Interval(IntervalModifier::of_fields(fields, digits));
+                    return precise(with, "INTERVAL", modifiers);
+                }
                 if let Some(kind) = Kind::by_name(name).filter(|kind| !kind.of_extension) {
                     return kind.declared(modifiers);
                 }
@@ -291,7 +297,7 @@ mod tests {
             SqlType::Time(Some(0)),
             SqlType::Timestamp(Some(3)),
             SqlType::TimestampTz(Some(6)),
-            SqlType::Interval(Some(2)),
+            SqlType::Interval(IntervalModifier::of_digits(Some(2))),
         ] {
             assert_eq!(SqlType::from_oid_typmod(t.oid(), t.typmod()), Some(t));
         }

@@ -16,6 +16,8 @@ use types::collation::{Collation, language_tag};
 use types::{Error, Result, SqlState, SqlType};
 
 pub const DEFAULT_COLLATION: ObjectId = 100;
+/// That of the type `name`.
+const C_COLLATION: ObjectId = 950;
 /// That of the first locale. Each has three.
 const FIRST_LOCALE_OID: ObjectId = 9000;
 
@@ -55,7 +57,7 @@ pub static BUILT_IN: LazyLock<Vec<NamedCollation>> = LazyLock::new(|| {
         });
     };
     add(DEFAULT_COLLATION, "default", Provider::Default, "C");
-    add(950, "C", Provider::Libc, "C");
+    add(C_COLLATION, "C", Provider::Libc, "C");
     add(951, "POSIX", Provider::Libc, "POSIX");
     add(962, "ucs_basic", Provider::Libc, "C");
     add(811, "pg_c_utf8", Provider::Libc, "C.utf8");
@@ -120,6 +122,7 @@ impl NamedCollation {
 pub fn collation_oid(sql_type: &SqlType) -> ObjectId {
     match sql_type.collation() {
         Some(collation) => collation.oid,
+        None if *sql_type.without_array() == SqlType::Name => C_COLLATION,
         None if sql_type.is_collatable() => DEFAULT_COLLATION,
         None => 0,
     }

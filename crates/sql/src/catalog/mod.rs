@@ -17,6 +17,7 @@ pub mod locality;
 pub(crate) mod named_types;
 mod newer;
 pub mod partitions;
+pub mod polymorphic;
 pub mod publications;
 mod relation_names;
 pub mod replicated;

@@ -1,6 +1,7 @@
 //! Definitions that the previous release would not understand, and that therefore wait for the cluster version.
 
 use super::descriptor::Descriptor;
+use super::polymorphic::{Shape, shape_of};
 use super::routines::pseudo;
 use types::SqlType;
 use types::packed::xml::XML;
@@ -25,6 +26,9 @@ impl Descriptor {
             Descriptor::Routine(routine) if routine.returns == pseudo::EVENT_TRIGGER => {
                 Some("the type event_trigger")
             }
+            Descriptor::Routine(routine) if routine.types().any(is_any_range) => {
+                Some("a polymorphic range type")
+            }
             Descriptor::View(view) if !view.defaults.is_empty() => {
                 Some("a default of a view's column")
             }
@@ -43,6 +47,10 @@ impl Descriptor {
     }
 }
 
+fn is_any_range(oid: u32) -> bool {
+    matches!(shape_of(oid), Some(Shape::Range | Shape::Multirange))
+}
+
 fn has_rows(sql_type: &SqlType) -> bool {
     !super::row_types::relations_within(sql_type).is_empty()
 }
@@ -50,6 +58,9 @@ fn has_rows(sql_type: &SqlType) -> bool {
 fn newer_type(sql_type: &SqlType) -> Option<&'static str> {
     match sql_type.without_array() {
         SqlType::Composite(row) => row.field_types().find_map(newer_type),
+        SqlType::Interval(Some(modifier)) => {
+            modifier.fields().map(|_| "an interval type with fields")
+        }
         own if own.as_made_range().is_some() => Some("a range type"),
         own => (*own == XML.sql_type()).then_some("the type xml"),
     }

@@ -2,6 +2,7 @@
 
 use super::Catalog;
 use super::descriptor::ObjectId;
+use super::polymorphic::Polymorphic;
 use crate::access::Grants;
 use crate::ddl::quote_ident;
 use serde::{Deserialize, Serialize};
@@ -15,13 +16,11 @@ pub mod pseudo {
 
     pub const TRIGGER: u32 = 2279;
     pub const EVENT_TRIGGER: u32 = 3838;
-    /// `anyelement`, `anynonarray`, `anyenum`, `anycompatible`, `anycompatiblenonarray`.
-    pub const ANY_ELEMENT: [u32; 5] = [2283, 2776, 3500, 5077, 5079];
-    /// `anyarray`, `anycompatiblearray`.
-    pub const ANY_ARRAY: [u32; 2] = [2277, 5078];
+    pub const ANY_ELEMENT: u32 = 2283;
+    pub const ANY_ARRAY: u32 = 2277;
 
     pub fn is_polymorphic(oid: u32) -> bool {
-        ANY_ELEMENT.contains(&oid) || ANY_ARRAY.contains(&oid)
+        crate::catalog::polymorphic::kind_of(oid).is_some()
     }
 }
 
@@ -292,14 +291,13 @@ impl Catalog {
         }
     }
 
-    /// The type of values for a type in a signature. `element`: what a call has made of the polymorphic ones.
-    pub fn declared_type(&self, oid: u32, element: Option<&SqlType>) -> Result<SqlType> {
+    /// The type of values for a type in a signature. `call`: what a call has made of the polymorphic ones.
+    pub fn declared_type(&self, oid: u32, call: Option<&Polymorphic>) -> Result<SqlType> {
         let found = match oid {
             pseudo::TRIGGER => Some(SqlType::Record),
             pseudo::EVENT_TRIGGER => Some(SqlType::Void),
-            _ if pseudo::ANY_ELEMENT.contains(&oid) => element.cloned(),
-            _ if pseudo::ANY_ARRAY.contains(&oid) => element.cloned().map(SqlType::array_of),
-            _ => self.sql_type(oid, -1),
+            _ if pseudo::is_polymorphic(oid) => call.and_then(|call| call.type_for(oid)),
+            _ => (self.sql_type(oid, -1)).or_else(|| super::row_types::built_in_row_type(oid)),
         };
         found.ok_or_else(|| {
             Error::new(

@@ -67,6 +67,22 @@ impl View {
     }
 }
 
+/// The row type of a system catalog or view, by its object id. Only routines can have one.
+pub fn built_in_row_type(oid: ObjectId) -> Option<SqlType> {
+    let tables = crate::pg_catalog::virtual_tables();
+    let relation = tables.by_oid(oid.checked_sub(DERIVED_ID_STEP)?)?;
+    let fields = relation
+        .columns
+        .iter()
+        .map(|(name, of)| (name.to_string(), of.clone()));
+    Some(SqlType::Composite(CompositeType::named(
+        oid,
+        oid + DERIVED_ID_STEP,
+        relation.name,
+        (1..).zip(fields),
+    )))
+}
+
 impl Relation {
     /// The row type of a table or view, as if it had a descriptor.
     pub fn named_type(&self) -> Option<Arc<NamedType>> {

@@ -85,10 +85,10 @@ pub(super) async fn move_name(
 pub(super) fn change_type(sequence: &mut Sequence, sql_type: SqlType) -> Result<()> {
     let (old_min, old_max) = type_bounds(&sequence.sql_type)?;
     let (min, max) = type_bounds(&sql_type)?;
-    if sequence.increment > 0 && sequence.max == old_max {
+    if sequence.max == old_max {
         sequence.max = max;
     }
-    if sequence.increment < 0 && sequence.min == old_min {
+    if sequence.min == old_min {
         sequence.min = min;
     }
     sequence.sql_type = sql_type;

@@ -66,8 +66,10 @@ pub(super) async fn add(
         TableConstraint::PrimaryKey(key) => {
             let (columns, included) = key_columns(&key.columns)?;
             if !included.is_empty() {
-                return Err(Error::unsupported("INCLUDE in a primary key")
-                    .hint("A primary key has all columns of its rows."));
+                for name in &included {
+                    key_position(table, name)?;
+                }
+                d.notice("INCLUDE is not recorded: a primary key has all columns of its rows");
             }
             refuse_deferrable(key.characteristics.as_ref(), "DEFERRABLE PRIMARY KEY")?;
             add_primary_key(d, table, key.name.as_ref(), &columns, pending).await

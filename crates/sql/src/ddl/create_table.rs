@@ -47,8 +47,17 @@ pub(super) async fn create_table(
     let oid = table.oid;
     let mut pending = Pending::default();
     let mut todo = Vec::new();
+    let mut amended = std::collections::BTreeSet::new();
     for definition in &create.columns {
-        let mut column = add_column(d, &mut table, definition, &mut pending).await?;
+        let name = ident(&definition.name);
+        if parent.is_some() && !amended.insert(name.clone()) {
+            let message = format!("column \"{name}\" specified more than once");
+            return Err(Error::new(SqlState::DUPLICATE_COLUMN, message));
+        }
+        let mut column = match parent {
+            Some(_) => amend_column(&mut table, definition, &mut pending)?,
+            None => add_column(d, &mut table, definition, &mut pending).await?,
+        };
         todo.append(&mut column);
     }
     Box::pin(inheritance::merge(d, &mut table, &parents)).await?;
@@ -63,14 +72,20 @@ pub(super) async fn create_table(
         }
     }
     settle_generated(d, &mut table)?;
-    like::set_comments(&mut table, after.column_comments);
+    like::set_comments(&mut table, &after);
     settle_shards(d, &mut table, parent).await?;
     d.put(Descriptor::Table(table))?;
     for parent in &parents {
         inheritance::add_child(d, parent.oid, oid)?;
     }
-    for index in &after.indexes {
-        super::index::create_index(d, index).await?;
+    for (index, comment) in after.indexes {
+        super::index::create_index(d, &index).await?;
+        if comment.is_some() {
+            let mut table = Table::clone(&*d.lock_table(oid).await?);
+            let newest = table.indexes.last_mut().expect("it was just made");
+            newest.comment = comment;
+            d.put_table(table)?;
+        }
     }
     Ok(Some(oid))
 }
@@ -563,6 +578,43 @@ async fn add_column(
         .into_iter()
         .map(|(name, option)| Todo::Column(position, name, option))
         .collect())
+}
+
+/// What PARTITION OF says about a column that the parent has.
+fn amend_column(
+    table: &mut Table,
+    definition: &ast::ColumnDef,
+    pending: &mut Pending,
+) -> Result<Vec<Todo>> {
+    let name = ident(&definition.name);
+    let position = table.column_position(&name).ok_or_else(|| {
+        Error::new(
+            SqlState::UNDEFINED_COLUMN,
+            format!("column \"{name}\" does not exist"),
+        )
+    })?;
+    let (column, mut constraints) = (&mut table.columns[position], Vec::new());
+    for ast::ColumnOptionDef { name, option } in &definition.options {
+        match option {
+            ColumnOption::Null => {}
+            ColumnOption::NotNull => column.not_null = true,
+            ColumnOption::Default(value) if column.generated.is_none() => {
+                pending.defaults.push((position, value.clone()))
+            }
+            ColumnOption::PrimaryKey(_)
+            | ColumnOption::Unique(_)
+            | ColumnOption::ForeignKey(_)
+            | ColumnOption::Check(_) => {
+                constraints.push(Todo::Column(position, name.clone(), option.clone()));
+            }
+            other => {
+                return Err(Error::unsupported(format!(
+                    "{other} for a column of a partition"
+                )));
+            }
+        }
+    }
+    Ok(constraints)
 }
 
 /// Checks a DEFAULT and returns the text to keep; `None` for `DEFAULT NULL`.

@@ -24,9 +24,10 @@ struct Including {
 /// What is left to do once the table is there.
 #[derive(Default)]
 pub(super) struct Afterwards {
-    /// Indexes that belong to no constraint.
-    pub indexes: Vec<ast::CreateIndex>,
-    pub column_comments: Vec<(String, String)>,
+    /// Indexes that belong to no constraint, with their comments.
+    pub indexes: Vec<(ast::CreateIndex, Option<String>)>,
+    /// The tables whose comments are copied, and what else is.
+    commented: Vec<(Arc<Table>, Including)>,
 }
 
 /// The statement with its LIKE clauses spelt out; `None` if it has none.
@@ -59,15 +60,14 @@ pub(super) fn expand(
             Relation::Table(table) => {
                 for (_, column) in table.shown_columns() {
                     texts.push(column_text(d, column, including)?);
-                    if let Some(comment) = column.comment.as_ref().filter(|_| including.comments) {
-                        let comment = (column.name.clone(), comment.clone());
-                        after.column_comments.push(comment);
-                    }
                 }
                 constraint_texts(d.catalog, &table, including, &mut texts);
                 if including.indexes {
-                    indexes(d.catalog, &table, &create.name, &mut after.indexes)?;
+                    indexes(d.catalog, &table, &create.name, including, &mut after)?;
                 }
+                after
+                    .commented
+                    .extend(including.comments.then_some((table, including)));
             }
             Relation::View(view) => {
                 for position in 0..view.columns.len() {
@@ -232,7 +232,8 @@ fn indexes(
     catalog: &crate::catalog::Catalog,
     table: &Arc<Table>,
     target: &ast::ObjectName,
-    found: &mut Vec<ast::CreateIndex>,
+    including: Including,
+    after: &mut Afterwards,
 ) -> Result<()> {
     let valid = table.indexes.iter().filter(|index| index.valid);
     for index in valid.filter(|i| i.constraint_oid.is_none()) {
@@ -265,17 +266,34 @@ fn indexes(
             text.push_str(&format!(" WHERE {predicate}"));
         }
         if let ast::Statement::CreateIndex(create) = parsed(&text)? {
-            found.push(create);
+            let comment = index.comment.clone().filter(|_| including.comments);
+            after.indexes.push((create, comment));
         }
     }
     Ok(())
 }
 
-/// Gives columns the comments of those they were made like.
-pub(super) fn set_comments(table: &mut Table, comments: Vec<(String, String)>) {
-    for (name, comment) in comments {
-        if let Some(position) = table.column_position(&name) {
-            table.columns[position].comment = Some(comment);
+/// Gives columns, checks and keys the comments of those they were made like.
+pub(super) fn set_comments(table: &mut Table, after: &Afterwards) {
+    for (source, including) in &after.commented {
+        for (_, column) in source.shown_columns() {
+            if let Some(position) = table.column_position(&column.name) {
+                table.columns[position].comment.clone_from(&column.comment);
+            }
+        }
+        let mut copies = Vec::new();
+        for check in source.checks.iter().filter(|_| including.constraints) {
+            let copy = table.checks.iter().find(|it| it.name == check.name);
+            copies.extend(copy.map(|copy| (check.oid, copy.oid)));
+        }
+        if let (Some(key), Some(copy), true) =
+            (&source.primary_key, &table.primary_key, including.indexes)
+        {
+            copies.push((key.oid, copy.oid));
+        }
+        for (part, copy) in copies {
+            let comment = source.part_comments.get(&part).cloned();
+            table.part_comments.extend(comment.map(|it| (copy, it)));
         }
     }
 }

@@ -303,6 +303,17 @@ pub(super) fn bind_sequence_names(d: &DdlContext<'_>, expr: &Expr) -> Result<Exp
 
 fn bind_argument(d: &DdlContext<'_>, argument: &mut Expr, text: &str) -> Result<()> {
     let (schema, name) = crate::pg_catalog::names::split_qualified(text)?;
+    // Old dumps name a sequence as `text` before they make it.
+    let is_text = matches!(
+        argument,
+        Expr::Cast {
+            data_type: DataType::Text,
+            ..
+        }
+    );
+    if is_text && d.resolve(schema.as_deref(), &name).is_none() {
+        return Ok(());
+    }
     let oid = match d.require(schema.as_deref(), &name)? {
         Relation::Sequence(sequence) => sequence.oid,
         _ => return Err(super::context::wrong_kind(&name, "a sequence")),
@@ -316,7 +327,7 @@ fn sequence_argument(call: &mut Expr) -> Option<(&mut Expr, String)> {
     let Expr::Function(function) = call else {
         return None;
     };
-    let name = function.name.to_string().to_ascii_lowercase();
+    let name = crate::query::names::object_name(&function.name).join(".");
     let name = name.strip_prefix("pg_catalog.").unwrap_or(&name);
     let ("nextval" | "currval" | "setval", FunctionArguments::List(list)) =
         (name, &mut function.args)
@@ -327,6 +338,8 @@ fn sequence_argument(call: &mut Expr) -> Option<(&mut Expr, String)> {
         return None;
     };
     let text = constant_text(argument)?.clone();
+    // Texts are searched for the name without quotes.
+    function.name = vec![sqlparser::ast::Ident::new(name)].into();
     (!text.bytes().all(|b| b.is_ascii_digit())).then_some((argument, text))
 }
 

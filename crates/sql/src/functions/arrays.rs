@@ -335,14 +335,32 @@ fn fill(args: &[Datum]) -> Result<Datum> {
 
 fn sampling(d: &mut Definitions<'_>) {
     d.strict("array_shuffle(anyarray) anyarray", |context, args| {
-        let array = array(args, 0)?;
-        only_one_dimension(&array, "shuffling multidimensional arrays is not supported")?;
-        let mut result = Array::clone(&array);
-        for last in (1..result.elements.len()).rev() {
-            let span = last as u128 + 1;
-            let other = (u128::from(context.env.rng.next_u64()) * span) >> u64::BITS;
-            result.elements.swap(last, other as usize);
-        }
-        Ok(Datum::Array(Arc::new(result)))
+        shuffled(context, args).map(|it| Datum::Array(Arc::new(it)))
     });
+    d.strict("array_sample(anyarray, int4) anyarray", |context, args| {
+        let mut all = shuffled(context, args)?;
+        let most = all.elements.len();
+        let size = usize::try_from(int4(args, 1)?)
+            .ok()
+            .filter(|it| *it <= most);
+        let size =
+            size.ok_or_else(|| invalid(format!("sample size must be between 0 and {most}")))?;
+        all.elements.truncate(size);
+        Ok(Datum::Array(Arc::new(Array::from_elements(
+            all.element_type,
+            all.elements,
+        ))))
+    });
+}
+
+fn shuffled(context: &crate::context::StatementContext, args: &[Datum]) -> Result<Array> {
+    let array = array(args, 0)?;
+    only_one_dimension(&array, "shuffling multidimensional arrays is not supported")?;
+    let mut result = Array::clone(&array);
+    for last in (1..result.elements.len()).rev() {
+        let span = last as u128 + 1;
+        let other = (u128::from(context.env.rng.next_u64()) * span) >> u64::BITS;
+        result.elements.swap(last, other as usize);
+    }
+    Ok(result)
 }

@@ -12,7 +12,7 @@ use types::datetime::{
 };
 use types::interval::MICROS_PER_DAY;
 use types::{Datum, Error, Interval, Numeric, Result, SqlState, TimeZone};
-use types::{datetime_fn as rules, extract, interval_parse};
+use types::{datetime_fn as rules, extract};
 
 pub(super) fn register(registry: &mut Registry) {
     clocks(registry);
@@ -21,7 +21,6 @@ pub(super) fn register(registry: &mut Registry) {
     construction(registry);
     ages(registry);
     intervals(registry);
-    interval_fields(registry);
     zones(registry);
 }
 
@@ -355,19 +354,6 @@ fn ages(registry: &mut Registry) {
     });
 }
 
-/// What casts to intervals of some fields do; see `query::interval_fields`.
-fn interval_fields(registry: &mut Registry) {
-    let mut d = immutable(registry);
-    d.strict("op interval(text, text, text) interval", |_, args| {
-        let (first, last) = (text(args, 1)?, text(args, 2)?);
-        interval_parse::parse_interval_in(text(args, 0)?, first, last).map(Datum::Interval)
-    });
-    d.strict("op field(interval, text) interval", |_, args| {
-        let value = interval_parse::cut_after(interval(args, 0)?, text(args, 1)?);
-        Ok(Datum::Interval(value))
-    });
-}
-
 fn intervals(registry: &mut Registry) {
     let mut d = immutable(registry);
     d.strict("justify_hours(interval) interval", |_, args| {
@@ -445,6 +431,22 @@ fn zones(registry: &mut Registry) {
             &interval_zone(&interval(args, 0)?)?,
         ))
     });
+    d.strict(
+        "date_add(timestamptz, interval, text) timestamptz",
+        |_, args| {
+            let zone = TimeZone::parse(text(args, 2)?)?;
+            rules::timestamptz_plus_interval(timestamptz(args, 0)?, &interval(args, 1)?, &zone)
+                .map(Datum::TimestampTz)
+        },
+    );
+    d.strict(
+        "date_subtract(timestamptz, interval, text) timestamptz",
+        |_, args| {
+            let zone = TimeZone::parse(text(args, 2)?)?;
+            rules::timestamptz_minus_interval(timestamptz(args, 0)?, &interval(args, 1)?, &zone)
+                .map(Datum::TimestampTz)
+        },
+    );
     let mut d = stable(registry);
     d.strict("timezone(timestamptz) timestamp", |context, args| {
         Ok(in_zone(timestamptz(args, 0)?, &zone(context)))

@@ -21,8 +21,21 @@ pub(super) fn register(registry: &mut Registry) {
     });
     let mut d = d.with(Volatility::Stable);
     d.strict("pg_input_is_valid(text, text) bool", |context, args| {
-        is_valid(context, text(args, 0)?, text(args, 1)?).map(Datum::Bool)
+        Ok(Datum::Bool(input_error(context, args)?.is_none()))
     });
+    macro_rules! error_columns {
+        ($($column:literal $part:expr;)*) => {$(
+            d.strict(concat!("set pg_input_error_info ", $column, "(text, text) text[]"), |context, args| {
+                Ok(text_array(vec![input_error(context, args)?.and_then($part)]))
+            });
+        )*};
+    }
+    error_columns! {
+        "message" |error| Some(error.message);
+        "detail" |error| error.fields.detail;
+        "hint" |error| error.fields.hint;
+        "sql_error_code" |error| Some(error.state.as_str().to_string());
+    }
     text_forms(&mut d.with(Volatility::Immutable));
 }
 
@@ -98,8 +111,9 @@ fn closing_quote(text: &str) -> Option<usize> {
     }
 }
 
-/// Whether the text is that of a value of the type, and meets the constraints of its domains.
-fn is_valid(context: &StatementContext, input: &str, type_name: &str) -> Result<bool> {
+/// Of a text and the name of a type: why it is no value of that type, or does not meet the constraints of its domains.
+fn input_error(context: &StatementContext, args: &[Datum]) -> Result<Option<Error>> {
+    let (input, type_name) = (text(args, 0)?, text(args, 1)?);
     let (catalog, settings) = (&context.catalog, &context.settings);
     let database = catalog.database_by_name(&settings.database);
     let (database, path) = (database.map_or(0, |it| it.oid), &settings.search_path);
@@ -130,8 +144,8 @@ fn is_valid(context: &StatementContext, input: &str, type_name: &str) -> Result<
         }
     }
     match value {
-        Ok(_) => Ok(true),
-        Err(error) if BAD_INPUT.contains(&&error.state.as_str()[..2]) => Ok(false),
+        Ok(_) => Ok(None),
+        Err(error) if BAD_INPUT.contains(&&error.state.as_str()[..2]) => Ok(Some(error)),
         Err(error) => Err(error),
     }
 }

@@ -67,6 +67,18 @@ macro_rules! comparisons {
     )*};
 }
 
+/// The greater and the lesser of two values, by which `max` and `min` are defined.
+macro_rules! extremes {
+    ($d:ident: $($start:literal $type:literal),*) => {$(
+        $d.strict(concat!($start, "larger(", $type, ", ", $type, ") ", $type), |_, args| {
+            Ok(args[usize::from(args[0].compare(&args[1]).is_le())].clone())
+        });
+        $d.strict(concat!($start, "smaller(", $type, ", ", $type, ") ", $type), |_, args| {
+            Ok(args[usize::from(args[0].compare(&args[1]).is_ge())].clone())
+        });
+    )*};
+}
+
 /// After all operators.
 pub(super) fn register(registry: &mut Registry) {
     let mut d = Definitions::new(registry, Volatility::Immutable);
@@ -74,6 +86,9 @@ pub(super) fn register(registry: &mut Registry) {
     comparisons!(d: "int8" "int8", "oid" "oid", "date_" "date", "interval_" "interval", "jsonb_" "jsonb", "numeric_" "numeric");
     comparisons!(d: "time_" "time", "timestamp_" "timestamp", "timestamptz_" "timestamptz", "uuid_" "uuid");
     comparisons!(d, "text", "text": "eq" Eq, "ne" NotEq, "_lt" Lt, "_le" LtEq, "_gt" Gt, "_ge" GtEq);
+    extremes!(d: "float4" "float4", "float8" "float8", "int2" "int2", "int4" "int4", "int8" "int8", "oid" "oid", "text_" "text");
+    extremes!(d: "date_" "date", "interval_" "interval", "numeric_" "numeric", "time_" "time", "timestamp_" "timestamp");
+    extremes!(d: "timestamptz_" "timestamptz", "array_" "anyarray");
     for (symbol, signature) in NAMES {
         let named = constant(signature);
         let mut operators = registry.overloads(&operator_function(symbol)).iter();

@@ -255,7 +255,21 @@ pub fn exclusion_definition(
 ) -> Option<String> {
     let exclusion = index.exclusion()?;
     let keys = key_texts(catalog, path, table, index, pretty).into_iter();
-    let keys = keys.zip(exclusion.as_written(&exclusion.operators));
+    let operators = index
+        .columns
+        .iter()
+        .zip(&exclusion.operators)
+        .map(|(column, symbol)| {
+            let sql_type = match &column.key {
+                IndexKey::Column(position) => &table.columns[*position].sql_type,
+                IndexKey::Expression(_, sql_type) => sql_type,
+            };
+            match catalog.extension_of_type(table.database, sql_type.oid()) {
+                Some(extension) => catalog.member_name(extension, path, symbol),
+                None => symbol.clone(),
+            }
+        });
+    let keys = keys.zip(exclusion.as_written(&Vec::from_iter(operators)));
     let keys: Vec<String> = keys
         .map(|(key, operator)| format!("{key} WITH {operator}"))
         .collect();

@@ -101,6 +101,10 @@ pub fn tables(ctx: &StatementContext) -> Result<Vec<Row>> {
 /// What the standard says about a column's type.
 pub(crate) fn type_facts(ctx: &StatementContext, sql_type: &SqlType) -> Vec<(&'static str, Datum)> {
     let number = |value: i32| Datum::Int4(value);
+    let precision = |digits: Option<u8>| {
+        let digits = digits.unwrap_or(types::time_precision::MOST_DIGITS);
+        ("datetime_precision", number(i32::from(digits)))
+    };
     let mut facts = Vec::new();
     if let Some(own) = sql_type.collation().and_then(|it| {
         ctx.catalog
@@ -156,12 +160,17 @@ pub(crate) fn type_facts(ctx: &StatementContext, sql_type: &SqlType) -> Vec<(&'s
                 .map(|bits| ("character_maximum_length", number(bits as i32))),
         ),
         SqlType::Date => facts.push(("datetime_precision", number(0))),
-        SqlType::Time(digits)
-        | SqlType::Timestamp(digits)
-        | SqlType::TimestampTz(digits)
-        | SqlType::Interval(digits) => {
-            let digits = digits.unwrap_or(types::time_precision::MOST_DIGITS);
-            facts.push(("datetime_precision", number(i32::from(digits))));
+        SqlType::Time(digits) | SqlType::Timestamp(digits) | SqlType::TimestampTz(digits) => {
+            facts.push(precision(*digits))
+        }
+        SqlType::Interval(modifier) => {
+            facts.push(precision(modifier.and_then(|it| it.digits())));
+            if let Some(modifier) = modifier.filter(|it| it.fields().is_some()) {
+                facts.push((
+                    "interval_type",
+                    text(modifier.to_string().to_uppercase().trim()),
+                ));
+            }
         }
         _ => {}
     }
@@ -562,6 +571,12 @@ pub fn views(ctx: &StatementContext) -> Result<Vec<Row>> {
 pub fn sequences(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "sequences")?;
     for sequence in ctx.catalog.sequences(database(ctx)) {
+        let owner = sequence
+            .owned_by
+            .and_then(|(table, at)| ctx.catalog.table(table)?.columns.get(at));
+        if owner.is_some_and(|column| column.identity.is_some()) {
+            continue;
+        }
         let number = |value: i64| text(&value.to_string());
         let bits = match sequence.sql_type {
             SqlType::Int2 => 16,

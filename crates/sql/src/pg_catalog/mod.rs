@@ -33,6 +33,7 @@ mod shard_views;
 pub mod type_names;
 mod user_types;
 pub mod value;
+pub mod view_operators;
 
 use crate::context::StatementContext;
 use crate::streams::views as streams;

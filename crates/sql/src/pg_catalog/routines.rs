@@ -35,7 +35,7 @@ pub fn pg_proc(ctx: &StatementContext) -> Result<Vec<Row>> {
                 .catalog
                 .sql_type(it.type_oid, -1)
                 .and_then(|it| it.element_type());
-            element.map_or(pseudo::ANY_ELEMENT[0], |it| it.oid())
+            element.map_or(pseudo::ANY_ELEMENT, |it| it.oid())
         });
         let defaults: Vec<String> = all()
             .filter_map(|it| routine_text::default_of(ctx, it))

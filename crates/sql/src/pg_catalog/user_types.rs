@@ -3,7 +3,7 @@
 use super::definitions::{self, RowBuilder};
 use super::relations::{PG_CLASS, PG_TYPE};
 use super::relations::{database, schema_oid};
-use super::value::{bool, character, oid, text};
+use super::value::{bool, character, int4, oid, text};
 use crate::catalog::descriptor::NamedType;
 use crate::catalog::row_types::{relation_of_rows, row_type_oid};
 use crate::context::StatementContext;
@@ -155,6 +155,24 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
                 .is_some()
             {
                 add(class, object, part.type_oid(), 'n')?;
+            }
+        }
+    }
+    for table in ctx.catalog.tables(database(ctx)) {
+        for (position, column) in table.live_columns() {
+            if ctx
+                .catalog
+                .listed_type(&ctx.settings, column.type_oid())
+                .is_some()
+            {
+                out.push(&[
+                    ("classid", oid(PG_CLASS)),
+                    ("objid", oid(table.oid)),
+                    ("objsubid", int4(position + 1)),
+                    ("refclassid", oid(PG_TYPE)),
+                    ("refobjid", oid(column.type_oid())),
+                    ("deptype", character('n')),
+                ])?;
             }
         }
     }

@@ -336,8 +336,17 @@ impl<'p> Binder<'p> {
                         let known = placeholder(number, known.clone());
                         self.coerce(known, to, explicit)
                     }
-                    _ => {
-                        let base = to.uncollated().without_typmod();
+                    declared => {
+                        let base = match to {
+                            // It stands for a literal, which the fields of an interval's type help to read.
+                            SqlType::Interval(Some(modifier))
+                                if modifier.fields().is_some()
+                                    && declared == Some(&Some(SqlType::Unknown)) =>
+                            {
+                                to.clone()
+                            }
+                            _ => to.uncollated().without_typmod(),
+                        };
                         self.parameters[number - 1] = Some(base.clone());
                         let typed = placeholder(number, base);
                         if typed.ty == *to {
@@ -385,7 +394,11 @@ impl<'p> Binder<'p> {
             return Ok((value, to.clone()));
         }
         let format = format_context(settings);
-        let base = to.without_typmod();
+        let base = match to {
+            // Its fields say what a number without a unit means.
+            SqlType::Interval(_) => to.clone(),
+            _ => to.without_typmod(),
+        };
         let value = Datum::parse_text(text, &base, &format)?;
         let value = if *to == base {
             value

@@ -151,7 +151,7 @@ impl Binder<'_> {
         }
         if super::windows::is_window_only(&call.name) {
             if !function.within_group.is_empty() {
-                return Err(Error::unsupported(format!("{} … WITHIN GROUP", call.name)));
+                return self.hypothetical(function, &call, site);
             }
             return Err(Error::new(
                 SqlState::WRONG_OBJECT_TYPE,

@@ -12,6 +12,7 @@ use crate::pg_catalog::VirtualTable;
 use crate::rows::{HashIndex, hash_of};
 use datafusion::arrow::record_batch::RecordBatch;
 use parking_lot::Mutex;
+use rustc_hash::FxHashSet;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::sync::{Arc, Weak};
@@ -49,7 +50,7 @@ pub(crate) struct CatalogRows {
     pub table: Arc<VirtualTable>,
     pub batch: RecordBatch,
     indexes: Vec<OnceLock<HashIndex>>,
-    /// Of the columns that were read, but for numbers: a datum is copied much faster than it is made. None unless the rows are kept.
+    /// Of the columns that were read: a datum is copied much faster than it is made. None unless the rows are kept.
     datums: Vec<OnceLock<Vec<Datum>>>,
 }
 
@@ -80,16 +81,23 @@ impl CatalogRows {
 
     /// Puts a value in its place.
     pub fn read(&self, column: usize, row: usize, place: &mut Datum) {
-        if self.datums.is_empty() || self.batch.column(column).data_type().is_primitive() {
-            *place = self.made(column, row);
-            return;
+        match self.datums.get(column) {
+            Some(kept) => copy(place, &kept.get_or_init(|| self.all_made(column))[row]),
+            None => *place = self.made(column, row),
         }
-        let all = || {
-            (0..self.batch.num_rows())
-                .map(|row| self.made(column, row))
-                .collect()
+    }
+
+    /// Equal texts share their memory, which is then in the processor's cache: most columns have few different ones.
+    fn all_made(&self, column: usize) -> Vec<Datum> {
+        let mut texts = FxHashSet::<Arc<str>>::default();
+        let shared = |row| match self.made(column, row) {
+            Datum::Text(text) => Datum::Text(texts.get(&text).cloned().unwrap_or_else(|| {
+                texts.insert(Arc::clone(&text));
+                text
+            })),
+            other => other,
         };
-        copy(place, &self.datums[column].get_or_init(all)[row]);
+        (0..self.batch.num_rows()).map(shared).collect()
     }
 
     pub fn index(&self, column: usize) -> &HashIndex {

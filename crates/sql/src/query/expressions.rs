@@ -2,7 +2,6 @@
 
 use super::binder::{Binder, literal, unnested};
 use super::coerce::CastContext;
-use super::interval_fields::Cut;
 use super::literals::{string_value, text_literal, unknown_text};
 use super::names::fold;
 use super::scope::{Scope, Typed};
@@ -72,6 +71,14 @@ impl Binder<'_> {
         let typed =
             self.deeper(|binder| binder.deriving(expr, |binder| binder.expr_at_level(expr, site)))?;
         self.permission.uses_as(expr, &typed.expr)?;
+        if let Some(operands) = self.planner.surrounding.operands
+            && (matches!(
+                expr,
+                ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_)
+            ) || crate::pg_catalog::view_operators::is_of_extension(&typed.ty))
+        {
+            operands.lock().push((expr.clone(), typed.ty.clone()));
+        }
         Ok(typed)
     }
 
@@ -91,7 +98,7 @@ impl Binder<'_> {
             && let ast::Expr::Tuple(row) = unnested(row)
         {
             // Here NULL is as good as false, and this DataFusion runs as a join.
-            return Ok(self.row_in_subquery(row, subquery, site)?.equal);
+            return Ok(self.row_matches(row, Operator::Eq, subquery, site)?.holds);
         }
         if let ast::Expr::BinaryOp {
             left,
@@ -171,16 +178,17 @@ impl Binder<'_> {
             }
             E::CompoundIdentifier(parts) => {
                 let column = self.compound(parts, site);
-                self.or_variable(parts, column)
+                match (self.or_variable(parts, column), parts.as_slice()) {
+                    (Err(error), [relation, name]) if error.state == SqlState::UNDEFINED_COLUMN => {
+                        self.computed_column(relation, name, site)?.ok_or(error)
+                    }
+                    (found, _) => found,
+                }
             }
             E::Value(value) => self.value(&value.value),
             E::TypedString(typed) => {
                 let text = string_value(&typed.value.value)
                     .ok_or_else(|| Error::syntax("a string literal was expected"))?;
-                if let Some(cut) = Cut::of(&typed.data_type) {
-                    let value = ast::Expr::Value(typed.value.clone());
-                    return self.cut_cast(&value, &cut, site);
-                }
                 let ty = match typed.data_type {
                     // Before a literal it does not mean bit(1).
                     ast::DataType::Bit(None) => types::packed::bits::BIT.sql_type(),
@@ -197,9 +205,6 @@ impl Binder<'_> {
                 format: None,
                 ..
             } => {
-                if let Some(cut) = Cut::of(data_type) {
-                    return self.cut_cast(expr, &cut, site);
-                }
                 let ty = self.planner.sql_type(data_type)?;
                 let value = self.cast(expr, &ty, site)?;
                 self.constrained(value, data_type)

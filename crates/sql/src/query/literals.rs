@@ -43,14 +43,18 @@ impl Binder<'_> {
                 return self.coerce(value, &SqlType::Interval(None), true);
             }
         };
+        let mut name = String::from("interval");
         if let Some(first) = &interval.leading_field {
-            let last = interval.last_field.as_ref().unwrap_or(first);
-            let (first, last) = (first.to_string(), last.to_string());
-            let digits = interval.fractional_seconds_precision;
-            let digits = digits.or(interval.leading_precision);
-            return self.interval_in(&text, &first, &last, digits);
+            name += &format!(" {first}");
         }
-        self.coerce(unknown_text(&text), &SqlType::Interval(None), true)
+        if let Some(last) = &interval.last_field {
+            name += &format!(" to {last}");
+        }
+        if let Some(digits) = (interval.fractional_seconds_precision).or(interval.leading_precision)
+        {
+            name += &format!("({digits})");
+        }
+        self.coerce(unknown_text(&text), &SqlType::parse(&name)?, true)
     }
 }
 

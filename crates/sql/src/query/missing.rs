@@ -14,7 +14,30 @@ const FUNCTIONS: &[(&str, &str)] = &[
         "asking for a transaction by its id",
         "pg_xact_status txid_status pg_xact_commit_timestamp",
     ),
-    ("a file on the server", "lo_import lo_export"),
+    (
+        "a file on the server",
+        "lo_import lo_export pg_ls_dir pg_read_binary_file pg_read_file pg_stat_file pg_rotate_logfile",
+    ),
+    (
+        "PostgreSQL's write-ahead log",
+        "pg_backup_start pg_backup_stop pg_create_restore_point pg_log_standby_snapshot pg_promote pg_split_walfile_name pg_switch_wal \
+         pg_wal_replay_pause pg_wal_replay_resume pg_walfile_name pg_walfile_name_offset pg_create_physical_replication_slot",
+    ),
+    (
+        "a replication origin",
+        "pg_replication_origin_advance pg_replication_origin_create pg_replication_origin_drop pg_replication_origin_oid \
+         pg_replication_origin_session_setup pg_replication_origin_xact_setup",
+    ),
+    (
+        "upkeep of an index's pages",
+        "brin_desummarize_range brin_summarize_new_values brin_summarize_range gin_clean_pending_list",
+    ),
+    (
+        "this function of PostgreSQL's",
+        "cash_words convert crc32 crc32c erf erfc gamma lgamma has_largeobject_privilege has_parameter_privilege makeaclitem mxid_age \
+         pg_basetype pg_column_compression pg_encoding_max_length pg_export_snapshot pg_get_acl pg_get_object_address \
+         pg_identify_object_as_address pg_reload_conf pg_sequence_parameters to_ascii unicode_assigned unicode_version",
+    ),
     (
         "XML",
         "xmlvalidate cursor_to_xml cursor_to_xmlschema database_to_xml \

@@ -136,7 +136,11 @@ impl<'p> Binder<'p> {
         Ok(Typed::new(expr, SqlType::Bool))
     }
 
-    fn row_comparison(&mut self, pairs: &[(Typed, Typed)], operator: Operator) -> Result<Expr> {
+    pub(super) fn row_comparison(
+        &mut self,
+        pairs: &[(Typed, Typed)],
+        operator: Operator,
+    ) -> Result<Expr> {
         let each = |binder: &mut Self, operator| {
             pairs
                 .iter()

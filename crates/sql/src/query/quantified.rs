@@ -2,7 +2,7 @@
 
 use super::binder::{Binder, Bound, literal, unnested};
 use super::coerce::membership_type;
-use super::expressions::{Site, balanced, binary_expr, is_comparison};
+use super::expressions::{Site, binary_expr, is_comparison};
 use super::scope::{Scope, Typed};
 use datafusion::common::Column;
 use datafusion::logical_expr::expr::{
@@ -16,7 +16,8 @@ use types::{Datum, Error, Result, SqlState, SqlType};
 
 /// A row value against the rows of a subquery.
 pub(super) struct RowMatch {
-    pub equal: Expr,
+    /// A comparison with a row is true.
+    pub holds: Expr,
     /// A comparison with a row is NULL.
     pub unknown: Expr,
 }
@@ -41,21 +42,7 @@ impl Binder<'_> {
         site: &Site<'_>,
     ) -> Result<Typed> {
         if let ast::Expr::Tuple(row) = unnested(value) {
-            let any = self.row_in_subquery(row, query, site)?;
-            let unknown = Expr::Case(Case::new(
-                None,
-                vec![(
-                    Box::new(any.unknown),
-                    Box::new(literal(&Datum::Null, &SqlType::Bool)?),
-                )],
-                Some(Box::new(literal(&Datum::Bool(false), &SqlType::Bool)?)),
-            ));
-            let holds = binary_expr(any.equal, Operator::Or, unknown);
-            let expr = match negated {
-                true => Expr::Not(Box::new(holds)),
-                false => holds,
-            };
-            return Ok(Typed::new(expr, SqlType::Bool));
+            return self.row_with_any(row, Operator::Eq, query, negated, site);
         }
         let value = self.expr(value, site)?;
         let bound = self.expression_query(query, site.scope)?;
@@ -91,6 +78,32 @@ impl Binder<'_> {
             subquery,
             negated,
         });
+        Ok(Typed::new(expr, SqlType::Bool))
+    }
+
+    /// `row operator ANY (query)`, or its negation.
+    fn row_with_any(
+        &mut self,
+        row: &[ast::Expr],
+        operator: Operator,
+        query: &ast::Query,
+        negated: bool,
+        site: &Site<'_>,
+    ) -> Result<Typed> {
+        let any = self.row_matches(row, operator, query, site)?;
+        let unknown = Expr::Case(Case::new(
+            None,
+            vec![(
+                Box::new(any.unknown),
+                Box::new(literal(&Datum::Null, &SqlType::Bool)?),
+            )],
+            Some(Box::new(literal(&Datum::Bool(false), &SqlType::Bool)?)),
+        ));
+        let holds = binary_expr(any.holds, Operator::Or, unknown);
+        let expr = match negated {
+            true => Expr::Not(Box::new(holds)),
+            false => holds,
+        };
         Ok(Typed::new(expr, SqlType::Bool))
     }
 
@@ -158,10 +171,11 @@ impl Binder<'_> {
         Ok(columns)
     }
 
-    /// Whether a row of the subquery equals the row value, and whether one may.
-    pub(super) fn row_in_subquery(
+    /// Whether the row value compares so with a row of the subquery, and whether it may.
+    pub(super) fn row_matches(
         &mut self,
         row: &[ast::Expr],
+        operator: Operator,
         query: &ast::Query,
         site: &Site<'_>,
     ) -> Result<RowMatch> {
@@ -176,14 +190,14 @@ impl Binder<'_> {
         // The row's parts are seen from inside of the subquery.
         let inside = Scope::nested_in(Some(site.scope));
         let within = Site::plain(&inside, site.clause);
-        let mut tests = Vec::with_capacity(row.len());
+        let mut pairs = Vec::with_capacity(row.len());
         for (part, column) in row.iter().zip(&bound.columns) {
             let part = self.expr(part, &within)?;
             let value = Expr::Column(Column::new_unqualified(&column.internal));
             let value = Typed::new(value, column.ty.clone());
-            tests.push(self.compare(part, Operator::Eq, value)?.expr);
+            pairs.push((part, value));
         }
-        let equal = balanced(tests, Operator::And);
+        let test = self.row_comparison(&pairs, operator)?;
         let plan = super::output_columns::unqualified(bound.plan, &bound.columns)?;
         let exists = |condition: Expr| {
             let plan = LogicalPlanBuilder::from(plan.clone())
@@ -196,8 +210,8 @@ impl Binder<'_> {
             }))
         };
         Ok(RowMatch {
-            equal: exists(equal.clone())?,
-            unknown: exists(Expr::IsNull(Box::new(equal)))?,
+            holds: exists(test.clone())?,
+            unknown: exists(Expr::IsNull(Box::new(test)))?,
         })
     }
 
@@ -226,6 +240,11 @@ impl Binder<'_> {
                 (Operator::Eq, false) => return self.in_subquery(left, query, false, site),
                 (Operator::NotEq, true) => return self.in_subquery(left, query, true, site),
                 _ => {}
+            }
+            if let ast::Expr::Tuple(row) = unnested(left) {
+                // It holds for all rows if its opposite holds for none.
+                let opposite = operator.negate().filter(|_| all);
+                return self.row_with_any(row, opposite.unwrap_or(operator), query, all, site);
             }
             let value = self.expr(left, site)?;
             let bound = self.expression_query(query, site.scope)?;

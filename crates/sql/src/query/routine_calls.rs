@@ -9,6 +9,7 @@ use super::scope::{Scope, Typed};
 use super::set_functions::SetColumns;
 use super::{CastContext, FunctionUdf, Planner};
 use crate::catalog::routines::{Language, pseudo};
+use crate::ddl::quote_ident;
 use crate::direct::{Input, Scalar};
 use crate::functions::{ScalarFunction, Volatility, signature};
 use crate::routines::{Callee, Evaluation, Variables, program};
@@ -161,7 +162,7 @@ impl Binder<'_> {
             let state = self
                 .planner
                 .catalog
-                .declared_type(aggregate.state, resolved.element.as_ref())?;
+                .declared_type(aggregate.state, Some(&resolved.polymorphic))?;
             self.collect_inputs(call, state, &mut resolved, site)?;
         } else if has_clauses || call.over.is_some() || call.filter.is_some() {
             return Err(Error::new(
@@ -185,6 +186,30 @@ impl Binder<'_> {
                 SqlState::FEATURE_NOT_SUPPORTED,
                 format!("set-returning functions are not allowed in {}", site.clause),
             )),
+        }
+    }
+
+    /// `t.f` as `f(t)` (manual, section 8.16.5). `None`: there is no such function of a user's.
+    pub(super) fn computed_column(
+        &mut self,
+        relation: &ast::Ident,
+        name: &ast::Ident,
+        site: &Site<'_>,
+    ) -> Result<Option<Typed>> {
+        let [relation, name] = [relation, name].map(|it| quote_ident(&fold(it)));
+        let Ok(ast::Expr::Function(call)) = syntax::expression(&format!("{name}({relation}.*)"))
+        else {
+            return Ok(None);
+        };
+        let value = self.routine_in_expression(&call, site)?;
+        // Its text would not follow the function when that is renamed.
+        let around = &self.planner.surrounding;
+        match value.is_some() && (around.is_definition || around.is_unchecked) {
+            true => Err(
+                Error::unsupported("a function in the place of a column in a definition")
+                    .hint(format!("Write {name}({relation}).")),
+            ),
+            false => Ok(value),
         }
     }
 
@@ -257,6 +282,17 @@ impl Binder<'_> {
         collecting.name = vec![ast::Ident::new("pg_catalog"), ast::Ident::new("array_agg")].into();
         if let ast::FunctionArguments::List(list) = &mut collecting.args {
             let row = syntax::expression(&format!("ROW({})", arguments.join(", ")))?;
+            for clause in &mut list.clauses {
+                // With DISTINCT the key has to be the argument. A row of one value sorts as that value does.
+                if let ast::FunctionArgumentClause::OrderBy(keys) = clause
+                    && let [key] = keys.as_mut_slice()
+                    && list.duplicate_treatment.is_some()
+                    && key.options.nulls_first.is_none()
+                    && arguments == [key.expr.to_string()]
+                {
+                    key.expr = row.clone();
+                }
+            }
             list.args = vec![ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(row))];
         }
         let inputs = self.function(&collecting, site)?;

@@ -3,8 +3,9 @@
 use super::binder::Binder;
 use super::expressions::Site;
 use super::names::{fold, object_name};
-use super::overload::{Chosen, undefined_function};
+use super::overload::undefined_function;
 use super::scope::{Scope, Typed};
+use crate::catalog::polymorphic::{Polymorphic, Shape, kind_of};
 use crate::catalog::routines::{Parameter, Routine, pseudo};
 use crate::functions::extensions::tablefunc;
 use crate::functions::{ArgType, ScalarFunction, Volatility, signature};
@@ -17,7 +18,7 @@ use types::{Error, Result, SqlState, SqlType};
 /// A call whose routine is chosen.
 pub(super) struct Resolved {
     pub callee: Callee,
-    pub element: Option<SqlType>,
+    pub polymorphic: Polymorphic,
     /// One for each input parameter.
     pub arguments: Vec<Typed>,
     /// For each argument as written, its parameter's place.
@@ -85,10 +86,14 @@ impl Binder<'_> {
         fitting.sort_by_key(|(routine, _)| is_variadic(routine));
         let mut candidates: Vec<(&Arc<Routine>, Vec<usize>, bool)> = Vec::new();
         for (routine, places) in fitting {
-            let wanted = places
-                .iter()
-                .zip(&passed)
-                .map(|(at, how)| self.wanted(&routine.parameters[*at], how));
+            if Polymorphic::of(typed_arguments(routine, &places, &passed, &types)).is_none() {
+                continue;
+            }
+            let inputs = routine.input_types();
+            let wanted = places.iter().zip(&passed).map(|(at, how)| {
+                let parameter = &routine.parameters[*at];
+                self.wanted(parameter.type_oid, is_element(parameter, how), &inputs)
+            });
             let arguments = wanted.collect::<Result<Vec<_>>>()?;
             match overloads
                 .iter()
@@ -134,14 +139,23 @@ impl Binder<'_> {
             Some((.., true)) => return Err(ambiguous()),
             Some((routine, places, _)) => (routine, places),
         };
-        let element = element_of(&chosen);
+        let mut typed = typed_arguments(routine, &places, &passed, &types);
+        for (at, parameter) in routine.parameters.iter().enumerate() {
+            if let Some(default) = &parameter.default
+                && !places.contains(&at)
+                && pseudo::is_polymorphic(parameter.type_oid)
+            {
+                typed.push((parameter.type_oid, self.default_argument(default)?.ty));
+            }
+        }
+        let polymorphic = Polymorphic::of(typed).unwrap_or_default();
         let mut arguments = Vec::new();
         for (at, parameter) in routine.parameters.iter().enumerate() {
             let given = (0..places.len()).filter(|number| places[*number] == at);
             let given: Vec<_> = given
                 .map(|number| (&passed[number], &values[number]))
                 .collect();
-            let value = self.argument_for(parameter, &given, element.as_ref())?;
+            let value = self.argument_for(parameter, &given, &polymorphic)?;
             arguments.extend(value.filter(|_| parameter.mode.is_input()));
         }
         let is_built_in = routine.language == crate::catalog::routines::Language::Internal
@@ -155,9 +169,9 @@ impl Binder<'_> {
         Ok(Some(Resolved {
             callee: Callee {
                 may_be_denied: !is_built_in && !self.may_call(routine)?,
-                ..Callee::new(catalog, routine, element.as_ref())?
+                ..Callee::new(catalog, routine, Some(&polymorphic))?
             },
-            element,
+            polymorphic,
             arguments,
             places,
         }))
@@ -201,16 +215,29 @@ impl Binder<'_> {
         Ok(Some((passed, values)))
     }
 
-    fn wanted(&self, parameter: &Parameter, how: &Passed) -> Result<ArgType> {
-        let is_element = parameter.mode == Mode::Variadic && matches!(how, Passed::ByPosition);
-        Ok(match parameter.type_oid {
-            oid if pseudo::ANY_ARRAY.contains(&oid) && !is_element => ArgType::AnyArray,
-            oid if pseudo::is_polymorphic(oid) => ArgType::AnyElement,
-            oid => {
-                let whole = self.planner.catalog.declared_type(oid, None)?;
-                ArgType::Exact(whole.element_type().filter(|_| is_element).unwrap_or(whole))
-            }
+    /// What overloads are compared by, of a type in a signature. `is_element`: the argument is one of a variadic list.
+    pub(super) fn wanted(&self, oid: u32, is_element: bool, signature: &[u32]) -> Result<ArgType> {
+        let Some((family, shape)) = kind_of(oid) else {
+            let whole = self.planner.catalog.declared_type(oid, None)?;
+            return Ok(ArgType::Exact(
+                whole.element_type().filter(|_| is_element).unwrap_or(whole),
+            ));
+        };
+        // Overloads know one family and no ranges. Whether the others fit is for `Polymorphic` to say.
+        let first = signature.iter().find_map(|oid| kind_of(*oid));
+        Ok(match shape {
+            _ if first.is_some_and(|(other, _)| other != family) => ArgType::Any,
+            Shape::Range | Shape::Multirange => ArgType::Any,
+            Shape::Array if !is_element => ArgType::AnyArray,
+            _ => ArgType::AnyElement,
         })
+    }
+
+    fn default_argument(&mut self, text: &str) -> Result<Typed> {
+        self.expr(
+            &syntax::expression(text)?,
+            &Site::plain(&Scope::default(), "DEFAULT expressions"),
+        )
     }
 
     /// `None`: an output parameter of a function.
@@ -218,18 +245,15 @@ impl Binder<'_> {
         &mut self,
         parameter: &Parameter,
         given: &[(&Passed, &Typed)],
-        element: Option<&SqlType>,
+        polymorphic: &Polymorphic,
     ) -> Result<Option<Typed>> {
         let wanted = self
             .planner
             .catalog
-            .declared_type(parameter.type_oid, element)?;
+            .declared_type(parameter.type_oid, Some(polymorphic))?;
         let value = match (given, &parameter.default, wanted.element_type()) {
             ([], None, _) => return Ok(None),
-            ([], Some(default), _) => self.expr(
-                &syntax::expression(default)?,
-                &Site::plain(&Scope::default(), "DEFAULT expressions"),
-            )?,
+            ([], Some(default), _) => self.default_argument(default)?,
             ([(Passed::ByPosition, _), ..], _, Some(element))
                 if parameter.mode == Mode::Variadic =>
             {
@@ -246,14 +270,28 @@ impl Binder<'_> {
     }
 }
 
-/// What a call makes of polymorphic types.
-pub(super) fn element_of(chosen: &Chosen<'_>) -> Option<SqlType> {
-    let mut pairs = chosen.function.arguments.iter().zip(&chosen.arguments);
-    pairs.find_map(|(wanted, found)| match wanted {
-        ArgType::AnyElement => Some(found.without_typmod()),
-        ArgType::AnyArray => found.without_typmod().element_type(),
-        _ => None,
-    })
+/// Whether an argument is one of a variadic list.
+fn is_element(parameter: &Parameter, how: &Passed) -> bool {
+    parameter.mode == Mode::Variadic && matches!(how, Passed::ByPosition)
+}
+
+/// The polymorphic types of the parameters that have arguments, each with the type that its argument gives it.
+fn typed_arguments(
+    routine: &Routine,
+    places: &[usize],
+    passed: &[Passed],
+    types: &[SqlType],
+) -> Vec<(u32, SqlType)> {
+    let all = places.iter().zip(passed).zip(types);
+    let typed = all.filter_map(|((at, how), given)| {
+        let parameter = &routine.parameters[*at];
+        let oid = Some(parameter.type_oid).filter(|oid| pseudo::is_polymorphic(*oid))?;
+        match is_element(parameter, how) && *given != SqlType::Unknown {
+            true => Some((oid, SqlType::array_of(given.clone()))),
+            false => Some((oid, given.clone())),
+        }
+    });
+    typed.collect()
 }
 
 fn is_variadic(routine: &Routine) -> bool {

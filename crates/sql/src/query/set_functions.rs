@@ -24,46 +24,38 @@ const CANCEL_CHECK_ELEMENTS: usize = 4096;
 
 /// Whether a call of this name yields a set.
 pub(crate) fn is_set_returning(name: &str) -> bool {
-    matches!(
-        name,
-        "generate_series" | "unnest" | "generate_subscripts" | "pg_partition_ancestors"
-    ) || matches!(
-        name,
-        "jsonb_array_elements"
-            | "json_array_elements"
-            | "jsonb_array_elements_text"
-            | "json_array_elements_text"
-            | "jsonb_object_keys"
-            | "json_object_keys"
-            | "regexp_split_to_table"
-            | "string_to_table"
-            | "regexp_matches"
-            | "jsonb_each"
-            | "jsonb_each_text"
-            | "json_each"
-            | "json_each_text"
-            | "json_populate_recordset"
-            | "jsonb_populate_recordset"
-            | "jsonb_path_query"
-            | "jsonb_path_query_tz"
-            | "pg_listening_channels"
-            | "pg_get_publication_tables"
-            | "phantom.changes"
-            | "pg_show_all_settings"
-            | "pg_available_extensions"
-            | "pg_control_checkpoint"
-            | "pg_stat_get_progress_info"
-            | "pg_ls_waldir"
-            | "pg_ls_archive_statusdir"
-            | "pg_ls_logdir"
-            | "pg_ls_tmpdir"
-            | "pg_options_to_table"
-            | "pg_get_keywords"
-            | "ts_token_type"
-            | "aclexplode"
-            | "_pg_expandarray"
-            | "pg_partition_tree"
-    )
+    !columns_of(name).is_empty()
+        || matches!(
+            name,
+            "generate_series"
+                | "unnest"
+                | "generate_subscripts"
+                | "pg_partition_ancestors"
+                | "jsonb_array_elements"
+                | "json_array_elements"
+                | "jsonb_array_elements_text"
+                | "json_array_elements_text"
+                | "jsonb_object_keys"
+                | "json_object_keys"
+                | "regexp_split_to_table"
+                | "string_to_table"
+                | "regexp_matches"
+                | "json_populate_recordset"
+                | "jsonb_populate_recordset"
+                | "jsonb_path_query"
+                | "jsonb_path_query_tz"
+                | "pg_listening_channels"
+                | "pg_get_publication_tables"
+                | "phantom.changes"
+                | "pg_show_all_settings"
+                | "pg_available_extensions"
+                | "pg_control_checkpoint"
+                | "pg_stat_get_progress_info"
+                | "pg_ls_waldir"
+                | "pg_ls_archive_statusdir"
+                | "pg_ls_logdir"
+                | "pg_ls_tmpdir"
+        )
 }
 
 /// The columns of set-returning functions that have several. Each is a function of the registry.
@@ -76,6 +68,8 @@ pub(super) fn columns_of(name: &str) -> &'static [&'static str] {
         "_pg_expandarray" => &["x", "n"],
         "pg_partition_tree" => &["relid", "parentrelid", "isleaf", "level"],
         "aclexplode" => &["grantor", "grantee", "privilege_type", "is_grantable"],
+        "pg_input_error_info" => &["message", "detail", "hint", "sql_error_code"],
+        "pg_identify_object" => &["type", "schema", "name", "identity"],
         _ => &[],
     }
 }
@@ -142,24 +136,6 @@ impl Binder<'_> {
                 }
                 Ok(columns)
             }
-            "jsonb_each" | "jsonb_each_text" | "json_each" | "json_each_text" => {
-                let mut columns = Vec::with_capacity(2);
-                for column in ["key", "value"] {
-                    let function = format!("{name} {column}");
-                    let array = self
-                        .set_array(&function, arguments.clone())
-                        .map_err(|error| {
-                            let types: Vec<SqlType> =
-                                arguments.iter().map(|a| a.ty.clone()).collect();
-                            match error.state {
-                                SqlState::UNDEFINED_FUNCTION => undefined_function(name, &types),
-                                _ => error,
-                            }
-                        })?;
-                    columns.push((Some(column.to_string()), array));
-                }
-                Ok(columns)
-            }
             "jsonb_array_elements"
             | "json_array_elements"
             | "jsonb_array_elements_text"
@@ -167,12 +143,7 @@ impl Binder<'_> {
                 let array = self.set_array(name, arguments)?;
                 Ok(vec![(Some("value".to_string()), array)])
             }
-            "pg_options_to_table"
-            | "pg_get_keywords"
-            | "ts_token_type"
-            | "aclexplode"
-            | "_pg_expandarray"
-            | "pg_partition_tree" => self.named_columns(name, &arguments),
+            _ if !columns_of(name).is_empty() => self.named_columns(name, &arguments),
             "pg_partition_ancestors" => Ok(vec![(
                 Some("relid".into()),
                 self.set_array(name, arguments)?,

@@ -163,13 +163,7 @@ fn sql_type_with(data_type: &ast::DataType, find: Find<'_>) -> Result<SqlType> {
         D::Regclass => SqlType::Regclass,
         D::JSON => SqlType::Json,
         D::JSONB => SqlType::Jsonb,
-        D::Interval {
-            fields: Some(_), ..
-        } => return Err(Error::unsupported("type interval with fields")),
-        D::Interval {
-            precision: Some(_), ..
-        } => SqlType::parse(&data_type.to_string())?,
-        D::Interval { .. } => SqlType::Interval(None),
+        D::Interval { .. } => SqlType::parse(&data_type.to_string())?,
         // The parser takes some names for types of other databases.
         other => {
             let text = other.to_string();

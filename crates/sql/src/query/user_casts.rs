@@ -90,7 +90,6 @@ impl<'p> Binder<'p> {
         let plain = to.uncollated().without_typmod();
         let converted = match cast.function {
             Some(function) => {
-                let element = value.ty.without_array().without_typmod();
                 let modifier = literal(&Datum::Int4(to.typmod()), &SqlType::Int4)?;
                 let arguments = vec![
                     value,
@@ -100,7 +99,7 @@ impl<'p> Binder<'p> {
                         SqlType::Bool,
                     ),
                 ];
-                self.call_by_oid(function, arguments, Some(element))?
+                self.call_by_oid(function, arguments)?
             }
             None => {
                 let text = self.coerce_built_in(value, &SqlType::Text, true)?;

@@ -10,12 +10,12 @@ use super::coerce::comparison_type;
 use super::expressions::{Site, is_comparison};
 use super::operators::operator_symbol;
 use super::overload::undefined_operator;
-use super::routine_overloads::{Resolved, element_of};
+use super::routine_overloads::Resolved;
 use super::scope::{Scope, Typed};
 use super::type_names::kept_id;
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::lesser::{Backing, Lesser, LesserKind};
-use crate::catalog::routines::pseudo;
+use crate::catalog::polymorphic::Polymorphic;
 use crate::functions::{ArgType, ScalarFunction, Volatility, signature};
 use crate::pg_catalog::names::split_qualified;
 use crate::pg_catalog::relations::schema_name;
@@ -31,8 +31,6 @@ pub(super) struct UserOperator<'p> {
     own: &'p Lesser,
     /// What the operands are brought to.
     types: Vec<SqlType>,
-    /// What they make of polymorphic types.
-    element: Option<SqlType>,
 }
 
 impl<'p> Binder<'p> {
@@ -121,7 +119,7 @@ impl<'p> Binder<'p> {
         let operands = converted.map(|(value, to)| self.coerce(value, to, false));
         let operands = operands.collect::<Result<Vec<_>>>()?;
         match found.own.operator().map(|it| &it.backing) {
-            Some(Backing::Own { function }) => self.call_by_oid(*function, operands, found.element),
+            Some(Backing::Own { function }) => self.call_by_oid(*function, operands),
             Some(Backing::BuiltIn(name)) => self.call(name, operands),
             None => Err(Error::internal("an operator is another kind of object")),
         }
@@ -139,29 +137,27 @@ impl<'p> Binder<'p> {
     }
 
     /// The call of a routine that has just these parameters.
-    pub(super) fn call_by_oid(
-        &mut self,
-        oid: ObjectId,
-        values: Vec<Typed>,
-        element: Option<SqlType>,
-    ) -> Result<Typed> {
+    pub(super) fn call_by_oid(&mut self, oid: ObjectId, values: Vec<Typed>) -> Result<Typed> {
         let catalog = self.planner.catalog;
         let routine = catalog.routine(oid).ok_or_else(|| {
             let message = format!("function with OID {oid} does not exist");
             Error::new(SqlState::UNDEFINED_FUNCTION, message)
         })?;
+        let types = values.iter().map(|it| it.ty.clone());
+        let polymorphic =
+            Polymorphic::of(routine.input_types().into_iter().zip(types)).unwrap_or_default();
         let mut arguments = Vec::with_capacity(values.len());
         for (value, parameter) in values.into_iter().zip(routine.inputs()) {
-            let wanted = catalog.declared_type(parameter.type_oid, element.as_ref())?;
+            let wanted = catalog.declared_type(parameter.type_oid, Some(&polymorphic))?;
             let value = self.coerce_built_in(value, &wanted, false)?;
             arguments.push(self.as_declared(value, parameter.type_oid)?);
         }
         let resolved = Resolved {
             callee: Callee {
                 may_be_denied: !self.may_call(routine)?,
-                ..Callee::new(catalog, routine, element.as_ref())?
+                ..Callee::new(catalog, routine, Some(&polymorphic))?
             },
-            element,
+            polymorphic,
             places: (0..arguments.len()).collect(),
             arguments,
         };
@@ -185,15 +181,13 @@ impl<'p> Binder<'p> {
     ) -> Result<Option<UserOperator<'p>>> {
         let (built_in, mut candidates) = (overloads.len(), Vec::new());
         for own in named {
-            let wanted = own.signature().into_iter().map(|oid| match oid {
-                _ if pseudo::ANY_ARRAY.contains(&oid) => Ok(ArgType::AnyArray),
-                _ if pseudo::is_polymorphic(oid) => Ok(ArgType::AnyElement),
-                _ => self
-                    .planner
-                    .catalog
-                    .declared_type(oid, None)
-                    .map(ArgType::Exact),
-            });
+            let signature = own.signature();
+            if Polymorphic::of(signature.iter().copied().zip(types.iter().cloned())).is_none() {
+                continue;
+            }
+            let wanted = signature
+                .iter()
+                .map(|oid| self.wanted(*oid, false, &signature));
             let arguments = wanted.collect::<Result<Vec<_>>>()?;
             if overloads.iter().all(|it| it.arguments != arguments) {
                 overloads.push(taking(arguments));
@@ -209,10 +203,14 @@ impl<'p> Binder<'p> {
         Ok(chosen.and_then(|chosen| {
             let mut of_users = overloads[built_in..].iter();
             let at = of_users.position(|it| std::ptr::eq(it, chosen.function))?;
+            let (own, signature) = (candidates[at], candidates[at].signature());
+            let call = Polymorphic::of(signature.iter().copied().zip(types.iter().cloned()))?;
+            let wanted = signature.iter().zip(chosen.arguments);
             Some(UserOperator {
-                own: candidates[at],
-                element: element_of(&chosen),
-                types: chosen.arguments,
+                own,
+                types: wanted
+                    .map(|(oid, it)| call.type_for(*oid).unwrap_or(it))
+                    .collect(),
             })
         }))
     }

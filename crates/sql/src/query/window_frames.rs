@@ -52,15 +52,21 @@ impl Binder<'_> {
             ast::Expr::Interval(it) if it.leading_field.is_none() => &*it.value,
             other => other,
         };
+        let key = match measured {
+            Some(key) => {
+                self.apart(|binder| binder.settled_expr(&key.expr, site))?
+                    .ty
+            }
+            None => SqlType::Int8,
+        };
+        if matches!(key, SqlType::Interval(_) | SqlType::Packed(_)) {
+            let key = key.bare_name();
+            return Err(Error::unsupported(format!(
+                "RANGE with an offset over type {key}"
+            )));
+        }
         let mut typed = self.expr(offset, site)?;
         if typed.is_unknown() {
-            let key = match measured {
-                Some(key) => {
-                    self.apart(|binder| binder.settled_expr(&key.expr, site))?
-                        .ty
-                }
-                None => SqlType::Int8,
-            };
             let distance = match key {
                 SqlType::Float4 => SqlType::Float8,
                 number if number.is_numeric() => number.without_typmod(),

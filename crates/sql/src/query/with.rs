@@ -37,7 +37,7 @@ impl Binder<'_> {
             .cte_tables
             .iter()
             .any(|cte| self.is_part(&fold(&cte.alias.name), &cte.query));
-        for cte in &with.cte_tables {
+        for cte in in_order(with)? {
             let name = fold(&cte.alias.name);
             if self.common_tables[first..].iter().any(|t| t.name == name) {
                 return Err(Error::new(
@@ -274,6 +274,34 @@ fn in_subquery(body: &ast::SetExpr, table: &str) -> bool {
         }
     });
     found.is_break()
+}
+
+/// The order in which WITH queries are bound. With RECURSIVE one may read a later one, which then goes first.
+fn in_order(with: &ast::With) -> Result<Vec<&ast::Cte>> {
+    if !with.recursive {
+        return Ok(with.cte_tables.iter().collect());
+    }
+    let mut left = Vec::with_capacity(with.cte_tables.len());
+    for cte in &with.cte_tables {
+        let (own, mut read) = (fold(&cte.alias.name), std::collections::BTreeSet::new());
+        let _ = syntax::walk::relations(&*cte.query, |name| {
+            if let Ok([name]) = <[String; 1]>::try_from(object_name(name)) {
+                read.insert(name);
+            }
+            std::ops::ControlFlow::<()>::Continue(())
+        });
+        read.remove(&own);
+        left.push((cte, own, read));
+    }
+    let mut ordered = Vec::with_capacity(left.len());
+    while !left.is_empty() {
+        crate::cancel::check()?;
+        let is_ready = |at: &usize| left.iter().all(|(_, name, _)| !left[*at].2.contains(name));
+        // A cycle may be made of names that inner queries hide. If it is not, binding says what is missing.
+        let next = (0..left.len()).find(is_ready).unwrap_or(0);
+        ordered.push(left.remove(next).0);
+    }
+    Ok(ordered)
 }
 
 /// How often a query names `table` in its FROM clauses.

@@ -3,8 +3,10 @@
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::domains::DomainUse;
 use crate::catalog::routines::{Language, Parameter, Routine, pseudo};
+use crate::catalog::row_types::{built_in_row_type, row_type_oid};
 use crate::catalog::{Catalog, Relation};
 use crate::query::type_names::in_catalog;
+use sqlparser::ast;
 use syntax::procedural::{Declared, Header, Program};
 use types::{Error, Result, SqlState, SqlType};
 
@@ -119,7 +121,8 @@ impl Catalog {
     ) -> Result<SqlType> {
         Ok(match declared {
             Declared::Given | Declared::Record => SqlType::Record,
-            Declared::Named(name) => in_catalog(name, self, database, path)?,
+            Declared::Named(name) => in_catalog(name, self, database, path)
+                .or_else(|error| row_of_catalog(name).ok_or(error))?,
             Declared::SameAs(variable) => earlier[*variable].clone(),
             Declared::ArrayOf(element) => {
                 SqlType::array_of(self.variable_type(database, path, element, earlier)?)
@@ -151,6 +154,17 @@ impl Catalog {
             }
         })
     }
+}
+
+fn row_of_catalog(name: &ast::DataType) -> Option<SqlType> {
+    let ast::DataType::Custom(name, _) = name else {
+        return None;
+    };
+    let mut parts = crate::query::names::object_name(name);
+    let (name, schema) = (parts.pop()?, parts.pop());
+    let tables = crate::pg_catalog::virtual_tables();
+    let relation = tables.lookup(schema.as_deref().unwrap_or("pg_catalog"), &name)?;
+    built_in_row_type(row_type_oid(relation.oid))
 }
 
 fn pseudo_type(declared: &Declared) -> Option<u32> {

@@ -30,6 +30,7 @@ pub use variables::Variables;
 
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
+use crate::catalog::polymorphic::Polymorphic;
 use crate::catalog::routines::Routine;
 use crate::context::StatementContext;
 use crate::direct::Scalar;
@@ -96,13 +97,13 @@ impl PlannedCalls {
 }
 
 impl Callee {
-    /// `element`: what the call makes of polymorphic types.
+    /// `call`: what the call makes of polymorphic types.
     pub fn new(
         catalog: &Catalog,
         routine: &Arc<Routine>,
-        element: Option<&SqlType>,
+        call: Option<&Polymorphic>,
     ) -> Result<Callee> {
-        let type_of = |oid| catalog.declared_type(oid, element);
+        let type_of = |oid| catalog.declared_type(oid, call);
         let types = declared::variables(routine)
             .map(|it| type_of(it.type_oid))
             .collect::<Result<_>>()?;

@@ -6,13 +6,17 @@ use super::settings::isolation_name;
 use super::transaction::{BlockState, SessionMark};
 use super::{Session, modes, run};
 use crate::access::Privileges;
+use crate::access::Rights;
+use crate::catalog::Catalog;
 use crate::catalog::Relation;
 use crate::catalog::descriptor::Index;
+use crate::catalog::descriptor::ObjectId;
 use crate::ddl::events::Subject;
 use crate::ddl::{self, DdlContext};
 use crate::query::type_names::from_text;
 use crate::response::{Notice, Response, ResultColumn, RowSet, RowSource, RowsTag};
 use sqlparser::ast;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use syntax::{Discard, SetValue, Statement, TransactionModes};
@@ -578,35 +582,25 @@ impl Session {
         no_wait: bool,
     ) -> Result<&'static str> {
         self.block("LOCK TABLE")?;
+        let needed = Privileges::of(if exclusive { "wdDm" } else { "arwdDm" });
+        let policy = match no_wait {
+            true => WaitPolicy::NoWait,
+            false => self.wait_policy(),
+        };
         for (schema, name) in relations {
-            let oid = match self.relation(schema.as_deref(), name)? {
-                Relation::Table(table) => table.oid,
-                _ => {
-                    return Err(Error::new(
-                        SqlState::WRONG_OBJECT_TYPE,
-                        format!("\"{name}\" is not a table"),
-                    ));
-                }
-            };
-            let needed = Privileges::of(if exclusive { "wdDm" } else { "arwdDm" });
-            self.expr_settings
-                .authority
-                .rights(&self.catalog())
-                .require_on(oid, needed)?;
-            let policy = if no_wait {
-                WaitPolicy::NoWait
-            } else {
-                self.wait_policy()
-            };
+            let relation = self.relation(schema.as_deref(), name)?;
+            if !matches!(relation, Relation::Table(_) | Relation::View(_)) {
+                return Err(Error::new(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    format!("cannot lock relation \"{name}\""),
+                ));
+            }
             let catalog = self.catalog();
-            for member in catalog
-                .table(oid)
-                .into_iter()
-                .flat_map(|it| catalog.with_descendants(it))
-            {
+            let rights = self.expr_settings.authority.rights(&catalog);
+            for table in tables_to_lock(&catalog, &rights, relation.oid(), needed)? {
                 match exclusive {
-                    true => self.lock_out_writers(member.oid, policy).await?,
-                    false => self.lock_as_writer(member.oid, policy).await?,
+                    true => self.lock_out_writers(table, policy).await?,
+                    false => self.lock_as_writer(table, policy).await?,
                 }
             }
         }
@@ -740,6 +734,36 @@ impl Session {
         let count = self.insert_rows(oid, set).await?;
         Ok(format!("SELECT {count}"))
     }
+}
+
+/// What LOCK TABLE of a relation means: a table with its descendants, or those that a view reads, which its owner must be allowed to lock.
+fn tables_to_lock(
+    catalog: &Catalog,
+    rights: &Rights<'_>,
+    relation: ObjectId,
+    needed: Privileges,
+) -> Result<BTreeSet<ObjectId>> {
+    let (mut tables, mut seen) = (BTreeSet::new(), BTreeSet::new());
+    let mut left = vec![(relation, None)];
+    while let Some((oid, owner)) = left.pop() {
+        let found = catalog.relation(oid);
+        let Some(found @ (Relation::Table(_) | Relation::View(_))) =
+            found.filter(|_| seen.insert((oid, owner)))
+        else {
+            continue;
+        };
+        match owner {
+            Some(owner) => rights.of(owner).require_on(oid, needed)?,
+            None => rights.require_on(oid, needed)?,
+        }
+        if let Relation::View(view) = &found {
+            let owner = (!view.has_option("security_invoker")).then_some(view.owner);
+            left.extend(view.depends_on.iter().map(|read| (*read, owner)));
+        } else if let Relation::Table(table) = &found {
+            tables.extend(catalog.with_descendants(table).into_iter().map(|it| it.oid));
+        }
+    }
+    Ok(tables)
 }
 
 pub(super) fn text_column(name: &str) -> ResultColumn {

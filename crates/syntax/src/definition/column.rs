@@ -26,6 +26,15 @@ impl Parser<'_> {
             // How values lie on disk is the same for all columns.
             self.label()?;
         }
+        self.column_of_type(name, data_type)
+    }
+
+    /// After the type.
+    pub(super) fn column_of_type(
+        &mut self,
+        name: sqlparser::ast::Ident,
+        data_type: sqlparser::ast::DataType,
+    ) -> Result<ColumnDef> {
         let mut options = Vec::new();
         while self.column_option(&mut options)? {}
         Ok(ColumnDef {

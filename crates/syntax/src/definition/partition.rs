@@ -110,15 +110,26 @@ impl Parser<'_> {
         Ok(Some(TableChange::Detach(name)))
     }
 
-    /// The constraints in parentheses after `PARTITION OF parent`.
-    pub(super) fn partition_constraints(&mut self) -> Result<Vec<sqlparser::ast::TableConstraint>> {
+    /// What stands in parentheses after `PARTITION OF parent`. Its columns have no type.
+    pub(super) fn partition_elements(
+        &mut self,
+        table: &mut sqlparser::ast::CreateTable,
+    ) -> Result<()> {
         if !self.at(Symbol::LeftParen) {
-            return Ok(Vec::new());
+            return Ok(());
         }
-        self.in_parens(|p| match p.at_table_constraint() {
-            true => Ok(p.table_constraint()?.0),
-            false => Err(Error::unsupported("options of a column in PARTITION OF")
-                .hint("Use ALTER TABLE afterwards.")),
-        })
+        self.in_parens(|p| {
+            if p.at_table_constraint() {
+                table.constraints.push(p.table_constraint()?.0);
+            } else {
+                let name = p.column_id()?;
+                p.eat_all(&[K::With, K::Options]);
+                table
+                    .columns
+                    .push(p.column_of_type(name, sqlparser::ast::DataType::Unspecified)?);
+            }
+            Ok(())
+        })?;
+        Ok(())
     }
 }

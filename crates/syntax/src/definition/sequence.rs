@@ -114,6 +114,8 @@ impl Parser<'_> {
                 alter.rename = Some(self.column_id()?);
             } else if self.eat_all(&[K::Set, K::Schema]) {
                 alter.schema = Some(self.column_id()?);
+            } else if self.eat_all(&[K::Set, K::Logged]) || self.eat_all(&[K::Set, K::Unlogged]) {
+                // All sequences are in the log.
             } else if self.at_any(&[K::Set]) {
                 return Err(self.unsupported_action("ALTER SEQUENCE"));
             } else if !self.sequence_part(&mut parts)? {

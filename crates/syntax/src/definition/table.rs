@@ -25,7 +25,7 @@ impl Parser<'_> {
         let mut of = None;
         if self.eat_all(&[K::Partition, K::Of]) {
             let parent = self.qualified_name()?;
-            table.constraints = self.partition_constraints()?;
+            self.partition_elements(&mut table)?;
             of = Some((parent, self.partition_bound()?));
         }
         let (only_names, has_columns) = (

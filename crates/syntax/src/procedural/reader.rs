@@ -201,6 +201,9 @@ impl<'t> Reader<'t> {
 
     pub fn variable(&mut self) -> Result<VariableId> {
         let Some((variable, tokens)) = self.peek_variable() else {
+            if self.token_text(self.peek()) == "$0" {
+                return Err(Error::unsupported("the variable $0"));
+            }
             return Err(Error::syntax(format!(
                 "\"{}\" is not a known variable",
                 self.name()?

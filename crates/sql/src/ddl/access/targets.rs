@@ -6,6 +6,7 @@ use crate::catalog::descriptor::ObjectId;
 use crate::ddl::context::{DdlContext, is_built_in_schema, wrong_kind};
 use crate::ddl::names::{ident, object_name, simple_name};
 use crate::ddl::{named_type, namespace};
+use crate::functions::extensions::Available;
 use sqlparser::ast::ObjectName;
 use syntax::RoutineName;
 use syntax::access::{GrantedKind, GrantedObjects};
@@ -100,14 +101,23 @@ fn named(d: &DdlContext<'_>, kind: GrantedKind, name: &ObjectName) -> Result<Tar
 }
 
 fn routine(d: &DdlContext<'_>, wanted: &RoutineName) -> Result<Target> {
-    let (_, name) = object_name(d, &wanted.name)?;
+    let (schema, name) = object_name(d, &wanted.name)?;
     let is_built_in = !d
         .analyser
         .planner_for(d.catalog)?
         .registry
         .overloads(&name)
         .is_empty();
+    let is_of_extension = d.catalog.extensions(d.database).iter().any(|it| {
+        let path = &d.statement.settings.search_path;
+        d.catalog.reaches(it, path, schema.as_deref())
+            && Available::named(&it.name).is_ok_and(|it| it.has_member(&name))
+    });
     match d.require_routine(wanted) {
+        // Its signature may have types that are not here, such as `internal`.
+        Err(error) if is_of_extension && error.state != SqlState::INSUFFICIENT_PRIVILEGE => {
+            Ok(Target::BuiltIn(name, Privileges::EXECUTE))
+        }
         Err(error) if is_built_in && error.state == SqlState::UNDEFINED_FUNCTION => {
             Ok(Target::BuiltIn(name, Privileges::EXECUTE))
         }

@@ -178,6 +178,32 @@ pub(super) fn addresses(catalog: &Catalog, oid: ObjectId) -> Vec<Address> {
     }
 }
 
+/// The kind, schema, name and identity of an object that users made in a database; none of them if there is no such.
+pub(crate) fn identify(
+    catalog: &Catalog,
+    database: ObjectId,
+    key: (u32, ObjectId, i32),
+) -> [Option<String>; 4] {
+    let oid = key.1;
+    let table = (catalog.table_of_index(oid)).or_else(|| catalog.table_of_constraint(oid));
+    // Triggers, rules and defaults are found only by looking through their relations.
+    let near = [oid, table.map_or(database, |it| it.oid)];
+    let tables = catalog.tables(database).map(|it| it.oid);
+    let views = catalog.views(database).map(|it| it.oid);
+    let all = near.into_iter().chain(tables).chain(views);
+    let found = all
+        .flat_map(|it| addresses(catalog, it))
+        .find(|it| it.key == key);
+    found.map_or_else(Default::default, |it| {
+        // A column has the name of its relation.
+        let name = it
+            .name
+            .or_else(|| it.path.get(1).filter(|_| key.2 > 0).cloned());
+        let [schema, name] = [it.schema, name].map(|it| it.as_deref().map(quote_ident));
+        [Some(it.kind.to_string()), schema, name, Some(it.identity)]
+    })
+}
+
 fn of_table(catalog: &Catalog, table: &Table, own: Address) -> Vec<Address> {
     let parent = table.partition.as_ref().map(|it| it.parent);
     let own = own.commented(table.comment.as_ref()).part_of(parent);

@@ -6,6 +6,7 @@
 mod addresses;
 mod subject;
 
+pub(crate) use addresses::identify;
 pub(crate) use subject::Subject;
 
 use crate::catalog::descriptor::{ObjectId, PG_CATALOG_OID, Table};

@@ -3,6 +3,7 @@
 use super::{held_type, invalid, put, type_oid};
 use crate::catalog::descriptor::PG_CATALOG_OID;
 use crate::catalog::lesser::{Cast, Definition, Lesser};
+use crate::catalog::polymorphic::Polymorphic;
 use crate::catalog::routines::{Routine, pseudo};
 use crate::catalog::store::BOOTSTRAP_ROLE_OID;
 use crate::ddl::DdlContext;
@@ -154,8 +155,8 @@ fn check_function(
         declared.is_some_and(|it| it.oid() == values.oid() || is_text(&it) && is_text(values))
     };
     let takes = |first: u32| {
-        let is_any = pseudo::ANY_ELEMENT.contains(&first);
-        is_like(first, from) || is_any || pseudo::ANY_ARRAY.contains(&first) && from.is_array()
+        let call = Polymorphic::of([(first, from.clone())]);
+        is_like(first, from) || pseudo::is_polymorphic(first) && call.is_some()
     };
     let fault = match routine.input_types()[..] {
         [] | [_, _, _, _, ..] => "cast function must take one to three arguments",

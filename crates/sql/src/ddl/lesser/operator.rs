@@ -3,6 +3,7 @@
 use super::{boolean, held_type, written};
 use crate::access::Privileges;
 use crate::catalog::lesser::{Backing, Definition, Operator};
+use crate::catalog::polymorphic::{Shape, shape_of};
 use crate::catalog::routines::pseudo;
 use crate::ddl::DdlContext;
 use crate::ddl::names::object_name;
@@ -148,8 +149,8 @@ async fn backing(
 fn result_for(function: &ScalarFunction, types: &[u32]) -> Option<u32> {
     let fits = |(declared, given): (&ArgType, &u32)| match declared {
         ArgType::Exact(own) => own.oid() == *given,
-        ArgType::AnyElement => pseudo::ANY_ELEMENT.contains(given),
-        ArgType::AnyArray => pseudo::ANY_ARRAY.contains(given),
+        ArgType::AnyElement => matches!(shape_of(*given), Some(Shape::Element | Shape::Scalar)),
+        ArgType::AnyArray => shape_of(*given) == Some(Shape::Array),
         ArgType::Any => false,
     };
     if function.arguments.len() != types.len() || !function.arguments.iter().zip(types).all(fits) {
@@ -157,8 +158,8 @@ fn result_for(function: &ScalarFunction, types: &[u32]) -> Option<u32> {
     }
     match &function.returns {
         ReturnType::Exact(own) => Some(own.oid()),
-        ReturnType::Element => Some(pseudo::ANY_ELEMENT[0]),
-        ReturnType::ArrayOfElement => Some(pseudo::ANY_ARRAY[0]),
+        ReturnType::Element => Some(pseudo::ANY_ELEMENT),
+        ReturnType::ArrayOfElement => Some(pseudo::ANY_ARRAY),
         ReturnType::SameAs(at) => types.get(*at).copied(),
     }
 }

@@ -1,6 +1,7 @@
 //! CREATE AGGREGATE. An aggregate is kept as a function in PL/pgSQL that is given all rows of a group, and folds them.
 
 use super::invalid;
+use crate::catalog::polymorphic::Polymorphic;
 use crate::catalog::routines::{Aggregate, Routine, pseudo};
 use crate::ddl::{DdlContext, quote_ident};
 use crate::query::FunctionUdf;
@@ -10,7 +11,7 @@ use datafusion::logical_expr::Expr;
 use sqlparser::ast::ObjectName;
 use syntax::RoutineOption;
 use types::routine::Volatility;
-use types::{Error, Result, SqlState, SqlType};
+use types::{Error, Result, SqlState};
 
 /// A transition or final function.
 struct Part {
@@ -102,7 +103,7 @@ fn part(d: &DdlContext<'_>, name: &ObjectName, types: &[u32]) -> Result<Part> {
         .iter()
         .map(|oid| {
             d.catalog
-                .declared_type(*oid, Some(&SqlType::Text))
+                .declared_type(*oid, Some(&Polymorphic::stand_in()))
                 .map(Some)
         })
         .collect::<Result<_>>()?;

@@ -2,6 +2,7 @@
 
 use super::{invalid, set_attribute};
 use crate::catalog::descriptor::Descriptor;
+use crate::catalog::polymorphic::{Polymorphic, Shape, kind_of};
 use crate::catalog::routines::{Language, Parameter, Routine, pseudo};
 use crate::catalog::store::{self, NameKind};
 use crate::ddl::DdlContext;
@@ -187,7 +188,9 @@ fn add_parameter(
 ) -> Result<()> {
     let (mode, type_oid) = (given.mode, d.declared_oid(&given.declared)?);
     let name = given.name.as_ref().map(ident).unwrap_or_default();
-    let sql_type = d.catalog.declared_type(type_oid, Some(&SqlType::Text))?;
+    let sql_type = d
+        .catalog
+        .declared_type(type_oid, Some(&Polymorphic::stand_in()))?;
     let collides = |it: &Parameter| {
         it.name == name
             && (routine.language == Language::Plpgsql
@@ -268,6 +271,14 @@ fn result_type(d: &DdlContext<'_>, routine: &Routine, create: &CreateRoutine) ->
         _ if routine.kind == RoutineKind::Procedure => SqlType::Void.oid(),
         _ => return Err(invalid("function result type must be specified")),
     };
+    // An element type does not tell which range is meant.
+    let is_range = |shape| matches!(shape, Shape::Range | Shape::Multirange);
+    let is_determined = |oid| {
+        kind_of(oid).is_none_or(|(family, shape)| {
+            let mut inputs = routine.inputs().filter_map(|it| kind_of(it.type_oid));
+            inputs.any(|(other, given)| other == family && (is_range(given) || !is_range(shape)))
+        })
+    };
     match returns {
         pseudo::EVENT_TRIGGER if routine.language != Language::Plpgsql => {
             Err(invalid("SQL functions cannot return type event_trigger"))
@@ -281,12 +292,7 @@ fn result_type(d: &DdlContext<'_>, routine: &Routine, create: &CreateRoutine) ->
         pseudo::TRIGGER if !routine.parameters.is_empty() || routine.returns_set => Err(invalid(
             "trigger functions cannot have declared arguments or return a set",
         )),
-        _ if routine.types().chain([returns]).any(pseudo::is_polymorphic)
-            && !routine
-                .input_types()
-                .into_iter()
-                .any(pseudo::is_polymorphic) =>
-        {
+        _ if !routine.types().chain([returns]).all(is_determined) => {
             Err(invalid("cannot determine result data type"))
         }
         _ => Ok(returns),

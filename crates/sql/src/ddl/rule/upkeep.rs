@@ -37,6 +37,9 @@ pub(in crate::ddl) async fn follow(d: &mut DdlContext<'_>, before: &Catalog) -> 
         (Some(Relation::View(a)), Some(Relation::View(b))) => {
             (a.schema, &a.name, &a.columns) != (b.schema, &b.name, &b.columns)
         }
+        (Some(Relation::Sequence(a)), Some(Relation::Sequence(b))) => {
+            (a.schema, &a.name) != (b.schema, &b.name)
+        }
         (before, _) => before.is_some(),
     };
     let concerned = rules.filter(|(relation, rule)| {

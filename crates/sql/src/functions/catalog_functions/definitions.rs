@@ -183,7 +183,8 @@ fn view_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
     let view = ctx.catalog.stored_query(oid_at(args, 0)?);
     Ok(match view {
         Some(view) => {
-            let query = syntax::readable(&view.query);
+            let qualified = crate::pg_catalog::view_operators::qualified_query(ctx, view);
+            let query = syntax::readable(qualified.as_ref().unwrap_or(&view.query));
             text(&with_types(ctx, &format!(" {query};")))
         }
         None => Datum::Null,

@@ -18,6 +18,15 @@ pub(super) fn listed(to: &mut Register<'_>) {
     for (name, evaluate) in options {
         to.add(name, std::slice::from_ref(&texts), texts.clone(), evaluate);
     }
+    let identities: [(&str, Evaluate); 4] = [
+        ("set pg_identify_object type", identity::<0>),
+        ("set pg_identify_object schema", identity::<1>),
+        ("set pg_identify_object name", identity::<2>),
+        ("set pg_identify_object identity", identity::<3>),
+    ];
+    for (name, evaluate) in identities {
+        to.add(name, &[Oid, Oid, Int4], texts.clone(), evaluate);
+    }
     let keywords: [(&str, SqlType, Evaluate); 5] = [
         ("set pg_get_keywords word", Text, |_, _| {
             Ok(keyword_column(Text, |keyword| text(keyword.word)))
@@ -43,6 +52,13 @@ pub(super) fn listed(to: &mut Register<'_>) {
     for (name, sql_type, evaluate) in keywords {
         to.add(name, &[], SqlType::array_of(sql_type), evaluate);
     }
+}
+
+/// One column of the row of `pg_identify_object`.
+fn identity<const COLUMN: usize>(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
+    let key = (oid_at(args, 0)?, oid_at(args, 1)?, int4_at(args, 2)?);
+    let row = crate::ddl::events::identify(&ctx.catalog, database(ctx), key);
+    Ok(array(Text, vec![optional_text(row[COLUMN].as_deref())]))
 }
 
 /// One column of options that are kept as `name=value`.

@@ -197,6 +197,13 @@ impl Available {
         &ALL[self.name]
     }
 
+    /// Whether PostgreSQL's has a function of this name, also one that only serves its types, operators and indexes.
+    pub fn has_member(&self, name: &str) -> bool {
+        let lines = include_str!("members.txt").lines();
+        let mut own = lines.filter_map(|line| line.strip_prefix(self.name)?.strip_prefix(' '));
+        own.any(|names| names.split(' ').any(|it| it == name))
+    }
+
     /// Whether it has a function of this name, here or only in PostgreSQL.
     pub fn has(&self, name: &str) -> bool {
         let registered = |name: &str| !self.functions().overloads(name).is_empty();

@@ -97,6 +97,9 @@ impl Writer<'_> {
         let kind = match operator {
             BinaryOperator::And => Kind::And,
             BinaryOperator::Or => Kind::Or,
+            BinaryOperator::PGCustomBinaryOperator(parts) if parts.len() == 1 => {
+                return self.operator(left, &parts[0], right);
+            }
             other => return self.operator(left, &other.to_string(), right),
         };
         // What was written in one row is one condition.
