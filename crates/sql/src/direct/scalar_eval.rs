@@ -50,6 +50,22 @@ impl Scalar {
         Ok(())
     }
 
+    /// Gives one of the parameters the value. Unlike with [`Scalar::eval`], no two ways meet, at which it would be copied: see [`store`].
+    #[inline(always)]
+    pub(crate) fn assign(
+        &self,
+        params: &mut [Datum],
+        at: usize,
+        ctx: &StatementContext,
+    ) -> Result<()> {
+        if let Some(value) = self.standing(&[], params) {
+            params[at] = value.clone();
+            return Ok(());
+        }
+        let value = self.compute(&[], params, ctx);
+        store(&mut params[at], value)
+    }
+
     /// A condition: only TRUE is true.
     pub fn holds(&self, row: &[Datum], params: &[Datum], ctx: &StatementContext) -> Result<bool> {
         if let Some(holds) = self.integers_hold(row, params) {
@@ -387,7 +403,7 @@ pub fn convert(value: Datum, cast: &CastUdf, ctx: &StatementContext) -> Result<D
         (Datum::Int4(v), SqlType::Int8) => Ok(Datum::Int8(i64::from(*v))),
         (Datum::Int4(v), SqlType::Float8) => Ok(Datum::Float8(f64::from(*v))),
         (Datum::Int4(v), SqlType::Text) if matches!(cast.from, SqlType::Int4) => {
-            Ok(Datum::Text(v.to_string().into()))
+            Ok(Datum::Text(itoa::Buffer::new().format(*v).into()))
         }
         (Datum::Int4(_), SqlType::Int4) | (Datum::Int8(_), SqlType::Int8) => Ok(value),
         (Datum::Text(_), SqlType::Text) if !matches!(cast.from, SqlType::Char(_)) => Ok(value),

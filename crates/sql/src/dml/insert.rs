@@ -1,6 +1,7 @@
 //! INSERT.
 
 mod conflict;
+mod series;
 mod xmax;
 
 use super::images::Changed;
@@ -69,6 +70,28 @@ impl Insert {
         let mut values = rows.iter().flatten();
         let takes_queries = self.conflict.as_ref().is_some_and(Conflict::takes_queries);
         !takes_queries && !values.any(|value| matches!(value, Given::Query(_)))
+    }
+
+    /// The values and defaults of a single row are computed in the order of the table's columns. `currval` can tell.
+    fn follow_table_order(&mut self) {
+        let Source::Values(rows) = &mut self.source else {
+            return;
+        };
+        let is_volatile =
+            |given: &Given| matches!(given, Given::Value(it) if it.scalar().is_volatile());
+        if let [row] = rows.as_mut_slice()
+            && row.iter().any(is_volatile)
+        {
+            let defaults = self.missing.drain(..).map(|at| (at, Given::Default));
+            let mut all: Vec<_> = self
+                .columns
+                .drain(..)
+                .zip(row.drain(..))
+                .chain(defaults)
+                .collect();
+            all.sort_by_key(|(position, _)| *position);
+            (self.columns, *row) = all.into_iter().unzip();
+        }
     }
 
     pub(super) fn has_conflict_clause(&self) -> bool {
@@ -217,12 +240,16 @@ pub fn plan(
         let given = columns.iter().copied();
         missing.extend(given.filter(|position| table.columns[*position].identity.is_some()));
     }
-    let work = Work::Insert(Insert {
+    let mut insert = Insert {
         source,
         columns,
         missing,
         conflict,
-    });
+    };
+    if overriding != Overriding::User {
+        insert.follow_table_order();
+    }
+    let work = Work::Insert(insert);
     Ok(DmlPlan::new(
         "INSERT",
         declared.clone(),

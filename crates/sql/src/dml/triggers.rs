@@ -14,11 +14,13 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 use syntax::procedural::{Header, Program};
 use types::routine::{Event, Timing, Volatility};
-use types::{CompositeType, Datum, Error, Result, SqlState, SqlType};
+use types::{CompositeType, Datum, Error, Result, Row, SqlState, SqlType};
 
 pub struct PreparedTrigger {
     pub trigger: Arc<Trigger>,
     pub row_type: CompositeType,
+    /// `false` if neither its WHEN nor its function can tell OLD from NULL.
+    pub needs_old: bool,
     relation: u32,
     function: Function,
     when: Option<(Variables, Scalar)>,
@@ -85,7 +87,16 @@ impl PreparedTrigger {
             .condition()?
             .map(|program| condition(planner, &program, &SqlType::Composite(row_type.clone())))
             .transpose()?;
+        let needs_old = match &function {
+            Function::Routine(callee) if when.is_none() => {
+                let body = callee.routine.body.to_ascii_lowercase();
+                // With Unicode escapes a name can be spelled in any way.
+                body.contains("old") || body.contains("u&")
+            }
+            _ => true,
+        };
         Ok(PreparedTrigger {
+            needs_old,
             trigger: Arc::new(trigger.clone()),
             row_type: row_type.clone(),
             relation,
@@ -138,15 +149,54 @@ impl PreparedTrigger {
             .filter_map(|(name, rows)| Some((name.clone()?, rows.clone())))
             .collect();
         let firing = Firing {
-            trigger: Arc::clone(&self.trigger),
-            event,
-            relation: self.relation,
             tables,
+            ..self.firing(event)
         };
         let arguments: SmallVec<[Datum; 2]> = rows.into_iter().chain(xmins).collect();
         match ctx.try_call(callee, &arguments, Some(&firing)) {
             Some(returned) => Ok(returned),
             None => ctx.call(callee, arguments.into_vec(), Some(firing)).await,
+        }
+    }
+
+    /// What it returns for a row, if it has no WHEN and a trial tells. That needs no loan of the transaction.
+    pub fn tried(&self, event: Event, rows: &TriggerRows, ctx: &StatementContext) -> Option<Datum> {
+        match (&self.function, &self.when) {
+            (Function::Routine(callee), None) => {
+                ctx.try_call(callee, rows, Some(&self.firing(event)))
+            }
+            _ => None,
+        }
+    }
+
+    /// Fires it after the first of these rows, as far as that can be done together, and says for how many.
+    pub async fn fire_series(
+        &self,
+        event: Event,
+        series: Vec<Row>,
+        ctx: &StatementContext,
+    ) -> Result<usize> {
+        let has_tables = self.trigger.new_table.is_some() || self.trigger.old_table.is_some();
+        let (Function::Routine(callee), false) = (&self.function, has_tables) else {
+            return Ok(0);
+        };
+        let firing = Firing {
+            series,
+            ..self.firing(event)
+        };
+        match ctx.call(callee, Vec::new(), Some(firing)).await? {
+            Datum::Int4(done) => Ok(done as usize),
+            _ => Err(Error::internal("a series of calls without its count")),
+        }
+    }
+
+    fn firing(&self, event: Event) -> Firing {
+        Firing {
+            trigger: Arc::clone(&self.trigger),
+            event,
+            relation: self.relation,
+            tables: Vec::new(),
+            series: Vec::new(),
         }
     }
 

@@ -97,6 +97,8 @@ pub struct Writer<'a> {
     pending: VecDeque<Pending>,
     /// So many of them, from the first on, could not be settled early.
     unsettled: usize,
+    /// Calls of AFTER triggers that are made one by one, because a series was too short.
+    calls_before_series: usize,
     /// See [`Writer::keep`].
     memory: Option<KeptRows>,
     /// Checks that wait for the end of the transaction.
@@ -153,6 +155,7 @@ impl<'a> Writer<'a> {
             guard: None,
             pending: VecDeque::new(),
             unsettled: 0,
+            calls_before_series: 0,
             memory: None,
             deferred: Vec::new(),
             claims: Default::default(),

@@ -42,12 +42,7 @@ fn text_operators(registry: &mut Registry) {
         &[SqlType::Text, SqlType::Text],
         SqlType::Text,
         |_, args| match args {
-            [Datum::Text(a), Datum::Text(b)] => {
-                let mut out = String::with_capacity(a.len() + b.len());
-                out.push_str(a);
-                out.push_str(b);
-                Ok(Datum::Text(out.into()))
-            }
+            [Datum::Text(a), Datum::Text(b)] => Ok(Datum::Text(concatenated(a, b))),
             _ => Err(wrong_arguments("op ||")),
         },
     );
@@ -267,4 +262,16 @@ pub fn type_of_datum(datum: &Datum) -> SqlType {
         Datum::Record(record) => SqlType::Composite(record.row_type.clone()),
         Datum::Array(array) => SqlType::array_of(array.element_type.clone()),
     }
+}
+
+/// Short texts meet on the stack, so that only the result is allocated.
+fn concatenated(left: &str, right: &str) -> std::sync::Arc<str> {
+    let mut buffer = [0; 64];
+    let Some(both) = buffer.get_mut(..left.len() + right.len()) else {
+        return [left, right].concat().into();
+    };
+    let (first, second) = both.split_at_mut(left.len());
+    first.copy_from_slice(left.as_bytes());
+    second.copy_from_slice(right.as_bytes());
+    str::from_utf8(both).expect("both are text").into()
 }

@@ -39,6 +39,8 @@ pub struct Firing {
     pub relation: ObjectId,
     /// Transition tables, as arrays of records.
     pub tables: Vec<(String, Datum)>,
+    /// Unless empty, the arguments of several calls. The answer is then how many of them were made, as an `integer`.
+    pub series: Vec<types::Row>,
 }
 
 /// See [`StatementContext::lend`].

@@ -407,7 +407,7 @@ impl Session {
     /// Whether the snapshot holds what the plan's catalog promises: an index that was committed after it
     /// has no entries in it. `false`: the statement has a newer snapshot now. An error if it must keep
     /// the one it has, and a table of the plan was changed so since.
-    async fn fits_snapshot(&mut self, prepared: &Prepared) -> Result<bool> {
+    pub(super) async fn fits_snapshot(&mut self, prepared: &Prepared) -> Result<bool> {
         if self.temporary.is_some() {
             self.note_temporary_tables(prepared);
         }

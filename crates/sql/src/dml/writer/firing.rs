@@ -17,6 +17,10 @@ use txn::kv::{Key, LockMode};
 use types::routine::{Event, Timing};
 use types::{Array, Datum, Error, Result, Row, SqlState, SqlType};
 
+/// Calls of one AFTER trigger that are offered to the session together: from where it pays, up to one batch of an INSERT.
+pub(super) const SERIES_LEAST: usize = 16;
+pub(super) const SERIES_MOST: usize = 256;
+
 /// One kind of change of one table within a statement.
 pub struct Begun {
     table: ObjectId,
@@ -151,18 +155,9 @@ impl Writer<'_> {
         old: Option<(&Key, &Row)>,
         new: Option<&mut Row>,
     ) -> Result<bool> {
-        match self.events.is_empty() {
-            true => Ok(true),
-            false => Box::pin(self.fire_before(prepared, old, new)).await,
+        if self.events.is_empty() {
+            return Ok(true);
         }
-    }
-
-    async fn fire_before(
-        &mut self,
-        prepared: &Prepared,
-        old: Option<(&Key, &Row)>,
-        new: Option<&mut Row>,
-    ) -> Result<bool> {
         if let Some(routing) = &prepared.routing {
             return Box::pin(self.before_row_in_leaf(prepared, routing, old, new)).await;
         }
@@ -171,24 +166,24 @@ impl Writer<'_> {
         if triggers.is_empty() {
             return Ok(true);
         }
-        let mut rows = records(prepared, old.map(|(_, row)| row), new.as_deref());
+        let needed = old.filter(|_| triggers.iter().any(|(_, it)| it.needs_old));
+        let mut rows = records(prepared, needed.map(|(_, row)| row), new.as_deref());
+        let xmins = xmins(prepared, old.map(|(_, row)| row), None);
         for (_, trigger) in triggers {
-            let _loan = self.ctx.lend(self.txn);
-            if trigger.holds(&rows, self.ctx).await? {
-                let given = [
-                    std::mem::replace(&mut rows[0], Datum::Null),
-                    rows[1].clone(),
-                ];
-                let xmins = xmins(prepared, old.map(|(_, row)| row), None);
-                match trigger.fire(event, given, xmins, &[], self.ctx).await? {
-                    Datum::Null => return Ok(false),
-                    returned if new.is_some() => rows[0] = returned,
-                    _ => {}
-                }
+            let tried = xmins
+                .is_empty()
+                .then(|| trigger.tried(event, &rows, self.ctx));
+            let returned = match tried.flatten() {
+                Some(returned) => Some(returned),
+                None => Box::pin(self.fire_before(trigger, event, &mut rows, &xmins)).await?,
+            };
+            match returned {
+                Some(Datum::Null) => return Ok(false),
+                Some(returned) if new.is_some() => rows[0] = returned,
+                _ => {}
             }
         }
         if let (Some(new), [Datum::Record(record), _]) = (new, rows) {
-            let before = old.is_some().then(|| new.clone());
             for (position, value) in prepared
                 .shown
                 .iter()
@@ -197,15 +192,37 @@ impl Writer<'_> {
                 new[*position] = value;
             }
             // The row was locked for what the statement itself sets.
-            if let (Some((key, _)), Some(before)) = (old, before)
-                && !prepared.has_same_key(&before, new)
+            if let Some((key, old)) = old
+                && !prepared.has_same_key(old, new)
             {
-                self.txn
-                    .lock(key, LockMode::Exclusive, self.ctx.wait_policy())
-                    .await?;
+                Box::pin(
+                    self.txn
+                        .lock(key, LockMode::Exclusive, self.ctx.wait_policy()),
+                )
+                .await?;
             }
         }
         Ok(true)
+    }
+
+    /// `None`: its WHEN does not hold. Else it has taken NEW.
+    async fn fire_before(
+        &mut self,
+        trigger: &PreparedTrigger,
+        event: Event,
+        rows: &mut TriggerRows,
+        xmins: &[Datum],
+    ) -> Result<Option<Datum>> {
+        let _loan = self.ctx.lend(self.txn);
+        if !trigger.holds(rows, self.ctx).await? {
+            return Ok(None);
+        }
+        let given = [
+            std::mem::replace(&mut rows[0], Datum::Null),
+            rows[1].clone(),
+        ];
+        let returned = trigger.fire(event, given, xmins.to_vec(), &[], self.ctx);
+        returned.await.map(Some)
     }
 
     /// Queues the AFTER ROW triggers of a row that was written.
@@ -268,6 +285,39 @@ impl Writer<'_> {
             .fire(event, rows, xmins, &tables, self.ctx)
             .await
             .map(drop)
+    }
+
+    /// Fires a trigger for as many of the next rows as can be done together, and says how many.
+    pub(super) async fn fire_series(
+        &mut self,
+        table: ObjectId,
+        trigger: usize,
+        event: Event,
+        role: ObjectId,
+    ) -> Result<usize> {
+        let series = self
+            .pending
+            .iter()
+            .take(SERIES_MOST)
+            .map_while(|next| match next {
+                Pending::Trigger {
+                    table: of,
+                    trigger: number,
+                    event: on,
+                    rows,
+                    role: by,
+                } if (*of, *number, *on, *by) == (table, trigger, event, role) => Some(rows),
+                _ => None,
+            });
+        if series.clone().count() < SERIES_LEAST {
+            return Ok(0);
+        }
+        let series = series.cloned().collect();
+        let _loan = self.ctx.lend(self.txn);
+        let trigger = &self.set.get(table)?.triggers[trigger];
+        let done = trigger.fire_series(event, series, self.ctx).await?;
+        self.pending.drain(..done);
+        Ok(done)
     }
 
     /// Fires the AFTER STATEMENT triggers.

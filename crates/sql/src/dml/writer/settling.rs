@@ -1,5 +1,6 @@
 //! What is due at a statement's end, and what of it waits for the end of the transaction.
 
+use super::firing::{SERIES_LEAST, SERIES_MOST};
 use super::{Pending, Writer};
 use crate::access::Actor;
 use crate::catalog::descriptor::{ForeignKey, ReferentialAction};
@@ -98,7 +99,17 @@ impl Writer<'_> {
                 role,
             } => {
                 let _actor = self.ctx.call_as(Actor::Role(role));
-                Box::pin(self.fire_after(table, trigger, event, rows)).await
+                Box::pin(self.fire_after(table, trigger, event, rows)).await?;
+                // That call has made the plans which a series needs.
+                self.calls_before_series = self.calls_before_series.saturating_sub(1);
+                while self.calls_before_series == 0 && self.pending.len() >= SERIES_LEAST {
+                    match Box::pin(self.fire_series(table, trigger, event, role)).await? {
+                        SERIES_MOST => {}
+                        SERIES_LEAST.. => break,
+                        _ => self.calls_before_series = SERIES_MOST,
+                    }
+                }
+                Ok(())
             }
             Pending::Child { table, key, at } => {
                 let prepared = self.set.get(table)?.clone();

@@ -101,6 +101,10 @@ impl Frame<'_> {
             let session = &mut *entered.session;
             let code = session.compiled(&callee, firing.as_ref().map_or(0, |it| it.trigger.oid))?;
             session.routines.stack.push((Arc::clone(&code), (0, "")));
+            if let Some(firing) = firing.as_ref().filter(|it| !it.series.is_empty()) {
+                let done = Box::pin(session.run_series(&code, firing)).await?;
+                return Ok(Datum::Int4(done as i32));
+            }
             let is_plain = entered.settings.is_none()
                 && entered.definer.is_none()
                 && callee.routine.language == Language::Plpgsql;

@@ -10,7 +10,7 @@ use super::statements::Planned;
 use crate::catalog::Relation;
 use crate::catalog::routines::{Language, pseudo};
 use crate::context::StatementContext;
-use crate::direct::{Scalar, copy, store};
+use crate::direct::{Scalar, copy};
 use crate::query::KeptRows;
 use crate::routines::{Firing, XMIN_VARIABLES, trial};
 use smallvec::SmallVec;
@@ -115,7 +115,12 @@ impl<'c> Machine<'c> {
                     let value = self.tried(planned, |it| scalar.eval(&[], &it.values, &it.ctx))?;
                     return Ok(value.map_or(Stop::Waits, |value| Stop::Return(Some(value))));
                 }
-                match self.tried(planned, |it| it.on_one_value(op, planned, scalar))? {
+                let is_done = match planned.calls_routines {
+                    true => self.tried(planned, |it| it.on_one_value(op, planned, scalar))?,
+                    // Not through a closure, which would be a call.
+                    false => Some(self.on_one_value(op, planned, scalar)?),
+                };
+                match is_done {
                     Some(true) => continue,
                     Some(false) => {}
                     None => return Ok(Stop::Waits),
@@ -176,8 +181,7 @@ impl<'c> Machine<'c> {
                 }
             }
             Op::Assign(target) if self.takes_as_it_is(target, of) => {
-                let value = scalar.eval(&[], &self.values, &self.ctx);
-                store(&mut self.values[target.variable], value)?;
+                scalar.assign(&mut self.values, target.variable, &self.ctx)?
             }
             Op::Assign(target) if self.set_element(target, planned)? => {}
             Op::ReturnNext if *of == self.code.callee.returns => {

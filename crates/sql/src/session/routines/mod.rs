@@ -15,6 +15,7 @@ mod frame;
 mod loops;
 mod machine;
 mod results;
+mod series;
 mod serving;
 mod shortcuts;
 mod statements;
