@@ -10,14 +10,14 @@ use crate::clients::Scratch;
 use crate::peer::{Server, Session, connect, describe, workspace_folder};
 
 const DEFINITIONS: &str = include_str!("routines.sql");
-/// A figure is the median of so many runs, after one that makes the plans.
-const RUNS: usize = 5;
+/// A figure is the median of so many runs, after one that makes the plans. Differences of two times need many.
+const RUNS: usize = 15;
 
 /// Each is measured in milliseconds.
 #[derive(Clone, Copy, Debug)]
 pub enum Load {
     Statement(&'static str),
-    /// How much longer an UPDATE of all rows takes in this table than in one without triggers.
+    /// How much longer an UPDATE of all rows takes in this table than in its twin without triggers, which is updated as often.
     Trigger(&'static str),
     /// A task of `clients/language_bench.py`.
     Script(&'static str),
@@ -82,14 +82,19 @@ impl Load {
 
     pub async fn measure(self, server: &Server) -> Result<f64> {
         let session = connect(&server.dsn()).await?;
-        let update = |table| format!("UPDATE {table} SET n = n + 1");
+        let update = |table: &str| format!("UPDATE {table} SET n = n + 1");
         let mut times = Vec::new();
-        for _ in 0..=RUNS {
+        for run in 0..=RUNS {
             times.push(match self {
                 Load::Statement(sql) => time(&session, sql).await?,
                 Load::Trigger(table) => {
-                    let (with, without) = (update(table), update("plain"));
-                    time(&session, &with).await? - time(&session, &without).await?
+                    let both = [update(table), update(&format!("{table}_twin"))];
+                    let mut took = [0.0; 2];
+                    // In turns, since a commit leaves work in the background that the next statement feels.
+                    for at in [run % 2, 1 - run % 2] {
+                        took[at] = time(&session, &both[at]).await?;
+                    }
+                    took[0] - took[1]
                 }
                 Load::Script(task) => return script(server, task),
             });

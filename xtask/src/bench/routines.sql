@@ -2,6 +2,9 @@ CREATE TABLE plain (id int PRIMARY KEY, n int NOT NULL, note text, updated times
 CREATE TABLE stamped (LIKE plain INCLUDING ALL);
 CREATE TABLE audited (LIKE plain INCLUDING ALL);
 CREATE TABLE copied (LIKE plain INCLUDING ALL);
+CREATE TABLE stamped_twin (LIKE plain INCLUDING ALL);
+CREATE TABLE audited_twin (LIKE plain INCLUDING ALL);
+CREATE TABLE copied_twin (LIKE plain INCLUDING ALL);
 CREATE TABLE unchanged (LIKE plain INCLUDING ALL);
 CREATE TABLE audit (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, row_id int, old_n int, new_n int, at timestamptz DEFAULT now());
 CREATE TABLE copies (id bigserial PRIMARY KEY, name text, op text, old jsonb, new jsonb, at timestamptz DEFAULT now());
@@ -9,6 +12,9 @@ INSERT INTO plain SELECT i, 0, 'row ' || i, now() FROM generate_series(1, 20000)
 INSERT INTO stamped SELECT * FROM plain;
 INSERT INTO audited SELECT * FROM plain;
 INSERT INTO copied SELECT * FROM plain;
+INSERT INTO stamped_twin SELECT * FROM plain;
+INSERT INTO audited_twin SELECT * FROM plain;
+INSERT INTO copied_twin SELECT * FROM plain;
 INSERT INTO unchanged SELECT * FROM plain;
 
 CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS $$
