@@ -108,7 +108,8 @@ async fn learners_last_through_splits_merges_and_restarts() {
     let detail = refused
         .expect_err("it is the last of its region")
         .fields
-        .detail;
+        .detail
+        .clone();
     assert_eq!(
         detail.as_deref(),
         Some("Without it, region \"asia\" has no node.")

@@ -548,6 +548,9 @@ fn apply_commands(
 }
 
 fn apply_commit(commit: &Commit, applier: &mut Applier<dyn Engine>) -> storage::Result<()> {
+    if commit.replaced.is_empty() {
+        return applier.write_all(&commit.writes, commit.commit_ts);
+    }
     for (at, (key, value)) in commit.writes.iter().enumerate() {
         let value = value.as_ref();
         match commit.replaced.get(at).unwrap_or(&Replaced::Unsaid) {

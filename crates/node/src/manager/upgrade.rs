@@ -137,7 +137,7 @@ mod tests {
         };
         second_runs(Release::PREVIOUS).await;
         let refused = store.finalize_upgrade().await.unwrap_err();
-        assert!(refused.fields.hint.unwrap().contains(": 2 ("));
+        assert!(refused.fields.hint.clone().unwrap().contains(": 2 ("));
         assert_eq!(*store.known_version().borrow(), Release::PREVIOUS);
 
         second_runs(Release::OWN).await;
@@ -164,6 +164,13 @@ mod tests {
         )
         .await;
         let refused = open(&disk).err().expect("the data is too new");
-        assert!(refused.fields.hint.unwrap().contains("was finalized"));
+        assert!(
+            refused
+                .fields
+                .hint
+                .clone()
+                .unwrap()
+                .contains("was finalized")
+        );
     }
 }

@@ -101,8 +101,8 @@ impl RowCache {
         key: &[u8],
         generation: u64,
     ) -> Option<Option<Bytes>> {
-        let leaf = self.leaf(Some(tree), self.index_of(key)?, Place::At(key), generation)?;
-        Some(leaf.get(key))
+        let (index, place) = (self.index_of(key)?, Place::At(key));
+        self.read_leaf(Some(tree), index, place, generation, |leaf| leaf.get(key))
     }
 
     /// To be called before the tree gets the batch.
@@ -186,35 +186,30 @@ impl RowCache {
             .filter(|_| self.capacity_bytes > 0)
     }
 
-    /// A leaf that is good for this generation. One that is missing is read from `tree`, if that is given.
-    fn leaf(
+    /// Shows `read` a leaf that is good for this generation, under the lock. One that is missing is read from `tree`, if that is given.
+    fn read_leaf<T>(
         &self,
         tree: Option<&fjall::Keyspace>,
         index: &[u8],
         place: Place<'_>,
         generation: u64,
-    ) -> Option<Arc<Leaf>> {
-        let found = self.state.read().leaves.find(place).cloned();
+        read: impl FnOnce(&Arc<Leaf>) -> T,
+    ) -> Option<T> {
         let credit = self.credit(index);
         let left = credit.load(Ordering::Relaxed);
-        if left < MAX_CREDIT_NANOS {
-            credit.fetch_add(
-                if found.is_some() {
-                    HIT_NANOS
-                } else {
-                    MISS_NANOS
-                },
-                Ordering::Relaxed,
-            );
-        }
-        let leaf = match found {
-            Some(leaf) => {
-                leaf.mark_used();
-                leaf
+        let earn = |nanos| {
+            if left < MAX_CREDIT_NANOS {
+                credit.fetch_add(nanos, Ordering::Relaxed);
             }
-            None => self.fill(tree.filter(|_| left > 0)?, index, place)?,
         };
-        (leaf.since <= generation).then_some(leaf)
+        if let Some(leaf) = self.state.read().leaves.find(place) {
+            earn(HIT_NANOS);
+            leaf.mark_used();
+            return (leaf.since <= generation).then(|| read(leaf));
+        }
+        earn(MISS_NANOS);
+        let leaf = self.fill(tree.filter(|_| left > 0)?, index, place)?;
+        (leaf.since <= generation).then(|| read(&leaf))
     }
 
     fn fill(&self, tree: &fjall::Keyspace, index: &[u8], place: Place<'_>) -> Option<Arc<Leaf>> {

@@ -5,11 +5,12 @@ use super::{
     version_len,
 };
 use crate::SortedBatch;
-use crate::engine::{Engine, Keyspace, Result, WriteBatch};
+use crate::engine::{Engine, KeyRange, Keyspace, Result, WriteBatch};
 use bytes::Bytes;
 use rustc_hash::FxHashMap;
 use std::ops::Bound;
 use types::Timestamp;
+use types::key::INDEX_PREFIX_LEN;
 
 /// Up to so many keys are looked up one by one: filters spare a lookup most tables, while a scan seeks in all of them.
 const FEW_WRITES: usize = if cfg!(test) { 2 } else { 32 };
@@ -24,11 +25,7 @@ pub fn apply<E: Engine + ?Sized>(
     writes: &[(Bytes, Option<Bytes>)],
     commit_ts: Timestamp,
 ) -> Result<()> {
-    let mut applier = Applier::new(engine, batch);
-    for (key, value) in writes {
-        applier.write(key, value.as_ref(), commit_ts)?;
-    }
-    Ok(())
+    Applier::new(engine, batch).write_all(writes, commit_ts)
 }
 
 /// Like [`apply`], for many writes in ascending order of their keys, none of which is in `batch` yet.
@@ -48,13 +45,8 @@ pub fn apply_sorted<E: Engine + ?Sized>(
         batch.ops.append(&mut part.ops);
         return Ok(());
     }
-    let (first, last) = (&writes[0].0, &writes[writes.len() - 1].0);
-    let span = (
-        Bound::Included(first.clone()),
-        Bound::Included(last.clone()),
-    );
     let snapshot = engine.snapshot();
-    let mut stored = snapshot.scan(Keyspace::Data, span, false);
+    let mut stored = snapshot.scan(Keyspace::Data, span_of(writes), false);
     let mut next = stored.next().transpose()?;
     if next.is_none() {
         let mut versions = SortedBatch::new(Keyspace::Data);
@@ -84,6 +76,15 @@ pub fn apply_sorted<E: Engine + ?Sized>(
     }
     batch.ops.append(&mut part.ops);
     Ok(())
+}
+
+/// From the first key to the last. There is at least one.
+fn span_of(writes: &[(Bytes, Option<Bytes>)]) -> KeyRange {
+    let (first, last) = (&writes[0].0, &writes[writes.len() - 1].0);
+    (
+        Bound::Included(first.clone()),
+        Bound::Included(last.clone()),
+    )
 }
 
 /// For `data`: versions of keys that have none yet. Deleting what does not exist changes nothing.
@@ -146,6 +147,31 @@ impl<'a, E: Engine + ?Sized> Applier<'a, E> {
         };
         let present = raw.map(|raw| decode_version(key, raw)).transpose()?;
         self.put_over(key, value, commit_ts, pending, present);
+        Ok(())
+    }
+
+    /// Like [`Self::write`] for each of `writes`. Of many ascending keys of one index, between which
+    /// nothing stands, none is looked up.
+    pub fn write_all(
+        &mut self,
+        writes: &[(Bytes, Option<Bytes>)],
+        commit_ts: Timestamp,
+    ) -> Result<()> {
+        let of_one_index =
+            |a: &[u8], b: &[u8]| a.get(..INDEX_PREFIX_LEN) == b.get(..INDEX_PREFIX_LEN);
+        for run in writes.chunk_by(|(a, _), (b, _)| of_one_index(a, b) && a < b) {
+            let are_new = run.len() > FEW_WRITES && {
+                let snapshot = self.engine.snapshot();
+                let mut stored = snapshot.scan(Keyspace::Data, span_of(run), false);
+                stored.next().transpose()?.is_none()
+            };
+            for (key, value) in run {
+                match are_new {
+                    true => self.write_over(key, value.as_ref(), commit_ts, None)?,
+                    false => self.write(key, value.as_ref(), commit_ts)?,
+                }
+            }
+        }
         Ok(())
     }
 

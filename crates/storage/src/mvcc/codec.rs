@@ -1,7 +1,7 @@
 //! The bytes of versions: see the essay of [`crate::mvcc`].
 
 use crate::engine::{Error, KeyRange, Result};
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use std::ops::Bound;
 use types::Timestamp;
 
@@ -97,9 +97,13 @@ pub(crate) fn present_value<'v>(key: &[u8], raw: &'v [u8], at: Timestamp) -> Res
 }
 
 /// Shares `raw`'s memory with the value.
-pub(crate) fn decode_version(key: &[u8], raw: Bytes) -> Result<Version> {
+pub(crate) fn decode_version(key: &[u8], mut raw: Bytes) -> Result<Version> {
     let timestamp = version_timestamp(key, &raw)?;
-    let value = (raw[TIMESTAMP_BYTES] == TAG_VALUE).then(|| raw.slice(HEADER_BYTES..));
+    let value = (raw[TIMESTAMP_BYTES] == TAG_VALUE).then(|| {
+        // A slice would share the memory, which takes an allocation and atomic counting.
+        raw.advance(HEADER_BYTES);
+        raw
+    });
     Ok(Version { timestamp, value })
 }
 

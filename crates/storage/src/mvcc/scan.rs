@@ -6,6 +6,9 @@ use bytes::Bytes;
 use std::ops::Bound;
 use types::Timestamp;
 
+/// A page has room for so many at first.
+const FIRST_ROWS: usize = 14;
+
 /// User key, value, commit timestamp.
 pub type Row = (Bytes, Bytes, Timestamp);
 
@@ -40,6 +43,9 @@ pub fn scan(
     for row in &mut rows {
         let row = row?;
         bytes += row.0.len() + row.1.len();
+        if page.rows.is_empty() {
+            page.rows.reserve(limit_rows.min(FIRST_ROWS));
+        }
         page.rows.push(row);
         if page.rows.len() >= limit_rows || bytes >= limit_bytes {
             page.resume = page

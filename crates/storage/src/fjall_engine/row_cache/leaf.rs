@@ -124,17 +124,25 @@ impl Leaf {
     }
 
     pub(super) fn has(&self, place: Place<'_>) -> bool {
+        let begins_before = match place {
+            Place::At(key) => &self.start[..] <= key,
+            Place::Below(key) => &self.start[..] < key,
+        };
+        begins_before && self.reaches(place)
+    }
+
+    /// Whether it does not end before this place.
+    pub(super) fn reaches(&self, place: Place<'_>) -> bool {
         match place {
-            Place::At(key) => &self.start[..] <= key && key < &self.end[..],
-            Place::Below(key) => &self.start[..] < key && key <= &self.end[..],
+            Place::At(key) => key < &self.end[..],
+            Place::Below(key) => key <= &self.end[..],
         }
     }
 
     /// Of a key in its range.
     pub fn get(&self, key: &[u8]) -> Option<Bytes> {
-        let at = self.first_from(key);
-        (at < self.len() && self.key(at) == key)
-            .then(|| Bytes::copy_from_slice(&self.data[self.value_range(at)]))
+        let at = self.search(key).ok()?;
+        Some(Bytes::copy_from_slice(&self.data[self.value_range(at)]))
     }
 
     /// The numbers of its pairs from `start` on and below `end`.
@@ -193,15 +201,18 @@ impl Leaf {
         } else if key >= &self.end[..] {
             return self.len();
         }
+        self.search(key).unwrap_or_else(|next| next)
+    }
+
+    /// The number of the pair with this key of its range, or else of the next one.
+    fn search(&self, key: &[u8]) -> Result<usize, usize> {
         let head = head_of(key, self.common_bytes);
-        let first = self.entries.partition_point(|it| it.head < head);
-        let alike = self.entries[first..]
-            .iter()
-            .take_while(|it| it.head == head)
-            .count();
-        first
-            + self.entries[first..first + alike]
-                .partition_point(|it| &self.data[it.key.into()..it.value.into()] < key)
+        // Unlike the steps of a binary search, these reads need not wait for each other.
+        let first = self.entries.iter().filter(|it| it.head < head).count();
+        let rest = &self.entries[first..];
+        let alike = &rest[..rest.iter().take_while(|it| it.head == head).count()];
+        let found = alike.binary_search_by(|it| self.data[it.key.into()..it.value.into()].cmp(key));
+        found.map(|at| first + at).map_err(|at| first + at)
     }
 }
 

@@ -45,7 +45,7 @@ impl SortKey {
 impl Leaves {
     /// The leaf that has this place.
     pub(super) fn find(&self, place: Place<'_>) -> Option<&Arc<Leaf>> {
-        self.last_up_to(place).filter(|leaf| leaf.has(place))
+        self.last_up_to(place).filter(|leaf| leaf.reaches(place))
     }
 
     /// The last leaf that begins at this place or before it.

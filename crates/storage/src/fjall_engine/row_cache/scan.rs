@@ -77,7 +77,8 @@ impl<'a, F: Fn(KeyRange) -> Pairs<'a> + Send + 'a> CachedScan<'a, F> {
         let tree = (self.leaves < FILLED_LEAVES).then_some(self.tree);
         self.leaves += 1;
         let index = self.cache.index_of(&self.start);
-        match index.and_then(|index| self.cache.leaf(tree, index, place, self.generation)) {
+        let (cache, generation) = (self.cache, self.generation);
+        match index.and_then(|index| cache.read_leaf(tree, index, place, generation, Arc::clone)) {
             Some(leaf) => {
                 self.is_last = if self.reverse {
                     leaf.start[..] <= self.start[..]
