@@ -1,7 +1,7 @@
 //! The rows of a batch, one after the other. The types of its columns are looked at once, not for each value.
 
 use super::datum_at;
-use crate::direct::store;
+use crate::direct::{put, store};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, Int32Array, Int64Array, StringArray, StringViewArray,
 };
@@ -60,11 +60,11 @@ impl BatchRows {
         row.resize_with(self.columns.len(), || Datum::Null);
         for (place, column) in row.iter_mut().zip(&self.columns) {
             match column {
-                Column::Int4(it) if it.is_valid(at) => *place = Datum::Int4(it.value(at)),
-                Column::Int8(it) if it.is_valid(at) => *place = Datum::Int8(it.value(at)),
-                Column::Text(it) if it.is_valid(at) => *place = Datum::Text(it.value(at).into()),
+                Column::Int4(it) if it.is_valid(at) => put(place, Datum::Int4(it.value(at))),
+                Column::Int8(it) if it.is_valid(at) => put(place, Datum::Int8(it.value(at))),
+                Column::Text(it) if it.is_valid(at) => put(place, Datum::Text(it.value(at).into())),
                 Column::TextView(it) if it.is_valid(at) => {
-                    *place = Datum::Text(it.value(at).into())
+                    put(place, Datum::Text(it.value(at).into()))
                 }
                 Column::Other(array, sql_type) => store(place, datum_at(&**array, at, sql_type))?,
                 _ => *place = Datum::Null,

@@ -42,5 +42,5 @@ pub use query::{DirectQuery, RowLock};
 pub use scalar::{Input, Scalar};
 pub(crate) use scalar_compile::comparison_of;
 pub use scalar_eval::convert;
-pub(crate) use scalar_eval::{copy, store};
+pub(crate) use scalar_eval::{copy, put, store};
 pub use steps::limits;

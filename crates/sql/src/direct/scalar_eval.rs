@@ -36,7 +36,7 @@ impl Scalar {
 
     /// The value, at the place where it is needed: see [`store`].
     #[inline(always)]
-    fn eval_into(
+    pub(crate) fn eval_into(
         &self,
         place: &mut Datum,
         row: &[Datum],
@@ -315,25 +315,36 @@ impl Scalar {
 #[inline(always)]
 pub(crate) fn store(place: &mut Datum, value: Result<Datum>) -> Result<()> {
     match value {
-        Ok(Datum::Int4(value)) => *place = Datum::Int4(value),
-        Ok(Datum::Int8(value)) => *place = Datum::Int8(value),
-        Ok(Datum::Float8(value)) => *place = Datum::Float8(value),
-        Ok(Datum::Text(value)) => *place = Datum::Text(value),
+        Ok(Datum::Int4(value)) => put(place, Datum::Int4(value)),
+        Ok(Datum::Int8(value)) => put(place, Datum::Int8(value)),
+        Ok(Datum::Float8(value)) => put(place, Datum::Float8(value)),
+        Ok(Datum::Text(value)) => put(place, Datum::Text(value)),
         other => *place = other?,
     }
     Ok(())
+}
+
+/// `*place = value`, for a value whose kind is known where this is inlined. What was there goes first, so that the value need not
+/// wait on the stack.
+#[inline(always)]
+pub(crate) fn put(place: &mut Datum, value: Datum) {
+    if !matches!(place, Datum::Null | Datum::Int4(_) | Datum::Int8(_)) {
+        *place = Datum::Null;
+    }
+    // It owns nothing.
+    std::mem::forget(std::mem::replace(place, value));
 }
 
 /// `*place = value.clone()`, by parts as in [`store`].
 #[inline(always)]
 pub(crate) fn copy(place: &mut Datum, value: &Datum) {
     match value {
-        Datum::Int4(value) => *place = Datum::Int4(*value),
-        Datum::Int8(value) => *place = Datum::Int8(*value),
-        Datum::Float8(value) => *place = Datum::Float8(*value),
-        Datum::Oid(value) => *place = Datum::Oid(*value),
-        Datum::Bool(value) => *place = Datum::Bool(*value),
-        Datum::Text(value) => *place = Datum::Text(Arc::clone(value)),
+        Datum::Int4(value) => put(place, Datum::Int4(*value)),
+        Datum::Int8(value) => put(place, Datum::Int8(*value)),
+        Datum::Float8(value) => put(place, Datum::Float8(*value)),
+        Datum::Oid(value) => put(place, Datum::Oid(*value)),
+        Datum::Bool(value) => put(place, Datum::Bool(*value)),
+        Datum::Text(value) => put(place, Datum::Text(Arc::clone(value))),
         value => *place = value.clone(),
     }
 }

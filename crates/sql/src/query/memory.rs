@@ -136,13 +136,17 @@ impl LargeValues {
     }
 
     /// Holds so many bytes until the guard is dropped; 53200 if queries have no more.
+    #[inline]
     pub fn hold(&self, bytes: usize) -> types::Result<Option<MemoryReservation>> {
-        let Some(pool) = self.0.as_ref().filter(|_| bytes >= LEAST_COUNTED_BYTES) else {
-            return Ok(None);
-        };
+        let pool = self.0.as_ref().filter(|_| bytes >= LEAST_COUNTED_BYTES);
+        pool.map(|pool| Self::reserve(pool, bytes)).transpose()
+    }
+
+    #[cold]
+    fn reserve(pool: &Arc<dyn MemoryPool>, bytes: usize) -> types::Result<MemoryReservation> {
         let memory = MemoryConsumer::new("large values").register(pool);
         memory.try_grow(bytes).map_err(from_datafusion)?;
-        Ok(Some(memory))
+        Ok(memory)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::{Consumer, Execution, Flow, State};
 use crate::direct::cursor::{Target, rest_of};
+use crate::direct::store;
 use crate::monitor::Use;
 use crate::rows::cost;
 use crate::rows::plan::{Node, Scan};
@@ -130,15 +131,16 @@ impl<'e> Execution<'e> {
         let codec = &scan.path.codec;
         let (view, width) = (codec.view(value)?, codec.table().columns.len());
         for slot in &node.slots {
-            self.slots[*slot] = match slot - scan.first {
-                position if position < width => codec.column(&view, position)?,
-                position if position == width => Datum::Bytea(key.to_vec().into()),
+            let place = &mut self.slots[*slot];
+            match slot - scan.first {
+                position if position < width => store(place, codec.column(&view, position))?,
+                position if position == width => *place = Datum::Bytea(key.to_vec().into()),
                 _ => {
                     let partitions = scan.path.partitions.as_ref();
                     let leaf = partitions.and_then(|it| it.pruning.family.holder(key));
-                    Datum::Oid(leaf.unwrap_or(codec.table().oid))
+                    *place = Datum::Oid(leaf.unwrap_or(codec.table().oid));
                 }
-            };
+            }
         }
         Ok(())
     }

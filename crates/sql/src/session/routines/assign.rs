@@ -5,7 +5,7 @@ use super::frame::{Compiled, Frame};
 use super::machine::{Machine, Operand};
 use super::statements::Planned;
 use crate::context::StatementContext;
-use crate::direct::Scalar;
+use crate::direct::{Scalar, copy};
 use crate::functions::ArgType;
 use crate::functions::forms::assign_member;
 use crate::query::casts::{cast_datum, format_context, format_with_names};
@@ -15,6 +15,18 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 use syntax::procedural::{Access, Target, VariableId};
 use types::{Array, CompositeType, Datum, Error, Result, Row, SqlState, SqlType};
+
+impl Compiled {
+    /// Whether a value of this type may simply take the place of the target's. Not so in arrays, which may grow in place.
+    #[inline]
+    pub(super) fn takes_as_it_is(&self, target: &Target, from: &SqlType) -> bool {
+        target.path.is_empty()
+            && self.domains.is_empty()
+            && !self.program.variables[target.variable].not_null
+            && !matches!(from, SqlType::Array(_))
+            && *from == self.types[target.variable]
+    }
+}
 
 impl Machine<'_> {
     /// By an assignment cast, or else through text. Records are converted field by field, as far as both have fields.
@@ -79,25 +91,16 @@ impl Machine<'_> {
         Ok(())
     }
 
-    /// Whether a value of this type may simply take the place of the target's. Not so in arrays, which may grow in place.
-    #[inline]
-    pub fn takes_as_it_is(&self, target: &Target, from: &SqlType) -> bool {
-        target.path.is_empty()
-            && self.code.domains.is_empty()
-            && !self.code.program.variables[target.variable].not_null
-            && !matches!(from, SqlType::Array(_))
-            && *from == self.code.types[target.variable]
-    }
-
     /// `array[i] := value`, or `array := array || value` without a copy of the array. `false`: the assignment is another one, and
     /// nothing is done.
     pub fn set_element(&mut self, target: &Target, value: &Planned) -> Result<bool> {
         let Some((at, element)) = self.element_and_place(target, value) else {
             return Ok(false);
         };
-        let element = element.eval(&[], &self.values, &self.ctx)?;
+        let mut item = Datum::Null;
+        element.eval_into(&mut item, &[], &self.values, &self.ctx)?;
         if let Datum::Array(array) = &mut self.values[target.variable] {
-            put_element(array, &[at], element, &self.ctx)?;
+            put_element(array, &[at], &item, &self.ctx)?;
         }
         Ok(true)
     }
@@ -252,7 +255,7 @@ impl Machine<'_> {
                     value,
                     from,
                 )?;
-                put_element(array, &own, item, &self.ctx)?;
+                put_element(array, &own, &item, &self.ctx)?;
             }
         }
         Ok(())
@@ -349,7 +352,7 @@ fn padded(row: Row, row_type: &CompositeType) -> impl Iterator<Item = (Datum, &S
 fn put_element(
     array: &mut Arc<Array>,
     subscripts: &[i32],
-    item: Datum,
+    item: &Datum,
     ctx: &StatementContext,
 ) -> Result<()> {
     let offset = match (subscripts, &array.dims[..]) {
@@ -361,19 +364,20 @@ fn put_element(
         ctx.large_values.hold(elements * size_of::<Datum>())
     };
     match offset.and_then(|it| usize::try_from(it).ok()) {
-        Some(at) if at < array.elements.len() => Arc::make_mut(array).elements[at] = item,
+        Some(at) if at < array.elements.len() => copy(&mut Arc::make_mut(array).elements[at], item),
         Some(at) if at == array.elements.len() => {
             let array = Arc::make_mut(array);
             let _held = match at == array.elements.capacity() {
                 true => hold()?,
                 false => None,
             };
-            array.elements.push(item);
+            array.elements.push(Datum::Null);
+            copy(&mut array.elements[at], item);
             array.dims[0].len += 1;
         }
         _ => {
             let _held = hold()?;
-            *array = Arc::new(array.assign(subscripts, item)?);
+            *array = Arc::new(array.assign(subscripts, item.clone())?);
         }
     }
     Ok(())

@@ -4,7 +4,9 @@ use super::assign::{have_subscripts, record_to_fill};
 use super::frame::Frame;
 use super::machine::{Machine, Operand};
 use super::statements::{Outcome, count_in, row_type};
+use crate::direct::copy;
 use crate::response::Response;
+use std::ops::Range;
 use std::sync::Arc;
 use syntax::procedural::{FragmentId, Open, Sql, Target, VariableId};
 use syntax::{FetchCount, FetchStatement, Statement};
@@ -26,7 +28,20 @@ enum Progress {
     },
     Rows(Box<Outcome>),
     Cursor(String),
-    Elements(SqlType, std::vec::IntoIter<Datum>),
+    Elements(Elements),
+}
+
+/// What is left of the array of a FOREACH. Its body may change the variable, which then gets a copy.
+struct Elements {
+    of: SqlType,
+    array: Arc<Array>,
+    left: Range<usize>,
+}
+
+impl Elements {
+    fn next(&mut self) -> Option<&Datum> {
+        Some(&self.array.elements[self.left.next()?])
+    }
 }
 
 impl Loop<'_> {
@@ -92,11 +107,12 @@ impl<'c> Machine<'c> {
         array: Datum,
         of: &SqlType,
     ) -> Result<()> {
-        let (of, elements) = match (array, of.element_type()) {
-            (Datum::Array(array), Some(element)) if slice == 0 => {
-                (element, Arc::unwrap_or_clone(array).elements)
+        let (of, array) = match (array, of.element_type()) {
+            (Datum::Array(array), Some(element)) if slice == 0 => (element, array),
+            (Datum::Array(array), _) => {
+                let parts = Array::from_elements(of.clone(), slices(&array, slice)?);
+                (of.clone(), Arc::new(parts))
             }
-            (Datum::Array(array), _) => (of.clone(), slices(&array, slice)?),
             (Datum::Null, _) => {
                 return Err(Error::new(
                     SqlState::NULL_VALUE_NOT_ALLOWED,
@@ -111,7 +127,8 @@ impl<'c> Machine<'c> {
                 ));
             }
         };
-        self.begin_loop(targets, Progress::Elements(of, elements.into_iter()));
+        let left = 0..array.elements.len();
+        self.begin_loop(targets, Progress::Elements(Elements { of, array, left }));
         Ok(())
     }
 
@@ -165,11 +182,18 @@ impl<'c> Machine<'c> {
                 let row_type = row_type.clone();
                 self.set_row(targets, row, &row_type)?;
             }
-            Progress::Elements(of, elements) => {
-                let (of, Some(element)) = (of.clone(), elements.next()) else {
+            Progress::Elements(elements) => {
+                let is_plain =
+                    matches!(targets, [only] if self.code.takes_as_it_is(only, &elements.of));
+                let Some(element) = elements.next() else {
                     return Ok(Some(false));
                 };
                 own.has_run = true;
+                if is_plain {
+                    copy(&mut self.values[targets[0].variable], element);
+                    return Ok(Some(true));
+                }
+                let (element, of) = (element.clone(), elements.of.clone());
                 match element {
                     Datum::Record(it) if targets.len() > 1 => {
                         self.set_row(targets, it.values.clone(), &it.row_type)?
@@ -230,15 +254,15 @@ impl<'s> Frame<'s> {
             Progress::Cursor(name) => {
                 Box::pin(self.fetch(name.clone(), FetchCount::Rows(1), targets)).await? > 0
             }
-            Progress::Elements(of, elements) => {
-                let has_element = elements.len() > 0;
-                match elements.next() {
+            Progress::Elements(elements) => {
+                let has_element = !elements.left.is_empty();
+                match elements.next().cloned() {
                     None => {}
                     Some(Datum::Record(it)) if targets.len() > 1 => {
                         self.assign_row(targets, Some(it.values.clone()), &it.row_type)
                             .await?
                     }
-                    Some(element) => self.assign(&targets[0], element, of).await?,
+                    Some(element) => self.assign(&targets[0], element, &elements.of).await?,
                 }
                 has_element
             }

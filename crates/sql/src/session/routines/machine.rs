@@ -107,6 +107,15 @@ impl<'c> Machine<'c> {
             self.place = instruction.place;
             self.fuel -= INSTRUCTION_FUEL;
             self.ctx.cancel.check()?;
+            // Not by way of `apply`, whose answer is as large as a datum.
+            if let Op::Turn(end) = instruction.op {
+                self.next = match self.turn()? {
+                    Some(true) => self.next + 1,
+                    Some(false) => end,
+                    None => return Ok(Stop::Waits),
+                };
+                continue;
+            }
             if let Some(planned) = planned.filter(|it| it.is_repeatable && !it.may_take_long)
                 && let Some(scalar) = &planned.scalar
             {
@@ -180,7 +189,7 @@ impl<'c> Machine<'c> {
                     next = *to;
                 }
             }
-            Op::Assign(target) if self.takes_as_it_is(target, of) => {
+            Op::Assign(target) if self.code.takes_as_it_is(target, of) => {
                 scalar.assign(&mut self.values, target.variable, &self.ctx)?
             }
             Op::Assign(target) if self.set_element(target, planned)? => {}
@@ -307,11 +316,6 @@ impl<'c> Machine<'c> {
             (Op::BeginElements { targets, slice }, [(array, of)]) => {
                 self.begin_elements(targets, *slice, take(array), of)?
             }
-            (Op::Turn(end), _) => match self.turn()? {
-                Some(true) => {}
-                Some(false) => next = *end,
-                None => return Ok(Some(Stop::Waits)),
-            },
             (Op::End, _) if self.loops.last().and_then(Loop::cursor).is_none() => self.end_loop(),
             (Op::Return, []) => return Ok(Some(Stop::Return(None))),
             (Op::Return, [(value, from)]) => {
