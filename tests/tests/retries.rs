@@ -258,6 +258,7 @@ async fn a_conflict_names_its_row_and_the_other_transaction() {
             .with_names(error)
             .fields
             .detail
+            .clone()
             .expect("a detail");
         let end = format!(" ms after this one's snapshot has written {named} of table \"t\".");
         assert!(detail.ends_with(&end), "{detail}");

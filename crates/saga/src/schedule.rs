@@ -194,6 +194,7 @@ mod tests {
             Schedule::new(cron, zone, Missed::Once, 0)
                 .unwrap_err()
                 .message
+                .clone()
         };
         assert_eq!(
             error("0 25 * * *", "UTC"),

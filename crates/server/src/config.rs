@@ -173,7 +173,7 @@ fn setting(given: &str) -> Result<(String, String), ConfigError> {
     let (name, value) = parts.ok_or_else(|| wrong("it is not NAME=VALUE".into()))?;
     let (name, value) = (name.trim(), value.trim());
     let checked = sql::session::settings::Settings::default().assign(name, value, false);
-    checked.map_err(|error| wrong(error.message))?;
+    checked.map_err(|error| wrong(error.message.clone()))?;
     Ok((name.to_owned(), value.to_owned()))
 }
 

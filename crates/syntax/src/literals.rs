@@ -277,7 +277,7 @@ mod tests {
         let token = tokenize(text).unwrap()[0];
         match text_of(token, text) {
             Ok(value) => value.unwrap().into_owned(),
-            Err(error) => error.message,
+            Err(error) => error.message.clone(),
         }
     }
 

@@ -73,7 +73,7 @@ fn copy_options_old_and_new() {
 fn refusal(sql: &str) -> (Option<u32>, String) {
     let error = Statement::parse(sql).unwrap_err();
     assert_eq!(error.state, SqlState::SYNTAX_ERROR, "{sql}");
-    (error.fields.position, error.message)
+    (error.fields.position, error.message.clone())
 }
 
 #[test]

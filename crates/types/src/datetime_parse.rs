@@ -283,7 +283,7 @@ mod tests {
 
     #[test]
     fn refused_dates() {
-        let state = |text: &str| date(text).map_err(|e| (e.state, e.message));
+        let state = |text: &str| date(text).map_err(|e| (e.state, e.message.clone()));
         assert_eq!(
             state("2023-02-29"),
             Err((

@@ -404,7 +404,9 @@ mod tests {
         let state = |result: Result<EnumType>| result.map(drop).map_err(|error| error.state);
         let mood = mood();
         assert_eq!(
-            mood.value("x").map(drop).map_err(|error| error.message),
+            mood.value("x")
+                .map(drop)
+                .map_err(|error| error.message.clone()),
             Err("invalid input value for enum mood: \"x\"".to_string())
         );
         let last = LabelPlace::Last;

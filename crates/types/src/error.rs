@@ -179,20 +179,46 @@ pub struct ErrorFields {
 }
 
 /// An error for a client: SQLSTATE, message, and the fields PostgreSQL would fill.
+///
+/// It is one pointer, so that a `Result` is hardly larger than its value: nearly every function returns one.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Error {
+pub struct Error(Box<ErrorParts>);
+
+/// What an [`Error`] points to.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ErrorParts {
     pub state: SqlState,
     pub message: String,
-    pub fields: Box<ErrorFields>,
+    pub fields: ErrorFields,
+}
+
+impl std::ops::Deref for Error {
+    type Target = ErrorParts;
+
+    fn deref(&self) -> &ErrorParts {
+        &self.0
+    }
+}
+
+impl std::ops::DerefMut for Error {
+    fn deref_mut(&mut self) -> &mut ErrorParts {
+        &mut self.0
+    }
 }
 
 impl Error {
+    #[cold]
     pub fn new(state: SqlState, message: impl Into<String>) -> Self {
-        Error {
+        Error::with_fields(state, message.into(), ErrorFields::default())
+    }
+
+    #[inline(never)]
+    pub fn with_fields(state: SqlState, message: String, fields: ErrorFields) -> Self {
+        Error(Box::new(ErrorParts {
             state,
-            message: message.into(),
-            fields: Box::default(),
-        }
+            message,
+            fields,
+        }))
     }
 
     /// Something PostgreSQL has and this does not: names the feature.

@@ -439,7 +439,7 @@ mod tests {
             Ok(Some(Numeric::INFINITY))
         );
         assert_eq!(
-            extract_date("hour", 0).map_err(|e| (e.state, e.message)),
+            extract_date("hour", 0).map_err(|e| (e.state, e.message.clone())),
             Err((
                 SqlState::FEATURE_NOT_SUPPORTED,
                 "unit \"hour\" not supported for type date".into()

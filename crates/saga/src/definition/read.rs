@@ -261,9 +261,9 @@ impl<'a> Place<'a> {
 
     fn name(&self, what: &str) -> Result<String> {
         let name = self.text()?;
-        check_name(what, name).map_err(|error| Error {
-            message: self.wrong(&error.message).message,
-            ..error
+        check_name(what, name).map_err(|mut error| {
+            error.message = self.wrong(&error.message).message.clone();
+            error
         })?;
         Ok(name.into())
     }

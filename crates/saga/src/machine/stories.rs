@@ -34,7 +34,7 @@ fn check(steps: &str, story: &str) {
         let told = match saga.apply(&definition, event, now) {
             Ok(true) => saga.story(&definition),
             Ok(false) => "nothing".into(),
-            Err(error) => error.message,
+            Err(error) => error.message.clone(),
         };
         assert_eq!(told, expected, "after {command}");
     }

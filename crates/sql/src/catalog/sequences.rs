@@ -405,7 +405,7 @@ mod tests {
                     at = next;
                     out.push(Ok(next.last));
                 }
-                Err(error) => out.push(Err(error.message)),
+                Err(error) => out.push(Err(error.message.clone())),
             }
         }
         out

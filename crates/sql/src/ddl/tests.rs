@@ -562,7 +562,7 @@ async fn sequences_count_and_restart() {
         after_crash
             .nextval(&s, 1, || false)
             .await
-            .map_err(|error| error.message),
+            .map_err(|error| error.message.clone()),
         Err("nextval: reached maximum value of sequence \"s\" (8)".into())
     );
 }

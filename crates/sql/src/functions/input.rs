@@ -31,9 +31,9 @@ pub(super) fn register(registry: &mut Registry) {
         )*};
     }
     error_columns! {
-        "message" |error| Some(error.message);
-        "detail" |error| error.fields.detail;
-        "hint" |error| error.fields.hint;
+        "message" |error| Some(error.message.clone());
+        "detail" |error| error.fields.detail.clone();
+        "hint" |error| error.fields.hint.clone();
         "sql_error_code" |error| Some(error.state.as_str().to_string());
     }
     text_forms(&mut d.with(Volatility::Immutable));

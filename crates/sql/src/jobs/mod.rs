@@ -109,18 +109,15 @@ impl From<&Error> for Failure {
 
 impl From<&Failure> for Error {
     fn from(failure: &Failure) -> Self {
-        Error {
-            state: SqlState(failure.state),
-            message: failure.message.clone(),
-            fields: Box::new(ErrorFields {
-                detail: failure.detail.clone(),
-                hint: failure.hint.clone(),
-                table: failure.table.clone(),
-                column: failure.column.clone(),
-                constraint: failure.constraint.clone(),
-                ..ErrorFields::default()
-            }),
-        }
+        let fields = ErrorFields {
+            detail: failure.detail.clone(),
+            hint: failure.hint.clone(),
+            table: failure.table.clone(),
+            column: failure.column.clone(),
+            constraint: failure.constraint.clone(),
+            ..ErrorFields::default()
+        };
+        Error::with_fields(SqlState(failure.state), failure.message.clone(), fields)
     }
 }
 

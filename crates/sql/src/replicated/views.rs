@@ -254,7 +254,8 @@ fn document(states: &States, columns: &[(ColumnId, usize)], cells: &[Cell]) -> J
 
 /// One for each replicated table, and for each of its columns that has a rule or was renamed.
 fn rule_rows(ctx: &StatementContext) -> Vec<Row> {
-    let words = |rule| text(&functions::words(&ctx.catalog, rule).unwrap_or_else(|it| it.message));
+    let words =
+        |rule| text(&functions::words(&ctx.catalog, rule).unwrap_or_else(|it| it.message.clone()));
     let mut rows = Vec::new();
     for (table, replicated) in ctx
         .catalog

@@ -304,7 +304,7 @@ impl RowPlans {
                     }
                     return Ok(Verdict::Ran(kept, answer));
                 }
-                Err(Stop::Failed(error)) => return Err(*error),
+                Err(Stop::Failed(error)) => return Err(error),
                 Err(Stop::TooMuchWork) => {}
                 Err(_) => break,
             }

@@ -94,7 +94,7 @@ impl Open {
             Ok(Ok(is_taken)) => return Ok(is_taken),
             Ok(Err(error)) => Failure {
                 may_retry: false,
-                ..Failure::in_doubt(error.message)
+                ..Failure::in_doubt(error.message.clone())
             },
             Err(failure) => failure,
         };

@@ -108,7 +108,7 @@ impl Ledger<'_> {
                     }
                 }
                 Err(error) if passes(&error) => return Err(error),
-                Err(error) => it.history.error = Some(error.message),
+                Err(error) => it.history.error = Some(error.message.clone()),
             }
         }
         self.save_schedule(&it, was_due)?;

@@ -117,8 +117,10 @@ impl Tasks<'_> {
             match passes(&error) {
                 _ if stop.is_canceled() => return Ok(Some(saga.clone())),
                 true if tries < MAX_TRIES => self.pause(tries - 1).await,
-                true => break Event::Postponed(attempt, error.message),
-                false => break Event::Failed(attempt, Failure::without_effect(error.message)),
+                true => break Event::Postponed(attempt, error.message.clone()),
+                false => {
+                    break Event::Failed(attempt, Failure::without_effect(error.message.clone()));
+                }
             }
         };
         self.record_event(event).await
@@ -194,7 +196,7 @@ impl Tasks<'_> {
         let owner = self.owner(saga).await?;
         instance.see_definitions().await?;
         if let Err(error) = require_http(&owner.rights(&instance.catalog.current())) {
-            let failure = Failure::without_effect(error.message);
+            let failure = Failure::without_effect(error.message.clone());
             return self.record_event(Event::Failed(attempt, failure)).await;
         }
         let saga = match self
@@ -297,7 +299,7 @@ impl Tasks<'_> {
             Err(error) if passes(&error) => Err(error),
             Err(error) => Ok(Event::Failed(
                 attempt,
-                Failure::without_effect(error.message),
+                Failure::without_effect(error.message.clone()),
             )),
         }
     }

@@ -169,7 +169,7 @@ impl Shared {
         let told = behind.map(|(span, _)| self.advance(txn, span, committed.at));
         for told in join_all(told).await {
             // It is committed, but may not be visible to everybody yet.
-            told.map_err(|error| unknown_outcome(error.message))?;
+            told.map_err(|error| unknown_outcome(error.message.clone()))?;
         }
         if let Some(one) = catalog {
             committed.catalog_before = match one.at == committed.at {

@@ -24,7 +24,7 @@ fn found_by(pattern: &Pattern, text: &str) -> Vec<String> {
 
 fn refused(pattern: &str) -> String {
     let error = Pattern::compile(pattern, Options::default());
-    error.err().expect("an error").message
+    error.err().expect("an error").message.clone()
 }
 
 /// All answers are PostgreSQL's.

@@ -221,7 +221,7 @@ impl<'a> Run<'a> {
             };
             let message =
                 format!("could not coerce ON {clause} expression ({words}) to the RETURNING type");
-            Error::new(SqlState::DATATYPE_MISMATCH, message).detail(error.message)
+            Error::new(SqlState::DATATYPE_MISMATCH, message).detail(error.message.clone())
         })
     }
 

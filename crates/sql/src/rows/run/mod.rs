@@ -48,13 +48,13 @@ pub enum Stop {
     Waiting,
     TooMuchWork,
     TooMuchMemory,
-    Failed(Box<Error>),
+    Failed(Error),
 }
 
 impl From<Error> for Stop {
     #[cold]
     fn from(error: Error) -> Stop {
-        Stop::Failed(Box::new(error))
+        Stop::Failed(error)
     }
 }
 

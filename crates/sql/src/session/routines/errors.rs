@@ -79,7 +79,9 @@ impl Frame<'_> {
                 return Err(Error::syntax("RAISE option already specified"));
             }
         }
-        body.message = message.unwrap_or(body.message);
+        if let Some(message) = message {
+            body.message = message;
+        }
         match raise.severity {
             "ERROR" => return Err(body),
             "LOG" => tracing::info!("{}", body.message),
@@ -165,7 +167,7 @@ impl Frame<'_> {
             (Item::CallStack, _) => stack_from(self.place),
             (_, None) => return Err(outside_handler("GET STACKED DIAGNOSTICS")),
             (Item::Code, Some((error, _))) => error.state.as_str().into(),
-            (Item::Message, Some((error, _))) => error.message,
+            (Item::Message, Some((error, _))) => error.message.clone(),
             (_, Some((error, place))) => field(&mut error.context(stack_from(place)), item)
                 .and_then(Option::take)
                 .unwrap_or_default(),
@@ -184,7 +186,7 @@ fn catches(condition: Option<SqlState>, state: SqlState) -> bool {
 }
 
 fn field(error: &mut Error, item: Item) -> Option<&mut Option<String>> {
-    let fields = &mut *error.fields;
+    let fields = &mut error.fields;
     Some(match item {
         Item::Detail => &mut fields.detail,
         Item::Hint => &mut fields.hint,

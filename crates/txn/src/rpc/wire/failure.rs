@@ -72,7 +72,7 @@ fn put_error(out: &mut Vec<u8>, error: &Error) {
         // Of errors that gateways find themselves.
         routine: _,
         context: _,
-    } = &*error.fields;
+    } = &error.fields;
     for text in [detail, hint, schema, table, column, data_type, constraint] {
         put_option(out, text.as_deref(), put_text);
     }
@@ -88,23 +88,21 @@ fn error(reader: &mut Reader) -> Option<Error> {
     if !state.iter().all(u8::is_ascii_alphanumeric) {
         return None;
     }
-    Some(Error {
-        state: SqlState(state),
-        message: text(reader)?,
-        fields: Box::new(ErrorFields {
-            detail: option(reader, text)?,
-            hint: option(reader, text)?,
-            schema: option(reader, text)?,
-            table: option(reader, text)?,
-            column: option(reader, text)?,
-            data_type: option(reader, text)?,
-            constraint: option(reader, text)?,
-            position: match option(reader, Reader::varint)? {
-                Some(position) => Some(u32::try_from(position).ok()?),
-                None => None,
-            },
-            routine: None,
-            context: None,
-        }),
-    })
+    let message = text(reader)?;
+    let fields = ErrorFields {
+        detail: option(reader, text)?,
+        hint: option(reader, text)?,
+        schema: option(reader, text)?,
+        table: option(reader, text)?,
+        column: option(reader, text)?,
+        data_type: option(reader, text)?,
+        constraint: option(reader, text)?,
+        position: match option(reader, Reader::varint)? {
+            Some(position) => Some(u32::try_from(position).ok()?),
+            None => None,
+        },
+        routine: None,
+        context: None,
+    };
+    Some(Error::with_fields(SqlState(state), message, fields))
 }

@@ -312,13 +312,10 @@ prop_compose! {
         position in option::of(any::<u32>()),
     ) -> Error {
         let [detail, hint, schema, table, column, data_type, constraint] = texts;
-        Error {
-            state: SqlState(state.map(|digit| digit as u8)),
-            message,
-            fields: Box::new(ErrorFields {
-                detail, hint, position, schema, table, column, data_type, constraint, routine: None, context: None,
-            }),
-        }
+        let fields = ErrorFields {
+            detail, hint, position, schema, table, column, data_type, constraint, routine: None, context: None,
+        };
+        Error::with_fields(SqlState(state.map(|digit| digit as u8)), message, fields)
     }
 }
 
