@@ -58,13 +58,14 @@ pub use definition::routine::{
 };
 pub use definition::rule;
 pub use definition::trigger::{CreateTrigger, TriggerChange, TriggerStatement};
+pub use definition::unkept::unkept_clauses;
 pub use definition::{AlterSequence, ExtraStatement, LikeClause, RoleChange, TypeChange};
 pub use definition::{AttributeChange, ColumnChange, DomainChange, TableChange};
 pub use definition::{CheckClause, ExclusionClause, two_lists};
 pub use definition::{PartitionBound, PartitionBy};
-pub use expression::is_variadic;
 pub use expression::{FrameExclusion, SYMMETRIC, prefixed, readable, words, words_of};
-pub use names::folded;
+pub use expression::{function_of, is_variadic};
+pub use names::{folded, place_of};
 pub use parser::MAX_DEPTH;
 pub use query::{Cycle, Search, Traversal};
 pub use query::{KEY_SHARE, NO_KEY_UPDATE, ROWS_FROM, SHARE, UPDATE, is_only, marked_lock};
@@ -85,6 +86,20 @@ pub fn string_constant(text: String) -> sqlparser::ast::Value {
     match text.contains("''") || text.contains("\\'") {
         true => Value::EscapedStringLiteral(text),
         false => Value::SingleQuotedString(text),
+    }
+}
+
+/// An expression as it can stand beside any operator: in parentheses, unless it holds together without.
+pub fn operand(expr: &Expr) -> Expr {
+    match expr {
+        Expr::Identifier(_)
+        | Expr::CompoundIdentifier(_)
+        | Expr::Value(_)
+        | Expr::Function(_)
+        | Expr::Cast { .. }
+        | Expr::Subquery(_)
+        | Expr::Nested(_) => expr.clone(),
+        _ => Expr::Nested(Box::new(expr.clone())),
     }
 }
 

@@ -4,7 +4,9 @@ use crate::keywords::{Class, Keyword as K};
 use crate::lexer::{Symbol, Token, TokenKind};
 use crate::literals;
 use crate::parser::Parser;
+use sqlparser::ast::Expr;
 use sqlparser::ast::{Ident, ObjectName, ObjectNamePart};
+use std::ops::ControlFlow;
 use types::Result;
 
 /// Keywords that may name columns, tables and their like.
@@ -29,6 +31,18 @@ pub fn folded(name: &Ident) -> String {
     }
 }
 
+/// Where the first name of an expression stood in its text, in bytes. It tells equal expressions of one statement apart.
+pub fn place_of(expr: &Expr) -> Option<u64> {
+    let first = crate::walk::expressions(expr, |part| match part {
+        Expr::Identifier(name) => ControlFlow::Break(Some(name.span.start.column)),
+        Expr::CompoundIdentifier(names) => {
+            ControlFlow::Break(names.first().map(|it| it.span.start.column))
+        }
+        _ => ControlFlow::Continue(()),
+    });
+    first.break_value().flatten()
+}
+
 /// What a token says as a name; `None` if it is none.
 pub(crate) fn folded_token(token: Token, text: &str) -> Option<String> {
     match token.kind {
@@ -40,12 +54,14 @@ pub(crate) fn folded_token(token: Token, text: &str) -> Option<String> {
 
 impl Parser<'_> {
     pub fn ident_of(&self, token: Token) -> Result<Ident> {
-        Ok(match token.kind {
+        let mut name = match token.kind {
             TokenKind::QuotedName => {
                 Ident::with_quote('"', literals::quoted_name(token, self.text)?)
             }
             _ => Ident::new(self.token_text(token)),
-        })
+        };
+        name.span.start.column = token.start() as u64;
+        Ok(name)
     }
 
     fn name_of(&mut self, classes: &[Class]) -> Result<Ident> {

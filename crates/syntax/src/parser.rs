@@ -4,6 +4,7 @@
 //! read twice, so a text takes time in proportion to its length, and the first token that does not fit is the one that
 //! PostgreSQL names.
 
+use crate::definition::unkept::Unkept;
 use crate::keywords::{Class, Keyword};
 use crate::lexer::{self, Symbol, Token, TokenKind, error_near};
 use crate::literals;
@@ -24,6 +25,8 @@ pub(crate) struct Parser<'t> {
     operands: usize,
     /// The furthest token that words were compared with after others had fitted: `GROUP` alone fails at what follows it.
     furthest: Cell<usize>,
+    /// Clauses that were read and left out.
+    pub unkept: Vec<(String, Unkept)>,
 }
 
 /// What the grammar tests the next token with.
@@ -60,6 +63,7 @@ impl<'t> Parser<'t> {
             depth: 0,
             operands: 0,
             furthest: Cell::new(0),
+            unkept: Vec::new(),
         })
     }
 

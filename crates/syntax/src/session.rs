@@ -1,6 +1,7 @@
 //! Statements that steer the session.
 
 use crate::ChannelStatement;
+use crate::definition::unkept::Unkept;
 use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, TokenKind};
 use crate::names::{COLUMNS, FREE, folded};
@@ -238,17 +239,11 @@ impl Parser<'_> {
         if self.at(K::Catalog) && !self.is(1, K::To) && !self.is(1, Symbol::Equal) {
             return Err(Error::unsupported("SET CATALOG").hint("Connect to the other database."));
         }
-        // Some settings have words of their own, without TO.
-        let assigned = self.is(1, K::To) || self.is(1, Symbol::Equal) || self.is(1, Symbol::Dot);
-        let name = if !assigned && self.eat(K::Names) {
-            if self.at_end() {
-                return Ok(Statement::Reset("client_encoding".to_string()));
+        let name = if let Some(name) = self.setting_of_own_words() {
+            if name == "client_encoding" && self.at_end() {
+                return Ok(Statement::Reset(name.to_string()));
             }
-            "client_encoding".to_string()
-        } else if self.eat_all(&[K::Xml, K::Option]) {
-            "xmloption".to_string()
-        } else if !assigned && self.eat(K::Schema) {
-            "search_path".to_string()
+            name.to_string()
         } else {
             let time_zone = self.at_all(&[K::Time, K::Zone]);
             let name = self.setting_name()?;
@@ -263,6 +258,20 @@ impl Parser<'_> {
         };
         let value = self.set_value(&name)?;
         Ok(Statement::Set { name, value, local })
+    }
+
+    /// Some settings have words of their own, without TO.
+    pub fn setting_of_own_words(&mut self) -> Option<&'static str> {
+        if self.is(1, K::To) || self.is(1, Symbol::Equal) || self.is(1, Symbol::Dot) {
+            return None;
+        }
+        if self.eat_all(&[K::Xml, K::Option]) {
+            return Some("xmloption");
+        }
+        self.eat_any(&[K::Names, K::Schema]).map(|word| match word {
+            K::Names => "client_encoding",
+            _ => "search_path",
+        })
     }
 
     pub fn set_value(&mut self, name: &str) -> Result<SetValue> {
@@ -325,7 +334,10 @@ impl Parser<'_> {
         }
         let token = self.next();
         let sign = if negative { "-" } else { "" };
-        Ok(format!("{sign}{}", self.token_text(token)))
+        Ok(format!(
+            "{sign}{}",
+            crate::expression::number(self.token_text(token))
+        ))
     }
 
     fn prepare(&mut self) -> Result<Statement> {
@@ -539,8 +551,10 @@ impl Parser<'_> {
             // The old form names the index first.
             if self.eat(K::On) {
                 table = self.qualified_name()?;
+                self.leave_out("the index of CLUSTER", Unkept::ClusterIndex);
             } else if self.eat(K::Using) {
                 self.qualified_name()?;
+                self.leave_out("the index of CLUSTER", Unkept::ClusterIndex);
             }
             relations.push(split(&table).ok_or_else(|| self.error_at(first, "syntax error"))?);
         }

@@ -277,6 +277,18 @@ impl Statement {
         (bare == *query).then_some(expr)
     }
 
+    /// Whether its text may have [`crate::unkept_clauses`].
+    pub fn may_leave_clauses_out(&self) -> bool {
+        matches!(
+            self,
+            Statement::Define(_)
+                | Statement::DefineExtra(_)
+                | Statement::CreateTableAs { .. }
+                | Statement::CreateMaterializedView { .. }
+                | Statement::Maintenance { .. }
+        )
+    }
+
     /// May run in a failed transaction block.
     pub fn ends_transaction(&self) -> bool {
         matches!(

@@ -183,3 +183,67 @@ fn depth_is_bounded_and_length_is_not() {
     let unions = " UNION SELECT 1".repeat(500);
     assert!(Statement::parse(&format!("SELECT 1{unions}")).is_ok());
 }
+
+#[test]
+fn clauses_that_the_tree_lacks_are_told_once() {
+    let told = |sql| {
+        Vec::from_iter(
+            crate::unkept_clauses(sql)
+                .iter()
+                .map(|it| it.message.clone()),
+        )
+    };
+    for (sql, clause) in [
+        (
+            "CREATE TABLE t (a int CONSTRAINT x NOT NULL, b int CONSTRAINT y NOT NULL)",
+            "the name of a NOT NULL constraint",
+        ),
+        (
+            "ALTER DOMAIN d ADD CONSTRAINT x NOT NULL",
+            "the name of a NOT NULL constraint",
+        ),
+        (
+            "CREATE TABLE t (a text STORAGE DEFAULT COMPRESSION lz4)",
+            "COMPRESSION of a column",
+        ),
+        (
+            "CREATE TABLE t (a text COLLATE pg_catalog.\"C\")",
+            "COLLATE \"C\"",
+        ),
+        (
+            "CREATE TABLE t (a int PRIMARY KEY WITH (fillfactor = 70))",
+            "WITH (…) of a key",
+        ),
+        (
+            "ALTER TABLE t SET (toast.autovacuum_enabled = off)",
+            "option \"toast.autovacuum_enabled\"",
+        ),
+        (
+            "ALTER INDEX i ALTER COLUMN 1 SET STATISTICS 3000",
+            "SET STATISTICS",
+        ),
+        ("CREATE UNLOGGED SEQUENCE s", "UNLOGGED of a sequence"),
+        ("ALTER SEQUENCE s SET UNLOGGED", "UNLOGGED of a sequence"),
+        (
+            "CREATE DATABASE d LOCALE 'de_DE.utf8' IS_TEMPLATE false",
+            "LOCALE of a database",
+        ),
+        (
+            "CREATE TYPE r AS RANGE (subtype = float8, subtype_diff = float8mi)",
+            "SUBTYPE_DIFF",
+        ),
+        ("CLUSTER t USING i", "the index of CLUSTER"),
+    ] {
+        assert_eq!(told(sql), [format!("{clause} is not kept")], "{sql}");
+    }
+    for sql in [
+        "CREATE TABLE t (a text COLLATE \"de-x-icu\" NOT NULL) WITH (oids = false)",
+        "ALTER TABLE t ALTER a SET STATISTICS -1, ALTER a RESET (n_distinct)",
+        "ALTER SEQUENCE s SET LOGGED",
+    ] {
+        assert!(
+            Statement::parse(sql).is_ok() && told(sql).is_empty(),
+            "{sql}"
+        );
+    }
+}

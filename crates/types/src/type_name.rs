@@ -75,7 +75,8 @@ impl SqlType {
             "record" => SqlType::Record,
             "bit" if modifiers.is_empty() => return BIT.declared(&[1]),
             "\"bit\"" => return BIT.declared(modifiers),
-            "xid8" | "cid" | "tid" | "event_trigger" => {
+            "xid8" | "cid" | "tid" | "event_trigger" | "aclitem" | "pg_snapshot"
+            | "txid_snapshot" | "regcollation" => {
                 return Err(Error::unsupported(format!("type {name}")));
             }
             _ => {

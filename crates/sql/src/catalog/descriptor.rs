@@ -298,6 +298,15 @@ impl Index {
         matches!(self.kind, IndexKind::Ordered | IndexKind::Covering)
     }
 
+    /// The texts of its predicate and of its keys that are no columns.
+    pub fn expressions_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        let keys = self.columns.iter_mut().filter_map(|it| match &mut it.key {
+            IndexKey::Expression(text, _) => Some(text),
+            IndexKey::Column(_) => None,
+        });
+        self.predicate.iter_mut().chain(keys)
+    }
+
     /// The positions of the columns that its entries have behind its own.
     pub fn stored_includes(&self) -> &[usize] {
         match self.kind {

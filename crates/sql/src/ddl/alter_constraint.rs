@@ -124,7 +124,7 @@ pub(super) async fn drop_constraint(
     changed.foreign_keys.retain(|key| key.name != name);
     if changed.checks.len() + changed.foreign_keys.len() == before {
         let missing = no_constraint(table, name, "relation");
-        if !if_exists {
+        if !if_exists || missing.state != SqlState::UNDEFINED_OBJECT {
             return Err(missing);
         }
         d.notice(format!("{}, skipping", missing.message));
@@ -135,6 +135,12 @@ pub(super) async fn drop_constraint(
 }
 
 fn no_constraint(table: &Table, name: &str, what: &str) -> Error {
+    let is_meant =
+        |it: &Column| it.not_null && name == format!("{}_{}_not_null", table.name, it.name);
+    if table.columns.iter().any(is_meant) {
+        return Error::unsupported("NOT NULL as a constraint with a name")
+            .hint("Use ALTER COLUMN with SET NOT NULL or DROP NOT NULL.");
+    }
     let message = match what {
         "table" => format!(
             "constraint \"{name}\" for table \"{}\" does not exist",
@@ -190,7 +196,14 @@ pub(super) async fn constraint_of_index(
     }
     // Rows move to their new keys. The index goes in the same transaction, so no job can do that.
     d.jobs = None;
-    changed.indexes.remove(at);
+    let index = changed.indexes.remove(at);
+    if !index.include.is_empty()
+        || !index.tuning.options.is_empty()
+        || index.comment.is_some()
+        || table.clustered_on == Some(index.oid)
+    {
+        d.notice(format!("INCLUDE, options, comment and CLUSTER ON of index \"{name}\" are not kept for a primary key"));
+    }
     d.free_name(NameKind::Relation, table.schema, &name).await?;
     let columns: Vec<String> = positions
         .iter()

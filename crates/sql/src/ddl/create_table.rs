@@ -73,6 +73,9 @@ pub(super) async fn create_table(
     }
     settle_generated(d, &mut table)?;
     like::set_comments(&mut table, &after);
+    if after.lacks_statistics {
+        d.notice("LIKE does not copy extended statistics");
+    }
     settle_shards(d, &mut table, parent).await?;
     d.put(Descriptor::Table(table))?;
     for parent in &parents {

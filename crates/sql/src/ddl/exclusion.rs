@@ -54,13 +54,13 @@ pub(super) async fn add(
             .column_position(&name)
             .ok_or_else(|| missing_column(&name))
     };
-    let include = create
+    let include: Vec<usize> = create
         .include
         .iter()
         .map(ident)
         .map(position)
         .collect::<Result<_>>()?;
-    let keys = key_names(table, &columns);
+    let keys = key_names(table, &columns, &include);
     let given = clause.name.as_ref();
     let (name, oid) = name_index(d, table, given, Some(&keys), "excl", pending).await?;
 

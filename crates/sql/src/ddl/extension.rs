@@ -89,7 +89,7 @@ pub(super) async fn alter(
 
 /// ALTER LANGUAGE … OWNER TO, which dumps have. It is checked and not kept: there are no privileges on languages.
 pub(super) fn alter_language(
-    d: &DdlContext<'_>,
+    d: &mut DdlContext<'_>,
     name: &Ident,
     owner: ObjectId,
 ) -> Result<&'static str> {
@@ -100,6 +100,7 @@ pub(super) fn alter_language(
     }
     if owner != store::BOOTSTRAP_ROLE_OID {
         d.must_own(store::BOOTSTRAP_ROLE_OID, "language", &name)?;
+        d.notice("the owner of a language is not kept");
     }
     Ok("ALTER LANGUAGE")
 }
@@ -112,7 +113,11 @@ pub(super) async fn comment(
     match lock(d, name).await? {
         Some(at) => change(d, |all| all.installed[at].comment = comment).await,
         // Old dumps repeat the comment that it has.
-        None => Ok(()),
+        None if comment.as_deref() == Some(Available::named(name)?.comment) => Ok(()),
+        None => {
+            d.notice(format!("a comment on extension \"{name}\" is not kept"));
+            Ok(())
+        }
     }
 }
 

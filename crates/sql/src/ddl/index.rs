@@ -71,7 +71,7 @@ pub(super) async fn create_index(
             }
             name
         }
-        None => automatic_name(d, &table, &columns),
+        None => automatic_name(d, &table, &columns, &include),
     };
     let oid = d.ids.object_id().await?;
     d.claim_name(NameKind::Relation, table.schema, &name, oid)
@@ -298,8 +298,13 @@ pub(super) fn predicate(
 }
 
 /// `table_column_…_idx`; an expression is called as a column of a query would be, or `expr`.
-pub(super) fn automatic_name(d: &DdlContext<'_>, table: &Table, columns: &[IndexColumn]) -> String {
-    let keys = key_names(table, columns);
+pub(super) fn automatic_name(
+    d: &DdlContext<'_>,
+    table: &Table,
+    columns: &[IndexColumn],
+    include: &[usize],
+) -> String {
+    let keys = key_names(table, columns, include);
     choose_relation_name(
         d,
         table.schema,
@@ -311,13 +316,13 @@ pub(super) fn automatic_name(d: &DdlContext<'_>, table: &Table, columns: &[Index
 }
 
 /// What such a name has of the columns.
-pub(super) fn key_names(table: &Table, columns: &[IndexColumn]) -> String {
+pub(super) fn key_names(table: &Table, columns: &[IndexColumn], include: &[usize]) -> String {
+    let keys = columns.iter().map(|column| match &column.key {
+        IndexKey::Column(position) => table.columns[*position].name.clone(),
+        IndexKey::Expression(text, _) => crate::query::names::key_name(text),
+    });
     let mut names: Vec<String> = Vec::new();
-    for column in columns {
-        let base = match &column.key {
-            IndexKey::Column(position) => table.columns[*position].name.clone(),
-            IndexKey::Expression(text, _) => crate::query::names::key_name(text),
-        };
+    for base in keys.chain(include.iter().map(|at| table.columns[*at].name.clone())) {
         let mut name = base.clone();
         let mut suffix = 1;
         while names.contains(&name) {

@@ -19,6 +19,7 @@ struct Including {
     generated: bool,
     identity: bool,
     indexes: bool,
+    statistics: bool,
 }
 
 /// What is left to do once the table is there.
@@ -26,6 +27,8 @@ struct Including {
 pub(super) struct Afterwards {
     /// Indexes that belong to no constraint, with their comments.
     pub indexes: Vec<(ast::CreateIndex, Option<String>)>,
+    /// Statistics objects were asked for, and are not copied.
+    pub lacks_statistics: bool,
     /// The tables whose comments are copied, and what else is.
     commented: Vec<(Arc<Table>, Including)>,
 }
@@ -53,7 +56,18 @@ pub(super) fn expand(
         let (source, including) = read(&clause)?;
         let (schema, name) = object_name(d, &source)?;
         let mut texts = Vec::new();
-        let source = d.require(schema.as_deref(), &name)?;
+        let source = d.require(schema.as_deref(), &name).map_err(|missing| {
+            let path = &d.statement.settings.search_path;
+            let is_type = d
+                .catalog
+                .resolve_type(d.database, path, schema.as_deref(), &name)
+                .is_some();
+            match is_type || matches!(schema.as_deref(), Some("pg_catalog" | "information_schema"))
+            {
+                true => Error::unsupported("LIKE of a type or of a system catalog"),
+                false => missing,
+            }
+        })?;
         d.rights()
             .require_on(source.oid(), crate::access::Privileges::SELECT)?;
         match source {
@@ -61,6 +75,13 @@ pub(super) fn expand(
                 for (_, column) in table.shown_columns() {
                     texts.push(column_text(d, column, including)?);
                 }
+                let mut statistics = d
+                    .catalog
+                    .lesser_objects(d.database)
+                    .iter()
+                    .filter_map(|it| it.statistics());
+                after.lacks_statistics |=
+                    including.statistics && statistics.any(|it| it.of_table == table.oid);
                 constraint_texts(d.catalog, &table, including, &mut texts);
                 if including.indexes {
                     indexes(d.catalog, &table, &create.name, including, &mut after)?;
@@ -108,6 +129,7 @@ fn read(clause: &str) -> Result<(ast::ObjectName, Including)> {
                     generated: with,
                     identity: with,
                     indexes: with,
+                    statistics: with,
                 }
             }
             "comments" => including.comments = with,
@@ -116,7 +138,8 @@ fn read(clause: &str) -> Result<(ast::ObjectName, Including)> {
             "generated" => including.generated = with,
             "identity" => including.identity = with,
             "indexes" => including.indexes = with,
-            // Compression, statistics and storage change nothing here.
+            "statistics" => including.statistics = with,
+            // Compression and storage change nothing here.
             _ => {}
         }
     }
@@ -253,15 +276,7 @@ fn indexes(
             "CREATE {unique}INDEX ON {target} USING {} ({keys})",
             index.method
         );
-        if !index.include.is_empty() {
-            text.push_str(&format!(
-                " INCLUDE ({})",
-                column_list(table, &index.include)
-            ));
-        }
-        if index.nulls_not_distinct {
-            text.push_str(" NULLS NOT DISTINCT");
-        }
+        text.push_str(&crate::pg_catalog::deparse::after_keys(table, index));
         if let Some(predicate) = &index.predicate {
             text.push_str(&format!(" WHERE {predicate}"));
         }

@@ -309,6 +309,8 @@ fn set_options(publication: &mut Publication, options: &[SqlOption]) -> Result<(
                 publication.via_root = boolean(&value.to_lowercase())
                     .ok_or_else(|| Error::syntax(format!("{name} requires a Boolean value")))?;
             }
+            "publish_generated_columns" if value == "none" => {}
+            "publish_generated_columns" => return Err(Error::unsupported(name)),
             _ => {
                 return Err(Error::syntax(format!(
                     "unrecognized publication parameter: \"{name}\""

@@ -37,7 +37,7 @@ fn invalid(message: impl Into<String>) -> Error {
 /// Moves the options about shards out of a new table's options to its fields. Its columns and keys are there.
 pub(super) fn take_options(table: &mut Table) -> Result<()> {
     for (name, value) in &table.options {
-        crate::monitor::log::check_option(name, value)?;
+        check_option(name, value)?;
     }
     let mut take = |name: &str| -> Option<String> {
         let at = table.options.iter().position(|(key, _)| key == name)?;
@@ -98,6 +98,32 @@ pub(super) fn take_options(table: &mut Table) -> Result<()> {
     Ok(())
 }
 
+/// 22023 for an option that neither PostgreSQL's tables nor these have.
+fn check_option(name: &str, value: &str) -> Result<()> {
+    const OF_POSTGRES: [&str; 8] = [
+        "fillfactor",
+        "log_autovacuum_min_duration",
+        "parallel_workers",
+        "toast_tuple_target",
+        "user_catalog_table",
+        "vacuum_index_cleanup",
+        "vacuum_max_eager_freeze_failure_rate",
+        "vacuum_truncate",
+    ];
+    use crate::catalog::locality::{LOCALITY, REGION_COLUMN};
+    let own = [
+        REPLICATION_FACTOR,
+        LOCALITY,
+        REGION_COLUMN,
+        crate::monitor::log::AUDIT_OPTION,
+    ];
+    let mut known = OF_POSTGRES.iter().chain(&own).chain(&SPREADING);
+    if !name.starts_with("autovacuum_") && !known.any(|it| *it == name) {
+        return Err(invalid(format!("unrecognized parameter \"{name}\"")));
+    }
+    crate::monitor::log::check_option(name, value)
+}
+
 /// Changes options of a table that exists. Returns how its rows are to be spread from now on, if that was among them: it is in
 /// every key.
 pub(super) fn change(table: &mut Table, options: &[(String, String)]) -> Result<Option<Sharding>> {
@@ -108,7 +134,7 @@ pub(super) fn change(table: &mut Table, options: &[(String, String)]) -> Result<
         } else if name == REPLICATION_FACTOR {
             table.replication_factor = replication_factor(value)?;
         } else {
-            crate::monitor::log::check_option(name, value)?;
+            check_option(name, value)?;
             table.options.retain(|(known, _)| known != name);
             table.options.push((name.clone(), value.clone()));
         }

@@ -120,6 +120,8 @@ pub(super) async fn set_options(
             let mut changed = (*d.lock_table(table.oid).await?).clone();
             if let Some(index) = changed.indexes.iter_mut().find(|index| index.oid == *oid) {
                 merge(&mut index.tuning.options);
+            } else if sets {
+                d.notice("WITH (…) of a primary key is not kept");
             }
             d.put_table(changed)?;
         }

@@ -30,7 +30,7 @@ pub(crate) const LONG_TRANSACTION_TIME: &str = "phantom.long_transaction_time";
 /// The words of [`AUDIT_SETTING`].
 pub(crate) const CLASS_NAMES: &[&str] = &["read", "write", "ddl", "other", "all", "none"];
 /// The option of a table.
-const AUDIT_OPTION: &str = "audit";
+pub(crate) const AUDIT_OPTION: &str = "audit";
 
 /// A set of what statements do.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]

@@ -222,7 +222,7 @@ pub fn included(table: &Table, index: &Index) -> String {
 }
 
 /// What stands between the keys of an index and its predicate.
-fn after_keys(table: &Table, index: &Index) -> String {
+pub fn after_keys(table: &Table, index: &Index) -> String {
     let mut out = included(table, index);
     if index.nulls_not_distinct {
         out.push_str(" NULLS NOT DISTINCT");

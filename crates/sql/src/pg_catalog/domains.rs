@@ -72,7 +72,21 @@ pub(super) fn constraints(ctx: &StatementContext, out: &mut RowBuilder) -> Resul
 /// `pg_get_constraintdef` of a domain's check.
 pub fn check_definition(ctx: &StatementContext, oid: u32, pretty: bool) -> Option<String> {
     let (named, check) = ctx.catalog.domain_check(oid)?;
-    let condition = shown_of_domain(&check.expression, &named.sql_type, pretty);
+    let qualified = super::extension_names::Qualifier::new(ctx).and_then(|it| {
+        let columns = Vec::from_iter(named.value_column());
+        it.expression(
+            Some(&crate::catalog::descriptor::Table {
+                columns,
+                ..Default::default()
+            }),
+            &check.expression,
+        )
+    });
+    let condition = shown_of_domain(
+        qualified.as_ref().unwrap_or(&check.expression),
+        &named.sql_type,
+        pretty,
+    );
     let validity = if check.not_valid { " NOT VALID" } else { "" };
     Some(format!("CHECK ({condition}){validity}"))
 }

@@ -9,6 +9,7 @@ pub mod deparse;
 mod dependencies;
 pub mod domains;
 pub mod expression_text;
+pub mod extension_names;
 pub mod extensions;
 pub(crate) mod function_names;
 pub(crate) mod grants;
@@ -33,7 +34,6 @@ mod shard_views;
 pub mod type_names;
 mod user_types;
 pub mod value;
-pub mod view_operators;
 
 use crate::context::StatementContext;
 use crate::streams::views as streams;

@@ -165,6 +165,9 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
         ])?;
     }
     for sequence in ctx.catalog.sequences(database) {
+        let table = sequence
+            .owned_by
+            .and_then(|(oid, _)| ctx.catalog.table(oid));
         add(&[
             ("oid", oid(sequence.oid)),
             ("relname", text(&sequence.name)),
@@ -172,7 +175,10 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("relowner", oid(sequence.owner)),
             ("relfilenode", oid(sequence.oid)),
             ("relkind", character('S')),
-            ("relpersistence", persistence(ctx, sequence.schema, false)),
+            (
+                "relpersistence",
+                persistence(ctx, sequence.schema, table.is_some_and(|it| it.unlogged)),
+            ),
             ("relnatts", int2(3)),
         ])?;
     }
@@ -246,6 +252,15 @@ fn options(options: &[(String, String)]) -> Datum {
         [] => Datum::Null,
         _ => super::value::array(SqlType::Text, shown.collect()),
     }
+}
+
+/// A table, or a view as the target of changes.
+pub(super) fn as_table(
+    ctx: &StatementContext,
+    relation: ObjectId,
+) -> Option<std::sync::Arc<Table>> {
+    let view = ctx.catalog.view(relation).map(|it| it.as_target().into());
+    ctx.catalog.table(relation).cloned().or(view)
 }
 
 fn persistence(ctx: &StatementContext, schema: ObjectId, unlogged: bool) -> Datum {

@@ -1,7 +1,8 @@
 //! Definitions of routines and triggers as text: what `pg_get_functiondef`, `pg_get_triggerdef` and their kin give.
 
+use super::extension_names::Qualifier;
+use super::relations::as_table;
 use super::{deparse, expression_text, with_types};
-use crate::catalog::Relation;
 use crate::catalog::routines::{Language, Parameter, Routine, Trigger};
 use crate::context::StatementContext;
 use crate::ddl::quote_ident;
@@ -99,7 +100,11 @@ pub fn result(ctx: &StatementContext, routine: &Routine) -> Option<String> {
 /// `None`: its body is a string.
 pub fn standard_body(ctx: &StatementContext, routine: &Routine) -> Option<String> {
     (routine.language == Language::StandardSql).then(|| {
-        match with_types(ctx, &syntax::readable(&routine.body)) {
+        let qualified = Qualifier::new(ctx).and_then(|it| it.body(routine));
+        match with_types(
+            ctx,
+            &syntax::readable(qualified.as_ref().unwrap_or(&routine.body)),
+        ) {
             body if body.is_empty() || body.ends_with(';') => format!("BEGIN ATOMIC\n {body}\nEND"),
             body => body,
         }
@@ -178,11 +183,18 @@ pub fn definition(ctx: &StatementContext, routine: &Routine) -> Option<String> {
     routine.aggregate.is_none().then(|| lines.join("\n") + "\n")
 }
 
-pub fn trigger_condition(ctx: &StatementContext, trigger: &Trigger) -> Option<String> {
-    trigger
-        .when
-        .as_ref()
-        .map(|text| with_types(ctx, &expression_text::shown(text, None)))
+pub fn trigger_condition(
+    ctx: &StatementContext,
+    relation: u32,
+    trigger: &Trigger,
+) -> Option<String> {
+    let text = trigger.when.as_ref()?;
+    let qualified =
+        Qualifier::new(ctx).and_then(|it| it.expression(as_table(ctx, relation).as_deref(), text));
+    Some(with_types(
+        ctx,
+        &expression_text::shown(qualified.as_ref().unwrap_or(text), None),
+    ))
 }
 
 pub fn trigger_action(ctx: &StatementContext, trigger: &Trigger) -> Option<String> {
@@ -216,10 +228,7 @@ pub fn trigger_definition(
     trigger: &Trigger,
     pretty: bool,
 ) -> Option<String> {
-    let table = match ctx.catalog.relation(relation)? {
-        Relation::View(view) => view.as_target().into(),
-        _ => ctx.catalog.table(relation)?.clone(),
-    };
+    let table = as_table(ctx, relation)?;
     let on = match pretty {
         true => deparse::shown_name(
             &ctx.catalog,
@@ -279,6 +288,6 @@ pub fn trigger_definition(
     } else {
         " FOR EACH STATEMENT "
     };
-    text.extend(trigger_condition(ctx, trigger).map(|it| format!("WHEN ({it}) ")));
+    text.extend(trigger_condition(ctx, relation, trigger).map(|it| format!("WHEN ({it}) ")));
     Some(text + &trigger_action(ctx, trigger)?)
 }

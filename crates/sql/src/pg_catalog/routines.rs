@@ -438,7 +438,7 @@ pub fn triggers(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ("action_order", int4(*order)),
                 (
                     "action_condition",
-                    optional_text(routine_text::trigger_condition(ctx, it).as_deref()),
+                    optional_text(routine_text::trigger_condition(ctx, relation, it).as_deref()),
                 ),
                 (
                     "action_statement",

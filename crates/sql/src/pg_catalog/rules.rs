@@ -1,7 +1,8 @@
 //! Rules: pg_rewrite, pg_rules, and their definitions as SQL. A view's query is shown as its rule `_RETURN`.
 
 use super::definitions::RowBuilder;
-use super::relations::{PG_CLASS, database, schema_name};
+use super::extension_names::Qualifier;
+use super::relations::{PG_CLASS, as_table, database, schema_name};
 use super::value::{bool, character, oid, text};
 use super::with_types;
 use crate::catalog::descriptor::{ObjectId, View};
@@ -110,7 +111,11 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
 pub fn definition(ctx: &StatementContext, rule: ObjectId) -> Option<String> {
     if let Some(view) = ctx.catalog.stored_query(rule ^ OF_VIEW) {
         let [schema, name] = name_of(ctx, view.oid)?.map(|it| quote_ident(&it));
-        let query = with_types(ctx, &syntax::readable(&view.query));
+        let qualified = Qualifier::new(ctx).and_then(|it| it.view(view));
+        let query = with_types(
+            ctx,
+            &syntax::readable(qualified.as_ref().unwrap_or(&view.query)),
+        );
         return Some(format!(
             "CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {schema}.{name} DO INSTEAD  {query};"
         ));
@@ -119,7 +124,12 @@ pub fn definition(ctx: &StatementContext, rule: ObjectId) -> Option<String> {
         .catalog
         .rules(database(ctx))
         .find(|(_, it)| it.oid == rule)?;
-    Some(written(ctx, &name_of(ctx, relation)?, rule))
+    let qualified = Qualifier::new(ctx).and_then(|it| it.rule(&as_table(ctx, relation)?, rule));
+    Some(written(
+        ctx,
+        &name_of(ctx, relation)?,
+        qualified.as_ref().unwrap_or(rule),
+    ))
 }
 
 /// A relation's schema and name.

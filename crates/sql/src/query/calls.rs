@@ -28,10 +28,11 @@ pub(crate) struct CallParts<'a> {
     pub order_by: &'a [ast::OrderByExpr],
 }
 
-fn parts<'a>(function: &'a ast::Function) -> Result<CallParts<'a>> {
+fn parts<'a>(function: &'a ast::Function, is_of_extension: bool) -> Result<CallParts<'a>> {
     let mut names = object_name(&function.name);
     let name = names.pop().unwrap_or_default();
     if let Some(schema) = names.first()
+        && !is_of_extension
         && schema != "pg_catalog"
         && schema != "phantom"
         && schema != "information_schema"
@@ -136,7 +137,7 @@ impl Binder<'_> {
         if let Some(ordered) = super::named_arguments::in_order(function)? {
             return self.function(&ordered, site);
         }
-        let call = parts(function)?;
+        let call = parts(function, self.is_aggregate_of_extension(&function.name))?;
         if call.name == "row" {
             return self.row(&call.arguments, None, site);
         }

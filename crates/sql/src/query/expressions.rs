@@ -71,13 +71,8 @@ impl Binder<'_> {
         let typed =
             self.deeper(|binder| binder.deriving(expr, |binder| binder.expr_at_level(expr, site)))?;
         self.permission.uses_as(expr, &typed.expr)?;
-        if let Some(operands) = self.planner.surrounding.operands
-            && (matches!(
-                expr,
-                ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_)
-            ) || crate::pg_catalog::view_operators::is_of_extension(&typed.ty))
-        {
-            operands.lock().push((expr.clone(), typed.ty.clone()));
+        if let Some(types) = self.planner.surrounding.expression_types {
+            types.note(expr, &typed.ty);
         }
         Ok(typed)
     }

@@ -8,8 +8,7 @@ use super::scope::Typed;
 use super::type_names::kept_parts;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
-use crate::functions::extensions::{Available, OVERLOADS};
-use crate::functions::sets::set_function;
+use crate::functions::extensions::{AGGREGATES, Available, OVERLOADS};
 use datafusion::logical_expr::{Expr, expr::Unnest};
 use sqlparser::ast;
 use types::packed::citext::CITEXT;
@@ -59,6 +58,19 @@ pub(crate) fn find(
 }
 
 impl Binder<'_> {
+    /// Whether a name with a schema means an aggregate that an extension has in PostgreSQL, and that is built in here.
+    pub(super) fn is_aggregate_of_extension(&self, written: &ast::ObjectName) -> bool {
+        let (catalog, parts) = (self.planner.catalog, object_name(written));
+        let [schema, name] = &parts[..] else {
+            return false;
+        };
+        AGGREGATES.contains(&name.as_str())
+            && catalog.extensions(self.planner.database).iter().any(|it| {
+                catalog.reaches(it, &[], Some(schema))
+                    && Available::named(&it.name).is_ok_and(|it| it.has_member(name))
+            })
+    }
+
     /// `None`: the function is none of an extension.
     pub(super) fn extension_in_expression(
         &mut self,
@@ -101,13 +113,8 @@ impl Binder<'_> {
         ) else {
             return Ok(None);
         };
-        let (name, functions) = (found.name.as_str(), found.available.functions());
-        let sets = functions.overloads(&set_function(name));
-        let overloads = if sets.is_empty() {
-            functions.overloads(name)
-        } else {
-            sets
-        };
+        let name = found.name.as_str();
+        let (overloads, is_set) = found.available.overloads(name);
         if overloads.is_empty() {
             return Err(Error::unsupported(format!(
                 "{name} of extension {}",
@@ -140,9 +147,10 @@ impl Binder<'_> {
             Some(chosen) => {
                 self.invoke(chosen.function, chosen.arguments, chosen.returns, bound)?
             }
+            None if found.is_overload() && is_set => return Ok(None),
             None if found.is_overload() => self.call(name, bound)?,
             None => return Err(undefined_function(name, &types)),
         };
-        Ok(Some((value, !sets.is_empty())))
+        Ok(Some((value, is_set)))
     }
 }

@@ -182,6 +182,15 @@ impl Binder<'_> {
         all: bool,
     ) -> Result<Typed> {
         self.check_search(symbol, [&value, &patterns])?;
+        if types::packed::citext::CITEXT.is(&value.ty) {
+            let value = self.coerce(value, &SqlType::Text, false)?;
+            return self.matches_elements(
+                value,
+                patterns,
+                &format!("{}*", symbol.trim_end_matches('*')),
+                all,
+            );
+        }
         if !value.ty.uncollated().is_string() {
             return Err(undefined_operator(symbol, Some(&value.ty), &SqlType::Text));
         }
@@ -260,7 +269,7 @@ impl Binder<'_> {
 }
 
 /// The operator that LIKE is.
-fn like_symbol(negated: bool, case_insensitive: bool) -> &'static str {
+pub(crate) fn like_symbol(negated: bool, case_insensitive: bool) -> &'static str {
     match (negated, case_insensitive) {
         (false, false) => "~~",
         (true, false) => "!~~",
@@ -270,7 +279,7 @@ fn like_symbol(negated: bool, case_insensitive: bool) -> &'static str {
 }
 
 /// The parts of `(a, b)` or `ROW(a)`.
-pub(super) fn row_items(expr: &ast::Expr) -> Option<Vec<&ast::Expr>> {
+pub(crate) fn row_items(expr: &ast::Expr) -> Option<Vec<&ast::Expr>> {
     match expr {
         ast::Expr::Tuple(items) => Some(items.iter().collect()),
         ast::Expr::Function(call) => arguments_of(call, "row"),

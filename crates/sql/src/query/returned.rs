@@ -38,8 +38,8 @@ pub struct Surrounding<'a> {
     pub variables: Option<&'a crate::routines::Variables>,
     /// Where calls of routines are noted.
     pub calls: Option<&'a parking_lot::Mutex<crate::routines::PlannedCalls>>,
-    /// Where names, and expressions whose type is of an extension, are noted with their types.
-    pub operands: Option<&'a parking_lot::Mutex<Vec<(ast::Expr, types::SqlType)>>>,
+    /// Where the types of its expressions are noted.
+    pub expression_types: Option<&'a crate::pg_catalog::extension_names::ExpressionTypes>,
     /// The values of its parameters, for the few places where a plan needs them; empty until they are known. `None`: it will not
     /// be planned again with them. See [`crate::routines::PlannedCalls::needs_values`].
     pub values: Option<&'a [types::Datum]>,

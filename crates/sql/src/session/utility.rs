@@ -57,10 +57,22 @@ impl Session {
         prepared: &Prepared,
         params: &[Datum],
     ) -> Result<Response> {
-        match Subject::of(&prepared.statement) {
-            Some(subject) => Box::pin(self.run_with_events(subject, prepared, params)).await,
-            None => self.run_from_syntax(prepared, params).await,
+        let response = match Subject::of(&prepared.statement) {
+            Some(subject) => Box::pin(self.run_with_events(subject, prepared, params)).await?,
+            None => self.run_from_syntax(prepared, params).await?,
+        };
+        if prepared.statement.may_leave_clauses_out() {
+            let notice = |body| Notice {
+                severity: "NOTICE",
+                body,
+            };
+            self.notices.extend(
+                syntax::unkept_clauses(&prepared.text)
+                    .into_iter()
+                    .map(notice),
+            );
         }
+        Ok(response)
     }
 
     /// The same without event triggers.
@@ -722,7 +734,9 @@ impl Session {
         }
         let columns = source.columns.clone().unwrap_or_else(|| Arc::new([]));
         let made = self
-            .with_ddl(async |d: &mut DdlContext<'_>| ddl::create_table_as(table, &columns, d).await)
+            .with_ddl(async |d: &mut DdlContext<'_>| {
+                ddl::create_table_as(table, query, &columns, d).await
+            })
             .await?;
         let Some(oid) = made.filter(|_| with_data) else {
             return Ok("CREATE TABLE AS".to_string());

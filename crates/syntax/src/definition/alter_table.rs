@@ -236,7 +236,7 @@ impl Parser<'_> {
         // The columns of an index go by their numbers.
         if self.eat(crate::lexer::TokenKind::Integer) {
             self.expect_all(&[K::Set, K::Statistics])?;
-            self.integer()?;
+            self.statistics_target()?;
             return Ok(vec![TableChange::Storage]);
         }
         let column = self.column_id()?;
@@ -258,7 +258,7 @@ impl Parser<'_> {
             self.eat(K::Data);
             self.next();
             let data_type = self.data_type()?;
-            let collation = self.eat(K::Collate).then(|| self.any_name()).transpose()?;
+            let collation = self.declared_collation()?;
             let using = self.eat(K::Using).then(|| self.expression()).transpose()?;
             AlterColumnOperation::SetDataType {
                 data_type,

@@ -88,7 +88,17 @@ impl Parser<'_> {
             self.expect(Symbol::RightParen)?;
             CollationSource::From(from)
         } else {
-            CollationSource::Options(self.storage_options()?.into_iter().map(option).collect())
+            let options = Vec::from_iter(self.storage_options()?.into_iter().map(option));
+            for (name, value) in &options {
+                match name.as_str() {
+                    "lc_ctype" => self.leave_out("LC_CTYPE", super::unkept::Unkept::Locale),
+                    "provider" if value.eq_ignore_ascii_case("builtin") => {
+                        self.leave_out("the provider builtin", super::unkept::Unkept::Locale)
+                    }
+                    _ => {}
+                }
+            }
+            CollationSource::Options(options)
         };
         statement(CollationStatement::Create {
             name,

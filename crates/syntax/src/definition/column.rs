@@ -1,6 +1,7 @@
 //! Columns of CREATE TABLE and ADD COLUMN.
 
 use super::sequence::ordered;
+use super::unkept::Unkept;
 use crate::change::MARK;
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
@@ -21,12 +22,37 @@ impl Parser<'_> {
 
     /// After the name.
     pub(super) fn column_named(&mut self, name: sqlparser::ast::Ident) -> Result<ColumnDef> {
-        let data_type = self.data_type()?;
-        if self.eat(K::Storage) || self.eat(K::Compression) {
-            // How values lie on disk is the same for all columns.
-            self.label()?;
+        if self.at_word("information_schema") && self.is(1, Symbol::Dot) {
+            self.leave_out("a domain of information_schema", Unkept::BaseType);
         }
+        let data_type = self.data_type()?;
+        while self.column_storage()? {}
         self.column_of_type(name, data_type)
+    }
+
+    /// `STORAGE mode` or `COMPRESSION method`, if one comes next.
+    pub(super) fn column_storage(&mut self) -> Result<bool> {
+        let (clause, what, known): (_, _, &[&str]) =
+            match self.eat_any(&[K::Storage, K::Compression]) {
+                Some(K::Storage) => (
+                    "STORAGE",
+                    "storage type",
+                    &["plain", "external", "extended", "main"],
+                ),
+                Some(_) => ("COMPRESSION", "compression method", &["pglz", "lz4"]),
+                None => return Ok(false),
+            };
+        let value = folded(&self.label()?);
+        if known.contains(&value.as_str()) {
+            self.leave_out(format!("{clause} of a column"), Unkept::Storage);
+        } else if value != "default" {
+            let message = format!("invalid {what} \"{value}\"");
+            return Err(Error::new(
+                types::SqlState::INVALID_PARAMETER_VALUE,
+                message,
+            ));
+        }
+        Ok(true)
     }
 
     /// After the type.
@@ -53,10 +79,10 @@ impl Parser<'_> {
         if self.eat(K::Constraint) {
             name = Some(self.column_id()?);
         }
-        let option = if self.eat(K::Collate) {
-            ColumnOption::Collation(self.any_name()?)
+        let option = if let Some(collation) = self.declared_collation()? {
+            ColumnOption::Collation(collation)
         } else if self.eat_all(&[K::Not, K::Null]) {
-            self.refuse_no_inherit()?;
+            self.after_not_null(name.as_ref())?;
             ColumnOption::NotNull
         } else if self.eat(K::Null) {
             ColumnOption::Null
@@ -93,7 +119,7 @@ impl Parser<'_> {
             ColumnOption::Check(CheckConstraint {
                 name: None,
                 expr,
-                enforced: self.enforced(),
+                enforced: self.enforced()?,
             })
         } else if self.eat(K::References) {
             ColumnOption::ForeignKey(self.foreign_key(Vec::new())?)
@@ -207,7 +233,7 @@ impl Parser<'_> {
                 });
             } else {
                 let enforced = match found.enforced {
-                    None => self.enforced(),
+                    None => self.enforced()?,
                     Some(_) => None,
                 };
                 if enforced.is_none() {
@@ -221,16 +247,12 @@ impl Parser<'_> {
         Ok(said.then_some(found))
     }
 
-    pub(super) fn enforced(&mut self) -> Option<bool> {
-        if self.eat_word("enforced") {
-            return Some(true);
-        }
+    pub(super) fn enforced(&mut self) -> Result<Option<bool>> {
         if self.at(K::Not) && self.is_word(1, "enforced") {
-            self.next();
-            self.next();
-            return Some(false);
+            return Err(Error::unsupported("a constraint that is NOT ENFORCED")
+                .hint("Leave it out. To spare only the rows that are there, add it NOT VALID."));
         }
-        None
+        Ok(self.eat_word("enforced").then_some(true))
     }
 
     pub(super) fn nulls_distinct(&mut self) -> Result<NullsDistinctOption> {
@@ -247,7 +269,9 @@ impl Parser<'_> {
 
     /// `WITH (fillfactor = 70) USING INDEX TABLESPACE pg_default`, which changes nothing here.
     pub(super) fn constraint_storage(&mut self) -> Result<()> {
-        self.with_options()?;
+        if self.with_options()? != sqlparser::ast::CreateTableOptions::None {
+            self.leave_out("WITH (…) of a key", Unkept::Storage);
+        }
         if self.at_all(&[K::Using, K::Index, K::Tablespace]) {
             self.next();
             self.next();

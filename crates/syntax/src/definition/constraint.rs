@@ -1,5 +1,6 @@
 //! Constraints of tables.
 
+use super::unkept::Unkept;
 use crate::change::{MARK, marked};
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
@@ -103,11 +104,14 @@ impl Parser<'_> {
     }
 
     /// After NOT NULL.
-    pub(super) fn refuse_no_inherit(&self) -> Result<()> {
-        match self.at_all(&[K::No, K::Inherit]) {
-            true => Err(Error::unsupported("NOT NULL … NO INHERIT")),
-            false => Ok(()),
+    pub(super) fn after_not_null(&mut self, name: Option<&Ident>) -> Result<()> {
+        if self.at_all(&[K::No, K::Inherit]) {
+            return Err(Error::unsupported("NOT NULL … NO INHERIT"));
         }
+        if name.is_some() {
+            self.leave_out("the name of a NOT NULL constraint", Unkept::NotNullName);
+        }
+        Ok(())
     }
 
     pub(super) fn at_table_constraint(&self) -> bool {
@@ -125,16 +129,20 @@ impl Parser<'_> {
         };
         let mut constraint = if self.eat(K::Check) {
             self.expect(Symbol::LeftParen)?;
-            let mut expr = Box::new(self.expression()?);
+            let expr = Box::new(self.expression()?);
             self.expect(Symbol::RightParen)?;
-            self.no_inherit(&mut expr);
             TableConstraint::Check(CheckConstraint {
                 name,
                 expr,
-                enforced: self.enforced(),
+                enforced: None,
             })
         } else if self.eat_all(&[K::Foreign, K::Key]) {
-            let columns = self.columns()?;
+            let columns = self.in_parens(|p| {
+                match p.at_word("period") && p.is_name(1, crate::names::COLUMNS) {
+                    true => Err(Error::unsupported("PERIOD in a foreign key")),
+                    false => p.column_id(),
+                }
+            })?;
             self.expect(K::References)?;
             let mut key = self.foreign_key(columns)?;
             key.name = name;
@@ -176,10 +184,7 @@ impl Parser<'_> {
             self.exclusion(start)?
         } else if self.eat_all(&[K::Not, K::Null]) {
             let column = Expr::Identifier(self.column_id()?);
-            self.refuse_no_inherit()?;
-            if self.at_all(&[K::Not, K::Valid]) {
-                return Err(Error::unsupported("NOT NULL … NOT VALID"));
-            }
+            self.after_not_null(name.as_ref())?;
             TableConstraint::Check(CheckConstraint {
                 name,
                 expr: Box::new(marked_call(NOT_NULL, column)),
@@ -188,19 +193,57 @@ impl Parser<'_> {
         } else {
             return Err(self.unexpected());
         };
-        let not_valid = self.eat_all(&[K::Not, K::Valid]);
-        if not_valid {
-            // The rest may follow too.
-            if let TableConstraint::Check(check) = &mut constraint {
-                self.no_inherit(&mut check.expr);
-            }
-            if let TableConstraint::ForeignKey(key) = &mut constraint
-                && key.characteristics.is_none()
-            {
-                key.characteristics = self.characteristics()?;
+        let not_valid = self.constraint_attributes(&mut constraint)?;
+        Ok((constraint, not_valid))
+    }
+
+    /// What follows a constraint, in any order. `true`: NOT VALID is among it.
+    pub(super) fn constraint_attributes(
+        &mut self,
+        constraint: &mut TableConstraint,
+    ) -> Result<bool> {
+        let kind = match &*constraint {
+            TableConstraint::Check(check) => match CheckClause::of(&check.expr) {
+                CheckClause::Check { .. } => "CHECK",
+                CheckClause::NotNull(_) => "NOT NULL",
+            },
+            TableConstraint::ForeignKey(_) => "FOREIGN KEY",
+            TableConstraint::Unique(_) | TableConstraint::UniqueUsingIndex(_) => "UNIQUE",
+            TableConstraint::Index(_) => "EXCLUDE",
+            _ => "PRIMARY KEY",
+        };
+        let cannot_be = |marked: &str| {
+            let message = format!("{kind} constraints cannot be marked {marked}");
+            Err(Error::new(types::SqlState::FEATURE_NOT_SUPPORTED, message))
+        };
+        let mut not_valid = false;
+        loop {
+            if self.eat_all(&[K::Not, K::Valid]) {
+                match kind {
+                    "CHECK" | "FOREIGN KEY" => not_valid = true,
+                    "NOT NULL" => return Err(Error::unsupported("NOT NULL … NOT VALID")),
+                    _ => return cannot_be("NOT VALID"),
+                }
+            } else if self.at_all(&[K::No, K::Inherit]) {
+                match constraint {
+                    _ if kind == "NOT NULL" => self.after_not_null(None)?,
+                    TableConstraint::Check(check) => self.no_inherit(&mut check.expr),
+                    _ => return cannot_be("NO INHERIT"),
+                }
+            } else if let Some(more) = self.characteristics()? {
+                if let TableConstraint::ForeignKey(key) = constraint {
+                    let known = key.characteristics.get_or_insert_default();
+                    known.deferrable = known.deferrable.or(more.deferrable);
+                    known.initially = known.initially.or(more.initially);
+                } else if more.deferrable == Some(true)
+                    || more.initially == Some(sqlparser::ast::DeferrableInitial::Deferred)
+                {
+                    return cannot_be("DEFERRABLE");
+                }
+            } else {
+                return Ok(not_valid);
             }
         }
-        Ok((constraint, not_valid))
     }
 
     fn using_index(&mut self, name: &Option<Ident>) -> Result<Option<ConstraintUsingIndex>> {

@@ -5,7 +5,7 @@ use crate::Statement;
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
 use crate::parser::Parser;
-use sqlparser::ast::{DropBehavior, Ident};
+use sqlparser::ast::{CheckConstraint, DropBehavior, Ident, TableConstraint};
 use types::Result;
 
 impl Parser<'_> {
@@ -66,16 +66,22 @@ impl Parser<'_> {
             .then(|| self.column_id())
             .transpose()?;
         if self.eat_all(&[K::Not, K::Null]) {
+            self.after_not_null(name.as_ref())?;
             return Ok(DomainChange::NotNull(true));
         }
         self.expect(K::Check)?;
         self.expect(Symbol::LeftParen)?;
         let condition = Box::new(self.expression()?);
         self.expect(Symbol::RightParen)?;
+        let check = CheckConstraint {
+            name: None,
+            expr: condition.clone(),
+            enforced: None,
+        };
         Ok(DomainChange::AddCheck {
             name,
             condition,
-            not_valid: self.eat_all(&[K::Not, K::Valid]),
+            not_valid: self.constraint_attributes(&mut TableConstraint::Check(check))?,
         })
     }
 

@@ -184,14 +184,14 @@ impl Parser<'_> {
 
     fn privileges(&mut self, revokes: bool) -> Result<PrivilegeChange> {
         let grant_option = revokes && self.eat_all(&[K::Grant, K::Option, K::For]);
-        if self.at_all(&[K::Alter, K::System]) {
-            return Err(Error::unsupported("GRANT on PARAMETER"));
-        }
         let privileges = if self.eat(K::All) {
             self.eat(K::Privileges);
             vec![(None, self.optional_columns()?)]
         } else {
-            self.list(|p| Ok((Some(folded(&p.label()?)), p.optional_columns()?)))?
+            self.list(|p| match p.at_all(&[K::Alter, K::System]) {
+                true => Err(Error::unsupported("GRANT on PARAMETER")),
+                false => Ok((Some(folded(&p.label()?)), p.optional_columns()?)),
+            })?
         };
         Ok(PrivilegeChange {
             revokes,

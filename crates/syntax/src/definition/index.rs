@@ -1,6 +1,7 @@
 //! CREATE INDEX, and the elements of an index.
 
 use super::define;
+use super::unkept::Unkept;
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
 use crate::parser::Parser;
@@ -96,10 +97,10 @@ impl Parser<'_> {
                 other => other,
             },
         };
-        if self.eat(K::Collate) {
+        if let Some(collation) = self.declared_collation()? {
             expr = Expr::Collate {
                 expr: Box::new(expr),
-                collation: self.any_name()?,
+                collation,
             };
         }
         let named = !self.at_element_end() && !self.at_any(&[K::Asc, K::Desc, K::Nulls, K::With]);
@@ -108,8 +109,8 @@ impl Parser<'_> {
             false => None,
         };
         if self.at(Symbol::LeftParen) {
-            // Only classes of methods without entries have options.
             self.storage_options()?;
+            self.leave_out("an option of an operator class", Unkept::Storage);
         }
         Ok(IndexColumn {
             column: OrderByExpr {

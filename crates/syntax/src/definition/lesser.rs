@@ -1,6 +1,7 @@
 //! CREATE, ALTER, DROP and COMMENT ON of operators, casts, extended statistics, event triggers, and configurations and dictionaries of text search.
 
 use super::routine::RoutineName;
+use super::unkept::Unkept;
 use super::{ExtraStatement, TypeChange, define_extra};
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
@@ -272,7 +273,7 @@ impl Parser<'_> {
             let name = folded(&p.label()?);
             let value = match name.as_str() {
                 _ if !p.eat(Symbol::Equal) || p.eat(K::None) => OptionValue::Absent,
-                "leftarg" | "rightarg" if p.at_string() => {
+                "leftarg" | "rightarg" | "subtype" if p.at_string() => {
                     OptionValue::Type(crate::data_type(&p.string()?)?)
                 }
                 "leftarg" | "rightarg" if p.at(K::Setof) => {
@@ -293,11 +294,19 @@ impl Parser<'_> {
                         .map_or(OptionValue::Absent, OptionValue::Name)
                 }
                 "commutator" | "negator" => OptionValue::Name(p.qualified_operator()?),
+                "sort1" | "sort2" | "ltcmp" | "gtcmp" => OptionValue::Name(p.qualified_operator()?),
                 _ => match p.label() {
                     Ok(first) => OptionValue::Name(p.rest_of_name(first)?),
                     Err(_) => OptionValue::Text(p.any_constant()?),
                 },
             };
+            match name.as_str() {
+                _ if value == OptionValue::Absent => {}
+                "restrict" | "join" | "subtype_diff" => {
+                    p.leave_out(name.to_uppercase(), Unkept::Estimates)
+                }
+                _ => {}
+            }
             Ok((name, value))
         })
     }
@@ -346,6 +355,7 @@ impl Parser<'_> {
         self.expect(K::On)?;
         let keys = self.expressions()?;
         self.expect(K::From)?;
+        self.eat(K::Only);
         let table = self.any_name()?;
         if !self.at_end() && !self.at(Symbol::Semicolon) {
             return Err(Error::new(

@@ -30,6 +30,7 @@ mod sequence;
 mod table;
 mod table_change;
 pub(crate) mod trigger;
+pub(crate) mod unkept;
 mod user_type;
 mod view;
 
@@ -77,9 +78,10 @@ impl Parser<'_> {
                 self.next();
                 return self.create_table(temporary, unlogged);
             }
-            K::View | K::Recursive => return self.create_view(or_replace, temporary),
+            K::View | K::Recursive if !unlogged => return self.create_view(or_replace, temporary),
             K::Sequence if !or_replace => {
                 self.next();
+                self.sequence_persistence(unlogged);
                 return self.create_sequence(temporary);
             }
             _ if temporary || unlogged => return Err(self.unexpected()),
@@ -305,6 +307,9 @@ impl Parser<'_> {
         };
         self.next();
         let name = self.any_name()?;
+        if kind == CommentObject::Type && self.at(Symbol::LeftBracket) {
+            return Err(Error::unsupported("COMMENT ON an array type"));
+        }
         let comment = self.comment_text()?;
         Ok(define_extra(ExtraStatement::Comment {
             kind,

@@ -1,27 +1,44 @@
 //! `WITH (name = value, …)` of tables, indexes and views, and the numbers of options.
 
+use super::unkept::Unkept;
 use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, TokenKind};
 use crate::names::LABELS;
 use crate::parser::Parser;
 use sqlparser::ast::{BinaryOperator, CreateTableOptions, Expr, Ident, SqlOption, UnaryOperator};
-use types::Result;
+use types::{Error, Result, SqlState};
 
 impl Parser<'_> {
-    /// `(name = value, other)`
+    /// `(name = value, other)`, without those of PostgreSQL's tables of long values, and without `oids = false`.
     pub(super) fn storage_options(&mut self) -> Result<Vec<SqlOption>> {
-        self.in_parens(|p| {
+        let options = self.in_parens(|p| {
             let mut key = p.label()?;
             if p.eat(Symbol::Dot) {
                 let name = p.label()?;
                 key = Ident::new(format!("{}.{}", key.value, name.value));
             }
-            if !p.eat(Symbol::Equal) {
-                return Ok(SqlOption::Ident(key));
+            let value = p.eat(Symbol::Equal).then(|| p.option_value()).transpose()?;
+            let name = crate::names::folded(&key);
+            if name.starts_with("toast.") {
+                p.leave_out(format!("option \"{name}\""), Unkept::Storage);
+                return Ok(None);
             }
-            let value = p.option_value()?;
-            Ok(SqlOption::KeyValue { key, value })
-        })
+            if name == "oids" {
+                let value = value.map(|it| it.to_string().to_ascii_lowercase());
+                return match value.as_deref().map(|it| it.trim_matches('\'')) {
+                    Some("false" | "off" | "0") => Ok(None),
+                    _ => Err(Error::new(
+                        SqlState::FEATURE_NOT_SUPPORTED,
+                        "tables declared WITH OIDS are not supported",
+                    )),
+                };
+            }
+            Ok(Some(match value {
+                Some(value) => SqlOption::KeyValue { key, value },
+                None => SqlOption::Ident(key),
+            }))
+        })?;
+        Ok(options.into_iter().flatten().collect())
     }
 
     /// `WITH (…)`, if it is there.

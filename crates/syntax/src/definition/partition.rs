@@ -59,8 +59,7 @@ impl Parser<'_> {
         self.expect(K::With)?;
         let given = self.in_parens(|p| {
             let name = folded(&p.free_word()?).to_string();
-            let number = p
-                .token_text(p.peek())
+            let number = crate::expression::number(p.token_text(p.peek()))
                 .parse::<u32>()
                 .map_err(|_| p.unexpected())?;
             p.next();

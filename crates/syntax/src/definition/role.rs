@@ -1,6 +1,7 @@
 //! CREATE and ALTER of roles and databases.
 
 use super::access::{AccessStatement, MemberChange, SettingChange};
+use super::unkept::Unkept;
 use super::{ExtraStatement, RoleChange, define, define_extra};
 use crate::SetValue;
 use crate::keywords::Keyword as K;
@@ -181,8 +182,9 @@ impl Parser<'_> {
             }
             self.eat(Symbol::Equal);
             match option.as_str() {
+                _ if self.eat(K::Default) => {}
                 "owner" => owner = Some(self.option_name()?),
-                "connection" => connection_limit = self.integer()?,
+                "connection" | "connection_limit" => connection_limit = self.integer()?,
                 "encoding" => {
                     let encoding = self.option_name()?.value;
                     let known = ["utf8", "utf-8", "default", "unicode"];
@@ -199,11 +201,32 @@ impl Parser<'_> {
                         );
                     }
                 }
-                // The collation of a database is C.
-                "locale" | "lc_collate" | "lc_ctype" | "tablespace" | "strategy"
-                | "locale_provider" | "icu_locale" | "icu_rules" | "builtin_locale"
-                | "collation_version" | "allow_connections" | "is_template" | "oid" => {
-                    drop(self.option_name()?);
+                "tablespace" if self.option_name()?.value != "pg_default" => {
+                    return Err(Error::unsupported("TABLESPACE"));
+                }
+                "tablespace" => {}
+                "strategy" => drop(self.option_name()?),
+                "locale" | "lc_collate" | "lc_ctype" | "locale_provider" | "icu_locale"
+                | "icu_rules" | "builtin_locale" | "collation_version" => {
+                    let value = self.option_name()?.value;
+                    if !["C", "POSIX", "libc"].contains(&value.as_str()) {
+                        self.leave_out(
+                            format!("{} of a database", option.to_uppercase()),
+                            Unkept::ByteOrder,
+                        );
+                    }
+                }
+                "allow_connections" | "is_template" | "oid" => {
+                    let value = self.option_name()?.value.to_ascii_lowercase();
+                    if !matches!(
+                        (option.as_str(), value.as_str()),
+                        ("allow_connections", "true") | ("is_template", "false")
+                    ) {
+                        self.leave_out(
+                            format!("{} of a database", option.to_uppercase()),
+                            Unkept::DatabaseOption,
+                        );
+                    }
                 }
                 _ => {
                     let message = format!("option \"{option}\" not recognized");
@@ -263,6 +286,11 @@ impl Parser<'_> {
         {
             self.eat(Symbol::Equal);
             let connection_limit = self.integer()?;
+            if self.is_name(0, LABELS) {
+                return Err(Error::unsupported(
+                    "ALTER DATABASE with options of CREATE DATABASE",
+                ));
+            }
             return Ok(define_extra(ExtraStatement::LimitDatabase {
                 name,
                 connection_limit,

@@ -1,5 +1,6 @@
 //! Routines, that is functions, procedures and aggregates: their definitions, DO and CALL.
 
+use super::unkept::Unkept;
 use super::{ExtraStatement, define_extra};
 use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, TokenKind};
@@ -196,7 +197,7 @@ impl Parser<'_> {
                 create.parameters.push(Parameter {
                     mode: Mode::In,
                     name: None,
-                    declared: p.declared_type()?,
+                    declared: p.aggregate_type()?,
                     default: None,
                 });
                 Ok(None)
@@ -262,11 +263,15 @@ impl Parser<'_> {
         Ok(Some(match name.as_str() {
             "sfunc" => RoutineOption::Transition(self.aggregate_function()?),
             "finalfunc" => RoutineOption::Final(self.aggregate_function()?),
-            "stype" => RoutineOption::State(self.declared_type()?),
+            "stype" => RoutineOption::State(self.aggregate_type()?),
             "initcond" => RoutineOption::Initial(self.any_constant()?),
             "parallel" => self.parallel()?,
             "combinefunc" | "sspace" | "finalfunc_modify" if has_value => {
                 self.expression()?;
+                self.leave_out(
+                    format!("{} of an aggregate", name.to_uppercase()),
+                    Unkept::Aggregation,
+                );
                 return Ok(None);
             }
             _ => {
@@ -278,8 +283,28 @@ impl Parser<'_> {
         }))
     }
 
+    /// Old dumps have it as a string.
+    fn aggregate_type(&mut self) -> Result<Declared> {
+        let name = self
+            .token_text(self.peek())
+            .trim_matches(['\'', '"'])
+            .to_ascii_lowercase();
+        if matches!(name.as_str(), "any" | "internal") {
+            return Err(Error::unsupported(format!(
+                "the type \"{name}\" in an aggregate"
+            )));
+        }
+        match self.at_string() {
+            true => Parser::new(&self.string()?)?.declared_type(),
+            false => self.declared_type(),
+        }
+    }
+
     /// Types behind the name mean nothing: the aggregate's own choose the function.
     fn aggregate_function(&mut self) -> Result<ObjectName> {
+        if self.at_string() {
+            return Ok(vec![sqlparser::ast::Ident::with_quote('"', self.string()?)].into());
+        }
         let name = self.function_name_to_find()?;
         if self.at(Symbol::LeftParen) {
             self.parameters()?;
@@ -339,7 +364,10 @@ impl Parser<'_> {
             K::Reset if self.eat(K::All) => O::Reset(None),
             K::Reset => O::Reset(Some(self.setting_name()?.to_lowercase())),
             K::Set => {
-                let name = self.setting_name()?.to_lowercase();
+                let name = match self.setting_of_own_words() {
+                    Some(name) => name.to_string(),
+                    None => self.setting_name()?.to_lowercase(),
+                };
                 if self.eat_all(&[K::From, K::Current]) {
                     return Ok(O::Set(name, None));
                 }
@@ -415,6 +443,9 @@ impl Parser<'_> {
             return Ok(Vec::new());
         }
         self.in_parens(|p| {
+            if p.at(K::Order) {
+                return Err(Error::unsupported("an ordered-set aggregate"));
+            }
             let mode = p.parameter_mode();
             let name = p.at_parameter_name().then(|| p.label()).transpose()?;
             let mode = mode.or_else(|| p.parameter_mode()).unwrap_or(Mode::In);

@@ -1,5 +1,6 @@
 //! CREATE and ALTER SEQUENCE, and the options of identity columns.
 
+use super::unkept::Unkept;
 use super::{AlterSequence, ExtraStatement, define, define_extra};
 use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, TokenKind};
@@ -36,6 +37,13 @@ impl Parser<'_> {
             self.next();
             parts.sequence_name = Some(self.any_name()?);
             return Ok(true);
+        } else if let Some(word) = self.eat_any(&[K::Logged, K::Unlogged]) {
+            self.sequence_persistence(word == K::Unlogged);
+            return Ok(true);
+        } else if self.at(K::Restart) {
+            return Err(
+                types::Error::unsupported("RESTART of a new sequence").hint("Use START WITH.")
+            );
         } else if self.eat(K::Increment) {
             let by = self.eat(K::By);
             SequenceOptions::IncrementBy(self.signed_number()?, by)
@@ -61,6 +69,12 @@ impl Parser<'_> {
         };
         parts.options.push(option);
         Ok(true)
+    }
+
+    pub(super) fn sequence_persistence(&mut self, unlogged: bool) {
+        if unlogged {
+            self.leave_out("UNLOGGED of a sequence", Unkept::Unlogged);
+        }
     }
 
     pub(super) fn create_sequence(&mut self, temporary: bool) -> Result<Statement> {
@@ -114,8 +128,11 @@ impl Parser<'_> {
                 alter.rename = Some(self.column_id()?);
             } else if self.eat_all(&[K::Set, K::Schema]) {
                 alter.schema = Some(self.column_id()?);
-            } else if self.eat_all(&[K::Set, K::Logged]) || self.eat_all(&[K::Set, K::Unlogged]) {
-                // All sequences are in the log.
+            } else if self.at(K::Set) && (self.is(1, K::Logged) || self.is(1, K::Unlogged))
+                || self.at(Symbol::Comma) && self.is(1, K::Set)
+                || self.at(Symbol::Comma) && self.is(1, K::Owner)
+            {
+                self.next();
             } else if self.at_any(&[K::Set]) {
                 return Err(self.unsupported_action("ALTER SEQUENCE"));
             } else if !self.sequence_part(&mut parts)? {
@@ -145,7 +162,10 @@ impl Parser<'_> {
         }
         let token = self.expect(TokenKind::Integer)?;
         let sign = if negative { "-" } else { "" };
-        let text = format!("{sign}{}", self.token_text(token));
+        let text = format!(
+            "{sign}{}",
+            crate::expression::number(self.token_text(token))
+        );
         text.parse()
             .map_err(|_| self.error_at(token, "syntax error"))
     }

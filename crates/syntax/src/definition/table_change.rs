@@ -1,6 +1,7 @@
 //! The actions of ALTER TABLE that `sqlparser`'s tree cannot say.
 
 use super::sequence::SequenceParts;
+use super::unkept::Unkept;
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
 use crate::names::folded;
@@ -80,7 +81,11 @@ impl Parser<'_> {
     /// One that is not about a column, if it comes next.
     pub(super) fn table_change(&mut self) -> Result<Option<TableChange>> {
         Ok(Some(if self.eat_all(&[K::Alter, K::Constraint]) {
-            TableChange::Deferral(self.column_id()?, self.characteristics()?)
+            let name = self.column_id()?;
+            if self.at(K::Inherit) || self.at_all(&[K::No, K::Inherit]) {
+                return Err(Error::unsupported("ALTER CONSTRAINT … INHERIT"));
+            }
+            TableChange::Deferral(name, self.characteristics()?)
         } else if self.eat_all(&[K::Set, K::Logged]) {
             TableChange::Logged(true)
         } else if self.eat_all(&[K::Set, K::Unlogged]) {
@@ -159,9 +164,17 @@ impl Parser<'_> {
         })
     }
 
+    /// After SET STATISTICS.
+    pub(super) fn statistics_target(&mut self) -> Result<()> {
+        if !self.eat(K::Default) && self.integer()? != -1 {
+            self.leave_out("SET STATISTICS", Unkept::Estimates);
+        }
+        Ok(())
+    }
+
     fn column_tuning(&mut self) -> Result<bool> {
         if self.at_any(&[K::Set, K::Reset]) && self.is(1, Symbol::LeftParen) {
-            self.next();
+            let sets = self.eat_any(&[K::Set, K::Reset]) == Some(K::Set);
             self.in_parens(|p| {
                 let option = folded(&p.label()?);
                 if !COLUMN_OPTIONS.contains(&option.as_str()) {
@@ -171,16 +184,18 @@ impl Parser<'_> {
                     ));
                 }
                 if p.eat(Symbol::Equal) {
-                    p.signed_number()?;
+                    p.any_constant()?;
+                }
+                if sets {
+                    p.leave_out(format!("option \"{option}\""), Unkept::Estimates);
                 }
                 Ok(())
             })?;
         } else if self.eat_all(&[K::Set, K::Statistics]) {
-            if !self.eat(K::Default) {
-                self.integer()?;
-            }
-        } else if self.eat_all(&[K::Set, K::Storage]) || self.eat_all(&[K::Set, K::Compression]) {
-            self.label()?;
+            self.statistics_target()?;
+        } else if self.at(K::Set) && (self.is(1, K::Storage) || self.is(1, K::Compression)) {
+            self.next();
+            self.column_storage()?;
         } else {
             return Ok(false);
         }

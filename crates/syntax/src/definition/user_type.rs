@@ -19,6 +19,7 @@ impl Parser<'_> {
         }
         if self.eat(K::Range) {
             let options = self.lesser_options()?;
+            self.leave_out("the multirange type", super::unkept::Unkept::Multirange);
             return Ok(define_extra(ExtraStatement::CreateRange { name, options }));
         }
         if self.eat(Symbol::LeftParen) {
@@ -100,8 +101,8 @@ impl Parser<'_> {
     fn attribute_named(&mut self, name: Ident) -> Result<ast::ColumnDef> {
         let data_type = self.data_type()?;
         let mut options = Vec::new();
-        if self.eat(K::Collate) {
-            let option = ast::ColumnOption::Collation(self.any_name()?);
+        if let Some(collation) = self.declared_collation()? {
+            let option = ast::ColumnOption::Collation(collation);
             options.push(ast::ColumnOptionDef { name: None, option });
         }
         Ok(ast::ColumnDef {

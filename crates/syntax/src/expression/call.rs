@@ -151,7 +151,7 @@ fn named(name: &str) -> ObjectName {
 }
 
 /// The call of a function of this name.
-pub(crate) fn function_of(name: &str, arguments: Vec<Expr>) -> Expr {
+pub fn function_of(name: &str, arguments: Vec<Expr>) -> Expr {
     let args = arguments.into_iter();
     let list = FunctionArgumentList {
         duplicate_treatment: None,

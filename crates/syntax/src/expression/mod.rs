@@ -11,7 +11,7 @@ mod window;
 mod words;
 
 pub(crate) use call::call_of;
-pub(crate) use call::function_of;
+pub use call::function_of;
 pub use call::is_variadic;
 pub use window::FrameExclusion;
 pub use words::{prefixed, words, words_of};
@@ -20,6 +20,7 @@ use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, TokenKind};
 use crate::parser::Parser;
 use operators::{Bind, binary};
+pub(crate) use primary::number;
 use sqlparser::ast::{BinaryOperator, Expr, NormalizationForm, UnaryOperator, ValueWithSpan};
 use types::{Error, Result};
 

@@ -478,7 +478,7 @@ fn into_query(expr: Expr) -> Option<Box<Query>> {
 }
 
 /// A number's digits: those of other bases become decimal ones.
-fn number(text: &str) -> String {
+pub(crate) fn number(text: &str) -> String {
     let plain = !text.contains('_')
         && text
             .as_bytes()

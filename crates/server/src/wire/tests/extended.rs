@@ -383,3 +383,18 @@ async fn a_notice_comes_while_its_statement_still_runs() {
     holder.ask(&[query("SELECT pg_advisory_unlock(1)")]).await;
     assert_eq!(client.until_ready().await, ["C DO", "Z I"]);
 }
+
+#[tokio::test]
+async fn a_clause_that_is_not_kept_gets_a_notice() {
+    let node = Node::new().await;
+    let mut client = node.session().await;
+    let plain = client
+        .ask(&[query("CREATE TABLE t (a text NOT NULL)")])
+        .await;
+    assert_eq!(plain, ["C CREATE TABLE", "Z I"]);
+    let tuned = client
+        .ask(&[query("ALTER TABLE t ALTER a SET STORAGE EXTERNAL")])
+        .await;
+    assert!(tuned[0].starts_with("N "), "{tuned:?}");
+    assert_eq!(tuned[1..], ["C ALTER TABLE", "Z I"]);
+}

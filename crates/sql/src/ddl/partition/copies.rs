@@ -402,7 +402,7 @@ async fn copy_index(
     copy.name = match original.constraint_oid {
         Some(_) if copy.exclusion().is_some() => {
             copy.constraint_oid = Some(d.ids.object_id().await?);
-            let keys = index::key_names(table, &copy.as_written().columns);
+            let keys = index::key_names(table, &copy.as_written().columns, &copy.include);
             choose_relation_name(
                 d,
                 table.schema,
@@ -423,7 +423,7 @@ async fn copy_index(
                 &Default::default(),
             )
         }
-        None => index::automatic_name(d, table, &copy.columns),
+        None => index::automatic_name(d, table, &copy.columns, &copy.include),
     };
     d.claim_name(NameKind::Relation, table.schema, &copy.name, oid)
         .await?;

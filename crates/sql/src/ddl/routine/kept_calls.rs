@@ -3,7 +3,7 @@
 //! Like types ([`crate::query::type_names`]) they are given their object ids there. Then another name, schema, overload or
 //! search path changes nothing, and DROP finds what depends on a routine.
 
-use crate::catalog::descriptor::{Descriptor, IndexKey, ObjectId, Table};
+use crate::catalog::descriptor::{Descriptor, Index, ObjectId, Table};
 use crate::ddl::DdlContext;
 use crate::dml::triggers::PreparedTrigger;
 use crate::query::Planner;
@@ -168,13 +168,7 @@ pub(in crate::ddl) fn expressions(descriptor: &mut Descriptor) -> Vec<&mut Strin
             for policy in &mut row_security.policies {
                 texts.extend(policy.using.iter_mut().chain(&mut policy.check));
             }
-            for index in indexes {
-                texts.extend(&mut index.predicate);
-                texts.extend(index.columns.iter_mut().filter_map(|it| match &mut it.key {
-                    IndexKey::Expression(text, _) => Some(text),
-                    IndexKey::Column(_) => None,
-                }));
-            }
+            texts.extend(indexes.iter_mut().flat_map(Index::expressions_mut));
             texts
         }
         Descriptor::View(view) => view
@@ -259,17 +253,8 @@ impl PlannedCalls {
         let symbol = crate::query::operators::operator_symbol(&op).ok()?;
         let kept =
             ast::BinaryOperator::PGCustomBinaryOperator(vec![kept_name(&symbol, *oid), symbol]);
-        let held = |it: &E| match it {
-            E::Identifier(_)
-            | E::CompoundIdentifier(_)
-            | E::Value(_)
-            | E::Function(_)
-            | E::Cast { .. }
-            | E::Nested(_) => it.clone(),
-            _ => E::Nested(Box::new(it.clone())),
-        };
-        let mut whole = syntax::prefixed(kept.clone(), held(right));
-        if let Some(operand) = left.map(held) {
+        let mut whole = syntax::prefixed(kept.clone(), syntax::operand(right));
+        if let Some(operand) = left.map(syntax::operand) {
             if let E::BinaryOp { left, .. } = &mut whole {
                 **left = operand.clone();
             }

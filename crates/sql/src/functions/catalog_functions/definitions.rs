@@ -2,6 +2,7 @@
 
 use super::session::search_path;
 use super::*;
+use crate::pg_catalog::extension_names::Qualifier;
 use crate::pg_catalog::{expression_text, with_types};
 
 fn type_name(ctx: &StatementContext, oid: u32, modifier: Option<i32>) -> String {
@@ -33,20 +34,8 @@ pub(super) fn definitions(to: &mut Register<'_>) {
             Ok(text(&names?.join(", ")))
         },
     );
-    to.add("pg_get_expr", &[Text, Oid], Text, |ctx, args| {
-        Ok(text(&with_types(ctx, text_at(args, 0)?)))
-    });
-    to.add("pg_get_expr", &[Text, Oid, Bool], Text, |ctx, args| {
-        if !is_pretty(args) {
-            return Ok(text(&with_types(ctx, text_at(args, 0)?)));
-        }
-        let relation = oid_at(args, 1)?;
-        let table = ctx.catalog.table(relation);
-        let table = table.or_else(|| ctx.catalog.table_of_index(relation));
-        let table = table.map(|table| &**table);
-        let shown = expression_text::shown_as(text_at(args, 0)?, table, true);
-        Ok(text(&with_types(ctx, &shown)))
-    });
+    to.add("pg_get_expr", &[Text, Oid], Text, expression);
+    to.add("pg_get_expr", &[Text, Oid, Bool], Text, expression);
     to.add("pg_get_constraintdef", &[Oid], Text, constraint_definition);
     to.add(
         "pg_get_constraintdef",
@@ -133,11 +122,29 @@ pub(super) fn format_type(oid: u32, modifier: Option<i32>) -> String {
     }
 }
 
+fn expression(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
+    let (given, relation, pretty) = (text_at(args, 0)?, oid_at(args, 1)?, is_pretty(args));
+    let table = ctx.catalog.table(relation);
+    let table = table
+        .or_else(|| ctx.catalog.table_of_index(relation))
+        .map(|it| &**it);
+    let qualified = Qualifier::new(ctx).and_then(|it| it.expression(table, given));
+    if qualified.is_none() && !pretty {
+        return Ok(text(&with_types(ctx, given)));
+    }
+    let shown = expression_text::shown_as(qualified.as_deref().unwrap_or(given), table, pretty);
+    Ok(text(&with_types(ctx, &syntax::readable(&shown))))
+}
+
 fn constraint_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
     let oid = oid_at(args, 0)?;
     let pretty = is_pretty(args);
     let shown = deparse::table_of_constraint(&ctx.catalog, database(ctx), oid)
-        .and_then(|t| deparse::constraint_definition(&ctx.catalog, &ctx.settings, t, oid, pretty))
+        .and_then(|table| {
+            let qualified = Qualifier::new(ctx).map(|it| it.part(table, oid));
+            let table = qualified.as_ref().unwrap_or(table);
+            deparse::constraint_definition(&ctx.catalog, &ctx.settings, table, oid, pretty)
+        })
         .or_else(|| crate::pg_catalog::domains::check_definition(ctx, oid, pretty))
         .map(|shown| with_types(ctx, &shown));
     Ok(optional_text(shown.as_deref()))
@@ -154,6 +161,8 @@ fn index_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
     let Some(table) = ctx.catalog.table_of_index(oid) else {
         return Ok(Datum::Null);
     };
+    let qualified = Qualifier::new(ctx).map(|it| it.part(table, oid));
+    let table = qualified.as_ref().unwrap_or(table);
     let number = match args.get(1) {
         Some(_) => int4_at(args, 1)?,
         None => 0,
@@ -183,7 +192,7 @@ fn view_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
     let view = ctx.catalog.stored_query(oid_at(args, 0)?);
     Ok(match view {
         Some(view) => {
-            let qualified = crate::pg_catalog::view_operators::qualified_query(ctx, view);
+            let qualified = Qualifier::new(ctx).and_then(|it| it.view(view));
             let query = syntax::readable(qualified.as_ref().unwrap_or(&view.query));
             text(&with_types(ctx, &format!(" {query};")))
         }

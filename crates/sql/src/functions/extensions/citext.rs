@@ -4,6 +4,7 @@ use crate::context::StatementContext;
 use crate::functions::comparison::ilike;
 use crate::functions::define::*;
 use crate::functions::pattern::is_match;
+use crate::functions::sets::set_function;
 use crate::functions::typed::typed;
 use crate::functions::{ArgType, Registry};
 use std::sync::LazyLock;
@@ -66,8 +67,26 @@ pub(super) fn register(d: &mut Definitions<'_>) {
         );
     }
     for signature in [
+        "set regexp_matches(citext, citext) text[][]",
+        "set regexp_matches(citext, citext, text) text[][]",
+    ] {
+        d.strict(
+            signature,
+            typed!(context, |a: Citext, b: Citext, flags: Option<&str>| {
+                ignoring_case(
+                    context,
+                    &set_function("regexp_matches"),
+                    &[&a.0, &b.0],
+                    flags,
+                )?
+            }),
+        );
+    }
+    for signature in [
         "regexp_split_to_array(citext, citext) text[]",
         "regexp_split_to_array(citext, citext, text) text[]",
+        "set regexp_split_to_table(citext, citext) text[]",
+        "set regexp_split_to_table(citext, citext, text) text[]",
     ] {
         d.strict(
             signature,

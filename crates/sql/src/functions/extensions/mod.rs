@@ -25,16 +25,21 @@ pub mod vector;
 pub const PLPGSQL: &str = "plpgsql";
 
 /// Built-in functions that an extension has too. The extension's are taken for arguments of type `citext`.
-pub const OVERLOADS: [&str; 8] = [
+pub const OVERLOADS: [&str; 10] = [
     "gen_random_uuid",
     "regexp_match",
+    "regexp_matches",
     "regexp_replace",
     "regexp_split_to_array",
+    "regexp_split_to_table",
     "replace",
     "split_part",
     "strpos",
     "translate",
 ];
+
+/// Built-in aggregates that take the types of extensions here. In PostgreSQL those bring their own.
+pub const AGGREGATES: [&str; 4] = ["avg", "max", "min", "sum"];
 
 /// An extension that can be installed. Version and comment are PostgreSQL 18's.
 pub struct Available {
@@ -195,6 +200,19 @@ impl Available {
             AVAILABLE.iter().map(filled).collect()
         });
         &ALL[self.name]
+    }
+
+    /// Its functions of a name, and whether they return sets.
+    pub fn overloads(&self, name: &str) -> (&'static [super::ScalarFunction], bool) {
+        match self.functions().overloads(&set_function(name)) {
+            [] => (self.functions().overloads(name), false),
+            sets => (sets, true),
+        }
+    }
+
+    pub fn has_operators(&self) -> bool {
+        matches!(self.name, "intarray" | "pg_trgm")
+            || types::packed::Kind::by_name(self.name).is_some()
     }
 
     /// Whether PostgreSQL's has a function of this name, also one that only serves its types, operators and indexes.

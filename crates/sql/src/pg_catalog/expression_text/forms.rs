@@ -229,7 +229,14 @@ impl Writer<'_> {
                 (name.to_uppercase(), None, None)
             }
             _ => {
-                let takes = returned.as_ref().map(|_| SqlType::Text);
+                // Beside a `citext`, a text would mean another function.
+                let is_citext = first
+                    .as_ref()
+                    .is_some_and(|it| types::packed::citext::CITEXT.is(it));
+                let takes = returned
+                    .as_ref()
+                    .filter(|_| !is_citext)
+                    .map(|_| SqlType::Text);
                 let path = schema.iter().chain([&name]).map(|part| quote_ident(part));
                 (path.collect::<Vec<_>>().join("."), takes, returned)
             }

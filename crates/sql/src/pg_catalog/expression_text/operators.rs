@@ -1,7 +1,6 @@
 //! The text of operators, with the conversions that PostgreSQL puts around their operands.
 
 use super::{Kind, Part, Place, Writer};
-use crate::query::type_names;
 use sqlparser::ast::{BinaryOperator, Expr, UnaryOperator};
 use types::SqlType;
 
@@ -116,9 +115,12 @@ impl Writer<'_> {
         Some(self.condition(kind, parts))
     }
 
-    pub(super) fn operator(&self, left: &Expr, operator: &str, right: &Expr) -> Option<Part> {
+    pub(super) fn operator(&self, left: &Expr, written: &str, right: &Expr) -> Option<Part> {
         let (left, right) = (self.write(left)?, self.write(right)?);
+        let qualified = written.strip_suffix(')').and_then(|it| it.rsplit_once('.'));
+        let operator = qualified.map_or(written, |(_, symbol)| symbol);
         let kind = match operator {
+            _ if qualified.is_some() => Kind::Operator,
             "+" | "-" => Kind::Sum,
             "*" | "/" | "%" => Kind::Product,
             _ => Kind::Operator,
@@ -152,19 +154,6 @@ impl Writer<'_> {
             Some(common) => (self.converted(left, common), self.converted(right, common)),
             None => (left.settled(), right.settled()),
         };
-        // That of an extension has its schema put in later.
-        let operator = match &left.sql_type {
-            Some(SqlType::Packed(own))
-                if own.kind().of_extension
-                    && !operator.contains('(')
-                    && (own.kind().category != 'S'
-                        || matches
-                        || (compares && left.sql_type == right.sql_type)) =>
-            {
-                type_names::kept_name(operator, own.kind().oid)
-            }
-            _ => operator.to_string(),
-        };
         let place = |first| match calculates {
             true => Place::Calculation {
                 sum: kind == Kind::Sum,
@@ -178,7 +167,7 @@ impl Writer<'_> {
         );
         Some(Part::new(
             kind,
-            format!("{left} {operator} {right}"),
+            format!("{left} {written} {right}"),
             returned,
         ))
     }
