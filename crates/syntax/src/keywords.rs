@@ -40,6 +40,20 @@ enum Label {
 /// The longest keyword, in bytes.
 const LONGEST: usize = 17;
 
+/// For each letter from `a` to `z`, and for the end, how many keywords come before it. Every word of every statement is looked up,
+/// and among those of one letter few have its length.
+const FIRST_OF_LETTER: [usize; 27] = {
+    let (mut first, mut letter, mut at) = ([0; 27], 0, 0);
+    while letter < first.len() {
+        while at < KEYWORDS.len() && KEYWORDS[at].0.as_bytes()[0] < b'a' + letter as u8 {
+            at += 1;
+        }
+        first[letter] = at;
+        letter += 1;
+    }
+    first
+};
+
 impl Keyword {
     /// The keyword that an unquoted word is, in any case.
     pub fn of(word: &str) -> Option<Keyword> {
@@ -49,8 +63,12 @@ impl Keyword {
         for (to, from) in lower.iter_mut().zip(bytes) {
             *to = from.to_ascii_lowercase();
         }
-        let found = KEYWORDS.binary_search_by(|(text, ..)| text.as_bytes().cmp(lower));
-        found.ok().map(|at| KEYWORDS[at].1)
+        let letter = usize::from(lower.first()?.checked_sub(b'a')?);
+        let alike = &KEYWORDS[*FIRST_OF_LETTER.get(letter)?..*FIRST_OF_LETTER.get(letter + 1)?];
+        alike
+            .iter()
+            .find(|(text, ..)| text.as_bytes() == lower)
+            .map(|it| it.1)
     }
 
     pub fn class(self) -> Class {
