@@ -165,9 +165,11 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
         ])?;
     }
     for sequence in ctx.catalog.sequences(database) {
-        let table = sequence
-            .owned_by
-            .and_then(|(oid, _)| ctx.catalog.table(oid));
+        // That of a serial or identity column is as its table is.
+        let unlogged = sequence.owned_by.is_some_and(|(table, at)| {
+            let table = ctx.catalog.table(table).filter(|it| it.unlogged);
+            table.and_then(|it| it.columns.get(at)?.owned_sequence) == Some(sequence.oid)
+        });
         add(&[
             ("oid", oid(sequence.oid)),
             ("relname", text(&sequence.name)),
@@ -177,7 +179,7 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("relkind", character('S')),
             (
                 "relpersistence",
-                persistence(ctx, sequence.schema, table.is_some_and(|it| it.unlogged)),
+                persistence(ctx, sequence.schema, unlogged),
             ),
             ("relnatts", int2(3)),
         ])?;
