@@ -229,8 +229,8 @@ fn clauses_that_the_tree_lacks_are_told_once() {
             "LOCALE of a database",
         ),
         (
-            "CREATE TYPE r AS RANGE (subtype = float8, subtype_diff = float8mi)",
-            "SUBTYPE_DIFF",
+            "CREATE TYPE r AS RANGE (subtype = float8)",
+            "the multirange type",
         ),
         ("CLUSTER t USING i", "the index of CLUSTER"),
     ] {
