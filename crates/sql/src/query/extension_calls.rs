@@ -91,7 +91,7 @@ impl Binder<'_> {
                 Expr::Unnest(Unnest::new(super::array_forms::to_unnest(
                     set.expr, &set.ty,
                 ))),
-                set.ty.without_array().clone(),
+                set.ty.element_type().unwrap_or(set.ty),
             ))),
             value => Ok(value.map(|(value, _)| value)),
         }
