@@ -7,12 +7,16 @@
 //! ([`WriteBatch::keeps_promise`]): what is committed cannot be refused any more.
 
 use crate::engine::{Error, Result, WriteBatch};
+use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
-// Free space is asked for before each batch, since others write to the disk, too: a `statvfs` costs a microsecond, a
-// journal that meets the full disk the store.
+/// Others write to the disk, too, so free space is asked for before each batch: a journal that meets the full disk ends the store.
+/// Only with so much to spare does an answer hold for a moment, for batches of up to a thousandth of it.
+const AMPLE_BYTES: u64 = 4 << 30;
+const AMPLE_FOR: Duration = Duration::from_millis(10);
 
 /// The default reserve is a sixteenth of the disk, but not more than this: room for one compaction,
 /// which writes its inputs (up to some 64 MiB tables of two levels) anew before it drops them.
@@ -36,6 +40,8 @@ pub struct DiskSpace {
     injected: Option<FreeBytes>,
     /// A batch was refused since the store was opened.
     refused: AtomicBool,
+    /// See [`AMPLE_BYTES`].
+    ample_until: Mutex<Option<Instant>>,
 }
 
 impl DiskSpace {
@@ -49,6 +55,7 @@ impl DiskSpace {
             reserve_bytes: 0,
             injected,
             refused: AtomicBool::new(false),
+            ample_until: Mutex::default(),
         };
         let (_, total) = space.measure()?;
         let reserve_bytes = reserve_bytes.unwrap_or_else(|| default_reserve(total));
@@ -82,11 +89,19 @@ impl DiskSpace {
     }
 
     fn require(&self, reserve: u64, bytes: u64) -> Result<()> {
+        #[expect(clippy::disallowed_methods, reason = "a real disk fills in real time")]
+        let now = Instant::now();
+        if bytes < AMPLE_BYTES / 1000 && self.ample_until.lock().is_some_and(|until| now < until) {
+            return Ok(());
+        }
         let free = self.measure()?.0;
-        if free < reserve.saturating_add(bytes) {
+        let Some(spare) = free.checked_sub(reserve.saturating_add(bytes)) else {
             self.refused.store(true, Ordering::Relaxed);
             return Err(self.full(free));
-        }
+        };
+        // A test's disk is full from one moment to the next.
+        let is_ample = spare >= AMPLE_BYTES && self.injected.is_none();
+        *self.ample_until.lock() = is_ample.then(|| now + AMPLE_FOR);
         Ok(())
     }
 

@@ -66,6 +66,7 @@ use opened::Opened;
 use parking_lot::{Mutex, RwLock};
 use prefill::Prefill;
 use row_cache::RowCache;
+use rustix::fs::{Access, AtFlags, accessat};
 use snapshot::{FjallSnapshot, NoSnapshot};
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -120,21 +121,33 @@ struct Writer {
 
 struct Syncer {
     frontier: Frontier,
+    /// The folder of the journals.
+    store: File,
     journal: u64,
     file: File,
 }
 
 impl Syncer {
+    fn open(store: &Path, frontier: Frontier) -> Result<Syncer> {
+        let (journal, file) = newest_journal(store)?;
+        Ok(Syncer {
+            frontier,
+            store: File::open(store).map_err(|error| io(store, error))?,
+            journal,
+            file,
+        })
+    }
+
     /// fjall may have gone on to a newer journal; it synced the older ones before. After many writes without a sync it may
     /// have removed the next one again, and then this one before that.
     fn follow_journal(&mut self, store: &Path) -> Result<()> {
         let exists = |journal: u64| {
-            let path = store.join(format!("{journal}.jnl"));
-            match rustix::fs::access(&path, rustix::fs::Access::EXISTS) {
+            let name = format!("{journal}.jnl");
+            match accessat(&self.store, &name, Access::EXISTS, AtFlags::empty()) {
                 Err(rustix::io::Errno::NOENT) => Ok(false),
                 found => found
                     .map(|()| true)
-                    .map_err(|error| io(&path, error.into())),
+                    .map_err(|error| io(&store.join(name), error.into())),
             }
         };
         if exists(self.journal + 1)? || !exists(self.journal)? {
@@ -160,9 +173,9 @@ impl FjallEngine {
         let (opened, mut frontier, batch) = open_store(&store, &options)?;
         // Whatever the journal holds now counts as durable from here on, so make it so.
         frontier.set_journals(None)?;
-        let (journal, file) = newest_journal(&store)?;
-        file.sync_all().map_err(|error| io(&store, error))?;
-        frontier.advance(batch)?;
+        let mut syncer = Syncer::open(&store, frontier)?;
+        syncer.file.sync_all().map_err(|error| io(&store, error))?;
+        syncer.frontier.advance(batch)?;
         Ok(FjallEngine {
             row_cache: Arc::new(RowCache::new(options.row_cache_bytes)),
             options,
@@ -171,11 +184,7 @@ impl FjallEngine {
             space: Arc::new(space),
             writer: Mutex::default(),
             committed: AtomicU64::new(batch),
-            syncer: Mutex::new(Syncer {
-                frontier,
-                journal,
-                file,
-            }),
+            syncer: Mutex::new(syncer),
             ended: AtomicBool::new(false),
             failed: Mutex::new(None),
             _lock: lock,
@@ -384,15 +393,7 @@ impl FjallEngine {
                         self.store.display()
                     )));
                 }
-                let (journal, file) = newest_journal(&self.store)?;
-                Ok((
-                    opened,
-                    Syncer {
-                        frontier,
-                        journal,
-                        file,
-                    },
-                ))
+                Ok((opened, Syncer::open(&self.store, frontier)?))
             });
         match reopened {
             Ok((opened, new_syncer)) => {
@@ -413,15 +414,11 @@ impl Engine for FjallEngine {
         let Some(opened) = &*opened else {
             return Err(self.failure());
         };
-        if keyspace == Keyspace::Data
-            && let Some(found) = self.row_cache.get(&opened.data, key, u64::MAX)
-        {
-            return Ok(found);
-        }
-        match opened.keyspace(keyspace).get(key) {
-            Ok(value) => Ok(value.map(Bytes::from)),
-            Err(error) => Err(opened.map_error(error, Some(keyspace))),
-        }
+        let found = match keyspace {
+            Keyspace::Data => self.row_cache.newest(&opened.data, key),
+            _ => (opened.keyspace(keyspace).get(key)).map(|value| value.map(Bytes::from)),
+        };
+        found.map_err(|error| opened.map_error(error, Some(keyspace)))
     }
 
     fn snapshot(&self) -> Box<dyn Snapshot> {

@@ -55,6 +55,8 @@ use types::{Error, MaybeReady, Result, SqlState, Timestamp, long_work};
 
 /// Memory of a remembered lock beside its key, or of a span that was read.
 const NOTE_BYTES: usize = 96;
+/// The locks of a short transaction are noted without growing.
+const USUAL_LOCKS: usize = 14;
 /// Batches of new rows refused in a row before a transaction goes row by row for good: its rows
 /// exist already, or their order has nothing to do with their keys.
 const FRESH_REFUSALS: u32 = 3;
@@ -422,6 +424,10 @@ impl Transaction {
             Some(note) => *note = held,
             None if !self.notes_rows && types::key::is_row_lock(key) => {}
             None => {
+                if self.lock_log.capacity() == 0 {
+                    self.lock_log.reserve(USUAL_LOCKS);
+                    self.locks.reserve(USUAL_LOCKS);
+                }
                 let key = Key::copy_from_slice(key);
                 self.lock_log.push(key.clone());
                 self.locks.insert(key, held);

@@ -13,11 +13,12 @@
 //!
 //! A leaf that goes before it is used again was a waste. So each index has a credit: hits add what they save, lost leaves take
 //! what it took to read them, and an index in debt gets no new leaves. A table far larger than the cache, or one that is being
-//! loaded, costs little more than without it.
+//! loaded, costs little more than without it. Of such a table the keys that were last read are kept ([`Singles`]), under the same guarantee.
 
 mod leaf;
 mod leaves;
 mod scan;
+mod singles;
 #[cfg(test)]
 mod tests;
 
@@ -28,6 +29,7 @@ use bytes::Bytes;
 use leaf::{Change, Leaf};
 use leaves::Leaves;
 use parking_lot::RwLock;
+use singles::Singles;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -53,6 +55,7 @@ type Key = SmallVec<[u8; 24]>;
 pub struct RowCache {
     capacity_bytes: usize,
     state: RwLock<State>,
+    singles: Singles,
     /// Changes only under the lock.
     generation: AtomicU64,
     credits: [AtomicI64; CREDITS],
@@ -84,6 +87,7 @@ impl RowCache {
         RowCache {
             capacity_bytes: usize::try_from(capacity_bytes).unwrap_or(usize::MAX),
             state: RwLock::default(),
+            singles: Singles::new(),
             generation: AtomicU64::new(0),
             credits: std::array::from_fn(|_| AtomicI64::new(MAX_CREDIT_NANOS)),
         }
@@ -94,7 +98,24 @@ impl RowCache {
         self.generation.load(Ordering::SeqCst)
     }
 
-    /// The key's value in `tree` at that generation (`u64::MAX`: now). `None`: the tree has to be asked.
+    /// The key's value in `tree` now.
+    pub fn newest(&self, tree: &fjall::Keyspace, key: &[u8]) -> fjall::Result<Option<Bytes>> {
+        let cached = self.get(tree, key, u64::MAX);
+        if let Some(found) = cached.or_else(|| self.singles.get(key)) {
+            return Ok(found);
+        }
+        let since = {
+            let state = self.state.read();
+            (state.writers == 0 && self.capacity_bytes > 0).then(|| self.generation())
+        };
+        let found = tree.get(key)?.map(Bytes::from);
+        if let Some(since) = since {
+            (self.singles).keep(key, found.as_deref(), || self.generation() == since);
+        }
+        Ok(found)
+    }
+
+    /// The key's value in `tree` at that generation. `None`: the tree has to be asked.
     pub fn get(
         &self,
         tree: &fjall::Keyspace,
@@ -118,6 +139,10 @@ impl RowCache {
             return None;
         }
         let (mut writing, mut state) = self.begin();
+        match count > MAX_CHANGES {
+            true => self.singles.forget_all(),
+            false => changes().for_each(|(_, key, _)| self.singles.forget(key)),
+        }
         // The keys of a large batch are sorted, and most lie between the same two leaves as the one before.
         let mut gap: Option<(&[u8], Option<Key>)> = None;
         let mut taken: BTreeMap<Key, (Arc<Leaf>, Vec<Change>)> = BTreeMap::new();
@@ -156,6 +181,7 @@ impl RowCache {
     /// To be called before the tree changes in another way, from `first` to `last`.
     pub fn begin_change(&self, first: &[u8], last: &[u8]) -> Writing<'_> {
         let (writing, mut state) = self.begin();
+        self.singles.forget_all();
         while let Some(leaf) = state.leaves.last_up_to(Place::At(last)).cloned()
             && first < &leaf.end[..]
         {

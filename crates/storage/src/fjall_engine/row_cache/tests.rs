@@ -188,3 +188,34 @@ fn an_index_whose_leaves_are_lost_unused_gets_few_new_ones() {
     // Each takes two seeks, more than 5 µs on any machine.
     assert!((1..300).contains(&fills), "{fills}");
 }
+
+#[test]
+fn a_key_without_a_leaf_is_kept_until_it_is_written() {
+    let folder = tempfile::tempdir().unwrap();
+    let (engine, row) = (open(&folder, 1 << 20), key(100));
+    let cache = &engine.row_cache;
+    // An index in debt gets no leaves.
+    cache.charge(&key(0), super::MAX_DEBT_NANOS);
+    let is_kept = |value: Option<&[u8]>| {
+        let found = engine.get(Keyspace::Data, &row).unwrap();
+        assert_eq!(found.as_deref(), value);
+        assert_eq!(cache.singles.get(&row), Some(found));
+    };
+    is_kept(None);
+    for (turn, keys) in [(1, 100..101), (2, 0..KEYS)] {
+        let mut batch = WriteBatch::default();
+        keys.for_each(|number| batch.put(Keyspace::Data, key(number), vec![turn]));
+        engine.write(batch).unwrap();
+        is_kept(Some(&[turn]));
+    }
+    let mut table = SortedBatch::new(Keyspace::Data);
+    (0..KEYS).for_each(|number| table.put(&key(number), &[3; 1400]));
+    engine.write_sorted(table).unwrap();
+    is_kept(Some(&[3; 1400]));
+
+    // What is read during a write may be old at its end.
+    let writing = cache.begin_change(&row, &row);
+    engine.get(Keyspace::Data, &row).unwrap();
+    drop(writing);
+    assert_eq!(cache.singles.get(&row), None);
+}
