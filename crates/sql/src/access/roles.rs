@@ -21,7 +21,7 @@ pub const WRITE_ALL_DATA: ObjectId = 6182;
 pub const MAINTAIN: ObjectId = 6337;
 
 /// They are not stored and cannot be changed, only granted.
-pub(crate) static PREDEFINED: LazyLock<[Arc<Role>; 13]> = LazyLock::new(|| {
+pub(crate) static PREDEFINED: LazyLock<[Arc<Role>; 16]> = LazyLock::new(|| {
     let of_monitor = [READ_ALL_SETTINGS, READ_ALL_STATS, STAT_SCAN_TABLES].map(|role| Membership {
         role,
         grantor: BOOTSTRAP_ROLE_OID,
@@ -43,6 +43,9 @@ pub(crate) static PREDEFINED: LazyLock<[Arc<Role>; 13]> = LazyLock::new(|| {
         (READ_ALL_DATA, "pg_read_all_data"),
         (WRITE_ALL_DATA, "pg_write_all_data"),
         (MAINTAIN, "pg_maintain"),
+        (4550, "pg_use_reserved_connections"),
+        (6304, "pg_create_subscription"),
+        (6392, "pg_signal_autovacuum_worker"),
     ]
     .map(|(oid, name)| {
         Arc::new(Role {

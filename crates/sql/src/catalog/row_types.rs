@@ -83,6 +83,13 @@ pub fn built_in_row_type(oid: ObjectId) -> Option<SqlType> {
     )))
 }
 
+/// The same by its name.
+pub fn row_type_of_catalog(schema: Option<&str>, name: &str) -> Option<SqlType> {
+    let tables = crate::pg_catalog::virtual_tables();
+    let relation = tables.lookup(schema.unwrap_or("pg_catalog"), name)?;
+    built_in_row_type(row_type_oid(relation.oid))
+}
+
 impl Relation {
     /// The row type of a table or view, as if it had a descriptor.
     pub fn named_type(&self) -> Option<Arc<NamedType>> {

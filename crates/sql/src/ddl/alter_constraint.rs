@@ -134,12 +134,17 @@ pub(super) async fn drop_constraint(
     Ok(())
 }
 
-fn no_constraint(table: &Table, name: &str, what: &str) -> Error {
+/// `what`: PostgreSQL's word for the table in the message.
+pub(super) fn no_constraint(table: &Table, name: &str, what: &str) -> Error {
     let is_meant =
         |it: &Column| it.not_null && name == format!("{}_{}_not_null", table.name, it.name);
     if table.columns.iter().any(is_meant) {
         return Error::unsupported("NOT NULL as a constraint with a name")
             .hint("Use ALTER COLUMN with SET NOT NULL or DROP NOT NULL.");
+    }
+    if (table.triggers.iter()).any(|it| it.is_constraint && it.name == name) {
+        return Error::unsupported("naming a constraint trigger as a constraint")
+            .hint("Use ALTER TRIGGER, DROP TRIGGER or COMMENT ON TRIGGER.");
     }
     let message = match what {
         "table" => format!(

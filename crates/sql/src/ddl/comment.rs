@@ -1,13 +1,14 @@
 //! COMMENT ON.
 
-use super::context::{DdlContext, wrong_kind};
-use super::named_type;
+use super::alter_constraint::no_constraint;
+use super::context::{DdlContext, is_built_in_schema, wrong_kind};
 use super::names::{no_column, object_name, simple_name};
+use super::{built_in, named_type};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
 use sqlparser::ast::{CommentObject, ObjectName};
 use std::collections::BTreeMap;
-use types::{Error, Result, SqlState};
+use types::{Error, Result};
 
 pub(super) async fn comment_on(
     d: &mut DdlContext<'_>,
@@ -62,7 +63,11 @@ pub(super) async fn comment_on(
             d.put_table(changed)?;
         }
         CommentObject::Schema => {
-            let schema = d.require_schema(&simple_name(name)?)?;
+            let name = simple_name(name)?;
+            if is_built_in_schema(&name) || name == "pg_toast" {
+                return Err(built_in::refused(format!("schema {name}")));
+            }
+            let schema = d.require_schema(&name)?;
             if let Descriptor::Schema(mut changed) = d.lock_descriptor(d.owned(schema.oid)?).await?
             {
                 changed.comment = comment;
@@ -80,13 +85,22 @@ pub(super) async fn comment_on(
         }
         CommentObject::Role | CommentObject::User => {
             let oid = d.require_role(&simple_name(name)?)?;
+            if let Some(role) = crate::access::roles::predefined(oid) {
+                return Err(built_in::refused(format!("role {}", role.name)));
+            }
             super::role::must_manage(d, oid, "alter")?;
             let mut changed = (*d.lock_role(oid).await?).clone();
             changed.comment = comment;
             d.put(Descriptor::Role(changed))?;
         }
         CommentObject::Type | CommentObject::Domain => {
-            let named = named_type::require(d, name)?;
+            let named =
+                named_type::require(d, name).map_err(|error| match built_in::is_type(d, name) {
+                    true => Error::unsupported(format!("COMMENT ON TYPE {name}")).detail(
+                        "Only a type that CREATE TYPE or CREATE DOMAIN has made has a comment.",
+                    ),
+                    false => error,
+                })?;
             let mut changed = (*d.lock_type(d.owned(named.oid)?).await?).clone();
             changed.comment = comment;
             d.put(Descriptor::Type(changed))?;
@@ -120,12 +134,7 @@ pub(super) async fn comment_on_constraint(
     d.owned(table.oid)?;
     let mut changed = (*d.lock_named_table(&table).await?).clone();
     let found = constraint_oid(&changed, constraint);
-    let oid = found.ok_or_else(|| {
-        Error::new(
-            SqlState::UNDEFINED_OBJECT,
-            format!("constraint \"{constraint}\" for table \"{name}\" does not exist"),
-        )
-    })?;
+    let oid = found.ok_or_else(|| no_constraint(&changed, constraint, "table"))?;
     let comment = comment.filter(|text| !text.is_empty());
     set(&mut changed.part_comments, oid, comment);
     d.put_table(changed)?;

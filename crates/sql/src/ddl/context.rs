@@ -542,12 +542,13 @@ impl DdlContext<'_> {
         if let Some(missing) = self.missing_schema(schema) {
             return Err(missing);
         }
-        self.rights().relation(
-            self.database,
-            &self.statement.settings.search_path,
-            schema,
-            name,
-        )
+        let path = &self.statement.settings.search_path;
+        match self.rights().relation(self.database, path, schema, name) {
+            Err(_) if super::built_in::is_relation(schema, name) => Err(Error::unsupported(
+                format!("this use of the built-in relation {name}"),
+            )),
+            found => found,
+        }
     }
 
     pub(super) fn require_role(&self, name: &str) -> Result<ObjectId> {

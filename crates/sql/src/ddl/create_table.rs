@@ -481,6 +481,11 @@ pub(super) async fn define_column(
                 if let Some(expression) = generation_expr {
                     table.columns[position].is_virtual =
                         *generation_expr_mode == Some(ast::GeneratedExpressionMode::Virtual);
+                    if table.columns[position].is_virtual {
+                        d.notice(format!(
+                            "virtual column \"{name}\" is computed and stored when a row is written"
+                        ));
+                    }
                     table.columns[position].generated = Some(expression.to_string());
                 } else {
                     let kind = match generated_as {

@@ -119,7 +119,9 @@ pub(super) async fn alter(
         DomainChange::DropConstraint { name, if_exists } => {
             match draft.check(name).map(|check| check.oid) {
                 Ok(oid) => draft.domain.checks.retain(|check| check.oid != oid),
-                Err(missing) if *if_exists => d.notice(format!("{}, skipping", missing.message)),
+                Err(missing) if *if_exists && missing.state == SqlState::UNDEFINED_OBJECT => {
+                    d.notice(format!("{}, skipping", missing.message))
+                }
                 Err(missing) => return Err(missing),
             }
         }
@@ -354,12 +356,17 @@ impl Draft {
 
     fn check(&mut self, name: &Ident) -> Result<&mut Check> {
         let (name, domain) = (ident(name), &self.named.name);
+        let is_not_null = self.domain.not_null && name == format!("{domain}_not_null");
         let found = self
             .domain
             .checks
             .iter_mut()
             .find(|check| check.name == name);
         found.ok_or_else(|| {
+            if is_not_null {
+                return Error::unsupported("NOT NULL as a constraint with a name")
+                    .hint("Use ALTER DOMAIN with SET NOT NULL or DROP NOT NULL.");
+            }
             Error::new(
                 SqlState::UNDEFINED_OBJECT,
                 format!("constraint \"{name}\" of domain \"{domain}\" does not exist"),

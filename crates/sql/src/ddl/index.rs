@@ -210,11 +210,11 @@ pub(super) fn index_columns(
         let key = match expr {
             Expr::Identifier(name) => {
                 let name = ident(name);
-                let position = table
-                    .column_position(&name)
-                    .ok_or_else(|| missing_column(&name))?;
-
-                IndexKey::Column(position)
+                let missing = || match name == table.name {
+                    true => Error::unsupported("an index on a whole row"),
+                    false => missing_column(&name),
+                };
+                IndexKey::Column(table.column_position(&name).ok_or_else(missing)?)
             }
             expression => {
                 if has_subquery(expression) {

@@ -120,18 +120,20 @@ pub(super) async fn alter_type(
     name: &ObjectName,
     change: &TypeChange,
 ) -> Result<&'static str> {
-    let named = match require(d, name) {
-        Ok(named) => named,
-        Err(missing) => match SqlType::parse(&name.to_string()) {
-            Ok(built_in) => {
-                return Err(Error::new(
-                    SqlState::WRONG_OBJECT_TYPE,
-                    format!("{} is not an enum", built_in.bare_name()),
-                ));
-            }
-            Err(_) => return Err(missing),
-        },
-    };
+    let is_of_enum = matches!(
+        change,
+        TypeChange::AddLabel { .. } | TypeChange::RenameLabel { .. }
+    );
+    let named = require(d, name).map_err(|missing| match SqlType::parse(&name.to_string()) {
+        Ok(built_in) if is_of_enum => Error::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("{} is not an enum", built_in.bare_name()),
+        ),
+        _ if missing.state == SqlState::UNDEFINED_OBJECT && super::built_in::is_type(d, name) => {
+            super::built_in::refused(format!("type {name}"))
+        }
+        _ => missing,
+    })?;
     d.must_own(named.owner, "type", &named.name)?;
     let mut named = (*d.lock_type(named.oid).await?).clone();
     let as_enum = match (&named.sql_type, &named.domain) {

@@ -320,6 +320,12 @@ pub(super) async fn store_setting(
         }
         SettingChange::Set { name, value } => {
             allowed(name)?;
+            if name.eq_ignore_ascii_case("session_authorization") {
+                return Err(
+                    Error::unsupported(format!("SET {name} for a role or database"))
+                        .hint("Use SET role."),
+                );
+            }
             // Whether a role can be set depends on the one that logs in.
             if name != "role" {
                 Settings::default().assign(name, value, false)?;

@@ -14,7 +14,7 @@ use std::cmp::Ordering;
 use types::{Datum, EnumType, Result, Row, SqlType};
 
 /// Seeds that found something once are played first.
-const FOUND: [u64; 1] = [8476543106621061477];
+const FOUND: [u64; 2] = [8476543106621061477, 14775482358526848249];
 
 /// Queries tried in each run.
 const CASES: u32 = 200;

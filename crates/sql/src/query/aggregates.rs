@@ -27,11 +27,12 @@ pub(crate) enum Form<'a> {
     Window(&'a Window),
 }
 
-impl Binder<'_> {
-    pub fn is_aggregate(&self, name: &str) -> bool {
-        AGGREGATES.contains(&name) || crate::functions::aggregates::is_own(name)
-    }
+/// Whether a built-in aggregate has this name.
+pub(crate) fn is_aggregate(name: &str) -> bool {
+    AGGREGATES.contains(&name) || crate::functions::aggregates::is_own(name)
+}
 
+impl Binder<'_> {
     pub fn aggregate_call(
         &mut self,
         function: &ast::Function,

@@ -147,7 +147,7 @@ impl Binder<'_> {
         if function.over.is_some() {
             return self.window_call(function, &call, site);
         }
-        if self.is_aggregate(&call.name) {
+        if super::aggregates::is_aggregate(&call.name) {
             return self.aggregate_call(function, &call, site);
         }
         if super::windows::is_window_only(&call.name) {
@@ -372,9 +372,10 @@ impl Binder<'_> {
         {
             return self.coerce(argument.clone(), &to, true);
         }
-        let chosen = self
-            .choose(overloads, &types, false)?
-            .ok_or_else(|| undefined_function(name, &types))?;
+        let chosen = self.choose(overloads, &types, false)?.ok_or_else(|| {
+            let refusal = |given| super::missing::argument(&self.planner, name, given);
+            (types.iter().find_map(refusal)).unwrap_or_else(|| undefined_function(name, &types))
+        })?;
         let returns = match &chosen.returns {
             SqlType::Numeric(None) => rounded_type(name, &chosen.arguments, &arguments),
             other => other.clone(),

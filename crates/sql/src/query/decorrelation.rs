@@ -45,7 +45,13 @@ pub(super) fn is_sound(plan: &LogicalPlan, usage: Use) -> bool {
 fn is_sound_at_top(plan: &LogicalPlan, usage: Use) -> bool {
     match plan {
         LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty() => {
-            usage == Use::Rows && passes(&aggregate.input, true)
+            // DataFusion takes it for NULL where there are no rows.
+            let is_zero = |it: &Expr| {
+                Ok(matches!(it, Expr::AggregateFunction(call) if call.func.name() == "regr_count"))
+            };
+            usage == Use::Rows
+                && (aggregate.aggr_expr.iter()).all(|it| matches!(it.exists(is_zero), Ok(false)))
+                && passes(&aggregate.input, true)
         }
         LogicalPlan::Projection(projection) => match &*projection.input {
             LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty() => {

@@ -515,6 +515,11 @@ impl Binder<'_> {
 
     pub fn explicit(&mut self, value: Typed, to: &SqlType) -> Result<Typed> {
         if !self.can_cast(&value.ty, to, CastContext::Explicit) {
+            if to.is_record()
+                && let Some(refusal) = super::missing::child_row(self.planner.catalog, &value.ty)
+            {
+                return Err(refusal);
+            }
             return Err(Error::new(
                 SqlState::CANNOT_COERCE,
                 format!(

@@ -10,7 +10,7 @@ use super::functions::FunctionUdf;
 use super::names::fold;
 use super::scope::{Relation, Scope, Typed, Visible};
 use super::set_functions::SetColumns;
-use datafusion::common::{Column, TableReference, UnnestOptions};
+use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlanBuilder};
 use sqlparser::ast;
 use std::sync::Arc;
@@ -127,9 +127,7 @@ impl Binder<'_> {
             let sets = (0..columns.len())
                 .map(|n| Column::new_unqualified(internal(n)))
                 .collect();
-            builder = builder
-                .unnest_columns_with_options(sets, UnnestOptions::new().with_preserve_nulls(keep))
-                .map_err(from_datafusion)?;
+            builder = super::maybe_null::unnested(builder, sets, keep).map_err(from_datafusion)?;
         }
         let has_records = columns
             .iter()

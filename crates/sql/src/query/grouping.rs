@@ -393,7 +393,7 @@ fn cube(sets: Vec<Vec<Expr>>) -> Result<GroupingSet> {
             format!("CUBE is limited to {MAX_CUBE_ITEMS} elements"),
         ));
     }
-    if sets.iter().all(|s| s.len() == 1) {
+    if are_single(&sets) {
         return Ok(GroupingSet::Cube(sets.into_iter().flatten().collect()));
     }
     // Composite items: spell the subsets out.
@@ -406,8 +406,13 @@ fn cube(sets: Vec<Vec<Expr>>) -> Result<GroupingSet> {
     Ok(GroupingSet::GroupingSets(subsets))
 }
 
+/// Whether each has one expression, and none has that of another.
+fn are_single(sets: &[Vec<Expr>]) -> bool {
+    (sets.iter().enumerate()).all(|(at, set)| set.len() == 1 && !sets[..at].contains(set))
+}
+
 fn rollup(sets: Vec<Vec<Expr>>) -> GroupingSet {
-    if sets.iter().all(|s| s.len() == 1) {
+    if are_single(&sets) {
         return GroupingSet::Rollup(sets.into_iter().flatten().collect());
     }
     // Composite steps: spell the prefixes out.

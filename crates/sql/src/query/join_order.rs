@@ -10,6 +10,7 @@
 
 use super::barrier::PassHarmless;
 use super::errors::external;
+use super::separate_lists::SeparateLists;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{NullEquality, Result};
 use datafusion::logical_expr::utils::{
@@ -29,15 +30,18 @@ const REPLACED: &str = "eliminate_cross_join";
 #[derive(Debug)]
 pub(crate) struct JoinOrder;
 
-/// DataFusion's rules, with this one in its place. They end with their statement.
+/// DataFusion's rules, with ours in their places. They end with their statement.
 pub(crate) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
     let mut rules = Optimizer::new().rules;
-    let place = rules.iter_mut().find(|rule| rule.name() == REPLACED);
-    *place.expect("DataFusion has the rule that is replaced") = Arc::new(JoinOrder);
-    let place = rules
-        .iter_mut()
-        .find(|rule| rule.name() == PassHarmless.name());
-    *place.expect("DataFusion has the rule that is replaced") = Arc::new(PassHarmless);
+    let own: [(&str, Arc<dyn OptimizerRule + Send + Sync>); 3] = [
+        (REPLACED, Arc::new(JoinOrder)),
+        (PassHarmless.name(), Arc::new(PassHarmless)),
+        (SeparateLists.name(), Arc::new(SeparateLists)),
+    ];
+    for (name, rule) in own {
+        let place = rules.iter_mut().find(|it| it.name() == name);
+        *place.expect("DataFusion has the rule that is replaced") = rule;
+    }
     let ending = |rule| -> Arc<dyn OptimizerRule + Send + Sync> { Arc::new(Ending(rule)) };
     rules.into_iter().map(ending).collect()
 }

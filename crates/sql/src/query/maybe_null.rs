@@ -2,16 +2,17 @@
 //!
 //! A scalar subquery that finds no row is NULL, even if its column never is. DataFusion takes the
 //! column's word for it, and then cannot put the NULL anywhere. So the column is made one that may be
-//! NULL; the function does nothing else. The terms of a recursion use it too (`with.rs`).
+//! NULL; the function does nothing else. The terms of a recursion use it too (`with.rs`), and so does [`unnested`].
 
 use super::quantified::subquery_of;
 use crate::query::errors::from_datafusion;
 use datafusion::arrow::datatypes::{DataType, FieldRef};
-use datafusion::common::Result as DfResult;
+use datafusion::common::{Column, Result as DfResult, UnnestOptions};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, LogicalPlan, LogicalPlanBuilder, ReturnFieldArgs, ScalarFunctionArgs,
-    ScalarUDF, ScalarUDFImpl, Signature, Subquery, Volatility,
+    ColumnarValue, Expr, LogicalPlan, LogicalPlanBuilder, Projection, ReturnFieldArgs,
+    ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Subquery, Volatility,
 };
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The subquery of one column, NULL when it has no row.
@@ -28,6 +29,32 @@ pub(crate) fn may_be_empty(subquery: Subquery) -> types::Result<Subquery> {
         .and_then(LogicalPlanBuilder::build)
         .map_err(from_datafusion)?;
     Ok(subquery_of(plan))
+}
+
+/// A row for each element of the arrays in `columns` of a projection. `keep`: and one of NULLs where there is none.
+///
+/// DataFusion takes what was a key of the input for a key of these rows, too (`findings/datafusion-unnest-keeps-keys.sh`).
+/// It knows nothing of a function's result.
+pub(super) fn unnested(
+    projection: LogicalPlanBuilder,
+    columns: Vec<Column>,
+    keep: bool,
+) -> DfResult<LogicalPlanBuilder> {
+    let plan = match projection.build()? {
+        LogicalPlan::Projection(mut projection) => {
+            let keys = projection.schema.functional_dependencies().iter();
+            for at in BTreeSet::from_iter(keys.flat_map(|it| &it.source_indices)) {
+                let (qualifier, field) = projection.schema.qualified_field(*at);
+                let value = std::mem::take(&mut projection.expr[*at]).unalias();
+                projection.expr[*at] =
+                    maybe_null(value).alias_qualified(qualifier.cloned(), field.name());
+            }
+            LogicalPlan::Projection(Projection::try_new(projection.expr, projection.input)?)
+        }
+        other => other,
+    };
+    let options = UnnestOptions::new().with_preserve_nulls(keep);
+    LogicalPlanBuilder::from(plan).unnest_columns_with_options(columns, options)
 }
 
 pub(super) fn maybe_null(value: Expr) -> Expr {

@@ -1,5 +1,9 @@
 //! Names that PostgreSQL has for what is not supported. They are refused as such, and not as if they were misspelt.
 
+use super::Planner;
+use super::provider::ROW_KEY;
+use crate::catalog::Catalog;
+use crate::catalog::row_types::relation_of_rows;
 use types::{Error, SqlType};
 
 /// A feature, and the functions with which its use begins.
@@ -33,12 +37,6 @@ const FUNCTIONS: &[(&str, &str)] = &[
         "brin_desummarize_range brin_summarize_new_values brin_summarize_range gin_clean_pending_list",
     ),
     (
-        "this function of PostgreSQL's",
-        "cash_words convert crc32 crc32c erf erfc gamma lgamma has_largeobject_privilege has_parameter_privilege makeaclitem mxid_age \
-         pg_basetype pg_column_compression pg_encoding_max_length pg_export_snapshot pg_get_acl pg_get_object_address \
-         pg_identify_object_as_address pg_reload_conf pg_sequence_parameters to_ascii unicode_assigned unicode_version",
-    ),
-    (
         "XML",
         "xmlvalidate cursor_to_xml cursor_to_xmlschema database_to_xml \
          database_to_xmlschema database_to_xml_and_xmlschema query_to_xml query_to_xmlschema query_to_xml_and_xmlschema \
@@ -46,26 +44,83 @@ const FUNCTIONS: &[(&str, &str)] = &[
     ),
 ];
 
-pub(super) fn function(name: &str) -> Option<Error> {
+/// The other functions of PostgreSQL 18 that SQL can call, and that are not here. Most stand behind operators and aggregates.
+const OTHER_FUNCTIONS: &str = include_str!("missing_functions.txt");
+
+pub(crate) fn function(name: &str) -> Option<Error> {
     if name == "merge_action" {
         return Some(Error::syntax(
             "MERGE_ACTION() can only be used in the RETURNING list of a MERGE command",
         ));
     }
-    let has = |names: &str| names.split(' ').any(|known| known == name);
-    let (feature, _) = FUNCTIONS.iter().find(|(_, names)| has(names))?;
+    let has = |names: &str| names.split_whitespace().any(|known| known == name);
+    let others = [("this function of PostgreSQL's", OTHER_FUNCTIONS)];
+    let mut all = FUNCTIONS.iter().chain(&others);
+    let (feature, _) = all.find(|(_, names)| has(names))?;
     Some(Error::unsupported(format!("{feature} ({name})")))
 }
 
 pub(super) fn operator(symbol: &str, left: &SqlType) -> Option<Error> {
     let feature = match (symbol, left) {
         ("~" | "?" | "@", path) if types::packed::ltree::LTREE.is(path) => "a pattern of ltree",
+        ("+" | "-", place) if place.bare_name() == "pg_lsn" => "this arithmetic of pg_lsn",
         _ => return None,
     };
     Some(Error::unsupported(format!("{feature} ({symbol})")))
 }
 
-pub(super) fn column(name: &str) -> Option<Error> {
-    matches!(name, "ctid" | "xmin" | "xmax" | "cmin" | "cmax")
-        .then(|| Error::unsupported(format!("the system column {name}")))
+pub(crate) fn column(name: &str) -> Option<Error> {
+    if name == "system_user" {
+        return Some(Error::unsupported("SYSTEM_USER"));
+    }
+    if name == ROW_KEY {
+        return Some(Error::unsupported(
+            "a change of the rows of a parent without columns",
+        ));
+    }
+    matches!(
+        name,
+        "ctid" | "xmin" | "xmax" | "cmin" | "cmax" | "tableoid"
+    )
+    .then(|| Error::unsupported(format!("the system column {name} in this place")))
+}
+
+/// Of a call that was not found, and one of its arguments.
+pub(super) fn argument(planner: &Planner<'_>, function: &str, given: &SqlType) -> Option<Error> {
+    if function.contains("multirange") && given.as_made_range().is_some() {
+        return Some(multirange(function));
+    }
+    if let SqlType::Composite(row) = given
+        && row.position(function).is_some()
+    {
+        return Some(Error::unsupported(format!(
+            "the column {function} as a function of its row"
+        )));
+    }
+    let mut routines = planner.catalog.routines(planner.database);
+    routines.find(|it| it.name == function)?;
+    child_row(planner.catalog, given)
+}
+
+pub(super) fn multirange(name: &str) -> Error {
+    Error::unsupported(format!("the multirange of a user's range type ({name})"))
+}
+
+/// Of a cast or a call that was not found: with a row of a table that inherits, PostgreSQL may take it as its parent's.
+pub(super) fn child_row(catalog: &Catalog, given: &SqlType) -> Option<Error> {
+    let child = catalog.table(relation_of_rows(given)?)?;
+    let parent = catalog.parents(child).next()?;
+    let what = format!("taking a row of {} as one of {}", child.name, parent.name);
+    Some(Error::unsupported(what))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn no_function_that_is_here_is_listed_as_missing() {
+        let registry = crate::functions::Registry::built_in();
+        let listed = super::OTHER_FUNCTIONS.split_whitespace();
+        let here = Vec::from_iter(listed.filter(|name| !registry.overloads(name).is_empty()));
+        assert_eq!(here, [""; 0]);
+    }
 }

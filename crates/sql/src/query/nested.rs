@@ -205,7 +205,7 @@ fn settle_filter(mut filter: Filter, names: &mut usize) -> DfResult<LogicalPlan>
     let schema = filter.input.schema().clone();
     filter.predicate = filter
         .predicate
-        .transform_up(|e| not_in_as_not_exists(e, &schema))
+        .transform_up(|e| negation_inside(e).transform_data(|e| not_in_as_not_exists(e, &schema)))
         .data()?;
     let node = LogicalPlan::Filter(filter.clone());
     let native = |e: &Expr| runs_in_filter(e, &node);
@@ -235,6 +235,20 @@ fn settle_filter(mut filter: Filter, names: &mut usize) -> DfResult<LogicalPlan>
             let filtered = hoist(filter, |_| false, names)?;
             Projection::try_new(shown, Arc::new(filtered)).map(LogicalPlan::Projection)
         }
+    }
+}
+
+/// `NOT x IN (…)` as `x NOT IN (…)`, which DataFusion makes of it later.
+fn negation_inside(expr: Expr) -> Transformed<Expr> {
+    let Expr::Not(inner) = expr else {
+        return Transformed::no(expr);
+    };
+    match *inner {
+        Expr::InSubquery(mut within) => {
+            within.negated = !within.negated;
+            Transformed::yes(Expr::InSubquery(within))
+        }
+        other => Transformed::no(Expr::Not(Box::new(other))),
     }
 }
 

@@ -7,6 +7,7 @@ use super::expressions::{Site, balanced, binary_expr};
 use super::names::object_name;
 use super::overload::undefined_operator;
 use super::scope::Typed;
+use super::subexpressions::check_repeatable;
 use datafusion::logical_expr::expr::{InList, Like};
 use datafusion::logical_expr::{Expr, Operator};
 use datafusion::scalar::ScalarValue;
@@ -74,6 +75,9 @@ impl Binder<'_> {
         let symmetric = symmetric_bound(low);
         let low = self.expr(symmetric.unwrap_or(low), site)?;
         let high = self.expr(high, site)?;
+        for repeated in [&value, &low, &high] {
+            check_repeatable(&repeated.expr)?;
+        }
         let mut expr = self.within(value.clone(), negated, low.clone(), high.clone())?;
         if symmetric.is_some() {
             let turned = self.within(value, negated, high, low)?;
@@ -151,6 +155,7 @@ impl Binder<'_> {
         items: Vec<Typed>,
         negated: bool,
     ) -> Result<Typed> {
+        check_repeatable(&value.expr)?;
         let (test, joint) = operators_of_in(negated);
         let mut tests = Vec::with_capacity(items.len());
         for item in items {
@@ -331,7 +336,7 @@ pub(crate) fn symmetric_bound(low: &ast::Expr) -> Option<&ast::Expr> {
 }
 
 /// What compares with an item of a list, and what joins the answers. A user's `<>` need not be the opposite of `=`.
-fn operators_of_in(negated: bool) -> (Operator, Operator) {
+pub(super) fn operators_of_in(negated: bool) -> (Operator, Operator) {
     match negated {
         true => (Operator::NotEq, Operator::And),
         false => (Operator::Eq, Operator::Or),

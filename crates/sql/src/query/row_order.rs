@@ -11,7 +11,7 @@ use datafusion::common::{Column, Result as DfResult};
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::{
     Expr, ExprFunctionExt, Filter, Limit, LogicalPlan, LogicalPlanBuilder, Projection, Sort,
-    SubqueryAlias, cast, lit,
+    SubqueryAlias, WindowFunctionDefinition, cast, lit,
 };
 use std::sync::Arc;
 use types::Result;
@@ -39,13 +39,21 @@ pub(super) fn shows_order(expr: &Expr) -> bool {
     }
 }
 
+/// Whether a window such as `row_number() OVER ()` shows the order in which its rows come.
+pub(super) fn counts_rows_as_they_come(window: &Expr) -> bool {
+    matches!(window, Expr::WindowFunction(call)
+        if matches!(call.fun, WindowFunctionDefinition::WindowUDF(_))
+            && call.params.order_by.is_empty()
+            && call.params.partition_by.is_empty())
+}
+
 /// The plan with a column called `name` that numbers its rows, and that column; `None` if it is not sorted.
 pub(super) fn numbered(plan: &LogicalPlan, name: &str) -> Result<Option<(LogicalPlan, Expr)>> {
     let found = carried(plan, name).map_err(from_datafusion)?;
     Ok(found.map(|(plan, number)| (plan, Expr::Column(number))))
 }
 
-/// The plan with a sort that stays although no step above asks for it: that of a part of a UNION ALL.
+/// The plan with a sort that stays although no step above asks for it: that of a part of a UNION ALL, or below a window without an order.
 pub(super) fn kept(plan: LogicalPlan, name: &str) -> Result<LogicalPlan> {
     let mut below = &plan;
     while let LogicalPlan::Projection(Projection { input, .. })

@@ -10,7 +10,7 @@ use super::ordering::SortKey;
 use super::row_order;
 use super::scope::{Scope, Typed};
 use super::subexpressions::{collect, named_columns, replace};
-use datafusion::common::{Column, UnnestOptions};
+use datafusion::common::Column;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use sqlparser::ast;
 use types::{Error, Result, SqlState};
@@ -222,6 +222,9 @@ impl Binder<'_> {
                 "FOR UPDATE is not allowed with window functions",
             ));
         }
+        if windows.iter().any(row_order::counts_rows_as_they_come) {
+            plan = row_order::kept(plan, &self.qualifier("row#"))?;
+        }
         if !windows.is_empty() {
             let (windows, map) = named_columns(windows);
             let is_renamed = |window: &Expr| matches!(window, Expr::Alias(_));
@@ -301,12 +304,7 @@ impl Binder<'_> {
         }
         LogicalPlanBuilder::from(plan)
             .project(exprs)
-            .and_then(|b| {
-                b.unnest_columns_with_options(
-                    names,
-                    UnnestOptions::new().with_preserve_nulls(false),
-                )
-            })
+            .and_then(|b| super::maybe_null::unnested(b, names, false))
             .and_then(|b| b.build())
             .map_err(from_datafusion)
     }

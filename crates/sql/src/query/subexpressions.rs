@@ -5,7 +5,26 @@ use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;
 use std::collections::BTreeSet;
-use types::Result;
+use types::{Error, Result, SqlState};
+
+/// Of an operand that is repeated. Each BETWEEN within it has doubled its own operand.
+const MAX_REPEATED_PARTS: usize = 100_000;
+
+/// 54001 if an operand is too large to stand in several comparisons.
+pub(super) fn check_repeatable(operand: &Expr) -> Result<()> {
+    let mut parts = 0;
+    let is_too_large = operand.exists(|_| {
+        parts += 1;
+        Ok(parts > MAX_REPEATED_PARTS)
+    });
+    if is_too_large.map_err(from_datafusion)? {
+        let message = "an operand that is compared several times is too large";
+        return Err(
+            Error::new(SqlState::STATEMENT_TOO_COMPLEX, message).hint("Compute it in a subquery.")
+        );
+    }
+    Ok(())
+}
 
 /// All distinct subexpressions that fit, outermost first; subqueries are not entered.
 pub(super) fn collect<'e>(

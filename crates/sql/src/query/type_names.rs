@@ -7,6 +7,7 @@
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::domains::DomainUse;
+use crate::catalog::row_types::row_type_of_catalog;
 use crate::context::ExprSettings;
 use crate::pg_catalog::names::split_qualified;
 use sqlparser::ast;
@@ -30,10 +31,36 @@ pub fn in_catalog(
     database: ObjectId,
     search_path: &[String],
 ) -> Result<SqlType> {
-    sql_type_with(data_type, &|schema, name| match kept_id(name) {
-        Some(oid) => Some(catalog.any_type(oid)?.sql_type.clone()),
-        None => catalog.resolve_sql_type(database, search_path, schema, name),
-    })
+    let refusal = std::cell::Cell::new(None);
+    let found = sql_type_with(data_type, &|schema, name| {
+        if let Some(oid) = kept_id(name) {
+            return Some(catalog.any_type(oid)?.sql_type.clone());
+        }
+        let find = |name: &str| catalog.resolve_sql_type(database, search_path, schema, name);
+        let found = find(name);
+        if found.is_none() {
+            refusal.set(unsupported_type(schema, name, &find));
+        }
+        found
+    });
+    found.map_err(|missing| refusal.take().unwrap_or(missing))
+}
+
+/// Of a name that is no type here: the refusal, if it is one in PostgreSQL.
+fn unsupported_type(
+    schema: Option<&str>,
+    name: &str,
+    find: &dyn Fn(&str) -> Option<SqlType>,
+) -> Option<Error> {
+    if row_type_of_catalog(schema, name).is_some() {
+        return Some(Error::unsupported(format!(
+            "the row type of {name} outside of a routine's declarations"
+        )));
+    }
+    let renamed = name.replacen("multirange", "range", 1);
+    let ranges = [name.strip_suffix("_multirange"), Some(&*renamed)];
+    let mut ranges = ranges.into_iter().flatten().filter_map(find);
+    (ranges.any(|it| it.as_made_range().is_some())).then(|| super::missing::multirange(name))
 }
 
 /// The domain that a statement names as a type, or as that of an array's elements.

@@ -72,7 +72,7 @@ impl Binder<'_> {
         site: &Site<'_>,
         window: Window,
     ) -> Result<Typed> {
-        if self.is_aggregate(&call.name) {
+        if super::aggregates::is_aggregate(&call.name) {
             if call.distinct {
                 return Err(Error::unsupported(
                     "DISTINCT is not implemented for window functions",

@@ -3,7 +3,7 @@
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::domains::DomainUse;
 use crate::catalog::routines::{Language, Parameter, Routine, pseudo};
-use crate::catalog::row_types::{built_in_row_type, row_type_oid};
+use crate::catalog::row_types::row_type_of_catalog;
 use crate::catalog::{Catalog, Relation};
 use crate::query::type_names::in_catalog;
 use sqlparser::ast;
@@ -134,15 +134,14 @@ impl Catalog {
                         format!("variable \"{}\" does not exist", name.join(".")),
                     ));
                 };
-                let row = match self.require(
-                    database,
-                    path,
-                    schema.last().map(String::as_str),
-                    relation,
-                )? {
-                    Relation::Table(table) => Some(table.row_type()),
-                    Relation::View(view) => Some(view.row_type()),
-                    _ => None,
+                let schema = schema.last().map(String::as_str);
+                let row = match row_type_of_catalog(schema, relation) {
+                    Some(SqlType::Composite(row)) => Some(row),
+                    _ => match self.require(database, path, schema, relation)? {
+                        Relation::Table(table) => Some(table.row_type()),
+                        Relation::View(view) => Some(view.row_type()),
+                        _ => None,
+                    },
                 };
                 let found = row.and_then(|row| Some(row.fields()[row.position(column)?].1.clone()));
                 found.ok_or_else(|| {
@@ -162,9 +161,7 @@ fn row_of_catalog(name: &ast::DataType) -> Option<SqlType> {
     };
     let mut parts = crate::query::names::object_name(name);
     let (name, schema) = (parts.pop()?, parts.pop());
-    let tables = crate::pg_catalog::virtual_tables();
-    let relation = tables.lookup(schema.as_deref().unwrap_or("pg_catalog"), &name)?;
-    built_in_row_type(row_type_oid(relation.oid))
+    row_type_of_catalog(schema.as_deref(), &name)
 }
 
 fn pseudo_type(declared: &Declared) -> Option<u32> {

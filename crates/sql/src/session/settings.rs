@@ -391,6 +391,11 @@ pub fn isolation_name(isolation: Isolation) -> &'static str {
 }
 
 fn unknown(name: &str) -> Error {
+    // The parameters of PostgreSQL 18 that are not here.
+    let mut missing = include_str!("settings/missing.txt").split_whitespace();
+    if missing.any(|it| it.eq_ignore_ascii_case(name)) {
+        return Error::unsupported(format!("configuration parameter \"{name}\""));
+    }
     Error::new(
         SqlState::UNDEFINED_OBJECT,
         format!("unrecognized configuration parameter \"{name}\""),

@@ -23,9 +23,18 @@ impl Parser<'_> {
         self.expect(K::Domain)?;
         Ok(define_extra(ExtraStatement::DropDomain {
             if_exists: self.if_exists(),
-            names: self.list(Self::any_name)?,
+            names: self.list(Self::dropped_type)?,
             cascade: self.drop_behavior() == Some(DropBehavior::Cascade),
         }))
+    }
+
+    /// A name in DROP TYPE or DROP DOMAIN.
+    pub(super) fn dropped_type(&mut self) -> Result<sqlparser::ast::ObjectName> {
+        let name = self.any_name()?;
+        match self.at(Symbol::LeftBracket) || self.at(K::Array) {
+            true => Err(types::Error::unsupported("DROP of an array type")),
+            false => Ok(name),
+        }
     }
 
     /// After ALTER DOMAIN.

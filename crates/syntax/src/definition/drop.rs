@@ -45,6 +45,7 @@ impl Parser<'_> {
         let names = match kind {
             ObjectType::Role | ObjectType::User => self.list(|p| Ok(vec![p.role()?].into()))?,
             ObjectType::Database => vec![vec![self.column_id()?].into()],
+            ObjectType::Type => self.list(Self::dropped_type)?,
             _ => self.list(Self::any_name)?,
         };
         let (mut cascade, mut restrict) = (false, false);

@@ -69,7 +69,7 @@ impl Parser<'_> {
                 "btree" => IndexType::BTree,
                 "hash" => IndexType::Hash,
                 "gin" => IndexType::GIN,
-                "gist" => IndexType::GiST,
+                "gist" | "rtree" => IndexType::GiST,
                 "spgist" => IndexType::SPGiST,
                 "brin" => IndexType::BRIN,
                 "bloom" => IndexType::Bloom,

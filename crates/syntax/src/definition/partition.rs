@@ -105,7 +105,9 @@ impl Parser<'_> {
         if self.at(K::Finalize) {
             return Err(Error::unsupported("DETACH PARTITION … FINALIZE"));
         }
-        self.eat(K::Concurrently);
+        if self.eat(K::Concurrently) {
+            self.leave_out("CONCURRENTLY", super::unkept::Unkept::Detach);
+        }
         Ok(Some(TableChange::Detach(name)))
     }
 

@@ -125,7 +125,7 @@ impl Parser<'_> {
         self.expect(Symbol::LeftParen)?;
         let arguments = match self.at(Symbol::RightParen) {
             true => Vec::new(),
-            false => self.list(Self::any_constant)?,
+            false => self.list(Self::trigger_argument)?,
         };
         self.expect(Symbol::RightParen)?;
         let create = CreateTrigger {
@@ -147,6 +147,14 @@ impl Parser<'_> {
             relation,
             change: TriggerChange::Create(Box::new(create)),
         })
+    }
+
+    /// A number that fits an `integer` loses its leading zeros.
+    fn trigger_argument(&mut self) -> Result<String> {
+        let is_integer = self.peek().kind == crate::lexer::TokenKind::Integer;
+        let text = self.any_constant()?;
+        let number = text.parse::<i32>().ok().filter(|_| is_integer);
+        Ok(number.map_or(text, |it| it.to_string()))
     }
 
     /// `INSERT OR UPDATE OF a, b`

@@ -23,6 +23,7 @@ pub(crate) enum Unkept {
     BaseType,
     Locale,
     ClusterIndex,
+    Detach,
 }
 
 impl Unkept {
@@ -42,6 +43,7 @@ impl Unkept {
             }
             Unkept::Aggregation => "The rows of a group are folded one after the other.",
             Unkept::Multirange => "A range type of one's own has no multirange type.",
+            Unkept::Detach => "A partition is detached at once, and gets no CHECK for its bounds.",
             Unkept::BaseType => "The column has its base type.",
             Unkept::Locale => {
                 "A collation decides order and equality, not letter case or classes of characters."

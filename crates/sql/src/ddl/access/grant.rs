@@ -9,6 +9,7 @@ use crate::access::{Acl, Grants, Object, ObjectKind, PUBLIC, Privileges, Rights,
 use crate::catalog::descriptor::ObjectId;
 use crate::ddl::context::{DdlContext, gone};
 use crate::ddl::names::{ident, no_column};
+use crate::query::missing;
 use std::collections::BTreeMap;
 use syntax::access::{GrantedKind, GrantedObjects, PrivilegeChange};
 use types::{Error, Result, SqlState};
@@ -186,9 +187,11 @@ impl<'s> Request<'s> {
                 .column_names(object.oid)
                 .into_iter()
                 .find(|(_, own)| own == name);
-            let all = columns
-                .entry(found.ok_or_else(|| no_column(object.name, name))?.0)
-                .or_default();
+            let missing = || match missing::column(name).is_some() {
+                true => Error::unsupported(format!("a privilege on the system column {name}")),
+                false => no_column(object.name, name),
+            };
+            let all = columns.entry(found.ok_or_else(missing)?.0).or_default();
             *all = *all | *privileges;
         }
         for (position, wanted) in columns {

@@ -5,8 +5,7 @@ use crate::catalog::Relation;
 use crate::catalog::descriptor::ObjectId;
 use crate::ddl::context::{DdlContext, is_built_in_schema, wrong_kind};
 use crate::ddl::names::{ident, object_name, simple_name};
-use crate::ddl::{named_type, namespace};
-use crate::functions::extensions::Available;
+use crate::ddl::{built_in, named_type, namespace};
 use sqlparser::ast::ObjectName;
 use syntax::RoutineName;
 use syntax::access::{GrantedKind, GrantedObjects};
@@ -90,35 +89,20 @@ fn named(d: &DdlContext<'_>, kind: GrantedKind, name: &ObjectName) -> Result<Tar
             }
             name => d.require_schema(&name)?.oid,
         },
-        GrantedKind::Type => match named_type::require(d, name)? {
-            of_rows if d.catalog.object(of_rows.oid).is_none() => {
-                return Ok(Target::BuiltIn(of_rows.name.clone(), Privileges::USAGE));
+        GrantedKind::Type => match named_type::require(d, name) {
+            Err(_) if built_in::is_type(d, name) => {
+                return Ok(Target::BuiltIn(name.to_string(), Privileges::USAGE));
             }
-            named => named.oid,
+            named => named?.oid,
         },
         _ => return relation(d, kind, name),
     }))
 }
 
 fn routine(d: &DdlContext<'_>, wanted: &RoutineName) -> Result<Target> {
-    let (schema, name) = object_name(d, &wanted.name)?;
-    let is_built_in = !d
-        .analyser
-        .planner_for(d.catalog)?
-        .registry
-        .overloads(&name)
-        .is_empty();
-    let is_of_extension = d.catalog.extensions(d.database).iter().any(|it| {
-        let path = &d.statement.settings.search_path;
-        d.catalog.reaches(it, path, schema.as_deref())
-            && Available::named(&it.name).is_ok_and(|it| it.has_member(&name))
-    });
     match d.require_routine(wanted) {
-        // Its signature may have types that are not here, such as `internal`.
-        Err(error) if is_of_extension && error.state != SqlState::INSUFFICIENT_PRIVILEGE => {
-            Ok(Target::BuiltIn(name, Privileges::EXECUTE))
-        }
-        Err(error) if is_built_in && error.state == SqlState::UNDEFINED_FUNCTION => {
+        Err(error) if built_in::is_routine(d, wanted, &error)? => {
+            let (_, name) = object_name(d, &wanted.name)?;
             Ok(Target::BuiltIn(name, Privileges::EXECUTE))
         }
         found => Ok(Target::Stored(found?.oid)),

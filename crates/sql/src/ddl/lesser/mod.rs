@@ -86,7 +86,12 @@ pub(super) async fn execute(d: &mut DdlContext<'_>, statement: &LesserStatement)
             drop_all(d, &found, *cascade).await?;
         }
         LesserAction::Comment(name, comment) => {
-            let mut own = owned(d, kind, name)?;
+            let mut own = match owned(d, kind, name) {
+                Err(missing) if MISSING.contains(&missing.state) && is_built_in(d, name) => {
+                    return Err(super::built_in::refused(kind.noun()));
+                }
+                found => found?,
+            };
             own.comment = comment.clone().filter(|text| !text.is_empty());
             put(d, own)?;
         }
@@ -304,6 +309,25 @@ fn owned(d: &DdlContext<'_>, kind: LesserKind, name: &LesserName) -> Result<Less
     Ok(own.clone())
 }
 
+/// Of a cast or an operator that no user has made: whether PostgreSQL may have it.
+fn is_built_in(d: &DdlContext<'_>, name: &LesserName) -> bool {
+    let is_built_in = |it: &DataType| crate::query::type_names::sql_type(it).is_ok();
+    match name {
+        LesserName::Cast(source, target) => is_built_in(source) && is_built_in(target),
+        LesserName::Operator(name, left, right) => {
+            let is_known = |symbol: &str| {
+                let planner = d.analyser.planner_for(d.catalog);
+                let function = crate::functions::operator_function(symbol);
+                matches!(symbol, "=" | "<>" | "<" | ">" | "<=" | ">=")
+                    || planner.is_ok_and(|it| !it.registry.overloads(&function).is_empty())
+            };
+            left.iter().chain([right]).all(is_built_in)
+                && object_name(d, name).is_ok_and(|(_, symbol)| is_known(&symbol))
+        }
+        LesserName::Plain(_) => false,
+    }
+}
+
 fn missing(d: &DdlContext<'_>, kind: LesserKind, name: &ObjectName, types: &[u32]) -> Error {
     let (settings, written) = (&d.statement.settings, name.to_string());
     let is_built_in = match kind {
@@ -312,7 +336,7 @@ fn missing(d: &DdlContext<'_>, kind: LesserKind, name: &ObjectName, types: &[u32
         _ => false,
     };
     if is_built_in {
-        return Error::unsupported(format!("a change of a built-in {}", kind.noun()));
+        return super::built_in::refused(kind.noun());
     }
     let name = crate::query::names::object_name(name).join(".");
     let types = types.iter();

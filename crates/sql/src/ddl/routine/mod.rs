@@ -5,8 +5,8 @@ mod create;
 pub(super) mod dependents;
 pub(super) mod kept_calls;
 
-use super::DdlContext;
 use super::names::{ident, object_name};
+use super::{DdlContext, built_in};
 use crate::catalog::descriptor::{Descriptor, ObjectId};
 use crate::catalog::routines::Routine;
 use crate::catalog::store::NameKind;
@@ -33,7 +33,7 @@ pub(super) async fn execute(
             ("ALTER", name.kind)
         }
         RoutineStatement::Comment(name, comment) => {
-            let routine = d.lock_own_routine(d.require_routine(name)?.oid).await?;
+            let routine = d.lock_own_routine(to_change(d, name)?).await?;
             d.put(Descriptor::Routine(Routine {
                 comment: comment.clone(),
                 ..routine
@@ -55,12 +55,21 @@ pub(super) async fn execute(
     ))
 }
 
+fn to_change(d: &DdlContext<'_>, name: &RoutineName) -> Result<ObjectId> {
+    match d.require_routine(name) {
+        Err(error) if built_in::is_routine(d, name, &error)? => {
+            Err(built_in::refused(format!("routine {}", name.name)))
+        }
+        found => Ok(found?.oid),
+    }
+}
+
 async fn alter(
     d: &mut DdlContext<'_>,
     name: &RoutineName,
     options: &[RoutineOption],
 ) -> Result<()> {
-    let mut routine = d.lock_own_routine(d.require_routine(name)?.oid).await?;
+    let mut routine = d.lock_own_routine(to_change(d, name)?).await?;
     d.free_name(NameKind::Routine, routine.schema, &routine.identity())
         .await?;
     for option in options {

@@ -87,6 +87,12 @@ async fn change(d: &mut DdlContext<'_>, statement: &RuleStatement) -> Result<&'s
             table.rules.push(rule);
             "CREATE RULE"
         }
+        RuleChange::Amend(Amendment::Comment(_)) if is_view && name == RETURN => {
+            return Err(
+                Error::unsupported("a comment on the rule of a view's query")
+                    .hint("Use COMMENT ON VIEW."),
+            );
+        }
         RuleChange::Amend(Amendment::Drop { .. }) if is_view && name == RETURN => {
             let message = format!(
                 "cannot drop rule {RETURN} on view {relation} because view {relation} requires it"

@@ -258,10 +258,9 @@ impl<'a> Images<'a> {
                     return Ok(None);
                 };
                 let position = table.column_position(&column).ok_or_else(|| {
-                    Error::new(
-                        SqlState::UNDEFINED_COLUMN,
-                        format!("column {name}.{column} does not exist"),
-                    )
+                    let message = format!("column {name}.{column} does not exist");
+                    crate::query::missing::column(&column)
+                        .unwrap_or_else(|| Error::new(SqlState::UNDEFINED_COLUMN, message))
                 })?;
                 self.value(image(position)).map(Some)
             }

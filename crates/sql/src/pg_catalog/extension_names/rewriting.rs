@@ -33,6 +33,10 @@ impl VisitorMut for Rewriter<'_> {
 
     /// What is put in an expression's place has the same operands, and those are visited next.
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        // The statement fails at its next check.
+        if crate::cancel::check().is_err() {
+            return ControlFlow::Break(());
+        }
         if let Expr::Function(call) = expr
             && let FunctionArguments::List(list) = &call.args
         {
@@ -168,12 +172,12 @@ impl Rewriter<'_> {
                     )
                 };
                 let plain = symmetric_bound(low).unwrap_or(low);
+                (self.compares_own(expr, plain) || self.compares_own(expr, high)).then_some(())?;
                 let whole = match symmetric_bound(low) {
                     Some(low) => applied(&within(low, high), Op::Or, &within(high, low)),
                     None => within(low, high),
                 };
-                (self.compares_own(expr, plain) || self.compares_own(expr, high))
-                    .then(|| negate(whole, *negated))
+                Some(negate(whole, *negated))
             }
             Expr::InList {
                 expr,

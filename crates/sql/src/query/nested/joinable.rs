@@ -31,7 +31,6 @@ pub(super) fn is_told_by_marks(condition: &Expr) -> bool {
     }
     match condition {
         Expr::InSubquery(_) | Expr::SetComparison(_) => true,
-        Expr::Not(inner) if matches!(inner.as_ref(), Expr::InSubquery(_)) => true,
         other => positive(other),
     }
 }
@@ -43,8 +42,11 @@ pub(super) fn runs_in_filter(expr: &Expr, node: &LogicalPlan) -> bool {
     };
     match expr {
         Expr::ScalarSubquery(_) => scalar_runs(expr, node),
-        // Its join that heeds NULL has one key: none for what ties the rows together.
-        Expr::InSubquery(within) if within.negated && !subquery.outer_ref_columns.is_empty() => {
+        // Its join that heeds NULL has exactly one key: none for what ties the rows together, and a constant is none.
+        Expr::InSubquery(within)
+            if within.negated
+                && (!subquery.outer_ref_columns.is_empty() || !within.expr.any_column_refs()) =>
+        {
             false
         }
         Expr::InSubquery(within) => {

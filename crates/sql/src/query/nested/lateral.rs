@@ -4,15 +4,18 @@ use super::finding::{contains_subquery, names_any, subquery_in};
 use super::projected::nested;
 use super::{seen_from_inside, settle_filter, settle_plan, settle_projection};
 use crate::arrow_bridge::{list_of, sql_type_of};
+use crate::query::errors::external;
+use crate::query::maybe_null::unnested;
 use crate::query::nested_function::{ListOf, Shape};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Column, DFSchema, Result as DfResult, UnnestOptions};
+use datafusion::common::{Column, DFSchema, Result as DfResult};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
     Expr, Filter, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Projection,
 };
 use std::sync::Arc;
+use types::Error;
 
 /// `left` and, beside each of its rows, those of a query that runs for it, with the names in `shown`: all columns of the
 /// query's rows come as arrays out of one call and are taken apart in step.
@@ -56,11 +59,8 @@ pub(in crate::query) fn rows_beside(
     for (array, (qualifier, field)) in arrays.iter().zip(shown_as.iter()) {
         named.push(Expr::Column(array.clone()).alias_qualified(qualifier.cloned(), field.name()));
     }
-    LogicalPlanBuilder::from(with_rows)
-        .project(parts)?
-        .unnest_columns_with_options(arrays, UnnestOptions::new().with_preserve_nulls(keep))?
-        .project(named)?
-        .build()
+    let parts = LogicalPlanBuilder::from(with_rows).project(parts)?;
+    unnested(parts, arrays, keep)?.project(named)?.build()
 }
 
 /// If [`rows_beside`] has made the plan: its `left`, `query` and `keep`.
@@ -132,6 +132,10 @@ pub(super) fn settle_outer_join(mut join: Join, names: &mut usize) -> DfResult<L
     let plan = match (by_row, condition, join.join_type) {
         (true, Some(condition), JoinType::Left) => rows_that_meet(left, right, condition)?,
         (true, Some(condition), JoinType::Right) => rows_that_meet(right, left, condition)?,
+        (true, _, JoinType::Full) => {
+            let what = "in the condition of a FULL JOIN, a subquery that reads both sides";
+            return Err(external(Error::unsupported(what)));
+        }
         (_, condition, kind) => LogicalPlan::Join(Join::try_new(
             Arc::new(left),
             Arc::new(right),

@@ -1,0 +1,187 @@
+//! Where DataFusion 55 would change a physical plan's answer, this rule of the physical optimiser keeps it from that.
+//!
+//! It runs after joins are chosen and before sorts are placed. Most of it puts an [`Unknown`] step where DataFusion must not rely on
+//! what it knows of the rows (`findings/datafusion-sorts-moved-and-dropped.sh`):
+//!
+//! - below the side of an outer join that gets NULLs, whose constants it would take for constants of the join, and not sort by;
+//! - above OFFSET without LIMIT, below which it would move a sort;
+//! - below a window that collects values, which it would compute backwards to spare a sort.
+//!
+//! Besides, a filter computes a term with calls only for the rows that the terms before it leave open, as in `a <> 0 AND 10 / a > 1`.
+
+use super::one_input::{OneInput, Passing};
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::{JoinType, Result};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::Operator;
+use datafusion::physical_expr::expressions::{BinaryExpr, CaseExpr, lit};
+use datafusion::physical_expr::window::{
+    PlainAggregateWindowExpr, SlidingAggregateWindowExpr, WindowExpr,
+};
+use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::ensure_requirements::EnsureRequirements;
+use datafusion::physical_optimizer::filter_pushdown::FilterPushdown;
+use datafusion::physical_plan::filter::{FilterExec, FilterExecBuilder};
+use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
+use datafusion::physical_plan::limit::GlobalLimitExec;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
+use datafusion::physical_plan::{
+    ExecutionPlan, ExecutionPlanProperties, PlanProperties, replace_children_if_necessary,
+};
+use std::sync::Arc;
+
+/// Of DataFusion's aggregates, those that show the order of their rows and say that they can be reversed.
+const COLLECTING: [&str; 2] = ["array_agg", "string_agg"];
+/// Calls that fail only by overflow. They are computed for all rows, which is faster than to pick some.
+const ARITHMETIC: [&str; 3] = ["op +", "op -", "op *"];
+
+type Step = Arc<dyn ExecutionPlan>;
+type Term = Arc<dyn PhysicalExpr>;
+
+/// The rule.
+#[derive(Debug)]
+pub(super) struct Safeguards;
+
+impl Safeguards {
+    /// Takes its place among DataFusion's rules, and removes those that push filters down once more. They find columns by their names
+    /// alone, so a condition may meet another table's (`findings/datafusion-filter-by-column-name.sh`); and no scan here takes theirs.
+    pub fn insert_in(rules: &mut Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>>) {
+        let wrong = [
+            FilterPushdown::new(),
+            FilterPushdown::new_post_optimization(),
+        ];
+        rules.retain(|rule| wrong.iter().all(|it| it.name() != rule.name()));
+        let next = EnsureRequirements::new();
+        let place = rules.iter().position(|rule| rule.name() == next.name());
+        let place = place.expect("DataFusion has the rule that places sorts");
+        rules.insert(place, Arc::new(Safeguards));
+    }
+}
+
+impl PhysicalOptimizerRule for Safeguards {
+    fn optimize(&self, plan: Step, _: &ConfigOptions) -> Result<Step> {
+        plan.transform_up(guarded).data()
+    }
+
+    fn name(&self) -> &str {
+        "safeguards"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+fn guarded(step: Step) -> Result<Transformed<Step>> {
+    if let Some(limit) = step.downcast_ref::<GlobalLimitExec>()
+        && limit.fetch().is_none()
+    {
+        return Ok(Transformed::yes(unknown(&step)));
+    }
+    if let Some(filter) = step.downcast_ref::<FilterExec>()
+        && has_call(filter.predicate())
+    {
+        let filter = FilterExecBuilder::from(filter).with_predicate(in_turn(filter.predicate())?);
+        return Ok(Transformed::yes(Arc::new(filter.build()?)));
+    }
+    let collects = windows_of(&step).iter().any(collects);
+    let is_hidden = |at: usize, input: &Step| {
+        collects || gets_nulls(&step, at) && !input.equivalence_properties().constants().is_empty()
+    };
+    let inputs = || step.children().into_iter().enumerate();
+    if !inputs().any(|(at, input)| is_hidden(at, input)) {
+        return Ok(Transformed::no(step));
+    }
+    let inputs = Vec::from_iter(inputs().map(|(at, input)| match is_hidden(at, input) {
+        true => unknown(input),
+        false => Arc::clone(input),
+    }));
+    replace_children_if_necessary(step, inputs).map(Transformed::yes)
+}
+
+/// Whether the step is a join that may have NULLs in place of a row of this input.
+fn gets_nulls(step: &Step, input: usize) -> bool {
+    let hashed = step.downcast_ref().map(HashJoinExec::join_type).copied();
+    match hashed.or_else(|| {
+        step.downcast_ref()
+            .map(NestedLoopJoinExec::join_type)
+            .copied()
+    }) {
+        Some(JoinType::Left) => input == 1,
+        Some(JoinType::Right) => input == 0,
+        kind => kind == Some(JoinType::Full),
+    }
+}
+
+fn windows_of(step: &Step) -> &[Arc<dyn WindowExpr>] {
+    let bounded = step.downcast_ref().map(BoundedWindowAggExec::window_expr);
+    let windows = bounded.or_else(|| step.downcast_ref().map(WindowAggExec::window_expr));
+    windows.unwrap_or_default()
+}
+
+fn collects(window: &Arc<dyn WindowExpr>) -> bool {
+    let own = window.as_any();
+    let plain = (own.downcast_ref()).map(PlainAggregateWindowExpr::get_aggregate_expr);
+    let sliding = || (own.downcast_ref()).map(SlidingAggregateWindowExpr::get_aggregate_expr);
+    !window.order_by().is_empty()
+        && (plain.or_else(sliding)).is_some_and(|it| COLLECTING.contains(&it.fun().name()))
+}
+
+/// A condition that lets the same rows pass. CASE computes a branch only for the rows that take it.
+fn in_turn(condition: &Term) -> Result<Term> {
+    let pair = condition.downcast_ref::<BinaryExpr>();
+    let Some(pair) = pair.filter(|it| matches!(it.op(), Operator::And | Operator::Or)) else {
+        return Ok(Arc::clone(condition));
+    };
+    let (left, right) = (in_turn(pair.left())?, in_turn(pair.right())?);
+    if !has_call(pair.right()) {
+        return Ok(Arc::new(BinaryExpr::new(left, *pair.op(), right)));
+    }
+    let (then, otherwise) = match pair.op() {
+        Operator::And => (right, lit(false)),
+        _ => (lit(true), right),
+    };
+    let case = CaseExpr::try_new(None, vec![(left, then)], Some(otherwise))?;
+    Ok(Arc::new(case))
+}
+
+fn has_call(term: &Term) -> bool {
+    let is_call = |it: &Term| {
+        let call = it.downcast_ref::<ScalarFunctionExpr>();
+        Ok(call.is_some_and(|call| !ARITHMETIC.contains(&call.name())))
+    };
+    term.exists(is_call).unwrap_or(true)
+}
+
+fn unknown(input: &Step) -> Step {
+    Arc::new(OneInput::new(Unknown, Arc::clone(input)))
+}
+
+/// Gives the batches of its input, and tells nothing of their order and values.
+#[derive(Clone, Debug)]
+struct Unknown;
+
+impl Passing for Unknown {
+    const NAME: &'static str = "UnknownOrderExec";
+
+    fn properties(&self, input: &Step) -> Arc<PlanProperties> {
+        let below = input.properties();
+        Arc::new(PlanProperties::new(
+            EquivalenceProperties::new(input.schema()),
+            below.partitioning.clone(),
+            below.emission_type,
+            below.boundedness,
+        ))
+    }
+
+    fn execute(
+        &self,
+        input: &Step,
+        partition: usize,
+        context: Arc<TaskContext>,
+    ) -> Result<SendableRecordBatchStream> {
+        input.execute(partition, context)
+    }
+}
