@@ -19,7 +19,9 @@ use datafusion::physical_expr::expressions::{BinaryExpr, CaseExpr, lit};
 use datafusion::physical_expr::window::{
     PlainAggregateWindowExpr, SlidingAggregateWindowExpr, WindowExpr,
 };
-use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_expr::{
+    EquivalenceProperties, PhysicalExpr, ScalarFunctionExpr, conjunction, split_conjunction,
+};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::ensure_requirements::EnsureRequirements;
 use datafusion::physical_optimizer::filter_pushdown::FilterPushdown;
@@ -83,7 +85,7 @@ fn guarded(step: Step) -> Result<Transformed<Step>> {
     if let Some(filter) = step.downcast_ref::<FilterExec>()
         && has_call(filter.predicate())
     {
-        let filter = FilterExecBuilder::from(filter).with_predicate(in_turn(filter.predicate())?);
+        let filter = FilterExecBuilder::from(filter).with_predicate(guarding(filter.predicate())?);
         return Ok(Transformed::yes(Arc::new(filter.build()?)));
     }
     let collects = windows_of(&step).iter().any(collects);
@@ -127,6 +129,16 @@ fn collects(window: &Arc<dyn WindowExpr>) -> bool {
     let sliding = || (own.downcast_ref()).map(SlidingAggregateWindowExpr::get_aggregate_expr);
     !window.order_by().is_empty()
         && (plain.or_else(sliding)).is_some_and(|it| COLLECTING.contains(&it.fun().name()))
+}
+
+/// The same as [`in_turn`], behind the terms of AND that need no guard: those can still go to other nodes by themselves.
+fn guarding(condition: &Term) -> Result<Term> {
+    let terms = split_conjunction(condition);
+    if !terms.iter().skip(1).any(|it| has_call(it)) {
+        return in_turn(condition);
+    }
+    let plain = terms.into_iter().filter(|it| !has_call(it)).cloned();
+    Ok(conjunction(plain.chain([in_turn(condition)?])))
 }
 
 /// A condition that lets the same rows pass. CASE computes a branch only for the rows that take it.

@@ -354,6 +354,7 @@ fn syncs_follow_the_journal_also_over_one_that_came_and_went() {
         for journal in journals {
             File::create(store.path().join(format!("{journal}.jnl"))).unwrap();
         }
+        syncer.store = File::open(store.path()).unwrap();
         syncer.follow_journal(store.path()).unwrap();
         assert_eq!(syncer.journal, newest);
     }
