@@ -373,7 +373,7 @@ impl Binder<'_> {
             return self.coerce(argument.clone(), &to, true);
         }
         let chosen = self.choose(overloads, &types, false)?.ok_or_else(|| {
-            let refusal = |given| super::missing::argument(&self.planner, name, given);
+            let refusal = |given| super::missing::argument(self.planner, name, given);
             (types.iter().find_map(refusal)).unwrap_or_else(|| undefined_function(name, &types))
         })?;
         let returns = match &chosen.returns {
