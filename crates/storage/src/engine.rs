@@ -122,6 +122,11 @@ pub trait Engine: Send + Sync + 'static {
     /// The newest value. Sees each batch whole or not at all only per key; use a snapshot across keys.
     fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>>;
 
+    /// The same of a key of `data` that is about to be written. That is no reason to cache it or its neighbours.
+    fn get_replaced(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        self.get(Keyspace::Data, key)
+    }
+
     fn snapshot(&self) -> Box<dyn Snapshot>;
 
     /// Applies the batch atomically. Survives a process crash only once [`Engine::sync`] returned,

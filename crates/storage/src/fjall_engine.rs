@@ -421,6 +421,15 @@ impl Engine for FjallEngine {
         found.map_err(|error| opened.map_error(error, Some(keyspace)))
     }
 
+    fn get_replaced(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        if let Some(cached) = self.row_cache.peek(key) {
+            return Ok(cached);
+        }
+        let opened = self.opened()?;
+        let found = opened.data.get(key).map(|value| value.map(Bytes::from));
+        found.map_err(|error| opened.map_error(error, Some(Keyspace::Data)))
+    }
+
     fn snapshot(&self) -> Box<dyn Snapshot> {
         match self.opened() {
             Ok(opened) => {

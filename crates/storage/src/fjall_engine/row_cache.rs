@@ -7,7 +7,7 @@
 //! **Guarantee:** a leaf that is in the cache has what the tree has in its range.
 //!
 //! - A writer takes out the leaves that it touches before the tree shows its batch, and puts them back changed afterwards.
-//! - A reader that misses reads the keys around its own, and adds them unless a write has begun or ended meanwhile.
+//! - A reader that misses reads the keys around its own, and adds them unless a write has touched them meanwhile ([`Writes`]).
 //! - Beginnings and ends of writes are counted: the *generation*. A leaf has been as it is since some generation, and a snapshot
 //!   uses it only if that is not later than its own.
 //!
@@ -21,6 +21,7 @@ mod scan;
 mod singles;
 #[cfg(test)]
 mod tests;
+mod writes;
 
 pub use scan::CachedScan;
 
@@ -28,13 +29,14 @@ use crate::engine::{Keyspace, WriteBatch};
 use bytes::Bytes;
 use leaf::{Change, Leaf};
 use leaves::Leaves;
-use parking_lot::RwLock;
+use parking_lot::{RwLock, RwLockWriteGuard};
 use singles::Singles;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use types::key::INDEX_PREFIX_LEN;
+use writes::{Touched, Writes};
 
 /// A batch with more changes of `data` drops the leaves that it touches: to copy them would delay its commit.
 const MAX_CHANGES: usize = 512;
@@ -64,8 +66,7 @@ pub struct RowCache {
 #[derive(Default)]
 struct State {
     leaves: Leaves,
-    /// Writes that are under way.
-    writers: usize,
+    writes: Writes,
 }
 
 /// A write that is under way. Without [`Writing::finish`], the leaves that it has taken are lost.
@@ -104,15 +105,20 @@ impl RowCache {
         if let Some(found) = cached.or_else(|| self.singles.get(key)) {
             return Ok(found);
         }
-        let since = {
-            let state = self.state.read();
-            (state.writers == 0 && self.capacity_bytes > 0).then(|| self.generation())
-        };
+        let since = self.generation();
         let found = tree.get(key)?.map(Bytes::from);
-        if let Some(since) = since {
-            (self.singles).keep(key, found.as_deref(), || self.generation() == since);
+        // Under the lock: a write that begins later finds the key, and forgets it.
+        let state = self.state.read();
+        if self.capacity_bytes > 0 && !state.writes.may_touch(key, key, since) {
+            self.singles.keep(key, found.as_deref());
         }
         Ok(found)
+    }
+
+    /// The key's value now, if it is here.
+    pub fn peek(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        let in_leaf = || Some(self.state.read().leaves.find(Place::At(key))?.get(key));
+        self.singles.get(key).or_else(in_leaf)
     }
 
     /// The key's value in `tree` at that generation. `None`: the tree has to be asked.
@@ -138,10 +144,18 @@ impl RowCache {
         if count == 0 || self.capacity_bytes == 0 {
             return None;
         }
-        let (mut writing, mut state) = self.begin();
+        let keys = || changes().map(|(_, key, _)| &key[..]);
+        let mut touched: Vec<Touched> = match count > MAX_CHANGES {
+            true => vec![(keys().min()?.into(), keys().max()?.into())],
+            false => Vec::with_capacity(2 * count),
+        };
+        let mut state = self.state.write();
         match count > MAX_CHANGES {
             true => self.singles.forget_all(),
-            false => changes().for_each(|(_, key, _)| self.singles.forget(key)),
+            false => keys().for_each(|key| {
+                self.singles.forget(key);
+                touched.push((key.into(), key.into()));
+            }),
         }
         // The keys of a large batch are sorted, and most lie between the same two leaves as the one before.
         let mut gap: Option<(&[u8], Option<Key>)> = None;
@@ -171,16 +185,19 @@ impl RowCache {
                 }
             }
         }
-        taken
-            .values()
-            .for_each(|(leaf, _)| state.leaves.remove(leaf));
+        for (leaf, _) in taken.values() {
+            state.leaves.remove(leaf);
+            // Its place stays free for it.
+            touched.push((leaf.start.clone(), leaf.end.clone()));
+        }
+        let mut writing = self.begin(state, touched);
         writing.taken = taken.into_values().collect();
         Some(writing)
     }
 
     /// To be called before the tree changes in another way, from `first` to `last`.
     pub fn begin_change(&self, first: &[u8], last: &[u8]) -> Writing<'_> {
-        let (writing, mut state) = self.begin();
+        let mut state = self.state.write();
         self.singles.forget_all();
         while let Some(leaf) = state.leaves.last_up_to(Place::At(last)).cloned()
             && first < &leaf.end[..]
@@ -188,22 +205,17 @@ impl RowCache {
             state.leaves.remove(&leaf);
             self.lose(&leaf);
         }
-        writing
+        self.begin(state, vec![(first.into(), last.into())])
     }
 
-    /// In this order, so that the lock is dropped first.
-    fn begin(&self) -> (Writing<'_>, parking_lot::RwLockWriteGuard<'_, State>) {
-        let mut state = self.state.write();
-        state.writers += 1;
+    fn begin(&self, mut state: RwLockWriteGuard<'_, State>, touched: Vec<Touched>) -> Writing<'_> {
         let generation = self.generation.fetch_add(1, Ordering::SeqCst) + 1;
-        (
-            Writing {
-                cache: self,
-                generation,
-                taken: Vec::new(),
-            },
-            state,
-        )
+        state.writes.begin(generation, touched);
+        Writing {
+            cache: self,
+            generation,
+            taken: Vec::new(),
+        }
     }
 
     /// No leaf reaches beyond its index: the neighbour may be a large table that is being deleted.
@@ -243,13 +255,14 @@ impl RowCache {
         let index_end = types::key::prefix_end(index)?;
         let (lower, upper, since) = {
             let state = self.state.read();
-            if state.writers > 0 || state.leaves.find(place).is_some() {
+            let since = self.generation();
+            if state.writes.may_touch(key, key, since) || state.leaves.find(place).is_some() {
                 return None;
             }
             let (before, after) = (state.leaves.last_up_to(place), state.leaves.first_from(key));
             let lower = before.map_or(index, |leaf| index.max(&leaf.end));
             let upper = after.map_or(&index_end[..], |leaf| index_end.as_slice().min(&leaf.start));
-            (Key::from(lower), Key::from(upper), self.generation())
+            (Key::from(lower), Key::from(upper), since)
         };
         #[expect(
             clippy::disallowed_methods,
@@ -260,14 +273,19 @@ impl RowCache {
         let leaf = Leaf::read(tree, &lower, key, &upper).filter(|leaf| leaf.has(place));
         let nanos = i64::try_from((now() - began).as_nanos()).unwrap_or(i64::MAX / LOSS_FACTOR);
         let mut state = self.state.write();
-        let is_good = |leaf: &Leaf| self.generation() == since && state.leaves.has_room_for(leaf);
+        let is_good = |leaf: &Leaf| {
+            !state.writes.may_touch(&leaf.start, &leaf.end, since)
+                && state.leaves.has_room_for(leaf)
+        };
         let Some(leaf) = leaf.filter(is_good) else {
             self.charge(index, nanos);
             return None;
         };
         let leaf = Arc::new(leaf.dated(since, nanos));
         state.leaves.add(Arc::clone(&leaf));
-        if state.leaves.evict(self.capacity_bytes) {
+        // Beside writes, leaves come only as fast as hits pay for them: a commit may be waiting for this reader's locks.
+        let is_beside_writes = self.generation() != since || state.writes.under_way() > 0;
+        if state.leaves.evict(self.capacity_bytes) || is_beside_writes {
             self.charge(index, nanos);
         }
         Some(leaf)
@@ -309,8 +327,8 @@ impl Writing<'_> {
         }
         let mut state = self.cache.state.write();
         // Another write may have touched them unseen.
-        if state.writers == 1 && self.cache.generation() == self.generation {
-            // That of the write's end. No reader adds a leaf before.
+        if state.writes.under_way() == 1 && self.cache.generation() == self.generation {
+            // That of the write's end. No reader adds a leaf there before.
             let since = self.generation + 1;
             for (leaf, cost_nanos) in changed {
                 state.leaves.add(Arc::new(leaf.dated(since, cost_nanos)));
@@ -323,7 +341,7 @@ impl Writing<'_> {
 impl Drop for Writing<'_> {
     fn drop(&mut self) {
         let mut state = self.cache.state.write();
-        state.writers -= 1;
-        self.cache.generation.fetch_add(1, Ordering::SeqCst);
+        let ended = self.cache.generation.fetch_add(1, Ordering::SeqCst) + 1;
+        state.writes.end(self.generation, ended);
     }
 }

@@ -67,7 +67,7 @@ pub fn apply_sorted<E: Engine + ?Sized>(
             spare -= 1;
         }
         let raw = match &next {
-            Some((stored, _)) if stored < key => engine.get(Keyspace::Data, key)?,
+            Some((stored, _)) if stored < key => engine.get_replaced(key)?,
             Some((stored, raw)) if stored == key => Some(raw.clone()),
             _ => None,
         };
@@ -143,7 +143,7 @@ impl<'a, E: Engine + ?Sized> Applier<'a, E> {
         let pending = self.pending.get(key).copied();
         let raw = match pending {
             Some(index) => self.batch.ops[index].2.clone(),
-            None => self.engine.get(Keyspace::Data, key)?,
+            None => self.engine.get_replaced(key)?,
         };
         let present = raw.map(|raw| decode_version(key, raw)).transpose()?;
         self.put_over(key, value, commit_ts, pending, present);

@@ -30,17 +30,13 @@ impl Singles {
         Some(value.clone())
     }
 
-    /// `is_current` is asked under the slot's lock: a write that begins later finds the key, and forgets it.
-    pub fn keep(&self, key: &[u8], value: Option<&[u8]>, is_current: impl FnOnce() -> bool) {
+    pub fn keep(&self, key: &[u8], value: Option<&[u8]>) {
         if key.len() + value.map_or(0, <[u8]>::len) > MAX_PAIR_BYTES {
             return;
         }
         // The tree's value would keep its whole block in memory.
         let pair = (Key::from_slice(key), value.map(Bytes::copy_from_slice));
-        let mut slot = self.slot(key).lock();
-        if is_current() {
-            *slot = Some(pair);
-        }
+        *self.slot(key).lock() = Some(pair);
     }
 
     pub fn forget(&self, key: &[u8]) {

@@ -219,3 +219,27 @@ fn a_key_without_a_leaf_is_kept_until_it_is_written() {
     drop(writing);
     assert_eq!(cache.singles.get(&row), None);
 }
+
+#[test]
+fn leaves_are_added_beside_a_write_of_other_keys_and_not_for_rows_that_are_replaced() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(&folder, 1 << 20);
+    let cache = &engine.row_cache;
+    let mut batch = WriteBatch::default();
+    (0..KEYS).for_each(|number| batch.put(Keyspace::Data, key(number), "value"));
+    engine.write(batch).unwrap();
+    assert_eq!(engine.get_replaced(&key(200)).unwrap().unwrap(), "value");
+    assert_eq!(cache.peek(&key(200)), None);
+
+    let _writing = cache.begin_change(&key(50), &key(50));
+    engine.get(Keyspace::Data, &key(200)).unwrap();
+    assert_eq!(cache.peek(&key(201)), Some(Some("value".into())));
+    // Whatever that has cost.
+    let credit = cache.credit(&key(0));
+    credit.store(
+        super::MAX_CREDIT_NANOS,
+        std::sync::atomic::Ordering::Relaxed,
+    );
+    engine.get(Keyspace::Data, &key(52)).unwrap();
+    assert_eq!(cache.peek(&key(50)), None);
+}
