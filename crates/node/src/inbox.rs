@@ -5,6 +5,8 @@
 //! its node's transaction memory until they are answered. Requests need none either: who makes one waits for its
 //! answer, or tells of one peer or one copy. Messages have one; those above it are lost, as a network loses
 //! them.
+//!
+//! A proposal that no client waits for may be *deferred*: it keeps its place in the queue, and does not begin a turn (decision 42).
 
 use crate::outbox::Addressed;
 use crate::replica_record::ReplicaRecord;
@@ -20,10 +22,11 @@ use sharding::{ShardDescriptor, ShardId};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use storage::Damage;
 use storage::gc::Tombstone;
 use tokio::sync::watch;
-use types::env::Spawn;
+use types::env::Env;
 use types::{Error, StoreId};
 
 /// Commits in one write and sync. At more, the acknowledgement of the first waits for too many.
@@ -32,6 +35,8 @@ const BATCH_COMMITS: usize = 1024;
 const BATCH_BYTES: usize = 4 << 20;
 /// Messages that wait for the loop: some seconds of a busy store's.
 const MESSAGES_WAITING: usize = 65_536;
+/// How long a deferred proposal waits for another one: no longer than entries for a follower that hears later.
+const DEFERRED_FOR: Duration = Duration::from_millis(10);
 
 /// Something that is asked of the loop.
 #[derive(Debug)]
@@ -146,6 +151,9 @@ pub(crate) enum Ended {
 #[derive(Default)]
 struct State {
     proposals: VecDeque<Proposal>,
+    /// All of them are deferred; and how often that has begun.
+    is_deferred: bool,
+    deferrals: u64,
     rest: Work,
     /// Set once: why no write will ever succeed again.
     failure: Option<Error>,
@@ -156,19 +164,19 @@ struct State {
 
 /// See the module.
 pub(crate) struct Inbox {
-    state: Mutex<State>,
+    state: Arc<Mutex<State>>,
     waker: Arc<AtomicWaker>,
-    spawn: Arc<dyn Spawn>,
+    env: Env,
     failed: watch::Sender<Option<Error>>,
     ended: watch::Sender<Ended>,
 }
 
 impl Inbox {
-    pub(crate) fn new(spawn: Arc<dyn Spawn>) -> Self {
+    pub(crate) fn new(env: Env) -> Self {
         Inbox {
-            state: Mutex::default(),
+            state: Arc::default(),
             waker: Arc::default(),
-            spawn,
+            env,
             failed: watch::Sender::new(None),
             ended: watch::Sender::new(Ended::None),
         }
@@ -185,19 +193,52 @@ impl Inbox {
     /// The order of a shard's proposals is that of these calls.
     pub(crate) fn propose(&self, proposal: Proposal) {
         if !matches!(proposal.command, Command::Prepare(_) | Command::Outcome(_)) {
-            return self.put(|state| state.proposals.push_back(proposal));
+            return self.put(|state| state.push(proposal));
         }
         // Those for the transaction's other shards on this store are about to come, and are to share its sync.
         let mut state = self.state.lock();
-        state.proposals.push_back(proposal);
-        if state.loop_waits && state.proposals.len() == 1 {
+        let is_first = state.proposals.is_empty() || state.is_deferred;
+        state.push(proposal);
+        if state.loop_waits && is_first {
             drop(state);
             let waker = Arc::clone(&self.waker);
             let wake = async move {
                 crate::log_writer::breathe().await;
                 waker.wake();
             };
-            self.spawn.spawn("wake", Box::pin(wake));
+            self.env.spawn.spawn("wake", Box::pin(wake));
+        }
+    }
+
+    /// See [`shard::StoreLoop::propose_deferred`].
+    pub(crate) fn propose_deferred(&self, proposal: Proposal) {
+        let mut state = self.state.lock();
+        state.proposals.push_back(proposal);
+        if state.proposals.len() > 1 {
+            // It goes with those before it.
+            return;
+        }
+        state.is_deferred = true;
+        state.deferrals += 1;
+        let number = state.deferrals;
+        drop(state);
+        let (state, waker) = (Arc::clone(&self.state), Arc::clone(&self.waker));
+        let over = self.env.clock.sleep(DEFERRED_FOR);
+        let end = async move {
+            over.await;
+            let mut state = state.lock();
+            if state.deferrals == number && std::mem::take(&mut state.is_deferred) {
+                drop(state);
+                waker.wake();
+            }
+        };
+        self.env.spawn.spawn("deferral", Box::pin(end));
+    }
+
+    pub(crate) fn hurry(&self) {
+        let was_deferred = std::mem::take(&mut self.state.lock().is_deferred);
+        if was_deferred {
+            self.waker.wake();
         }
     }
 
@@ -306,7 +347,15 @@ fn written_bytes(writes: &[(Bytes, Option<Bytes>)]) -> usize {
 }
 
 impl State {
+    fn push(&mut self, proposal: Proposal) {
+        self.proposals.push_back(proposal);
+        self.is_deferred = false;
+    }
+
     fn take_work(&mut self) -> Work {
+        if self.is_deferred && !self.closing {
+            return std::mem::take(&mut self.rest);
+        }
         let mut commits = 0;
         let mut bytes = 0;
         for proposal in &self.proposals {
@@ -336,5 +385,48 @@ impl State {
         let mut work = std::mem::take(&mut self.rest);
         work.proposals = self.proposals.drain(..commits).collect();
         work
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use txn::shard_server::LeaseId;
+
+    fn proposal(shard: u64) -> Proposal {
+        Proposal::new(
+            ShardId(shard),
+            LeaseId::default(),
+            Command::Forget(Vec::new()),
+        )
+    }
+
+    fn shards(work: Work) -> Vec<u64> {
+        work.proposals.iter().map(|it| it.shard.0).collect()
+    }
+
+    #[test]
+    fn deferred_proposals_keep_their_order_and_go_with_the_next_one_or_when_hurried() {
+        let inbox = Inbox::new(txn::testing::still_env(1_000_000, 0));
+        inbox.propose_deferred(proposal(1));
+        inbox.propose_deferred(proposal(2));
+        assert!(inbox.take_work().is_empty());
+        inbox.propose(proposal(3));
+        inbox.propose_deferred(proposal(4));
+        assert_eq!(shards(inbox.take_work()), [1, 2, 3, 4]);
+        for end in [Inbox::hurry, Inbox::close] {
+            inbox.propose_deferred(proposal(5));
+            assert!(inbox.take_work().is_empty());
+            end(&inbox);
+            assert_eq!(shards(inbox.take_work()), [5]);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_deferred_proposal_goes_alone_if_no_other_comes() {
+        let inbox = Inbox::new(crate::testing::real_env());
+        inbox.propose_deferred(proposal(1));
+        let work = std::future::poll_fn(|context| inbox.poll_work(context)).await;
+        assert_eq!(shards(work.expect("it is open")), [1]);
     }
 }

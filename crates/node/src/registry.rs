@@ -34,9 +34,9 @@ impl Registry {
         metrics: Arc<Metrics>,
         time: Arc<NodeClock>,
         offset_millis: u64,
-        spawn: Arc<dyn types::env::Spawn>,
+        env: types::env::Env,
     ) -> Self {
-        let inbox = Arc::new(Inbox::new(spawn));
+        let inbox = Arc::new(Inbox::new(env));
         let store_loop = Arc::clone(&inbox) as Arc<dyn StoreLoop>;
         let shared = Shared::new(store, store_loop, locks, metrics, time, offset_millis);
         Registry {
@@ -70,6 +70,14 @@ impl Registry {
 impl StoreLoop for Inbox {
     fn propose(&self, proposal: Proposal) {
         Inbox::propose(self, proposal);
+    }
+
+    fn propose_deferred(&self, proposal: Proposal) {
+        Inbox::propose_deferred(self, proposal);
+    }
+
+    fn hurry(&self) {
+        Inbox::hurry(self);
     }
 
     fn report_damage(&self, shard: ShardId, what: String) {

@@ -190,7 +190,7 @@ impl Store {
             Arc::clone(&metrics),
             Arc::clone(&time),
             offset_millis,
-            Arc::clone(&env.spawn),
+            env.clone(),
         ));
         let snapshots = Snapshots::new(
             Arc::clone(&engine),

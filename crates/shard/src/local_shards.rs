@@ -624,7 +624,11 @@ impl ShardServer for LocalShards {
         let lease = ready!(self.lease_for_locks(&replica, txn));
         replica.load.locked(key);
         let locked = self.locks.lock(txn, key, mode, policy);
-        if replica.has_prepared() {
+        let is_settled = || {
+            matches!(locked, MaybeReady::Ready(_))
+                && replica.await_outcome(key, None, Timestamp::MAX).is_none()
+        };
+        if replica.has_prepared() && !is_settled() {
             let key = Key::copy_from_slice(key);
             return self.lock_decided(replica, lease, key, locked);
         }

@@ -217,6 +217,11 @@ impl LockManager {
         self.state.lock().table.is_known(txn)
     }
 
+    /// See [`LockTable::transactions`].
+    pub fn transactions(&self) -> usize {
+        self.state.lock().table.transactions()
+    }
+
     /// Keys locked, and waiters.
     pub fn counts(&self) -> (usize, usize) {
         let state = self.state.lock();

@@ -40,6 +40,8 @@ use types::{Error, Timestamp, key};
 
 /// Keys of a transaction that are known one by one. Of one with more, the span between its first and last key waits.
 const SINGLE_KEYS: usize = 1024;
+/// With more keys, a sync is a small part of what its outcome costs.
+const FEW_KEYS: usize = 64;
 
 /// The first and the last key that a transaction writes in each of its shards.
 pub type Shards = Arc<[(Key, Key)]>;
@@ -144,6 +146,12 @@ impl Open {
 
     pub fn is_refusal(&self) -> bool {
         self.shards.is_empty()
+    }
+
+    /// Whether its outcome may wait for another commit's syncs: it is small, and no statement waits for its keys.
+    pub fn may_be_deferred(&self) -> bool {
+        let is_small = matches!(&self.keys, Keys::Single(keys) if keys.len() <= FEW_KEYS);
+        is_small && self.commit_ts.is_some() && !self.writes_catalog && self.waiting.is_empty()
     }
 
     /// For those who validate against it.

@@ -518,6 +518,7 @@ impl Replica {
             state.check_staged(request.txn, staged)?;
         }
         if let Some(wait) = state.await_prepared(&request) {
+            self.shared.store_loop.hurry();
             return Ok(Submit::Wait(wait, request));
         }
         if !request.read_spans.is_empty() {

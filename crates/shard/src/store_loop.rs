@@ -40,6 +40,14 @@ pub trait StoreLoop: Send + Sync {
     /// The order of a shard's proposals is that of these calls. Does not wait.
     fn propose(&self, proposal: Proposal);
 
+    /// The same of one that no client waits for: it may stay queued for some milliseconds, to share the syncs of the next one.
+    fn propose_deferred(&self, proposal: Proposal) {
+        self.propose(proposal);
+    }
+
+    /// A client may be waiting for a deferred proposal.
+    fn hurry(&self) {}
+
     /// A row of a shard could not be read: its block is damaged, and other stores have copies of it.
     fn report_damage(&self, shard: ShardId, what: String);
 

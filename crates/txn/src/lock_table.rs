@@ -547,6 +547,11 @@ impl LockTable {
             || self.escalated.contains_key(&txn)
     }
 
+    /// How many transactions hold or wait for locks of single keys.
+    pub fn transactions(&self) -> usize {
+        self.transactions.len()
+    }
+
     /// The mode in which `txn` holds `key`.
     pub fn held(&self, txn: TxnId, key: &[u8]) -> Option<LockMode> {
         if self.batch_holder(key) == Some(txn) {

@@ -52,7 +52,7 @@ impl Node {
         let clock = Arc::new(NodeClock::new(wall(), Timestamp::ZERO));
         let shared = Shared::new(
             store,
-            Arc::new(Inbox::new(Arc::clone(&env.spawn))),
+            Arc::new(Inbox::new(env.clone())),
             Arc::new(locks),
             metrics,
             Arc::clone(&clock),

@@ -276,7 +276,7 @@ mod tests {
             metrics,
             time,
             500,
-            Arc::clone(&env.spawn),
+            env.clone(),
         ))
     }
 

@@ -26,6 +26,8 @@ const PREPARE_MILLIS: u64 = 60_000;
 const SILENT_MILLIS: u64 = 500;
 /// How long it is remembered that a transaction was refused.
 const REFUSED_MILLIS: u64 = 10 * PREPARE_MILLIS;
+/// While so many transactions have locks at a store, one is likely to commit soon (PostgreSQL's `commit_siblings`).
+const SIBLINGS: usize = 2;
 
 /// A transaction over several shards that its gateway has left behind.
 #[derive(Clone, Debug)]
@@ -346,17 +348,18 @@ impl Replica {
             return;
         }
         let open = state.prepared.get_mut(name);
-        let shards = open.map(|open| open.shards.clone()).unwrap_or_default();
-        self.shared.store_loop.propose(Proposal::new(
-            self.shard,
-            lease,
-            Command::Outcome(Outcome {
-                name,
-                commit_ts,
-                decided_at: self.shared.time.peek(),
-                shards,
-            }),
-        ));
+        let may_be_deferred = open.as_ref().is_some_and(|open| open.may_be_deferred());
+        let outcome = Outcome {
+            name,
+            commit_ts,
+            decided_at: self.shared.time.peek(),
+            shards: open.map(|open| open.shards.clone()).unwrap_or_default(),
+        };
+        let proposal = Proposal::new(self.shard, lease, Command::Outcome(outcome));
+        match may_be_deferred && self.shared.locks.transactions() >= SIBLINGS {
+            true => self.shared.store_loop.propose_deferred(proposal),
+            false => self.shared.store_loop.propose(proposal),
+        }
     }
 
     /// See [`txn::shard_server::ShardServer::inquire`].
@@ -488,6 +491,9 @@ impl Replica {
             Some(end) => state.prepared.await_span(start, end, at),
             None => state.prepared.await_key(start, at),
         };
+        if outcome.is_some() {
+            self.shared.store_loop.hurry();
+        }
         if state.closed.is_some() {
             // No outcome will be applied here any more.
             state.prepared.leave_waiting();
