@@ -147,11 +147,12 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Pump<'a, S> {
     /// Encodes what waits. Whoever queues something wakes this task, which would run next and write that alone; so
     /// it first lets those run who are ready to: what they queue goes with the same write. Where nobody is ready that
     /// takes no time.
-    fn fill(&mut self, cx: &Context<'_>) -> Result<(), String> {
+    fn fill(&mut self, cx: &mut Context<'_>) -> Result<(), String> {
         if !self.waited {
             if !self.outbox.is_empty()? {
                 self.waited = true;
-                cx.waker().wake_by_ref();
+                // A task that woke itself would wake another thread of the runtime, too.
+                let _ = pin!(tokio::task::yield_now()).poll(cx);
             }
             return Ok(());
         }
