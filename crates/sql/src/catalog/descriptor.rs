@@ -619,12 +619,14 @@ impl NamedType {
 }
 
 impl Column {
-    /// The sequences that the default takes values from. They stand there as their object ids.
+    /// The sequences that the default names in `nextval`, `currval` or `setval`. They stand there as their object ids.
     pub fn default_sequences(&self) -> Vec<ObjectId> {
         let default = self.default.as_deref().unwrap_or_default();
         let default = default.to_ascii_lowercase();
-        let calls = default.split("nextval('").skip(1);
-        let ids = calls.filter_map(|call| call.split_once("'::regclass)"));
+        let calls = ["nextval('", "currval('", "setval('"]
+            .into_iter()
+            .flat_map(|call| default.split(call).skip(1));
+        let ids = calls.filter_map(|call| call.split_once("'::regclass"));
         ids.filter_map(|(id, _)| id.parse().ok()).collect()
     }
 

@@ -101,6 +101,7 @@ pub(crate) use index::columns_needed;
 pub use index::{complete_indexes, rebuilt_as};
 pub use names::quote_ident;
 pub(crate) use rows::as_key_type;
+pub(crate) use sequence::regclass_constant;
 pub use truncate::truncated_tables;
 pub(crate) use view::qualified;
 

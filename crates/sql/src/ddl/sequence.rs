@@ -358,23 +358,32 @@ fn constant_text(argument: &mut Expr) -> Option<&mut String> {
     }
 }
 
-/// For texts that keep relations by their names: if `call` names a sequence, `rename` may give it a schema and a name.
-/// A name that is cast to `text` is looked up when the call is made, as in PostgreSQL.
-pub(super) fn rename_in_call(
-    call: &mut Expr,
+/// The name or number in `'orders'::regclass`.
+pub(crate) fn regclass_constant(expr: &mut Expr) -> Option<&mut String> {
+    let Expr::Cast { data_type, .. } = expr else {
+        return None;
+    };
+    let name = data_type.to_string().to_ascii_lowercase();
+    constant_text(expr).filter(|_| matches!(name.as_str(), "regclass" | "pg_catalog.regclass"))
+}
+
+/// For texts that keep relations by their names: if `expr` is a call that names a sequence, or a constant of `regclass`, `rename` may
+/// give that a schema and a name. A name that is cast to `text` is looked up when the call is made, as in PostgreSQL.
+pub(super) fn rename_in_constant(
+    expr: &mut Expr,
     rename: impl FnOnce(Option<&str>, &str) -> Option<[String; 2]>,
 ) {
-    if let Some((argument, text)) = sequence_argument(call)
-        && !matches!(
-            argument,
-            Expr::Cast {
-                data_type: DataType::Text,
-                ..
-            }
-        )
-        && let Ok((schema, name)) = crate::pg_catalog::names::split_qualified(&text)
+    let text = match expr {
+        // An argument with a cast is visited by itself.
+        Expr::Function(_) => match sequence_argument(expr) {
+            Some((literal @ Expr::Value(_), _)) => constant_text(literal),
+            _ => None,
+        },
+        _ => regclass_constant(expr),
+    };
+    if let Some(text) = text
+        && let Ok((schema, name)) = crate::pg_catalog::names::split_qualified(text)
         && let Some(parts) = rename(schema.as_deref(), &name)
-        && let Some(text) = constant_text(argument)
     {
         *text = parts.map(|it| super::names::quote_ident(&it)).join(".");
     }

@@ -280,7 +280,7 @@ impl VisitorMut for Binder<'_, '_> {
         ControlFlow::Continue(())
     }
 
-    /// Relations go by their aliases here, so `schema.table.column` loses its schema. A sequence that a call names gets its own.
+    /// Relations go by their aliases here, so `schema.table.column` loses its schema. A table or sequence that a constant names gets its own.
     fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<Error> {
         if let ast::Expr::CompoundIdentifier(path) = expr
             && let [schema, table, _] = path.as_slice()
@@ -291,12 +291,13 @@ impl VisitorMut for Binder<'_, '_> {
         {
             path.remove(0);
         }
-        super::sequence::rename_in_call(expr, |schema, name| {
-            let Relation::Sequence(found) = self.d.resolve(schema, name)? else {
+        super::sequence::rename_in_constant(expr, |schema, name| {
+            let found = self.d.resolve(schema, name)?;
+            if !matches!(found, Relation::Sequence(_) | Relation::Table(_)) {
                 return None;
-            };
-            self.found.insert(found.oid);
-            let schema = self.d.catalog.schema(found.schema)?;
+            }
+            self.found.insert(found.oid());
+            let schema = self.d.catalog.schema(found.schema())?;
             Some([schema.name.clone(), name.to_owned()])
         });
         ControlFlow::Continue(())

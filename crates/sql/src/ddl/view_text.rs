@@ -107,7 +107,7 @@ impl VisitorMut for Moved<'_> {
     type Break = Infallible;
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
-        super::sequence::rename_in_call(expr, |schema, name| {
+        super::sequence::rename_in_constant(expr, |schema, name| {
             ([schema?, name] == self.old).then(|| self.new.map(str::to_owned))
         });
         ControlFlow::Continue(())

@@ -209,7 +209,7 @@ pub(super) fn plan_one(
         let values = RowValues::plan(planner, assignment, &target, &shown, declared)?;
         row_values.extend(values);
     }
-    each_assignment(statement.assignments, &table, |position, expr| {
+    each_assignment(statement.assignments, &table, &shown, |position, expr| {
         let places = row_values.iter().enumerate();
         let mut places =
             places.flat_map(|(n, v)| v.positions.iter().enumerate().map(move |p| (n, p)));

@@ -8,10 +8,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use types::{Error, Result, SqlState, SqlType};
 
-/// The assignments, with those to fields of one column joined in one to the column.
+/// The assignments, with those to fields of one column joined in one to the column. `alias`: what the statement calls the table.
 pub(super) fn as_whole_columns<'a>(
     assignments: &'a [Assignment],
     table: &Table,
+    alias: &str,
 ) -> Result<Cow<'a, [Assignment]>> {
     let field_of = |assignment: &Assignment| match &assignment.target {
         AssignmentTarget::ColumnName(name) if name.0.len() == 2 => {
@@ -29,6 +30,7 @@ pub(super) fn as_whole_columns<'a>(
     {
         return Ok(Cow::Borrowed(assignments));
     }
+    let of = quote_ident(alias);
     let mut whole = Vec::new();
     let mut records: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for assignment in assignments {
@@ -40,8 +42,9 @@ pub(super) fn as_whole_columns<'a>(
             let message = format!("cannot assign to field \"{field}\" of column \"{column}\" because there is no such column in data type {}", own.name());
             Error::new(SqlState::UNDEFINED_COLUMN, message)
         })?;
-        let old =
-            |(name, _): &(String, _)| format!("({}).{}", quote_ident(&column), quote_ident(name));
+        let old = |(name, _): &(String, _)| {
+            format!("({of}.{}).{}", quote_ident(&column), quote_ident(name))
+        };
         let old = own.fields().iter().map(old).collect();
         records.entry(column).or_insert(old)[at] = assignment.value.to_string();
     }

@@ -68,14 +68,14 @@ pub(super) fn of_change(
     if rights.is_superuser {
         return Ok(None);
     }
-    let items = assigned_values(planner, table, statement.assignments)?;
+    let alias = statement
+        .alias
+        .map_or_else(|| table.name.clone(), names::fold);
+    let items = assigned_values(planner, table, &alias, statement.assignments)?;
     let deletes = statement.assignments.is_empty();
     if deletes {
         rights.require(table.object(), Privileges::DELETE)?;
     }
-    let alias = statement
-        .alias
-        .map_or_else(|| table.name.clone(), names::fold);
     let mut from = vec![target_item(planner.catalog, table, &alias)];
     from.extend(statement.from.iter().cloned());
     let condition = statement
@@ -129,7 +129,7 @@ pub(super) fn of_insert(
         rights.require_columns(table.object(), Privileges::SELECT, arbiters)?;
         reads = true;
         if let ast::OnConflictAction::DoUpdate(update) = &on.action {
-            let items = assigned_values(planner, table, &update.assignments)?;
+            let items = assigned_values(planner, table, &alias, &update.assignments)?;
             reads_target(
                 planner,
                 table,
@@ -155,10 +155,11 @@ fn commands(own: Command, reads: bool) -> Vec<Command> {
 fn assigned_values(
     planner: &Planner<'_>,
     table: &Table,
+    alias: &str,
     assignments: &[ast::Assignment],
 ) -> Result<Vec<ast::SelectItem>> {
     let (rights, mut values) = (planner.target_rights(), Vec::new());
-    each_assignment(assignments, table, |position, value| {
+    each_assignment(assignments, table, alias, |position, value| {
         values.extend(value.cloned().map(ast::SelectItem::UnnamedExpr));
         rights.require_columns(table.object(), Privileges::UPDATE, &[position])
     })?;

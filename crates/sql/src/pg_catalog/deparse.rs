@@ -44,7 +44,10 @@ pub fn default_text(
             Value::Boolean(flag) => flag.to_string(),
             _ => text.to_string(),
         },
-        Ok(expression @ Expr::Function(_)) => {
+        Ok(expression)
+            if matches!(expression, Expr::Function(_))
+                || text.to_ascii_lowercase().contains("::regclass") =>
+        {
             expression_text::shown(&name_sequences(catalog, settings, expression), None)
         }
         _ => expression_text::shown(text, None),
@@ -55,8 +58,7 @@ pub fn default_text(
 fn name_sequences(catalog: &Catalog, settings: &ExprSettings, mut expression: Expr) -> String {
     use std::ops::ControlFlow;
     let _ = syntax::walk::expressions_mut(&mut expression, |part| {
-        if let Expr::Value(value) = part
-            && let Value::SingleQuotedString(text) = &mut value.value
+        if let Some(text) = crate::ddl::regclass_constant(part)
             && let Ok(oid) = text.parse::<ObjectId>()
             && let Some(sequence) = catalog.sequence(oid)
         {

@@ -110,7 +110,16 @@ impl Binder<'_> {
                     ));
                 }
                 ast::AccessExpr::Dot(ast::Expr::Identifier(field)) => {
-                    self.field(value, &fold(field))?
+                    match self.field(value, &fold(field)) {
+                        Err(error) if error.state == SqlState::UNDEFINED_COLUMN => {
+                            let before = &chain[..chain.len() - steps.len() - 1];
+                            let before: String = before.iter().map(ToString::to_string).collect();
+                            let call =
+                                self.computed_column(&format!("{root}{before}"), field, site);
+                            call?.ok_or(error)?
+                        }
+                        found => found?,
+                    }
                 }
                 // Outside of a list, `(r).*` is the record.
                 ast::AccessExpr::Dot(_) => value,

@@ -175,7 +175,16 @@ impl Binder<'_> {
                 let column = self.compound(parts, site);
                 match (self.or_variable(parts, column), parts.as_slice()) {
                     (Err(error), [relation, name]) if error.state == SqlState::UNDEFINED_COLUMN => {
-                        self.computed_column(relation, name, site)?.ok_or(error)
+                        let row = format!("{}.*", crate::ddl::quote_ident(&fold(relation)));
+                        self.computed_column(&row, name, site)?.ok_or(error)
+                    }
+                    // Perhaps of a routine's parameter.
+                    (Err(error), [row, name])
+                        if error.state == SqlState::UNDEFINED_TABLE
+                            && self.planner.surrounding.variables.is_some() =>
+                    {
+                        let call = self.computed_column(&row.to_string(), name, site);
+                        call.ok().flatten().ok_or(error)
                     }
                     (found, _) => found,
                 }
@@ -515,6 +524,9 @@ impl Binder<'_> {
 
     pub fn explicit(&mut self, value: Typed, to: &SqlType) -> Result<Typed> {
         if !self.can_cast(&value.ty, to, CastContext::Explicit) {
+            if let Some(refusal) = super::missing::cast(&value.ty, to) {
+                return Err(refusal);
+            }
             if to.is_record()
                 && let Some(refusal) = super::missing::child_row(self.planner.catalog, &value.ty)
             {

@@ -136,8 +136,10 @@ impl Binder<'_> {
             return Ok(Some((value, false)));
         }
         let types: Vec<SqlType> = bound.iter().map(|own| own.ty.clone()).collect();
-        if let ("populate_record", [SqlType::Composite(own), _]) = (name, &types[..]) {
-            // A NULL has no fields to fill.
+        if let ("populate_record", [SqlType::Composite(own), _])
+        | ("hstore", [SqlType::Composite(own)]) = (name, &types[..])
+        {
+            // A NULL has no fields to fill or to name.
             let nulls = Typed::new(super::records::template(own)?.expr, types[0].clone());
             bound[0] = self.special_or_call("coalesce", vec![bound[0].clone(), nulls])?;
         }

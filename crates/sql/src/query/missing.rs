@@ -60,10 +60,56 @@ pub(crate) fn function(name: &str) -> Option<Error> {
     Some(Error::unsupported(format!("{feature} ({name})")))
 }
 
-pub(super) fn operator(symbol: &str, left: &SqlType) -> Option<Error> {
+/// Calls that PostgreSQL 18 takes and that are not here, of names that are: the number of arguments, and the type of the first
+/// where that matters.
+const CALLS: &[(&str, usize, Option<&str>)] = &[
+    ("bit_and bit_or bit_xor", 1, Some("bit")),
+    (
+        "bit interval like numeric time timestamp timestamptz timetz xmlexists",
+        2,
+        None,
+    ),
+    ("bit bpchar generate_subscripts varbit varchar", 3, None),
+    ("generate_series overlaps", 4, None),
+    ("overlay", 3, Some("bit")),
+    ("overlay", 4, Some("bit")),
+    ("pg_create_logical_replication_slot", 5, None),
+    ("pg_lsn", 1, Some("numeric")),
+    ("timezone", 1, Some("time with time zone")),
+    ("timezone", 2, Some("interval")),
+];
+
+/// Of a call that was not found.
+pub(super) fn call(name: &str, arguments: &[SqlType]) -> Option<Error> {
+    let is_listed = CALLS.iter().any(|(names, count, first)| {
+        names.split(' ').any(|known| known == name)
+            && *count == arguments.len()
+            && first.is_none_or(|first| arguments[0].bare_name().starts_with(first))
+    });
+    match is_listed {
+        true => Some(Error::unsupported(super::overload::call_text(
+            name, arguments,
+        ))),
+        false => function(name),
+    }
+}
+
+/// Of a cast that was not found.
+pub(super) fn cast(from: &SqlType, to: &SqlType) -> Option<Error> {
+    let is_by_number = |number: &SqlType, other: &SqlType| {
+        matches!(number, SqlType::Int2 | SqlType::Int4 | SqlType::Int8)
+            && other.bare_name() == "regconfig"
+    };
+    (is_by_number(from, to) || is_by_number(to, from))
+        .then(|| Error::unsupported("the number of a text search configuration"))
+}
+
+pub(super) fn operator(symbol: &str, left: &SqlType, right: &SqlType) -> Option<Error> {
+    let is_of = |name: &str| left.bare_name() == name || right.bare_name() == name;
     let feature = match (symbol, left) {
+        ("@>" | "<@" | "@@@", _) if is_of("tsquery") => "this operator of tsquery",
         ("~" | "?" | "@", path) if types::packed::ltree::LTREE.is(path) => "a pattern of ltree",
-        ("+" | "-", place) if place.bare_name() == "pg_lsn" => "this arithmetic of pg_lsn",
+        ("+" | "-", _) if is_of("pg_lsn") => "this arithmetic of pg_lsn",
         _ => return None,
     };
     Some(Error::unsupported(format!("{feature} ({symbol})")))

@@ -284,7 +284,7 @@ pub fn call_text(name: &str, arguments: &[SqlType]) -> String {
 }
 
 pub fn undefined_function(name: &str, arguments: &[SqlType]) -> Error {
-    if let Some(refusal) = super::missing::function(name) {
+    if let Some(refusal) = super::missing::call(name, arguments) {
         return refusal;
     }
     Error::new(
@@ -295,7 +295,7 @@ pub fn undefined_function(name: &str, arguments: &[SqlType]) -> Error {
 }
 
 pub fn undefined_operator(symbol: &str, left: Option<&SqlType>, right: &SqlType) -> Error {
-    if let Some(refusal) = left.and_then(|left| super::missing::operator(symbol, left)) {
+    if let Some(refusal) = left.and_then(|left| super::missing::operator(symbol, left, right)) {
         return refusal;
     }
     let left = left.map(|t| format!("{} ", shown(t))).unwrap_or_default();

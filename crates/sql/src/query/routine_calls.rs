@@ -189,16 +189,15 @@ impl Binder<'_> {
         }
     }
 
-    /// `t.f` as `f(t)` (manual, section 8.16.5). `None`: there is no such function of a user's.
+    /// `t.f` and `(t).f` as `f(t)` (manual, section 8.16.5). `None`: there is no such function of a user's.
     pub(super) fn computed_column(
         &mut self,
-        relation: &ast::Ident,
+        row: &str,
         name: &ast::Ident,
         site: &Site<'_>,
     ) -> Result<Option<Typed>> {
-        let [relation, name] = [relation, name].map(|it| quote_ident(&fold(it)));
-        let Ok(ast::Expr::Function(call)) = syntax::expression(&format!("{name}({relation}.*)"))
-        else {
+        let name = quote_ident(&fold(name));
+        let Ok(ast::Expr::Function(call)) = syntax::expression(&format!("{name}({row})")) else {
             return Ok(None);
         };
         let value = self.routine_in_expression(&call, site)?;
@@ -207,7 +206,7 @@ impl Binder<'_> {
         match value.is_some() && (around.is_definition || around.is_unchecked) {
             true => Err(
                 Error::unsupported("a function in the place of a column in a definition")
-                    .hint(format!("Write {name}({relation}).")),
+                    .hint(format!("Write {name}({row}).")),
             ),
             false => Ok(value),
         }

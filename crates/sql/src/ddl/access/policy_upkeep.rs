@@ -322,7 +322,7 @@ impl VisitorMut for Moved {
         {
             self.rename(qualifier);
         }
-        crate::ddl::sequence::rename_in_call(expr, |schema, name| {
+        crate::ddl::sequence::rename_in_constant(expr, |schema, name| {
             (self.old == [schema?, name]).then(|| self.new.clone())
         });
         ControlFlow::Continue(())

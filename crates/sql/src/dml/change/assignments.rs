@@ -10,6 +10,7 @@ use types::{Error, Result, SqlState};
 pub fn each_assignment(
     assignments: &[ast::Assignment],
     table: &Table,
+    alias: &str,
     mut assign: impl FnMut(usize, Option<&ast::Expr>) -> Result<()>,
 ) -> Result<()> {
     let mut seen = Vec::new();
@@ -32,7 +33,7 @@ pub fn each_assignment(
         seen.push(position);
         assign(position, Some(expr).filter(|expr| !is_default(expr)))
     };
-    for assignment in crate::dml::fields::as_whole_columns(assignments, table)?.iter() {
+    for assignment in crate::dml::fields::as_whole_columns(assignments, table, alias)?.iter() {
         match &assignment.target {
             ast::AssignmentTarget::ColumnName(name) => one(name, &assignment.value)?,
             ast::AssignmentTarget::Tuple(names) => {

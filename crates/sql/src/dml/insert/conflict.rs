@@ -205,7 +205,7 @@ pub(super) fn plan(
             let mut places = target.readable.clone();
             places.extend(target.readable.iter().map(|position| width + position));
             let mut sets = Vec::new();
-            change::each_assignment(&update.assignments, table, |position, value| {
+            change::each_assignment(&update.assignments, table, alias, |position, value| {
                 let column = &table.columns[position];
                 let Some(expr) = value else {
                     sets.push((position, Replacement::Default));

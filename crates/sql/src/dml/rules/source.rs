@@ -96,7 +96,7 @@ impl<'a> Source<'a> {
                 return source.insert(insert, declared).map(|()| source);
             }
             ast::Statement::Update(update) => {
-                each_assignment(&update.assignments, table, |position, value| {
+                each_assignment(&update.assignments, table, alias, |position, value| {
                     let value = value
                         .cloned()
                         .map_or_else(|| source.default_value(position), Ok)?;
