@@ -197,7 +197,7 @@ impl From<&str> for SessionZone {
     fn from(name: &str) -> Self {
         SessionZone {
             name: name.into(),
-            zone: TimeZone::parse(name).unwrap_or_default(),
+            zone: TimeZone::of_setting(name).unwrap_or_default(),
         }
     }
 }

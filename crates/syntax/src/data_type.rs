@@ -209,10 +209,10 @@ impl Parser<'_> {
         self.in_parens(|p| {
             let token = p.next();
             match token.kind {
-                TokenKind::Name
-                | TokenKind::Keyword(_)
-                | TokenKind::Integer
-                | TokenKind::Decimal => Ok(p.token_text(token).to_string()),
+                TokenKind::Integer => Ok(crate::expression::number(p.token_text(token))),
+                TokenKind::Name | TokenKind::Keyword(_) | TokenKind::Decimal => {
+                    Ok(p.token_text(token).to_string())
+                }
                 TokenKind::QuotedName => Ok(p.ident_of(token)?.to_string()),
                 _ => match literals::text_of(token, p.text)? {
                     Some(text) => Ok(text.into_owned()),
@@ -225,7 +225,7 @@ impl Parser<'_> {
     /// A number without a sign or a point.
     pub fn unsigned(&mut self) -> Result<u64> {
         let token = self.expect(TokenKind::Integer)?;
-        match self.token_text(token).parse() {
+        match crate::expression::number(self.token_text(token)).parse() {
             Ok(number) => Ok(number),
             Err(_) => Err(self.error_at(token, "syntax error")),
         }

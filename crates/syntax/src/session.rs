@@ -427,6 +427,9 @@ impl Parser<'_> {
                     "costs" => options.costs = on,
                     "timing" => options.timing = on,
                     "summary" => options.summary = on,
+                    "generic_plan" if on => {
+                        return Err(Error::unsupported("EXPLAIN (GENERIC_PLAN)"));
+                    }
                     "buffers" | "settings" | "wal" | "memory" | "generic_plan" | "serialize" => {}
                     other => {
                         return Err(Error::syntax(format!(

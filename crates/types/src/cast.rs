@@ -489,6 +489,7 @@ fn from_jsonb(value: &Jsonb, target: String, to: &SqlType, ctx: &FormatContext) 
             Ok(Datum::Json(text.into()))
         }
         (_, SqlType::Jsonb) => Ok(Datum::Jsonb(value.clone())),
+        (Jsonb::Null, _) => Ok(Datum::Null),
         (Jsonb::Bool(v), SqlType::Bool) => Ok(Datum::Bool(*v)),
         (Jsonb::Number(n), t) if t.is_numeric() => cast_number(&Datum::Numeric(n.clone()), t)
             .unwrap_or_else(|| Err(Error::internal("not a number"))),

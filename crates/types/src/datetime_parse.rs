@@ -54,7 +54,7 @@ pub fn parse_date(text: &str, ctx: ParseContext<'_>) -> Result<i32> {
     if let Some(days) = fast_date(text.as_bytes()) {
         return Ok(days as i32);
     }
-    let parsed = scan(text, ctx.order).map_err(|r| refuse(r, text, "date"))?;
+    let parsed = scan(text, ctx).map_err(|r| refuse(r, text, "date"))?;
     let today = ctx.zone.to_local(ctx.now).div_euclid(MICROS_PER_DAY);
     let days = match (parsed.special, parsed.date) {
         (Some(Special::Infinity), None) => return Ok(DATE_INFINITY),
@@ -84,7 +84,7 @@ pub fn parse_time(text: &str, ctx: ParseContext<'_>) -> Result<i64> {
         let seconds = if seconds.is_empty() { "00" } else { seconds };
         return parse_time(&format!("{hours}:{minutes}:{seconds}{fraction}"), ctx);
     }
-    let parsed = scan(text, ctx.order).map_err(|r| refuse(r, text, NAME))?;
+    let parsed = scan(text, ctx).map_err(|r| refuse(r, text, NAME))?;
     match (parsed.special, parsed.time) {
         (Some(Special::Now), None) => Ok(ctx.zone.to_local(ctx.now).rem_euclid(MICROS_PER_DAY)),
         (None, Some(time)) => Ok(time),
@@ -94,7 +94,7 @@ pub fn parse_time(text: &str, ctx: ParseContext<'_>) -> Result<i64> {
 
 /// Reads a time of day, and the seconds east of UTC of the text's zone or else the context's.
 pub fn parse_timetz(text: &str, ctx: ParseContext<'_>) -> Result<(i64, i32)> {
-    let parsed = scan(text, ctx.order).map_err(|r| refuse(r, text, "time with time zone"))?;
+    let parsed = scan(text, ctx).map_err(|r| refuse(r, text, "time with time zone"))?;
     let (time, zone) = (
         parse_time(text, ctx)?,
         parsed.zone.as_ref().unwrap_or(ctx.zone),
@@ -113,7 +113,7 @@ pub fn parse_timestamp(text: &str, ctx: ParseContext<'_>) -> Result<i64> {
     if let Some((micros, None)) = fast_timestamp(text.as_bytes()) {
         return Ok(micros);
     }
-    let parsed = scan(text, ctx.order).map_err(|r| refuse(r, text, "timestamp"))?;
+    let parsed = scan(text, ctx).map_err(|r| refuse(r, text, "timestamp"))?;
     let local_now = ctx.zone.to_local(ctx.now);
     combine(&parsed, local_now, text, "timestamp", |local| local)
 }
@@ -127,7 +127,7 @@ pub fn parse_timestamptz(text: &str, ctx: ParseContext<'_>) -> Result<i64> {
             None => ctx.zone.to_utc(local),
         });
     }
-    let parsed = scan(text, ctx.order).map_err(|r| refuse(r, text, NAME))?;
+    let parsed = scan(text, ctx).map_err(|r| refuse(r, text, NAME))?;
     let zone = parsed.zone.clone().unwrap_or_else(|| ctx.zone.clone());
     if parsed.special == Some(Special::Now) {
         return Ok(ctx.now);
@@ -243,7 +243,7 @@ mod tests {
     }
 
     fn instant(text: &str, zone: &str) -> Result<String> {
-        let zone = TimeZone::parse(zone)?;
+        let zone = TimeZone::of_setting(zone)?;
         let mut out = Vec::new();
         write_timestamptz(parse_timestamptz(text, ctx(&zone))?, &zone, &mut out);
         Ok(String::from_utf8(out).unwrap())

@@ -97,6 +97,9 @@ impl Sum {
 /// Parses an interval. 22007 if malformed, 22015 if a field is out of range.
 pub fn parse_interval(text: &str) -> Result<Interval> {
     let lower = text.trim_matches(is_sql_space).to_ascii_lowercase();
+    if lower.strip_prefix(['+', '-']).unwrap_or(&lower) == "infinity" {
+        return Err(Error::unsupported("an infinite interval"));
+    }
     let parsed = if lower.starts_with('p') {
         scan_iso(&lower)
     } else {
@@ -125,12 +128,9 @@ pub fn parse_interval_in(text: &str, first: &str, last: &str) -> Result<Interval
         [one] if bare(one) => format!("{one} {last}"),
         [days, rest] if bare(days) && bare(rest) => format!("{days} days {rest} {last}"),
         // `minute to second` reads its two numbers as such.
-        [one] if colons == 1 && first == "minute" => {
-            let (sign, clock) = match one.strip_prefix('-') {
-                Some(clock) => ("-", clock),
-                None => ("", *one),
-            };
-            format!("{sign}00:{clock}")
+        [before @ .., clock] if colons == 1 && first == "minute" && clock.contains(':') => {
+            let (sign, clock) = clock.split_at(usize::from(clock.starts_with(['+', '-'])));
+            format!("{} {sign}00:{clock}", before.join(" "))
         }
         _ => text.to_string(),
     };

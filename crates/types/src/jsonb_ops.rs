@@ -198,17 +198,22 @@ impl Jsonb {
         }
     }
 
-    /// `jsonb_strip_nulls`: drops members of objects that are null, at any depth.
-    pub fn strip_nulls(&self) -> Jsonb {
+    /// `jsonb_strip_nulls`: drops members of objects that are null, at any depth, and such elements of arrays if `in_arrays`.
+    pub fn strip_nulls(&self, in_arrays: bool) -> Jsonb {
         match self {
             Jsonb::Object(pairs) => Jsonb::object(
                 pairs
                     .iter()
                     .filter(|(_, v)| !matches!(v, Jsonb::Null))
-                    .map(|(k, v)| (k.clone(), v.strip_nulls()))
+                    .map(|(k, v)| (k.clone(), v.strip_nulls(in_arrays)))
                     .collect(),
             ),
-            Jsonb::Array(items) => Jsonb::array(items.iter().map(Jsonb::strip_nulls).collect()),
+            Jsonb::Array(items) => {
+                let kept = items
+                    .iter()
+                    .filter(|it| !(in_arrays && matches!(it, Jsonb::Null)));
+                Jsonb::array(kept.map(|it| it.strip_nulls(in_arrays)).collect())
+            }
             scalar => scalar.clone(),
         }
     }
@@ -509,7 +514,10 @@ mod tests {
         );
         assert!(j(r#"{"a":1}"#).insert(&["a"], &j("2"), false).is_err());
         assert!(j("1").delete_key("a").is_err());
-        assert_eq!(t.strip_nulls().to_string(), r#"[{"f1": 1}, 2, null, 3]"#);
+        assert_eq!(
+            t.strip_nulls(false).to_string(),
+            r#"[{"f1": 1}, 2, null, 3]"#
+        );
     }
 
     #[test]

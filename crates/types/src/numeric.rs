@@ -13,6 +13,8 @@
 mod rounding;
 mod text;
 
+pub(crate) use text::integer_digits;
+
 use crate::{Error, Result, SqlState};
 use num_bigint::BigInt;
 use num_traits::{Signed, ToPrimitive, Zero};

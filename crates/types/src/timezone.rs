@@ -4,6 +4,7 @@ use crate::numeric::is_sql_space;
 use crate::{Error, Result, SqlState};
 use chrono::{DateTime, Datelike, NaiveDateTime, Offset, TimeZone as _};
 use std::fmt;
+use std::sync::LazyLock;
 
 const MICROS_PER_SECOND: i64 = 1_000_000;
 /// The widest offset from UTC that may be written, in seconds.
@@ -19,55 +20,40 @@ pub enum TimeZone {
     Named(chrono_tz::Tz),
 }
 
-/// Abbreviations that PostgreSQL's default set knows, in seconds east. Sorted by name.
-const ABBREVIATIONS: &[(&str, i32)] = &[
-    ("acst", 34_200),
-    ("adt", -10_800),
-    ("aest", 36_000),
-    ("akdt", -28_800),
-    ("akst", -32_400),
-    ("ast", -14_400),
-    ("awst", 28_800),
-    ("bst", 3_600),
-    ("cdt", -18_000),
-    ("cest", 7_200),
-    ("cet", 3_600),
-    ("cst", -21_600),
-    ("edt", -14_400),
-    ("eest", 10_800),
-    ("eet", 7_200),
-    ("est", -18_000),
-    ("gmt", 0),
-    ("hst", -36_000),
-    ("ist", 7_200),
-    ("jst", 32_400),
-    ("kst", 32_400),
-    ("mdt", -21_600),
-    ("msk", 10_800),
-    ("mst", -25_200),
-    ("nzdt", 46_800),
-    ("nzst", 43_200),
-    ("pdt", -25_200),
-    ("pst", -28_800),
-    ("ut", 0),
-    ("utc", 0),
-    ("uct", 0),
-    ("wet", 0),
-    ("west", 3_600),
-    ("z", 0),
-    ("zulu", 0),
-];
+/// A short name for an offset, such as `CEST`.
+pub struct Abbreviation {
+    pub name: &'static str,
+    /// Seconds east of Greenwich.
+    pub offset: i32,
+    pub is_summer_time: bool,
+}
+
+/// Those that PostgreSQL 18 knows by default, with the offsets that they have today.
+pub static ABBREVIATIONS: LazyLock<Vec<Abbreviation>> = LazyLock::new(|| {
+    let read = |line: &'static str| {
+        let mut words = line.split(' ');
+        Some(Abbreviation {
+            name: words.next()?,
+            offset: words.next()?.parse().ok()?,
+            is_summer_time: words.next()? == "summer",
+        })
+    };
+    let lines = include_str!("timezone_abbreviations.txt").lines();
+    Vec::from_iter(lines.map(|line| read(line).expect("a line has a name, seconds and a season")))
+});
 
 impl TimeZone {
     /// An abbreviation or IANA name, in any case; `None` if unknown.
     pub fn lookup(name: &str) -> Option<TimeZone> {
-        let lower = name.to_ascii_lowercase();
-        if let Some((_, seconds)) = ABBREVIATIONS.iter().find(|(n, _)| *n == lower) {
-            return Some(match seconds {
-                0 => TimeZone::Utc,
-                s => TimeZone::Fixed(*s),
-            });
+        let is_it = |it: &&Abbreviation| it.name.eq_ignore_ascii_case(name);
+        match ABBREVIATIONS.iter().find(is_it).map(|it| it.offset) {
+            Some(0) => Some(TimeZone::Utc),
+            Some(seconds) => Some(TimeZone::Fixed(seconds)),
+            None => TimeZone::named(name),
         }
+    }
+
+    fn named(name: &str) -> Option<TimeZone> {
         // The exact name first: the search through all six hundred is for odd spellings only.
         name.parse::<chrono_tz::Tz>()
             .ok()
@@ -78,28 +64,62 @@ impl TimeZone {
             .map(TimeZone::Named)
     }
 
-    /// Reads a zone as `SET TIME ZONE` and `AT TIME ZONE` take it: a name, or an offset such as
-    /// `+05:30` (POSIX: positive is west) or a bare number of hours east. 22023 if unknown.
+    /// What a name such as `IST` stands for in this zone, within half a year of an instant.
+    pub(crate) fn own_abbreviation(&self, name: &str, utc_micros: i64) -> Option<TimeZone> {
+        let TimeZone::Named(_) = self else {
+            return None;
+        };
+        let near = [0, -91, 91, -182, 182];
+        let near =
+            near.map(|days| utc_micros.saturating_add(days * crate::interval::MICROS_PER_DAY));
+        let at = (near.into_iter()).find(|at| self.abbreviation(*at).eq_ignore_ascii_case(name))?;
+        Some(TimeZone::Fixed(self.offset_at(at)))
+    }
+
+    /// Reads the setting `TimeZone`. As in PostgreSQL it takes no abbreviations, so `CET` is the zone of that name, which has summer
+    /// time; and a bare number is hours east.
+    pub fn of_setting(text: &str) -> Result<TimeZone> {
+        let text = text.trim_matches(is_sql_space);
+        match text.parse::<f64>() {
+            Ok(hours) if hours.abs() < 16.0 => Ok(TimeZone::Fixed((hours * 3600.0).round() as i32)),
+            _ if text.eq_ignore_ascii_case("utc") => Ok(TimeZone::Utc),
+            _ => TimeZone::named(text).map_or_else(|| TimeZone::posix(text), Ok),
+        }
+    }
+
+    /// Reads a zone as `AT TIME ZONE` takes it: a name, or an offset such as `+05:30` that counts westwards. 22023 if unknown.
     pub fn parse(text: &str) -> Result<TimeZone> {
-        let trimmed = text.trim_matches(is_sql_space);
-        if let Some(zone) = TimeZone::lookup(trimmed) {
-            return Ok(zone);
-        }
-        if let Ok(hours) = trimmed.parse::<f64>()
-            && !trimmed.contains(':')
-            && hours.abs() < 16.0
-        {
-            return Ok(TimeZone::Fixed((hours * 3600.0).round() as i32));
-        }
+        let text = text.trim_matches(is_sql_space);
+        TimeZone::lookup(text).map_or_else(|| TimeZone::posix(text), Ok)
+    }
+
+    /// The same as `make_timestamptz` takes it: a bare offset counts eastwards.
+    pub fn parse_iso(text: &str) -> Result<TimeZone> {
+        parse_offset(text).map_or_else(|| TimeZone::parse(text), |east| Ok(TimeZone::Fixed(east)))
+    }
+
+    /// A zone as POSIX writes it, without summer time.
+    fn posix(text: &str) -> Result<TimeZone> {
         // `<-05>+05`: a name, and how far west it is. That is how offsets are shown.
-        let posix = trimmed
-            .strip_prefix('<')
-            .and_then(|rest| rest.split_once('>'));
+        let posix = text.strip_prefix('<').and_then(|rest| rest.split_once('>'));
         // `UTC+3` is the same without brackets.
-        let unnamed = trimmed.trim_start_matches(|c: char| c.is_ascii_alphabetic());
-        if let Some(east) = parse_offset(posix.map_or(unnamed, |(_, offset)| offset)) {
-            // A POSIX zone string counts westwards.
-            return Ok(TimeZone::Fixed(-east));
+        let unnamed = text.trim_start_matches(|c: char| c.is_ascii_alphabetic());
+        let offset = posix.map_or(unnamed, |(_, offset)| offset);
+        let is_in_offset = |c: char| matches!(c, '0'..='9' | ':' | '+' | '-');
+        let (offset, summer) =
+            offset.split_at(offset.find(|c| !is_in_offset(c)).unwrap_or(offset.len()));
+        // A POSIX zone string counts westwards, and needs no sign for that.
+        let west = parse_offset(offset).or_else(|| parse_offset(&format!("+{offset}")));
+        // JavaScript's `GMT+0500` counts eastwards, and is refused as in PostgreSQL.
+        let is_packed = offset.split(['+', '-', ':']).any(|digits| digits.len() > 2);
+        if let Some(west) = west.filter(|_| !is_packed) {
+            if summer.is_empty() {
+                return Ok(TimeZone::Fixed(-west));
+            }
+            if summer.starts_with(|c: char| c.is_ascii_alphabetic() || c == '<') {
+                let what = format!("a time zone with its own rule for summer time ({text})");
+                return Err(Error::unsupported(what).hint("Name the zone, as in Europe/Berlin."));
+            }
         }
         Err(Error::new(
             SqlState::INVALID_PARAMETER_VALUE,
@@ -166,14 +186,21 @@ impl TimeZone {
                 write_offset(*seconds, &mut out);
                 String::from_utf8(out).unwrap_or_default()
             }
-            TimeZone::Named(zone) => {
-                use chrono_tz::OffsetName;
-                zone.offset_from_utc_datetime(&naive(utc_micros))
-                    .abbreviation()
-                    .unwrap_or("")
-                    .to_string()
-            }
+            // Its offset, such as `+0545`, where it has no letters.
+            TimeZone::Named(zone) => zone
+                .offset_from_utc_datetime(&naive(utc_micros))
+                .to_string(),
         }
+    }
+
+    /// Whether clocks are set forward at an instant.
+    pub fn is_summer_time(&self, utc_micros: i64) -> bool {
+        use chrono_tz::OffsetComponents;
+        let TimeZone::Named(zone) = self else {
+            return false;
+        };
+        let offset = zone.offset_from_utc_datetime(&naive(utc_micros));
+        !offset.dst_offset().is_zero()
     }
 }
 
@@ -283,7 +310,7 @@ mod tests {
     #[test]
     fn what_is_shown_can_be_read() {
         for text in ["-5", "+02:00", "Europe/Berlin", "utc", "5.5"] {
-            let zone = TimeZone::parse(text).unwrap();
+            let zone = TimeZone::of_setting(text).unwrap();
             let shown = zone.to_string();
             assert_eq!(TimeZone::parse(&shown).as_ref(), Ok(&zone), "{text}");
         }

@@ -170,6 +170,10 @@ pub(crate) fn cut(template: &str) -> Vec<Piece> {
             continue;
         }
         if starts_with_ignore_case(rest, "FX") || starts_with_ignore_case(rest, "TM") {
+            // Translated names are not padded.
+            fill |= ["TMDAY", "TMMONTH"]
+                .iter()
+                .any(|name| starts_with_ignore_case(rest, name));
             rest = &rest[2..];
             continue;
         }
@@ -280,7 +284,13 @@ pub fn interval_to_char(value: &Interval, template: &str) -> Result<String> {
     let number = |v: i64, width: usize, fill: bool| pad(v, width, fill);
     let mut out = String::new();
     for piece in cut(template) {
-        let Piece::Pattern { pattern, fill, .. } = piece else {
+        let Piece::Pattern {
+            pattern,
+            case,
+            fill,
+            ordinal,
+        } = piece
+        else {
             if let Piece::Literal(c) = piece {
                 out.push(c);
             }
@@ -299,7 +309,19 @@ pub fn interval_to_char(value: &Interval, template: &str) -> Result<String> {
             Pattern::Second => number(t / MICROS_PER_SECOND % 60, 2, fill),
             Pattern::Millis => number(t % MICROS_PER_SECOND / 1000, 3, fill),
             Pattern::Micros => number(t % MICROS_PER_SECOND, 6, fill),
-            Pattern::Meridiem { .. } => if hours % 24 >= 12 { "PM" } else { "AM" }.to_string(),
+            Pattern::Fraction(digits) => {
+                let unit = MICROS_PER_SECOND / 10i64.pow(digits.into());
+                number(t % MICROS_PER_SECOND / unit, digits.into(), false)
+            }
+            Pattern::SecondsOfDay => number(t / MICROS_PER_SECOND, 1, fill),
+            Pattern::DayOfYear => number(
+                i64::from(value.months) * 30 + i64::from(value.days),
+                3,
+                fill,
+            ),
+            Pattern::Meridiem { dots } => {
+                dotted(if hours % 24 >= 12 { "PM" } else { "AM" }, case, dots)
+            }
             _ => {
                 return Err(Error::new(
                     SqlState::INVALID_DATETIME_FORMAT,
@@ -309,6 +331,7 @@ pub fn interval_to_char(value: &Interval, template: &str) -> Result<String> {
             }
         };
         out.push_str(&shown);
+        out.extend(ordinal.and_then(|case| suffix_of(&shown, case)));
     }
     Ok(out)
 }
@@ -329,6 +352,21 @@ fn cased(name: &str, case: Case) -> String {
         Case::Title => name.to_string(),
         Case::Lower => name.to_ascii_lowercase(),
     }
+}
+
+/// `AM`, `a.m.`, `BC` …
+fn dotted(letters: &str, case: Case, dots: bool) -> String {
+    let cased = cased(letters, case);
+    match dots {
+        true => cased.chars().flat_map(|c| [c, '.']).collect(),
+        false => cased,
+    }
+}
+
+/// What `TH` adds to a field, if that is a number.
+fn suffix_of(field: &str, case: Case) -> Option<String> {
+    let value = field.trim().replace([',', '-'], "").parse().ok()?;
+    Some(cased(ordinal_suffix(value), case))
 }
 
 fn ordinal_suffix(value: i64) -> &'static str {
@@ -354,11 +392,8 @@ fn show(template: &str, shown: &Shown<'_>) -> String {
             } => {
                 let start = out.len();
                 show_pattern(pattern, case, fill, shown, &mut out);
-                if let Some(case) = ordinal
-                    && let Ok(value) = out[start..].trim().replace(',', "").parse::<i64>()
-                {
-                    out.push_str(&cased(ordinal_suffix(value), case));
-                }
+                let suffix = ordinal.and_then(|case| suffix_of(&out[start..], case));
+                out.extend(suffix);
             }
         }
     }
@@ -382,17 +417,6 @@ fn show_pattern(pattern: Pattern, case: Case, fill: bool, s: &Shown<'_>, out: &m
     } else {
         c.hour % 12
     };
-    let dotted = |text: &str, dots: bool| {
-        let cased = match case {
-            Case::Lower => text.to_ascii_lowercase(),
-            _ => text.to_string(),
-        };
-        if dots {
-            cased.chars().flat_map(|c| [c, '.']).collect()
-        } else {
-            cased
-        }
-    };
     let number = |v: i64, width: usize| pad(v, width, fill);
     let cut_year = |year: i64, width: u8| {
         let modulus = 10i64.pow(u32::from(width));
@@ -402,9 +426,12 @@ fn show_pattern(pattern: Pattern, case: Case, fill: bool, s: &Shown<'_>, out: &m
     let text: String = match pattern {
         Pattern::Year(width) => cut_year(year, width),
         Pattern::YearComma => format!("{},{:03}", year / 1000, year % 1000),
-        Pattern::IsoYear(width) => cut_year(iso_week(s.days).0, width),
-        Pattern::Era { dots } => dotted(if c.year > 0 { "AD" } else { "BC" }, dots),
-        Pattern::Meridiem { dots } => dotted(if c.hour >= 12 { "PM" } else { "AM" }, dots),
+        Pattern::IsoYear(width) => match iso_week(s.days).0 {
+            before_christ @ ..=0 => cut_year(1 - before_christ, width),
+            year => cut_year(year, width),
+        },
+        Pattern::Era { dots } => dotted(if c.year > 0 { "AD" } else { "BC" }, case, dots),
+        Pattern::Meridiem { dots } => dotted(if c.hour >= 12 { "PM" } else { "AM" }, case, dots),
         Pattern::MonthName => name(MONTHS[c.month as usize - 1], NAME_WIDTH),
         Pattern::MonthShort => name(&MONTHS[c.month as usize - 1][..3], 3),
         Pattern::Month => number(c.month.into(), 2),
@@ -425,6 +452,7 @@ fn show_pattern(pattern: Pattern, case: Case, fill: bool, s: &Shown<'_>, out: &m
         Pattern::WeekOfMonth => number(i64::from(c.day - 1) / 7 + 1, 1),
         Pattern::Week => number((day_of_year(c.year, s.days) - 1) / 7 + 1, 2),
         Pattern::IsoWeek => number(iso_week(s.days).1, 2),
+        Pattern::Century if c.year <= 0 => format!("-{}", number((year - 1) / 100 + 1, 2)),
         Pattern::Century => number((year - 1) / 100 + 1, 2),
         Pattern::Julian => number(s.days + i64::from(JULIAN_UNIX_EPOCH), 1),
         Pattern::Quarter => number(i64::from(c.month - 1) / 3 + 1, 1),

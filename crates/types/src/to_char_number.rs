@@ -106,6 +106,7 @@ fn parse(text: &str) -> Result<Template> {
                 }
                 ',' | 'G' | 'g' => (1, Some(Node::Group)),
                 'S' | 's' => (1, Some(Node::Sign(SignKind::Anchored))),
+                'B' | 'b' | 'C' | 'c' => (1, None),
                 'L' | 'l' => (1, Some(Node::Currency)),
                 'V' | 'v' => {
                     if after_point {
@@ -115,12 +116,15 @@ fn parse(text: &str) -> Result<Template> {
                     (1, None)
                 }
                 '"' => {
-                    let inner = &rest[1..];
-                    let end = inner.find('"').unwrap_or(inner.len());
-                    t.nodes.extend(inner[..end].chars().map(Node::Literal));
-                    rest = inner.get(end + 1..).unwrap_or("");
+                    let mut inner = rest[1..].chars();
+                    while let Some(c) = inner.next().filter(|c| *c != '"') {
+                        let escaped = (c == '\\').then(|| inner.next()).flatten();
+                        t.nodes.push(Node::Literal(escaped.unwrap_or(c)));
+                    }
+                    rest = inner.as_str();
                     continue;
                 }
+                '\\' if starts("\\\"") => (2, Some(Node::Literal('"'))),
                 other => (other.len_utf8(), Some(Node::Literal(other))),
             }
         };
@@ -179,6 +183,11 @@ fn ordinal(digits: &str, upper: bool) -> String {
 }
 
 fn scientific(value: &Numeric, t: &Template) -> String {
+    if value.to_bigint_parts().is_none() {
+        // The places of the exponent are marked, too.
+        let (whole, fraction) = (t.integer_places, t.fraction_places + "e+00".len());
+        return format!(" {}.{}", "#".repeat(whole), "#".repeat(fraction));
+    }
     let digits = value
         .to_bigint_parts()
         .map_or_else(String::new, |(m, _)| m.magnitude().to_str_radix(10));
@@ -223,7 +232,7 @@ fn scientific(value: &Numeric, t: &Template) -> String {
 
 /// `to_char(number, template)`.
 pub fn number_to_char(value: &Numeric, template: &str) -> Result<String> {
-    let t = parse(template)?;
+    let mut t = parse(template)?;
     if let Some(upper) = t.roman {
         let text = value.to_i64().and_then(|v| roman(v, upper));
         return Ok(match text {
@@ -242,20 +251,56 @@ pub fn number_to_char(value: &Numeric, template: &str) -> Result<String> {
     let rounded = shifted.round(t.fraction_places.min(1000) as i32);
     let negative = rounded.signum() < 0 && !rounded.is_zero();
     let text = rounded.abs().to_string();
-    let (whole, fraction) = text.split_once('.').unwrap_or((&text, ""));
+    if rounded.to_bigint_parts().is_none() && text.len() <= t.integer_places {
+        // NaN and Infinity have no fraction.
+        t.shorten_fraction(0);
+    }
+    Ok(show_digits(&t, negative, &text))
+}
+
+/// The same of a floating-point number, which is rounded as the binary value that it is, and shown with so many significant
+/// digits at most.
+pub fn float_to_char(value: f64, digits: usize, template: &str) -> Result<String> {
+    let mut t = parse(template)?;
+    if t.roman.is_some() || t.exponent || t.shift.is_some() || !value.is_finite() {
+        return number_to_char(&Numeric::from_f64(value, digits), template);
+    }
+    let whole_digits = format!("{:.0}", value.abs()).len();
+    let places = t.fraction_places.min(digits.saturating_sub(whole_digits));
+    if places < t.fraction_places {
+        t.shorten_fraction(places);
+    }
+    let text = format!("{:.places$}", value.abs());
+    Ok(show_digits(&t, value.is_sign_negative(), &text))
+}
+
+impl Template {
+    fn shorten_fraction(&mut self, places: usize) {
+        let mut seen = 0;
+        self.nodes.retain(|node| {
+            seen += usize::from(matches!(node, Node::Digit { .. }));
+            !matches!(node, Node::Digit { .. }) || seen <= self.integer_places + places
+        });
+        self.fraction_places = places;
+    }
+}
+
+/// `text`: the rounded number without its sign.
+fn show_digits(t: &Template, negative: bool, text: &str) -> String {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let keeps_zero = t
         .nodes
         .iter()
         .take_while(|n| **n != Node::Point)
         .any(|n| matches!(n, Node::Digit { zero: true }));
     // With FM a fraction of zeros vanishes, and then the zero before the point is shown.
-    let vanishes = t.fill && fraction.bytes().all(|digit| digit == b'0') && !keeps_fraction(&t);
+    let vanishes = t.fill && fraction.bytes().all(|digit| digit == b'0') && !keeps_fraction(t);
     let whole = if whole == "0" && t.fraction_places > 0 && !keeps_zero && !vanishes {
         ""
     } else {
         whole
     };
-    Ok(lay_out(&t, negative, whole, fraction))
+    lay_out(t, negative, whole, fraction)
 }
 
 /// Whether a `0` stands behind the template's point.
@@ -367,7 +412,7 @@ fn lay_out(t: &Template, negative: bool, whole: &str, fraction: &str) -> String 
             }
             Node::Currency => out.push(' '),
             Node::Ordinal { upper } => {
-                if !negative && fraction.is_empty() {
+                if !negative && !overflow && fraction.is_empty() {
                     out.push_str(&ordinal(whole, upper));
                 }
             }

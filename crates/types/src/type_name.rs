@@ -75,8 +75,22 @@ impl SqlType {
             "record" => SqlType::Record,
             "bit" if modifiers.is_empty() => return BIT.declared(&[1]),
             "\"bit\"" => return BIT.declared(modifiers),
-            "xid8" | "cid" | "tid" | "event_trigger" | "aclitem" | "pg_snapshot"
-            | "txid_snapshot" | "regcollation" => {
+            "xid8"
+            | "cid"
+            | "tid"
+            | "event_trigger"
+            | "aclitem"
+            | "pg_snapshot"
+            | "txid_snapshot"
+            | "regcollation"
+            | "pg_node_tree"
+            | "pg_ndistinct"
+            | "pg_dependencies"
+            | "pg_mcv_list"
+            | "pg_ddl_command"
+            | "gtsvector"
+            | "pg_brin_bloom_summary"
+            | "pg_brin_minmax_multi_summary" => {
                 return Err(Error::unsupported(format!("type {name}")));
             }
             _ => {

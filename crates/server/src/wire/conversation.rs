@@ -520,6 +520,8 @@ impl<'a, S: Transport> Conversation<'a, S> {
         response: Response,
         formats: Option<&[i16]>,
     ) -> Result<Option<String>, Failure> {
+        // First: an implicit transaction has ended by now, and what it has set locally ends with the next look at the settings.
+        let context = Arc::clone(self.session.format_context());
         self.follow_encoding();
         self.say_notices();
         Ok(Some(match response {
@@ -533,7 +535,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
                     self.io.output.row_description(&set.columns, &[]);
                 }
                 let formats = expand_formats(formats.unwrap_or_default(), set.columns.len())?;
-                let sent = self.send_rows(set, &formats).await?;
+                let sent = self.send_rows(set, &formats, &context).await?;
                 tag.with_count(sent)
             }
             Response::CopyIn(format) => Box::pin(self.copy_in(format)).await?,
@@ -547,10 +549,14 @@ impl<'a, S: Transport> Conversation<'a, S> {
     }
 
     /// Sends rows as they come and as the client takes them. Returns their number.
-    async fn send_rows(&mut self, set: RowSet, formats: &[i16]) -> Result<u64, Failure> {
-        let context = Arc::clone(self.session.format_context());
+    async fn send_rows(
+        &mut self,
+        set: RowSet,
+        formats: &[i16],
+        context: &types::FormatContext,
+    ) -> Result<u64, Failure> {
         let encoder =
-            RowEncoder::new(&set.columns, formats, &context).within(self.session.large_values());
+            RowEncoder::new(&set.columns, formats, context).within(self.session.large_values());
         let mut limit = self.session.time_limit();
         let mut sent = 0;
         match set.rows {

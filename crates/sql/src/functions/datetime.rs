@@ -300,7 +300,7 @@ fn construction(registry: &mut Registry) {
     d.strict(
         "make_timestamptz(int4, int4, int4, int4, int4, float8, text) timestamptz",
         |_, args| {
-            let zone = TimeZone::parse(text(args, 6)?)?;
+            let zone = TimeZone::parse_iso(text(args, 6)?)?;
             instant(zone.to_utc(made_timestamp(args)?))
         },
     );

@@ -272,6 +272,8 @@ fn degrees(d: &mut Definitions<'_>) {
         let tangent = tan_degrees(value);
         number(if tangent.is_infinite() {
             0.0
+        } else if tangent == 0.0 {
+            f64::INFINITY.copysign(value.to_radians().cos() * value.signum())
         } else {
             1.0 / tangent
         })

@@ -56,10 +56,17 @@ fn optional(shown: Option<String>) -> Result<Datum> {
 }
 
 fn number_to_char(args: &[Datum]) -> Result<Datum> {
+    let float = |value, digits| {
+        text_datum(to_char_number::float_to_char(
+            value,
+            digits,
+            text(args, 1)?,
+        )?)
+    };
     let value = match args.first() {
         Some(Datum::Numeric(value)) => value.clone(),
-        Some(Datum::Float8(value)) => Numeric::from_f64(*value, FLOAT8_DIGITS),
-        Some(Datum::Float4(value)) => Numeric::from_f64(f64::from(*value), FLOAT4_DIGITS),
+        Some(Datum::Float8(value)) => return float(*value, FLOAT8_DIGITS),
+        Some(Datum::Float4(value)) => return float(f64::from(*value), FLOAT4_DIGITS),
         Some(other) => match other.as_i64() {
             Some(value) => Numeric::from(value),
             None => return Err(super::arithmetic::wrong_arguments(&SqlType::Text.name())),

@@ -418,16 +418,28 @@ fn changing(d: &mut Definitions<'_>) {
                 .map(Datum::Jsonb)
         });
     }
-    d.strict("jsonb_strip_nulls(jsonb) jsonb", |_, args| {
-        Ok(Datum::Jsonb(jsonb(args, 0)?.strip_nulls()))
-    });
-    d.strict("json_strip_nulls(json) json", |_, args| {
-        let mut out = Vec::new();
-        write_compact(&document(args, 0)?.strip_nulls(), &mut out);
-        Ok(Datum::Json(
-            String::from_utf8(out).unwrap_or_default().into(),
-        ))
-    });
+    for signature in [
+        "jsonb_strip_nulls(jsonb) jsonb",
+        "jsonb_strip_nulls(jsonb, bool) jsonb",
+    ] {
+        d.strict(signature, |_, args| {
+            let in_arrays = matches!(args.get(1), Some(Datum::Bool(true)));
+            Ok(Datum::Jsonb(jsonb(args, 0)?.strip_nulls(in_arrays)))
+        });
+    }
+    for signature in [
+        "json_strip_nulls(json) json",
+        "json_strip_nulls(json, bool) json",
+    ] {
+        d.strict(signature, |_, args| {
+            let in_arrays = matches!(args.get(1), Some(Datum::Bool(true)));
+            let mut out = Vec::new();
+            write_compact(&document(args, 0)?.strip_nulls(in_arrays), &mut out);
+            Ok(Datum::Json(
+                String::from_utf8(out).unwrap_or_default().into(),
+            ))
+        });
+    }
     d.strict("jsonb_pretty(jsonb) text", |_, args| {
         text_datum(jsonb(args, 0)?.pretty())
     });

@@ -6,7 +6,7 @@
 //! `xid` as oid, domains of the information schema as their base types). Relations that nothing is
 //! said about in [`super`] have no rows. `data/*.tsv` are the rows of catalogs that never change, in COPY
 //! text format. The views of `pg_stat_statements` are among the lines, as PostgreSQL 18 has them: they are there without the extension.
-//! So are `pg_stat_checkpointer` and `pg_stat_io`.
+//! So are `pg_stat_checkpointer`, `pg_stat_io`, `pg_aios`, `pg_wait_events` and `pg_shmem_allocations_numa`.
 
 use super::{VirtualTable, VirtualTables};
 use crate::context::StatementContext;

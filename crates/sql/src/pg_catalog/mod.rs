@@ -251,6 +251,11 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ("pg_catalog", "pg_views", server::pg_views),
     ("pg_catalog", "pg_matviews", relations::pg_matviews),
     ("pg_catalog", "pg_sequences", server::pg_sequences),
+    (
+        "pg_catalog",
+        "pg_timezone_abbrevs",
+        server::pg_timezone_abbrevs,
+    ),
     ("pg_catalog", "pg_timezone_names", server::pg_timezone_names),
     (
         "information_schema",

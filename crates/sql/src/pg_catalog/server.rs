@@ -253,10 +253,37 @@ pub fn pg_sequences(ctx: &StatementContext) -> Result<Vec<Row>> {
     Ok(out.rows)
 }
 
-pub fn pg_timezone_names(_: &StatementContext) -> Result<Vec<Row>> {
+fn utc_offset(seconds: i32) -> Datum {
+    Datum::Interval(types::Interval {
+        months: 0,
+        days: 0,
+        micros: i64::from(seconds) * 1_000_000,
+    })
+}
+
+pub fn pg_timezone_abbrevs(_: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_timezone_abbrevs")?;
+    for abbreviation in types::timezone::ABBREVIATIONS.iter() {
+        out.push(&[
+            ("abbrev", text(abbreviation.name)),
+            ("utc_offset", utc_offset(abbreviation.offset)),
+            ("is_dst", bool(abbreviation.is_summer_time)),
+        ])?;
+    }
+    Ok(out.rows)
+}
+
+pub fn pg_timezone_names(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_timezone_names")?;
-    for zone in chrono_tz::TZ_VARIANTS {
-        out.push(&[("name", text(zone.name()))])?;
+    let now = ctx.settings.transaction_micros;
+    for named in chrono_tz::TZ_VARIANTS {
+        let zone = types::timezone::TimeZone::Named(named);
+        out.push(&[
+            ("name", text(named.name())),
+            ("abbrev", text(zone.abbreviation(now).as_str())),
+            ("utc_offset", utc_offset(zone.offset_at(now))),
+            ("is_dst", bool(zone.is_summer_time(now))),
+        ])?;
     }
     Ok(out.rows)
 }

@@ -37,7 +37,7 @@ impl AsOf {
     pub(super) fn parse(text: &str, settings: &Settings) -> Option<AsOf> {
         let zone = settings.get("timezone").unwrap_or_default();
         let format = FormatContext {
-            time_zone: TimeZone::parse(&zone).unwrap_or_default(),
+            time_zone: TimeZone::of_setting(&zone).unwrap_or_default(),
             style: settings.style(),
             ..FormatContext::default()
         };

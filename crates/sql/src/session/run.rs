@@ -79,6 +79,8 @@ impl Session {
         {
             return Err(columns_changed());
         }
+        // Its rows are shown by the settings that it leaves.
+        self.refresh_settings();
         // COPY FROM goes on with its data.
         if place.last && !matches!(response, Response::CopyIn(_)) {
             self.end_implicit().await?;

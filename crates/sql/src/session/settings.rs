@@ -492,8 +492,10 @@ fn checked(definition: &Definition, value: &str) -> Result<String> {
             let given = given.map(|word| one_of(definition, words, word.trim()));
             Ok(given.collect::<Result<Vec<_>>>()?.join(", "))
         }
-        Kind::TimeZone => match types::timezone::TimeZone::parse(trimmed) {
+        Kind::TimeZone => match types::timezone::TimeZone::of_setting(trimmed) {
+            Ok(types::TimeZone::Fixed(_)) if trimmed.starts_with(char::is_alphabetic) => Ok(trimmed.to_ascii_uppercase()),
             Ok(zone) => Ok(zone.to_string()),
+            Err(error) if error.state == SqlState::FEATURE_NOT_SUPPORTED => Err(error),
             Err(_) => Err(invalid(definition, value)),
         },
         Kind::Fixed => Err(Error::new(

@@ -102,6 +102,10 @@ impl Parser<'_> {
 
     /// `VARIADIC ARRAY[b, c]` is `b, c`, unless the array gives a parameter its type.
     fn variadic(&mut self) -> Result<Vec<FunctionArg>> {
+        if self.at_named_argument() {
+            let refusal = types::Error::unsupported("VARIADIC before a named argument");
+            return Err(refusal.hint("Pass the arguments by position."));
+        }
         // As the tree is printed.
         self.eat(Symbol::Arrow);
         let is_parameter = |item: &Expr| matches!(item, Expr::Value(it) if matches!(it.value, sqlparser::ast::Value::Placeholder(_)));

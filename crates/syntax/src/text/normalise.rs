@@ -197,6 +197,10 @@ fn number(word: &str) -> Option<(Datum, SqlType, &'static str)> {
     if let Ok(value) = word.parse::<i32>() {
         return Some((Datum::Int4(value), SqlType::Int4, int4));
     }
+    // `1_000` and `0x1F` are left to the parser.
+    if word.contains(['_', 'x', 'X', 'o', 'O', 'b', 'B']) {
+        return None;
+    }
     // After a minus these are the least values of a narrower type.
     if matches!(word, "2147483648" | "9223372036854775808") {
         return None;

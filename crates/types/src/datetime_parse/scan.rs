@@ -1,6 +1,7 @@
 //! Taking a text apart into a date, a time of day and a zone, in any order.
 
 use super::DateOrder;
+use super::ParseContext;
 use crate::datetime::*;
 use crate::interval::MICROS_PER_DAY;
 use crate::numeric::is_sql_space;
@@ -36,6 +37,8 @@ pub(super) struct Parsed {
     /// Microseconds since midnight.
     pub(super) time: Option<i64>,
     pub(super) zone: Option<TimeZone>,
+    /// Where the zone stands in the text, if it has a name.
+    zone_name: Option<std::ops::Range<usize>>,
 }
 
 const MONTHS: [&str; 12] = [
@@ -339,7 +342,8 @@ fn scan_bare_number(
     Ok(())
 }
 
-pub(super) fn scan(text: &str, order: DateOrder) -> Result<Parsed, Refusal> {
+pub(super) fn scan(text: &str, ctx: ParseContext<'_>) -> Result<Parsed, Refusal> {
+    let order = ctx.order;
     let lower = text.trim_matches(is_sql_space).to_ascii_lowercase();
     if lower.is_empty() || !lower.is_ascii() {
         return Err(Refusal::Syntax);
@@ -409,6 +413,7 @@ pub(super) fn scan(text: &str, order: DateOrder) -> Result<Parsed, Refusal> {
                 &mut parsed,
                 &mut meridiem,
                 &mut after_t,
+                ctx,
             )?,
             // `now()` is `now`.
             _ if byte.is_ascii_punctuation() => s.at += 1,
@@ -426,6 +431,17 @@ pub(super) fn scan(text: &str, order: DateOrder) -> Result<Parsed, Refusal> {
         parsed.time = Some(base + hour * MICROS_PER_HOUR);
     }
     parsed.date = fields.resolve()?;
+    if let (Some(name), Some(days)) = (parsed.zone_name.take(), parsed.date) {
+        // The session's zone may have had another offset under that name then.
+        let midnight = days.saturating_mul(24 * MICROS_PER_HOUR);
+        let then = ctx
+            .zone
+            .to_utc(midnight.saturating_add(parsed.time.unwrap_or(0)));
+        parsed.zone = ctx
+            .zone
+            .own_abbreviation(&lower[name], then)
+            .or(parsed.zone);
+    }
     if parsed.special.is_none() && parsed.date.is_none() && parsed.time.is_none() {
         return Err(Refusal::Syntax);
     }
@@ -439,6 +455,7 @@ fn scan_word(
     parsed: &mut Parsed,
     meridiem: &mut Option<bool>,
     after_t: &mut bool,
+    ctx: ParseContext<'_>,
 ) -> Result<(), Refusal> {
     // `J2451187` and the `T` before a packed or plain time.
     let next = s.peek_at(1);
@@ -492,11 +509,13 @@ fn scan_word(
         _ => {
             s.at = start;
             let name = s.take_while(|b| !matches!(b, b' ' | b'\t' | b','));
-            if parsed.time.is_none() && parsed.date.is_none() && !fields.any() {
+            if parsed.time.is_none() && parsed.special.is_none() && !fields.any() {
                 return Err(Refusal::Syntax);
             }
             // `America/New_York`, `pst`, or an abbreviation with an offset glued to it.
-            match TimeZone::lookup(name) {
+            parsed.zone_name = Some(start..s.at);
+            let own = ctx.zone.own_abbreviation(name, ctx.now);
+            match own.or_else(|| TimeZone::parse(name).ok()) {
                 Some(zone) if parsed.zone.is_none() => parsed.zone = Some(zone),
                 Some(_) => return Err(Refusal::Syntax),
                 None if name.contains('/') => {

@@ -2,6 +2,47 @@
 
 use super::*;
 
+/// The radix and the values of the digits of `1000`, `1_000`, `0x3E8`, `0o1750` or `0b1111101000` (PostgreSQL 16).
+pub(crate) fn integer_digits(text: &[u8]) -> Option<(u32, impl Iterator<Item = u32>)> {
+    let (radix, digits) = match text {
+        [b'0', b'x' | b'X', rest @ ..] => (16, rest),
+        [b'0', b'o' | b'O', rest @ ..] => (8, rest),
+        [b'0', b'b' | b'B', rest @ ..] => (2, rest),
+        [b'_', ..] => return None,
+        all => (10, all),
+    };
+    let value = move |byte: &u8| char::from(*byte).to_digit(radix);
+    let mut groups = digits
+        .strip_prefix(b"_")
+        .unwrap_or(digits)
+        .split(|byte| *byte == b'_');
+    let is_valid = groups.all(|it| !it.is_empty() && it.iter().all(|byte| value(byte).is_some()));
+    is_valid.then(|| (radix, digits.iter().filter_map(value)))
+}
+
+/// Big integers are read in quadratic time, and more digits are too many in any radix.
+const MAX_RADIX_DIGITS: usize = 4 * MAX_INTEGER_DIGITS as usize;
+
+/// A number without its sign in another radix, or with underscores between its digits. `None` if it is neither.
+fn parse_spelled(body: &str) -> Option<Result<Numeric>> {
+    if let Some((radix @ (2 | 8 | 16), digits)) = integer_digits(body.as_bytes()) {
+        let digits = Vec::from_iter(digits.map(|digit| digit as u8));
+        if digits.len() > MAX_RADIX_DIGITS {
+            return Some(Err(overflow()));
+        }
+        let value = BigInt::from_radix_be(num_bigint::Sign::Plus, &digits, radix)?;
+        return Some(Numeric::from_bigint_scaled(value, 0));
+    }
+    let is_digit = |c: char| c.is_ascii_digit();
+    let is_between_digits = |(at, _): (usize, &str)| {
+        body[..at].ends_with(is_digit) && body[at + 1..].starts_with(is_digit)
+    };
+    let is_grouped = body.contains('_') && body.match_indices('_').all(is_between_digits);
+    let plain = is_grouped.then(|| body.replace('_', ""))?;
+    let is_decimal = !plain.contains(['x', 'X', 'o', 'O', 'b', 'B']);
+    is_decimal.then(|| Numeric::parse_sql(&plain))
+}
+
 impl Numeric {
     /// Parses PostgreSQL's input syntax. `None` if malformed or too wide.
     pub fn parse(text: &str) -> Option<Self> {
@@ -64,6 +105,9 @@ impl Numeric {
         let digits_end = i;
         let mut exponent: i64 = 0;
         if i < bytes.len() {
+            if let Some(value) = parse_spelled(body) {
+                return value.map(|it| if negative { it.negate() } else { it });
+            }
             if !matches!(bytes[i], b'e' | b'E') {
                 return Err(malformed());
             }

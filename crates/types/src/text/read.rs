@@ -31,16 +31,13 @@ fn parse_integer(text: &str) -> Result<i64, IntegerRefusal> {
         [b'+', rest @ ..] => (false, rest),
         rest => (false, rest),
     };
-    if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
-        return Err(IntegerRefusal::Syntax);
-    }
+    let (radix, digits) = crate::numeric::integer_digits(digits).ok_or(IntegerRefusal::Syntax)?;
     // Negative numbers reach one further: build them downwards.
     let mut value = 0i64;
     for digit in digits {
-        let d = i64::from(digit - b'0');
         value = value
-            .checked_mul(10)
-            .and_then(|v| v.checked_sub(d))
+            .checked_mul(i64::from(radix))
+            .and_then(|v| v.checked_sub(i64::from(digit)))
             .ok_or(IntegerRefusal::Range)?;
     }
     if negative {

@@ -476,3 +476,15 @@ async fn a_statement_is_planned_once_for_each_catalog() {
     );
     assert_eq!(run("SELECT id FROM planned WHERE id = 5").await, again);
 }
+
+#[tokio::test]
+async fn rows_are_shown_by_what_their_implicit_transaction_has_set_locally() {
+    let node = Node::new().await;
+    let mut client = node.session().await;
+    let noon = "SELECT timestamptz '2024-07-01 12:00Z'";
+    let in_japan = format!("SET LOCAL timezone = 'Japan'; {noon}");
+    for (sql, shown) in [(&in_japan[..], "21:00:00+09"), (noon, "12:00:00+00")] {
+        let answer = client.ask(&[query(sql)]).await;
+        assert!(answer.iter().any(|it| it.contains(shown)), "{answer:?}");
+    }
+}
