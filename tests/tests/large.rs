@@ -143,6 +143,26 @@ async fn a_copy_takes_the_rows_that_meet_its_condition_once_they_have_their_defa
     assert_eq!(one.ok("TABLE c ORDER BY n").await, ["3|3|6", "5|5|10"]);
 }
 
+#[tokio::test]
+async fn a_copy_reads_the_names_of_objects_that_a_dump_has() {
+    let (_, _store, mut one, _) = small_node().await;
+    one.ok("CREATE TYPE target AS (relation regclass)").await;
+    one.ok("CREATE TABLE c (r regclass, t regtype[], f target)")
+        .await;
+    let mut copy = (one.session).simple("COPY c FROM STDIN");
+    assert!(matches!(
+        one.session.next_simple(&mut copy).await,
+        Some(Ok(Response::CopyIn(_)))
+    ));
+    let row = "public.c\t{int4}\t(public.c)\n";
+    one.session.copy_in_data(row.into()).await.unwrap();
+    one.session.copy_in_done().await.unwrap();
+    one.ok("INSERT INTO c VALUES ('c', '{int4}', '(public.c)')")
+        .await;
+    let shown = one.ok("SELECT r::text, t::text, f::text FROM c").await;
+    assert_eq!(shown, ["c|{integer}|(c)"; 2]);
+}
+
 #[test]
 fn a_parent_that_was_checked_early_stays_locked_though_the_statement_passes_over_it() {
     let mut stage = crate::stage::Stage::new(1, 2);

@@ -380,6 +380,8 @@ impl<'a> Parser<'a> {
     fn unicode_escape(&mut self, build: bool) -> Result<char> {
         let first = self.hex4()?;
         let code = match first {
+            // `json` keeps half of a pair as it is written: JavaScript writes that of a string that was cut.
+            0xD800..=0xDFFF if !build => char::REPLACEMENT_CHARACTER.into(),
             0xD800..=0xDBFF => {
                 if !self.text[self.at..].starts_with("\\u") {
                     return Err(self.low_surrogate_missing());

@@ -37,7 +37,7 @@ pub struct FormatContext {
     /// Microseconds since 1970: what `now` and `today` mean in input.
     pub now: i64,
     pub style: Style,
-    /// Names for `regclass` and its kin; without it they are written as numbers.
+    /// Names for `regclass` and its kin; without it they are read and written as numbers.
     pub object_names: Option<Arc<dyn ObjectNames>>,
 }
 
@@ -45,6 +45,9 @@ pub struct FormatContext {
 pub trait ObjectNames: std::fmt::Debug + Send + Sync {
     /// The text of a value of `regclass`, `regtype` or another of these types.
     fn show(&self, oid: u32, sql_type: &SqlType) -> String;
+
+    /// The value of such a type that a name or a number stands for.
+    fn parse(&self, text: &str, sql_type: &SqlType) -> Result<Datum>;
 
     /// The object id of the text search configuration of this name.
     fn search_config(&self, _name: &str) -> Option<u32> {
@@ -125,7 +128,10 @@ impl Datum {
                     "input of anonymous composite types is not implemented",
                 ));
             }
-            t if t.is_oid() => Datum::Oid(read_oid(text)?),
+            t if t.is_oid() => match &ctx.object_names {
+                Some(names) if names_object(t) => names.parse(text, t)?,
+                _ => Datum::Oid(read_oid(text)?),
+            },
             SqlType::Int2Vector | SqlType::OidVector => {
                 Datum::Array(Arc::new(array_text::parse_vector(text, sql_type, ctx)?))
             }

@@ -26,6 +26,8 @@ use types::{Datum, Error, Result, SqlState, SqlType};
 /// Nesting of expressions and queries that analysis follows, in levels. Analysis of one level takes
 /// a few kilobytes of stack, and worker threads have two megabytes.
 const MAX_NESTING: usize = 160;
+/// With less stack left, the next level gets a new one. Without optimisation a level takes some 40 KiB.
+const STACK_NEEDED_BYTES: usize = 512 << 10;
 /// The highest parameter number, as in the wire protocol.
 const MAX_PARAMETERS: usize = 65535;
 
@@ -199,7 +201,8 @@ impl<'p> Binder<'p> {
             .hint("Expressions and subqueries are nested too deeply."));
         }
         self.depth += 1;
-        let result = step(self);
+        let result =
+            stacker::maybe_grow(STACK_NEEDED_BYTES, 16 * STACK_NEEDED_BYTES, || step(self));
         self.depth -= 1;
         result
     }
@@ -365,7 +368,9 @@ impl<'p> Binder<'p> {
                         return Ok(Typed::new(Expr::Literal(null_scalar(to), None), to.clone()));
                     }
                 };
-                if is_read_by_the_clock(text, to, &format_context(self.planner.settings)) {
+                if is_read_by_the_clock(text, to, &format_context(self.planner.settings))
+                    || super::object_names::are_in_fields(to)
+                {
                     self.saw_volatility(Volatility::Stable);
                     let expr = cast_expr(typed.expr, &SqlType::Text, to, true);
                     return Ok(Typed::new(expr, to.clone()));
@@ -487,6 +492,7 @@ fn reads_settings(from: &SqlType, to: &SqlType) -> bool {
         matches!(t, SqlType::TimestampTz(_))
             || t.is_oid()
             || super::object_names::are_read_for(t)
+            || super::object_names::are_in_fields(t)
             || t.is_array()
             || super::casts::holds_times(t)
     };

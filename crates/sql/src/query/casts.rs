@@ -378,6 +378,9 @@ pub fn cast_datum(
         Datum::Text(text) if super::object_names::are_read_for(to) => {
             super::object_names::parse(text, to, &context.catalog, &context.settings)
         }
+        Datum::Text(text) if super::object_names::are_in_fields(to) => {
+            Datum::parse_text(text, to, &format_with_names(context))
+        }
         // Names in arrays, read or shown.
         Datum::Array(array)
             if from.is_array()

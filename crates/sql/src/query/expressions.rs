@@ -157,6 +157,26 @@ impl Binder<'_> {
         Ok(Typed::new(balanced(bound, operator), SqlType::Bool))
     }
 
+    /// A column, a routine's variable, or a function of a row.
+    fn qualified_name(&mut self, parts: &[ast::Ident], site: &Site<'_>) -> Result<Typed> {
+        let column = self.compound(parts, site);
+        match (self.or_variable(parts, column), parts) {
+            (Err(error), [relation, name]) if error.state == SqlState::UNDEFINED_COLUMN => {
+                let row = format!("{}.*", crate::ddl::quote_ident(&fold(relation)));
+                self.computed_column(&row, name, site)?.ok_or(error)
+            }
+            // Perhaps of a routine's parameter.
+            (Err(error), [row, name])
+                if error.state == SqlState::UNDEFINED_TABLE
+                    && self.planner.surrounding.variables.is_some() =>
+            {
+                let call = self.computed_column(&row.to_string(), name, site);
+                call.ok().flatten().ok_or(error)
+            }
+            (found, _) => found,
+        }
+    }
+
     fn expr_at_level(&mut self, expr: &ast::Expr, site: &Site<'_>) -> Result<Typed> {
         use ast::Expr as E;
         if let Some(key) = self.ctid(expr, site.scope)? {
@@ -171,24 +191,7 @@ impl Binder<'_> {
                 let column = self.column(&fold(identifier), site);
                 self.or_variable(std::slice::from_ref(identifier), column)
             }
-            E::CompoundIdentifier(parts) => {
-                let column = self.compound(parts, site);
-                match (self.or_variable(parts, column), parts.as_slice()) {
-                    (Err(error), [relation, name]) if error.state == SqlState::UNDEFINED_COLUMN => {
-                        let row = format!("{}.*", crate::ddl::quote_ident(&fold(relation)));
-                        self.computed_column(&row, name, site)?.ok_or(error)
-                    }
-                    // Perhaps of a routine's parameter.
-                    (Err(error), [row, name])
-                        if error.state == SqlState::UNDEFINED_TABLE
-                            && self.planner.surrounding.variables.is_some() =>
-                    {
-                        let call = self.computed_column(&row.to_string(), name, site);
-                        call.ok().flatten().ok_or(error)
-                    }
-                    (found, _) => found,
-                }
-            }
+            E::CompoundIdentifier(parts) => self.qualified_name(parts, site),
             E::Value(value) => self.value(&value.value),
             E::TypedString(typed) => {
                 let text = string_value(&typed.value.value)

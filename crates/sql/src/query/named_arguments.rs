@@ -102,9 +102,8 @@ pub(super) fn arguments_in_order(
     let signature = SIGNATURES.iter().find(|(known, _)| *known == name);
     let of_path = name.starts_with("jsonb_path_").then_some(&OF_PATHS);
     let Some(parameters) = signature.map(|(_, own)| own).or(of_path) else {
-        return Err(Error::unsupported(format!(
-            "calling {name} with named arguments"
-        )));
+        let refusal = Error::unsupported(format!("calling {name} with named arguments"));
+        return Err(refusal.hint("No function that has this name takes these arguments by name. Check the names, and the search path."));
     };
     let missing = || {
         let message = format!("function {name} with these argument names does not exist");

@@ -20,6 +20,18 @@ pub fn are_read_for(to: &SqlType) -> bool {
     }
 }
 
+/// Whether it is a composite type with such names in a field, or an array of one.
+pub fn are_in_fields(of: &SqlType) -> bool {
+    match of {
+        SqlType::Array(element) => are_in_fields(element),
+        SqlType::Composite(row) => row
+            .fields()
+            .iter()
+            .any(|(_, it)| are_read_for(it) || are_in_fields(it)),
+        _ => false,
+    }
+}
+
 /// Names of objects as a search path shows them.
 #[derive(Debug)]
 pub struct CatalogNames {
@@ -30,6 +42,10 @@ pub struct CatalogNames {
 impl types::ObjectNames for CatalogNames {
     fn show(&self, oid: u32, sql_type: &SqlType) -> String {
         show(oid, sql_type, &self.catalog, &self.settings)
+    }
+
+    fn parse(&self, text: &str, sql_type: &SqlType) -> Result<Datum> {
+        parse(text, sql_type, &self.catalog, &self.settings)
     }
 
     fn search_config(&self, name: &str) -> Option<u32> {

@@ -44,6 +44,17 @@ impl Variables {
             let mut field = None;
             let sql_type = match (&reference.field, type_of(reference.variable)) {
                 (None, whole) => Ok(whole),
+                // It may be a function of the whole row.
+                (Some(wanted), SqlType::Composite(row))
+                    if program.is_sql && row.position(wanted).is_none() =>
+                {
+                    return Parameter {
+                        path: reference.path[..reference.path.len() - 1].to_vec(),
+                        variable: reference.variable,
+                        field: None,
+                        sql_type: Ok(SqlType::Composite(row)),
+                    };
+                }
                 (Some(wanted), SqlType::Composite(row)) => {
                     field = row.position(wanted);
                     field

@@ -38,6 +38,8 @@ pub struct Program {
     pub fragments: Vec<Fragment>,
     pub steps: Vec<Step>,
     pub conflict: Conflict,
+    /// Its language is SQL.
+    pub is_sql: bool,
 }
 
 /// What a name means that is both a column and a variable.
@@ -296,6 +298,7 @@ impl Program {
     pub fn sql(text: &str, header: &Header<'_>) -> Result<Program> {
         Reader::read(text, header, |reader| {
             reader.program.conflict = Conflict::UseColumn;
+            reader.program.is_sql = true;
             let mut steps = Vec::new();
             loop {
                 while reader.eat(Symbol::Semicolon) {}
