@@ -145,6 +145,10 @@ impl Engine for FaultyEngine {
         self.disk.get(keyspace, key)
     }
 
+    fn leaf(&self, index: &[u8], place: storage::Place<'_>) -> Option<storage::Leaf> {
+        self.disk.leaf(index, place)
+    }
+
     fn snapshot(&self) -> Box<dyn Snapshot> {
         self.disk.snapshot()
     }

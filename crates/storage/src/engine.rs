@@ -1,5 +1,6 @@
 //! What the layers above need of a disk: four ordered keyspaces, atomic batches, one sync.
 
+use crate::leaf::{Leaf, Place};
 use bytes::Bytes;
 use std::fmt;
 use std::ops::Bound;
@@ -125,6 +126,12 @@ pub trait Engine: Send + Sync + 'static {
     /// The same of a key of `data` that is about to be written. That is no reason to cache it or its neighbours.
     fn get_replaced(&self, key: &[u8]) -> Result<Option<Bytes>> {
         self.get(Keyspace::Data, key)
+    }
+
+    /// The pairs of `data` around a place in the index with this prefix, with all writes that have returned. `None`: they are not at
+    /// hand, or cannot be read; a get or a scan tells more.
+    fn leaf(&self, _index: &[u8], _place: Place<'_>) -> Option<Leaf> {
+        None
     }
 
     fn snapshot(&self) -> Box<dyn Snapshot>;

@@ -44,6 +44,7 @@ mod folder;
 mod opened;
 mod options;
 mod prefill;
+mod read_ahead;
 mod row_cache;
 mod scratch;
 mod snapshot;
@@ -60,6 +61,7 @@ use crate::engine::{
 use crate::folder_lock::FolderLock;
 use crate::frontier::Frontier;
 use crate::journal_check::{self, MARK_KEY};
+use crate::leaf::{Leaf, Place};
 use bytes::Bytes;
 use folder::{create, newest_journal, open_store, wait_until_closed};
 use opened::Opened;
@@ -93,10 +95,12 @@ const RECLAIM_LEAST_BYTES: u64 = 16 << 20;
 const INTENTS_ANCHOR: &[u8] = b"\0\0anchor";
 
 pub struct FjallEngine {
+    /// First, so that it ends before the store closes.
+    _read_ahead: read_ahead::ReadAhead,
     options: FjallOptions,
     store: PathBuf,
     /// `None` only for the moment of reopening, under the write lock, and after that failed.
-    opened: RwLock<Option<Arc<Opened>>>,
+    opened: Arc<RwLock<Option<Arc<Opened>>>>,
     space: Arc<DiskSpace>,
     row_cache: Arc<RowCache>,
     /// Serialises writers, so that numbers rise in journal order.
@@ -176,11 +180,16 @@ impl FjallEngine {
         let mut syncer = Syncer::open(&store, frontier)?;
         syncer.file.sync_all().map_err(|error| io(&store, error))?;
         syncer.frontier.advance(batch)?;
+        let opened = Arc::new(RwLock::new(Some(Arc::new(opened))));
+        let (row_cache, _read_ahead) =
+            read_ahead::start(options.row_cache_bytes, Arc::clone(&opened))
+                .map_err(|error| io(&store, error))?;
         Ok(FjallEngine {
-            row_cache: Arc::new(RowCache::new(options.row_cache_bytes)),
+            _read_ahead,
+            row_cache,
             options,
             store,
-            opened: RwLock::new(Some(Arc::new(opened))),
+            opened,
             space: Arc::new(space),
             writer: Mutex::default(),
             committed: AtomicU64::new(batch),
@@ -428,6 +437,11 @@ impl Engine for FjallEngine {
         let opened = self.opened()?;
         let found = opened.data.get(key).map(|value| value.map(Bytes::from));
         found.map_err(|error| opened.map_error(error, Some(Keyspace::Data)))
+    }
+
+    fn leaf(&self, index: &[u8], place: Place<'_>) -> Option<Leaf> {
+        let opened = self.opened.read();
+        self.row_cache.leaf(&opened.as_ref()?.data, index, place)
     }
 
     fn snapshot(&self) -> Box<dyn Snapshot> {

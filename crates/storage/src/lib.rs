@@ -12,6 +12,7 @@ mod folder_lock;
 mod frontier;
 pub mod gc;
 mod journal_check;
+mod leaf;
 mod manifest_check;
 pub mod mvcc;
 pub mod sim_disk;
@@ -21,5 +22,6 @@ pub use engine::{
     Damage, Engine, Error, KeyRange, Keyspace, Pairs, Result, Snapshot, TableRef, WriteBatch,
 };
 pub use fjall_engine::{CACHE_DEFAULT_BYTES, FjallEngine, FjallOptions};
+pub use leaf::{Leaf, Place};
 pub use sim_disk::SimDisk;
 pub use sorted_batch::SortedBatch;

@@ -56,6 +56,7 @@
 mod apply;
 mod changes;
 mod codec;
+mod cursor;
 mod scan;
 mod span;
 #[cfg(test)]
@@ -64,6 +65,7 @@ mod tests;
 pub use apply::{Applier, apply, apply_sorted, put_first_versions};
 pub use changes::{Change, ChangeReader, Resume};
 pub use codec::MAX_KEY_BYTES;
+pub use cursor::{Cursor, LeafSource};
 pub use scan::{Page, Row, Rows, scan, visit};
 pub use span::{intent_key, is_damaged, replica_ranges, span_ranges};
 

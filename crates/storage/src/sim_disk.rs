@@ -12,6 +12,7 @@
 use crate::engine::{
     Damage, Engine, Error, KeyRange, Keyspace, Pairs, Result, Snapshot, TableRef, WriteBatch,
 };
+use crate::leaf::{Leaf, Place};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -219,6 +220,27 @@ impl State {
 impl Engine for SimDisk {
     fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>> {
         self.shared.lock().read(keyspace, key, u64::MAX)
+    }
+
+    /// Of a few pairs, so that small tables have several.
+    fn leaf(&self, index: &[u8], place: Place<'_>) -> Option<Leaf> {
+        const PAIRS: usize = 3;
+        let copy = Bytes::copy_from_slice;
+        let (mut start, mut end, reverse) = match place {
+            Place::At(key) => (copy(key), types::key::prefix_end(index)?.into(), false),
+            Place::Below(key) => (copy(index), copy(key), true),
+        };
+        let snapshot = self.snapshot();
+        let range = (Bound::Included(start.clone()), Bound::Excluded(end.clone()));
+        let pairs = snapshot.scan(Keyspace::Data, range, reverse).take(PAIRS);
+        let mut pairs: Vec<_> = pairs.collect::<Result<_>>().ok()?;
+        pairs.sort();
+        match pairs.len() == PAIRS {
+            true if reverse => start = pairs[0].0.clone(),
+            true => (end, _) = pairs.pop()?,
+            false => {}
+        }
+        Leaf::of(&start, &end, &pairs)
     }
 
     fn snapshot(&self) -> Box<dyn Snapshot> {

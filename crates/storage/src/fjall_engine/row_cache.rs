@@ -15,7 +15,7 @@
 //! what it took to read them, and an index in debt gets no new leaves. A table far larger than the cache, or one that is being
 //! loaded, costs little more than without it. Of such a table the keys that were last read are kept ([`Singles`]), under the same guarantee.
 
-mod leaf;
+mod filling;
 mod leaves;
 mod scan;
 mod singles;
@@ -25,15 +25,15 @@ mod writes;
 
 pub use scan::CachedScan;
 
+use super::read_ahead::Requests;
 use crate::engine::{Keyspace, WriteBatch};
+use crate::leaf::{Change, Leaf, Place};
 use bytes::Bytes;
-use leaf::{Change, Leaf};
-use leaves::Leaves;
+use leaves::{Cached, Leaves};
 use parking_lot::{RwLock, RwLockWriteGuard};
 use singles::Singles;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use types::key::INDEX_PREFIX_LEN;
 use writes::{Touched, Writes};
@@ -41,12 +41,14 @@ use writes::{Touched, Writes};
 /// A batch with more changes of `data` drops the leaves that it touches: to copy them would delay its commit.
 const MAX_CHANGES: usize = 512;
 /// Indexes share so many credits, by a hash.
-const CREDITS: usize = 64;
+const CREDITS: usize = 256;
+/// Leaves that are read behind one that was missed, while the cache has room and the index credit: about a millisecond of work.
+const LEAVES_AHEAD: usize = 32;
 /// In nanoseconds: what a hit saves; what a miss adds, so that a debt ends; the most credit; the most debt for many small losses.
 const HIT_NANOS: i64 = 2000;
-const MISS_NANOS: i64 = 100;
+const MISS_NANOS: i64 = 500;
 const MAX_CREDIT_NANOS: i64 = 5_000_000;
-const MAX_DEBT_NANOS: i64 = 50_000_000;
+const MAX_DEBT_NANOS: i64 = 10_000_000;
 /// A loss counts so many times, so that most of what hits save is not spent on other leaves.
 const LOSS_FACTOR: i64 = 4;
 
@@ -58,6 +60,7 @@ pub struct RowCache {
     capacity_bytes: usize,
     state: RwLock<State>,
     singles: Singles,
+    ahead: Requests,
     /// Changes only under the lock.
     generation: AtomicU64,
     credits: [AtomicI64; CREDITS],
@@ -69,26 +72,27 @@ struct State {
     writes: Writes,
 }
 
+impl State {
+    /// Whether a leaf may be added that was read from the tree after that generation.
+    fn takes(&self, leaf: &Leaf, since: u64) -> bool {
+        !self.writes.may_touch(leaf.start(), leaf.end(), since) && self.leaves.has_room_for(leaf)
+    }
+}
+
 /// A write that is under way. Without [`Writing::finish`], the leaves that it has taken are lost.
 pub struct Writing<'a> {
     cache: &'a RowCache,
     generation: u64,
-    taken: Vec<(Arc<Leaf>, Vec<Change>)>,
-}
-
-/// Where a leaf is wanted: at a key, or just below it.
-#[derive(Clone, Copy)]
-enum Place<'k> {
-    At(&'k [u8]),
-    Below(&'k [u8]),
+    taken: Vec<(Cached, Vec<Change>)>,
 }
 
 impl RowCache {
-    pub fn new(capacity_bytes: u64) -> RowCache {
+    pub fn new(capacity_bytes: u64, ahead: Requests) -> RowCache {
         RowCache {
             capacity_bytes: usize::try_from(capacity_bytes).unwrap_or(usize::MAX),
             state: RwLock::default(),
             singles: Singles::new(),
+            ahead,
             generation: AtomicU64::new(0),
             credits: std::array::from_fn(|_| AtomicI64::new(MAX_CREDIT_NANOS)),
         }
@@ -117,7 +121,11 @@ impl RowCache {
 
     /// The key's value now, if it is here.
     pub fn peek(&self, key: &[u8]) -> Option<Option<Bytes>> {
-        let in_leaf = || Some(self.state.read().leaves.find(Place::At(key))?.get(key));
+        let in_leaf = || {
+            let state = self.state.read();
+            let value = state.leaves.find(Place::At(key))?.leaf.get(key);
+            Some(value.map(Bytes::copy_from_slice))
+        };
         self.singles.get(key).or_else(in_leaf)
     }
 
@@ -129,7 +137,20 @@ impl RowCache {
         generation: u64,
     ) -> Option<Option<Bytes>> {
         let (index, place) = (self.index_of(key)?, Place::At(key));
-        self.read_leaf(Some(tree), index, place, generation, |leaf| leaf.get(key))
+        self.read_leaf(Some(tree), index, place, generation, |leaf| {
+            leaf.get(key).map(Bytes::copy_from_slice)
+        })
+    }
+
+    /// See [`crate::Engine::leaf`].
+    pub fn leaf(&self, tree: &fjall::Keyspace, index: &[u8], place: Place<'_>) -> Option<Leaf> {
+        self.read_leaf(
+            Some(tree),
+            self.index_of(index)?,
+            place,
+            u64::MAX,
+            Leaf::clone,
+        )
     }
 
     /// To be called before the tree gets the batch.
@@ -154,44 +175,40 @@ impl RowCache {
             true => self.singles.forget_all(),
             false => keys().for_each(|key| {
                 self.singles.forget(key);
-                touched.push((key.into(), key.into()));
+                touched.push((Key::from_slice(key), Key::from_slice(key)));
             }),
         }
         // The keys of a large batch are sorted, and most lie between the same two leaves as the one before.
         let mut gap: Option<(&[u8], Option<Key>)> = None;
-        let mut taken: BTreeMap<Key, (Arc<Leaf>, Vec<Change>)> = BTreeMap::new();
+        let mut by_leaf: BTreeMap<Key, Vec<Change>> = BTreeMap::new();
         for (_, key, value) in changes() {
             if gap.as_ref().is_some_and(|(first, end)| {
                 *first <= &key[..] && end.as_ref().is_none_or(|end| key[..] < end[..])
             }) {
                 continue;
             }
-            match state.leaves.find(Place::At(key)).cloned() {
-                Some(leaf) if count > MAX_CHANGES => {
-                    state.leaves.remove(&leaf);
-                    self.lose(&leaf);
-                }
-                Some(leaf) => {
-                    let (_, changes) = taken
-                        .entry(leaf.start.clone())
-                        .or_insert((leaf, Vec::new()));
-                    changes.push((key.clone(), value.clone()));
+            match state.leaves.find(Place::At(key)) {
+                Some(_) if count > MAX_CHANGES => self.lose_all(&mut state, key, key),
+                Some(found) => {
+                    let changes = by_leaf.entry(Key::from_slice(found.leaf.start()));
+                    changes.or_default().push((key.clone(), value.clone()));
                 }
                 None => {
-                    gap = Some((
-                        key,
-                        state.leaves.first_from(key).map(|next| next.start.clone()),
-                    ))
+                    let next = state.leaves.first_from(key);
+                    gap = Some((key, next.map(|next| Key::from_slice(next.start()))));
                 }
             }
         }
-        for (leaf, _) in taken.values() {
-            state.leaves.remove(leaf);
+        let mut taken = Vec::with_capacity(by_leaf.len());
+        for (start, changes) in by_leaf {
+            let found = state.leaves.take(&start, &start);
+            let found = found.expect("it was found under this lock");
             // Its place stays free for it.
-            touched.push((leaf.start.clone(), leaf.end.clone()));
+            touched.push((start, Key::from_slice(found.leaf.end())));
+            taken.push((found, changes));
         }
         let mut writing = self.begin(state, touched);
-        writing.taken = taken.into_values().collect();
+        writing.taken = taken;
         Some(writing)
     }
 
@@ -199,12 +216,7 @@ impl RowCache {
     pub fn begin_change(&self, first: &[u8], last: &[u8]) -> Writing<'_> {
         let mut state = self.state.write();
         self.singles.forget_all();
-        while let Some(leaf) = state.leaves.last_up_to(Place::At(last)).cloned()
-            && first < &leaf.end[..]
-        {
-            state.leaves.remove(&leaf);
-            self.lose(&leaf);
-        }
+        self.lose_all(&mut state, first, last);
         self.begin(state, vec![(first.into(), last.into())])
     }
 
@@ -231,7 +243,7 @@ impl RowCache {
         index: &[u8],
         place: Place<'_>,
         generation: u64,
-        read: impl FnOnce(&Arc<Leaf>) -> T,
+        read: impl FnOnce(&Leaf) -> T,
     ) -> Option<T> {
         let credit = self.credit(index);
         let left = credit.load(Ordering::Relaxed);
@@ -240,59 +252,95 @@ impl RowCache {
                 credit.fetch_add(nanos, Ordering::Relaxed);
             }
         };
-        if let Some(leaf) = self.state.read().leaves.find(place) {
+        if let Some(found) = self.state.read().leaves.find(place) {
             earn(HIT_NANOS);
-            leaf.mark_used();
-            return (leaf.since <= generation).then(|| read(leaf));
+            found.mark_used();
+            return (found.since <= generation).then(|| read(&found.leaf));
         }
         earn(MISS_NANOS);
-        let leaf = self.fill(tree.filter(|_| left > 0)?, index, place)?;
-        (leaf.since <= generation).then(|| read(&leaf))
+        let (leaf, since) = self.fill(tree.filter(|_| left > 0)?, index, place)?;
+        (since <= generation).then(|| read(&leaf))
     }
 
-    fn fill(&self, tree: &fjall::Keyspace, index: &[u8], place: Place<'_>) -> Option<Arc<Leaf>> {
-        let (Place::At(key) | Place::Below(key)) = place;
-        let index_end = types::key::prefix_end(index)?;
-        let (lower, upper, since) = {
-            let state = self.state.read();
-            let since = self.generation();
-            if state.writes.may_touch(key, key, since) || state.leaves.find(place).is_some() {
-                return None;
-            }
-            let (before, after) = (state.leaves.last_up_to(place), state.leaves.first_from(key));
-            let lower = before.map_or(index, |leaf| index.max(&leaf.end));
-            let upper = after.map_or(&index_end[..], |leaf| index_end.as_slice().min(&leaf.start));
-            (Key::from(lower), Key::from(upper), since)
-        };
+    /// The leaf at this place, and its generation.
+    fn fill(&self, tree: &fjall::Keyspace, index: &[u8], place: Place<'_>) -> Option<(Leaf, u64)> {
+        let (lower, upper, since) = self.gap(index, place)?;
         #[expect(
             clippy::disallowed_methods,
             reason = "a real disk's own speed, on which no answer depends"
         )]
         let now = std::time::Instant::now;
         let began = now();
-        let leaf = Leaf::read(tree, &lower, key, &upper).filter(|leaf| leaf.has(place));
+        let leaf = filling::read(tree, [&lower, place.key(), &upper], 1).pop();
         let nanos = i64::try_from((now() - began).as_nanos()).unwrap_or(i64::MAX / LOSS_FACTOR);
         let mut state = self.state.write();
-        let is_good = |leaf: &Leaf| {
-            !state.writes.may_touch(&leaf.start, &leaf.end, since)
-                && state.leaves.has_room_for(leaf)
-        };
-        let Some(leaf) = leaf.filter(is_good) else {
+        let Some(leaf) = leaf.filter(|leaf| leaf.has(place) && state.takes(leaf, since)) else {
             self.charge(index, nanos);
             return None;
         };
-        let leaf = Arc::new(leaf.dated(since, nanos));
-        state.leaves.add(Arc::clone(&leaf));
+        state
+            .leaves
+            .add(Cached::new(leaf.clone(), since, nanos, true));
         // Beside writes, leaves come only as fast as hits pay for them: a commit may be waiting for this reader's locks.
         let is_beside_writes = self.generation() != since || state.writes.under_way() > 0;
         if state.leaves.evict(self.capacity_bytes) || is_beside_writes {
             self.charge(index, nanos);
         }
-        Some(leaf)
+        let has_room = self.has_room(&state);
+        drop(state);
+        let has_credit = self.credit(index).load(Ordering::Relaxed) > MAX_CREDIT_NANOS / 2;
+        if has_room && has_credit && leaf.end() < &upper[..] {
+            // Unless the thread has enough to do.
+            let _ = self.ahead.try_send(Some(leaf.end().to_vec()));
+        }
+        Some((leaf, since))
     }
 
-    fn lose(&self, leaf: &Leaf) {
-        self.charge(&leaf.start[..INDEX_PREFIX_LEN], leaf.cost_nanos);
+    /// Adds leaves from this key on, up to the next one that is there. They cost no statement anything, and are the first to go.
+    pub fn read_ahead(&self, tree: &fjall::Keyspace, key: &[u8]) {
+        let gap = self
+            .index_of(key)
+            .and_then(|index| self.gap(index, Place::At(key)));
+        let Some((_, upper, since)) = gap else {
+            return;
+        };
+        let leaves = filling::read(tree, [key, key, &upper], LEAVES_AHEAD);
+        let mut state = self.state.write();
+        for leaf in leaves {
+            if self.has_room(&state) && state.takes(&leaf, since) {
+                state.leaves.add(Cached::new(leaf, since, 0, false));
+            }
+        }
+        state.leaves.evict(self.capacity_bytes);
+    }
+
+    fn has_room(&self, state: &State) -> bool {
+        state.leaves.bytes < self.capacity_bytes / 8 * 7
+    }
+
+    /// The keys without leaves around this place, and the present generation. `None` also while it is being written.
+    fn gap(&self, index: &[u8], place: Place<'_>) -> Option<(Key, Key, u64)> {
+        let (key, index_end) = (place.key(), types::key::prefix_end(index)?);
+        let state = self.state.read();
+        let since = self.generation();
+        if state.writes.may_touch(key, key, since) || state.leaves.find(place).is_some() {
+            return None;
+        }
+        let (before, after) = (state.leaves.last_up_to(place), state.leaves.first_from(key));
+        let lower = before.map_or(index, |it| index.max(it.leaf.end()));
+        let upper = after.map_or(&index_end[..], |leaf| leaf.start().min(&index_end));
+        Some((Key::from_slice(lower), Key::from_slice(upper), since))
+    }
+
+    /// The leaves with keys from `first` to `last`.
+    fn lose_all(&self, state: &mut State, first: &[u8], last: &[u8]) {
+        while let Some(lost) = state.leaves.take(first, last) {
+            self.lose(&lost);
+        }
+    }
+
+    fn lose(&self, lost: &Cached) {
+        self.charge(&lost.leaf.start()[..INDEX_PREFIX_LEN], lost.cost_nanos);
     }
 
     fn charge(&self, index: &[u8], nanos: i64) {
@@ -316,10 +364,10 @@ impl Writing<'_> {
     /// The tree has the batch.
     pub fn finish(mut self) {
         let mut changed = Vec::with_capacity(self.taken.len());
-        for (leaf, changes) in std::mem::take(&mut self.taken) {
-            match leaf.changed(changes) {
-                Some(new) => changed.push((new, leaf.cost_nanos)),
-                None => self.cache.lose(&leaf),
+        for (old, changes) in std::mem::take(&mut self.taken) {
+            match old.leaf.changed(changes) {
+                Some(new) => changed.push((new, old.cost_nanos)),
+                None => self.cache.lose(&old),
             }
         }
         if changed.is_empty() {
@@ -331,7 +379,7 @@ impl Writing<'_> {
             // That of the write's end. No reader adds a leaf there before.
             let since = self.generation + 1;
             for (leaf, cost_nanos) in changed {
-                state.leaves.add(Arc::new(leaf.dated(since, cost_nanos)));
+                state.leaves.add(Cached::new(leaf, since, cost_nanos, true));
             }
             state.leaves.evict(self.cache.capacity_bytes);
         }

@@ -157,6 +157,8 @@ impl<'a, E: Engine + ?Sized> Applier<'a, E> {
         writes: &[(Bytes, Option<Bytes>)],
         commit_ts: Timestamp,
     ) -> Result<()> {
+        self.pending.reserve(writes.len());
+        self.batch.ops.reserve(writes.len());
         let of_one_index =
             |a: &[u8], b: &[u8]| a.get(..INDEX_PREFIX_LEN) == b.get(..INDEX_PREFIX_LEN);
         for run in writes.chunk_by(|(a, _), (b, _)| of_one_index(a, b) && a < b) {

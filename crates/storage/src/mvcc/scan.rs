@@ -144,7 +144,7 @@ fn range(start: &[u8], end: &[u8]) -> KeyRange {
 }
 
 /// Going forward the next page starts just after `key`, in reverse it ends (exclusively) at it.
-fn resume_after(key: &Bytes, reverse: bool) -> Bytes {
+pub(super) fn resume_after(key: &Bytes, reverse: bool) -> Bytes {
     if reverse {
         return key.clone();
     }

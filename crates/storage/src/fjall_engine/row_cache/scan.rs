@@ -1,11 +1,11 @@
 //! A scan that goes from leaf to leaf for as long as there are some, and then on in the tree.
 
-use super::{Leaf, Place, RowCache};
+use super::RowCache;
 use crate::engine::{KeyRange, Pairs, Result};
+use crate::leaf::{Leaf, Place, index_of_range};
 use bytes::Bytes;
 use std::ops::Bound::{Excluded, Included};
 use std::ops::Range;
-use std::sync::Arc;
 
 /// Only its first leaves are added to the cache: a scan of a whole table must not displace what is read often.
 const FILLED_LEAVES: usize = 3;
@@ -21,7 +21,8 @@ pub struct CachedScan<'a, F> {
     end: Bytes,
     is_last: bool,
     leaves: usize,
-    leaf: Option<(Arc<Leaf>, Range<usize>)>,
+    /// With its memory, and the numbers of the pairs that are left.
+    leaf: Option<(Leaf, Bytes, Range<usize>)>,
     /// Scans a range in the snapshot itself, and what has come of that.
     uncached: F,
     rest: Option<Pairs<'a>>,
@@ -38,11 +39,7 @@ impl<'a, F: Fn(KeyRange) -> Pairs<'a> + Send + 'a> CachedScan<'a, F> {
         uncached: F,
     ) -> Pairs<'a> {
         match range {
-            (Included(start), Excluded(end))
-                if cache
-                    .index_of(&start)
-                    .is_some_and(|index| ends_within(&end, index)) =>
-            {
+            (Included(start), Excluded(end)) if index_of_range(&start, &end).is_some() => {
                 Box::new(CachedScan {
                     cache,
                     tree,
@@ -63,10 +60,10 @@ impl<'a, F: Fn(KeyRange) -> Pairs<'a> + Send + 'a> CachedScan<'a, F> {
 
     /// Sets `leaf` or `rest`.
     fn advance(&mut self) {
-        if let Some((leaf, _)) = self.leaf.take() {
+        if let Some((leaf, ..)) = self.leaf.take() {
             match self.reverse {
-                true => self.end = Bytes::copy_from_slice(&leaf.start),
-                false => self.start = Bytes::copy_from_slice(&leaf.end),
+                true => self.end = Bytes::copy_from_slice(leaf.start()),
+                false => self.start = Bytes::copy_from_slice(leaf.end()),
             }
         }
         let place = if self.reverse {
@@ -78,15 +75,16 @@ impl<'a, F: Fn(KeyRange) -> Pairs<'a> + Send + 'a> CachedScan<'a, F> {
         self.leaves += 1;
         let index = self.cache.index_of(&self.start);
         let (cache, generation) = (self.cache, self.generation);
-        match index.and_then(|index| cache.read_leaf(tree, index, place, generation, Arc::clone)) {
+        match index.and_then(|index| cache.read_leaf(tree, index, place, generation, Leaf::clone)) {
             Some(leaf) => {
                 self.is_last = if self.reverse {
-                    leaf.start[..] <= self.start[..]
+                    leaf.start() <= &self.start[..]
                 } else {
-                    self.end[..] <= leaf.end[..]
+                    &self.end[..] <= leaf.end()
                 };
                 let pairs = leaf.within(&self.start, &self.end);
-                self.leaf = Some((leaf, pairs));
+                let memory = leaf.shared();
+                self.leaf = Some((leaf, memory, pairs));
             }
             None => {
                 self.rest = Some((self.uncached)((
@@ -106,14 +104,15 @@ impl<'a, F: Fn(KeyRange) -> Pairs<'a> + Send + 'a> Iterator for CachedScan<'a, F
             if let Some(rest) = &mut self.rest {
                 return rest.next();
             }
-            if let Some((leaf, pairs)) = &mut self.leaf
+            if let Some((leaf, memory, pairs)) = &mut self.leaf
                 && let Some(at) = if self.reverse {
                     pairs.next_back()
                 } else {
                     pairs.next()
                 }
             {
-                return Some(Ok(leaf.pair(at)));
+                let (key, value) = leaf.pair(at);
+                return Some(Ok((memory.slice_ref(key), memory.slice_ref(value))));
             }
             if self.is_last {
                 return None;
@@ -121,9 +120,4 @@ impl<'a, F: Fn(KeyRange) -> Pairs<'a> + Send + 'a> Iterator for CachedScan<'a, F
             self.advance();
         }
     }
-}
-
-/// Whether all keys from the index on and below `end` are the index's.
-fn ends_within(end: &[u8], index: &[u8]) -> bool {
-    end.starts_with(index) || types::key::prefix_end(index).is_some_and(|last| last == end)
 }

@@ -243,3 +243,17 @@ fn leaves_are_added_beside_a_write_of_other_keys_and_not_for_rows_that_are_repla
     engine.get(Keyspace::Data, &key(52)).unwrap();
     assert_eq!(cache.peek(&key(50)), None);
 }
+
+#[test]
+fn leaves_are_read_ahead_within_their_index_and_not_where_a_write_is_under_way() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(&folder, 1 << 20);
+    let cache = &engine.row_cache;
+    let mut batch = WriteBatch::default();
+    (0..KEYS).for_each(|number| batch.put(Keyspace::Data, key(number), "value"));
+    engine.write(batch).unwrap();
+    let _writing = cache.begin_change(&key(150), &key(150));
+    cache.read_ahead(&engine.opened().unwrap().data, &key(10));
+    let known = [9, 10, 150, 299, 300].map(|number| cache.peek(&key(number)).is_some());
+    assert_eq!(known, [false, true, false, true, false]);
+}
