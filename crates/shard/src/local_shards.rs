@@ -5,6 +5,7 @@
 //! and answered by the store's loop. A large one goes into the log part by part before that: `large`.
 
 mod committing;
+mod cursor;
 mod deciding;
 mod history;
 mod holding;
@@ -26,8 +27,8 @@ use std::time::Duration;
 use storage::{Engine, mvcc};
 use txn::history::{HistoryPage, HistoryRequest};
 use txn::kv::{
-    Changes, CommitRequest, Committed, Key, LockMode, ScanPage, ScanRequest, Span, TxnId, Value,
-    Visitor, WaitPolicy,
+    Changes, CommitRequest, Committed, Key, LockMode, RowCursor, ScanPage, ScanRequest, Span,
+    TxnId, Value, Visitor, WaitPolicy,
 };
 use txn::near::{Announcement, Closing, FollowRequest, NearRequest};
 use txn::node_clock::NodeClock;
@@ -526,6 +527,10 @@ impl ShardServer for LocalShards {
                 resume: page.resume.or(border),
             })
         })
+    }
+
+    fn cursor(&self, shard: ShardId, at: Timestamp) -> Option<Box<dyn RowCursor + '_>> {
+        Some(Box::new(cursor::Cursor::open(self, shard, at)?))
     }
 
     fn visit(

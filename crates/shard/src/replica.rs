@@ -396,6 +396,11 @@ impl Replica {
         Arc::clone(&self.descriptor.read())
     }
 
+    /// Whether it has had no other since [`Replica::descriptor`] gave this one.
+    pub(crate) fn is_described_by(&self, descriptor: &Arc<ShardDescriptor>) -> bool {
+        Arc::ptr_eq(&self.descriptor.read(), descriptor)
+    }
+
     pub fn set_descriptor(&self, descriptor: ShardDescriptor) {
         *self.descriptor.write() = Arc::new(descriptor);
     }

@@ -52,7 +52,8 @@ mod touched;
 use crate::history::{HistoryPage, HistoryRequest};
 use crate::kv::{
     Changes, CommitRequest, Committed, Key, Location, LockMode, Opened, Opening, ReadScope,
-    ScanPage, ScanRequest, Shards, Span, Staged, TxnId, Value, Version, Visitor, WaitPolicy,
+    RowCursor, ScanPage, ScanRequest, Shards, Span, Staged, TxnId, Value, Version, Visitor,
+    WaitPolicy,
 };
 use crate::node_clock::NodeClock;
 use crate::shard_server::ShardServer;
@@ -214,6 +215,10 @@ impl Shards for Gateway {
 
     fn visit(&self, request: &ScanRequest, show: &mut Visitor<'_>) -> Option<Result<Option<Key>>> {
         self.shared.visit(request, show)
+    }
+
+    fn cursor(&self, key: &[u8], at: Timestamp) -> Option<Box<dyn RowCursor + '_>> {
+        self.shared.cursor(key, at)
     }
 
     fn changes(&self, span: &Span, after: Timestamp, upto: Timestamp) -> Changes {

@@ -62,6 +62,25 @@ impl ReadScope<'_> {
 /// Is shown a row's key and value: see [`Shards::visit`].
 pub type Visitor<'v> = dyn FnMut(&[u8], &[u8]) -> Result<()> + 'v;
 
+/// Reads rows of one shard at one timestamp from this node's memory, without copies; keys near each other are the cheapest. It
+/// never waits and never fails: what it does not know is to be read by [`Shards::get`] or [`Shards::scan`].
+pub trait RowCursor {
+    /// Whether the key lies in its shard.
+    fn holds(&self, key: &[u8]) -> bool;
+
+    /// The key's value, if it has one. `None`: not known.
+    fn get(&mut self, key: &[u8]) -> Option<Option<&[u8]>>;
+
+    /// Shows keys and values from the beginning of a span, or backwards from its end. Returns what is still to be read: nothing
+    /// once `show` has said `false`.
+    fn visit(
+        &mut self,
+        span: Span,
+        reverse: bool,
+        show: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Option<Span>;
+}
+
 /// What was written into a span in some time: see [`Shards::changes`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Changes {
@@ -377,6 +396,11 @@ pub trait Shards: Send + Sync + 'static {
         _request: &ScanRequest,
         _show: &mut Visitor<'_>,
     ) -> Option<Result<Option<Key>>> {
+        None
+    }
+
+    /// For the shard that holds `key`. `None`: it is not answered for here, or reads at `at` may have to wait.
+    fn cursor(&self, _key: &[u8], _at: Timestamp) -> Option<Box<dyn RowCursor + '_>> {
         None
     }
 

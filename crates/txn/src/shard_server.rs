@@ -6,8 +6,8 @@
 
 use crate::history::{HistoryPage, HistoryRequest};
 use crate::kv::{
-    Changes, CommitRequest, Committed, Key, LockMode, Opened, ScanPage, ScanRequest, Span, TxnId,
-    Value, Version, Visitor, WaitPolicy,
+    Changes, CommitRequest, Committed, Key, LockMode, Opened, RowCursor, ScanPage, ScanRequest,
+    Span, TxnId, Value, Version, Visitor, WaitPolicy,
 };
 use crate::lock_table::{Queue, Waiting};
 use crate::near::{Announcement, Closing, FollowRequest, NearRequest};
@@ -200,6 +200,11 @@ pub trait ShardServer: Send + Sync {
         _request: &ScanRequest,
         _show: &mut Visitor<'_>,
     ) -> Option<Result<Option<Key>, Failure>> {
+        None
+    }
+
+    /// See [`crate::kv::Shards::cursor`].
+    fn cursor(&self, _shard: ShardId, _at: Timestamp) -> Option<Box<dyn RowCursor + '_>> {
         None
     }
 

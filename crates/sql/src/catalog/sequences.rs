@@ -39,7 +39,7 @@ const MAX_ROWS_RESERVED: usize = 1 << 16;
 /// While statements of several rows follow each other, a write reserves for one more of them after each so many writes, up to the
 /// maximum. A few such statements leave no larger gap after a restart than one does.
 const WRITES_PER_STATEMENT: usize = 4;
-const MAX_STATEMENTS_RESERVED: usize = 16;
+const MAX_STATEMENTS_RESERVED: usize = 64;
 
 /// Where a sequence stands: the value, and whether it was given already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

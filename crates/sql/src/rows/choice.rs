@@ -413,7 +413,7 @@ impl Kept {
     /// Makes attempts until one has all its reads. What takes long does so on the threads for that.
     async fn run(&self, given: &Given<'_>, reads: &mut Reads, limit: f64) -> Flow<Answer> {
         let expected = f64::from(self.expected.load(Relaxed));
-        let mut is_long = expected > SHORT_WORK / 2.0;
+        let mut is_long = expected > SHORT_WORK * 0.75;
         while reads.exchanges <= MAX_EXCHANGES {
             if is_long {
                 given.ctx.pause().await?;
@@ -433,7 +433,9 @@ impl Kept {
                     Box::pin(reads.exchange(given.ctx)).await?;
                 }
                 Err(Stop::TooMuchWork) if !is_long && limit > SHORT_WORK => is_long = true,
-                Ok(answer) if !(expected / 2.0..=expected * 2.0 + 1.0).contains(&answer.work) => {
+                Ok(answer)
+                    if !(expected * 0.75..=expected / 0.75 + 20.0).contains(&answer.work) =>
+                {
                     self.expected.store(answer.work as u32, Relaxed);
                     return Ok(answer);
                 }

@@ -5,7 +5,7 @@
 
 use super::asking::{Asked, Shared, Target};
 use crate::history::{HistoryPage, HistoryRequest};
-use crate::kv::{Changes, Key, Location, ScanPage, ScanRequest, Span, Visitor};
+use crate::kv::{Changes, Key, Location, RowCursor, ScanPage, ScanRequest, Span, Visitor};
 use crate::shard_server::{Answer, Failure, ShardServer};
 use sharding::ShardDescriptor;
 use std::sync::Arc;
@@ -85,6 +85,12 @@ impl Shared {
                 return Ok(page);
             }
         }
+    }
+
+    pub(super) fn cursor(&self, key: &[u8], at: Timestamp) -> Option<Box<dyn RowCursor + '_>> {
+        let router = self.router.load();
+        let route = Some(router.route(key)).filter(|route| self.answers_here(route, at))?;
+        self.local.cursor(route.shard.id, at)
     }
 
     /// Only of shards that are believed to be answered for here.

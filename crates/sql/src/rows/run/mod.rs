@@ -3,6 +3,7 @@
 //! A node sets its slots and calls its consumer, row after row. Nothing is copied from node to node, and nothing waits: see
 //! [`reads`].
 
+mod cursors;
 mod groups;
 mod kept;
 mod nearest;
@@ -92,7 +93,7 @@ enum State {
     Tested(u32),
     Tests(Rc<[Scalar]>),
     Table(Rc<Table>),
-    /// The last key that a scan has looked up, and its row.
+    /// The last key that a scan has looked up without a cursor, and its row.
     Found(Vec<u8>, Option<txn::kv::Value>),
 }
 
@@ -103,6 +104,7 @@ pub struct Execution<'e> {
     reads: &'e mut Reads,
     slots: Row,
     states: Vec<State>,
+    cursors: cursors::Cursors<'e>,
     /// The rows of subqueries and WITH queries that run once, by their first node.
     results: FxHashMap<usize, Rc<Table>>,
     /// By the recursion's first column.
@@ -133,6 +135,7 @@ pub fn attempt(plan: &Plan, given: &Given<'_>, reads: &mut Reads, max_work: f64)
         reads,
         slots,
         states: vec![State::Tested(0); plan.nodes],
+        cursors: cursors::Cursors::new(&given.ctx.view, plan.nodes),
         results: FxHashMap::default(),
         working: FxHashMap::default(),
         measured: vec![Measured::default(); if given.is_measured { plan.nodes } else { 0 }],

@@ -43,6 +43,12 @@ impl<'e> Execution<'e> {
         key: Vec<u8>,
         consumer: Consumer<'_, 'e>,
     ) -> Flow {
+        let found = self.by_cursor(node, scan.path.access, &key, |it, value| {
+            it.entry(node, scan, &key, value, consumer)
+        });
+        if found?.is_some() {
+            return Ok(());
+        }
         let value = match std::mem::replace(&mut self.states[node.id], State::Tested(0)) {
             State::Found(last, value) if last == key => value,
             _ => self.get(&key)?,
@@ -52,6 +58,25 @@ impl<'e> Execution<'e> {
         });
         self.states[node.id] = State::Found(key, value);
         flow
+    }
+
+    /// Gives a key's value to `read`. Returns whether it has one; `None` if no cursor knows.
+    fn by_cursor(
+        &mut self,
+        node: &Node,
+        access: Access,
+        key: &[u8],
+        read: impl FnOnce(&mut Self, &[u8]) -> Flow,
+    ) -> Flow<Option<bool>> {
+        let Some(mut cursor) = self.cursors.for_key(node, access, key) else {
+            return Ok(None);
+        };
+        let found = cursor.get(key).map(|value| {
+            self.spend(cost::GET)?;
+            value.map_or(Ok(false), |value| read(self, value).map(|()| true))
+        });
+        self.cursors.put_back(node, access, cursor);
+        found.transpose()
     }
 
     /// The other regions are asked once the nearest is known not to have the key.
@@ -79,7 +104,21 @@ impl<'e> Execution<'e> {
     }
 
     fn span(&mut self, node: &Node, scan: &Scan, span: Span, consumer: Consumer<'_, 'e>) -> Flow {
-        let mut next = Some((span, scan.path.reverse, scan.page_rows));
+        let (access, reverse) = (scan.path.access, scan.path.reverse);
+        let rest = match self.cursors.for_span(node, access, &span) {
+            Some(mut cursor) => {
+                let mut flow = Ok(());
+                let rest = cursor.visit(span, reverse, &mut |key, value| {
+                    flow = self.entry(node, scan, key, value, consumer);
+                    flow.is_ok()
+                });
+                self.cursors.put_back(node, access, cursor);
+                self.spend(if rest.is_none() { cost::SEEK } else { 0.0 })?;
+                flow.map(|()| rest)?
+            }
+            None => Some(span),
+        };
+        let mut next = rest.map(|rest| (rest, reverse, scan.page_rows));
         while let Some(name) = next {
             self.spend(cost::SEEK)?;
             let page = self.reads.page(&self.ctx.view, &name)?;
@@ -117,13 +156,22 @@ impl<'e> Execution<'e> {
             }
             Access::Secondary(_) => {
                 let key = codec.row_key_of_entry(key, value);
-                match self.get(&key)? {
-                    Some(row) => self.row(node, scan, &key, &row)?,
-                    None => return Ok(()),
+                if !self.row_by_key(node, scan, &key)? {
+                    return Ok(());
                 }
             }
         }
         consumer(self)
+    }
+
+    /// Whether it is there.
+    fn row_by_key(&mut self, node: &Node, scan: &Scan, key: &[u8]) -> Flow<bool> {
+        let read = |it: &mut Self, value: &[u8]| it.row(node, scan, key, value);
+        if let Some(is_found) = self.by_cursor(node, Access::Primary, key, read)? {
+            return Ok(is_found);
+        }
+        let value = self.get(key)?;
+        value.map_or(Ok(false), |value| read(self, &value).map(|()| true))
     }
 
     pub(super) fn row(&mut self, node: &Node, scan: &Scan, key: &[u8], value: &[u8]) -> Flow {

@@ -1,0 +1,116 @@
+//! Many reads of one shard at one timestamp, with one look at what is in flight: see [`RowCursor`].
+//!
+//! A cursor is opened only when all commits up to its timestamp are applied, and none is prepared. Later ones get higher timestamps.
+//! So every leaf that the engine gives afterwards is right, as long as the rows are still the replica's. That is checked after each.
+
+use super::{LocalShards, answers};
+use crate::replica::Replica;
+use sharding::{ShardDescriptor, ShardId};
+use std::cell::Cell;
+use std::sync::Arc;
+use storage::mvcc::{self, LeafSource};
+use storage::{Leaf, Place};
+use txn::kv::{RowCursor, Span};
+use types::Timestamp;
+
+pub(super) struct Cursor<'s> {
+    source: Source<'s>,
+    rows: mvcc::Cursor,
+}
+
+struct Source<'s> {
+    shards: &'s LocalShards,
+    replica: Arc<Replica>,
+    /// From before the look at its commits.
+    descriptor: Arc<ShardDescriptor>,
+    at: Timestamp,
+    /// A leaf was fetched for the present read. Only then does it count as a request in the shard's load.
+    has_moved: Cell<bool>,
+}
+
+impl<'s> Cursor<'s> {
+    pub(super) fn open(shards: &'s LocalShards, shard: ShardId, at: Timestamp) -> Option<Self> {
+        let replica = shards.holder(shard, at).ok()?;
+        let descriptor = replica.descriptor();
+        let is_settled = at <= replica.settled_at()
+            || shards.may_serve(at).is_ok() && replica.raise(at).is_none();
+        (is_settled && !replica.has_prepared()).then(|| Cursor {
+            source: Source {
+                shards,
+                replica,
+                descriptor,
+                at,
+                has_moved: Cell::new(false),
+            },
+            rows: mvcc::Cursor::new(at),
+        })
+    }
+}
+
+impl LeafSource for Source<'_> {
+    fn leaf(&self, index: &[u8], place: Place<'_>) -> Option<Leaf> {
+        let leaf = self.shards.engine.leaf(index, place)?;
+        self.has_moved.set(true);
+        let is_right = self.shards.readable(self.at).is_ok()
+            && self.shards.not_cleared(index, self.at).is_ok()
+            && answers(&self.replica, self.at)
+            && self.replica.is_described_by(&self.descriptor);
+        is_right.then_some(leaf)
+    }
+}
+
+impl RowCursor for Cursor<'_> {
+    fn holds(&self, key: &[u8]) -> bool {
+        self.source.descriptor.holds(key)
+    }
+
+    fn get(&mut self, key: &[u8]) -> Option<Option<&[u8]>> {
+        if !self.holds(key) {
+            return None;
+        }
+        let value = self.rows.get(&self.source, key)?;
+        if self.source.has_moved.take() {
+            let load = &self.source.replica.load;
+            load.read(key, value.map_or(0, <[u8]>::len));
+        }
+        Some(value)
+    }
+
+    fn visit(
+        &mut self,
+        span: Span,
+        reverse: bool,
+        show: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Option<Span> {
+        let end = self.source.descriptor.end.as_ref();
+        if !self.holds(&span.start) || end.is_some_and(|end| *end < span.end) {
+            return Some(span);
+        }
+        let (mut rows, mut bytes, mut stop) = (0, 0, None);
+        let range = (&span.start[..], &span.end[..]);
+        let rest = self.rows.visit(&self.source, range, reverse, |key, value| {
+            (rows, bytes) = (rows + 1, bytes + value.len());
+            stop = (!show(key, value)).then(|| key.to_vec());
+            stop.is_none()
+        });
+        let border = rest.as_ref().map(|rest| {
+            if reverse {
+                &rest.end[..]
+            } else {
+                &rest.start[..]
+            }
+        });
+        let reach = match border.or(stop.as_deref()) {
+            Some(border) if reverse => (border, range.1),
+            Some(border) => (range.0, border),
+            None => range,
+        };
+        if self.source.has_moved.take() && (rows > 0 || rest.is_none()) {
+            self.source.replica.load.scanned(reach, rows, bytes);
+        }
+        rest.map(|rest| Span {
+            start: rest.start,
+            end: rest.end,
+        })
+    }
+}
