@@ -15,6 +15,8 @@ const SLOWDOWN: u64 = if cfg!(debug_assertions) { 10 } else { 1 };
 /// By how much an estimate may rise with one execution: by this factor while it is short, by this fraction of it afterwards.
 const SHORT_GROWTH: u64 = 4;
 const GROWTH_DIVISOR: u64 = 16;
+/// And by no more than this, so that one interruption does not make a statement of middling length move.
+const SHORT_STEP_NANOS: u64 = SHORT_NANOS / 4;
 
 /// Statements by their cost, from the most important to the least.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,7 +75,7 @@ impl Cost {
     fn ceiling(&self) -> Option<u64> {
         match self.0.load(Relaxed) {
             0 => None,
-            known @ 1..SHORT_NANOS => Some(known * SHORT_GROWTH),
+            known @ 1..SHORT_NANOS => Some((known * SHORT_GROWTH).min(known + SHORT_STEP_NANOS)),
             known => Some(known.saturating_add(known / GROWTH_DIVISOR)),
         }
     }
@@ -98,13 +100,21 @@ mod tests {
     }
 
     #[test]
+    fn one_interruption_does_not_change_the_class_of_a_longer_statement() {
+        let cost = Cost::default();
+        cost.note_thread_time(SHORT_NANOS / 2);
+        cost.note_thread_time(MEDIUM_NANOS);
+        assert_eq!(cost.class(), Some(Class::Short));
+    }
+
+    #[test]
     fn a_plan_whose_table_grows_changes_its_class() {
         let cost = Cost::default();
         assert_eq!(cost.class(), None);
         cost.note_thread_time(POINT_READ);
-        (0..3).for_each(|_| cost.note_thread_time(3 * SHORT_NANOS));
+        (0..5).for_each(|_| cost.note_thread_time(3 * SHORT_NANOS));
         assert_eq!(cost.class(), Some(Class::Medium));
-        (0..50).for_each(|_| cost.note_elapsed(5 * MEDIUM_NANOS));
+        (0..60).for_each(|_| cost.note_elapsed(5 * MEDIUM_NANOS));
         assert_eq!(cost.class(), Some(Class::Long));
     }
 

@@ -126,7 +126,7 @@ pub struct StartArgs {
     pub cache_size: Option<Bytes>,
 
     /// Memory for rows and index entries that are read often; 0: keep none
-    /// [default: an eighth of --memory-limit, less --cache-size]
+    /// [default: an eighth of --memory-limit if that is given, else of the machine's memory; less --cache-size]
     #[arg(long, value_name = "SIZE", env = "PHANTOMDB_ROW_CACHE_SIZE")]
     pub row_cache_size: Option<Bytes>,
 

@@ -10,7 +10,7 @@
 //!
 //! A query of DataFusion runs in a task of its own on the second runtime ([`Spawn::compute`]). All other work of a
 //! session is one future (`roam`) that moves: a loop over many rows asks for it when it pauses
-//! ([`Spawn::make_way`]), and the connection goes home before it takes the next message ([`go_home`]). A short
+//! ([`Spawn::make_way`]), and the connection goes home before it takes the next statement ([`go_home`]). A short
 //! statement never moves.
 //!
 //! How many of its threads are busy is the signal of admission control (`sql::admission`).
@@ -203,9 +203,14 @@ pub async fn make_way() {
     pause(Place::Compute).await;
 }
 
+/// Whether this is a thread of the second runtime.
+pub fn is_away() -> bool {
+    HERE.get() != Place::Home
+}
+
 /// Goes back to the first runtime. Costs nothing there.
 pub async fn go_home() {
-    if HERE.get() != Place::Home {
+    if is_away() {
         pause(Place::Home).await;
     }
 }

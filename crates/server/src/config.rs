@@ -53,6 +53,7 @@ pub struct Config {
     /// `None`: it follows the memory limit.
     row_cache_bytes: Option<u64>,
     pub memory_limit_bytes: u64,
+    is_memory_limit_given: bool,
     pub max_connections: usize,
     pub max_message_bytes: usize,
     pub gc_ttl: Duration,
@@ -242,6 +243,7 @@ impl Config {
                 .unwrap_or(DEFAULT_COLUMN_CACHE)
                 .0,
             row_cache_bytes: args.row_cache_size.or(file.row_cache_size).map(|it| it.0),
+            is_memory_limit_given: args.memory_limit.or(file.memory_limit).is_some(),
             memory_limit_bytes: args
                 .memory_limit
                 .or(file.memory_limit)
@@ -304,10 +306,13 @@ impl Config {
         bytes.min(all.saturating_sub(BESIDE_COLUMN_CACHE_BYTES).max(all / 4))
     }
 
-    /// By default, what statements, transactions and the cache of blocks leave of the memory limit.
-    pub fn row_cache_bytes(&self) -> u64 {
+    /// By default, what statements, transactions and the cache of blocks leave of a memory limit that was given; without one, the
+    /// same share of the machine's memory.
+    pub fn row_cache_bytes(&self, machine_bytes: Option<u64>) -> u64 {
+        let whole = machine_bytes.filter(|_| !self.is_memory_limit_given);
+        let share = whole.unwrap_or(self.memory_limit_bytes) / 8;
         self.row_cache_bytes
-            .unwrap_or((self.memory_limit_bytes / 8).saturating_sub(self.cache_bytes))
+            .unwrap_or(share.saturating_sub(self.cache_bytes))
     }
 
     /// Of the memory limit, what open transactions may keep of their writes.
@@ -526,6 +531,19 @@ mod tests {
         assert_eq!(config.gc_ttl, Duration::from_secs(60));
         assert_eq!(config.max_connections, 7);
         assert_eq!(config.rpc_addr.port(), 5451);
+    }
+
+    #[test]
+    fn the_row_cache_follows_the_machine_unless_memory_is_limited() {
+        let mebibytes = |file: &str, machine| {
+            let file = toml::from_str(file).expect("a good file");
+            let config = Config::merge(&StartArgs::default(), file).expect("good settings");
+            config.row_cache_bytes(machine) >> 20
+        };
+        assert_eq!(mebibytes("", Some(16 << 30)), 2048 - 64);
+        assert_eq!(mebibytes("", None), 512 - 64);
+        assert_eq!(mebibytes("memory-limit = '512MiB'", Some(16 << 30)), 0);
+        assert_eq!(mebibytes("row-cache-size = '1MiB'", Some(16 << 30)), 1);
     }
 
     #[test]

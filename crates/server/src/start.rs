@@ -327,7 +327,7 @@ async fn open(
     let env = crate::env::with_compute(compute.clone());
     let options = FjallOptions {
         cache_bytes: config.cache_bytes,
-        row_cache_bytes: config.row_cache_bytes(),
+        row_cache_bytes: config.row_cache_bytes(crate::usage::machine_memory()),
         ..FjallOptions::default()
     };
     let (folder, replace) = (config.data.clone(), config.replace_damaged_store);

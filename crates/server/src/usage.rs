@@ -21,6 +21,11 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Limits change when a container is resized, which is rare, and lie in a dozen files.
 const LIMITS_INTERVAL: Duration = Duration::from_secs(30);
 
+/// The memory of the machine, or what the process's cgroup allows of it, in bytes.
+pub(crate) fn machine_memory() -> Option<u64> {
+    Some(Limits::read().memory_bytes).filter(|bytes| *bytes > 0)
+}
+
 /// Ends with the store.
 pub(crate) async fn measure(store: Weak<Store>, data: PathBuf) {
     let gauges = Metric::ALL.map(|metric| (metric, gauge_of(metric)));

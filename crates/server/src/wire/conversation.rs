@@ -128,8 +128,11 @@ impl<'a, S: Transport> Conversation<'a, S> {
 
     async fn answer_all(&mut self) -> End {
         loop {
-            // A long statement may have taken the connection along.
-            compute::go_home().await;
+            // A long statement may have taken the connection along. Its client does not wait for the way back.
+            if compute::is_away() && !self.io.input.sync_is_next() {
+                self.io.send_awaited().await;
+                compute::go_home().await;
+            }
             let frame = match self.next_frame().await {
                 Ok(frame) => frame,
                 Err(end) => return end,

@@ -111,6 +111,18 @@ impl<S: Transport> Io<S> {
         }
     }
 
+    /// As much of it as the socket takes at once.
+    pub async fn send_awaited(&mut self) {
+        poll_fn(|cx| {
+            self.poll_awaited(cx);
+            if self.output.is_empty() {
+                self.output.clear();
+            }
+            Poll::Ready(())
+        })
+        .await;
+    }
+
     fn poll_awaited(&mut self, cx: &mut Context<'_>) {
         while !self.output.awaited().is_empty() {
             match Pin::new(&mut self.stream).poll_write(cx, self.output.awaited()) {
