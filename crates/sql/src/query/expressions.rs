@@ -170,8 +170,12 @@ impl Binder<'_> {
                 if error.state == SqlState::UNDEFINED_TABLE
                     && self.planner.surrounding.variables.is_some() =>
             {
-                let call = self.computed_column(&row.to_string(), name, site);
-                call.ok().flatten().ok_or(error)
+                match self.computed_column(&row.to_string(), name, site) {
+                    Err(refusal) if refusal.state == SqlState::FEATURE_NOT_SUPPORTED => {
+                        Err(refusal)
+                    }
+                    call => call.ok().flatten().ok_or(error),
+                }
             }
             (found, _) => found,
         }
