@@ -324,7 +324,11 @@ fn read_key(
     key: &[u8],
     at: Timestamp,
 ) -> storage::Result<Option<(Value, Timestamp)>> {
-    let found = mvcc::get(engine, key, at)?;
+    let mut found = mvcc::get(engine, key, at)?;
+    let durable = replica.durable_up_to();
+    if at > durable && found.as_ref().is_none_or(|(_, written)| *written > durable) {
+        found = mvcc::get(engine, key, durable)?;
+    }
     let bytes = found.as_ref().map_or(0, |(value, _)| value.len());
     replica.load.read(key, bytes);
     Ok(found)

@@ -5,10 +5,12 @@
 //! granted, its deadline passes, or it is dropped, which leaves the queue.
 
 use crate::metrics::Metrics;
+use crate::replica::lease_moved;
 use futures::channel::oneshot;
 use futures::future::{Either, select};
 use parking_lot::{Mutex, MutexGuard};
 use rustc_hash::{FxHashMap, FxHashSet};
+use sharding::ShardDescriptor;
 use std::sync::Arc;
 use std::time::Duration;
 use txn::kv::{Key, LockMode, TxnId, WaitPolicy};
@@ -34,6 +36,18 @@ struct State {
 }
 
 impl State {
+    /// Ends a wait with an error. `false`: it is over already.
+    fn fail(&mut self, ticket: Ticket, error: Error) -> bool {
+        let Some(waiter) = self.waiters.remove(&ticket) else {
+            return false;
+        };
+        // Who has stopped waiting needs no answer.
+        let _ = waiter.send(Err(error));
+        let granted = self.table.cancel(ticket);
+        self.wake(granted);
+        true
+    }
+
     fn wake(&mut self, granted: Vec<Ticket>) {
         for ticket in granted {
             if let Some(waiter) = self.waiters.remove(&ticket) {
@@ -113,14 +127,9 @@ impl LockManager {
                     }
                 }
             };
-            // The sender goes away without a word only if the transaction was ended meanwhile.
-            let ended = |_| {
-                Error::new(
-                    SqlState::QUERY_CANCELED,
-                    "the transaction ended while it waited for a lock",
-                )
-            };
-            answer.map_err(ended)?.map(|()| true)
+            answer
+                .expect("each waiter is answered before it is removed")
+                .map(|()| true)
         });
         span.around(|| waiting)
     }
@@ -159,6 +168,10 @@ impl LockManager {
                 state.wake(granted);
                 MutexGuard::bump(&mut state);
             }
+            // A session's advisory locks are released like this when their lease has moved, also while it waits for one more.
+            for ticket in state.table.tickets_of(txn) {
+                state.fail(ticket, lease_moved());
+            }
             let granted = state.table.release_all(txn);
             state.wake(granted);
         }
@@ -187,13 +200,16 @@ impl LockManager {
 
     /// Ends a wait because of a deadlock that the table does not see. One that is over already stays as it is.
     pub fn end_wait(&self, ticket: Ticket, deadlock: Error) {
-        let mut state = self.state.lock();
-        if let Some(waiter) = state.waiters.remove(&ticket) {
+        if self.state.lock().fail(ticket, deadlock) {
             self.metrics.deadlocks.increment(1);
-            // Who has stopped waiting needs no answer.
-            let _ = waiter.send(Err(deadlock));
-            let granted = state.table.cancel(ticket);
-            state.wake(granted);
+        }
+    }
+
+    /// Ends the waits in a shard that has left this store. A search for deadlocks may not ask here any more.
+    pub fn end_waits_in(&self, shard: &ShardDescriptor) {
+        let mut state = self.state.lock();
+        for ticket in state.table.tickets_for(|key| shard.holds(key)) {
+            state.fail(ticket, lease_moved());
         }
     }
 
@@ -247,4 +263,38 @@ impl Drop for Place {
 
 fn not_available(message: &str) -> Error {
     Error::new(SqlState::LOCK_NOT_AVAILABLE, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+    use sharding::{Replica, ShardMap};
+    use types::StoreId;
+
+    #[test]
+    fn a_wait_that_is_taken_out_of_its_queue_is_answered() {
+        let ways: [fn(&LockManager); 2] = [
+            |locks| locks.unlock_all([TxnId(2)]),
+            |locks| {
+                locks.end_waits_in(&ShardMap::single(Replica::voter(StoreId(1), 1)).shards()[0])
+            },
+        ];
+        for take_out in ways {
+            let (clock, metrics) = (
+                txn::testing::still_env(1, 0).clock,
+                Arc::new(Metrics::new()),
+            );
+            let locks = Arc::new(LockManager::new(LockLimits::default(), clock, metrics));
+            let policy = WaitPolicy::Wait {
+                deadline_nanos: None,
+            };
+            let [held, waiting] =
+                [1, 2].map(|txn| locks.lock(TxnId(txn), b"a", LockMode::Update, policy));
+            assert_eq!(held.now_or_never(), Some(Ok(true)));
+            take_out(&locks);
+            assert_eq!(waiting.now_or_never(), Some(Err(lease_moved())));
+            assert_eq!(locks.counts(), (1, 0));
+        }
+    }
 }

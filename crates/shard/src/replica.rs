@@ -211,6 +211,8 @@ pub struct Replica {
     shared: Arc<Shared>,
     /// The sequencer's safe timestamp, readable without the lock.
     safe: AtomicU64,
+    /// See [`Replica::durable_up_to`].
+    durable: AtomicU64,
     /// Where the lease ends, shared with leases that stand on the same stores; zero: no lease.
     lease_end: ArcSwap<AtomicU64>,
     /// The store whose replica leads, as far as known; 0: none.
@@ -326,6 +328,7 @@ impl Replica {
             }),
             shared,
             safe: AtomicU64::new(0),
+            durable: AtomicU64::new(Timestamp::MAX.0),
             lease_end: ArcSwap::default(),
             leader: AtomicU64::new(0),
             size: Size::default(),
@@ -420,6 +423,15 @@ impl Replica {
         Timestamp(self.safe.load(Ordering::SeqCst))
     }
 
+    /// Versions above this are in the engine before their entries are on the disk. Mostly [`Timestamp::MAX`]. To be asked after a read.
+    pub fn durable_up_to(&self) -> Timestamp {
+        Timestamp(self.durable.load(Ordering::SeqCst))
+    }
+
+    pub fn set_durable_up_to(&self, at: Timestamp) {
+        self.durable.store(at.0, Ordering::SeqCst);
+    }
+
     /// Up to where no commit is in flight, nor will be.
     pub fn settled_at(&self) -> Timestamp {
         self.safe_timestamp().max(self.closed_at())
@@ -446,7 +458,10 @@ impl Replica {
         if state.sequencer.safe_timestamp() >= at {
             return None;
         }
-        state.readers.entry(at).or_default().push(sender);
+        // The commits that a failed store has left open never end.
+        if !matches!(state.closed, Some(Closed::Failed(_))) {
+            state.readers.entry(at).or_default().push(sender);
+        }
         Some(receiver)
     }
 

@@ -28,6 +28,8 @@
 //! - The system's keys, which stand for tables, definitions and advisory locks, are granted in turn: a newcomer waits for holders
 //!   and for earlier waiters that its lock conflicts with, so DDL does not starve behind a stream of writers.
 //! - A holder that strengthens its lock goes before all who hold nothing, because they wait for it anyway.
+//! - A gateway that has given up on an answer asks again, and the first request may still wait. The second one joins it at its
+//!   place. At the end of the queue it would wait for transactions that wait for the first.
 //! - A wait that would close a cycle is refused (40P01) when it begins, so each deadlock is found at
 //!   once and costs exactly one transaction, the one whose wait closed it. A cycle can only be
 //!   closed by a wait that begins: what is granted adds edges of the waits-for graph only to transactions that go on,
@@ -179,6 +181,12 @@ impl Entry {
         holders.any(|(holder, _)| holder.is_relative_of(txn))
     }
 
+    /// Where a request joins the queue: behind an earlier one of its session, or at the end.
+    fn place_for(&self, txn: TxnId) -> usize {
+        let earlier = self.queue.iter().position(|it| it.txn.is_relative_of(txn));
+        earlier.map_or(self.queue.len(), |place| place + 1)
+    }
+
     /// Whom a lock must wait for that comes after the holders and the first `ahead` of the queue.
     fn blockers(&self, (txn, mode): Lock, ahead: usize) -> impl Iterator<Item = TxnId> + '_ {
         let waiting = self.queue.iter().take(ahead);
@@ -257,12 +265,11 @@ impl LockTable {
             upgrade,
         };
         if let Some(entry) = self.keys.get_mut(&key) {
-            if upgrade {
-                let behind = entry.queue.partition_point(|w| w.upgrade);
-                entry.queue.insert(behind, waiter);
-            } else {
-                entry.queue.push_back(waiter);
-            }
+            let place = match upgrade {
+                true => entry.queue.iter().take_while(|it| it.upgrade).count(),
+                false => entry.place_for(txn),
+            };
+            entry.queue.insert(place, waiter);
         }
         self.waits.insert(ticket, (txn, Arc::clone(&key)));
         let held = self.transactions.entry(txn).or_default();
@@ -605,7 +612,7 @@ impl LockTable {
             {
                 return Ok(true);
             }
-            let ahead = Entry::ahead(key, entry.queue.len(), entry.held_for(txn));
+            let ahead = Entry::ahead(key, entry.place_for(txn), entry.held_for(txn));
             if entry.blockers((txn, mode), ahead).next().is_some() {
                 return Ok(false);
             }
@@ -684,6 +691,13 @@ impl LockTable {
                 held.keys.push(Arc::clone(key));
                 // The limit is checked where waiting begins; those few above it are let through.
                 self.bytes += key.len() + LOCK_OVERHEAD_BYTES;
+            }
+            if self.has_relatives || !held.waiting.is_empty() {
+                let repeated = entry
+                    .queue
+                    .iter_mut()
+                    .filter(|it| it.txn.is_relative_of(waiter.txn));
+                repeated.for_each(|it| it.upgrade = true);
             }
             granted.push(waiter.ticket);
         }

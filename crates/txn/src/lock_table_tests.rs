@@ -174,6 +174,26 @@ fn a_cycle_through_the_order_of_a_queue_is_found() {
 }
 
 #[test]
+fn a_repeated_request_does_not_wait_for_those_behind_the_first() {
+    for (name, mode) in [
+        (t(2), LockMode::Update),
+        (t(2), LockMode::Exclusive),
+        (t(2).relative(1), LockMode::Update),
+    ] {
+        let mut table = LockTable::default();
+        take(&mut table, 1, TABLE, LockMode::Update);
+        let first = wait(&mut table, 2, TABLE, LockMode::Update);
+        let other = wait(&mut table, 3, TABLE, LockMode::Update);
+        let again = wait(&mut table, name.0, TABLE, mode);
+        assert_eq!(table.release_all(t(1)), [first, again]);
+        assert_eq!(
+            [t(2), name].map(|it| table.release_all(it)).concat(),
+            [other]
+        );
+    }
+}
+
+#[test]
 fn a_cancelled_wait_lets_the_next_pass() {
     let mut table = LockTable::default();
     take(&mut table, 1, TABLE, LockMode::Share);

@@ -302,15 +302,15 @@ pub trait ShardServer: Send + Sync {
         false
     }
 
-    /// These are all transactions of `gateway` that may hold locks at this store. Those that are not among
+    /// These are all transactions of the gateway that may hold locks at this store. Those that are not among
     /// them, and were there at the roll call before already, have ended: their releases were lost on the
-    /// way. Nothing is lost between a store and its own sessions.
-    fn roll_call(&self, _gateway: StoreId, _live: &[TxnId]) -> Answer<()> {
+    /// way. Nothing is lost between a store and its own sessions. `begun`: the gateway's clock before it made the list.
+    fn roll_call(&self, _begun: Timestamp, _live: &[TxnId]) -> Answer<()> {
         MaybeReady::ready(Ok(()))
     }
 
     /// Puts a part of a large transaction into the shard's log, under a number that no other part of it has. Answered once
-    /// that is applied. Unless the transaction is prepared, its parts go when its locks do.
+    /// that is applied; it may be repeated. Unless the transaction is prepared, its parts go when its locks do.
     fn stage(&self, shard: ShardId, txn: TxnId, number: u64, part: Part) -> Answer<()>;
 
     /// [`crate::kv::Shards::hold`] for the locks at this store. Answered once all holds are applied.

@@ -422,6 +422,8 @@ impl LogWriter {
         self.registry.replicas.remove(shard);
         self.revisions.gone(shard);
         member.replica.loop_ended();
+        let locks = &self.registry.replicas.shared.locks;
+        locks.end_waits_in(&member.record.descriptor);
         self.former.insert(shard, member.record.id);
         let mut batch = WriteBatch::default();
         member.record.put(&mut batch);

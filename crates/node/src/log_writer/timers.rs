@@ -95,6 +95,12 @@ impl LogWriter {
                     _ if reachable.count() == 0 => least,
                     _ => least + UNFIT_PATIENCE,
                 };
+                // Its request for votes would free its followers before the promises of its last life are over.
+                let asleep = self
+                    .wakes_at
+                    .millis()
+                    .saturating_sub(self.clock.peek().millis());
+                let least = least + Duration::from_millis(asleep);
                 let wait = least + Duration::from_nanos(self.env.rng.next_u64() % spread.max(1));
                 Some((WakeFor::Election, wait))
             }

@@ -65,7 +65,11 @@ impl LocalShards {
                 .get(shard)
                 .map(|replica| replica.staged_bytes())
         };
-        let locks = Unlock(&self.locks, Some(request.txn));
+        // Other shares of a commit over several shards may still need them.
+        let locks = Unlock(
+            &self.locks,
+            request.participants.is_none().then_some(request.txn),
+        );
         loop {
             let unresolved = staged();
             let left = deadline.saturating_sub(self.clock.monotonic_nanos());

@@ -3,9 +3,8 @@
 use super::committing::check_keys;
 use super::{LocalShards, holder_is_unknown};
 use crate::command::{CommitName, StagedPart};
-use crate::replica::lease_moved;
 use sharding::ShardId;
-use txn::shard_server::Answer;
+use txn::shard_server::{Answer, Failure};
 use txn::{LockMode, Part, TxnId, WaitPolicy};
 use types::{Error, MaybeReady};
 
@@ -41,7 +40,8 @@ impl LocalShards {
             let name = CommitName(txn.0);
             let applied = replica.stage(StagedPart { name, number, part }, lease)?;
             let applied = applied.ok_or_else(|| shards.mismatch(&replica))?;
-            Ok(applied.await.unwrap_or_else(|_| Err(lease_moved()))?)
+            // The lease has ended, perhaps only for a moment, and the part may be applied yet.
+            Ok(applied.await.map_err(|_| Failure::Unreachable(true))??)
         })
     }
 

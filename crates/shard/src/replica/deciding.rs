@@ -376,6 +376,7 @@ impl Replica {
                 None => Told::Now(Fate::Unknown),
             },
             Known::Ended(at) => Told::Now(Fate::Ended(at)),
+            Known::Nothing if refuse && state.frozen.is_some() => return Err(self.not_holder()),
             Known::Nothing if refuse => {
                 // What is open from now on is this refusal: a prepare finds it here.
                 let refused = Open::refused(self.shared.time.peek());

@@ -8,6 +8,7 @@ use crate::kv::Key;
 use crate::node_clock::NodeClock;
 use crate::shard_server::{Answer, Failure, Refusal, ShardServer};
 use arc_swap::ArcSwap;
+use futures::FutureExt;
 use parking_lot::{Mutex, RwLock};
 use sharding::{Route, Router, ShardDescriptor, ShardId};
 use std::collections::BTreeMap;
@@ -229,11 +230,22 @@ impl Shared {
     }
 
     /// Whom to ask next, after a pause if all have been asked. An error: nobody answers for the shard.
-    pub(super) async fn find(&self, target: &Target, search: &mut Search) -> Result<Asked> {
+    pub(super) async fn find(
+        self: &Arc<Self>,
+        target: &Target,
+        search: &mut Search,
+    ) -> Result<Asked> {
         loop {
-            let is_lost = std::mem::take(&mut search.lost) || search.rounds() >= PATIENT_ROUNDS;
-            if is_lost && self.read_map().await {
-                search.learned();
+            let is_lost = std::mem::take(&mut search.lost);
+            if (is_lost || search.rounds() >= PATIENT_ROUNDS)
+                && let Some(read) = self.read_map()
+            {
+                if !is_lost {
+                    // It waits for the store whose loss has begun the search, and an election takes less.
+                    self.env.spawn.spawn("map", Box::pin(read.map(drop)));
+                } else if read.await {
+                    search.learned();
+                }
             }
             let next = {
                 let router = self.router.load();
@@ -261,11 +273,9 @@ impl Shared {
         }
     }
 
-    /// Asks the cluster for its map. `false`: that tells nothing new.
-    async fn read_map(&self) -> bool {
-        let Some(source) = self.map_source.get() else {
-            return false;
-        };
+    /// Asks the cluster for its map, unless that was just done. `false`: it tells nothing new.
+    fn read_map(self: &Arc<Self>) -> Option<BoxFuture<bool>> {
+        let source = self.map_source.get()?;
         let now = self.env.clock.monotonic_nanos();
         let before = self.map_read.load(Ordering::Relaxed);
         let recent = now < before + MAP_PAUSE.as_nanos() as u64 && before > 0;
@@ -276,10 +286,10 @@ impl Shared {
                 .compare_exchange(before, now, relaxed, relaxed)
                 .is_err()
         {
-            return false;
+            return None;
         }
-        let shards = source().await;
-        self.learn(&shards)
+        let shared = Arc::clone(self);
+        Some(Box::pin(source().map(move |shards| shared.learn(&shards))))
     }
 
     /// What a failure means for the search; an error ends it.

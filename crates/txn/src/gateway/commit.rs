@@ -479,6 +479,10 @@ pub(super) fn final_error(failure: Failure, shard: ShardId) -> Error {
             "The store that held them in shard {} is out of reach.",
             shard.0
         )),
+        Failure::Refused(Refusal::Late) => locks_lost(format!(
+            "Its commit came to shard {} after the other shards' promises had ended.",
+            shard.0
+        )),
         Failure::Refused(_) => locks_lost(format!("The lease of shard {} has moved.", shard.0)),
     }
 }

@@ -106,6 +106,9 @@ impl Shared {
                 Either::Right((never, _)) => match never {},
             }
         };
+        // A share without an answer may still arrive: its shard must remember that it is refused.
+        let mut errors = prepared.iter().filter_map(|answer| answer.as_ref().err());
+        let forget = errors.all(|it| it.state != types::SqlState::STATEMENT_COMPLETION_UNKNOWN);
         let outcome = self.outcome(txn, &spans, writes_catalog, prepared).await;
         let shared = Arc::clone(self);
         let decided = match &outcome {
@@ -114,7 +117,7 @@ impl Shared {
             Err(_) => Some(None),
         };
         if let Some(decided) = decided {
-            let end = async move { shared.end(txn, &spans, decided, true).await };
+            let end = async move { shared.end(txn, &spans, decided, forget).await };
             self.env.spawn.spawn("decide", Box::pin(end));
         }
         outcome

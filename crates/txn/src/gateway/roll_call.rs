@@ -76,12 +76,13 @@ impl Shared {
     pub(super) async fn call_roll(&self) {
         // The debts first: whoever is asked for a lock after that owes anew.
         let stores = self.debts.begin();
+        let begun = self.node.now();
         let mut live = self.touched.live();
         let calls = stores.into_iter().map(|store| {
             let live = live.remove(&store).unwrap_or_default();
             let server = self.server(store);
             async move {
-                let answered = server.roll_call(self.store, &live).await.is_ok();
+                let answered = server.roll_call(begun, &live).await.is_ok();
                 if answered && live.is_empty() {
                     self.debts.pay(store);
                 }

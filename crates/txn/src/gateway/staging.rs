@@ -80,20 +80,31 @@ impl Shared {
     }
 
     /// Returns the headers of what was staged: a part is cut where a shard ends.
-    async fn stage_part(&self, txn: TxnId, part: Part, numbers: &AtomicU64) -> Result<Vec<Part>> {
+    ///
+    /// A part without an answer may be in the log. It is sent again only whole and under the same number, so that it counts once.
+    async fn stage_part(
+        self: &Arc<Self>,
+        txn: TxnId,
+        part: Part,
+        numbers: &AtomicU64,
+    ) -> Result<Vec<Part>> {
         let (mut left, mut headers) = (vec![part], Vec::new());
         let mut search = Search::new(self.patience);
+        let mut unanswered = None;
         while let Some(part) = left.pop() {
             let asked = self
                 .find(&Target::At(part.first.clone()), &mut search)
                 .await?;
             if let Some(end) = asked.shard.end.as_ref().filter(|end| **end <= part.last) {
+                if unanswered.is_some() {
+                    return Err(locks_lost("A shard was split while its writes were sent."));
+                }
                 left.extend(part.split(end)?.into_iter().flatten());
                 search.learned();
                 continue;
             }
             self.note_asked(txn, touch_of(&asked));
-            let number = numbers.fetch_add(1, Ordering::Relaxed);
+            let number = unanswered.unwrap_or_else(|| numbers.fetch_add(1, Ordering::Relaxed));
             let server = self.server(asked.store);
             match server
                 .stage(asked.shard.id, txn, number, part.clone())
@@ -102,13 +113,13 @@ impl Shared {
                 Ok(()) => {
                     self.router.load().believe(asked.shard.id, asked.store);
                     headers.push(part.header());
+                    unanswered = None;
                     search = Search::new(self.patience);
                 }
-                // The shard may have it or not, so its parts could not be counted.
-                Err(Failure::Unreachable(true)) => {
-                    return Err(locks_lost("A connection broke while its writes were sent."));
-                }
                 Err(failure) => {
+                    if failure == Failure::Unreachable(true) {
+                        unanswered = Some(number);
+                    }
                     self.learn_from(failure, &asked, &mut search)?;
                     left.push(part);
                 }

@@ -83,6 +83,19 @@ impl LockTable {
             .collect()
     }
 
+    /// The waits under this very name.
+    pub fn tickets_of(&self, txn: TxnId) -> Vec<Ticket> {
+        let held = self.transactions.get(&txn);
+        held.map_or_else(Vec::new, |held| held.waiting.to_vec())
+    }
+
+    /// The waits for these keys, the latest first.
+    pub fn tickets_for(&self, is_meant: impl Fn(&[u8]) -> bool) -> Vec<Ticket> {
+        let meant = self.waits.iter().filter(|(_, (_, key))| is_meant(key));
+        let tickets: BTreeSet<Ticket> = meant.map(|(ticket, _)| *ticket).collect();
+        tickets.into_iter().rev().collect()
+    }
+
     /// The next wait's.
     pub fn next_ticket(&self) -> Ticket {
         Ticket(self.next_ticket)

@@ -25,7 +25,7 @@ pub(super) struct Holders(FxHashMap<TxnId, Holder>);
 
 #[derive(Default)]
 struct Holder {
-    /// It was here at the last roll call.
+    /// It was here at the last roll call, and has asked for no lock since.
     is_called: bool,
     is_expelled: bool,
     has_ended: bool,
@@ -58,6 +58,8 @@ impl Holders {
     ) {
         let holder = self.0.entry(txn).or_default();
         holder.last_call = call.max(holder.last_call);
+        // The name may be in use again, after a roll call has left it out.
+        holder.is_called = false;
         for key in keys {
             if holder.asked.len() == KEYS_REMEMBERED {
                 let calls = holder.asked.drain().map(|(_, call)| call);
@@ -188,6 +190,15 @@ mod tests {
         holders.asks(TXN, 5, &many);
         assert!(!released(&holders, 2).contains(&a));
         assert_eq!(released(&holders, 6).len(), 2);
+    }
+
+    #[test]
+    fn a_name_that_is_used_again_outlives_the_roll_call_that_it_has_overtaken() {
+        let mut holders = Holders::default();
+        holders.asks(TXN, 1, []);
+        assert_eq!(holders.roll_call(vec![TXN]), []);
+        holders.asks(TXN, 3, []);
+        assert_eq!(holders.roll_call(Vec::new()), []);
     }
 
     #[test]

@@ -78,17 +78,18 @@ impl RemoteShards {
         take: fn(Response) -> Option<T>,
         place: Option<Place>,
     ) -> Answer<T> {
-        let call = match self.link.call(request) {
+        let call = match self.link.call(self.link.node.now(), request) {
             Ok(call) => call,
             Err(failure) => return MaybeReady::ready(Err(failure)),
         };
         let link = Arc::clone(&self.link);
         MaybeReady::pending(async move {
-            let answer = call.await;
+            // A call may fail while its connection stands, and its request waits on.
+            let answer = call.await?;
             if let Some(place) = place {
                 place.left();
             }
-            link.take(answer?, take)
+            link.take(answer, take)
         })
     }
 
@@ -112,8 +113,8 @@ impl RemoteShards {
 }
 
 impl Link {
-    fn call(&self, request: &Request) -> Result<Call, Failure> {
-        let frame = encode_request(self.node.now(), request);
+    fn call(&self, now: Timestamp, request: &Request) -> Result<Call, Failure> {
+        let frame = encode_request(now, request);
         if frame.len() > REQUEST_BYTES {
             return Err(Failure::Failed(too_large(frame.len())));
         }
@@ -439,9 +440,11 @@ impl ShardServer for RemoteShards {
         self.tell(&Notice::Forget { shard, txn });
     }
 
-    fn roll_call(&self, _gateway: StoreId, live: &[TxnId]) -> Answer<()> {
+    fn roll_call(&self, begun: Timestamp, live: &[TxnId]) -> Answer<()> {
         let live = live.to_vec();
-        self.ask(&Request::RollCall { live }, done)
+        let call = self.link.call(begun, &Request::RollCall { live });
+        let link = Arc::clone(&self.link);
+        MaybeReady::pending(async move { link.take(call?.await?, done) })
     }
 
     fn commit(

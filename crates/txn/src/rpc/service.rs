@@ -8,7 +8,8 @@
 //! transactions of which gateway hold locks here, and each gateway calls the roll of its live ones now and
 //! then ([`Request::RollCall`], one at a time). A transaction that was here at one roll call already, and
 //! is not named in the next, has ended: its gateway had noted it before it asked for its first lock, that was
-//! before the first roll call was answered, and the second list was written after that.
+//! before the first roll call was answered, and the second list was written after that. A roll call that its gateway has
+//! given up may come late, so the clocks must show that order, or it is refused.
 //! What is remembered, and for how long: `holders`.
 //!
 //! A gateway that stays out of reach for [`EXPEL_AFTER`] may be dead: the locks of its transactions are released
@@ -34,7 +35,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use types::env::{BoxFuture, Clock, Spawn};
-use types::{Error, MaybeReady, SqlState, StoreId};
+use types::{Error, MaybeReady, SqlState, StoreId, Timestamp};
 
 /// Rows of a page that is sent: what they cost beside keys and values (18 bytes each) stays below a
 /// quarter of [`ANSWER_BYTES`].
@@ -61,6 +62,8 @@ struct Gateway {
     /// Lock requests that wait, by their names.
     waiting: FxHashMap<u64, AbortHandle>,
     holders: Holders,
+    /// When its last roll call was carried out: after all requests of the holders that were here then.
+    called_at: Timestamp,
     connected: bool,
     /// How often the connection has broken.
     breaks: u64,
@@ -96,11 +99,11 @@ impl Service {
             Request::Lock { .. } | Request::Open { .. } | Request::LockRows { .. }
         );
         if may_wait {
-            let outcome = service.carry_out(from, request);
+            let outcome = service.carry_out(from, now, request);
             return Box::pin(async move { service.answer(&outcome.await) });
         }
         Box::pin(async move {
-            let outcome = service.carry_out(from, request).await;
+            let outcome = service.carry_out(from, now, request).await;
             service.answer(&outcome)
         })
     }
@@ -180,7 +183,12 @@ impl Service {
         encode_answer(stamp, outcome)
     }
 
-    fn carry_out(self: &Arc<Self>, from: StoreId, request: Request) -> MaybeReady<Outcome> {
+    fn carry_out(
+        self: &Arc<Self>,
+        from: StoreId,
+        sent: Timestamp,
+        request: Request,
+    ) -> MaybeReady<Outcome> {
         let shards = &*self.shards;
         match request {
             Request::ReadTimestamp { shards: of } => {
@@ -327,13 +335,23 @@ impl Service {
             }
             Request::Hold(request) => respond(shards.hold(request), Response::Holds),
             Request::Waits { of } => respond(shards.waits(&of), Response::Waits),
-            Request::RollCall { live } => {
-                for txn in self.holders(from, |holders| holders.roll_call(live)) {
-                    shards.unlock_all(txn);
-                }
-                MaybeReady::ready(Ok(Response::Done))
-            }
+            Request::RollCall { live } => MaybeReady::ready(self.roll_call(from, sent, live)),
         }
+    }
+
+    fn roll_call(&self, from: StoreId, begun: Timestamp, live: Vec<TxnId>) -> Outcome {
+        let mut gateways = self.gateways.lock();
+        let gateway = gateways.entry(from).or_default();
+        if begun <= gateway.called_at {
+            return Err(Failure::Unreachable(false));
+        }
+        gateway.called_at = self.node.now();
+        let ended = gateway.holders.roll_call(live);
+        drop(gateways);
+        for txn in ended {
+            self.shards.unlock_all(txn);
+        }
+        Ok(Response::Done)
     }
 
     /// An outcome that its gateway may give up.

@@ -191,9 +191,20 @@ fn locks_of_a_refused_commit_whose_gateway_says_no_more_are_released() {
     assert!(matches!(refused, Err(Failure::Refused(_))));
     assert_eq!(two.cluster.locked(), 1);
     for _ in 0..2 {
-        two.wait(two.remote.roll_call(HERE, &[])).expect("answered");
+        two.wait(two.remote.roll_call(two.node.now(), &[]))
+            .expect("answered");
     }
     assert_eq!(two.cluster.locked(), 0);
+}
+
+#[test]
+fn roll_calls_that_a_lock_has_overtaken_do_not_release_it() {
+    let two = Two::new();
+    let begun = [two.node.now(), two.node.now()];
+    two.wait(two.lock(T1, FOREVER)).expect("free");
+    let counted = begun.map(|begun| two.wait(two.remote.roll_call(begun, &[])).is_ok());
+    assert_eq!(counted, [true, false]);
+    assert_eq!(two.cluster.locked(), 1);
 }
 
 #[test]
