@@ -13,7 +13,8 @@
 //!
 //! While a turn syncs, further commits and messages queue up; the next turn takes all of them (*group
 //! commit*). One commit alone waits for one sync and nothing else. The applied batch is not synced by itself:
-//! the engine keeps the order of batches over a crash, and what is lost of it is replayed from the log.
+//! the engine keeps the order of batches over a crash, and what is lost of it is replayed from the log. A shard's only replica
+//! applies during the sync: `overlap`.
 //!
 //! # Failure
 //! - The disk is full before the log entries are written: those commits are refused (53100), as if they
@@ -41,6 +42,7 @@ mod cleared;
 mod damage;
 mod driver;
 mod handover;
+mod overlap;
 mod pacing;
 mod parts;
 mod replaced;
@@ -148,6 +150,7 @@ pub struct LogWriter {
     /// Turns in a row whose batch a full disk has refused.
     refused_turns: u32,
     traced: traced::Traced,
+    open_sync: Option<overlap::OpenSync>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -221,6 +224,7 @@ impl LogWriter {
             cleared: Default::default(),
             refused_turns: 0,
             traced: Default::default(),
+            open_sync: None,
         };
         for record in ReplicaRecord::load_all(&*writer.engine)? {
             let shard = record.descriptor.id;
@@ -355,6 +359,9 @@ impl LogWriter {
         self.propose(proposals);
         if let Err(error) = self.write_effects() {
             outcome.failure = Some(error);
+        }
+        if self.open_sync.is_some() {
+            self.apply(outcome);
         }
     }
 

@@ -203,6 +203,38 @@ async fn a_failed_sync_stops_the_store_but_not_reads() {
 }
 
 #[tokio::test]
+async fn rows_that_were_applied_during_a_sync_that_failed_are_not_read() {
+    let disk = SimDisk::new();
+    let (store, c) = open(&disk);
+    set(&c, "changed", "1").await.unwrap();
+    set(&c, "deleted", "1").await.unwrap();
+    let mut txn = c.begin(Isolation::ReadCommitted, false);
+    for key in ["changed", "deleted", "new"] {
+        txn.lock(key.as_bytes(), LockMode::Update, FOREVER)
+            .await
+            .unwrap();
+    }
+    txn.put("changed", "2").unwrap();
+    txn.delete("deleted").unwrap();
+    txn.put("new", "2").unwrap();
+    disk.set_faults(|faults| faults.fail_next_sync = true);
+    txn.commit().await.unwrap_err();
+
+    let newest = types::Timestamp::MAX;
+    assert!(storage::mvcc::get(&disk, b"new", newest).unwrap().is_some());
+    for (key, value) in [
+        ("changed", Some("1")),
+        ("deleted", Some("1")),
+        ("new", None),
+    ] {
+        assert_eq!(get(&c, key).await.as_deref(), value);
+        let found = c.shards().get(key.as_bytes(), newest).await.unwrap();
+        assert_eq!(found.map(|(value, _)| value), value.map(Bytes::from));
+    }
+    store.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_store_stops_though_it_has_no_room_to_apply_a_commit() {
     let disk = SimDisk::new();
     let (store, c) = open(&disk);

@@ -173,6 +173,16 @@ pub trait Engine: Send + Sync + 'static {
     /// Makes all batches written so far durable (one fsync).
     fn sync(&self) -> Result<()>;
 
+    /// The first half of a sync: the disk may begin to write, and the caller goes on.
+    fn begin_sync(&self) -> Result<SyncPoint> {
+        Ok(SyncPoint(0))
+    }
+
+    /// Makes the batches before that point durable. Later ones may stay in memory.
+    fn end_sync(&self, _point: SyncPoint) -> Result<()> {
+        self.sync()
+    }
+
     /// Bytes on disk, for metrics and limits.
     fn disk_bytes(&self) -> u64;
 
@@ -203,6 +213,10 @@ pub trait Engine: Send + Sync + 'static {
         Ok(false)
     }
 }
+
+/// The last batch before [`Engine::begin_sync`].
+#[must_use]
+pub struct SyncPoint(pub(crate) u64);
 
 /// One file of sorted rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

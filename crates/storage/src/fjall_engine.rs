@@ -56,7 +56,7 @@ pub use options::{CACHE_DEFAULT_BYTES, FjallOptions};
 use crate::SortedBatch;
 use crate::disk_space::DiskSpace;
 use crate::engine::{
-    Damage, Engine, Error, KeyRange, Keyspace, Result, Snapshot, TableRef, WriteBatch,
+    Damage, Engine, Error, KeyRange, Keyspace, Result, Snapshot, SyncPoint, TableRef, WriteBatch,
 };
 use crate::folder_lock::FolderLock;
 use crate::frontier::Frontier;
@@ -225,6 +225,11 @@ impl FjallEngine {
         }
     }
 
+    /// The memory that the row cache takes now.
+    pub fn row_cache_bytes(&self) -> u64 {
+        self.row_cache.bytes()
+    }
+
     fn opened(&self) -> Result<Arc<Opened>> {
         let opened = self.opened.read();
         opened.clone().ok_or_else(|| self.failure())
@@ -329,6 +334,26 @@ impl FjallEngine {
                 other => self.fail(other),
             }),
         }
+    }
+
+    /// Hands all batches so far to the operating system.
+    fn empty_buffer(&self) -> Result<SyncPoint> {
+        self.check_usable()?;
+        let batch = self.committed.load(Ordering::Acquire);
+        match self.opened()?.database.persist(fjall::PersistMode::Buffer) {
+            Ok(()) => {}
+            Err(fjall::Error::Poisoned) => return Err(self.poisoned()),
+            Err(error) => {
+                return Err(match self.opened()?.map_error(error, None) {
+                    full @ Error::DiskFull(_) => {
+                        self.ended.store(true, Ordering::Relaxed);
+                        full
+                    }
+                    other => self.fail(other),
+                });
+            }
+        }
+        Ok(SyncPoint(batch))
     }
 
     /// Under the writers' lock, and with fjall's buffer empty, nothing else writes the journal.
@@ -550,22 +575,18 @@ impl Engine for FjallEngine {
     }
 
     fn sync(&self) -> Result<()> {
+        self.end_sync(self.empty_buffer()?)
+    }
+
+    fn begin_sync(&self) -> Result<SyncPoint> {
+        let point = self.empty_buffer()?;
+        start_writeback(&self.syncer.lock().file);
+        Ok(point)
+    }
+
+    fn end_sync(&self, SyncPoint(batch): SyncPoint) -> Result<()> {
         let mut syncer = self.syncer.lock();
         self.check_usable()?;
-        let batch = self.committed.load(Ordering::Acquire);
-        match self.opened()?.database.persist(fjall::PersistMode::Buffer) {
-            Ok(()) => {}
-            Err(fjall::Error::Poisoned) => return Err(self.poisoned()),
-            Err(error) => {
-                return Err(match self.opened()?.map_error(error, None) {
-                    full @ Error::DiskFull(_) => {
-                        self.ended.store(true, Ordering::Relaxed);
-                        full
-                    }
-                    other => self.fail(other),
-                });
-            }
-        }
         syncer
             .follow_journal(&self.store)
             .map_err(|error| self.fail(error))?;
@@ -638,6 +659,18 @@ impl Drop for FjallEngine {
         }
     }
 }
+
+/// Has the disk begin with what is not written of the file, without waiting. A failure shows at the next sync.
+#[cfg(target_os = "linux")]
+#[expect(unsafe_code, reason = "rustix does not wrap this call")]
+fn start_writeback(file: &File) {
+    use std::os::fd::AsRawFd;
+    // SAFETY: the call takes no pointers, and the file is open.
+    unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
+}
+
+#[cfg(not(target_os = "linux"))]
+fn start_writeback(_file: &File) {}
 
 /// Of keys and their values.
 fn check_sizes(lengths: impl Iterator<Item = (usize, usize)>) -> Result<()> {

@@ -29,7 +29,8 @@ impl LogWriter {
             return;
         }
         let started = self.env.clock.monotonic_nanos();
-        match self.write_applied_within(started) {
+        let applied = self.write_applied_within(started);
+        match self.end_sync().and(applied) {
             Ok(false) => {}
             Ok(true) => {
                 let took = self.env.clock.monotonic_nanos().saturating_sub(started);
@@ -170,6 +171,7 @@ impl LogWriter {
         if !written.is_empty() {
             write_promised(&*self.engine, batch)?;
         }
+        self.end_sync()?;
         for (shard, what) in damaged {
             self.set_damaged(shard, &what);
         }

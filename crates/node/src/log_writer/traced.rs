@@ -4,7 +4,8 @@
 //!   log.queue ─► log.write ─┬─► log.sync       the leader's disk
 //!                           └─► log.replicate  until a majority has it ─► log.apply
 //! ```
-//! The loop hears of followers only between its own syncs, so `log.replicate` never ends before `log.sync`.
+//! The loop hears of followers only between its own syncs, so `log.replicate` never ends before `log.sync`. What an only replica
+//! applies during its sync counts as `log.sync`.
 
 use crate::member::Member;
 use sharding::ShardId;
@@ -107,7 +108,11 @@ impl Drop for Entry {
             ("log.write", Some(self.taken), self.written),
             ("log.sync", self.written, self.synced),
             ("log.replicate", sent, self.committed),
-            ("log.apply", self.committed, None),
+            (
+                "log.apply",
+                self.committed.and(self.committed.max(self.synced)),
+                None,
+            ),
         ] {
             if let Some(start) = start {
                 self.span.add_past(name, start, end.unwrap_or(now));

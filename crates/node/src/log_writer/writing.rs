@@ -24,8 +24,8 @@ impl LogWriter {
         let refused_before = std::mem::take(&mut self.refused_turns);
         loop {
             match self.write_round() {
-                Ok(true) => {}
-                Ok(false) => break,
+                Ok(true) if self.open_sync.is_none() => {}
+                Ok(_) => break,
                 Err(WriteError::Failed(error)) => return Err(error),
                 Err(WriteError::Refused(error)) => {
                     self.refused_turns = refused_before.saturating_add(1);
@@ -87,9 +87,10 @@ impl LogWriter {
         if busy.is_empty() && support.record.is_none() && support.messages.is_empty() && !met {
             return Ok(false);
         }
+        let bytes = batch.bytes();
         if !batch.is_empty() {
             // Applying writes about as much again.
-            batch.promised_bytes = batch.bytes();
+            batch.promised_bytes = bytes;
             batch.keeps_promise = !self.brings_rows;
             self.engine.write(batch).map_err(|error| match error {
                 storage::Error::DiskFull(_) => {
@@ -108,8 +109,9 @@ impl LogWriter {
         if must_sync {
             // Followers write at the same time.
             self.flush();
-            self.sync().map_err(WriteError::Failed)?;
-            self.traced.synced();
+            let has_only_entries = support.record.is_none() && !met;
+            self.sync(has_only_entries.then_some(bytes))
+                .map_err(WriteError::Failed)?;
         }
         if let Some(record) = support.record {
             lives.asks(record.requested);
@@ -187,19 +189,34 @@ impl LogWriter {
         self.outbox.flush(&*self.transport, sender);
     }
 
-    fn sync(&mut self) -> Result<()> {
+    /// `entry_bytes`: the batch has nothing but entries, so its sync may stay open (`overlap`).
+    fn sync(&mut self, entry_bytes: Option<u64>) -> Result<()> {
         if self.options.skip_sync {
+            return Ok(());
+        }
+        if let Some(bytes) = entry_bytes
+            && self.begin_sync(bytes)?
+        {
             return Ok(());
         }
         let started = self.env.clock.monotonic_nanos();
         // Whatever a failed sync says of its reason: nobody knows what is on disk now.
         self.engine.sync()?;
-        let took = self.env.clock.monotonic_nanos().saturating_sub(started);
+        self.note_sync(started);
+        Ok(())
+    }
+
+    pub(super) fn note_sync(&mut self, started_nanos: u64) {
+        let took = self
+            .env
+            .clock
+            .monotonic_nanos()
+            .saturating_sub(started_nanos);
         self.metrics.syncs.increment(1);
         self.registry.health.synced(took);
         let syncs = &self.registry.replicas.shared.syncs;
         syncs.fetch_add(1, Ordering::Relaxed);
         self.metrics.sync_seconds.record(seconds(took));
-        Ok(())
+        self.traced.synced();
     }
 }

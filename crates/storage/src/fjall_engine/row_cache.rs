@@ -42,8 +42,12 @@ use writes::{Touched, Writes};
 const MAX_CHANGES: usize = 512;
 /// Indexes share so many credits, by a hash.
 const CREDITS: usize = 256;
-/// Leaves that are read behind one that was missed, while the cache has room and the index credit: about a millisecond of work.
-const LEAVES_AHEAD: usize = 32;
+/// Leaves that are read behind one that was missed, while the cache has room and the index credit: some milliseconds of work.
+const LEAVES_AHEAD: usize = 128;
+/// So many of them are added at once, under the lock.
+const LEAVES_AT_ONCE: usize = 32;
+/// Gaps and cached leaves that one read-ahead goes over at most.
+const STEPS_AHEAD: usize = 512;
 /// In nanoseconds: what a hit saves; what a miss adds, so that a debt ends; the most credit; the most debt for many small losses.
 const HIT_NANOS: i64 = 2000;
 const MISS_NANOS: i64 = 500;
@@ -289,22 +293,42 @@ impl RowCache {
         let has_room = self.has_room(&state);
         drop(state);
         let has_credit = self.credit(index).load(Ordering::Relaxed) > MAX_CREDIT_NANOS / 2;
-        if has_room && has_credit && leaf.end() < &upper[..] {
+        if has_room && has_credit && leaf.end().starts_with(index) {
             // Unless the thread has enough to do.
             let _ = self.ahead.try_send(Some(leaf.end().to_vec()));
         }
         Some((leaf, since))
     }
 
-    /// Adds leaves from this key on, up to the next one that is there. They cost no statement anything, and are the first to go.
+    /// Adds leaves from this key on, also behind those that are there: else a statement would have to miss each of many small gaps. They
+    /// cost no statement anything, and are the first to go.
     pub fn read_ahead(&self, tree: &fjall::Keyspace, key: &[u8]) {
-        let gap = self
-            .index_of(key)
-            .and_then(|index| self.gap(index, Place::At(key)));
-        let Some((_, upper, since)) = gap else {
+        let Some(index) = self.index_of(key) else {
             return;
         };
-        let leaves = filling::read(tree, [key, key, &upper], LEAVES_AHEAD);
+        let (mut key, mut left) = (Key::from_slice(key), LEAVES_AHEAD);
+        for _ in 0..STEPS_AHEAD {
+            let end_of = |cached: &Cached| Key::from_slice(cached.leaf.end());
+            let cached = self.state.read().leaves.find(Place::At(&key)).map(end_of);
+            match cached.or_else(|| self.fill_gap(tree, index, &key, &mut left)) {
+                Some(end) if left > 0 && end.starts_with(index) => key = end,
+                _ => return,
+            }
+        }
+    }
+
+    /// Reads some of the leaves that are `left`. Returns where they end, if the cache has room for more.
+    fn fill_gap(
+        &self,
+        tree: &fjall::Keyspace,
+        index: &[u8],
+        key: &[u8],
+        left: &mut usize,
+    ) -> Option<Key> {
+        let (_, upper, since) = self.gap(index, Place::At(key))?;
+        let leaves = filling::read(tree, [key, key, &upper], LEAVES_AT_ONCE.min(*left));
+        *left -= leaves.len();
+        let end = Key::from_slice(leaves.last()?.end());
         let mut state = self.state.write();
         for leaf in leaves {
             if self.has_room(&state) && state.takes(&leaf, since) {
@@ -312,6 +336,13 @@ impl RowCache {
             }
         }
         state.leaves.evict(self.capacity_bytes);
+        // Beside writes the processor has better things to do.
+        (self.has_room(&state) && self.generation() == since).then_some(end)
+    }
+
+    /// The memory that its leaves take.
+    pub fn bytes(&self) -> u64 {
+        self.state.read().leaves.bytes as u64
     }
 
     fn has_room(&self, state: &State) -> bool {

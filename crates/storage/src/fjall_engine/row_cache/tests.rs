@@ -245,6 +245,24 @@ fn leaves_are_added_beside_a_write_of_other_keys_and_not_for_rows_that_are_repla
 }
 
 #[test]
+fn leaves_are_read_ahead_in_all_gaps() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(&folder, 1 << 20);
+    let (cache, opened) = (&engine.row_cache, engine.opened().unwrap());
+    let mut batch = WriteBatch::default();
+    (0..KEYS).for_each(|number| batch.put(Keyspace::Data, key(number), "value"));
+    engine.write(batch).unwrap();
+    cache.read_ahead(&opened.data, &key(0));
+    let known = || [10, 150, 290].map(|number| cache.peek(&key(number)).is_some());
+    for number in [10, 290] {
+        drop(cache.begin_change(&key(number), &key(number)));
+    }
+    assert_eq!(known(), [false, true, false]);
+    cache.read_ahead(&opened.data, &key(0));
+    assert_eq!(known(), [true; 3]);
+}
+
+#[test]
 fn leaves_are_read_ahead_within_their_index_and_not_where_a_write_is_under_way() {
     let folder = tempfile::tempdir().unwrap();
     let engine = open(&folder, 1 << 20);
