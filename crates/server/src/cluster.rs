@@ -233,7 +233,7 @@ pub async fn open(
             .map_err(|error| StartError::Cluster(error.to_string()))?;
         Store::join(&*engine, identity).map_err(StartError::Open)
     };
-    let founds = options.beginning() == Beginning::Found;
+    let mut founds = options.beginning() == Beginning::Found;
     if founds && !settings.bootstrap && !listening.any_port {
         // Others may know this address as that of a member whose folder is gone.
         let called = async { stray.wait_for(Option::is_some).await.ok()?.clone() };
@@ -245,6 +245,7 @@ pub async fn open(
                 member.store, member.cluster
             );
             let_in(&[member.address]).await?;
+            founds = false;
         }
     }
     if options.beginning() == Beginning::Search {

@@ -78,10 +78,7 @@ pub fn start(stack_bytes: usize) -> std::io::Result<(Runtime, Compute)> {
             if let Err(error) = rustix::process::setpriority_process(None, NICENESS) {
                 tracing::debug!(%error, "a thread keeps its priority");
             }
-            #[cfg(target_os = "linux")]
-            if let Err(error) = lengthen_slice() {
-                tracing::debug!(%error, "a thread keeps its time slice");
-            }
+            let_others_interrupt();
         })
         .on_thread_park(move || {
             parked.busy.fetch_sub(1, Ordering::SeqCst);
@@ -98,6 +95,14 @@ pub fn start(stack_bytes: usize) -> std::io::Result<(Runtime, Compute)> {
     Ok((runtime, compute))
 }
 
+/// For a thread that no client waits for at once, and for those that it starts. Its share of the processor stays the same.
+pub fn let_others_interrupt() {
+    #[cfg(target_os = "linux")]
+    if let Err(error) = lengthen_slice() {
+        tracing::debug!(%error, "a thread keeps its time slice");
+    }
+}
+
 /// Since Linux 6.12 a thread that wakes interrupts one with a longer time slice at once (`sched_setattr(2)`). Niceness alone
 /// lets it wait for a tick or two: beside eight statements a point read's p99 was 8 ms, and is 0.4 ms so. Older kernels ignore it.
 #[cfg(target_os = "linux")]
@@ -109,7 +114,7 @@ fn lengthen_slice() -> std::io::Result<()> {
         size: size_of::<libc::sched_attr>() as u32,
         sched_policy: libc::SCHED_OTHER as u32,
         sched_flags: 0,
-        sched_nice: NICENESS,
+        sched_nice: rustix::process::getpriority_process(None)?,
         sched_priority: 0,
         sched_runtime: SLICE_NANOS,
         sched_deadline: 0,

@@ -27,6 +27,8 @@ const DEFAULT_CACHE: Bytes = Bytes(storage::CACHE_DEFAULT_BYTES);
 const DEFAULT_COLUMN_CACHE: Bytes = Bytes(u64::MAX);
 /// Of the statements' memory, what the column cache leaves free. Columns that it gives up stay in memory while a scan has them.
 const BESIDE_COLUMN_CACHE_BYTES: usize = 512 << 20;
+/// The caches of blocks and of rows together get one such part of the memory.
+pub(crate) const CACHES_DIVISOR: u64 = 8;
 /// Memory of statements that sort, join or aggregate, and of buffered writes, all together.
 const DEFAULT_MEMORY_LIMIT: Bytes = Bytes(4 << 30);
 /// PostgreSQL's default is 100; a session here is a task, not a process.
@@ -310,7 +312,7 @@ impl Config {
     /// same share of the machine's memory.
     pub fn row_cache_bytes(&self, machine_bytes: Option<u64>) -> u64 {
         let whole = machine_bytes.filter(|_| !self.is_memory_limit_given);
-        let share = whole.unwrap_or(self.memory_limit_bytes) / 8;
+        let share = whole.unwrap_or(self.memory_limit_bytes) / CACHES_DIVISOR;
         self.row_cache_bytes
             .unwrap_or(share.saturating_sub(self.cache_bytes))
     }

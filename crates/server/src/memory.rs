@@ -1,5 +1,6 @@
 //! How the process takes its memory from the system, and gives it back.
 
+use crate::config::CACHES_DIVISOR;
 use crate::metrics::ProcessStat;
 use std::sync::Weak;
 use std::time::Duration;
@@ -65,14 +66,17 @@ const STEADY_MILLIS: u64 = 100;
 const SMALL_MILLIS: u64 = 500;
 
 /// Gives freed memory back at once while the process has more than half of its limit. Ends with the store.
+///
+/// A row cache may be larger than the limit. What it has beyond its share of that does not count.
 pub async fn give_back_when_large(store: Weak<FjallEngine>, limit_bytes: u64) {
     let mut before = (0, 0.0);
-    while store.strong_count() > 0
+    while let Some(cached_bytes) = store.upgrade().map(|store| store.row_cache_bytes())
         && let Some(stat) = ProcessStat::read()
     {
         let is_changing = stat.resident_bytes != before.0 || stat.cpu_seconds > before.1;
         before = (stat.resident_bytes, stat.cpu_seconds);
-        let room = (limit_bytes / 2).saturating_sub(stat.resident_bytes);
+        let beyond_bytes = cached_bytes.saturating_sub(limit_bytes / CACHES_DIVISOR);
+        let room = (limit_bytes / 2 + beyond_bytes).saturating_sub(stat.resident_bytes);
         if room == 0 && is_changing {
             // Takes some milliseconds for each GiB.
             let _ = tokio::task::spawn_blocking(collect).await;

@@ -331,15 +331,31 @@ async fn open(
         ..FjallOptions::default()
     };
     let (folder, replace) = (config.data.clone(), config.replace_damaged_store);
-    // Replays the journal: blocks for as long as that takes.
-    let opened = tokio::task::spawn_blocking(move || open_engine(&folder, options, replace)).await;
+    // Replays the journal: blocks for as long as that takes. The threads for flushes and compactions take after this one.
+    let (done, mut opened) = tokio::sync::oneshot::channel();
+    std::thread::Builder::new().spawn(move || {
+        compute::let_others_interrupt();
+        let _ = done.send(open_engine(&folder, options, replace));
+    })?;
+    // Other nodes' calls must fail at once meanwhile, and not wait for a handshake.
+    let opened = loop {
+        tokio::select! {
+            biased;
+            opened = &mut opened => break opened,
+            Ok(connection) = listening.rpc.accept() => drop(connection),
+        }
+    };
     let engine = match opened {
         Ok(opened) => opened.map_err(|source| StartError::Storage {
             folder: config.data.display().to_string(),
             hint: hint_of(&source),
             source,
         })?,
-        Err(panic) => return Err(StartError::Open(types::Error::internal(panic.to_string()))),
+        Err(_) => {
+            return Err(StartError::Open(types::Error::internal(
+                "the store's opening has panicked",
+            )));
+        }
     };
     let engine = Arc::new(engine);
     tokio::spawn(crate::memory::give_back_when_idle(Arc::downgrade(&engine)));

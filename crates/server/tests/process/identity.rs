@@ -68,6 +68,8 @@ async fn nodes_find_their_cluster_without_a_folder_and_at_new_addresses() {
     let copies = "SELECT count(*) FROM phantom.replicas r JOIN phantom.nodes n ON n.id = r.node \
                   WHERE role = 'voter' AND n.state = 'live'";
     until(&client, copies, 3).await;
+    let (_, readiness) = first.get("/ready");
+    assert!(!readiness.contains("a cluster of its own"), "{readiness}");
 
     // All are moved while none runs.
     for node in [first, second, third] {
