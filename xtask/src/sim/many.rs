@@ -49,6 +49,9 @@ pub fn run(args: Args) -> Result<bool> {
     let time_box = Duration::from_secs(args.minutes * 60);
     let next = AtomicU64::new(args.first);
     let sums = Mutex::new(BTreeMap::<&str, Sum>::new());
+    let chosen = args
+        .world
+        .map_or(vec![World::OneNode, World::Cluster], |only| vec![only]);
     let bar = progress::bar(args.seeds, "sim");
     std::thread::scope(|scope| {
         for _ in 0..args.jobs.unwrap_or(cores) {
@@ -58,10 +61,7 @@ pub fn run(args: Args) -> Result<bool> {
                     if seed >= end {
                         break;
                     }
-                    for world in [World::OneNode, World::Cluster] {
-                        if args.world.is_some_and(|only| only != world) {
-                            continue;
-                        }
+                    for &world in &chosen {
                         let twice = args.twice_every > 0 && seed.is_multiple_of(args.twice_every);
                         let outcome = worlds::once(world, seed, &args, twice);
                         let mut sums = lock(&sums);
@@ -89,7 +89,7 @@ pub fn run(args: Args) -> Result<bool> {
             args.minutes
         );
     }
-    let sound = sums.values().all(|sum| sum.violations.is_empty());
+    let sound = done > 0 && sums.values().all(|sum| sum.violations.is_empty());
     println!("{}", if sound { "sim: ok" } else { "sim: FAILED" });
     Ok(sound)
 }
