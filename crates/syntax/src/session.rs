@@ -78,11 +78,7 @@ impl Parser<'_> {
             ),
             K::Prepare => self.prepare()?,
             K::Execute => {
-                let name = self.folded_name()?;
-                let arguments = match self.at(Symbol::LeftParen) {
-                    true => self.in_parens(Self::expression)?,
-                    false => Vec::new(),
-                };
+                let (name, arguments) = self.executed()?;
                 Statement::Execute { name, arguments }
             }
             K::Deallocate => {
@@ -454,9 +450,20 @@ impl Parser<'_> {
             | Statement::ChangeWith(_)
             | Statement::Execute { .. }
             | Statement::CreateTableAs { .. }
+            | Statement::CreateTableAsExecute { .. }
             | Statement::Declare { .. } => Ok(Statement::Explain { options, statement }),
             _ => Err(self.error_at(first, "syntax error")),
         }
+    }
+
+    /// After EXECUTE: the name of a prepared statement, and its arguments.
+    pub fn executed(&mut self) -> Result<(String, Vec<sqlparser::ast::Expr>)> {
+        let name = self.folded_name()?;
+        let arguments = match self.at(Symbol::LeftParen) {
+            true => self.in_parens(Self::expression)?,
+            false => Vec::new(),
+        };
+        Ok((name, arguments))
     }
 
     /// `EXPLAIN (SELECT …)` has no options.

@@ -30,6 +30,13 @@ pub enum Statement {
         /// `false`: WITH NO DATA.
         with_data: bool,
     },
+    /// The same with the query of a prepared statement.
+    CreateTableAsExecute {
+        table: Box<ast::CreateTable>,
+        name: String,
+        arguments: Vec<ast::Expr>,
+        with_data: bool,
+    },
     CreateMaterializedView {
         /// A CREATE VIEW that says so.
         definition: Box<ast::Statement>,
@@ -197,9 +204,10 @@ impl Statement {
                 SetExpr::Merge(_) => "MERGE",
                 _ => "SELECT",
             },
-            Statement::Define(_) | Statement::DefineExtra(_) | Statement::CreateTableAs { .. } => {
-                "CREATE"
-            }
+            Statement::Define(_)
+            | Statement::DefineExtra(_)
+            | Statement::CreateTableAs { .. }
+            | Statement::CreateTableAsExecute { .. } => "CREATE",
             Statement::Copy(_) => "COPY",
             Statement::FinishPrepared { commits: true, .. } => "COMMIT PREPARED",
             Statement::FinishPrepared { .. } => "ROLLBACK PREPARED",
@@ -284,6 +292,7 @@ impl Statement {
             Statement::Define(_)
                 | Statement::DefineExtra(_)
                 | Statement::CreateTableAs { .. }
+                | Statement::CreateTableAsExecute { .. }
                 | Statement::CreateMaterializedView { .. }
                 | Statement::Maintenance { .. }
         )

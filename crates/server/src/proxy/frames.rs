@@ -107,6 +107,8 @@ pub struct Watch {
     opaque: bool,
     /// ReadyForQuery messages that the client waits for.
     owed: u32,
+    /// Messages of the extended protocol have followed the last of those that are counted there.
+    lacks_sync: bool,
     /// The session has been ready once: it is past authentication.
     started: bool,
     idle: bool,
@@ -131,17 +133,23 @@ impl Watch {
     /// The client has sent this.
     #[inline]
     pub fn client_sent(&mut self, mut bytes: &[u8]) {
-        self.idle = false;
         if self.opaque {
             return;
         }
         while let Some(piece) = self.from_client.next(&mut bytes) {
             if piece.first {
                 match piece.tag {
-                    b'Q' | b'S' | b'F' => self.owed = self.owed.saturating_add(1),
+                    b'Q' | b'S' | b'F' => {
+                        self.owed = self.owed.saturating_add(1);
+                        self.lacks_sync = false;
+                    }
+                    b'P' | b'B' | b'D' | b'E' | b'C' => self.lacks_sync = true,
+                    // An idle node does not answer Flush, or what is left of a COPY that failed.
+                    b'H' | b'd' | b'c' | b'f' => continue,
                     b'X' => self.terminated = true,
                     _ => {}
                 }
+                self.idle = false;
             }
         }
     }
@@ -176,7 +184,7 @@ impl Watch {
         }
         // The first one ends the startup, which no counted message began.
         self.started = true;
-        self.idle = *status == b'I' && self.owed == 0;
+        self.idle = *status == b'I' && self.owed == 0 && !self.lacks_sync;
     }
 
     fn key_part(&mut self, piece: Piece<'_>) {
@@ -197,7 +205,9 @@ impl Watch {
 
     /// Outside of a transaction, and nothing is asked.
     pub fn is_idle(&self) -> bool {
-        self.idle && self.from_node.unfinished() == Some(0)
+        self.idle
+            && self.from_node.unfinished() == Some(0)
+            && self.from_client.unfinished() == Some(0)
     }
 
     /// As many bytes of an unfinished message has the node sent. None: nothing is known of that.

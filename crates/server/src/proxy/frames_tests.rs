@@ -77,6 +77,25 @@ fn all_that_is_asked_ahead_must_be_answered() {
 }
 
 #[test]
+fn what_follows_a_sync_is_not_answered_with_it() {
+    for ahead in [frame(b'E', b"\0\0\0\0\0"), b"Q".to_vec()] {
+        let mut watch = started();
+        watch.client_sent(&[frame(b'S', b""), ahead].concat());
+        watch.node_sent(&ready(b'I'));
+        assert!(!watch.is_idle());
+    }
+}
+
+#[test]
+fn what_has_no_answer_leaves_a_session_idle() {
+    let mut watch = started();
+    for tag in *b"Hdcf" {
+        watch.client_sent(&frame(tag, b""));
+        assert!(watch.is_idle());
+    }
+}
+
+#[test]
 fn copying_in_swallows_syncs() {
     let mut watch = started();
     // As libpq does it: the Sync after Execute comes while the node already copies, and is ignored.

@@ -85,8 +85,10 @@ pub struct Conversation<'a, S> {
     phase: watch::Receiver<Phase>,
     /// An extended message failed: nothing is done until Sync.
     skipping: bool,
-    /// The last thing said was ReadyForQuery.
+    /// Nothing was begun since the last ReadyForQuery.
     at_rest: bool,
+    /// An Execute or a COPY FROM was begun since then: a transaction may be open that the session's status does not show.
+    is_under_way: bool,
 }
 
 impl<'a, S: Transport> Conversation<'a, S> {
@@ -114,6 +116,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
             phase,
             skipping: false,
             at_rest: true,
+            is_under_way: false,
         }
     }
 
@@ -166,6 +169,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
             // Whoever told the phase is gone: the node is.
             _ if self.phase.has_changed().is_err() => true,
             Phase::Serving => false,
+            Phase::Leaving if self.is_under_way => false,
             Phase::Leaving => self.session.status() == TransactionStatus::Idle,
             Phase::Stopping => true,
         }
@@ -251,7 +255,8 @@ impl<'a, S: Transport> Conversation<'a, S> {
         if self.skipping && !matches!(frame.tag, b'S' | b'X') {
             return Ok(());
         }
-        self.at_rest = false;
+        // No ReadyForQuery has to follow Flush, Close, or what is left of a COPY that failed.
+        self.at_rest &= matches!(frame.tag, b'H' | b'C' | b'd' | b'c' | b'f');
         if frame.body.len() >= LONG_MESSAGE_BYTES && matches!(frame.tag, b'Q' | b'P' | b'B') {
             compute::make_way().await;
         }
@@ -334,7 +339,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
             FrontendMessage::Flush => {
                 self.session.note_flush();
                 self.io.output.mark_awaited();
-                Ok(self.io.flush().await?)
+                self.flush().await
             }
             FrontendMessage::Sync => {
                 self.skipping = false;
@@ -425,6 +430,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
         self.io.output.ready_for_query(self.session.status());
         self.io.output.mark_awaited();
         self.at_rest = true;
+        self.is_under_way = false;
     }
 
     fn say_notifications(&mut self) {
@@ -480,10 +486,24 @@ impl<'a, S: Transport> Conversation<'a, S> {
                 (None, _) => self.io.output.no_data(),
             },
         }
+        // A few bytes ask for a description of any size.
+        if self.io.output.len() >= FLUSH_BYTES {
+            self.flush().await?;
+        }
         Ok(())
     }
 
+    /// Waits for the client to take what there is, unless the session is ended meanwhile.
+    async fn flush(&mut self) -> Result<(), Failure> {
+        tokio::select! {
+            biased;
+            sent = self.io.flush() => sent.map_err(Failure::from),
+            _ = self.end.canceled() => Err(Failure::End(End::Fatal(self.end.last_words()))),
+        }
+    }
+
     async fn execute(&mut self, portal: &str, max_rows: u32) -> Result<(), Failure> {
+        self.is_under_way = true;
         let _timed = self.server.metrics.statement();
         let cancel = &self.cancel;
         // Now, since a statement that ends its transaction takes the portal with it.
@@ -497,6 +517,10 @@ impl<'a, S: Transport> Conversation<'a, S> {
             )
             .await?;
         let completion = self.respond(executed.response, Some(&formats)).await?;
+        if !executed.suspended {
+            // The client may take its time with Sync.
+            self.session.end_turn();
+        }
         match completion {
             // The rest of the rows waits for the next Execute.
             Some(_) if executed.suspended => self.io.output.portal_suspended(),
@@ -541,7 +565,10 @@ impl<'a, S: Transport> Conversation<'a, S> {
                 let sent = self.send_rows(set, &formats, &context).await?;
                 tag.with_count(sent)
             }
-            Response::CopyIn(format) => Box::pin(self.copy_in(format)).await?,
+            Response::CopyIn(format) => {
+                self.is_under_way = true;
+                Box::pin(self.copy_in(format)).await?
+            }
             Response::CopyOut { format, data } => self.copy_out(format, data).await?,
         }))
     }

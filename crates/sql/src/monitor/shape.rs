@@ -91,6 +91,7 @@ fn kind_of(statement: &Statement) -> (Kind, Classes) {
         Statement::Define(_)
         | Statement::DefineExtra(_)
         | Statement::CreateTableAs { .. }
+        | Statement::CreateTableAsExecute { .. }
         | Statement::CreateMaterializedView { .. }
         | Statement::Refresh { .. } => (Kind::Definition, Classes::DDL),
         Statement::Call(_) | Statement::Do(_) => (Kind::Call, Classes::OTHER),

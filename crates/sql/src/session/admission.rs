@@ -64,6 +64,7 @@ fn kind_of(statement: &Statement) -> Kind {
         | Statement::Explain { .. }
         | Statement::Declare { .. }
         | Statement::CreateTableAs { .. }
+        | Statement::CreateTableAsExecute { .. }
         | Statement::CreateMaterializedView { .. }
         | Statement::Refresh { .. } => Kind::Computes,
         Statement::Define(_)
@@ -184,7 +185,7 @@ impl Session {
 
     /// The statement that was admitted last has ended.
     #[inline]
-    pub(super) fn end_turn(&mut self) {
+    pub fn end_turn(&mut self) {
         let was_ahead = std::mem::take(&mut self.admission.is_ahead);
         let Some(ended) = self.admission.running.take() else {
             return;

@@ -812,6 +812,7 @@ pub(super) fn looks_names_up(statement: &Statement) -> bool {
             | Statement::Maintenance { .. }
             | Statement::LockTable { .. }
             | Statement::CreateTableAs { .. }
+            | Statement::CreateTableAsExecute { .. }
     )
 }
 

@@ -244,6 +244,15 @@ impl Session {
                 let create = self.run_create_table_as(table, query, *with_data, prepared, params);
                 return Box::pin(create).await.map(Response::Complete);
             }
+            Statement::CreateTableAsExecute {
+                table,
+                name,
+                arguments,
+                with_data,
+            } => {
+                let create = self.run_create_table_as_execute(table, name, arguments, *with_data);
+                return Box::pin(create).await.map(Response::Complete);
+            }
             Statement::Do(body) => Box::pin(self.run_do(body)).await?,
             Statement::Call(_)
             | Statement::Refused(_)
@@ -747,6 +756,33 @@ impl Session {
         };
         let count = self.insert_rows(oid, set).await?;
         Ok(format!("SELECT {count}"))
+    }
+
+    async fn run_create_table_as_execute(
+        &mut self,
+        table: &ast::CreateTable,
+        name: &str,
+        arguments: &[ast::Expr],
+        with_data: bool,
+    ) -> Result<String> {
+        let (source, params) = self.with_arguments(name, arguments).await?;
+        if source.statement.command() != "SELECT" {
+            return Err(Error::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                "prepared statement is not a SELECT",
+            ));
+        }
+        let Statement::Query(query) = &source.statement else {
+            return Err(Error::unsupported(
+                "CREATE TABLE … AS EXECUTE of a query that changes rows",
+            ));
+        };
+        // The query's parameters are its own, and it sees no variables of a routine that executes it.
+        let variables = self.routines.variables.take();
+        let create = self.run_create_table_as(table, query, with_data, &source, &params);
+        let tag = Box::pin(create).await;
+        self.routines.variables = variables;
+        tag
     }
 }
 

@@ -120,8 +120,14 @@ impl Parser<'_> {
     }
 
     fn rows_of_table(&mut self, table: CreateTable) -> Result<Statement> {
-        if self.at(K::Execute) {
-            return Err(Error::unsupported("CREATE TABLE … AS EXECUTE"));
+        if self.eat(K::Execute) {
+            let (name, arguments) = self.executed()?;
+            return Ok(Statement::CreateTableAsExecute {
+                table: Box::new(table),
+                name,
+                arguments,
+                with_data: self.with_data()?,
+            });
         }
         if !self.at_query_or_paren() {
             return Err(self.unexpected());

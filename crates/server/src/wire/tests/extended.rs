@@ -2,6 +2,7 @@
 
 use super::Node;
 use super::client::{bind, close, describe, execute, flush, frame, parse, query, sync};
+use crate::phase::Phase;
 
 #[tokio::test]
 async fn a_pipeline_is_answered_in_order() {
@@ -397,4 +398,81 @@ async fn a_clause_that_is_not_kept_gets_a_notice() {
         .await;
     assert!(tuned[0].starts_with("N "), "{tuned:?}");
     assert_eq!(tuned[1..], ["C ALTER TABLE", "Z I"]);
+}
+
+#[tokio::test]
+async fn a_session_is_ended_while_its_flush_waits_for_the_client() {
+    let node = Node::new().await;
+    let (mut client, mut other) = (node.session().await, node.session().await);
+    let answers = client.ask(&[query("SELECT pg_backend_pid()")]).await;
+    let pid: i32 = answers[1][2..].parse().expect("a number");
+    let lock = [query("SELECT pg_advisory_lock(1)")];
+    client.ask(&lock).await;
+    // More than the pipe takes, and less than is sent unasked.
+    let long = parse("", "SELECT repeat('x', 50000)");
+    let frames = [long, bind("", "", &[], 0), execute("", 0), flush()];
+    client.send(&frames).await;
+    assert_eq!(client.answer().await, "1");
+    assert!(node.server.instance.signal(pid, true));
+    assert_eq!(other.ask(&lock).await[2..], ["C SELECT 1", "Z I"]);
+}
+
+#[tokio::test]
+async fn descriptions_do_not_pile_up_for_a_client_that_does_not_read() {
+    let node = Node::new().await;
+    let (mut client, mut other) = (node.session().await, node.session().await);
+    let wide = format!("SELECT 1{}", ", 1".repeat(99));
+    client.ask(&[parse("s", &wide), sync()]).await;
+    let mut frames = vec![describe(b'S', "s"); 100];
+    frames.push(query("SELECT pg_advisory_lock(1)"));
+    client.send(&frames).await;
+    assert_eq!(client.answer().await, "t 0 parameters");
+    let answers = other.ask(&[query("SELECT pg_try_advisory_lock(1)")]).await;
+    assert_eq!(answers[1], "D t", "the query behind them has not run");
+}
+
+#[tokio::test]
+async fn a_listener_hears_after_messages_that_need_no_sync() {
+    let node = Node::new().await;
+    let (mut client, mut other) = (node.session().await, node.session().await);
+    client.ask(&[query("LISTEN c")]).await;
+    let (data, done) = (frame(b'd', b"1\n"), frame(b'c', b""));
+    client.send(&[data, done, close(b'S', "s"), flush()]).await;
+    assert_eq!(client.answer().await, "3");
+    other.ask(&[query("NOTIFY c")]).await;
+    assert!(client.answer().await.starts_with('A'));
+}
+
+#[tokio::test]
+async fn a_node_that_drains_waits_for_implicit_transactions() {
+    let node = Node::new().await;
+    let (mut piping, mut copying) = (node.session().await, node.session().await);
+    let mut idle = node.session().await;
+    idle.ask(&[query("CREATE TABLE t (a int)")]).await;
+    let insert = parse("", "INSERT INTO t VALUES (1)");
+    let frames = [insert, bind("", "", &[], 0), execute("", 0), flush()];
+    piping.send(&frames).await;
+    assert_eq!(piping.answers(3).await, ["1", "2", "C INSERT 0 1"]);
+    copying.send(&[query("COPY t FROM STDIN")]).await;
+    assert!(copying.answer().await.starts_with('G'));
+    node.phase.send(Phase::Leaving).expect("a listener");
+    let end = idle.until_ready().await;
+    assert_eq!(piping.ask(&[sync()]).await, ["Z I"]);
+    let rest = [frame(b'd', b"2\n"), frame(b'c', b"")];
+    assert_eq!(copying.ask(&rest).await, ["C COPY 1", "Z I"]);
+    assert_eq!(piping.until_ready().await, end);
+    assert_eq!(copying.until_ready().await, end);
+}
+
+#[tokio::test]
+async fn a_complete_statement_does_not_keep_its_turn_until_sync() {
+    let node = Node::new().await;
+    let (mut client, mut other) = (node.session().await, node.session().await);
+    let groups = "SELECT count(*) FROM generate_series(1, 20000) g GROUP BY g HAVING count(*) > 1";
+    let groups = parse("", groups);
+    let frames = [groups, bind("", "", &[], 0), execute("", 0), flush()];
+    client.send(&frames).await;
+    assert_eq!(client.answers(3).await, ["1", "2", "C SELECT 0"]);
+    let running = query("SELECT sum(running) FROM phantom.admission");
+    assert_eq!(other.ask(&[running]).await[1], "D 1", "only this one");
 }

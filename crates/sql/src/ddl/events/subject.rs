@@ -24,7 +24,9 @@ impl Subject {
         Some(match statement {
             Statement::Define(definition) => return of_tree(definition),
             Statement::DefineExtra(definition) => return of_extra(definition),
-            Statement::CreateTableAs { .. } => tagged("CREATE TABLE AS"),
+            Statement::CreateTableAs { .. } | Statement::CreateTableAsExecute { .. } => {
+                tagged("CREATE TABLE AS")
+            }
             Statement::CreateMaterializedView { .. } => tagged("CREATE MATERIALIZED VIEW"),
             Statement::Refresh { name, .. } => naming("REFRESH MATERIALIZED VIEW", [name]),
             _ => return None,
