@@ -327,6 +327,45 @@ fn what_states_remember_does_not_undo_a_definition() {
 }
 
 #[test]
+fn definitions_after_which_states_would_mean_other_rows_are_refused() {
+    tell(&[0, 0], |s| async move {
+        s.everywhere("CREATE TABLE pair (a int, b int); CREATE TABLE t (k text, n numeric(5, 2), ts timestamp(3), p pair, b bool, at timestamp, x numeric, PRIMARY KEY (k, n, ts))").await;
+        s.join("t").await;
+        for change in [
+            "t ALTER k TYPE text COLLATE \"en-x-icu\"",
+            "t ALTER n TYPE numeric(5, 1)",
+            "t ALTER ts TYPE timestamp(0)",
+            "t ALTER b TYPE text",
+            "t ALTER at TYPE timestamptz",
+            "t ALTER x TYPE int",
+            "pair DROP a",
+            "pair ADD c int",
+        ] {
+            let error = s.fails(0, &format!("ALTER TABLE {change}")).await;
+            assert!(error.starts_with("0A000"), "{change}: {error}");
+        }
+        s.everywhere("ALTER TABLE t ALTER k TYPE varchar(9), ALTER n TYPE numeric(9, 2), ALTER ts TYPE timestamp(6)").await;
+    });
+}
+
+#[test]
+fn rows_on_their_way_get_the_value_that_a_column_was_added_with() {
+    tell(&[0, 0], |s| async move {
+        s.everywhere("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+            .await;
+        s.join("t").await;
+        s.cut();
+        s.at(0, "INSERT INTO t VALUES (2)").await;
+        s.everywhere("ALTER TABLE t ADD v int NOT NULL DEFAULT 5, ADD w int DEFAULT 6")
+            .await;
+        s.everywhere("ALTER TABLE t ALTER v DROP DEFAULT, ALTER w SET DEFAULT 7")
+            .await;
+        s.heal().await;
+        s.expect("SELECT v, w FROM t", &["5|6", "5|6"]).await;
+    });
+}
+
+#[test]
 fn a_write_keeps_the_value_of_a_column_that_was_just_added() {
     tell(&[0, 0], |s| async move {
         s.everywhere("CREATE TABLE t (id int PRIMARY KEY, v int)")

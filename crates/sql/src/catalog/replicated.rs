@@ -28,6 +28,9 @@ pub struct Replicated {
 pub struct SharedColumn {
     pub name: String,
     pub rule: Option<ChosenRule>,
+    /// What ADD COLUMN gave the rows of the replicated table, in text format. No state has it, so rows that were on their way get it here.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub added_with: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -197,12 +197,24 @@ pub(super) fn follow(catalog: &Catalog, table: &mut Table) -> Result<()> {
     let before = catalog
         .table(table.oid)
         .filter(|it| it.replicated().is_some());
-    if before.is_some_and(|before| key(before) != key(table)) {
+    if before.is_some_and(|before| key(before) != key(table) || moves_keys(before, table)) {
         let what = format!(
             "another primary key in table \"{}\", which is replicated,",
             table.name
         );
         return Err(Error::unsupported(what).hint("Call phantom.stop_replicating() first."));
+    }
+    let earlier = before.into_iter().flat_map(|it| &it.columns);
+    let mut pairs = earlier.zip(&table.columns).filter(|(_, new)| !new.dropped);
+    if let Some((old, new)) = pairs.find(|(old, new)| !casts_by_text(&old.sql_type, &new.sql_type))
+    {
+        let (from, to) = (old.sql_type.name(), new.sql_type.name());
+        let what = format!(
+            "a change from {from} to {to} in table \"{}\", which is replicated,",
+            table.name
+        );
+        return Err(Error::unsupported(what)
+            .hint("Add a column in all clusters, and fill it by UPDATE in one."));
     }
     check(catalog, table)?;
     let stored = || {
@@ -225,7 +237,11 @@ pub(super) fn follow(catalog: &Catalog, table: &mut Table) -> Result<()> {
             while !ids.insert(column_id(&name)) {
                 name.push('\'');
             }
-            SharedColumn { name, rule: None }
+            SharedColumn {
+                name,
+                rule: None,
+                added_with: column.missing.clone().filter(|_| before.is_some()),
+            }
         });
         let sql_type = &column.sql_type;
         let wanted = match shared.rule.map(|it| it.rule) {
@@ -254,6 +270,39 @@ pub(super) fn follow(catalog: &Catalog, table: &mut Table) -> Result<()> {
     }
     table.streamed.replicated = Some(replicated);
     Ok(())
+}
+
+/// Whether a value's text, read as the new type, is what its cast gives. States keep their texts when a column's type changes.
+fn casts_by_text(old: &SqlType, new: &SqlType) -> bool {
+    use SqlType::{Enum, Json, Jsonb, Numeric, Text, Uuid, Varchar};
+    match (old.without_array(), new.without_array()) {
+        (old, new) if old.oid() == new.oid() => true,
+        (old, new) if old.is_integer() => new.is_numeric() || new.is_string(),
+        // The session's time zone and date style count there.
+        (Text | Varchar(_), new) => !new.is_datetime(),
+        (Json | Jsonb, Json | Jsonb) => true,
+        (Numeric(_) | Uuid | Enum(_) | Json | Jsonb, new) => new.is_string(),
+        _ => false,
+    }
+}
+
+/// Whether rows may get other keys than their states have, though the key's columns and their classes stay: by a collation, or by rounding.
+fn moves_keys(before: &Table, table: &Table) -> bool {
+    /// The bits of a `numeric`'s modifier that have its scale.
+    const SCALE_BITS: i32 = 0xffff;
+    let collation = |sql_type: &SqlType| sql_type.collation().map(|it| it.oid);
+    let mut key = table.primary_key.iter().flat_map(|key| &key.columns);
+    key.any(|at| {
+        let (old, new) = (&before.columns[*at].sql_type, &table.columns[*at].sql_type);
+        let (then, now) = (old.typmod(), new.typmod());
+        match new {
+            _ if new.is_collatable() => collation(old) != collation(new),
+            _ if now == -1 => false,
+            SqlType::Numeric(_) => (then & SCALE_BITS) != (now & SCALE_BITS),
+            _ if new.is_datetime() => !(0..=now).contains(&then),
+            _ => then != now,
+        }
+    })
 }
 
 fn invalid(message: String) -> Error {

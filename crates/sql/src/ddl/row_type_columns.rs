@@ -51,7 +51,10 @@ pub(super) fn check(catalog: &Catalog, table: &Table) -> Result<()> {
         return Err(nested());
     }
     for (holder, position) in catalog.columns_of_rows(table) {
-        if changes_values || moves_fields && has_fields_by_position(holder, position, oid) {
+        // The states of a replicated table have its values as texts, in which fields go by position.
+        let is_by_position =
+            || holder.replicated().is_some() || has_fields_by_position(holder, position, oid);
+        if changes_values || moves_fields && is_by_position() {
             let message = format!(
                 "cannot alter table \"{}\" because column \"{}.{}\" uses its row type",
                 table.name, holder.name, holder.columns[position].name

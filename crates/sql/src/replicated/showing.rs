@@ -129,7 +129,11 @@ impl Applier<'_> {
             // A column that no version has stays as it is.
             for position in states.fill(&mut row, cells)? {
                 if slot.row.is_none() {
-                    row[position] = prepared.default_value(position, ctx).await?;
+                    let added_with = states.replicated().columns[&position].added_with.clone();
+                    row[position] = match added_with {
+                        Some(text) => states.datum(&Some(text.into()), position)?,
+                        None => prepared.default_value(position, ctx).await?,
+                    };
                 }
             }
             self.complete(prepared, &mut row).await?;
