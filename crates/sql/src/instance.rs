@@ -444,6 +444,16 @@ impl Instance {
                         let rest = Chore::Collection.rest(pause, spawn.pressure());
                         clock.sleep(pause + rest).await;
                     }
+                    // The instance has the other reference, as long as it lives.
+                    Err(error)
+                        if crate::session::worker::passes(&error)
+                            && error.state != SqlState::ADMIN_SHUTDOWN
+                            && Arc::strong_count(&cleanups) > 1 =>
+                    {
+                        tracing::debug!("rows of dropped tables are tried again: {error}");
+                        position = cleanup::Position::default();
+                        clock.sleep(position.pause_after(0, Duration::ZERO)).await;
+                    }
                     done => {
                         if let Err(error) = done {
                             tracing::warn!("rows of dropped tables are left for later: {error}");

@@ -634,7 +634,7 @@ fn encode_array(array: &Array, sql_type: &SqlType, out: &mut Vec<u8>) -> Result<
 fn decode_array(mut bytes: &[u8], sql_type: &SqlType) -> Result<Array> {
     let bad = || Error::corrupt("malformed stored array");
     let element_type = sql_type.element_type().ok_or_else(bad)?;
-    if element_type.is_array() {
+    if matches!(element_type, SqlType::Array(_)) {
         return Err(bad());
     }
     let count = usize::from(stored::take(&mut bytes, 1)?[0]);

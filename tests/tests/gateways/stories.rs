@@ -188,6 +188,62 @@ async fn prepared_statements_follow_the_other_gateways_definitions() {
 }
 
 #[tokio::test]
+async fn an_open_restart_of_a_sequence_holds_nobody_up() {
+    let world = World::new().await;
+    let (mut a, mut b) = world.clients().await;
+    a.ok("CREATE SEQUENCE s").await;
+    a.ok("BEGIN; ALTER SEQUENCE s RESTART 100").await;
+    assert_eq!(b.ok("SELECT nextval('s')").await, ["1"]);
+    a.ok("COMMIT").await;
+    assert_eq!(b.ok("SELECT nextval('s')").await, ["100"]);
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_reservation_ends_with_the_definition_that_was_rolled_back() {
+    let world = World::new().await;
+    let (mut a, mut b) = world.clients().await;
+    a.ok("CREATE SEQUENCE s").await;
+    a.ok("BEGIN; ALTER SEQUENCE s INCREMENT 1; SELECT nextval('s'); ROLLBACK")
+        .await;
+    a.ok("ALTER SEQUENCE s INCREMENT 32").await;
+    a.ok("SELECT nextval('s')").await;
+    let given = a.ok("SELECT nextval('s')").await;
+    assert_ne!(b.ok("SELECT nextval('s')").await, given);
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_name_in_a_literal_follows_the_other_gateways_definitions() {
+    let world = World::new().await;
+    let (mut a, mut b) = world.clients().await;
+    a.ok("CREATE SEQUENCE s").await;
+    for n in 0..4 {
+        let replace = format!("ALTER SEQUENCE s RENAME TO s{n}; CREATE SEQUENCE s");
+        a.ok(&replace).await;
+        assert_eq!(b.ok("SELECT nextval('s')").await, ["1"]);
+    }
+    world.end().await;
+}
+
+#[tokio::test]
+async fn parameters_are_read_with_the_other_gateways_definitions() {
+    let world = World::new().await;
+    let (mut a, mut b) = world.clients().await;
+    a.ok("CREATE TYPE mood AS ENUM ('sad')").await;
+    for (query, definition) in [
+        ("SELECT $1::mood", "ALTER TYPE mood ADD VALUE 'glad'"),
+        ("SELECT nextval($1)", "CREATE SEQUENCE glad"),
+    ] {
+        b.session.parse("", query, &[]).await.unwrap();
+        a.ok(definition).await;
+        let params = [Some("glad".into())];
+        b.session.bind("", "", &[], &params, &[]).await.unwrap();
+    }
+    world.end().await;
+}
+
+#[tokio::test]
 async fn sequences_and_hidden_row_ids_are_given_once() {
     let world = World::new().await;
     let (mut a, mut b) = world.clients().await;

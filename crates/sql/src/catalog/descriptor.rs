@@ -560,7 +560,7 @@ pub struct Sequence {
     pub owned_by: Option<(ObjectId, usize)>,
     #[serde(default)]
     pub comment: Option<String>,
-    /// Counts restarts: each has its own state row, so a restart is as transactional as the
+    /// Tells restarts apart: each has its own state row, so a restart is as transactional as the
     /// descriptor.
     #[serde(default)]
     pub generation: u32,

@@ -116,10 +116,18 @@ fn exhausted(sequence: &Sequence) -> Error {
     )
 }
 
+/// A descriptor's version, and how it steps: a change that was rolled back may have had the same version.
+type Definition = (u64, [i64; 3], bool);
+
+fn definition(sequence: &Sequence) -> Definition {
+    let steps = [sequence.increment, sequence.min, sequence.max];
+    (sequence.version, steps, sequence.cycle)
+}
+
 #[derive(Debug)]
 struct State {
-    /// The descriptor's version for which `left` was computed.
-    version: u64,
+    /// That for which `left` was computed.
+    definition: Definition,
     /// `None` until read from the store.
     at: Option<Position>,
     /// What the state row says, as far as this instance knows.
@@ -143,7 +151,7 @@ impl Entry {
     /// A value of the reservation, if one is left.
     fn take(&self, sequence: &Sequence) -> Option<i64> {
         let mut state = self.state.lock();
-        if state.left == 0 || state.version != sequence.version {
+        if state.left == 0 || state.definition != definition(sequence) {
             return None;
         }
         let next = state.at?.step(sequence).ok()?;
@@ -284,7 +292,7 @@ impl Sequences {
             .or_insert_with(|| {
                 Arc::new(Entry {
                     state: Mutex::new(State {
-                        version: sequence.version,
+                        definition: definition(sequence),
                         at: None,
                         durable: None,
                         left: 0,
@@ -328,7 +336,12 @@ impl Sequences {
                 // Nobody else has moved the row since: go on from the last value given.
                 (Some(at), _) if durable == state.durable => at,
                 (_, Some(durable)) => durable,
-                (_, None) => Position::start(sequence),
+                // The row was deleted: to start again would give values twice.
+                (Some(_), None) => {
+                    let message = "could not serialize access due to a concurrent definition";
+                    return Err(Error::new(SqlState::SERIALIZATION_FAILURE, message));
+                }
+                (None, None) => Position::start(sequence),
             };
             (from, if rows > 1 { state.streak + 1 } else { 0 })
         };
@@ -358,7 +371,7 @@ impl Sequences {
         )?;
         txn.commit().await?;
         let mut state = entry.state.lock();
-        state.version = sequence.version;
+        state.definition = definition(sequence);
         state.at = Some(first);
         state.durable = Some(end);
         state.left = left;

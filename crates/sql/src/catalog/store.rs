@@ -91,6 +91,11 @@ pub fn sequence_key(oid: ObjectId, generation: u32) -> Vec<u8> {
     system_key(SEQUENCES, &rest)
 }
 
+/// Those of all its generations.
+pub fn sequence_rows(oid: ObjectId) -> Span {
+    span_of(&system_key(SEQUENCES, &oid.to_be_bytes()))
+}
+
 pub fn dropped_span_key(data_id: u32) -> Vec<u8> {
     key::dropped_span_key(data_id)
 }
@@ -326,9 +331,15 @@ pub async fn bootstrap(coordinator: &Coordinator) -> Result<()> {
         deadline_nanos: None,
     };
     let mut txn = coordinator.begin(Isolation::ReadCommitted, false);
-    if refresh(&mut txn, BOOTSTRAP_ROLE_OID, LockMode::Update, policy)
+    txn.begin_statement(txn::kv::ReadScope::Spans(&[])).await?;
+    // Without a lock first: a node's start must not wait for a transaction that changes the role.
+    if txn
+        .get(&descriptor_key(BOOTSTRAP_ROLE_OID))
         .await?
         .is_some()
+        || refresh(&mut txn, BOOTSTRAP_ROLE_OID, LockMode::Update, policy)
+            .await?
+            .is_some()
     {
         txn.rollback();
         return Ok(());

@@ -7,11 +7,13 @@ use super::sequence::{apply, check_bounds, owner_column, type_bounds};
 use super::set_schema::refuse_owned;
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
-use crate::catalog::store::sequence_key;
+use crate::catalog::store::{sequence_key, sequence_rows};
+use crate::context::ReadView;
 use crate::pg_catalog::relations::schema_name;
+use futures::TryStreamExt;
 use syntax::AlterSequence;
 use txn::kv::LockMode;
-use types::{Error, Result, SqlType};
+use types::{Result, SqlType};
 
 pub(super) async fn alter_sequence(
     d: &mut DdlContext<'_>,
@@ -105,20 +107,42 @@ pub(super) async fn restart(
     if let Some(value) = value {
         check_bounds(&sequence, "RESTART", value)?;
     }
-    delete_state(d, &sequence).await?;
+    // The present row stays, unlocked. Statements that have begun still draw from it, in transactions of their own, whose waits
+    // would be part of no cycle that is detected.
+    delete_other_states(d, &sequence).await?;
     let mut changed = (*sequence).clone();
-    changed.generation = changed
-        .generation
-        .checked_add(1)
-        .ok_or_else(|| Error::internal("a sequence was restarted too often"))?;
+    // Not the next number: a restart that was rolled back may have had it, and what was drawn then is not rolled back.
+    let step = (d.statement.env.rng.next_u64() as u32).max(1);
+    changed.generation = sequence.generation.wrapping_add(step);
     changed.restart = value;
     changed.version += 1;
     d.put(Descriptor::Sequence(changed))
 }
 
-/// Deletes the state row of the sequence's generation.
+/// Deletes the state rows of all of the sequence's generations.
 pub(super) async fn delete_state(d: &mut DdlContext<'_>, sequence: &Sequence) -> Result<()> {
     let key = sequence_key(sequence.oid, sequence.generation);
     d.txn.lock(&key, LockMode::Update, d.wait).await?;
-    d.txn.delete(key)
+    d.txn.delete(key)?;
+    delete_other_states(d, sequence).await
+}
+
+/// Those of earlier generations, and of restarts that were rolled back.
+async fn delete_other_states(d: &mut DdlContext<'_>, sequence: &Sequence) -> Result<()> {
+    let present = sequence_key(sequence.oid, sequence.generation);
+    // Not a read that SERIALIZABLE validates: `nextval` commits there by itself.
+    let view = ReadView {
+        reads: None,
+        ..d.statement.view.clone()
+    };
+    let mut pages = view.pages([sequence_rows(sequence.oid)]);
+    while let Some(page) = pages.try_next().await? {
+        for (key, _, _) in page.rows {
+            if key[..] != present[..] {
+                d.txn.lock(&key, LockMode::Update, d.wait).await?;
+                d.txn.delete(key)?;
+            }
+        }
+    }
+    Ok(())
 }

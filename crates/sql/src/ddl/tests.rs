@@ -568,6 +568,22 @@ async fn sequences_count_and_restart() {
 }
 
 #[tokio::test]
+async fn a_statement_from_before_a_restart_or_drop_gets_no_value_twice() {
+    let mut w = World::new().await;
+    w.ok("create sequence s").await;
+    let catalog = w.shared.current();
+    let s = catalog.sequences(w.database()).next().unwrap().clone();
+    let sequences = Sequences::new(w.coordinator.clone());
+    assert_eq!(sequences.setval(&s, 500, true).await, Ok(500));
+    w.ok("alter sequence s restart with 1000").await;
+    assert_eq!(sequences.nextval(&s, 1, || false).await, Ok(501));
+    assert_eq!(sequences.setval(&s, 600, true).await, Ok(600));
+    w.ok("drop sequence s").await;
+    let error = sequences.nextval(&s, 1, || false).await.unwrap_err();
+    assert_eq!(error.state, SqlState::SERIALIZATION_FAILURE);
+}
+
+#[tokio::test]
 async fn schemas_roles_and_databases() {
     let mut w = World::new().await;
     w.ok("create schema a; create table a.t (x int primary key); create user u password 'x'")

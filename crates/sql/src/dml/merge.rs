@@ -23,6 +23,7 @@ use super::{DmlPlan, DmlResult, Work, adopt, change, highest_parameter, is_defau
 use crate::access::{Privileges, policy};
 use crate::catalog::descriptor::Table;
 use crate::query::Runtime;
+use crate::query::binder::unnested;
 use crate::query::names::fold;
 use crate::query::permission::Mark;
 use crate::query::planner::{AnalyzedQuery, Planner};
@@ -351,7 +352,16 @@ impl Join<'_> {
                 }
                 own => own.clone(),
             };
-            if let Some(result) = own {
+            if let Some(own) = own {
+                // As a result of CASE, a lone NULL, string or parameter would be a text.
+                let test = ast::CaseWhen {
+                    condition: own,
+                    result: Expr::value(ast::Value::Boolean(true)),
+                };
+                let result = match unnested(&test.condition) {
+                    Expr::Value(_) => case(None, vec![test]),
+                    _ => test.condition,
+                };
                 condition = case(None, vec![ast::CaseWhen { condition, result }]);
             }
             branches.push(ast::CaseWhen {
@@ -383,7 +393,10 @@ impl Join<'_> {
             return Err(Error::internal("a change that is none"));
         };
         let mut pass = |value: &mut Expr| -> Result<()> {
-            if !is_default(value) && !matches!(value, Expr::Value(_)) {
+            // A constant or parameter takes its column's type, also in parentheses.
+            if matches!(unnested(value), Expr::Value(_)) {
+                *value = unnested(value).clone();
+            } else if !is_default(value) {
                 let result = match action {
                     MergeAction::Insert(_) => value.clone(),
                     _ => self.over_both(value, clause.clause_kind)?,

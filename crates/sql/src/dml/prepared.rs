@@ -310,6 +310,7 @@ pub fn remaining_cast(from: &SqlType, to: &SqlType) -> Option<Arc<CastUdf>> {
     Some(Arc::new(CastUdf::new(from.clone(), to.clone(), false)))
 }
 
+/// postgres.js knows this error by the routine, and prepares anew: the column's type may have changed.
 pub fn type_mismatch(column: &str, target: &SqlType, found: &SqlType) -> Error {
     Error::new(
         SqlState::DATATYPE_MISMATCH,
@@ -320,6 +321,7 @@ pub fn type_mismatch(column: &str, target: &SqlType, found: &SqlType) -> Error {
         ),
     )
     .hint("You will need to rewrite or cast the expression.")
+    .routine("transformAssignedExpr")
 }
 
 fn needs_no_query<T>(compiled: Option<T>, what: &str) -> Result<T> {

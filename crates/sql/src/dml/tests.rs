@@ -207,6 +207,7 @@ async fn constraints_speak_as_postgres_does() {
         error.fields.hint.as_deref(),
         Some("You will need to rewrite or cast the expression.")
     );
+    assert_eq!(error.fields.routine, Some("transformAssignedExpr"));
     // A statement that fails half-way leaves nothing behind.
     fails(
         &w,

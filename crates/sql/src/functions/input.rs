@@ -1,12 +1,12 @@
 //! Functions that read text as the server would: `parse_ident`, `pg_input_is_valid`, and those that types are defined by.
 
-use super::define::{Definitions, boolean, format_context, invalid, text, text_array};
+use super::define::{Definitions, array, boolean, format_context, invalid, text, text_array};
 use super::{Registry, Volatility};
 use crate::context::StatementContext;
 use crate::query::{Planner, object_names, type_names};
 use types::packed::Value;
 use types::packed::cstring::CString;
-use types::{Datum, Error, Result, SqlType};
+use types::{Datum, Error, Result, SqlState, SqlType};
 
 /// Classes of SQLSTATEs that say what is wrong with a text: its value, a constraint, its syntax or a name in it.
 const BAD_INPUT: [&str; 4] = ["22", "23", "3F", "42"];
@@ -37,6 +37,38 @@ pub(super) fn register(registry: &mut Registry) {
         "sql_error_code" |error| Some(error.state.as_str().to_string());
     }
     text_forms(&mut d.with(Volatility::Immutable));
+    modifiers(&mut d.with(Volatility::Immutable));
+}
+
+/// Those that `pg_type.typmodin` names. Before `to_regtypemod` they were the way to read a type's name, as pgTAP does.
+fn modifiers(d: &mut Definitions<'_>) {
+    macro_rules! of_types {
+        ($($name:literal)*) => {$(
+            d.strict(concat!($name, "typmodin(cstring[]) int4"), |context, args| {
+                modifier(context, $name, args)
+            });
+        )*};
+    }
+    of_types! { "bit" "varbit" "bpchar" "varchar" "numeric" "time" "timetz" "timestamp" "timestamptz" }
+}
+
+/// The type modifier for the numbers that would stand in parentheses after the type's name.
+fn modifier(context: &StatementContext, type_name: &str, args: &[Datum]) -> Result<Datum> {
+    let (given, format) = (array(args, 0)?, format_context(context));
+    let mut numbers: Vec<String> = Vec::new();
+    for element in given.elements.iter() {
+        if matches!(element, Datum::Null) {
+            return Err(Error::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                "typmod array must not contain nulls",
+            ));
+        }
+        let number = Datum::parse_text(&CString::unpack(element)?.0, &SqlType::Int4, &format)?;
+        numbers.push(number.to_text(&SqlType::Int4, &format));
+    }
+    let named = syntax::data_type(&format!("{type_name}({})", numbers.join(", ")))
+        .map_err(|_| invalid("invalid type modifier"))?;
+    Ok(Datum::Int4(type_names::sql_type(&named)?.typmod()))
 }
 
 /// `uuid_in(md5(…)::cstring)` is how random UUIDs were made without an extension.

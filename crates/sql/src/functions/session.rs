@@ -66,6 +66,7 @@ const WAITING: &[&str] = &[
     "setval",
     "currval",
     "lastval",
+    "pg_sequence_last_value",
     "pg_relation_size",
     "pg_table_size",
     "pg_indexes_size",
@@ -146,14 +147,12 @@ fn sequences(registry: &mut Registry) {
         )
     });
     d.strict("pg_sequence_last_value(regclass) int8", |context, args| {
-        let state = context.effects.sequence_state(sequence(
-            context,
-            args,
-            Privileges::USAGE | Privileges::SELECT,
-        )?);
-        Ok(match state {
-            Some((value, true)) => Datum::Int8(value),
-            _ => Datum::Null,
+        let oid = sequence(context, args, Privileges::USAGE | Privileges::SELECT)?;
+        context.answer_value("pg_sequence_last_value", || {
+            context.effects.sequence_row(oid).map(|row| match row? {
+                (value, true) => Ok(Datum::Int8(value)),
+                (_, false) => Ok(Datum::Null),
+            })
         })
     });
 }

@@ -230,7 +230,8 @@ impl Writer<'_> {
             false => Kind::Simple,
         };
         let inner = self.inside(part, Place::Operand);
-        let text = match self.pretty {
+        // The type is a part of an empty array's constructor, and no conversion.
+        let text = match self.pretty || inner == "ARRAY[]" {
             true => format!("{inner}::{}", type_name(to)),
             false => format!("({inner})::{}", type_name(to)),
         };

@@ -13,7 +13,7 @@ use types::{Datum, Result, Row, SqlType};
 /// Its object id, for `classid` columns.
 pub const PG_POLICY: u32 = 3256;
 
-fn all(ctx: &StatementContext) -> impl Iterator<Item = (&Table, &Policy)> {
+pub fn all(ctx: &StatementContext) -> impl Iterator<Item = (&Table, &Policy)> {
     let tables = ctx.catalog.tables(database(ctx));
     tables.flat_map(|table| {
         table

@@ -438,29 +438,16 @@ impl Binder<'_> {
         if let Some(found) = site.scope.column(name)? {
             return Ok(found.value);
         }
-        // Words that are functions without parentheses in PostgreSQL's grammar.
-        if matches!(
-            name,
-            "current_date"
-                | "current_time"
-                | "current_timestamp"
-                | "localtime"
-                | "localtimestamp"
-                | "current_user"
-                | "session_user"
-                | "user"
-                | "current_role"
-                | "current_catalog"
-                | "current_schema"
-        ) && !self.planner.registry.overloads(name).is_empty()
-        {
-            return self.call(name, Vec::new());
-        }
         if let Some(found) = site.scope.scalar_row(name) {
             return Ok(found.value);
         }
         if let Some(relation) = site.scope.relation(None, name) {
             return self.whole_row(relation);
+        }
+        // Also in quotes, as dumps of earlier versions have them.
+        if super::names::is_bare_function(name) && !self.planner.registry.overloads(name).is_empty()
+        {
+            return self.call(name, Vec::new());
         }
         if let Some(refusal) = super::missing::column(name) {
             return Err(refusal);
@@ -502,28 +489,25 @@ impl Binder<'_> {
         {
             return self.row(&items, Some(to), site);
         }
-        // ARRAY[] has a type only through its cast.
+        // ARRAY[] has a type only through its cast, which also holds for the constructors within it.
         if let (ast::Expr::Array(array), Some(element)) = (unnested(inner), to.element_type()) {
             let mut bound = Vec::new();
             for item in &array.elem {
-                if matches!(unnested(item), ast::Expr::Array(_)) {
-                    bound.clear();
-                    break;
-                }
-                bound.push(self.expr(item, site)?);
+                bound.push(match unnested(item) {
+                    ast::Expr::Array(_) => self.deeper(|binder| binder.cast(item, to, site))?,
+                    _ => self.expr(item, site)?,
+                });
             }
-            if bound.len() == array.elem.len() {
-                // Items that are arrays make one dimension more.
-                let item_type = match bound.iter().any(|it| matches!(it.ty, SqlType::Array(_))) {
-                    true => to.clone(),
-                    false => element,
-                };
-                let items = bound
-                    .into_iter()
-                    .map(|value| self.explicit(value, &item_type))
-                    .collect::<Result<Vec<_>>>()?;
-                return self.make_array(items, item_type);
-            }
+            // Items that are arrays make one dimension more.
+            let item_type = match bound.iter().any(|it| matches!(it.ty, SqlType::Array(_))) {
+                true => to.clone(),
+                false => element,
+            };
+            let items = bound
+                .into_iter()
+                .map(|value| self.explicit(value, &item_type))
+                .collect::<Result<Vec<_>>>()?;
+            return self.make_array(items, item_type);
         }
         let value = self.expr(inner, site)?;
         self.explicit(value, to)

@@ -11,6 +11,11 @@ pub fn fold(identifier: &ast::Ident) -> String {
     }
 }
 
+/// The functions without parentheses that stand in the tree as names. The others, such as USER, stand there as calls.
+pub fn is_bare_function(name: &str) -> bool {
+    matches!(name, "current_role" | "current_schema")
+}
+
 /// The parts of a dotted name, folded.
 pub fn object_name(name: &ast::ObjectName) -> Vec<String> {
     syntax::name_parts(name)

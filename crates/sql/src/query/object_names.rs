@@ -20,6 +20,11 @@ pub fn are_read_for(to: &SqlType) -> bool {
     }
 }
 
+/// Whether such names are read with the newest catalog. Not those of text search configurations: each search would pay for it.
+pub fn follow_definitions(of: &SqlType) -> bool {
+    are_read_for(of) && !REGCONFIG.is(of)
+}
+
 /// Whether it is a composite type with such names in a field, or an array of one.
 pub fn are_in_fields(of: &SqlType) -> bool {
     match of {

@@ -9,6 +9,7 @@ use super::{KeptStatement, Session, run};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::FIRST_USER_OBJECT_ID;
 use crate::plan_cache::PlanKey;
+use crate::query::object_names::follow_definitions;
 use crate::response::{Response, ResultColumn, RowCursor, RowSet, RowSource, RowsTag};
 use bytes::Bytes;
 use std::borrow::Cow;
@@ -166,6 +167,8 @@ impl Session {
                     name => format!("prepared statement \"{name}\" does not exist"),
                 },
             )
+            // postgres.js knows it by the routine, and prepares anew, as it must after DISCARD ALL.
+            .routine("FetchPreparedStatement")
         })
     }
 
@@ -254,7 +257,7 @@ impl Session {
         let origin = self.statements.get(statement).map(|kept| kept.origin);
         let origin = origin.unwrap_or_default();
         self.trace_message(origin);
-        let prepared = self.statement_for_message(statement).await?;
+        let mut prepared = self.statement_for_message(statement).await?;
         self.portals.check_new(portal)?;
         let types = &prepared.parameter_types;
         if params.len() != types.len() {
@@ -271,6 +274,35 @@ impl Session {
         if self.active.is_none() && types.iter().any(SqlType::is_datetime) {
             self.set_transaction_time(self.instance.env.clock.wall_micros());
         }
+        let mut values = self.read_parameters(types, param_formats, params);
+        // Another gateway may have given a name to another object, or a new label to an enum.
+        if types.iter().any(follow_definitions)
+            || (values.is_err() && types.iter().any(|it| it.user_type().is_some()))
+        {
+            let mut limit = self.time_limit();
+            let seen = Box::pin(self.see_definitions_for_query());
+            limit.run(seen).await?;
+            self.refresh_context();
+            prepared = Box::pin(self.statement_for_message(statement)).await?;
+            values = self.read_parameters(&prepared.parameter_types, param_formats, params);
+        }
+        let portal_value = Portal {
+            prepared,
+            origin,
+            params: values?,
+            formats: result_formats.into(),
+            state: PortalState::New,
+        };
+        self.portals.insert(portal, portal_value);
+        Ok(())
+    }
+
+    fn read_parameters(
+        &mut self,
+        types: &[SqlType],
+        param_formats: &[i16],
+        params: &[Option<Bytes>],
+    ) -> Result<Vec<Datum>> {
         let encoding = self.client_encoding();
         let mut values = Vec::with_capacity(params.len());
         for (index, (param, sql_type)) in params.iter().zip(types).enumerate() {
@@ -289,15 +321,7 @@ impl Session {
                 },
             });
         }
-        let portal_value = Portal {
-            prepared,
-            origin,
-            params: values,
-            formats: result_formats.into(),
-            state: PortalState::New,
-        };
-        self.portals.insert(portal, portal_value);
-        Ok(())
+        Ok(values)
     }
 
     fn text_parameter(&self, bytes: &[u8], sql_type: &SqlType) -> Result<Datum> {

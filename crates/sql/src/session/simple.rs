@@ -7,6 +7,7 @@ use super::retry::Place;
 use super::traces::Commented;
 use crate::plan_cache::PlanKey;
 use crate::query::casts::is_read_by_the_clock;
+use crate::query::object_names::follow_definitions;
 use crate::response::Response;
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -243,6 +244,10 @@ impl Session {
             if !plan.is_small.load(Relaxed) {
                 return Ok(None);
             }
+        }
+        if plan.parameter_types.iter().any(follow_definitions) {
+            // Another gateway may have given a name to another object.
+            Box::pin(self.see_definitions_for_query()).await?;
         }
         match self.bind_literals(&plan, normalised.literals) {
             Ok(params) => Ok(Some(Step::Ready(plan, params))),

@@ -4,6 +4,7 @@ use super::definitions::format_type;
 use super::visibility::relation_place;
 use super::*;
 use crate::pg_catalog::extensions::PG_EXTENSION;
+use crate::pg_catalog::policies::PG_POLICY;
 use crate::pg_catalog::relations::{PG_CONSTRAINT, PG_TYPE};
 
 pub(super) fn comments(to: &mut Register<'_>) {
@@ -22,6 +23,7 @@ pub(super) fn comments(to: &mut Register<'_>) {
             "pg_proc" => crate::pg_catalog::routines::PG_PROC,
             "pg_trigger" => crate::pg_catalog::routines::PG_TRIGGER,
             "pg_rewrite" => crate::pg_catalog::rules::PG_REWRITE,
+            "pg_policy" => PG_POLICY,
             "pg_extension" => PG_EXTENSION,
             "pg_collation" => {
                 let own = ctx.catalog.collation(
@@ -40,11 +42,7 @@ pub(super) fn comments(to: &mut Register<'_>) {
         Ok(comment_of(ctx, oid_at(args, 0)?, class))
     });
     to.add("obj_description", &[Oid], Text, |ctx, args| {
-        let oid = oid_at(args, 0)?;
-        Ok(match comment_of(ctx, oid, PG_CLASS) {
-            Datum::Null => comment_of(ctx, oid, PG_NAMESPACE),
-            found => found,
-        })
+        Ok(comment_of_any(ctx, oid_at(args, 0)?))
     });
     to.add("col_description", &[Oid, Int4], Text, |ctx, args| {
         let relation = oid_at(args, 0)?;
@@ -118,6 +116,32 @@ fn column_name(columns: &[Column], args: &[Datum]) -> Result<Option<String>> {
         .map(|column| column.name.clone()))
 }
 
+/// Of whatever in the database has this id.
+fn comment_of_any(ctx: &StatementContext, oid: u32) -> Datum {
+    if ctx.catalog.relation(oid).is_some() {
+        return comment_of(ctx, oid, PG_CLASS);
+    }
+    if let Some(own) = ctx.catalog.collation(database(ctx), oid) {
+        return optional_text(own.comment.as_deref());
+    }
+    if let Some(own) = ctx.catalog.lesser(oid) {
+        return optional_text(own.comment.as_deref());
+    }
+    let classes = [
+        PG_NAMESPACE,
+        PG_TYPE,
+        PG_EXTENSION,
+        crate::pg_catalog::routines::PG_PROC,
+        crate::pg_catalog::routines::PG_TRIGGER,
+        crate::pg_catalog::rules::PG_REWRITE,
+        PG_POLICY,
+        PG_CONSTRAINT,
+    ];
+    let mut comments = classes.into_iter().map(|class| comment_of(ctx, oid, class));
+    let found = comments.find(|it| !matches!(it, Datum::Null));
+    found.unwrap_or(Datum::Null)
+}
+
 fn comment_of(ctx: &StatementContext, oid: u32, class: u32) -> Datum {
     let catalog = &ctx.catalog;
     let found = match class {
@@ -140,6 +164,9 @@ fn comment_of(ctx: &StatementContext, oid: u32, class: u32) -> Datum {
             .and_then(|(.., it)| it.comment.as_deref()),
         crate::pg_catalog::rules::PG_REWRITE => catalog
             .rules(database(ctx))
+            .find(|(_, it)| it.oid == oid)
+            .and_then(|(_, it)| it.comment.as_deref()),
+        PG_POLICY => crate::pg_catalog::policies::all(ctx)
             .find(|(_, it)| it.oid == oid)
             .and_then(|(_, it)| it.comment.as_deref()),
         PG_EXTENSION => catalog.extension(oid).and_then(|e| e.comment.as_deref()),

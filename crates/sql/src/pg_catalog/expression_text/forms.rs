@@ -2,7 +2,7 @@
 
 use super::{Kind, Part, Place, Writer};
 use crate::ddl::quote_ident;
-use crate::query::names::{fold, object_name};
+use crate::query::names::{fold, is_bare_function, object_name};
 use crate::query::predicates::symmetric_bound;
 use sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Value};
 use types::SqlType;
@@ -28,6 +28,11 @@ impl Writer<'_> {
         let simple = |text: String, sql_type| Part::new(Kind::Simple, text, Some(sql_type));
         Some(match expression {
             Expr::Nested(inner) => self.write(inner)?,
+            Expr::Identifier(name)
+                if name.quote_style.is_none() && self.means_function(&fold(name)) =>
+            {
+                Part::new(Kind::Simple, name.value.to_uppercase(), None::<SqlType>)
+            }
             Expr::Identifier(_) if self.value.is_some() => Part::new(
                 Kind::Simple,
                 "VALUE".into(),
@@ -190,6 +195,11 @@ impl Writer<'_> {
             // As it was written.
             other => Part::new(Kind::Quantified, other.to_string(), None::<SqlType>),
         })
+    }
+
+    /// A column of that name comes first, as when the expression is analysed.
+    fn means_function(&self, name: &str) -> bool {
+        is_bare_function(name) && self.table.and_then(|it| it.column_position(name)).is_none()
     }
 
     fn function(&self, function: &Function) -> Option<Part> {
