@@ -361,6 +361,7 @@ impl LogWriter {
             outcome.failure = Some(error);
         }
         if self.open_sync.is_some() {
+            // The turn must not pause while entries count as committed that are not on the disk.
             self.apply(outcome);
         }
     }

@@ -30,6 +30,7 @@ impl LogWriter {
         }
         let started = self.env.clock.monotonic_nanos();
         let applied = self.write_applied_within(started);
+        // A sync is still open if the apply has failed, or had to wait.
         match self.end_sync().and(applied) {
             Ok(false) => {}
             Ok(true) => {
@@ -171,6 +172,7 @@ impl LogWriter {
         if !written.is_empty() {
             write_promised(&*self.engine, batch)?;
         }
+        // Commits are acknowledged below: see `overlap`.
         self.end_sync()?;
         for (shard, what) in damaged {
             self.set_damaged(shard, &what);
