@@ -162,8 +162,8 @@ impl LocalShards {
             return MaybeReady::ready(Err(error.into()));
         }
         let first = start.clone();
+        let settled = replica.raise(&start, end.as_deref(), at);
         let undecided = move |replica: &Replica| replica.await_outcome(&start, end.as_deref(), at);
-        let settled = replica.raise(at);
         let waits = match settled {
             Some(settled) => Some(settled),
             None => undecided(&replica),
@@ -346,7 +346,7 @@ impl ShardServer for LocalShards {
                 most = most.min(upto);
             } else {
                 at = match shards {
-                    [_] => replica.safe_timestamp().max(replica.decided_at()),
+                    [_] => replica.snapshot_timestamp(),
                     // Above all commits of all of them; those in flight are waited for by whoever reads.
                     _ => at.max(self.time.now()),
                 };
@@ -556,7 +556,8 @@ impl ShardServer for LocalShards {
         }
         // What must be waited for is not shown.
         let undecided = || replica.await_outcome(&span.start, Some(&span.end), request.at);
-        if replica.raise(request.at).is_some() || undecided().is_some() {
+        let in_flight = replica.raise(&span.start, Some(&span.end), request.at);
+        if in_flight.is_some() || undecided().is_some() {
             return None;
         }
         let snapshot = self.engine.snapshot();

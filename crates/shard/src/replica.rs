@@ -9,6 +9,7 @@ mod errors;
 mod following;
 mod granting;
 mod holds;
+mod in_flight;
 #[cfg(test)]
 mod lapse_tests;
 mod leasing;
@@ -164,7 +165,7 @@ struct State {
     catalog_at: Timestamp,
     /// Commits of earlier leases whose fate is not known yet, by timestamp.
     orphans: BTreeMap<Timestamp, Committer>,
-    /// Reads that wait for commits in flight below them, by timestamp.
+    /// Reads that wait for commits in flight, by the timestamp of the last of those.
     readers: BTreeMap<Timestamp, Vec<oneshot::Sender<()>>>,
     split: Option<Splitting>,
     frozen: Option<Freezing>,
@@ -441,28 +442,6 @@ impl Replica {
         Failure::Refused(Refusal::NotLeaseHolder {
             hint: self.leader(),
         })
-    }
-
-    /// Moves all later commits above `at`, and waits for those in flight below it. `None`: no need to.
-    pub fn raise(&self, at: Timestamp) -> Option<oneshot::Receiver<()>> {
-        if at <= self.settled_at() {
-            return None;
-        }
-        let (sender, receiver) = oneshot::channel();
-        let mut state = self.state.lock();
-        if state.lease.is_none() {
-            // It went just now: nobody will ever send.
-            return Some(receiver);
-        }
-        self.observe(&mut state, at);
-        if state.sequencer.safe_timestamp() >= at {
-            return None;
-        }
-        // The commits that a failed store has left open never end.
-        if !matches!(state.closed, Some(Closed::Failed(_))) {
-            state.readers.entry(at).or_default().push(sender);
-        }
-        Some(receiver)
     }
 
     /// Moves all later commits above `at`. Up to the answer no commit is in flight here.

@@ -41,6 +41,7 @@
 
 use crate::kv::{Key, Span, Value};
 use std::collections::VecDeque;
+use std::sync::Arc;
 use types::Timestamp;
 
 /// Commits remembered for validation after they are done. More saves disk reads for long SERIALIZABLE
@@ -55,18 +56,18 @@ const RANGE_KEYS: usize = 16;
 const COMMIT_RANGES: usize = 1024;
 
 /// Where a commit writes.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Footprint {
-    Keys(Box<[Key]>),
+    Keys(Arc<[Key]>),
     /// First and last of some keys that follow each other: a transaction that read between them takes
     /// it for a conflict, a needless 40001.
-    Ranges(Box<[(Key, Key)]>),
+    Ranges(Arc<[(Key, Key)]>),
 }
 
 impl Default for Footprint {
     /// Nowhere.
     fn default() -> Self {
-        Footprint::Keys(Box::default())
+        Footprint::Keys(Arc::default())
     }
 }
 
@@ -84,6 +85,17 @@ impl Footprint {
                 .filter_map(|range| Some((copy(&range.first()?.0), copy(&range.last()?.0))))
                 .collect(),
         )
+    }
+
+    /// Whether it may write a key, or one of the keys from one to below another. For footprints made by [`Footprint::of`].
+    pub fn writes(&self, start: &[u8], end: Option<&[u8]>) -> bool {
+        let next = match self {
+            Footprint::Keys(keys) => keys.get(keys.partition_point(|key| key[..] < *start)),
+            Footprint::Ranges(ranges) => ranges
+                .get(ranges.partition_point(|(_, last)| last[..] < *start))
+                .map(|(first, _)| first),
+        };
+        next.is_some_and(|next| end.map_or(next[..] <= *start, |end| next[..] < *end))
     }
 
     /// Keys that it takes to remember it.
@@ -179,9 +191,7 @@ impl<W> Sequencer<W> {
         if let Some(commit) = self.open_commit(at) {
             commit.open = false;
             waiter = commit.waiter.take();
-            let nothing = Footprint::Keys(Box::default());
-            let footprint = std::mem::replace(&mut commit.footprint, nothing);
-            self.keys -= footprint.len();
+            self.keys -= std::mem::take(&mut commit.footprint).len();
         }
         (waiter, self.settle())
     }
@@ -249,6 +259,17 @@ impl<W> Sequencer<W> {
 
     pub fn in_flight(&self) -> usize {
         self.commits.len() - self.settled
+    }
+
+    /// The commits of this shard alone at or below `at` that are not acknowledged yet, in timestamp order.
+    pub fn in_flight_up_to(
+        &self,
+        at: Timestamp,
+    ) -> impl DoubleEndedIterator<Item = (Timestamp, &Footprint)> {
+        let commits = self.commits.range(self.settled..);
+        commits
+            .filter(move |commit| commit.at <= at && (commit.open || commit.waiter.is_some()))
+            .map(|commit| (commit.at, &commit.footprint))
     }
 
     fn open_commit(&mut self, at: Timestamp) -> Option<&mut Commit<W>> {

@@ -1,6 +1,7 @@
 //! Many reads of one shard at one timestamp, with one look at what is in flight: see [`RowCursor`].
 //!
-//! A cursor is opened only when all commits up to its timestamp are applied, and none is prepared. Later ones get higher timestamps.
+//! A cursor is opened only when no commit is prepared, and does not know the keys of those that were in flight up to its timestamp
+//! then. Later ones get higher timestamps.
 //! So every leaf that the engine gives afterwards is right, as long as the rows are still the replica's. That is checked after each.
 
 use super::{LocalShards, answers};
@@ -10,12 +11,14 @@ use std::cell::Cell;
 use std::sync::Arc;
 use storage::mvcc::{self, LeafSource};
 use storage::{Leaf, Place};
+use txn::Footprint;
 use txn::kv::{RowCursor, Span};
 use types::Timestamp;
 
 pub(super) struct Cursor<'s> {
     source: Source<'s>,
     rows: mvcc::Cursor,
+    in_flight: Vec<Footprint>,
 }
 
 struct Source<'s> {
@@ -32,9 +35,12 @@ impl<'s> Cursor<'s> {
     pub(super) fn open(shards: &'s LocalShards, shard: ShardId, at: Timestamp) -> Option<Self> {
         let replica = shards.holder(shard, at).ok()?;
         let descriptor = replica.descriptor();
-        let is_settled = at <= replica.settled_at()
-            || shards.may_serve(at).is_ok() && replica.raise(at).is_none();
-        (is_settled && !replica.has_prepared()).then(|| Cursor {
+        let mut in_flight = Vec::new();
+        if at > replica.settled_at() {
+            shards.may_serve(at).ok()?;
+            in_flight = replica.raise_without_waiting(at)?;
+        }
+        (!replica.has_prepared()).then(|| Cursor {
             source: Source {
                 shards,
                 replica,
@@ -43,7 +49,12 @@ impl<'s> Cursor<'s> {
                 has_moved: Cell::new(false),
             },
             rows: mvcc::Cursor::new(at),
+            in_flight,
         })
+    }
+
+    fn is_in_flight(&self, start: &[u8], end: Option<&[u8]>) -> bool {
+        self.in_flight.iter().any(|it| it.writes(start, end))
     }
 }
 
@@ -65,7 +76,7 @@ impl RowCursor for Cursor<'_> {
     }
 
     fn get(&mut self, key: &[u8]) -> Option<Option<&[u8]>> {
-        if !self.holds(key) {
+        if !self.holds(key) || self.is_in_flight(key, None) {
             return None;
         }
         let value = self.rows.get(&self.source, key)?;
@@ -83,7 +94,10 @@ impl RowCursor for Cursor<'_> {
         show: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Option<Span> {
         let end = self.source.descriptor.end.as_ref();
-        if !self.holds(&span.start) || end.is_some_and(|end| *end < span.end) {
+        if !self.holds(&span.start)
+            || end.is_some_and(|end| *end < span.end)
+            || self.is_in_flight(&span.start, Some(&span.end))
+        {
             return Some(span);
         }
         let (mut rows, mut bytes, mut stop) = (0, 0, None);

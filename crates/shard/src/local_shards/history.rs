@@ -75,7 +75,7 @@ impl LocalShards {
     }
 }
 
-/// One page, once no commit up to the request's end is in flight.
+/// One page, once no commit up to the request's end is in flight in its spans.
 fn page(
     replica: &Replica,
     engine: &dyn Engine,

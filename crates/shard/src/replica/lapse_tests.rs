@@ -60,7 +60,7 @@ pub(super) fn holder() -> Replica {
     replica
 }
 
-fn commit(replica: &Replica, at: u64) -> Result<Submit, Failure> {
+pub(super) fn commit(replica: &Replica, at: u64) -> Result<Submit, Failure> {
     let request = Request {
         txn: TxnId(1),
         read_at: millis(1000),

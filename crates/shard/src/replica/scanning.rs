@@ -27,7 +27,7 @@ impl Replica {
         Some(written.flat_map(|it| common_parts(it, spans)).collect())
     }
 
-    /// A page of rows, once no commit at or below its snapshot is in flight. See [`DeadHead`].
+    /// A page of rows, once no commit at or below its snapshot is in flight in its span. See [`DeadHead`].
     pub fn scan(&self, engine: &dyn Engine, request: &ScanRequest) -> storage::Result<mvcc::Page> {
         let ScanRequest {
             span,

@@ -269,7 +269,7 @@ fn whoever_was_full_catches_up() {
 /// for more to be committed, what was told to a store while its disk was full, and a copy that greeted a new node: each was found by one of these.
 #[test]
 fn seeds_that_once_failed_do_not() {
-    for seed in [7129, 2265, 1946, 1389, 1016, 13402, 105, 1468, 903, 29] {
+    for seed in [7129, 2265, 1946, 1389, 1016, 13402, 105, 1468, 903, 29, 899] {
         if let Err(violation) = run(seed, &Options::default()) {
             panic!("{violation}");
         }
