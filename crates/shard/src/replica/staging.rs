@@ -109,7 +109,7 @@ impl Replica {
         true
     }
 
-    /// The lease holder goes on with the next parts, or with the outcome.
+    /// The lease holder goes on with the next parts, or with the outcome. The transaction's locks go with the first.
     pub fn resolve_applied(&self, resolve: &Resolve, took: Duration) {
         let mut state = self.state.lock();
         let (name, at) = (resolve.name, resolve.commit_ts);
@@ -137,6 +137,9 @@ impl Replica {
                 .is_some_and(|open| open.is_decided)
         {
             self.propose_next(&mut state, lease, name, Some(at));
+            drop(state);
+            // Its parts keep readers and writers of their keys waiting, as they do after the lease has moved.
+            self.shared.release([TxnId(name.0)]);
         }
     }
 
@@ -214,4 +217,43 @@ fn parts_lost() -> Error {
     )
     .detail("The lease of a shard has moved while they were sent.")
     .hint("The transaction might succeed if retried.")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::lapse_tests::{holder, millis};
+    use super::*;
+    use crate::command::Prepare;
+    use txn::kv::{LockMode, WaitPolicy};
+
+    #[test]
+    fn locks_go_before_the_last_part_is_resolved_and_its_keys_still_wait() {
+        let (replica, txn, name, at) = (holder(), TxnId(1), CommitName(1), millis(1100));
+        let locks = &replica.shared.locks;
+        drop(locks.lock(txn, b"table", LockMode::Exclusive, WaitPolicy::SkipLocked));
+        let keys = [b"a", b"b"].map(|key| Key::from_static(key));
+        for (number, key) in (0..).zip(&keys) {
+            let part = txn::Part::of(&[(key.clone(), None)]).unwrap();
+            replica.part_applied(&StagedPart { name, number, part });
+        }
+        let prepare = Prepare {
+            name,
+            at,
+            shards: [(keys[0].clone(), keys[1].clone())].into(),
+            writes: Vec::new(),
+        };
+        replica.prepare_applied(&prepare, 0);
+        assert!(replica.decide(txn, Some(at)).is_ok());
+        assert!(locks.is_known(txn));
+
+        let first = Resolve {
+            name,
+            commit_ts: at,
+            numbers: vec![0],
+        };
+        replica.resolve_applied(&first, Duration::ZERO);
+        assert!(!locks.is_known(txn));
+        assert!(replica.await_outcome(b"a", None, at).is_none());
+        assert!(replica.await_outcome(b"b", None, at).is_some());
+    }
 }
