@@ -4,9 +4,9 @@
 //! join makes hundreds of them. Here a [`Leaf`] has *all* pairs of a short range of keys, so one lookup answers a get, also of
 //! an absent key, or the beginning of a scan.
 //!
-//! **Guarantee:** a leaf that is in the cache has what the tree has in its range.
+//! **Guarantee:** a leaf that the cache shows has what the tree has in its range.
 //!
-//! - A writer takes out the leaves that it touches before the tree shows its batch, and puts them back changed afterwards.
+//! - A writer changes the leaves that it touches where they lie, before the tree shows its batch. They are hidden until it does.
 //! - A reader that misses reads the keys around its own, and adds them unless a write has touched them meanwhile ([`Writes`]).
 //! - Beginnings and ends of writes are counted: the *generation*. A leaf has been as it is since some generation, and a snapshot
 //!   uses it only if that is not later than its own.
@@ -27,19 +27,20 @@ pub use scan::CachedScan;
 
 use super::read_ahead::Requests;
 use crate::engine::{Keyspace, WriteBatch};
-use crate::leaf::{Change, Leaf, Place};
+use crate::leaf::{Leaf, Place};
 use bytes::Bytes;
 use leaves::{Cached, Leaves};
 use parking_lot::{RwLock, RwLockWriteGuard};
 use singles::Singles;
 use smallvec::SmallVec;
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use types::key::INDEX_PREFIX_LEN;
 use writes::{Touched, Writes};
 
-/// A batch with more changes of `data` drops the leaves that it touches: to copy them would delay its commit.
+/// Of a batch with more changes of `data` only the range is remembered. Its deletions drop their leaves, which they mostly empty.
 const MAX_CHANGES: usize = 512;
+/// After so many changes of leaves, readers that wait for the lock get their turn.
+const CHANGES_AT_ONCE: usize = 256;
 /// Indexes share so many credits, by a hash.
 const CREDITS: usize = 256;
 /// Leaves that are read behind one that was missed, while the cache has room and the index credit: some milliseconds of work.
@@ -74,20 +75,26 @@ pub struct RowCache {
 struct State {
     leaves: Leaves,
     writes: Writes,
+    /// The generation of the batch that is under way. Leaves of a later one are ahead of the tree.
+    batch: Option<u64>,
 }
 
 impl State {
+    fn shows(&self, cached: &Cached) -> bool {
+        self.batch.is_none_or(|began| cached.since <= began)
+    }
+
     /// Whether a leaf may be added that was read from the tree after that generation.
     fn takes(&self, leaf: &Leaf, since: u64) -> bool {
         !self.writes.may_touch(leaf.start(), leaf.end(), since) && self.leaves.has_room_for(leaf)
     }
 }
 
-/// A write that is under way. Without [`Writing::finish`], the leaves that it has taken are lost.
+/// A write that is under way. If it is a batch and ends without [`Writing::finish`], all leaves are lost.
 pub struct Writing<'a> {
     cache: &'a RowCache,
     generation: u64,
-    taken: Vec<(Cached, Vec<Change>)>,
+    is_finished: bool,
 }
 
 impl RowCache {
@@ -127,7 +134,8 @@ impl RowCache {
     pub fn peek(&self, key: &[u8]) -> Option<Option<Bytes>> {
         let in_leaf = || {
             let state = self.state.read();
-            let value = state.leaves.find(Place::At(key))?.leaf.get(key);
+            let found = state.leaves.find(Place::At(key));
+            let value = found.filter(|it| state.shows(it))?.leaf.get(key);
             Some(value.map(Bytes::copy_from_slice))
         };
         self.singles.get(key).or_else(in_leaf)
@@ -157,7 +165,7 @@ impl RowCache {
         )
     }
 
-    /// To be called before the tree gets the batch.
+    /// To be called before the tree gets the batch, for one batch at a time.
     pub fn begin_write(&self, batch: &WriteBatch) -> Option<Writing<'_>> {
         let changes = || {
             batch
@@ -172,7 +180,7 @@ impl RowCache {
         let keys = || changes().map(|(_, key, _)| &key[..]);
         let mut touched: Vec<Touched> = match count > MAX_CHANGES {
             true => vec![(keys().min()?.into(), keys().max()?.into())],
-            false => Vec::with_capacity(2 * count),
+            false => Vec::with_capacity(count),
         };
         let mut state = self.state.write();
         match count > MAX_CHANGES {
@@ -182,38 +190,39 @@ impl RowCache {
                 touched.push((Key::from_slice(key), Key::from_slice(key)));
             }),
         }
+        let generation = self.begin(&mut state, touched);
+        state.batch = Some(generation);
         // The keys of a large batch are sorted, and most lie between the same two leaves as the one before.
         let mut gap: Option<(&[u8], Option<Key>)> = None;
-        let mut by_leaf: BTreeMap<Key, Vec<Change>> = BTreeMap::new();
-        for (_, key, value) in changes() {
+        for (number, (_, key, value)) in changes().enumerate() {
             if gap.as_ref().is_some_and(|(first, end)| {
                 *first <= &key[..] && end.as_ref().is_none_or(|end| key[..] < end[..])
             }) {
                 continue;
             }
-            match state.leaves.find(Place::At(key)) {
-                Some(_) if count > MAX_CHANGES => self.lose_all(&mut state, key, key),
-                Some(found) => {
-                    let changes = by_leaf.entry(Key::from_slice(found.leaf.start()));
-                    changes.or_default().push((key.clone(), value.clone()));
-                }
+            if (number + 1).is_multiple_of(CHANGES_AT_ONCE) {
+                RwLockWriteGuard::bump(&mut state);
+            }
+            let is_kept = match value {
+                None if count > MAX_CHANGES => state.leaves.find(Place::At(key)).map(|_| false),
+                // With the generation of the write's end.
+                _ => state.leaves.set(key, value.as_deref(), generation + 1),
+            };
+            match is_kept {
+                Some(true) => {}
+                Some(false) => self.lose_all(&mut state, key, key),
                 None => {
                     let next = state.leaves.first_from(key);
                     gap = Some((key, next.map(|next| Key::from_slice(next.start()))));
                 }
             }
         }
-        let mut taken = Vec::with_capacity(by_leaf.len());
-        for (start, changes) in by_leaf {
-            let found = state.leaves.take(&start, &start);
-            let found = found.expect("it was found under this lock");
-            // Its place stays free for it.
-            touched.push((start, Key::from_slice(found.leaf.end())));
-            taken.push((found, changes));
-        }
-        let mut writing = self.begin(state, touched);
-        writing.taken = taken;
-        Some(writing)
+        state.leaves.evict(self.capacity_bytes);
+        Some(Writing {
+            cache: self,
+            generation,
+            is_finished: false,
+        })
     }
 
     /// To be called before the tree changes in another way, from `first` to `last`.
@@ -221,17 +230,19 @@ impl RowCache {
         let mut state = self.state.write();
         self.singles.forget_all();
         self.lose_all(&mut state, first, last);
-        self.begin(state, vec![(first.into(), last.into())])
-    }
-
-    fn begin(&self, mut state: RwLockWriteGuard<'_, State>, touched: Vec<Touched>) -> Writing<'_> {
-        let generation = self.generation.fetch_add(1, Ordering::SeqCst) + 1;
-        state.writes.begin(generation, touched);
+        let generation = self.begin(&mut state, vec![(first.into(), last.into())]);
         Writing {
             cache: self,
             generation,
-            taken: Vec::new(),
+            is_finished: false,
         }
+    }
+
+    /// Returns the write's generation. Until its end no leaf is added where it touches.
+    fn begin(&self, state: &mut State, touched: Vec<Touched>) -> u64 {
+        let generation = self.generation.fetch_add(1, Ordering::SeqCst) + 1;
+        state.writes.begin(generation, touched);
+        generation
     }
 
     /// No leaf reaches beyond its index: the neighbour may be a large table that is being deleted.
@@ -256,11 +267,13 @@ impl RowCache {
                 credit.fetch_add(nanos, Ordering::Relaxed);
             }
         };
-        if let Some(found) = self.state.read().leaves.find(place) {
+        let state = self.state.read();
+        if let Some(found) = state.leaves.find(place) {
             earn(HIT_NANOS);
             found.mark_used();
-            return (found.since <= generation).then(|| read(&found.leaf));
+            return (found.since <= generation && state.shows(found)).then(|| read(&found.leaf));
         }
+        drop(state);
         earn(MISS_NANOS);
         let (leaf, since) = self.fill(tree.filter(|_| left > 0)?, index, place)?;
         (since <= generation).then(|| read(&leaf))
@@ -371,7 +384,10 @@ impl RowCache {
     }
 
     fn lose(&self, lost: &Cached) {
-        self.charge(&lost.leaf.start()[..INDEX_PREFIX_LEN], lost.cost_nanos);
+        self.charge(
+            &lost.leaf.start()[..INDEX_PREFIX_LEN],
+            lost.cost_nanos.into(),
+        );
     }
 
     fn charge(&self, index: &[u8], nanos: i64) {
@@ -394,26 +410,8 @@ impl RowCache {
 impl Writing<'_> {
     /// The tree has the batch.
     pub fn finish(mut self) {
-        let mut changed = Vec::with_capacity(self.taken.len());
-        for (old, changes) in std::mem::take(&mut self.taken) {
-            match old.leaf.changed(changes) {
-                Some(new) => changed.push((new, old.cost_nanos)),
-                None => self.cache.lose(&old),
-            }
-        }
-        if changed.is_empty() {
-            return;
-        }
-        let mut state = self.cache.state.write();
-        // Another write may have touched them unseen.
-        if state.writes.under_way() == 1 && self.cache.generation() == self.generation {
-            // That of the write's end. No reader adds a leaf there before.
-            let since = self.generation + 1;
-            for (leaf, cost_nanos) in changed {
-                state.leaves.add(Cached::new(leaf, since, cost_nanos, true));
-            }
-            state.leaves.evict(self.cache.capacity_bytes);
-        }
+        self.is_finished = true;
+        drop(self);
     }
 }
 
@@ -422,5 +420,11 @@ impl Drop for Writing<'_> {
         let mut state = self.cache.state.write();
         let ended = self.cache.generation.fetch_add(1, Ordering::SeqCst) + 1;
         state.writes.end(self.generation, ended);
+        let is_batch = state.batch.take_if(|it| *it == self.generation).is_some();
+        // Only a disk that has failed, or damage that was discarded meanwhile, leaves changed leaves wrong or with a wrong generation.
+        let is_clean = self.is_finished && ended == self.generation + 1;
+        if is_batch && !is_clean {
+            state.leaves = Leaves::default();
+        }
     }
 }

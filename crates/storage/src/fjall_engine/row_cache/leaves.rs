@@ -18,7 +18,7 @@ pub struct Cached {
     /// The generation from which on the tree has had these pairs.
     pub since: u64,
     /// What it took to read it.
-    pub cost_nanos: i64,
+    pub cost_nanos: u32,
     /// What follows the head of its start.
     second_head: u128,
     is_used: AtomicBool,
@@ -30,7 +30,7 @@ impl Cached {
             second_head: second_head(leaf.start()),
             leaf,
             since,
-            cost_nanos,
+            cost_nanos: u32::try_from(cost_nanos).unwrap_or(u32::MAX),
             is_used: is_used.into(),
         }
     }
@@ -116,6 +116,23 @@ pub struct Leaves {
 impl Leaves {
     /// The leaf that has this place.
     pub fn find(&self, place: Place<'_>) -> Option<&Cached> {
+        self.locate(place).map(|(_, found)| found)
+    }
+
+    /// [`Leaf::set`] for the leaf that has the key, if there is one. It is as it is `since` then.
+    pub fn set(&mut self, key: &[u8], value: Option<&[u8]>, since: u64) -> Option<bool> {
+        let ((group, at), _) = self.locate(Place::At(key))?;
+        let found = &mut self.groups.items[group].items[at];
+        self.bytes -= found.leaf.bytes();
+        let fits = found.leaf.set(key, value);
+        self.bytes += found.leaf.bytes();
+        found.since = since;
+        found.mark_used();
+        Some(fits)
+    }
+
+    #[inline]
+    fn locate(&self, place: Place<'_>) -> Option<(Position, &Cached)> {
         let (group, next) = self.behind(place);
         let found = self.at((group, next.checked_sub(1)?))?;
         // Keys such as serial numbers are spread evenly up to the next leaf.
@@ -124,7 +141,7 @@ impl Leaves {
             _ => 0.0,
         };
         found.leaf.prefetch(share);
-        (!place.is_from(found.leaf.end())).then_some(found)
+        (!place.is_from(found.leaf.end())).then_some(((group, next - 1), found))
     }
 
     /// The last leaf that begins at this place or before it.

@@ -38,6 +38,12 @@ fn open(folder: &tempfile::TempDir, row_cache_bytes: u64) -> FjallEngine {
     .unwrap()
 }
 
+fn all_keys(value: &'static str) -> WriteBatch {
+    let mut batch = WriteBatch::default();
+    (0..KEYS).for_each(|number| batch.put(Keyspace::Data, key(number), value));
+    batch
+}
+
 #[derive(Clone, Debug)]
 enum Step {
     /// Keys, and the lengths of their values.
@@ -178,10 +184,9 @@ fn an_index_whose_leaves_are_lost_unused_gets_few_new_ones() {
     let folder = tempfile::tempdir().unwrap();
     let engine = open(&folder, 1 << 20);
     let mut fills = 0;
+    engine.write(all_keys("value")).unwrap();
     for _ in 0..400 {
-        let mut batch = WriteBatch::default();
-        (0..KEYS).for_each(|number| batch.put(Keyspace::Data, key(number), "value"));
-        engine.write(batch).unwrap();
+        drop(engine.row_cache.begin_change(&key(0), &key(KEYS)));
         engine.get(Keyspace::Data, &key(100)).unwrap();
         fills += usize::from(engine.row_cache.state.read().leaves.bytes > 0);
     }
@@ -274,4 +279,26 @@ fn leaves_are_read_ahead_within_their_index_and_not_where_a_write_is_under_way()
     cache.read_ahead(&engine.opened().unwrap().data, &key(10));
     let known = [9, 10, 150, 299, 300].map(|number| cache.peek(&key(number)).is_some());
     assert_eq!(known, [false, true, false, true, false]);
+}
+
+#[test]
+fn leaves_outlast_a_large_batch_and_never_show_one_that_fails() {
+    let folder = tempfile::tempdir().unwrap();
+    let (engine, row) = (open(&folder, 1 << 20), key(100));
+    let cache = &engine.row_cache;
+    engine.write(all_keys("first")).unwrap();
+    cache.read_ahead(&engine.opened().unwrap().data, &key(0));
+    let before = engine.snapshot();
+    engine.write(all_keys("second")).unwrap();
+    assert_eq!(cache.peek(&row), Some(Some("second".into())));
+    assert_eq!(before.get(Keyspace::Data, &row).unwrap().unwrap(), "first");
+
+    let is_unchanged = || {
+        assert_eq!(engine.get_replaced(&row).unwrap().unwrap(), "second");
+        assert_eq!(engine.get(Keyspace::Data, &row).unwrap().unwrap(), "second");
+    };
+    let writing = cache.begin_write(&all_keys("third"));
+    is_unchanged();
+    drop(writing);
+    is_unchanged();
 }
