@@ -12,7 +12,7 @@
 //! # A write
 //!
 //! [`FjallEngine::write`] numbers the batch, appends it to fjall's journal (in user memory, then the
-//! page cache) and puts it into memtables; readers see it. [`FjallEngine::sync`] flushes the journal's
+//! page cache) and puts it into memtables (`packing`); readers see it. [`FjallEngine::sync`] flushes the journal's
 //! buffer and then calls `fdatasync` on the journal file itself, outside of fjall's journal lock, so
 //! that writers go on while the disk works. `fdatasync` suffices: it also writes the file's size and
 //! block map where reading the data needs them; `prefill` sees to it that this is seldom.
@@ -43,6 +43,7 @@
 mod folder;
 mod opened;
 mod options;
+mod packing;
 mod prefill;
 mod read_ahead;
 mod row_cache;
@@ -65,6 +66,7 @@ use crate::leaf::{Leaf, Place};
 use bytes::Bytes;
 use folder::{create, newest_journal, open_store, wait_until_closed};
 use opened::Opened;
+use packing::Packer;
 use parking_lot::{Mutex, RwLock};
 use prefill::Prefill;
 use row_cache::RowCache;
@@ -121,6 +123,7 @@ struct Writer {
     /// Written since the last look at the backlog.
     unchecked_bytes: u64,
     prefill: Prefill,
+    packer: Packer,
 }
 
 struct Syncer {
@@ -274,11 +277,11 @@ impl FjallEngine {
     }
 
     /// fjall removes the files of dropped tables when it closes a memtable after a later write.
-    fn remove_dropped_files(&self, opened: &Opened) -> Result<()> {
+    fn remove_dropped_files(&self, writer: &mut Writer, opened: &Opened) -> Result<()> {
         // Any deletion brings the anchor back.
         let mut batch = WriteBatch::default();
         batch.delete(Keyspace::Intents, &[0u8, 0][..]);
-        self.commit(batch)?;
+        self.commit(writer, batch)?;
         let closed = opened.intents.rotate_memtable();
         closed
             .map(drop)
@@ -296,7 +299,7 @@ impl FjallEngine {
         }
     }
 
-    fn commit(&self, batch: WriteBatch) -> Result<()> {
+    fn commit(&self, writer: &mut Writer, batch: WriteBatch) -> Result<()> {
         let number = self.committed.load(Ordering::Relaxed) + 1;
         let opened = self.opened()?;
         let mut target =
@@ -309,6 +312,8 @@ impl FjallEngine {
         }
         let writing = self.row_cache.begin_write(&batch);
         for (keyspace, key, value) in batch.ops {
+            let key = writer.packer.key(keyspace, key);
+            let value = value.map(|value| writer.packer.value(keyspace, value));
             let keyspace = opened.keyspace(keyspace);
             match value {
                 Some(value) => target.insert(keyspace, key, value),
@@ -509,7 +514,7 @@ impl Engine for FjallEngine {
         if writer.prefill.is_due(batch.bytes()) {
             self.prefill_journal(&mut writer.prefill);
         }
-        self.commit(batch)
+        self.commit(&mut writer, batch)
     }
 
     fn write_sorted(&self, batch: SortedBatch) -> Result<()> {
@@ -541,13 +546,14 @@ impl Engine for FjallEngine {
         if opened.intents.disk_space() < RECLAIM_LEAST_BYTES {
             return Ok(true);
         }
-        let _writer = self.writer.lock();
+        let mut writer = self.writer.lock();
         // A crash must not bring back what refers to them.
         self.sync()?;
         if !opened.drop_intents()? {
             return Ok(false);
         }
-        self.remove_dropped_files(&opened).map(|()| true)
+        self.remove_dropped_files(&mut writer, &opened)
+            .map(|()| true)
     }
 
     fn reclaim_range(&self, keyspace: Keyspace, range: KeyRange) -> Result<bool> {
@@ -558,11 +564,12 @@ impl Engine for FjallEngine {
         if opened.is_compacting(keyspace) {
             return Ok(false);
         }
-        let _writer = self.writer.lock();
+        let mut writer = self.writer.lock();
         // The deletions must not be lost where the rows are.
         self.sync()?;
         let is_done = opened.drop_dead_tables(keyspace, &range)?;
-        self.remove_dropped_files(&opened).map(|()| is_done)
+        self.remove_dropped_files(&mut writer, &opened)
+            .map(|()| is_done)
     }
 
     fn check_room(&self, bytes: u64) -> Result<()> {

@@ -168,7 +168,9 @@ pub(crate) fn decode_history_value(history_key: &[u8], raw: Bytes) -> Result<His
 }
 
 fn escape(key: &[u8]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(key.len() + 16);
+    // Just enough for a history key: spare room would cost `Bytes` a second allocation.
+    let zeros = key.iter().filter(|byte| **byte == 0).count();
+    let mut out = Vec::with_capacity(key.len() + zeros + TERMINATOR.len() + TIMESTAMP_BYTES);
     for &byte in key {
         if byte == 0 {
             out.extend_from_slice(&ESCAPED_ZERO);
