@@ -6,18 +6,21 @@
 //! Unlike [`crate::table_changes`] it notes a commit over several shards with its outcome, under its real timestamp. So it
 //! is complete up to a timestamp only once a read at that timestamp would not have to wait.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use txn::Footprint;
+use txn::history::common_parts;
 use txn::kv::{Key, Span};
 use types::Timestamp;
 
 /// Memory of one shard's notes, in bytes: some 70,000 keys.
-const MAX_BYTES: usize = 8 << 20;
+const MAX_BYTES: usize = 4 << 20;
 /// The same of a store. Its shards that have notes get equal parts.
 const STORE_BYTES: usize = 64 << 20;
 /// What a note takes beside its keys, in bytes.
-const NOTE_BYTES: usize = 96;
+const NOTE_BYTES: usize = size_of::<Note>();
+/// Notes are kept and forgotten in chunks of about so many bytes, so that a commit seldom allocates or frees anything.
+const CHUNK_BYTES: usize = 4 << 10;
 /// How long notes are kept, and how long after the last question new ones are made. A stream that takes longer to scan its tables
 /// would never find notes.
 const KEPT_MILLIS: u64 = 600_000;
@@ -35,10 +38,21 @@ struct Notes {
     since: Timestamp,
     /// When the last question came.
     asked_at: Timestamp,
-    commits: BTreeMap<Timestamp, Vec<Span>>,
+    /// In the order in which they were made, which is nearly that of their timestamps.
+    chunks: VecDeque<Chunk>,
     bytes: usize,
     shards: NotingShards,
 }
+
+struct Chunk {
+    newest: Timestamp,
+    notes: Vec<Note>,
+    /// The starts and ends of the notes' spans, in turn.
+    keys: Vec<u8>,
+}
+
+/// A commit's timestamp, and the lengths of the start and the end of a span that it wrote.
+type Note = (Timestamp, usize, usize);
 
 impl WrittenKeys {
     /// A commit at `at` writes these keys.
@@ -60,20 +74,21 @@ impl WrittenKeys {
             .take_if(|notes| notes.asked_at.plus_millis(KEPT_MILLIS) < now);
     }
 
-    /// Spans that hold all keys written above `after` and not above `upto`, in no order; `None`: that is not known. Notes are
+    /// Parts of `spans` that hold all their keys written above `after` and not above `upto`, in no order; `None`: that is not known. Notes are
     /// made from now on. `newest`: no commit so far is above it.
     pub fn between(
         &mut self,
         (after, upto): (Timestamp, Timestamp),
+        spans: &[Span],
         newest: Timestamp,
         now: Timestamp,
         shards: &NotingShards,
-    ) -> Option<impl Iterator<Item = &Span>> {
+    ) -> Option<Vec<Span>> {
         let notes = self.0.get_or_insert_with(|| {
             Box::new(Notes {
                 since: newest,
                 asked_at: now,
-                commits: BTreeMap::new(),
+                chunks: VecDeque::new(),
                 bytes: 0,
                 shards: shards.clone(),
             })
@@ -82,39 +97,75 @@ impl WrittenKeys {
         if after < notes.since {
             return None;
         }
-        let commits = notes.commits.range(after.next()..);
-        let commits = commits.take_while(move |(at, _)| **at <= upto);
-        Some(commits.flat_map(|(_, spans)| spans))
+        let mut found = Vec::new();
+        for chunk in notes.chunks.iter().filter(|chunk| chunk.newest > after) {
+            let (keys, mut next) = (Key::copy_from_slice(&chunk.keys), 0);
+            for &(at, start_bytes, end_bytes) in &chunk.notes {
+                let (start, end) = (next, next + start_bytes);
+                next = end + end_bytes;
+                if after < at && at <= upto {
+                    let span = Span {
+                        start: keys.slice(start..end),
+                        end: keys.slice(end..next),
+                    };
+                    found.extend(common_parts(&span, spans));
+                }
+            }
+        }
+        Some(found)
     }
 
     /// `ranges`: first and last keys.
     fn note<'k>(&mut self, ranges: impl Iterator<Item = (&'k Key, &'k Key)>, at: Timestamp) {
         self.expire(at);
         let Some(notes) = &mut self.0 else { return };
-        let spans = notes.commits.entry(at).or_default();
         for (first, last) in ranges {
-            // Copies, so that the writes' own memory is not kept.
-            let end = Key::from([last, &[0][..]].concat());
-            let start = match first == last {
-                true => end.slice(..last.len()),
-                false => Key::copy_from_slice(first),
-            };
-            let span = Span { start, end };
-            notes.bytes += bytes(&span);
-            spans.push(span);
-        }
-        let most_bytes = MAX_BYTES.min(STORE_BYTES / Arc::strong_count(&notes.shards.0));
-        while let Some(oldest) = notes.commits.first_entry()
-            && (notes.bytes > most_bytes || oldest.key().plus_millis(KEPT_MILLIS) < at)
-        {
-            notes.since = notes.since.max(*oldest.key());
-            notes.bytes -= oldest.remove().iter().map(bytes).sum::<usize>();
+            if notes
+                .chunks
+                .back()
+                .is_none_or(|it| it.bytes() >= CHUNK_BYTES)
+            {
+                notes.begin_chunk(at);
+            }
+            let chunk = notes.chunks.back_mut().expect("there is one with room");
+            notes.bytes -= chunk.bytes();
+            chunk.newest = chunk.newest.max(at);
+            chunk.notes.push((at, first.len(), last.len() + 1));
+            chunk.keys.extend_from_slice(first);
+            chunk.keys.extend_from_slice(last);
+            chunk.keys.push(0);
+            notes.bytes += chunk.bytes();
         }
     }
 }
 
-fn bytes(span: &Span) -> usize {
-    NOTE_BYTES + span.start.len() + span.end.len()
+impl Notes {
+    /// And forgets those that are too many, or too old for a commit at `at`.
+    fn begin_chunk(&mut self, at: Timestamp) {
+        let most_bytes = MAX_BYTES.min(STORE_BYTES / Arc::strong_count(&self.shards.0));
+        while let Some(oldest) = self.chunks.front()
+            && (self.bytes > most_bytes || oldest.newest.plus_millis(KEPT_MILLIS) < at)
+        {
+            self.since = self.since.max(oldest.newest);
+            self.bytes -= oldest.bytes();
+            self.chunks.pop_front();
+        }
+        if let Some(full) = self.chunks.back_mut() {
+            full.notes.shrink_to_fit();
+            full.keys.shrink_to_fit();
+        }
+        self.chunks.push_back(Chunk {
+            newest: at,
+            notes: Vec::new(),
+            keys: Vec::new(),
+        });
+    }
+}
+
+impl Chunk {
+    fn bytes(&self) -> usize {
+        self.notes.len() * NOTE_BYTES + self.keys.len()
+    }
 }
 
 #[cfg(test)]
@@ -131,8 +182,12 @@ mod tests {
 
     fn ask(written: &mut WrittenKeys, after: u64, upto: u64) -> Option<Vec<Key>> {
         let shards = NotingShards::default();
-        let spans = written.between((at(after), at(upto)), at(upto), at(upto), &shards)?;
-        Some(spans.map(|span| span.start.clone()).collect())
+        let all = [Span {
+            start: "a".into(),
+            end: "z".into(),
+        }];
+        let spans = written.between((at(after), at(upto)), &all, at(upto), at(upto), &shards)?;
+        Some(spans.into_iter().map(|span| span.start).collect())
     }
 
     #[test]

@@ -13,6 +13,8 @@ pub struct HistoryRequest {
     pub upto: Timestamp,
     /// In the place of `upto` for the very first key, whose newer changes were in the page before.
     pub first_upto: Timestamp,
+    /// The answer may leave out all but the newest change of a key, and the value that a new one has replaced.
+    pub newest_suffices: bool,
 }
 
 /// What one commit has done to one key. At least one of the values is there.
@@ -41,6 +43,7 @@ impl HistoryRequest {
             after,
             upto,
             first_upto: upto,
+            newest_suffices: false,
         }
     }
 

@@ -85,6 +85,7 @@ fn page(
     let written = replica.written_between(time, &request.spans).map(joined);
     let snapshot = engine.snapshot();
     let mut reader = ChangeReader::new(&*snapshot, time, PAGE_KEYS, PAGE_BYTES);
+    reader.newest_suffices = request.newest_suffices;
     let mut resume = None;
     for span in written.as_ref().unwrap_or(&request.spans) {
         let first_upto = match span.start == request.spans[0].start {

@@ -4,7 +4,6 @@ use super::Replica;
 use std::sync::atomic::Ordering;
 use storage::{Engine, mvcc};
 use txn::DeadHead;
-use txn::history::common_parts;
 use txn::kv::{Key, ScanRequest, Span};
 use types::{Timestamp, key};
 
@@ -21,10 +20,7 @@ impl Replica {
         // Only a lease holder hears of each write.
         state.lease.filter(|_| time.1 <= self.lease_end())?;
         let newest = Timestamp(self.newest.load(Ordering::Relaxed));
-        let written = state
-            .written
-            .between(time, newest, now, &self.shared.noting)?;
-        Some(written.flat_map(|it| common_parts(it, spans)).collect())
+        (state.written).between(time, spans, newest, now, &self.shared.noting)
     }
 
     /// A page of rows, once no commit at or below its snapshot is in flight in its span. See [`DeadHead`].

@@ -139,11 +139,12 @@ impl Reading {
     ) -> Result<()> {
         let alike =
             (self.left.iter()).take_while(|(table, _)| self.wanted[*table].after == after.0);
-        let request = HistoryRequest::new(
+        let mut request = HistoryRequest::new(
             alike.map(|(_, span)| span.clone()).collect(),
             after,
             self.upto,
         );
+        request.newest_suffices = true;
         let page = instance.coordinator.shards().history(&request).await?;
         for changes in page.changes.chunk_by(|a, b| a.key == b.key) {
             let newest = changes.iter().max_by_key(|change| change.at);

@@ -21,6 +21,8 @@ pub struct ChangeReader<'a> {
     upto: Timestamp,
     keys_left: usize,
     bytes_left: usize,
+    /// Where `data` has the newest change of a key, that alone is told, without the value before: it spares a seek in `history`.
+    pub newest_suffices: bool,
     pub changes: Vec<Change>,
 }
 
@@ -41,6 +43,7 @@ impl<'a> ChangeReader<'a> {
             upto,
             keys_left: keys.max(1),
             bytes_left: bytes.max(1),
+            newest_suffices: false,
             changes: Vec::new(),
         }
     }
@@ -82,6 +85,10 @@ impl<'a> ChangeReader<'a> {
         }
         // The version whose predecessor comes next.
         let mut later = newest.into_pair().filter(|(_, at)| *at <= upto);
+        if let Some((value, at)) = later.take_if(|_| self.newest_suffices) {
+            self.push((key, at, None, Some(value)));
+            return Ok(None);
+        }
         let snapshot = self.snapshot;
         for pair in snapshot.scan(Keyspace::History, history_bounds(&key, upto), false) {
             let (history_key, raw) = pair?;

@@ -97,6 +97,19 @@ fn check_changes(disk: &SimDisk, model: &Model, after: u64, upto: u64) {
         }
         assert_eq!(found, expected, "above {after} up to {upto}");
     }
+    let time = (Timestamp(after), Timestamp(upto));
+    let mut reader = ChangeReader::new(&*snapshot, time, usize::MAX, usize::MAX);
+    reader.newest_suffices = true;
+    assert_eq!(reader.read(&Bytes::new(), &end, time.1).unwrap(), None);
+    let newest = |mut changes: Vec<Change>| {
+        changes.dedup_by(|a, b| a.0 == b.0);
+        Vec::from_iter(
+            changes
+                .into_iter()
+                .map(|(key, at, _, value)| (key, at, value)),
+        )
+    };
+    assert_eq!(newest(reader.changes), newest(expected));
 }
 
 fn check_reads(disk: &SimDisk, model: &Model, at: u64) {

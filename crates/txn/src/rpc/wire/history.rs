@@ -1,15 +1,24 @@
 //! Questions about the history of spans, and their answers.
+//!
+//! An empty span before the others says [`HistoryRequest::newest_suffices`]. A node that does not know that finds nothing there, and
+//! gives the whole answer.
 
 use super::fields::*;
 use crate::history::{HistoryPage, HistoryRequest, KeyChange};
+use crate::kv::Span;
 use types::codec::{Reader, put_bytes, put_varint};
 
 /// Bytes that a change takes at least: a length, a timestamp and two flags.
 const LEAST_CHANGE: usize = 11;
 
 pub(super) fn put_request(out: &mut Vec<u8>, request: &HistoryRequest) {
-    put_varint(out, request.spans.len() as u64);
-    for span in &request.spans {
+    let first = request.spans.first().filter(|_| request.newest_suffices);
+    let empty = first.map(|first| Span {
+        start: first.start.clone(),
+        end: first.start.clone(),
+    });
+    put_varint(out, request.spans.len() as u64 + u64::from(empty.is_some()));
+    for span in empty.iter().chain(&request.spans) {
         put_span(out, span);
     }
     for at in [request.after, request.upto, request.first_upto] {
@@ -18,8 +27,14 @@ pub(super) fn put_request(out: &mut Vec<u8>, request: &HistoryRequest) {
 }
 
 pub(super) fn request(reader: &mut Reader) -> Option<HistoryRequest> {
+    let mut spans: Vec<Span> = list(reader, 2, span)?;
+    let newest_suffices = spans.len() > 1 && spans[0].start == spans[0].end;
+    if newest_suffices {
+        spans.remove(0);
+    }
     let request = HistoryRequest {
-        spans: list(reader, 2, span)?,
+        spans,
+        newest_suffices,
         after: timestamp(reader)?,
         upto: timestamp(reader)?,
         first_upto: timestamp(reader)?,

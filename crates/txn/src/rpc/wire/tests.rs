@@ -129,12 +129,13 @@ fn request() -> impl Strategy<Value = Request> {
             at
         }),
         (shard(), bytes()).prop_map(|(shard, key)| Request::NewestVersion { shard, key }),
-        (shard(), bytes(), timestamp()).prop_map(|(shard, end, upto)| {
+        (shard(), bytes(), timestamp(), any::<bool>()).prop_map(|(shard, end, upto, newest)| {
             let spans = vec![Span {
                 start: Bytes::new(),
                 end,
             }];
-            let request = HistoryRequest::new(spans, Timestamp::ZERO, upto);
+            let mut request = HistoryRequest::new(spans, Timestamp::ZERO, upto);
+            request.newest_suffices = newest;
             Request::History { shard, request }
         }),
         (shard(), scan()).prop_map(|(shard, request)| Request::Scan { shard, request }),
