@@ -22,6 +22,7 @@
 
 pub mod conflict;
 mod merging;
+mod plain;
 #[cfg(test)]
 mod properties;
 pub mod protocol;
@@ -32,6 +33,7 @@ pub mod stream;
 mod version;
 
 pub use conflict::Conflict;
+pub use plain::Plain;
 pub use resolve::Resolution;
 pub use rules::{Rule, Rules};
 pub use state::{State, Written};

@@ -2,7 +2,7 @@
 //! and what each had seen says what the row must be.
 
 use crate::conflict::{Conflict, Status};
-use crate::{Cell, ColumnId, Life, Rule, Rules, State, Value, Written};
+use crate::{Cell, ColumnId, Life, Plain, Rule, Rules, State, Value, Written};
 use bytes::Bytes;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
@@ -201,6 +201,35 @@ proptest! {
         prop_assert_eq!(joined(a, b), joined(b, a));
         prop_assert_eq!(joined(&joined(a, b), c), joined(a, &joined(b, c)));
         prop_assert_eq!(&joined(a, a), a);
+    }
+
+    #[test]
+    fn a_plain_state_is_replaced_and_updated_as_any_other(
+        story in stories(1), pick in any::<prop::sample::Index>(), writer in (0..5u64, 0..90u64),
+    ) {
+        let world = World::play(Rules::default(), &story);
+        let (mut state, mut bytes) = (pick.get(&world.past).clone(), Vec::new());
+        state.encode(&mut bytes);
+        let bytes = Bytes::from(bytes);
+        let Some(plain) = Plain::of(&bytes) else {
+            prop_assert_ne!(state.versions().len(), 1);
+            return Ok(());
+        };
+        for other in world.past.iter().filter(|it| it.versions().len() == 1) {
+            prop_assert_eq!(plain.yields_to(other), *other != state && joined(&state, other) == *other);
+        }
+        let (columns, mut out) = ([WORD, NUMBER, TAGS].map(|id| (id, id)), Vec::new());
+        let updated = plain.update(writer, &columns[..], &mut out, |id, before, text| {
+            assert_eq!(before, state.versions()[0].cell(*id).unwrap().value.as_deref());
+            text.push(b'7');
+            Some(*id != TAGS)
+        });
+        prop_assert_eq!(updated.is_none(), state.is_tombstone());
+        if updated.is_some() {
+            let written = columns.map(|(column, _)| Written { column, old: None, new: (column != TAGS).then(|| Bytes::from("7")) });
+            state.write(writer, &world.rules, false, written.into_iter());
+            prop_assert_eq!(State::decode(Bytes::from(out)).unwrap(), state);
+        }
     }
 
     #[test]

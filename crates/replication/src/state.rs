@@ -2,13 +2,13 @@
 
 use crate::merging;
 use crate::rules::{Rule, Rules};
-use crate::version::{Cell, ColumnId, Dot, Life, Origin, Value, Version, list};
+use crate::version::{Cell, ColumnId, Life, Origin, Value, Version, list};
 use bytes::Bytes;
 use types::codec::{Reader, put_varint};
 use types::{Error, Result};
 
 /// First byte of an encoded state.
-const FORMAT: u8 = 1;
+pub(crate) const FORMAT: u8 = 1;
 
 /// The versions that no other one replaces, in their order. The default is that of a row which was never heard of.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -56,7 +56,7 @@ impl State {
         is_insert: bool,
         columns: impl Iterator<Item = Written>,
     ) {
-        let mut version = self.successor(origin, now_micros, Life::Live);
+        let mut version = Version::after(&self.versions, origin, now_micros, Life::Live);
         let shown = (!is_insert).then(|| self.resolve(rules)).flatten();
         let mut before: &[Cell] = &[];
         if let Some(shown) = &shown {
@@ -87,7 +87,7 @@ impl State {
 
     /// The same for a row that goes. `key`: the cells of its primary key, by column.
     pub fn delete(&mut self, (origin, now_micros): (Origin, u64), life: Life, key: Vec<Cell>) {
-        let mut version = self.successor(origin, now_micros, life);
+        let mut version = Version::after(&self.versions, origin, now_micros, life);
         version.cells = key;
         self.versions = vec![version];
     }
@@ -109,23 +109,5 @@ impl State {
         reader.u8().filter(|format| *format == FORMAT)?;
         let versions = list(reader, Version::decode).filter(|it| !it.is_empty())?;
         Some(State { versions })
-    }
-
-    /// A version without cells that has seen all of these.
-    fn successor(&self, origin: Origin, now_micros: u64, life: Life) -> Version {
-        let mut seen: Vec<Dot> = self.versions.iter().flat_map(Version::vector).collect();
-        let newest = seen.iter().map(|dot| dot.micros).max().unwrap_or(0);
-        seen.retain(|dot| dot.origin != origin);
-        seen.sort_unstable_by_key(|dot| (dot.origin, !dot.micros));
-        seen.dedup_by_key(|dot| dot.origin);
-        let micros = now_micros.max(newest + 1);
-        let dot = Dot { micros, origin };
-        Version {
-            dot,
-            seen,
-            born: dot,
-            life,
-            cells: Vec::new(),
-        }
     }
 }

@@ -81,6 +81,24 @@ impl Version {
         Cell::find(&self.cells, column)
     }
 
+    /// A version without cells that has seen all of these.
+    pub(crate) fn after(all: &[Version], origin: Origin, now_micros: u64, life: Life) -> Version {
+        let dots = || all.iter().flat_map(Version::vector);
+        let newest = dots().map(|dot| dot.micros).max().unwrap_or(0);
+        let mut seen: Vec<Dot> = dots().filter(|dot| dot.origin != origin).collect();
+        seen.sort_unstable_by_key(|dot| (dot.origin, !dot.micros));
+        seen.dedup_by_key(|dot| dot.origin);
+        let micros = now_micros.max(newest + 1);
+        let dot = Dot { micros, origin };
+        Version {
+            dot,
+            seen,
+            born: dot,
+            life,
+            cells: Vec::new(),
+        }
+    }
+
     pub(crate) fn vector(&self) -> impl Iterator<Item = Dot> {
         self.seen.iter().copied().chain([self.dot])
     }
@@ -98,22 +116,33 @@ impl Version {
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        self.encode_head(out);
+        put_varint(out, self.cells.len() as u64);
+        self.cells.iter().for_each(|cell| cell.encode(out));
+    }
+
+    /// All but its cells.
+    pub(crate) fn encode_head(&self, out: &mut Vec<u8>) {
         self.dot.encode(out);
         self.born.encode(out);
         out.push(self.life as u8);
         put_varint(out, self.seen.len() as u64);
         self.seen.iter().for_each(|dot| dot.encode(out));
-        put_varint(out, self.cells.len() as u64);
-        self.cells.iter().for_each(|cell| cell.encode(out));
     }
 
     pub(crate) fn decode(reader: &mut Reader) -> Option<Version> {
+        let mut version = Version::decode_head(reader)?;
+        version.cells = list(reader, Cell::decode)?;
+        Some(version)
+    }
+
+    pub(crate) fn decode_head(reader: &mut Reader) -> Option<Version> {
         Some(Version {
             dot: Dot::decode(reader)?,
             born: Dot::decode(reader)?,
             life: *[Life::Live, Life::Deleted, Life::Removed].get(usize::from(reader.u8()?))?,
             seen: list(reader, Dot::decode)?,
-            cells: list(reader, Cell::decode)?,
+            cells: Vec::new(),
         })
     }
 }

@@ -17,7 +17,7 @@ use crate::query::KeptRows;
 use crate::table_codec::table_lock_key;
 use bytes::Bytes;
 use replication::protocol::{Applied, Apply, Progress, violation};
-use replication::{Conflict, Origin, State};
+use replication::{Conflict, Origin, Plain, State};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -182,7 +182,10 @@ impl<'a> Applier<'a> {
                     ctx.pace().await?;
                     let _actor = ctx.call_as(Actor::Owner(prepared.table.owner));
                     match state {
-                        Some(state) => self.merge(prepared, key, &state, sender, renews).await?,
+                        Some(state) => {
+                            self.merge(prepared, key, (&state, &value), sender, renews)
+                                .await?
+                        }
                         None => drop(self.put_conflict(prepared, key, sender, &value).await?),
                     }
                 }
@@ -227,13 +230,26 @@ impl<'a> Applier<'a> {
         &mut self,
         prepared: &Prepared,
         key: Key,
-        incoming: &State,
+        (incoming, encoded): (&State, &Value),
         sender: Origin,
         renews: bool,
     ) -> Result<()> {
         let states = states_of(prepared);
         let locks = self.txn.locks_asked();
-        let mut state = state_of(self.lock(prepared, &key, LockMode::Update).await?)?;
+        let stored = self.lock(prepared, &key, LockMode::Update).await?;
+        let replaces_all = match &stored {
+            Some(stored) => Plain::of(&body(stored)).is_some_and(|it| it.yields_to(incoming)),
+            None => incoming.versions().len() == 1,
+        };
+        if replaces_all {
+            let value = [&sender.to_le_bytes()[..], &encoded[..]].concat();
+            self.txn.put(key.clone(), value)?;
+            self.applied.rows += 1;
+            let shown = incoming.resolve(&states.rules);
+            self.show(prepared, &key, incoming, shown, true).await?;
+            return Ok(());
+        }
+        let mut state = state_of(stored)?;
         let is_new = state.merge(incoming);
         if is_new {
             let is_as_sent = state == *incoming;

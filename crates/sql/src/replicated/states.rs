@@ -12,7 +12,9 @@ use crate::catalog::replicated::Replicated;
 use crate::catalog::store::span_of;
 use crate::dml::writer::found;
 use bytes::Bytes;
-use replication::{Cell, ColumnId, Life, Origin, Rules, State, Value, Version, Written, column_id};
+use replication::{
+    Cell, ColumnId, Life, Origin, Plain, Rules, State, Value, Version, Written, column_id,
+};
 use std::sync::{Arc, LazyLock};
 use txn::Transaction;
 use txn::kv::{Key, LockMode, Span, WaitPolicy};
@@ -25,6 +27,8 @@ pub(super) const OWN_KEY_BYTES: usize = 4;
 pub(super) const SENDER_BYTES: usize = 8;
 /// Room for a usual state, in bytes.
 const STATE_CAPACITY: usize = 256;
+/// And for what an update usually adds to one.
+const GROWTH_BYTES: usize = 32;
 
 /// How values are written in cells, whatever a session has set.
 pub(super) static STYLE: LazyLock<FormatContext> = LazyLock::new(FormatContext::default);
@@ -115,7 +119,11 @@ impl States {
         (mut old, new): (Option<&Row>, Option<&Row>),
         (now_micros, life): (u64, Life),
     ) -> Result<()> {
-        let [old_key, new_key] = [old, new].map(|row| row.map(|row| self.state_key(row)));
+        let keeps_key = old.zip(new).is_some_and(|(old, new)| {
+            (self.key.iter()).all(|(_, at)| has_same_text(&old[*at], &new[*at]) == Some(true))
+        });
+        let [old_key, new_key] =
+            [old.filter(|_| !keeps_key), new].map(|row| row.map(|row| self.state_key(row)));
         let writer = (self.origin, now_micros);
         if let Some((key, row)) = old_key.filter(|it| Some(it) != new_key.as_ref()).zip(old) {
             let mut state = state_of(found(
@@ -128,9 +136,13 @@ impl States {
             old = None;
         }
         if let Some((key, row)) = new_key.zip(new) {
-            let mut state = state_of(found(
-                txn.lock_and_get(&key, LockMode::Update, policy).await?,
-            ))?;
+            let stored = found(txn.lock_and_get(&key, LockMode::Update, policy).await?);
+            if let (Some(stored), Some(old)) = (&stored, old)
+                && let Some(value) = self.update_plain(stored, writer, old, row)
+            {
+                return txn.put(key, value);
+            }
+            let mut state = state_of(stored)?;
             let mut written = Vec::from_iter(self.written(old, row));
             if let (Some(old), [version]) = (old, state.versions()) {
                 self.keep_exact(&mut written, version, old);
@@ -139,6 +151,38 @@ impl States {
             put_state(txn, key, 0, &state)?;
         }
         Ok(())
+    }
+
+    /// What is stored after an update that needs no rules and no [`States::keep_exact`].
+    fn update_plain(
+        &self,
+        stored: &Bytes,
+        writer: (Origin, u64),
+        old: &Row,
+        new: &Row,
+    ) -> Option<Vec<u8>> {
+        if !self.rules.columns.is_empty() {
+            return None;
+        }
+        let encoded = body(stored);
+        let plain = Plain::of(&encoded)?;
+        let mut value = Vec::with_capacity(stored.len() + GROWTH_BYTES);
+        value.extend_from_slice(&[0u8; SENDER_BYTES]);
+        plain.update(
+            writer,
+            &self.columns[..],
+            &mut value,
+            |&at, before, text| {
+                new[at].write_text(self.type_at(at), &STYLE, text);
+                let text = (!new[at].is_null()).then_some(&text[..]);
+                let is_left_alone = || {
+                    has_same_text(&old[at], &new[at])
+                        .unwrap_or_else(|| self.text(old, at).as_deref() == text)
+                };
+                (before == text || !is_left_alone()).then_some(text.is_some())
+            },
+        )?;
+        Some(value)
     }
 
     /// A column that an update leaves alone keeps the value that came from another cluster. The table may have another one: rounded
@@ -253,6 +297,19 @@ pub(crate) fn key_class(sql_type: &SqlType) -> String {
         SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => "integer".into(),
         SqlType::Text | SqlType::Varchar(_) | SqlType::Enum(_) => "text".into(),
         other => other.bare_name().to_string(),
+    }
+}
+
+/// Of two values of one column, where that is known without writing them: 1.0 equals 1.00, and NaN does not equal itself.
+fn has_same_text(a: &Datum, b: &Datum) -> Option<bool> {
+    match (a, b) {
+        (Datum::Int4(a), Datum::Int4(b)) | (Datum::Date(a), Datum::Date(b)) => Some(a == b),
+        (Datum::Int8(a), Datum::Int8(b))
+        | (Datum::Timestamp(a), Datum::Timestamp(b))
+        | (Datum::TimestampTz(a), Datum::TimestampTz(b)) => Some(a == b),
+        (Datum::Text(a), Datum::Text(b)) => Some(a == b),
+        (Datum::Uuid(a), Datum::Uuid(b)) => Some(a == b),
+        _ => None,
     }
 }
 
