@@ -258,7 +258,7 @@ impl LocalShards {
     ) -> std::result::Result<bool, Failure> {
         let held = replica.lease();
         let stands = held.is_some_and(|held| held.keeps_locks_of(lease));
-        let locked = stands && self.locks.is_known(txn);
+        let locked = stands && !self.locks.has_lost_locks(txn);
         self.holds_now(replica)?;
         Ok(locked)
     }
@@ -758,7 +758,7 @@ impl ShardServer for LocalShards {
         let txn = request.txn;
         ready!(self.replica(shard));
         // The locks of a gateway that was given up are released; its commit may arrive all the same.
-        if gateway != self.store && locked_under.is_some() && !self.locks.is_known(txn) {
+        if gateway != self.store && locked_under.is_some() && self.locks.has_lost_locks(txn) {
             return MaybeReady::ready(Err(lease_moved().into()));
         }
         let submitted = check_keys(request.writes.iter().map(|(key, _)| &key[..])).and_then(|()| {

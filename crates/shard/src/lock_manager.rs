@@ -233,6 +233,11 @@ impl LockManager {
         self.state.lock().table.is_known(txn)
     }
 
+    /// See [`LockTable::has_lost_locks`].
+    pub fn has_lost_locks(&self, txn: TxnId) -> bool {
+        self.state.lock().table.has_lost_locks(txn)
+    }
+
     /// See [`LockTable::transactions`].
     pub fn transactions(&self) -> usize {
         self.state.lock().table.transactions()

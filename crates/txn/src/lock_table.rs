@@ -229,6 +229,8 @@ struct Held {
 pub struct LockTable {
     keys: FxHashMap<Key, Entry>,
     transactions: FxHashMap<TxnId, Held>,
+    /// Those that have given back their last key at some time, and have not ended.
+    emptied: FxHashSet<TxnId>,
     waits: FxHashMap<Ticket, (TxnId, Key)>,
     /// Of each transaction that has some. Few: bulk loads.
     batched: Vec<Batched>,
@@ -477,6 +479,9 @@ impl LockTable {
                 released.push(held.keys.swap_remove(place));
             }
         }
+        if held.keys.is_empty() && !released.is_empty() {
+            self.emptied.insert(txn);
+        }
         if held.keys.is_empty() && held.waiting.is_empty() {
             self.transactions.remove(&txn);
         }
@@ -504,6 +509,7 @@ impl LockTable {
 
     /// Releases all locks of `txn` and leaves all its queues. Returns who is granted because of it.
     pub fn release_all(&mut self, txn: TxnId) -> Vec<Ticket> {
+        self.emptied.remove(&txn);
         let mut granted = self.release_keys(txn);
         if self.escalated.remove(&txn).is_some() {
             let mut wanted: Vec<Key> = self
@@ -552,6 +558,11 @@ impl LockTable {
         self.transactions.contains_key(&txn)
             || self.batched.iter().any(|batch| batch.txn == txn)
             || self.escalated.contains_key(&txn)
+    }
+
+    /// Of a transaction that was granted locks here: whether they were taken from it. To give them back is no loss.
+    pub fn has_lost_locks(&self, txn: TxnId) -> bool {
+        !self.is_known(txn) && !self.emptied.contains(&txn)
     }
 
     /// How many transactions hold or wait for locks of single keys.

@@ -630,3 +630,16 @@ fn a_session_does_not_wait_for_itself_and_its_deadlocks_are_found() {
     assert!(table.release_all(session).is_empty());
     assert_eq!(table.release_all(advisory).len(), 1);
 }
+
+#[test]
+fn to_give_back_the_last_lock_is_not_to_lose_it() {
+    let mut table = LockTable::default();
+    assert_eq!(table.try_acquire(t(1), b"a", LockMode::Update), Ok(true));
+    table.release(t(1), &[b"a"]);
+    assert!(table.is_empty() && !table.has_lost_locks(t(1)));
+    table.release_all(t(1));
+    assert!(table.has_lost_locks(t(1)));
+    // A release that comes late does not bring it back.
+    table.release(t(1), &[b"a"]);
+    assert!(table.has_lost_locks(t(1)));
+}

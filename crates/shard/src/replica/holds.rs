@@ -130,7 +130,10 @@ impl Replica {
         state.holds.applied.retain(|name, (hold, _)| {
             let gone = hold.locks.extract_if(.., |(key, _)| !left.holds(key));
             let gone: Vec<Key> = gone.map(|(key, _)| key).collect();
-            self.shared.locks.unlock(self.holder_of(*name), &gone);
+            match hold.locks.is_empty() {
+                true => self.shared.locks.unlock_all([self.holder_of(*name)]),
+                false => self.shared.locks.unlock(self.holder_of(*name), &gone),
+            }
             !hold.locks.is_empty()
         });
     }
