@@ -39,6 +39,10 @@ use types::{Error, Result, SqlState, long_work};
 /// Process ids that one node gives before it begins again.
 const PIDS_PER_NODE: i32 = 1_000_000;
 
+/// Failures in a row after which the cleaner leaves its work to the next definition or start. With their pauses they last a minute
+/// or more, which is longer than an election or a move of a lease.
+const MAX_CLEANUP_RETRIES: u32 = 300;
+
 /// Of so many sessions the last ones are for superusers: three as in PostgreSQL, and fewer of very few.
 pub(crate) fn reserved_connections(max_connections: usize) -> usize {
     (max_connections / 10).min(3)
@@ -434,10 +438,12 @@ impl Instance {
             let began_nanos = clock.monotonic_nanos();
             let mut position = cleanup::Position::default();
             let mut seen = cleanups.load(Ordering::Acquire);
+            let mut retries = 0;
             loop {
                 let cluster = cluster.get().map(|cluster| &**cluster);
                 match cleanup::delete_dropped(&coordinator, &mut position, cluster).await {
                     Ok(Some(rows)) => {
+                        retries = 0;
                         let since = clock.monotonic_nanos().saturating_sub(began_nanos);
                         let since = Duration::from_nanos(since);
                         let pause = position.pause_after(rows, since);
@@ -447,10 +453,12 @@ impl Instance {
                     // The instance has the other reference, as long as it lives.
                     Err(error)
                         if crate::session::worker::passes(&error)
+                            && retries < MAX_CLEANUP_RETRIES
                             && error.state != SqlState::ADMIN_SHUTDOWN
                             && Arc::strong_count(&cleanups) > 1 =>
                     {
                         tracing::debug!("rows of dropped tables are tried again: {error}");
+                        retries += 1;
                         position = cleanup::Position::default();
                         clock.sleep(position.pause_after(0, Duration::ZERO)).await;
                     }
@@ -464,7 +472,7 @@ impl Instance {
                         match ended {
                             Ok(_) => return,
                             // More was dropped meanwhile.
-                            Err(now) => seen = now,
+                            Err(now) => (seen, retries) = (now, 0),
                         }
                     }
                 }

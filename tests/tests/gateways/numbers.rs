@@ -67,3 +67,26 @@ async fn a_sequence_is_read_where_it_was_not_counted() {
     assert_eq!(b.ok("SELECT nextval('q')").await, ["701"]);
     world.end().await;
 }
+
+#[tokio::test]
+async fn an_open_definition_keeps_nobody_from_counting() {
+    let world = World::new().await;
+    let (mut a, mut b) = world.clients().await;
+    a.ok("CREATE SEQUENCE q").await;
+    b.ok("SET statement_timeout = '20s'").await;
+    for definition in [
+        "DROP SEQUENCE q",
+        "ALTER SEQUENCE q RESTART; ALTER SEQUENCE q RESTART",
+    ] {
+        a.ok(&format!("BEGIN; {definition}")).await;
+        b.ok("SELECT setval('q', 7)").await;
+        assert_eq!(b.ok("SELECT nextval('q')").await, ["8"]);
+        a.ok("ROLLBACK").await;
+        assert_eq!(b.ok("SELECT nextval('q')").await, ["9"]);
+    }
+    a.ok("BEGIN; DROP SEQUENCE q").await;
+    b.ok("SELECT setval('q', 7)").await;
+    a.ok("COMMIT").await;
+    assert_eq!(b.fails("SELECT nextval('q')").await, "42P01");
+    world.end().await;
+}

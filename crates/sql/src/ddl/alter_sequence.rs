@@ -12,7 +12,6 @@ use crate::context::ReadView;
 use crate::pg_catalog::relations::schema_name;
 use futures::TryStreamExt;
 use syntax::AlterSequence;
-use txn::kv::LockMode;
 use types::{Result, SqlType};
 
 pub(super) async fn alter_sequence(
@@ -107,8 +106,7 @@ pub(super) async fn restart(
     if let Some(value) = value {
         check_bounds(&sequence, "RESTART", value)?;
     }
-    // The present row stays, unlocked. Statements that have begun still draw from it, in transactions of their own, whose waits
-    // would be part of no cycle that is detected.
+    // The present row stays: statements that have begun still draw from it.
     delete_other_states(d, &sequence).await?;
     let mut changed = (*sequence).clone();
     // Not the next number: a restart that was rolled back may have had it, and what was drawn then is not rolled back.
@@ -120,9 +118,12 @@ pub(super) async fn restart(
 }
 
 /// Deletes the state rows of all of the sequence's generations.
+///
+/// A definition never locks one. Sequence functions write them in transactions of their own, whose waits would be part of no cycle
+/// that is detected. A deletion depends on nothing that it has read: at worst a reservation commits just after it, and leaves a row
+/// that nobody needs.
 pub(super) async fn delete_state(d: &mut DdlContext<'_>, sequence: &Sequence) -> Result<()> {
     let key = sequence_key(sequence.oid, sequence.generation);
-    d.txn.lock(&key, LockMode::Update, d.wait).await?;
     d.txn.delete(key)?;
     delete_other_states(d, sequence).await
 }
@@ -139,7 +140,6 @@ async fn delete_other_states(d: &mut DdlContext<'_>, sequence: &Sequence) -> Res
     while let Some(page) = pages.try_next().await? {
         for (key, _, _) in page.rows {
             if key[..] != present[..] {
-                d.txn.lock(&key, LockMode::Update, d.wait).await?;
                 d.txn.delete(key)?;
             }
         }
