@@ -90,6 +90,8 @@ pub struct Transaction {
     id: TxnId,
     isolation: Isolation,
     read_only: bool,
+    /// It became read-only after a write, or behind a savepoint that undoes that: it may commit writes all the same.
+    is_read_only_in_part: bool,
     read_time: ReadTime,
     state: State,
     /// Of the current statement; `None` before the first.
@@ -135,6 +137,7 @@ impl Transaction {
             id,
             isolation,
             read_only,
+            is_read_only_in_part: false,
             read_time: ReadTime::Newest,
             state: State::Active,
             snapshot: None,
@@ -191,6 +194,9 @@ impl Transaction {
 
     /// `SET TRANSACTION READ ONLY | READ WRITE`.
     pub fn set_read_only(&mut self, read_only: bool) {
+        if read_only && !self.read_only {
+            self.is_read_only_in_part |= self.has_writes() || self.buffer.must_release_locks();
+        }
         self.read_only = read_only;
     }
 
@@ -681,7 +687,9 @@ impl Transaction {
     /// its snapshot.
     fn validates(&self) -> bool {
         self.isolation == Isolation::Serializable
-            && (!self.read_only || matches!(self.state, State::View { .. }))
+            && (!self.read_only
+                || self.is_read_only_in_part
+                || matches!(self.state, State::View { .. }))
     }
 
     fn note_key(&mut self, key: &[u8]) -> Result<()> {

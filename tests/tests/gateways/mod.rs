@@ -9,6 +9,7 @@ mod prepared;
 pub mod random;
 mod stories;
 mod temporary;
+mod transactions;
 mod versions;
 
 use sql::instance::{Instance, InstanceOptions, StartupParams};

@@ -13,7 +13,7 @@ use crate::dml;
 use crate::query::AnalyzedQuery;
 use crate::response::{Response, RowSet, RowSource, RowsTag};
 use crate::rows::Outcome;
-use crate::table_codec::writer_lock_key;
+use crate::table_codec::{table_lock_key, writer_lock_key};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
@@ -413,6 +413,7 @@ impl Session {
         if self.temporary.is_some() {
             self.note_temporary_tables(prepared);
         }
+        self.note_definitions(prepared)?;
         let snapshot = self.active_mut()?.txn.read_timestamp()?;
         if prepared.catalog().newest() <= snapshot {
             return prepared.check_populated().map(|()| true);
@@ -453,6 +454,24 @@ impl Session {
             }
         }
         prepared.check_populated().map(|()| true)
+    }
+
+    /// SERIALIZABLE validates the keys that were read, and a definition may move a table's rows or entries to others. So it counts
+    /// as read, too, unless a lock keeps it as it is until the end.
+    fn note_definitions(&mut self, prepared: &Prepared) -> Result<()> {
+        let active = self.active_mut()?;
+        if !active.txn.notes_reads() {
+            return Ok(());
+        }
+        let mut spans = Vec::new();
+        for (oid, _) in prepared.tables() {
+            if active.has_savepoints()
+                || !active.txn.holds(&table_lock_key(oid), LockMode::KeyShare)
+            {
+                spans.push(Span::of_key(&store::descriptor_key(oid)));
+            }
+        }
+        active.txn.note_reads(spans)
     }
 
     /// A transaction is open: the block's, or one for this statement or pipeline.
