@@ -1,5 +1,6 @@
 //! Isolation, locks and constraints where a transaction meets another one, or a definition.
 
+use super::stories::wait_for_waiters;
 use super::{Client, World};
 
 const SERIALIZABLE: &str = "BEGIN ISOLATION LEVEL SERIALIZABLE";
@@ -42,4 +43,44 @@ async fn rows_that_move_to_other_keys_hide_no_write_skew() {
         assert_eq!(a.fails("COMMIT").await, "40001", "{definition}");
         world.end().await;
     }
+}
+
+#[tokio::test]
+async fn a_query_string_of_several_statements_is_a_block() {
+    let (world, mut a, _) = two_tables().await;
+    let show = "SHOW transaction_isolation";
+    for set in [
+        "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE",
+        "SET transaction_isolation = 'serializable'",
+    ] {
+        assert_eq!(a.ok(&format!("{set}; {show}")).await, ["serializable"]);
+        assert_eq!(a.ok(show).await, ["read committed"]);
+    }
+    let guarded = "SET TRANSACTION READ ONLY; DELETE FROM t";
+    assert_eq!(a.fails(guarded).await, "25006");
+    let fetch = "LOCK t; DECLARE c CURSOR FOR SELECT n FROM t; FETCH c";
+    assert_eq!(a.ok(fetch).await, ["1"]);
+    assert_eq!(a.fails("FETCH c").await, "34000");
+    assert_eq!(a.fails("LOCK t").await, "25P01");
+    assert_eq!(a.fails("SELECT 1; SAVEPOINT s").await, "25P01");
+    world.end().await;
+}
+
+#[tokio::test]
+async fn lock_table_gets_the_table_that_has_the_name_after_its_wait() {
+    let (world, mut a, mut b) = two_tables().await;
+    a.ok("BEGIN; ALTER TABLE t RENAME TO former; ALTER TABLE u RENAME TO t")
+        .await;
+    let locking = tokio::spawn(async move {
+        b.ok("BEGIN; LOCK t").await;
+        b
+    });
+    wait_for_waiters(&world, 1).await;
+    a.ok("COMMIT").await;
+    let mut b = locking.await.expect("it is locked");
+    a.ok("BEGIN; LOCK former NOWAIT").await;
+    assert_eq!(a.fails("LOCK t NOWAIT").await, "55P03");
+    a.ok("ROLLBACK").await;
+    b.ok("COMMIT").await;
+    world.end().await;
 }

@@ -1,7 +1,6 @@
 //! SET CONSTRAINTS.
 
 use super::Session;
-use super::transaction::BlockState;
 use crate::catalog::descriptor::ObjectId;
 
 use std::sync::Arc;
@@ -15,8 +14,7 @@ impl Session {
         names: &[(Option<String>, String)],
         deferred: bool,
     ) -> Result<&'static str> {
-        let active = self.active.as_ref();
-        if !self.in_routine() && active.is_none_or(|active| active.state == BlockState::Implicit) {
+        if !self.counts_as_block() {
             self.warn(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "SET CONSTRAINTS can only be used in transaction blocks",

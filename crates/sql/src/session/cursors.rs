@@ -4,7 +4,6 @@ use super::Session;
 use super::listed::ListedCursor;
 use super::prepared::Prepared;
 use super::scroll::{Cursor, Reading, Source};
-use super::transaction::BlockState;
 use crate::catalog::descriptor::Table;
 use crate::response::{Response, RowSet, RowSource, RowsTag};
 use sqlparser::ast;
@@ -23,11 +22,7 @@ impl Session {
         declaration: &Prepared,
         params: &[Datum],
     ) -> Result<&'static str> {
-        let in_block = self
-            .active
-            .as_ref()
-            .is_some_and(|a| a.state != BlockState::Implicit);
-        if !hold && !in_block && !self.in_routine() {
+        if !hold && !self.counts_as_block() {
             return Err(Error::new(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "DECLARE CURSOR can only be used in transaction blocks",

@@ -388,6 +388,7 @@ impl Session {
         self.trace_message(origin);
         self.note_query(&prepared.text);
         let place = Place {
+            in_script: false,
             last,
             described: true,
         };

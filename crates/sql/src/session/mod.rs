@@ -110,6 +110,8 @@ pub struct Session {
     tracing: traces::Tracing,
     /// The running statement is its whole transaction.
     is_alone: bool,
+    /// It is one of several in a query string.
+    is_in_script: bool,
     /// What it has left to jobs, and waits for.
     jobs: Vec<Job>,
     kept: Kept,
@@ -182,6 +184,7 @@ impl Session {
             came_micros: None,
             tracing: Default::default(),
             is_alone: false,
+            is_in_script: false,
             jobs: Vec::new(),
             kept: Kept::new(context),
             admission: Default::default(),

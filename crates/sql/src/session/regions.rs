@@ -17,7 +17,7 @@ use txn::kv::{LockMode, Point, ReadScope, WaitPolicy};
 use types::{Datum, Result, key};
 
 /// Times that a table may get another key while a writer waits for its lock.
-const MAX_RELOCKS: usize = 10;
+pub(super) const MAX_RELOCKS: usize = 10;
 
 impl Session {
     /// [`txn::Transaction::begin_with`], and a catalog that holds all definitions from before the locks and the snapshot.

@@ -37,6 +37,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(1);
 pub(super) struct Place {
     /// Nothing follows in this implicit transaction, so that it ends with the statement.
     pub last: bool,
+    /// It is one of several in a query string.
+    pub in_script: bool,
     /// The client may have been told the plan's columns: an answer with others is an error.
     pub described: bool,
 }

@@ -63,6 +63,7 @@ impl Session {
         place: Place,
     ) -> Result<Response> {
         let described = place.described.then(|| prepared.columns.clone()).flatten();
+        self.is_in_script = place.in_script;
         self.is_alone =
             self.active.is_none() && (place.last || is_concurrent_index(&prepared.statement));
         let span = types::trace::Span::child("execute");
@@ -481,6 +482,15 @@ impl Session {
         }
         self.refresh_settings();
         self.choose_read_time();
+    }
+
+    /// Whether what lasts until the transaction's end makes sense. As in PostgreSQL, a query string of several statements counts
+    /// as a block for that, and so does a routine.
+    pub(super) fn counts_as_block(&self) -> bool {
+        let active = self.active.as_ref();
+        self.is_in_script
+            || self.in_routine()
+            || active.is_some_and(|it| it.state != BlockState::Implicit)
     }
 
     pub(super) fn begin(&mut self, state: BlockState) {

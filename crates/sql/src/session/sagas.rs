@@ -255,6 +255,7 @@ impl Session {
             let prepared = self.plan_step(&sql[range]).await?;
             let parameters = &parameters[..prepared.parameter_types.len()];
             let place = Place {
+                in_script: false,
                 last: false,
                 described: false,
             };

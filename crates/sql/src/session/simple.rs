@@ -102,6 +102,7 @@ impl Session {
     }
 
     async fn run_step(&mut self, step: Step, sql: &str, last: bool) -> Result<Response> {
+        let in_script = matches!(step, Step::Checked(_));
         let (prepared, params) = match step {
             Step::Ready(prepared, params) => (prepared, params),
             Step::Checked(text) => {
@@ -130,6 +131,7 @@ impl Session {
             ));
         }
         let place = Place {
+            in_script,
             last,
             described: false,
         };

@@ -387,6 +387,9 @@ impl Session {
 
     fn run_set(&mut self, name: &str, value: &SetValue, local: bool) -> Result<&'static str> {
         let catalog = self.catalog();
+        if self.is_in_script && name.starts_with("transaction_") {
+            self.ensure_active();
+        }
         if let (Some(_), SetValue::Text(text)) = (&self.active, value) {
             self.apply_modes(modes::set_by_name(name, text))?;
         }
@@ -394,13 +397,7 @@ impl Session {
             SetValue::Default => settings.set(&catalog, name, None, local),
             SetValue::Text(text) => settings.set(&catalog, name, Some(text), local),
         })?;
-        if local
-            && !self.in_routine()
-            && self
-                .active
-                .as_ref()
-                .is_none_or(|a| a.state == BlockState::Implicit)
-        {
+        if local && !self.counts_as_block() {
             self.warn(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "SET LOCAL can only be used in transaction blocks",
@@ -430,18 +427,14 @@ impl Session {
             })?;
             return Ok("SET");
         }
-        if !self.in_routine()
-            && self
-                .active
-                .as_ref()
-                .is_none_or(|active| active.state == BlockState::Implicit)
-        {
+        if !self.counts_as_block() {
             self.warn(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "SET TRANSACTION can only be used in transaction blocks",
             );
             return Ok("SET");
         }
+        self.ensure_active();
         self.apply_modes(modes)?;
         Ok("SET")
     }
@@ -602,30 +595,60 @@ impl Session {
         exclusive: bool,
         no_wait: bool,
     ) -> Result<&'static str> {
-        self.block("LOCK TABLE")?;
+        if !self.counts_as_block() {
+            return Err(Error::new(
+                SqlState::NO_ACTIVE_SQL_TRANSACTION,
+                "LOCK TABLE can only be used in transaction blocks",
+            ));
+        }
+        self.ensure_active();
         let needed = Privileges::of(if exclusive { "wdDm" } else { "arwdDm" });
         let policy = match no_wait {
             true => WaitPolicy::NoWait,
             false => self.wait_policy(),
         };
-        for (schema, name) in relations {
-            let relation = self.relation(schema.as_deref(), name)?;
-            if !matches!(relation, Relation::Table(_) | Relation::View(_)) {
-                return Err(Error::new(
-                    SqlState::WRONG_OBJECT_TYPE,
-                    format!("cannot lock relation \"{name}\""),
-                ));
-            }
-            let catalog = self.catalog();
-            let rights = self.expr_settings.authority.rights(&catalog);
-            for table in tables_to_lock(&catalog, &rights, relation.oid(), needed)? {
-                match exclusive {
-                    true => self.lock_out_writers(table, policy).await?,
-                    false => self.lock_as_writer(table, policy).await?,
+        'names: for (schema, name) in relations {
+            let asked = self.active_mut()?.txn.locks_asked();
+            let mut tables = self.tables_behind(schema.as_deref(), name, needed)?;
+            for _ in 0..super::regions::MAX_RELOCKS {
+                for table in &tables {
+                    match exclusive {
+                        true => self.lock_out_writers(*table, policy).await?,
+                        false => self.lock_as_writer(*table, policy).await?,
+                    }
                 }
+                // Who was waited for may have given the name to another table, or the table more partitions.
+                let now = self.tables_behind(schema.as_deref(), name, needed)?;
+                if now == tables {
+                    continue 'names;
+                }
+                if tables.is_disjoint(&now) {
+                    self.active_mut()?.txn.unlock_since(asked);
+                }
+                tables = now;
             }
+            return Err(run::changed_too_often());
         }
         Ok("LOCK TABLE")
+    }
+
+    /// What LOCK TABLE locks for a name.
+    fn tables_behind(
+        &self,
+        schema: Option<&str>,
+        name: &str,
+        needed: Privileges,
+    ) -> Result<BTreeSet<ObjectId>> {
+        let relation = self.relation(schema, name)?;
+        if !matches!(relation, Relation::Table(_) | Relation::View(_)) {
+            return Err(Error::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("cannot lock relation \"{name}\""),
+            ));
+        }
+        let catalog = self.catalog();
+        let rights = self.expr_settings.authority.rights(&catalog);
+        tables_to_lock(&catalog, &rights, relation.oid(), needed)
     }
 
     pub(super) async fn run_definition(&mut self, definition: &ast::Statement) -> Result<String> {
