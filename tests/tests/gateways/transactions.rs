@@ -84,3 +84,33 @@ async fn lock_table_gets_the_table_that_has_the_name_after_its_wait() {
     b.ok("COMMIT").await;
     world.end().await;
 }
+
+#[tokio::test]
+async fn of_a_parent_that_was_changed_after_the_snapshot_only_the_key_counts() {
+    let world = World::new().await;
+    let (mut a, mut b) = world.clients().await;
+    a.ok("CREATE TABLE p (id int PRIMARY KEY, u int UNIQUE, v int); CREATE TABLE c (u int REFERENCES p (u))").await;
+    a.ok("INSERT INTO p VALUES (1, 1, 1), (2, 2, 2)").await;
+    a.ok("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM p")
+        .await;
+    b.ok("UPDATE p SET v = 0, u = u * u").await;
+    a.ok("INSERT INTO c VALUES (1)").await;
+    assert_eq!(a.fails("INSERT INTO c VALUES (2)").await, "40001");
+    a.ok("ROLLBACK").await;
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_deferrable_key_lets_nulls_pass_and_finds_twins_behind_deleted_rows() {
+    let world = World::new().await;
+    let (mut a, mut b) = world.clients().await;
+    a.ok("CREATE TABLE d (id int PRIMARY KEY, u int UNIQUE DEFERRABLE INITIALLY DEFERRED)")
+        .await;
+    a.ok("BEGIN; INSERT INTO d VALUES (8, NULL)").await;
+    b.ok("SET lock_timeout = '20s'").await;
+    b.ok("INSERT INTO d VALUES (9, NULL), (1, 1)").await;
+    a.ok("DELETE FROM d WHERE id = 1; INSERT INTO d VALUES (2, 1), (3, 1)")
+        .await;
+    assert_eq!(a.fails("COMMIT").await, "23505");
+    world.end().await;
+}

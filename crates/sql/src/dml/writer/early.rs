@@ -51,7 +51,9 @@ impl Writer<'_> {
                 .await
             {
                 Ok(locked) => found(locked).is_some(),
-                Err(error) => self.is_there_now(parent, error).await?,
+                Err(error) => Box::pin(self.keep_changed(parent, error))
+                    .await
+                    .map(|_| true)?,
             };
             present.extend(is_there.then(|| parent.clone()));
         }

@@ -6,8 +6,8 @@ use crate::dml::key_types::Link;
 use crate::dml::prepared::Prepared;
 use crate::dml::{MAX_RESTARTS, violations};
 use txn::LockedRow;
-use txn::kv::{Key, LockMode, WaitPolicy};
-use types::{Datum, Result, Row};
+use txn::kv::{Isolation, Key, LockMode, Value, WaitPolicy};
+use types::{Datum, Error, Result, Row, SqlState, Timestamp};
 
 /// Checks that are looked at for rows to be locked ahead.
 const PARENTS_AHEAD: usize = 256;
@@ -116,10 +116,23 @@ impl Writer<'_> {
     /// Keeps a row that others are to refer to.
     async fn keep_parent(&mut self, key: &[u8]) -> Result<bool> {
         match self.lock_parent(key).await {
-            // It is locked by now.
-            Err(error) => self.is_there_now(key, error).await,
+            Err(error) => Box::pin(self.keep_changed(key, error)).await.map(|_| true),
             kept => kept,
         }
+    }
+
+    /// REPEATABLE READ refuses to lock a row that was changed after its snapshot. Of a parent only the key counts: gives it as it is now.
+    pub(super) async fn keep_changed(&mut self, key: &[u8], error: Error) -> Result<Value> {
+        if error.state != SqlState::SERIALIZATION_FAILURE
+            || self.txn.isolation() != Isolation::RepeatableRead
+        {
+            return Err(error);
+        }
+        // A wait that a moving lease has ended fails alike, and without the lock.
+        let policy = self.ctx.wait_policy();
+        self.txn.lock(key, LockMode::KeyShare, policy).await?;
+        let newest = self.ctx.view.shards.get(key, Timestamp::MAX).await?;
+        newest.map(|(value, _)| value).ok_or(error)
     }
 
     /// As in PostgreSQL, a row that is not there yet is not waited for.
@@ -148,7 +161,14 @@ impl Writer<'_> {
             let mut cursor = path.open(values, self.ctx, Some(1))?;
             while let Some((key, _)) = cursor.next(&mut Reader::Transaction(self.txn)).await? {
                 self.ctx.pace().await?;
-                let locked = self.txn.lock_row(&key, mode, policy).await?;
+                let locked = match self.txn.lock_row(&key, mode, policy).await {
+                    Ok(locked) => locked,
+                    Err(error) => {
+                        let value = Box::pin(self.keep_changed(&key, error.clone())).await?;
+                        let stays = crate::direct::query::matches(path, &value, values, self.ctx)?;
+                        return if stays { Ok(true) } else { Err(error) };
+                    }
+                };
                 is_gone |= locked == LockedRow::Changed(None);
                 if let Some(value) = found(locked)
                     && crate::direct::query::matches(path, &value, values, self.ctx)?

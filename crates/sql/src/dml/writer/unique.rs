@@ -7,7 +7,7 @@ use crate::dml::violations;
 use crate::table_codec::{Access, IndexEntryKey};
 use std::ops::Bound;
 use txn::LockedRow;
-use txn::kv::{Isolation, Key, LockMode, Value, WaitPolicy};
+use txn::kv::{Isolation, Key, LockMode, Span, Value, WaitPolicy};
 use types::{Datum, Error, Result, Row, SqlState, Timestamp};
 
 /// Bytes of a page that tells whether a key is there once.
@@ -93,7 +93,7 @@ impl Writer<'_> {
                 return Ok(());
             }
         }
-        self.lock_deferrable(prepared, index, &entry.key, key)
+        self.lock_deferrable(prepared, index, row, &entry.key, key)
             .await?;
         self.txn.delete(entry.key)
     }
@@ -115,7 +115,7 @@ impl Writer<'_> {
             return Err(violations::unique(prepared, Some(index), &values, self.ctx));
         }
         if self
-            .lock_deferrable(prepared, index, &entry.key, key)
+            .lock_deferrable(prepared, index, row, &entry.key, key)
             .await?
         {
             self.pending.push_back(Pending::Unique {
@@ -132,15 +132,20 @@ impl Writer<'_> {
     }
 
     /// Keeps other transactions from adding or removing rows with the same key, if the index is that of a deferrable
-    /// constraint. `false`: it is not.
+    /// constraint. `false`: it is not, or the key is equal to no other.
     async fn lock_deferrable(
         &mut self,
         prepared: &Prepared,
         index: usize,
+        row: &Row,
         entry: &[u8],
         row_key: &[u8],
     ) -> Result<bool> {
         if prepared.table.indexes[index].deferred_unique.is_none() {
+            return Ok(false);
+        }
+        let values = prepared.index_values(index, row, self.ctx)?;
+        if values.is_some_and(|values| equals_none(prepared, index, &values)) {
             return Ok(false);
         }
         let values = entry.len() - prepared.codec.row_suffix(row_key).len();
@@ -166,12 +171,11 @@ impl Writer<'_> {
             return Box::pin(self.require_no_conflict(prepared, index, excluder, &values, at))
                 .await;
         }
-        let has_null = values.iter().any(Datum::is_null);
-        if has_null && !prepared.table.indexes[index].nulls_not_distinct {
+        if equals_none(prepared, index, &values) {
             return Ok(());
         }
         let (access, all) = (Access::Secondary(index), Bound::Unbounded);
-        let ranges = prepared.codec.ranges(access, &values, all, all);
+        let mut spans = prepared.codec.ranges(access, &values, all, all);
         let newest = match self.txn.isolation() {
             Isolation::ReadCommitted => None,
             Isolation::RepeatableRead | Isolation::Serializable => {
@@ -179,12 +183,17 @@ impl Writer<'_> {
             }
         };
         let mut found = 0;
-        for span in ranges {
+        while found < 2
+            && let Some(span) = spans.pop()
+        {
+            let end = span.end.clone();
             let page = match &newest {
                 Some(view) => view.scan(span, false, 2, UNIQUE_PAGE_BYTES).await?,
                 None => self.txn.scan(span, false, 2, UNIQUE_PAGE_BYTES).await?,
             };
             found += page.rows.len();
+            // A page ends early at a shard's border, and where this transaction has deleted entries.
+            spans.extend(page.resume.map(|start| Span { start, end }));
         }
         match found {
             0 | 1 => Ok(()),
@@ -197,4 +206,8 @@ impl Writer<'_> {
         let values = columns.map_or_else(Vec::new, |key| values_at(row, &key.columns));
         violations::unique(prepared, None, &values, self.ctx)
     }
+}
+
+fn equals_none(prepared: &Prepared, index: usize, values: &[Datum]) -> bool {
+    values.iter().any(Datum::is_null) && !prepared.table.indexes[index].nulls_not_distinct
 }
