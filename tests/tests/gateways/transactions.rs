@@ -114,3 +114,50 @@ async fn a_deferrable_key_lets_nulls_pass_and_finds_twins_behind_deleted_rows() 
     assert_eq!(a.fails("COMMIT").await, "23505");
     world.end().await;
 }
+
+#[tokio::test]
+async fn what_a_failed_statement_has_read_is_validated() {
+    let (world, mut a, mut b) = two_tables().await;
+    for failing in [
+        "SELECT 1 / (sum(n) - 1) FROM t GROUP BY ROLLUP (n)",
+        "INSERT INTO u SELECT 1 / (min(n) - 1) FROM t",
+    ] {
+        a.ok(&format!("{SERIALIZABLE}; SAVEPOINT s")).await;
+        assert_eq!(a.fails(failing).await, "22012");
+        a.ok("ROLLBACK TO s").await;
+        a.ok("INSERT INTO u VALUES (1)").await;
+        b.ok(SERIALIZABLE).await;
+        b.ok("SELECT * FROM u; INSERT INTO t VALUES (2); COMMIT")
+            .await;
+        assert_eq!(a.fails("COMMIT").await, "40001", "{failing}");
+    }
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_row_that_a_routine_moves_still_needs_its_parent() {
+    let world = World::new().await;
+    let mut a = world.client(0).await;
+    a.ok("CREATE TABLE c (id int PRIMARY KEY, parent int REFERENCES c)")
+        .await;
+    a.ok("CREATE FUNCTION f() RETURNS int LANGUAGE sql AS 'UPDATE c SET id = 2 RETURNING 1'")
+        .await;
+    let orphan = "INSERT INTO c VALUES (1, 9) RETURNING f()";
+    assert_eq!(a.fails(orphan).await, "23503");
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_statement_that_was_planned_twice_still_sees_the_definition_that_it_waited_for() {
+    let (world, mut a, mut b) = two_tables().await;
+    b.ok("INSERT INTO t VALUES (1)").await;
+    a.ok("CREATE TABLE r (n int PRIMARY KEY) PARTITION BY LIST (n); CREATE TABLE r1 PARTITION OF r DEFAULT").await;
+    a.ok("INSERT INTO r VALUES (1); DROP TABLE t; CREATE TABLE t (n int REFERENCES r)")
+        .await;
+    a.ok("BEGIN; ALTER TABLE r DETACH PARTITION r1").await;
+    let inserting = tokio::spawn(async move { b.fails("INSERT INTO t VALUES (1)").await });
+    wait_for_waiters(&world, 1).await;
+    a.ok("COMMIT").await;
+    assert_eq!(inserting.await.expect("it is refused"), "23503");
+    world.end().await;
+}

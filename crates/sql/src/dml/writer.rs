@@ -209,6 +209,8 @@ impl<'a> Writer<'a> {
             None => codec.with_row_id_of(&new, key).into(),
         };
         let moved = new_key != *key;
+        // Its check may be deferred, or be that of a statement around this one.
+        let evades_check = moved && self.txn.has_written(key)?;
         if moved {
             let origin = Origin::of_update(keeps_key);
             if self
@@ -246,7 +248,7 @@ impl<'a> Writer<'a> {
         if prepared.states.is_some() {
             Box::pin(self.change_state(prepared, Some(old), Some(&new))).await?;
         }
-        self.queue_children(prepared, Some((old, moved)), &new, &new_key);
+        self.queue_children(prepared, Some((old, evades_check)), &new, &new_key);
         for (number, incoming) in prepared.incoming.iter().enumerate() {
             let columns = &incoming.key.referenced_columns;
             if !same_values(old, &new, columns)

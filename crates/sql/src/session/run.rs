@@ -190,16 +190,17 @@ impl Session {
             .instance
             .runtime
             .execute_in_batches(analyzed, params, ctx.clone())
-            .await?;
+            .await;
+        let set = self.with_reads_noted(&ctx, set)?;
         let rows = match self.needs_reads_noted() || analyzed.has_effects {
             // What is read or done must be known before the transaction goes on.
             true => {
                 let mut memory = ctx.large_values.kept_rows();
-                RowSource::counted(set.collect_in(&mut memory).await?, memory)
+                let rows = set.collect_in(&mut memory).await;
+                RowSource::counted(self.with_reads_noted(&ctx, rows)?, memory)
             }
             false => set.rows,
         };
-        self.note_reads(&ctx)?;
         let columns = Arc::clone(&analyzed.columns);
         Ok(Response::Rows {
             set: RowSet { columns, rows },
@@ -243,8 +244,10 @@ impl Session {
         self.ensure_active();
         self.refuse_if_read_only(prepared.statement.command())?;
         let mut params = Cow::Borrowed(params);
+        // A definition that was waited for may have changed more than the plan's tables, such as those that they refer to.
+        let mut is_planned_under_locks = false;
         for attempt in 0..MAX_REPLANS {
-            if !self.stays(&prepared, attempt) {
+            if !(is_planned_under_locks && self.stays(&prepared, attempt)) {
                 (prepared, params) = self.current_with(prepared, params).await?;
             }
             let pruned = match &prepared.plan {
@@ -265,7 +268,9 @@ impl Session {
             // Definitions wait for writers: once the lock is held, the catalog cannot change
             // under the plan, but it may have before.
             if attempt > 0 {
+                let asked = self.active_mut()?.txn.locks_asked();
                 Box::pin(self.lock_again(&lock_keys)).await?;
+                is_planned_under_locks = self.active_mut()?.txn.locks_asked() == asked;
                 match self.active_mut()?.txn.is_scoped() {
                     // The plan may be another one by now, and its tables, too.
                     true => {
@@ -284,7 +289,8 @@ impl Session {
                 self.begin_with(&lock_keys, scope, row).await?;
             }
             drop(lock_keys);
-            if !(self.is_current(&prepared) || self.stays(&prepared, attempt))
+            if !(self.is_current(&prepared)
+                || is_planned_under_locks && self.stays(&prepared, attempt))
                 || !self.fits_snapshot(&prepared).await?
             {
                 continue;
@@ -299,12 +305,12 @@ impl Session {
             let instance = Arc::clone(&self.instance);
             let active = self.active_mut()?;
             let (txn, runtime) = (&mut active.txn, &instance.runtime);
-            let mut result = match &prepared.plan {
+            let result = match &prepared.plan {
                 _ if prepared.calls.needs_session => {
-                    Box::pin(self.change_with_calls(&prepared, &params, ctx.clone())).await?
+                    Box::pin(self.change_with_calls(&prepared, &params, ctx.clone())).await
                 }
                 Plan::With(plan) => {
-                    Box::pin(plan.execute(txn, ctx.clone(), runtime, &params)).await?
+                    Box::pin(plan.execute(txn, ctx.clone(), runtime, &params)).await
                 }
                 Plan::Change(plan) => {
                     ctx.calls = Some(Arc::default());
@@ -314,15 +320,15 @@ impl Session {
                     }
                     match plan.execute(txn, &ctx, runtime, &params).await {
                         Err(error) if dml::writer::is_partition_changed(&error) => continue,
-                        result => result?,
+                        result => result,
                     }
                 }
                 _ => return Err(Error::internal("a change was planned as something else")),
             };
+            let mut result = self.with_reads_noted(&ctx, result)?;
             self.active_mut()?
                 .deferred
                 .append(std::mem::take(&mut result.deferred));
-            self.note_reads(&ctx)?;
             if let Plan::Change(plan) = &prepared.plan {
                 instance.note_changes(plan.table(), result.affected);
             }
@@ -741,6 +747,16 @@ impl Session {
         };
         let spans = std::mem::take(&mut *reads.lock());
         self.active_mut()?.txn.note_reads(spans)
+    }
+
+    /// The same whatever came of it: an error tells of the rows, too, and the transaction may go on from a savepoint.
+    pub(super) fn with_reads_noted<T>(
+        &mut self,
+        ctx: &StatementContext,
+        result: Result<T>,
+    ) -> Result<T> {
+        let noted = self.note_reads(ctx);
+        result.and_then(|value| noted.map(|()| value))
     }
 
     pub(super) fn wait_policy(&self) -> WaitPolicy {

@@ -13,7 +13,7 @@ use types::{Datum, Error, Result, Row, SqlState, Timestamp};
 const PARENTS_AHEAD: usize = 256;
 
 impl Writer<'_> {
-    /// `old`: the row before, and whether it was stored under another key.
+    /// `old`: the row before, and whether a check that is due may look for it where it no longer is.
     pub(super) fn queue_children(
         &mut self,
         prepared: &Prepared,
@@ -22,14 +22,10 @@ impl Writer<'_> {
         at: &Key,
     ) {
         for (number, outgoing) in prepared.outgoing.iter().enumerate() {
-            if let Some((old, moved)) = old
+            if let Some((old, false)) = old
                 && same_values(old, new, &outgoing.key.columns)
             {
-                // A check that is due already would look for the row where it was.
-                let is_due = outgoing.key.deferrable || !self.pending.is_empty();
-                if !moved || !is_due {
-                    continue;
-                }
+                continue;
             }
             if outgoing
                 .key

@@ -109,9 +109,9 @@ impl Session {
                     .map(|it| it.eval(&[], &params, ctx))
                     .collect()
             });
-            serving.server.run(values).await?
+            serving.server.run(values).await
         };
-        self.note_reads(&ctx)?;
+        let arguments = self.with_reads_noted(&ctx, arguments)?;
         drop(ctx);
         let value =
             Frame::call(self, Arc::clone(&call.callee), arguments, None, may_commit).await?;
