@@ -161,3 +161,17 @@ async fn a_statement_that_was_planned_twice_still_sees_the_definition_that_it_wa
     assert_eq!(inserting.await.expect("it is refused"), "23503");
     world.end().await;
 }
+
+#[tokio::test]
+async fn a_parent_is_not_rewritten_under_those_who_refer_to_it() {
+    let world = World::new().await;
+    let (mut a, mut b) = world.clients().await;
+    a.ok("CREATE TABLE p (id int PRIMARY KEY, v int); CREATE TABLE c (id int REFERENCES p); INSERT INTO p VALUES (1, 1)").await;
+    a.ok("BEGIN; INSERT INTO c VALUES (1)").await;
+    let migration = "ALTER TABLE p ALTER v TYPE text; DELETE FROM p";
+    let migrating = tokio::spawn(async move { b.fails(migration).await });
+    wait_for_waiters(&world, 1).await;
+    a.ok("COMMIT").await;
+    assert_eq!(migrating.await.expect("it is refused"), "23503");
+    world.end().await;
+}

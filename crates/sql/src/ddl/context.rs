@@ -330,6 +330,23 @@ impl DdlContext<'_> {
         }
     }
 
+    /// Before a locked table's rows move to other keys. Who refers to one has locked only its old key, which would protect nothing.
+    pub(super) async fn lock_referencing(&mut self, table: &Arc<Table>) -> Result<()> {
+        let mut others = Vec::new();
+        for holder in self.catalog.with_ancestors(table) {
+            others.extend(self.catalog.referencing_tables(holder.oid).map(|it| it.oid));
+        }
+        for other in others {
+            if other != table.oid
+                && let Err(error) = self.lock_table(other).await
+                && error.state != SqlState::UNDEFINED_TABLE
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
     /// Keeps a table from being changed or dropped while something that refers to it is made.
     pub(super) async fn hold_table(&mut self, oid: ObjectId) -> Result<Arc<Table>> {
         self.refresh(oid, LockMode::Share).await?;

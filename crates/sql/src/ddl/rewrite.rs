@@ -30,6 +30,7 @@ pub(super) async fn rewrite(
     new: &Arc<Table>,
     replaced: &BTreeMap<usize, NewValue>,
 ) -> Result<()> {
+    d.lock_referencing(old).await?;
     let codec = TableCodec::new(Arc::clone(new))?;
     let mut rows = Rows::open(d, old).await?;
     let ctx = d.row_context();

@@ -92,6 +92,7 @@ pub(super) async fn step(d: &mut DdlContext<'_>, mut copy: TableCopy) -> Result<
         return build_index_first(d, &copy).await.map(Some);
     }
     if is_over {
+        d.lock_referencing(&table).await?;
         let mut next = next.clone();
         next.version = table.version + 1;
         cleanup::mark(d.txn, table.data_id)?;
