@@ -124,11 +124,10 @@ pub fn pg_constraint(ctx: &StatementContext) -> Result<Vec<Row>> {
             )?;
         }
         for check in &table.checks {
-            let used: Vec<usize> = match crate::ddl::parse_expression(&check.expression) {
-                Ok(expression) => crate::ddl::columns_used(table, &expression)
-                    .into_iter()
-                    .collect(),
-                Err(_) => Vec::new(),
+            let used = Vec::from_iter(super::belonging::columns_read(table, &check.expression));
+            let columns = match used.is_empty() {
+                true => Datum::Null,
+                false => numbers(&used),
             };
             add(
                 check.oid,
@@ -136,7 +135,7 @@ pub fn pg_constraint(ctx: &StatementContext) -> Result<Vec<Row>> {
                 'c',
                 &[
                     ("convalidated", bool(!check.not_valid)),
-                    ("conkey", numbers(&used)),
+                    ("conkey", columns),
                     (
                         "conbin",
                         text(&expression_text::shown(&check.expression, Some(table))),

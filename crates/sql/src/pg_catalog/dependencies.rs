@@ -1,9 +1,7 @@
 //! What hangs on relations: pg_description, pg_depend.
 
 use super::attributes::default_oid;
-use super::constraints::referenced_index;
 use super::definitions::RowBuilder;
-use super::indexes::indexes;
 use super::relations::*;
 use super::rules::{PG_REWRITE, rule_oid};
 use super::value::{character, int4, oid, text};
@@ -122,9 +120,10 @@ pub fn pg_description(ctx: &StatementContext) -> Result<Vec<Row>> {
 }
 
 /// The dependencies that reflection asks for: owned sequences, defaults that take values from sequences, and
-/// constraints on other tables. pg_dump orders what it writes by them.
+/// the parts of tables. pg_dump orders what it writes by them.
 pub fn pg_depend(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_depend")?;
+    super::belonging::dependencies(ctx, &mut out)?;
     super::policies::dependencies(ctx, &mut out)?;
     super::user_types::dependencies(ctx, &mut out)?;
     super::routines::add_dependencies(ctx, &mut out)?;
@@ -174,39 +173,6 @@ pub fn pg_depend(ctx: &StatementContext) -> Result<Vec<Row>> {
                     ("deptype", character('n')),
                 ])?;
             }
-        }
-        for index in indexes(table) {
-            let constraint = match index.index {
-                None => table.primary_key.as_ref().map(|key| key.constraint_oid),
-                Some(index) => index.constraint_oid,
-            };
-            if let Some(constraint) = constraint {
-                out.push(&[
-                    ("classid", oid(PG_CLASS)),
-                    ("objid", oid(index.oid)),
-                    ("refclassid", oid(PG_CONSTRAINT)),
-                    ("refobjid", oid(constraint)),
-                    ("deptype", character('i')),
-                ])?;
-            }
-        }
-        for parent in &table.inheritance.parents {
-            out.push(&[
-                ("classid", oid(PG_CLASS)),
-                ("objid", oid(table.oid)),
-                ("refclassid", oid(PG_CLASS)),
-                ("refobjid", oid(*parent)),
-                ("deptype", character('n')),
-            ])?;
-        }
-        for key in &table.foreign_keys {
-            out.push(&[
-                ("classid", oid(PG_CONSTRAINT)),
-                ("objid", oid(key.oid)),
-                ("refclassid", oid(PG_CLASS)),
-                ("refobjid", oid(referenced_index(&ctx.catalog, key))),
-                ("deptype", character('n')),
-            ])?;
         }
     }
     Ok(out.rows)

@@ -15,7 +15,7 @@ pub const PG_EXTENSION: u32 = 3079;
 const PLPGSQL_OID: u32 = 13562;
 
 /// Those of the session's database, after the one that every database begins with.
-pub(super) fn installed(ctx: &StatementContext) -> impl Iterator<Item = Extension> {
+pub(crate) fn installed(ctx: &StatementContext) -> impl Iterator<Item = Extension> {
     let database = database(ctx);
     let plpgsql = Extension {
         oid: PLPGSQL_OID,

@@ -129,6 +129,10 @@ impl Binder<'_> {
                 .collect();
             builder = super::maybe_null::unnested(builder, sets, keep).map_err(from_datafusion)?;
         }
+        let returned = match columns.as_slice() {
+            [(_, SqlType::Composite(own))] if !own.is_anonymous() => Some(own.clone()),
+            _ => None,
+        };
         let has_records = columns
             .iter()
             .any(|(_, ty)| matches!(ty, SqlType::Composite(_)));
@@ -168,11 +172,11 @@ impl Binder<'_> {
             schema: None,
             columns,
             source: None,
-            scalar: scalar && !has_records,
+            scalar: scalar && !has_records && !ordinality,
             row: super::scope::WholeRow {
-                view: None,
-                nullable: has_records,
-                is_qualified: false,
+                // `(row).name` must find a column by its alias.
+                returned: returned.filter(|_| aliases.is_empty()),
+                ..Default::default()
             },
         })?;
         Ok(Factor {

@@ -9,6 +9,9 @@ use types::packed::Value;
 use types::packed::regconfig::{ConfigId, REGCONFIG};
 use types::{Datum, Error, FormatContext, Result, SqlState, SqlType};
 
+/// Nothing is in this schema here, but queries of catalogs name it to leave it out.
+const PG_TOAST_OID: u32 = 99;
+
 /// Shown for object id 0, as PostgreSQL does.
 const NO_OBJECT: &str = "-";
 
@@ -181,6 +184,7 @@ pub fn parse(
         },
         SqlType::Regnamespace => match name {
             "pg_catalog" => crate::catalog::descriptor::PG_CATALOG_OID,
+            "pg_toast" => PG_TOAST_OID,
             "information_schema" => crate::catalog::descriptor::INFORMATION_SCHEMA_OID,
             _ => database
                 .and_then(|database| catalog.schema_by_name(database, name))
@@ -210,6 +214,7 @@ pub fn show(oid: u32, from: &SqlType, catalog: &Catalog, settings: &ExprSettings
         SqlType::Regnamespace => match oid {
             crate::catalog::descriptor::PG_CATALOG_OID => Some("pg_catalog".into()),
             crate::catalog::descriptor::INFORMATION_SCHEMA_OID => Some("information_schema".into()),
+            PG_TOAST_OID => Some("pg_toast".into()),
             _ => catalog.schema(oid).map(|s| quote_ident(&s.name)),
         },
         SqlType::Regrole => catalog.role(oid).map(|r| quote_ident(&r.name)),

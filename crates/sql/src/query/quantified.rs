@@ -278,6 +278,8 @@ impl Binder<'_> {
         let element = match list.ty.element_type() {
             Some(element) => element,
             None if list.is_unknown() && value.is_unknown() => SqlType::Text,
+            // The operator tells: beside a `jsonb`, `?` takes texts.
+            None if list.is_unknown() && is_comparison(op).is_none() => SqlType::Unknown,
             None if list.is_unknown() => value.ty.without_typmod(),
             None => {
                 return Err(Error::new(

@@ -129,6 +129,7 @@ impl Binder<'_> {
             Some(table) => Some(table.row_type()),
             None => relation.row.view.as_ref().map(|view| view.row_type()),
         };
+        let named = named.or_else(|| relation.row.returned.clone());
         let function = if relation.row.nullable {
             "record or null"
         } else {

@@ -87,6 +87,8 @@ impl Relation {
 pub(crate) struct WholeRow {
     /// The view whose type it has.
     pub view: Option<Arc<crate::catalog::descriptor::View>>,
+    /// The named type that its function returns.
+    pub returned: Option<types::CompositeType>,
     /// An outer join may find no row.
     pub nullable: bool,
     /// See [`QUALIFIED`].

@@ -146,7 +146,7 @@ impl Session {
         Ok(prepared)
     }
 
-    fn refuse_in_failed_block(&self, statement: &Statement) -> Result<()> {
+    pub(super) fn refuse_in_failed_block(&self, statement: &Statement) -> Result<()> {
         use crate::response::TransactionStatus;
         if self.status() == TransactionStatus::Failed && !statement.ends_transaction() {
             return Err(Error::new(

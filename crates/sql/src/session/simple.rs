@@ -189,6 +189,8 @@ impl Session {
 
     async fn plan_text(&mut self, text: Arc<str>) -> Result<Prepared> {
         let (statement, memory) = self.parse_counted(&text)?;
+        // Planning would miss what the failed block has made, and hide the cause.
+        self.refuse_in_failed_block(&statement)?;
         let mut prepared = self.plan_newest(text, statement, Vec::new()).await?;
         prepared.memory = memory;
         Ok(prepared)

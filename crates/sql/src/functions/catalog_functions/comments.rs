@@ -3,7 +3,7 @@
 use super::definitions::format_type;
 use super::visibility::relation_place;
 use super::*;
-use crate::pg_catalog::extensions::PG_EXTENSION;
+use crate::pg_catalog::extensions::{PG_EXTENSION, installed};
 use crate::pg_catalog::policies::PG_POLICY;
 use crate::pg_catalog::relations::{PG_CONSTRAINT, PG_TYPE};
 
@@ -169,7 +169,10 @@ fn comment_of(ctx: &StatementContext, oid: u32, class: u32) -> Datum {
         PG_POLICY => crate::pg_catalog::policies::all(ctx)
             .find(|(_, it)| it.oid == oid)
             .and_then(|(_, it)| it.comment.as_deref()),
-        PG_EXTENSION => catalog.extension(oid).and_then(|e| e.comment.as_deref()),
+        PG_EXTENSION => {
+            let own = installed(ctx).find(|it| it.oid == oid);
+            return optional_text(own.and_then(|it| it.comment).as_deref());
+        }
         PG_DATABASE => catalog.database(oid).and_then(|d| d.comment.as_deref()),
         PG_AUTHID => catalog.role(oid).and_then(|r| r.comment.as_deref()),
         _ => {

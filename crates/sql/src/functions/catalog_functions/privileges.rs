@@ -203,6 +203,7 @@ fn of_built_in(rights: &Rights<'_>, oid: ObjectId, kind: ObjectKind) -> Option<[
         ObjectKind::Relation => match virtual_tables().by_oid(oid) {
             Some(table) if rights.reads_built_in(table.schema, table.name) => Privileges::SELECT,
             Some(_) => Privileges::NONE,
+            None if rights.catalog.composite_of_class(oid).is_some() => Privileges::NONE,
             None => rights
                 .catalog
                 .table_of_index(oid)
@@ -216,7 +217,9 @@ fn of_built_in(rights: &Rights<'_>, oid: ObjectId, kind: ObjectKind) -> Option<[
         }
         _ => return None,
     };
-    Some(if rights.is_superuser {
+    let composite = rights.catalog.composite_of_class(oid);
+    let is_owner = composite.is_some_and(|it| rights.inherits(it.owner));
+    Some(if rights.is_superuser || is_owner {
         [Privileges::ANY; 2]
     } else {
         [open, Privileges::NONE]

@@ -1,0 +1,201 @@
+//! The rows of `pg_depend` that say what an object belongs to: its table, its publication, its schema.
+//!
+//! `pg_restore --jobs` has nothing else to go by. It makes an index, a constraint or a trigger after the rows of a table only if
+//! the dump says that it depends on that table. Else triggers fire for restored rows, and foreign keys keep tables from being filled.
+
+use super::constraints::referenced_index;
+use super::definitions::RowBuilder;
+use super::indexes::{IndexView, indexes};
+use super::partitions::parent_constraint;
+use super::relations::{PG_CLASS, PG_CONSTRAINT, PG_NAMESPACE, PG_TYPE, database};
+use super::routines::{PG_PROC, PG_TRIGGER};
+use super::value::{character, int4, oid};
+use crate::catalog::Catalog;
+use crate::catalog::descriptor::{IndexKey, ObjectId, Table};
+use crate::context::StatementContext;
+use std::collections::BTreeSet;
+use types::Result;
+
+const PG_PUBLICATION: u32 = 6104;
+const PG_PUBLICATION_REL: u32 = 6106;
+const PG_PUBLICATION_NAMESPACE: u32 = 6237;
+
+/// The id of a catalog, and that of an object in it.
+type Address = (u32, ObjectId);
+
+pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Result<()> {
+    let (catalog, database) = (&ctx.catalog, database(ctx));
+    let mut rows = Rows { catalog, out };
+    for table in catalog.tables(database) {
+        rows.of_table(table)?;
+    }
+    for (relation, _, trigger) in catalog.triggers(database) {
+        let own = (PG_TRIGGER, trigger.oid);
+        rows.on(own, (PG_CLASS, relation), 'a')?;
+        let original = catalog
+            .table(relation)
+            .and_then(|it| it.original_of(trigger.oid));
+        rows.on_original(own, original, relation)?;
+    }
+    for view in catalog.plain_views(database) {
+        rows.on((PG_CLASS, view.oid), (PG_NAMESPACE, view.schema), 'n')?;
+    }
+    for sequence in catalog.sequences(database) {
+        rows.on(
+            (PG_CLASS, sequence.oid),
+            (PG_NAMESPACE, sequence.schema),
+            'n',
+        )?;
+    }
+    for routine in catalog.routines(database) {
+        rows.on((PG_PROC, routine.oid), (PG_NAMESPACE, routine.schema), 'n')?;
+    }
+    for named in catalog.named_types(database) {
+        let own = (PG_TYPE, named.type_oids().0);
+        rows.on(own, (PG_NAMESPACE, named.schema), 'n')?;
+        for check in named.domain.iter().flat_map(|it| &it.checks) {
+            rows.on((PG_CONSTRAINT, check.oid), own, 'a')?;
+        }
+    }
+    for publication in catalog.publications(database) {
+        for member in &publication.members {
+            let (class, of) = match (catalog.table(member.object), catalog.schema(member.object)) {
+                (Some(_), _) => (PG_PUBLICATION_REL, PG_CLASS),
+                (None, Some(_)) => (PG_PUBLICATION_NAMESPACE, PG_NAMESPACE),
+                (None, None) => continue,
+            };
+            rows.on((class, member.oid), (PG_PUBLICATION, publication.oid), 'a')?;
+            rows.on((class, member.oid), (of, member.object), 'a')?;
+        }
+    }
+    Ok(())
+}
+
+/// The positions of the columns that a stored expression reads.
+pub(super) fn columns_read(table: &Table, expression: &str) -> BTreeSet<usize> {
+    crate::ddl::parse_expression(expression)
+        .map(|it| crate::ddl::columns_used(table, &it))
+        .unwrap_or_default()
+}
+
+struct Rows<'a> {
+    catalog: &'a Catalog,
+    out: &'a mut RowBuilder,
+}
+
+impl Rows<'_> {
+    fn of_table(&mut self, table: &Table) -> Result<()> {
+        let own = (PG_CLASS, table.oid);
+        self.on(own, (PG_NAMESPACE, table.schema), 'n')?;
+        if let Some(partition) = &table.partition {
+            self.on(own, (PG_CLASS, partition.parent), 'a')?;
+        }
+        for parent in &table.inheritance.parents {
+            self.on(own, (PG_CLASS, *parent), 'n')?;
+        }
+        for index in indexes(table) {
+            self.of_index(table, &index)?;
+        }
+        for check in &table.checks {
+            let constraint = (PG_CONSTRAINT, check.oid);
+            let read = columns_read(table, &check.expression);
+            if read.is_empty() {
+                self.on(constraint, own, 'a')?;
+            }
+            self.on_columns(constraint, table.oid, &read, 'a')?;
+            self.on_columns(constraint, table.oid, &read, 'n')?;
+        }
+        for key in &table.foreign_keys {
+            let constraint = (PG_CONSTRAINT, key.oid);
+            let index = referenced_index(self.catalog, key);
+            self.on_columns(constraint, table.oid, &key.columns, 'a')?;
+            self.on_columns(
+                constraint,
+                key.referenced_table,
+                &key.referenced_columns,
+                'n',
+            )?;
+            self.on(constraint, (PG_CLASS, index), 'n')?;
+            self.on_original(constraint, table.original_of(key.oid), table.oid)?;
+        }
+        Ok(())
+    }
+
+    fn of_index(&mut self, table: &Table, view: &IndexView<'_>) -> Result<()> {
+        let own = (PG_CLASS, view.oid);
+        let (mut plain, mut read) = (BTreeSet::<usize>::new(), BTreeSet::<usize>::new());
+        for column in &view.columns {
+            match &column.key {
+                IndexKey::Column(position) => plain.extend([*position]),
+                IndexKey::Expression(text, _) => read.extend(columns_read(table, text)),
+            }
+        }
+        let constraint = match view.index {
+            Some(index) => {
+                plain.extend(&index.include);
+                read.extend(
+                    index
+                        .predicate
+                        .iter()
+                        .flat_map(|it| columns_read(table, it)),
+                );
+                index.constraint_oid
+            }
+            None => table.primary_key.as_ref().map(|key| key.constraint_oid),
+        };
+        // The index of a constraint belongs to the table through that.
+        let holder = constraint.map_or(own, |it| (PG_CONSTRAINT, it));
+        if let Some(constraint) = constraint {
+            let original = parent_constraint(self.catalog, table, constraint);
+            self.on(own, holder, 'i')?;
+            self.on_original(holder, original, table.oid)?;
+        }
+        if plain.is_empty() {
+            self.on(holder, (PG_CLASS, table.oid), 'a')?;
+        }
+        self.on_columns(holder, table.oid, &plain, 'a')?;
+        self.on_columns(own, table.oid, &read, 'a')?;
+        self.on_original(own, table.original_of(view.oid), table.oid)
+    }
+
+    /// A partition's copy of a part of its parent goes with that part, and with the partition.
+    fn on_original(
+        &mut self,
+        copy: Address,
+        original: Option<ObjectId>,
+        partition: ObjectId,
+    ) -> Result<()> {
+        let Some(original) = original else {
+            return Ok(());
+        };
+        self.on(copy, (copy.0, original), 'P')?;
+        self.on(copy, (PG_CLASS, partition), 'S')
+    }
+
+    fn on_columns<'p>(
+        &mut self,
+        object: Address,
+        table: ObjectId,
+        positions: impl IntoIterator<Item = &'p usize>,
+        kind: char,
+    ) -> Result<()> {
+        positions
+            .into_iter()
+            .try_for_each(|at| self.add(object, (PG_CLASS, table), at + 1, kind))
+    }
+
+    fn on(&mut self, object: Address, needed: Address, kind: char) -> Result<()> {
+        self.add(object, needed, 0, kind)
+    }
+
+    fn add(&mut self, object: Address, needed: Address, column: usize, kind: char) -> Result<()> {
+        self.out.push(&[
+            ("classid", oid(object.0)),
+            ("objid", oid(object.1)),
+            ("refclassid", oid(needed.0)),
+            ("refobjid", oid(needed.1)),
+            ("refobjsubid", int4(column)),
+            ("deptype", character(kind)),
+        ])
+    }
+}
