@@ -5,6 +5,7 @@
 //! within `--deadline` of their place in the schedule, each as a share of its kind's peak, so that cheap ones do not flatter it.
 
 mod offer;
+mod pool;
 mod probe;
 
 use std::collections::BTreeMap;
@@ -92,14 +93,13 @@ async fn measure(args: &Args, scratch: &Scratch) -> Result<bool> {
     let mut loads = Vec::new();
     for (kind, peak) in KINDS.into_iter().zip(&peaks) {
         let rate = peak * args.times / KINDS.len() as f64;
-        loads.push(Clients::connect(&dsns, kind, rate, queue_time).await?);
+        loads.push(Clients::connect(&dsns, kind, rate, queue_time)?);
     }
     let leases = terms(&session).await?;
     let moves = moves_by_shard(&session).await?;
     let probe = Probe::start(&dsns, ROWS, time);
     let deadline = Duration::from_millis(args.deadline);
-    let offers = loads.into_iter().map(|it| it.offer(time, deadline));
-    let offered = futures::future::try_join_all(offers).await?;
+    let offered = offer::offer(loads, time, deadline).await?;
     let loaded = probe.end(Duration::ZERO).await?;
     let (leases_after, moves_after) = (terms(&session).await?, moves_by_shard(&session).await?);
     // A lease that the cluster manager has moved is not lost.

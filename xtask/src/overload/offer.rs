@@ -1,16 +1,13 @@
 //! The clients that overload the cluster.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use rand::Rng;
-use tokio::sync::{Mutex, mpsc};
-use tokio::task::JoinSet;
-use tokio_postgres::Statement;
+use tokio::task::spawn_blocking;
 
-use crate::peer::{Session, connect, describe, sqlstate};
+use super::pool::{Outcome, Pool};
 
 /// Enough to keep all cores busy.
 const PEAK_CLIENTS_PER_CORE: usize = 3;
@@ -19,8 +16,8 @@ const LEAST_PER_NODE: usize = 32;
 const MOST_PER_NODE: usize = 450;
 /// Each statement needs a connection for its time in the queue. There are so many times more, so that none waits for one.
 const SPARE_CONNECTIONS: f64 = 2.0;
-/// The schedule is followed in steps of this length.
-const STEP: Duration = Duration::from_millis(1);
+/// The schedule is followed in steps of this length. Answers wake no thread: they are taken, and timed, at the next step.
+const STEP: Duration = Duration::from_millis(2);
 
 /// A query with one parameter.
 #[derive(Clone, Copy)]
@@ -45,26 +42,9 @@ pub struct Offered {
     pub failures: BTreeMap<String, usize>,
 }
 
-struct Client {
-    session: Session,
-    statement: Statement,
-    kind: Kind,
-}
-
-impl Client {
-    async fn connect(dsn: &str, kind: Kind) -> Result<Client> {
-        let session = connect(dsn).await?;
-        Ok(Client {
-            statement: session.prepare(kind.sql).await?,
-            session,
-            kind,
-        })
-    }
-
-    async fn ask(&self) -> Result<(), tokio_postgres::Error> {
-        let parameter = rand::rng().random_range(0..self.kind.parameters);
-        self.session.query(&self.statement, &[&parameter]).await?;
-        Ok(())
+impl Kind {
+    fn parameter(&self) -> i32 {
+        rand::rng().random_range(0..self.parameters)
     }
 }
 
@@ -72,31 +52,35 @@ impl Client {
 pub async fn peak(dsns: &[String], kind: Kind, time: Duration) -> Result<f64> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let count = (cores * PEAK_CLIENTS_PER_CORE).next_multiple_of(dsns.len());
-    let mut clients = Vec::new();
-    for dsn in dsns.iter().cycle().take(count) {
-        clients.push(Client::connect(dsn, kind).await?);
-    }
-    let began = Instant::now();
-    let asking = clients.iter().map(|client| async move {
-        let mut answers = 0_u32;
-        while began.elapsed() < time {
-            client.ask().await?;
-            answers += 1;
+    let mut pool = Pool::connect(dsns, count, "", kind.sql)?;
+    let asking = move || {
+        let (began, mut answers) = (Instant::now(), 0_u32);
+        loop {
+            while began.elapsed() < time && pool.has_free() {
+                pool.send(kind.parameter(), began)?;
+            }
+            if !pool.awaits_answers() {
+                return Ok(f64::from(answers) / began.elapsed().as_secs_f64());
+            }
+            for (_, outcome) in pool.receive(time)? {
+                ensure!(outcome == Outcome::Answered, "{}: {outcome:?}", kind.name);
+                answers += 1;
+            }
         }
-        anyhow::Ok(answers)
-    });
-    let answers: u32 = futures::future::try_join_all(asking).await?.iter().sum();
-    Ok(f64::from(answers) / began.elapsed().as_secs_f64())
+    };
+    spawn_blocking(asking).await?
 }
 
 /// Connections to all nodes for one kind of query at one rate.
 pub struct Clients {
-    clients: Vec<Client>,
+    pool: Pool,
+    kind: Kind,
     rate: f64,
+    offered: Offered,
 }
 
 impl Clients {
-    pub async fn connect(
+    pub fn connect(
         dsns: &[String],
         kind: Kind,
         rate: f64,
@@ -106,73 +90,62 @@ impl Clients {
         let needed = rate * queue_time.as_secs_f64() * SPARE_CONNECTIONS / dsns.len() as f64;
         let count = (needed as usize).clamp(LEAST_PER_NODE, MOST_PER_NODE) * dsns.len();
         let patience = format!("SET phantom.max_queue_time = {}", queue_time.as_millis());
-        let mut clients = Vec::new();
-        for dsn in dsns.iter().cycle().take(count) {
-            let client = Client::connect(dsn, kind).await?;
-            client.session.batch_execute(&patience).await?;
-            clients.push(client);
-        }
-        Ok(Clients { clients, rate })
+        Ok(Clients {
+            pool: Pool::connect(dsns, count, &patience, kind.sql)?,
+            kind,
+            rate,
+            offered: Offered::default(),
+        })
     }
 
-    /// Sends queries at the rate, whatever becomes of them.
-    pub async fn offer(self, time: Duration, deadline: Duration) -> Result<Offered> {
-        let scheduled = (self.rate * time.as_secs_f64()) as usize;
-        let (schedule, due) = mpsc::channel(scheduled.max(1));
-        let due = Arc::new(Mutex::new(due));
-        let mut tasks = JoinSet::new();
-        for client in self.clients {
-            tasks.spawn(serve(client, Arc::clone(&due), deadline));
-        }
-        let began = Instant::now();
-        for number in 0..scheduled {
-            let at = began + Duration::from_secs_f64(number as f64 / self.rate);
-            if let Some(early) = at.checked_duration_since(Instant::now()) {
-                tokio::time::sleep(early.max(STEP)).await;
-            }
-            schedule.send(at).await?;
-        }
-        drop(schedule);
-        let mut all = Offered {
-            scheduled,
-            ..Offered::default()
-        };
-        for part in tasks.join_all().await {
-            all.micros.extend(part.micros);
-            all.in_time += part.in_time;
-            all.refused += part.refused;
-            all.unsent += part.unsent;
-            for (error, count) in part.failures {
-                *all.failures.entry(error).or_default() += count;
+    /// Takes the answers that have come, and sends what is due. `false`: nothing is left to do.
+    fn step(&mut self, began: Instant, time: Duration, deadline: Duration) -> Result<bool> {
+        let offered = &mut self.offered;
+        for (due, outcome) in self.pool.receive(Duration::ZERO)? {
+            match outcome {
+                Outcome::Answered => {
+                    let took = due.elapsed();
+                    offered.micros.push(took.as_micros() as u64);
+                    offered.in_time += usize::from(took <= deadline);
+                }
+                Outcome::Refused => offered.refused += 1,
+                Outcome::Failed(error) => *offered.failures.entry(error).or_default() += 1,
             }
         }
-        Ok(all)
+        let now = Instant::now();
+        while offered.scheduled < (self.rate * time.as_secs_f64()) as usize {
+            let due = began + Duration::from_secs_f64(offered.scheduled as f64 / self.rate);
+            if now > due + deadline {
+                offered.unsent += 1;
+            } else if now >= due && self.pool.has_free() {
+                self.pool.send(self.kind.parameter(), due)?;
+            } else {
+                return Ok(true);
+            }
+            offered.scheduled += 1;
+        }
+        Ok(self.pool.awaits_answers())
     }
 }
 
-/// One connection takes what is due, until the schedule ends.
-async fn serve(
-    client: Client,
-    due: Arc<Mutex<mpsc::Receiver<Instant>>>,
+/// Sends each kind's queries at its rate, whatever becomes of them.
+pub async fn offer(
+    mut loads: Vec<Clients>,
+    time: Duration,
     deadline: Duration,
-) -> Offered {
-    let mut part = Offered::default();
-    loop {
-        let Some(at) = due.lock().await.recv().await else {
-            return part;
-        };
-        if at.elapsed() > deadline {
-            part.unsent += 1;
-            continue;
-        }
-        match client.ask().await {
-            Ok(()) => {
-                let took = at.elapsed();
-                part.micros.push(took.as_micros() as u64);
-                part.in_time += usize::from(took <= deadline);
+) -> Result<Vec<Offered>> {
+    let offering = move || {
+        let began = Instant::now();
+        loop {
+            let mut goes_on = false;
+            for load in &mut loads {
+                goes_on |= load.step(began, time, deadline)?;
             }
-            Err(error) if matches!(sqlstate(&error), Some("53300" | "53200")) => part.refused += 1,
-            Err(error) => *part.failures.entry(describe(&error)).or_default() += 1,
+            if !goes_on {
+                return Ok(loads.into_iter().map(|load| load.offered).collect());
+            }
+            std::thread::sleep(STEP);
         }
-    }
+    };
+    spawn_blocking(offering).await?
 }
