@@ -60,6 +60,11 @@ impl Cost {
         (1..SHORT_NANOS / SHORT_GROWTH).contains(&self.0.load(Relaxed))
     }
 
+    /// Short, but by so little that a flood of it would fill the threads of point reads as a medium one would.
+    pub fn is_nearly_medium(&self) -> bool {
+        (SHORT_NANOS / 2..SHORT_NANOS).contains(&self.0.load(Relaxed))
+    }
+
     /// An execution has kept its session's thread for so long. The first one also plans, and proves little.
     pub fn note_thread_time(&self, nanos: u64) {
         let most = self.ceiling().unwrap_or(SHORT_NANOS - 1);
@@ -105,6 +110,18 @@ mod tests {
         cost.note_thread_time(SHORT_NANOS / 2);
         cost.note_thread_time(MEDIUM_NANOS);
         assert_eq!(cost.class(), Some(Class::Short));
+    }
+
+    #[test]
+    fn a_medium_query_that_was_quick_once_is_nearly_medium_and_an_interrupted_point_read_is_not() {
+        let (query, read) = (Cost::default(), Cost::default());
+        query.note_elapsed(SHORT_NANOS);
+        query.note_thread_time(SHORT_NANOS * 3 / 4);
+        assert!(query.is_nearly_medium());
+        for nanos in [POINT_READ, MEDIUM_NANOS, MEDIUM_NANOS] {
+            read.note_thread_time(nanos);
+            assert!(!read.is_nearly_medium());
+        }
     }
 
     #[test]

@@ -9,6 +9,7 @@
 mod counts;
 pub(crate) mod limits;
 pub(crate) mod view;
+mod waiting;
 
 use crate::catalog::descriptor::ObjectId;
 use crate::query::Runtime;
@@ -26,8 +27,6 @@ use std::time::Duration;
 use txn::kv::Shards;
 use types::env::Env;
 
-/// Between two looks of a waiting statement at what changes without an event: slots that expire, memory.
-const LOOK_PAUSE: Duration = Duration::from_millis(100);
 /// Texts whose cost is remembered apart from their plans; beyond, all are forgotten. Each takes about 50 bytes.
 const MAX_COSTS: usize = 16_384;
 
@@ -45,6 +44,7 @@ pub(crate) struct Gate {
     /// By a hash of database and text.
     costs: Mutex<FxHashMap<u64, Arc<Cost>>>,
     counts: Counts,
+    logged: Mutex<waiting::LoggedRefusals>,
 }
 
 struct State {
@@ -78,6 +78,7 @@ impl Gate {
             slices_elsewhere: AtomicUsize::new(0),
             costs: Mutex::default(),
             counts: Counts::default(),
+            logged: Mutex::default(),
         });
         let weak = Arc::downgrade(&gate);
         env.spawn.on_free_thread(Box::new(move || {
@@ -122,18 +123,26 @@ impl Gate {
         turn.has_waited = true;
         let _queued = self.counts.queue(class, &*self.env.clock);
         while let Some(obstacle) = self.obstacle(ticket) {
-            let waited = Duration::from_nanos(self.env.clock.monotonic_nanos() - came_nanos);
-            let left = patience.map_or(LOOK_PAUSE, |patience| patience.saturating_sub(waited));
-            if left.is_zero() {
+            let now_nanos = self.env.clock.monotonic_nanos();
+            let Some(pause) = waiting::next_pause(came_nanos, patience, now_nanos) else {
                 return Err(self.counts.refuse(class, obstacle));
-            }
+            };
             tell(obstacle);
-            match select(&mut started, self.env.clock.sleep(left.min(LOOK_PAUSE))).await {
+            match select(&mut started, self.env.clock.sleep(pause)).await {
                 Either::Left(_) => break,
                 Either::Right(_) => self.start_all(self.state.lock()),
             }
         }
         Ok(turn)
+    }
+
+    pub fn has_queued(&self) -> bool {
+        self.has_queued.load(SeqCst)
+    }
+
+    /// Whether the log has room for one more refusal, which then counts as logged.
+    pub fn logs_refusal(&self) -> bool {
+        self.logged.lock().add(self.env.clock.monotonic_nanos())
     }
 
     /// Counts a slice at another node as a busy thread of this one, until the guard is dropped. Otherwise a gateway without
@@ -173,7 +182,7 @@ impl Gate {
     }
 
     fn thread_is_free(&self) {
-        if self.has_queued.load(SeqCst) && self.busy_threads() < self.busy_limit {
+        if self.has_queued() && self.busy_threads() < self.busy_limit {
             self.start_all(self.state.lock());
         }
     }

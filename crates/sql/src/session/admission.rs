@@ -33,6 +33,8 @@ pub(crate) struct Admission {
     running: Option<Box<Admitted>>,
     /// That is for the statement that comes next: it was admitted before it was planned.
     pub(super) is_ahead: bool,
+    /// The gate has refused a statement, and its client has not been told yet.
+    was_refused: bool,
 }
 
 struct Admitted {
@@ -108,7 +110,7 @@ impl Session {
         };
         let prepared = named.as_deref().unwrap_or(prepared);
         let computes = kind_of(&prepared.statement) == Kind::Computes;
-        let known = prepared.cost.class().filter(|_| computes);
+        let known = self.known_class(prepared).filter(|_| computes);
         let limits = &self.admission.limits;
         let class = match known.or(prepared.is_direct().then_some(Class::Short)) {
             _ if !computes => Class::Short,
@@ -136,11 +138,26 @@ impl Session {
         Ok(())
     }
 
+    /// While others queue, a query that is nearly medium does too. Otherwise one quick execution would let all its clients in at once.
+    fn known_class(&self, prepared: &Prepared) -> Option<Class> {
+        let gives_way = prepared.cost.is_nearly_medium()
+            && self.instance.gate.has_queued()
+            && matches!(prepared.plan, Plan::Query { direct: None, .. })
+            && !self.others_may_wait();
+        match gives_way {
+            true => Some(Class::Medium),
+            false => prepared.cost.class(),
+        }
+    }
+
+    /// For locks that this session holds.
+    fn others_may_wait(&self) -> bool {
+        let active = self.active.as_ref();
+        active.is_some_and(|it| it.txn.holds_locks()) || self.shared.advisory.holds_any()
+    }
+
     async fn enter_gate(&mut self, class: Class, prepared: &Prepared) -> Result<Turn> {
         let limits = &self.admission.limits;
-        let active = self.active.as_ref();
-        let holds_locks =
-            active.is_some_and(|it| it.txn.holds_locks()) || self.shared.advisory.holds_any();
         // The way in to see what is going on, and to end sessions.
         let inspects = limits.is_superuser
             && matches!(prepared.plan, Plan::Query { .. })
@@ -149,14 +166,22 @@ impl Session {
             class,
             priority: limits.priority,
             quotas: limits.quotas.clone(),
-            is_urgent: holds_locks || inspects,
+            is_urgent: self.others_may_wait() || inspects,
         };
         let shown = ShownWait(&self.shared);
         let gate = &self.instance.gate;
         let entered = gate.enter(request, limits.max_queue_time, |it| shown.tell(it));
         let _span = types::trace::Span::child("admission");
         let entered = entered.await;
+        self.admission.was_refused = entered.is_err();
         entered.map_err(|obstacle| refusal(obstacle, &self.instance.catalog.current()))
+    }
+
+    /// Whether the error that the client is sent is one of many refusals, and is left out of the log.
+    pub(super) fn is_repeated_refusal(&mut self, state: SqlState) -> bool {
+        std::mem::take(&mut self.admission.was_refused)
+            && (state == SqlState::TOO_MANY_CONNECTIONS || state == SqlState::OUT_OF_MEMORY)
+            && !self.instance.gate.logs_refusal()
     }
 
     /// The clock for [`timed`], if the running statement is timed.

@@ -220,6 +220,9 @@ impl Session {
         let activity = self.shared.activity.lock().clone();
         let sql = (activity.state == State::Active).then_some(&*activity.query);
         self.fail_trace(error.state, sql);
+        if self.is_repeated_refusal(error.state) {
+            return;
+        }
         // A node that stops ends all its idle sessions so.
         if sql.is_some() || error.state != SqlState::ADMIN_SHUTDOWN {
             (self.kept.log).error(&self.expr_settings, severity, error, sql);
