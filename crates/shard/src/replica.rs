@@ -232,6 +232,8 @@ pub struct Replica {
     move_cancelled: AtomicBool,
     /// The newest commit of this lease, or where the lease began.
     newest: AtomicU64,
+    /// The highest that [`Replica::snapshot_timestamp`] has given above commits in flight.
+    newest_snapshot: AtomicU64,
     demand: Mutex<Demand>,
     recent: Mutex<RecentCommits>,
     /// See [`Replica::closed_at`].
@@ -339,6 +341,7 @@ impl Replica {
             lull_nanos: AtomicU64::new(0),
             move_cancelled: AtomicBool::new(false),
             newest: AtomicU64::new(0),
+            newest_snapshot: AtomicU64::new(0),
             demand: Mutex::default(),
             recent: Mutex::default(),
             closed_at: AtomicU64::new(0),

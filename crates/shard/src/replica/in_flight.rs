@@ -6,6 +6,8 @@
 //! In a cluster of one shard, none: all snapshots lie below them, so no read ever waits. With several shards, all. A slow commit
 //! here may lie below a quick one elsewhere, and a snapshot of both shards between the two. A client that saw the quick one and
 //! then read below the slow one would see them in the other order than that snapshot does (a *long fork*).
+//!
+//! Snapshots never go back: a gateway that has read the catalog at one cannot run a statement at an older one.
 
 use super::{Closed, Replica};
 use futures::channel::oneshot;
@@ -18,15 +20,24 @@ impl Replica {
     pub fn snapshot_timestamp(&self) -> Timestamp {
         let newest = Timestamp(self.newest.load(Ordering::Relaxed));
         let acknowledged = self.safe_timestamp().max(self.decided_at());
-        if newest <= acknowledged || self.is_only_shard() {
+        if newest <= acknowledged {
+            return acknowledged;
+        }
+        let given = || Timestamp(self.newest_snapshot.load(Ordering::SeqCst));
+        let is_only_shard = self.is_only_shard();
+        if is_only_shard && given() <= acknowledged {
             return acknowledged;
         }
         let state = self.state.lock();
-        // Gateways hear of a definition only once it is applied, and the commits of a failed store never end.
-        match state.catalog_at > acknowledged || state.closed.is_some() {
-            true => acknowledged,
-            false => newest,
+        if state.closed.is_some() {
+            // The commits of a failed store never end.
+            return acknowledged;
         }
+        // Gateways hear of a definition only once it is applied.
+        if !is_only_shard && state.catalog_at <= acknowledged {
+            self.newest_snapshot.fetch_max(newest.0, Ordering::SeqCst);
+        }
+        acknowledged.max(given())
     }
 
     fn is_only_shard(&self) -> bool {
@@ -75,8 +86,9 @@ impl Replica {
 
 #[cfg(test)]
 mod tests {
-    use super::super::lapse_tests::{commit, holder, millis};
+    use super::super::lapse_tests::{commit, commit_key, holder, millis};
     use txn::kv::Key;
+    use types::key::{CATALOG_TABLE_ID, index_prefix};
 
     #[test]
     fn a_read_waits_only_for_commits_that_write_its_keys() {
@@ -103,5 +115,22 @@ mod tests {
         half.end = Some(Key::from_static(b"m"));
         replica.set_descriptor(half);
         assert_eq!(replica.snapshot_timestamp(), millis(1100));
+    }
+
+    #[test]
+    fn snapshots_do_not_go_back_beside_a_definition_or_after_the_last_merge() {
+        let replica = holder();
+        let whole = (*replica.descriptor()).clone();
+        let mut half = whole.clone();
+        half.end = Some(Key::from_static(b"m"));
+        replica.set_descriptor(half);
+        assert!(commit(&replica, 1100).is_ok());
+        assert_eq!(replica.snapshot_timestamp(), millis(1100));
+        assert!(commit_key(&replica, &index_prefix(CATALOG_TABLE_ID, 1), 1200).is_ok());
+        assert_eq!(replica.snapshot_timestamp(), millis(1100));
+        replica.set_descriptor(whole);
+        assert_eq!(replica.snapshot_timestamp(), millis(1100));
+        replica.complete(&[millis(1100), millis(1200)], 0);
+        assert_eq!(replica.snapshot_timestamp(), millis(1200));
     }
 }

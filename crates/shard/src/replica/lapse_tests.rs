@@ -61,11 +61,15 @@ pub(super) fn holder() -> Replica {
 }
 
 pub(super) fn commit(replica: &Replica, at: u64) -> Result<Submit, Failure> {
+    commit_key(replica, b"key", at)
+}
+
+pub(super) fn commit_key(replica: &Replica, key: &[u8], at: u64) -> Result<Submit, Failure> {
     let request = Request {
         txn: TxnId(1),
         read_at: millis(1000),
         read_spans: Vec::new(),
-        body: Body::Whole(vec![(Key::from_static(b"key"), None)]),
+        body: Body::Whole(vec![(Key::copy_from_slice(key), None)]),
         not_after: Timestamp::MAX,
         reads_promised: false,
         receipts: None,
