@@ -126,7 +126,8 @@ impl ReadView {
         ))
     }
 
-    /// One page of committed rows with own writes merged in. Follow `resume` for the next.
+    /// One page of committed rows with own writes merged in. Follow `resume` for the next, also after a short page.
+    /// One without rows is the last, so the first page tells whether a span is empty.
     pub async fn scan(
         &self,
         span: Span,

@@ -387,10 +387,11 @@ pub trait Shards: Send + Sync + 'static {
     /// The commit timestamp of the newest version or tombstone of `key`, however new.
     fn newest_version(&self, key: &[u8]) -> MaybeReady<Result<Option<Timestamp>>>;
 
+    /// A page may be short, as at a shard's border: only `resume` tells whether more follows. One without rows is the last.
     fn scan(&self, request: ScanRequest) -> MaybeReady<Result<ScanPage>>;
 
     /// Like [`Shards::scan`], but shows each row's key and value to `show` instead of collecting them, and
-    /// returns the page's `resume`. An error of `show` ends it. `None`: these shards can't; scan.
+    /// returns the page's `resume`, which may follow no rows. An error of `show` ends it. `None`: these shards can't; scan.
     fn visit(
         &self,
         _request: &ScanRequest,

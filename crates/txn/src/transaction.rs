@@ -314,7 +314,8 @@ impl Transaction {
     }
 
     /// A page of the span, own writes merged in ([`crate::OWN_WRITE`] as their timestamp). `resume`
-    /// says where to go on, as the next `start` or, reversed, as the next `end`.
+    /// says where to go on, as the next `start` or, reversed, as the next `end`. A page that has one may be
+    /// short, and empty if this transaction has deleted its rows.
     pub fn scan(
         &mut self,
         mut span: Span,

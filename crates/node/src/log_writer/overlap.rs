@@ -5,7 +5,7 @@
 //! ```
 //! **Why that is safe.** Whatever stands in the log of an only replica is committed when it starts again, and the engine keeps the
 //! order of batches: rows that survive a crash have their entry. Until the sync has ended no reader gets them. A read at a
-//! timestamp waits for the commits in flight below it, and a read of the newest version is told where the durable ones end
+//! timestamp waits for the commits in flight below it that write its keys, and a read of the newest version is told where the durable ones end
 //! ([`shard::Replica::durable_up_to`]). If the sync fails, both stay so.
 
 use super::LogWriter;

@@ -93,7 +93,8 @@ pub(super) async fn is_bucket_empty(
     Ok(page.rows.is_empty())
 }
 
-/// Whether a locked table has so many rows that a job looks at them: those of one page take milliseconds.
+/// Whether a locked table has so many rows that a job looks at them: those of one page take milliseconds. A page also ends at a
+/// shard's border, so a small table of several shards may count as large.
 pub(super) async fn is_large(d: &DdlContext<'_>, table: &Arc<Table>) -> Result<bool> {
     let spans = TableCodec::new(Arc::clone(table))?.spans(Access::Primary);
     let view = d.newest_view().await?;
