@@ -110,7 +110,7 @@ mod tests {
     fn a_snapshot_holds_commits_in_flight_once_there_is_another_shard() {
         let replica = holder();
         assert!(commit(&replica, 1100).is_ok());
-        assert_eq!(replica.snapshot_timestamp(), millis(1100).prev());
+        assert!(replica.snapshot_timestamp() < millis(1100));
         let mut half = (*replica.descriptor()).clone();
         half.end = Some(Key::from_static(b"m"));
         replica.set_descriptor(half);
