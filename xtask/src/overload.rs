@@ -1,8 +1,11 @@
 //! Several times the work that a cluster can do: how much of it is done in time, and what point reads and leases notice.
 //!
-//! Two kinds of query are measured alone, each by clients that wait for their answers: that is its *peak*. Then both are offered
+//! Two kinds of query are measured in turn, each by clients that wait for their answers: that is its *peak*. Then both are offered
 //! together on a schedule that waits for no answer, each at half of `--times` its peak. *Goodput* counts the answers that came
 //! within `--deadline` of their place in the schedule, each as a share of its kind's peak, so that cheap ones do not flatter it.
+//!
+//! The point reads and writes of [`probe`] run beside the peaks as they do beside the overload. Their writes end read leases, which
+//! makes queries dearer at any load; the table also shows each peak without them.
 
 mod offer;
 mod pool;
@@ -81,10 +84,13 @@ async fn measure(args: &Args, scratch: &Scratch) -> Result<bool> {
     session.batch_execute(&schema).await?;
     session.batch_execute("ANALYZE orders").await?;
     let time = Duration::from_secs(args.seconds.max(1));
-    let mut peaks = Vec::new();
+    let (mut peaks, mut peaks_alone) = (Vec::new(), Vec::new());
     for kind in KINDS {
         offer::peak(&dsns, kind, WARM_UP).await?;
+        peaks_alone.push(offer::peak(&dsns, kind, WARM_UP).await?);
+        let probe = Probe::start(&dsns, ROWS, time / 3);
         peaks.push(offer::peak(&dsns, kind, time / 3).await?);
+        probe.end(Duration::ZERO).await?;
     }
     let probe = Probe::start(&dsns, ROWS, WARM_UP + time / 2);
     let unloaded = probe.end(WARM_UP).await?;
@@ -108,7 +114,7 @@ async fn measure(args: &Args, scratch: &Scratch) -> Result<bool> {
     };
     let lost = leases.iter().filter(is_lost).count();
 
-    let goodput = print_queries(&peaks, &offered, time);
+    let goodput = print_queries(&peaks, &peaks_alone, &offered, time);
     let slowdown = print_probes(&unloaded, &loaded);
     let mut failures = BTreeMap::new();
     for (error, count) in offered.iter().flat_map(|it| &it.failures) {
@@ -141,10 +147,11 @@ async fn pairs(session: &Session, sql: &str) -> Result<BTreeMap<i64, i64>> {
 }
 
 /// Returns the goodput.
-fn print_queries(peaks: &[f64], offered: &[Offered], time: Duration) -> f64 {
+fn print_queries(peaks: &[f64], peaks_alone: &[f64], offered: &[Offered], time: Duration) -> f64 {
     let mut table = report::table(&[
         "queries a second",
         "peak alone",
+        "peak",
         "offered",
         "in time",
         "late",
@@ -155,12 +162,17 @@ fn print_queries(peaks: &[f64], offered: &[Offered], time: Duration) -> f64 {
     ]);
     let rate = |count: usize| count as f64 / time.as_secs_f64();
     let mut goodput = 0.0;
-    for ((kind, peak), it) in KINDS.iter().zip(peaks).zip(offered) {
+    for ((kind, (peak, alone)), it) in KINDS.iter().zip(peaks.iter().zip(peaks_alone)).zip(offered)
+    {
         let share = rate(it.in_time) / peak;
         goodput += share;
         let late = it.micros.len() - it.in_time;
         let counts = [it.scheduled, it.in_time, late, it.refused, it.unsent];
-        let mut row = vec![kind.name.to_owned(), format!("{peak:.0}")];
+        let mut row = vec![
+            kind.name.to_owned(),
+            format!("{alone:.0}"),
+            format!("{peak:.0}"),
+        ];
         row.extend(counts.map(|count| format!("{:.0}", rate(count))));
         row.push(format!("{:.0} %", share * 100.0));
         row.push((report::percentile(&it.micros, 0.99) / 1000).to_string());
