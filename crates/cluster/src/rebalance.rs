@@ -48,6 +48,7 @@ mod repair;
 mod ring;
 mod stores;
 mod strategy;
+mod tally;
 
 pub use crate::moves::Move;
 pub use cancel::lost_reason;

@@ -243,7 +243,7 @@ pub fn missing(view: &ClusterView, shard: &ShardView) -> Option<String> {
     let choice = Choice {
         view,
         shard,
-        goal: shard.goal.as_ref()?,
+        goal: shard.goal.as_deref()?,
         takers: takers.collect(),
     };
     match choice.lacks() {
@@ -260,7 +260,7 @@ pub fn wanted_voters(view: &ClusterView, shard: &ShardView) -> Option<usize> {
     let choice = Choice {
         view,
         shard,
-        goal: shard.goal.as_ref()?,
+        goal: shard.goal.as_deref()?,
         takers: Vec::new(),
     };
     Some(choice.voter_count(&Vec::from_iter(view.stores.keys().copied())))

@@ -33,7 +33,7 @@ fn shard(id: u64, voters: &[u64], goal: Option<RegionGoal>) -> ShardView {
         id: ShardId(id),
         replicas: voters.iter().copied().map(StoreId).collect(),
         lease: voters.first().copied().map(StoreId),
-        goal,
+        goal: goal.map(Box::new),
         ..ShardView::default()
     }
 }

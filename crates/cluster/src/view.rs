@@ -85,8 +85,8 @@ pub struct ShardView {
     pub replication_factor: Option<usize>,
     /// By this key it ranks the stores for its replicas; `None`: any will do.
     pub ranked_by: Option<Bytes>,
-    /// What its tables ask about regions; `None`: nothing.
-    pub goal: Option<RegionGoal>,
+    /// What its tables ask about regions; `None`: nothing. Boxed, as a plan takes time for each byte of a view.
+    pub goal: Option<Box<RegionGoal>>,
     /// Changes of its members are under way: nothing else is planned for it.
     pub changing: bool,
     /// The store to which its lease holder is sending a copy. See [`ShardView::undergoes`].

@@ -311,12 +311,12 @@ fn a_learner_loses_its_reason_when_the_voter_returns() {
         ..store(id, "")
     };
     let mut view = view((1..=4).map(in_region).collect(), vec![shard(2, &[1, 2, 3])]);
-    view.shards[0].goal = Some(RegionGoal {
+    view.shards[0].goal = Some(Box::new(RegionGoal {
         home: "eu".to_owned(),
         survive: Survive::Zone,
         regions: vec!["eu".to_owned()],
         everywhere: false,
-    });
+    }));
     set_state(&mut view, 3, StoreState::Dead);
     let policy = Policy::default();
     let step = plan_moves(&view, &policy).remove(0).step;

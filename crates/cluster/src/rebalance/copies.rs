@@ -81,7 +81,7 @@ impl Plan<'_> {
         let mut candidates = Vec::new();
         for (at, row) in self.rows.all.iter().enumerate() {
             let load = row.expected_load();
-            if self.rows.members(row).any(|slot| load > least[slot]) {
+            if load > self.rows.least_of_members(row, &least) {
                 candidates.push(Candidate {
                     is_pressing: true,
                     is_ordinary: self.rows.system != Some(at),

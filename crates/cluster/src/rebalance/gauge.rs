@@ -15,8 +15,9 @@
 //! nothing to move, never stand in the way of a replica, and adapt to wherever the replicas are. Where the expected load is
 //! even, leases alone can make the load even, as far as shards are small.
 
-use super::census::{Parts, Row, Tally};
+use super::census::Row;
 use super::stores::{Slot, Stores};
+use super::tally::{Parts, Tally};
 
 /// Below so many bytes for the largest disk a cluster is empty, and balanced by numbers.
 const EMPTY_BYTES: f64 = (256 << 20) as f64;
@@ -160,8 +161,13 @@ impl Gauges {
         let (holds, fit) = (&stores.holds, &stores.fit);
         let least = f64::EPSILON;
         Gauges {
-            expected: Gauge::new(parts(&|it| weighed(it.expected)), &cores, holds, idle_load)
-                .with_band(0.0, 1.0 + EXPECTED_BAND),
+            expected: Gauge::new(
+                parts(&|it| weighed(it.expected())),
+                &cores,
+                holds,
+                idle_load,
+            )
+            .with_band(0.0, 1.0 + EXPECTED_BAND),
             bytes: Gauge::new(
                 parts(&|it| weighed(sum(it.bytes))),
                 &disks,
@@ -170,7 +176,7 @@ impl Gauges {
             )
             .with_band(1.0 - BAND, 1.0 + BAND),
             replicas: Gauge::new(parts(&|it| sum(it.replicas.into())), &disks, holds, least),
-            load: Gauge::new(parts(&|it| weighed(it.load)), &cores, fit, idle_load)
+            load: Gauge::new(parts(&|it| weighed(it.load())), &cores, fit, idle_load)
                 .with_band(1.0 - BAND, 1.0 + BAND),
             leases: Gauge::new(parts(&|it| sum(it.leases.into())), &cores, fit, least),
         }

@@ -128,11 +128,7 @@ impl Plan<'_> {
         let mut candidates = Vec::new();
         for (at, row) in self.rows.all.iter().enumerate() {
             let from = levels[row.holder()];
-            let voters = self.rows.voters(row);
-            let lowest = voters.fold(
-                from,
-                |low, it| if levels[it] < low { levels[it] } else { low },
-            );
+            let lowest = self.rows.least_of_voters(row, &levels);
             let is_outside = (from > 1.0 + BAND) | (lowest < 1.0 - BAND);
             if is_outside & (from - lowest > BAND)
                 && let Some(to) = self.relief(at)
@@ -208,9 +204,20 @@ impl Plan<'_> {
         }
         // With its lease the cluster's manager changes, so it moves only if no other does as well.
         let system = self.rows.system;
-        let others = self.search(self.rows.all.len());
+        let mut all = self.search(self.rows.all.len());
+        let mut idle;
+        let others: &mut dyn Iterator<Item = usize> = if self.gauges.load.is_slight {
+            &mut all
+        } else {
+            let first = all.next().unwrap_or(0) as u32;
+            let list = &self.rows.idle;
+            let (before, after) = list.split_at(list.partition_point(|at| *at < first));
+            idle = [after, before].concat().into_iter().map(|at| at as usize);
+            &mut idle
+        };
         for at in others.filter(|at| Some(*at) != system).chain(system) {
             let (row, gauge) = (&self.rows.all[at], &self.gauges.leases);
+            // The system shard comes whatever its load.
             if row.lease_load > 0.0 && !self.gauges.load.is_slight {
                 continue;
             }

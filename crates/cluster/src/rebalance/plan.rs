@@ -59,6 +59,7 @@ impl<'a> Plan<'a> {
             for row in &mut rows.all {
                 (row.bytes, row.lease_load, row.replica_load) = (0.0, 0.0, 0.0);
             }
+            rows.idle = (0..rows.all.len() as u32).collect();
         }
         let ranked = needs.ranked.iter().map(|at| &view.shards[*at]);
         let room = stores.views.iter();

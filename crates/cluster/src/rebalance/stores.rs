@@ -69,11 +69,14 @@ impl<'a> Stores<'a> {
     pub(super) fn slot(&self, store: StoreId) -> Slot {
         match self.slots.get(store.0 as usize) {
             Some(slot) => *slot as Slot,
-            None => {
-                let found = self.views.binary_search_by_key(&store, |view| view.id);
-                found.unwrap_or(self.unknown())
-            }
+            None => self.search(store),
         }
+    }
+
+    #[cold]
+    fn search(&self, store: StoreId) -> Slot {
+        let found = self.views.binary_search_by_key(&store, |view| view.id);
+        found.unwrap_or(self.unknown())
     }
 
     pub(super) fn id(&self, slot: Slot) -> StoreId {
@@ -89,8 +92,13 @@ impl<'a> Stores<'a> {
     }
 
     /// Sum of the distances between all pairs of these stores.
-    #[inline]
+    #[inline(always)]
     pub(super) fn spread(&self, stores: &[u32]) -> f32 {
+        if let &[a, b, c] = stores {
+            let site = |slot: u32| self.site[slot as Slot];
+            let between = |from, to| self.distances[site(from) * self.sites + site(to)];
+            return between(b, a) + (between(c, a) + between(c, b));
+        }
         let to_earlier = |at: usize| {
             let earlier = stores[..at].iter().map(|slot| *slot as Slot);
             self.reach(self.site[stores[at] as Slot], earlier)

@@ -58,7 +58,7 @@ pub(super) fn apply(
     live: usize,
 ) {
     let (start, end) = (&descriptor.start, descriptor.end.as_deref());
-    shard.goal = rules.goal_of_shard(start, end);
+    shard.goal = rules.goal_of_shard(start, end).map(Box::new);
     if shard.goal.is_some() {
         shard.replication_factor = rules.of_shard(start, end).asked_factor();
     } else {

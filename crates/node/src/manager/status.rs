@@ -62,7 +62,7 @@ impl ClusterState {
         };
         Some(Placing {
             voters: regional::wanted_voters(&self.stores, &shard)?,
-            goal: shard.goal?,
+            goal: *shard.goal?,
             missing,
         })
     }
