@@ -711,6 +711,10 @@ impl ShardServer for LocalShards {
         Some((*replica.descriptor()).clone())
     }
 
+    fn leader(&self, shard: ShardId) -> Option<StoreId> {
+        self.replicas.get(shard)?.leader()
+    }
+
     fn holds_lease(&self, likely: ShardId, key: &[u8]) -> bool {
         let replica = self.replicas.get(likely).filter(|it| it.holds_key(key));
         let replica = replica.or_else(|| self.replicas.holding(key, key));

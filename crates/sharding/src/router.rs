@@ -180,8 +180,7 @@ impl Router {
         if !newer.iter().any(|shard| self.map.is_news(shard)) {
             return Ok(None);
         }
-        let mut map = self.map.clone();
-        map.learn(newer)?;
+        let map = self.map.with(newer)?;
         if map == self.map {
             return Ok(None);
         }
@@ -195,8 +194,8 @@ impl Router {
             known.start == shard.start && known.end == shard.end
         });
         // A shard that was split off begins its life where the keys were before.
-        let before = self.places.get(&self.route(&shard.start).shard.id).copied();
-        let place = known.or(before);
+        let before = || self.places.get(&self.route(&shard.start).shard.id).copied();
+        let place = known.or_else(before);
         let holder = place.map_or(NOBODY, |place| {
             self.entries[place].holder.load(Ordering::Relaxed)
         });

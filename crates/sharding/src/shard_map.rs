@@ -11,6 +11,7 @@
 
 use bytes::Bytes;
 use std::ops::Range;
+use std::time::Duration;
 use thiserror::Error;
 use types::StoreId;
 use types::codec::{Reader, put_bytes, put_optional_bytes, put_varint};
@@ -21,6 +22,10 @@ pub struct ShardId(pub u64);
 
 /// The shard that holds all keys of a new cluster.
 pub const FIRST_SHARD: ShardId = ShardId(1);
+
+/// See [`ShardMap::pause_between_reads`]: many times what a descriptor costs, and well below the patience of a statement.
+const READ_PAUSE_PER_SHARD: Duration = Duration::from_micros(200);
+const LONGEST_READ_PAUSE: Duration = Duration::from_secs(2);
 
 /// A shard's copy on a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -276,7 +281,14 @@ impl ShardMap {
     /// known of that shard, as if it were two for the moment: whoever asks it for such a key is told more. So
     /// the map always covers all keys.
     pub fn learn(&mut self, newer: &[ShardDescriptor]) -> Result<(), InvalidMap> {
-        let mut shards = self.shards.clone();
+        *self = self.with(newer)?;
+        Ok(())
+    }
+
+    /// What [`ShardMap::learn`] makes of this map.
+    pub(crate) fn with(&self, newer: &[ShardDescriptor]) -> Result<Self, InvalidMap> {
+        let mut shards = Vec::with_capacity(self.shards.len() + newer.len());
+        shards.extend_from_slice(&self.shards);
         for descriptor in newer {
             if let Some(places) = replaced(&shards, descriptor) {
                 shards.splice(places, [descriptor.clone()]);
@@ -294,8 +306,12 @@ impl ShardMap {
         if let Some(from) = next {
             covering.extend(self.remains(&from, None));
         }
-        *self = ShardMap::new(covering)?;
-        Ok(())
+        ShardMap::new(covering)
+    }
+
+    /// How long to wait before other nodes are asked for their whole maps again, while nothing shows that this one is wrong.
+    pub fn pause_between_reads(&self) -> Duration {
+        (READ_PAUSE_PER_SHARD * self.shards.len() as u32).min(LONGEST_READ_PAUSE)
     }
 
     /// What is known of the keys from `start` to below `end`.

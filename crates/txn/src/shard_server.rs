@@ -297,6 +297,11 @@ pub trait ShardServer: Send + Sync {
         None
     }
 
+    /// Who leads the shard, as far as this store's own replica knows. Others know by their calls only.
+    fn leader(&self, _shard: ShardId) -> Option<StoreId> {
+        None
+    }
+
     /// [`crate::kv::Shards::holds_lease`], if the store is this node's. `likely`: the shard that is believed to hold the key.
     fn holds_lease(&self, _likely: ShardId, _key: &[u8]) -> bool {
         false

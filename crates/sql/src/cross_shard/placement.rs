@@ -24,6 +24,8 @@ use types::{Datum, SqlType};
 const MIN_ROWS: usize = PAGE_ROWS;
 /// The same where the gateway has read leases, and so may have the columns in its cache: some milliseconds of work.
 const MIN_NEAR_ROWS: usize = 32 * PAGE_ROWS;
+/// Each shard takes a slice. Where so many of them fill one page, the gateway reads that page for far less.
+const MAX_SHARDS_PER_PAGE: usize = 128;
 
 /// Where a scan runs.
 pub(crate) enum Placement {
@@ -53,10 +55,11 @@ pub(crate) async fn place(data: &TableData, read: &Read<'_>) -> Result<Placement
     if !is_forced && (!is_elsewhere || instance.peers.get().is_none()) {
         return gateway;
     }
+    let sparse_rows = shards.len() * PAGE_ROWS / MAX_SHARDS_PER_PAGE;
     let least_rows = match shards.iter().all(|(_, it)| it.is_near) {
         _ if is_forced => 0,
-        true => MIN_NEAR_ROWS,
-        false => MIN_ROWS,
+        true => MIN_NEAR_ROWS.max(sparse_rows),
+        false => MIN_ROWS.max(sparse_rows),
     };
     let statistics = &instance.runtime.statistics;
     let known = statistics.measured(&data.table, context).await;

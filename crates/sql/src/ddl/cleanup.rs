@@ -104,8 +104,18 @@ pub async fn delete_dropped(
         span.start = next;
     }
     let end = span.end.clone();
-    // A page is of one shard, and so is what this transaction writes: the mark goes when no rows are left.
-    let mut rows = txn.scan(span, false, DELETE_ROWS, DELETE_BYTES).await?;
+    // This transaction writes in one shard: the mark goes when no rows are left.
+    let mut rows = txn
+        .scan(span.clone(), false, DELETE_ROWS, DELETE_BYTES)
+        .await?;
+    if let Some((first, ..)) = rows.rows.first() {
+        span.start = first.clone();
+        let border = coordinator.shards().locate(&span, marked_at).end;
+        if let Some(beyond) = rows.rows.iter().position(|row| row.0 >= border) {
+            rows.rows.truncate(beyond);
+            rows.resume = Some(border);
+        }
+    }
     let finished = rows.rows.is_empty() && rows.resume.is_none();
     let is_plain = rows
         .rows

@@ -202,13 +202,15 @@ impl ColumnCache {
         self.limit_bytes.min(self.shared_bytes.saturating_sub(lent))
     }
 
-    /// Where the columns at these positions are for `view`, over a span of the table's rows.
+    /// Where the columns at these positions are for `view`, over a span of the table's rows. Statistics take time for each
+    /// portion of the whole table.
     pub(crate) fn find(
         &self,
         table: &Table,
         positions: &[usize],
         span: &Span,
         view: &ReadView,
+        with_statistics: bool,
     ) -> Lookup {
         let mut state = self.state.lock();
         state.scans += 1;
@@ -301,7 +303,8 @@ impl ColumnCache {
                 end: span.end.clone(),
             }));
         }
-        let statistics = positions.iter().map(|p| cached.statistics(*p)).collect();
+        let described = positions.iter().filter(|_| with_statistics);
+        let statistics = described.map(|p| cached.statistics(*p)).collect();
         Lookup {
             parts,
             statistics,

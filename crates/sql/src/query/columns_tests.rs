@@ -367,7 +367,10 @@ async fn a_write_costs_the_next_scan_its_page_alone() {
         let view = world.context(&mut txn).view;
         let codec = crate::table_codec::TableCodec::new(table.clone()).unwrap();
         let span = spans_of(&codec, &[]).remove(0);
-        let found = world.runtime.columns().find(&table, &[0, 1], &span, &view);
+        let found = world
+            .runtime
+            .columns()
+            .find(&table, &[0, 1], &span, &view, true);
         let parts = found.parts.iter().map(|part| match part {
             Found::Memory { .. } => 'm',
             Found::Store { .. } => 's',

@@ -159,7 +159,8 @@ impl TableData {
         let schema: SchemaRef = Arc::new(self.schema.project(wanted)?);
         // The cache has no keys.
         let (mut parts, statistics, keeper) = match read.cache.filter(|_| keys.is_none()) {
-            Some(cache) => self.look_up(cache, &columns, spans, view),
+            // A slice has no joins to choose.
+            Some(cache) => self.look_up(cache, &columns, spans, view, read.quota.is_none()),
             None => (
                 spans.iter().cloned().map(Found::Gap).collect(),
                 Vec::new(),
@@ -208,12 +209,13 @@ impl TableData {
         columns: &[usize],
         spans: &[Span],
         view: &ReadView,
+        with_statistics: bool,
     ) -> (Vec<Found>, Vec<ColumnStatistics>, Option<Keeper>) {
         let mut parts = Vec::with_capacity(spans.len());
         let mut statistics = Vec::new();
         let mut keeper = None;
         for span in spans {
-            let found = cache.find(&self.table, columns, span, view);
+            let found = cache.find(&self.table, columns, span, view, with_statistics);
             if found
                 .parts
                 .iter()

@@ -238,7 +238,7 @@ impl Shared {
         loop {
             let is_lost = std::mem::take(&mut search.lost);
             if (is_lost || search.rounds() >= PATIENT_ROUNDS)
-                && let Some(read) = self.read_map()
+                && let Some(read) = self.read_map(is_lost)
             {
                 if !is_lost {
                     // It waits for the store whose loss has begun the search, and an election takes less.
@@ -274,11 +274,15 @@ impl Shared {
     }
 
     /// Asks the cluster for its map, unless that was just done. `false`: it tells nothing new.
-    fn read_map(self: &Arc<Self>) -> Option<BoxFuture<bool>> {
+    fn read_map(self: &Arc<Self>, is_lost: bool) -> Option<BoxFuture<bool>> {
         let source = self.map_source.get()?;
         let now = self.env.clock.monotonic_nanos();
         let before = self.map_read.load(Ordering::Relaxed);
-        let recent = now < before + MAP_PAUSE.as_nanos() as u64 && before > 0;
+        let pause = match is_lost {
+            true => MAP_PAUSE,
+            false => MAP_PAUSE.max(self.router.load().map().pause_between_reads()),
+        };
+        let recent = now < before + pause.as_nanos() as u64 && before > 0;
         let (relaxed, now) = (Ordering::Relaxed, now.max(1));
         let read = &self.map_read;
         if recent

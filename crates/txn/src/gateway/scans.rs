@@ -1,15 +1,22 @@
 //! Scans and visits: page by page, shard after shard, in either direction.
 //!
-//! A page never crosses a shard's border. The border itself is where the next page begins, unless the page
+//! A page ends at a shard's border. The border itself is where the next page begins, unless the page
 //! has no row yet: then the next shard is asked at once.
+//!
+//! Hundreds of nearly empty shards would so cost a round trip each. After one such shard, a forward scan that has many ahead of it
+//! asks [`SHARDS_AHEAD`] at once, each for its part of the page.
 
 use super::asking::{Asked, Shared, Target};
 use crate::history::{HistoryPage, HistoryRequest};
 use crate::kv::{Changes, Key, Location, RowCursor, ScanPage, ScanRequest, Span, Visitor};
 use crate::shard_server::{Answer, Failure, ShardServer};
+use futures::future::join_all;
 use sharding::ShardDescriptor;
 use std::sync::Arc;
 use types::{MaybeReady, Result, Timestamp};
+
+/// See the module. Their parts of a large page are short scans, which a store answers at once.
+const SHARDS_AHEAD: usize = 64;
 
 /// A page of a shard, and where the span goes on beyond the shard's border.
 type Part = (ScanPage, Option<Key>);
@@ -80,11 +87,54 @@ impl Shared {
                 answer.map(move |page| Ok((page?, border)))
             };
             let asking = Arc::clone(&self).ask(target(&request), begun.take(), ask);
-            let (page, border) = asking.await?;
+            let (mut page, mut border) = asking.await?;
+            let ahead = self.ask_ahead(&request, &page, border.as_ref());
+            if !ahead.is_empty() {
+                let parts = join_all(ahead).await;
+                // Whoever has not answered is searched for by the next page.
+                let parts = parts.into_iter().map_while(|part| part.ok());
+                (page, border) = append((page, border), parts, request.limit_bytes);
+            }
             if let Some(page) = finish(page, border, &mut request) {
                 return Ok(page);
             }
         }
+    }
+
+    /// Asks the shards from `border` on for the rest of a page, if that is worth it: see the module.
+    fn ask_ahead(
+        &self,
+        request: &ScanRequest,
+        page: &ScanPage,
+        border: Option<&Key>,
+    ) -> Vec<Answer<Part>> {
+        let limit = request.limit.saturating_sub(page.rows.len()) / SHARDS_AHEAD;
+        let limit_bytes = request.limit_bytes / SHARDS_AHEAD;
+        let is_small =
+            || page.resume.is_none() && page.rows.len() < limit && bytes_of(page) < limit_bytes;
+        let Some(border) = border.filter(|_| !request.reverse && is_small()) else {
+            return Vec::new();
+        };
+        let router = self.router.load();
+        let routes = router.overlapping(border, Some(&request.span.end));
+        let routes = Vec::from_iter(routes.take(SHARDS_AHEAD));
+        // The last rows of a large shard say nothing about its neighbours.
+        let was_whole = router.route_before(border).shard.start == request.span.start;
+        if routes.len() < SHARDS_AHEAD || !was_whole {
+            return Vec::new();
+        }
+        let mut rest = request.clone();
+        (rest.span.start, rest.limit, rest.limit_bytes) = (border.clone(), limit, limit_bytes);
+        let mut answers: Vec<Answer<Part>> = Vec::new();
+        for route in routes {
+            let Some(holder) = route.holder else {
+                break;
+            };
+            let (part, border) = cut(&rest, route.shard);
+            let answer = self.server(holder).scan(route.shard.id, part);
+            answers.push(answer.map(move |page| Ok((page?, border))));
+        }
+        answers
     }
 
     pub(super) fn cursor(&self, key: &[u8], at: Timestamp) -> Option<Box<dyn RowCursor + '_>> {
@@ -166,6 +216,25 @@ impl Shared {
         }
         Changes::Keys(keys)
     }
+}
+
+/// Adds the pages of the next shards, as long as they follow without a gap and fit.
+fn append(first: Part, next: impl Iterator<Item = Part>, limit_bytes: usize) -> Part {
+    let (mut page, mut border) = first;
+    let mut bytes = bytes_of(&page);
+    for (more, end) in next {
+        bytes += bytes_of(&more);
+        if page.resume.is_some() || bytes > limit_bytes {
+            break;
+        }
+        page.rows.extend(more.rows);
+        (page.resume, border) = (more.resume, end);
+    }
+    (page, border)
+}
+
+fn bytes_of(page: &ScanPage) -> usize {
+    page.rows.iter().map(|row| row.0.len() + row.1.len()).sum()
 }
 
 /// The shard in which the page begins.

@@ -29,6 +29,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use types::{MaybeReady, Result, StoreId, Timestamp, key};
 
+/// A refusal does not say which shard it is about. Up to so many are then asked for one by one, and more in lots of so many.
+const LOT_SHARDS: usize = 64;
+/// Lots of one refusal that are asked for at a time. After a restart their shards hold elections, which thousands of searches would delay.
+const LOTS_AT_ONCE: usize = 4;
+
 /// Shards in a scope that need no memory of their own.
 type Few<T> = SmallVec<[T; 4]>;
 
@@ -142,12 +147,52 @@ impl Shared {
     }
 
     async fn ask_store(self: &Arc<Self>, group: Group) -> Result<Timestamp> {
-        match group.answer.await {
-            Ok(at) => return Ok(at),
-            Err(Failure::Failed(error)) => return Err(error),
-            Err(Failure::Refused(_) | Failure::Unreachable(_)) => {}
+        if group.shards.len() <= LOT_SHARDS {
+            return self.ask_few(group).await;
         }
-        // Which of the shards it was about is not known; that happens after moves only.
+        if let Some(at) = unless_refused(group.answer.await)? {
+            return Ok(at);
+        }
+        let mut newest = Timestamp::ZERO;
+        for lots in group.shards.chunks(LOT_SHARDS * LOTS_AT_ONCE) {
+            let mut asked = Vec::new();
+            for lot in lots.chunks(LOT_SHARDS) {
+                for few in self.ask_anew(lot) {
+                    asked.push(self.ask_few(few));
+                }
+            }
+            for at in try_join_all(asked).await? {
+                newest = newest.max(at);
+            }
+        }
+        Ok(newest)
+    }
+
+    /// Asks the stores that lead these shards by now, as far as this node's replicas or its other statements have learned.
+    fn ask_anew(&self, shards: &[Asked]) -> Vec<Group> {
+        let router = self.router.load();
+        let mut by_store: BTreeMap<StoreId, Vec<Asked>> = BTreeMap::new();
+        for asked in shards {
+            let id = asked.shard.id;
+            if let Some(leader) = self.local.leader(id) {
+                router.believe(id, leader);
+            }
+            let holder = router.shard(id).and_then(|route| route.holder);
+            let of_store = by_store.entry(holder.unwrap_or(asked.store)).or_default();
+            of_store.push(asked.clone());
+        }
+        let group = |(store, shards): (StoreId, Vec<Asked>)| {
+            let named = Vec::from_iter(shards.iter().map(|it| (it.shard.id, it.shard.generation)));
+            let answer = self.server(store).read_timestamp(&named);
+            Group { shards, answer }
+        };
+        by_store.into_iter().map(group).collect()
+    }
+
+    async fn ask_few(self: &Arc<Self>, group: Group) -> Result<Timestamp> {
+        if let Some(at) = unless_refused(group.answer.await)? {
+            return Ok(at);
+        }
         let asked = group.shards.into_iter().map(|shard| self.ask_span(shard));
         let answers = try_join_all(asked).await?;
         Ok(answers.into_iter().max().unwrap_or(Timestamp::ZERO))
@@ -174,6 +219,15 @@ impl Shared {
                 None => return Ok(newest),
             }
         }
+    }
+}
+
+/// `None`: others have to be asked.
+fn unless_refused(answer: std::result::Result<Timestamp, Failure>) -> Result<Option<Timestamp>> {
+    match answer {
+        Ok(at) => Ok(Some(at)),
+        Err(Failure::Failed(error)) => Err(error),
+        Err(Failure::Refused(_) | Failure::Unreachable(_)) => Ok(None),
     }
 }
 

@@ -526,6 +526,52 @@ fn scans_cross_shards_in_both_directions() {
     assert_eq!(scan(span("x", "b"), false, 9), [""]);
 }
 
+/// Shards 2 to 401 begin at k000 to k399; store 1 holds all leases.
+fn many_shards() -> Arc<Cluster> {
+    let cluster = Cluster::new(3);
+    for n in 0..400 {
+        cluster.split(&format!("k{n:03}"), n + 2);
+    }
+    cluster
+}
+
+#[test]
+fn one_lease_that_moved_does_not_make_a_snapshot_ask_for_every_shard() {
+    let cluster = many_shards();
+    let client = Client::at(&cluster, 2);
+    cluster.move_lease(300, Some(3));
+    Client::at(&cluster, 3).put(T1, "k298");
+    cluster.asked();
+    assert_eq!(client.get("k298"), Some(key("new")));
+    assert!(cluster.asked().len() < 100);
+}
+
+#[test]
+fn small_shards_share_pages_also_while_they_change() {
+    let cluster = many_shards();
+    let client = Client::at(&cluster, 2);
+    let mut keys = Vec::from_iter((0..400).map(|n| format!("k{n:03}")));
+    // More than its part of a page.
+    keys.extend((0..9).map(|n| format!("k020-{n}")));
+    keys.sort();
+    for (n, k) in keys.iter().enumerate() {
+        client.put(TxnId(n as u128), k);
+    }
+    let at = client.snapshot();
+    cluster.move_lease(100, Some(3));
+    cluster.split("k200-", 500);
+    let (mut found, mut pages, mut next) = (Vec::new(), 0, Some(key("k")));
+    while let Some(start) = next {
+        let end = key("z");
+        let request = page(Span { start, end }, at, false, 256);
+        let page = client.wait(client.gateway.scan(request)).expect("readable");
+        found.extend(page.rows.into_iter().map(|row| row.0));
+        (pages, next) = (pages + 1, page.resume);
+    }
+    assert_eq!(found, Vec::from_iter(keys.iter().map(|k| key(k))));
+    assert!(pages < 100, "{pages}");
+}
+
 #[test]
 fn only_what_is_here_is_visited_and_its_changes_known() {
     let cluster = three_shards();
