@@ -73,7 +73,6 @@ use shard::{Command, Metrics, Proposal, Replica, provisional};
 use sharding::ShardId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::gc::{Tombstone, remove_tombstones};
 use storage::{Engine, WriteBatch};
@@ -106,7 +105,8 @@ pub struct Outcome {
 pub struct LogWriter {
     engine: Arc<dyn Engine>,
     store: StoreId,
-    members: BTreeMap<ShardId, Member>,
+    /// Boxed, or each step of a search among thousands would be in another page of memory.
+    members: BTreeMap<ShardId, Box<Member>>,
     /// Replicas with something to do in this turn.
     touched: BTreeSet<ShardId>,
     /// When replicas are to be looked at, though nothing happens to them: monotonic nanoseconds.
@@ -272,7 +272,7 @@ impl LogWriter {
         let now = self.env.clock.monotonic_nanos();
         let prepared = provisional::states(shard, &*snapshot)?;
         member.replica.load_prepared(prepared, now);
-        self.members.insert(shard, member);
+        self.members.insert(shard, Box::new(member));
         self.ask_for_support(shard);
         self.touched.insert(shard);
         Ok(())
@@ -390,7 +390,7 @@ impl LogWriter {
         }
         let mut effects = self.liveness.step(now, messages);
         if due {
-            let is_spread = self.registry.is_spread.load(Ordering::Relaxed);
+            let is_spread = self.registry.is_spread();
             let more = if is_spread { SPREAD_SUPPORT_MILLIS } else { 0 };
             self.liveness.ask_ahead(self.options.support_millis + more);
             // After the messages: what they extend is not withdrawn.

@@ -31,6 +31,7 @@ mod joining;
 mod load;
 mod merges;
 mod operator;
+mod pace;
 mod questions;
 mod rounds;
 mod rules;

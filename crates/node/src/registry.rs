@@ -7,7 +7,7 @@ use crate::lives::Lives;
 use crate::observe::Observer;
 use shard::{LockManager, Metrics, Proposal, Replicas, Shared, StoreLoop};
 use sharding::ShardId;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use txn::node_clock::NodeClock;
 use types::{Error, StoreId};
@@ -19,8 +19,6 @@ pub(crate) struct Registry {
     pub(crate) health: Health,
     pub(crate) lives: Lives,
     pub(crate) deposed: Arc<Deposed>,
-    /// There are nodes in other regions.
-    pub(crate) is_spread: AtomicBool,
     /// The time of all pieces of copies that have left this store and were taken, with their rests.
     pub(crate) copying_nanos: AtomicU64,
     pub(crate) observer: OnceLock<Arc<dyn Observer>>,
@@ -45,10 +43,14 @@ impl Registry {
             health: Health::new(offset_millis),
             lives: Lives::default(),
             deposed: Arc::default(),
-            is_spread: AtomicBool::new(false),
             copying_nanos: AtomicU64::new(0),
             observer: OnceLock::new(),
         }
+    }
+
+    /// Whether there are nodes in other regions.
+    pub(crate) fn is_spread(&self) -> bool {
+        self.replicas.shared.is_spread.load(Ordering::Relaxed)
     }
 
     /// No new commits; those in hand are finished.

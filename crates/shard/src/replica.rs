@@ -91,6 +91,8 @@ pub struct Shared {
     pub read_lease_snapshots: AtomicU64,
     /// The same by standing leases.
     pub standing_snapshots: AtomicU64,
+    /// There are nodes in other regions.
+    pub is_spread: AtomicBool,
     /// The standing leases that other stores hold, and whether there ever was one.
     pub(crate) grants: Mutex<Grants>,
     has_granted: AtomicBool,
@@ -123,6 +125,7 @@ impl Shared {
             locks,
             metrics,
             standing_snapshots: AtomicU64::new(0),
+            is_spread: AtomicBool::new(false),
             grants: Mutex::new(Grants::new(offset_millis)),
             has_granted: AtomicBool::new(false),
             announced: Mutex::new(Announced::new(time.peek(), offset_millis)),

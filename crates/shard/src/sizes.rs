@@ -135,7 +135,7 @@ pub async fn measure(
     let mut samples = Samples::default();
     let [(_, mut range), _] = span_ranges(start, end);
     loop {
-        let mut last = None;
+        let (mut last, mut count) = (None, 0u32);
         {
             let snapshot = engine.snapshot();
             let rows = snapshot.scan(Keyspace::Data, range.clone(), false);
@@ -143,13 +143,15 @@ pub async fn measure(
                 let (key, value) = row?;
                 samples.add(key.clone(), (key.len() + value.len()) as u64);
                 last = Some(key);
+                count += 1;
             }
         }
         match last {
             Some(last) => range.0 = Bound::Excluded(last),
             None => return Ok(samples.end()),
         }
-        clock.sleep(pause).await;
+        // By the work done, or thousands of small shards would keep a store awake for minutes.
+        clock.sleep(pause * count / STEP_ROWS as u32).await;
     }
 }
 

@@ -9,7 +9,6 @@ use consensus::{Change, GroupId, LogStore, ReplicaId};
 use futures::channel::oneshot;
 use shard::provisional;
 use sharding::{ShardDescriptor, ShardId};
-use std::sync::atomic::Ordering;
 use storage::WriteBatch;
 use types::{Error, Result, SqlState, StoreId};
 
@@ -109,7 +108,7 @@ impl LogWriter {
 
     /// Between regions leases move whenever a table is made, while its migration goes on. So a handover waits for a moment without locks.
     fn plan_transfer(&mut self, shard: ShardId, to: StoreId) {
-        let is_spread = self.registry.is_spread.load(Ordering::Relaxed);
+        let is_spread = self.registry.is_spread();
         let patience = LOCKS_PATIENCE_NANOS * u64::from(is_spread);
         if let Some(member) = self.members.get_mut(&shard) {
             member.transfer_to = Some((to, self.env.clock.monotonic_nanos() + patience));

@@ -51,8 +51,8 @@ impl LogWriter {
     pub(super) fn survey(&self, since: u64) -> Survey {
         let now = self.clock.peek();
         let complete = since < self.revisions.complete_since;
-        let is_news = |member: &&Member| complete || member.revision > since;
-        let changed = self.members.values().filter(is_news);
+        let is_news = |member: &Member| complete || member.revision > since;
+        let changed = self.members.values().filter(|member| is_news(member));
         let gone = self.revisions.gone.range(since + 1..);
         Survey {
             revision: self.revisions.newest,

@@ -7,7 +7,6 @@ use crate::member::WakeFor;
 use crate::replica_record::Presence;
 use consensus::Awaited;
 use sharding::ShardId;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// A replica that finds itself without a leader waits a random time below this before it stands, so that one
@@ -81,7 +80,7 @@ impl LogWriter {
                 let (least, most) = election_wait(member.attempts, round_trip, before);
                 let spread = (most - least).as_nanos() as u64;
                 let least = least + crowd_delay * (rank.unwrap_or(0) + member.attempts.min(1));
-                let is_spread = self.registry.is_spread.load(Ordering::Relaxed);
+                let is_spread = self.registry.is_spread();
                 let least = match is_spread && member.attempts == 0 && member.awaits_election() {
                     true => least + FAR_ELECTION,
                     false => least,

@@ -75,7 +75,7 @@ impl Traced {
     }
 
     /// Ends those that another leader decides about.
-    pub(super) fn end_lost(&mut self, members: &BTreeMap<ShardId, Member>) {
+    pub(super) fn end_lost(&mut self, members: &BTreeMap<ShardId, Box<Member>>) {
         self.0.retain(|entry| {
             let member = members.get(&entry.shard);
             member.is_some_and(|it| entry.committed.is_some() || it.group.is_leader())

@@ -116,7 +116,11 @@ impl Manager {
     async fn search(self: Arc<Self>) {
         while self.is_open() && !(self.is_registered() && self.knows_the_map()) {
             self.ask_around().await;
-            self.env.clock.sleep(PAUSE).await;
+            let pause = match self.knows_the_map() {
+                true => self.gateway.router().map().pause_between_reads(),
+                false => PAUSE,
+            };
+            self.env.clock.sleep(pause.max(PAUSE)).await;
         }
     }
 

@@ -1,5 +1,6 @@
 //! The cluster manager's rounds: see how everything stands, plan, and have the moves carried out.
 
+use super::pace;
 use super::system::{MoveRow, NodeRow};
 use super::wire::{Call, Reply, Report};
 use super::{Loads, Manager, rules};
@@ -75,8 +76,19 @@ impl Manager {
                 self.hear_of_own_intent(&nodes);
             }
             rounds = rounds.wrapping_add(1);
+            let is_copying = self
+                .moving
+                .lock()
+                .values()
+                .any(|it| it.copies_to().is_some());
+            let shards = self.gateway.router().map().shards().len();
+            let rest = pace::rest(shards, is_copying).min(self.options.round);
+            if !rest.is_zero() {
+                self.env.clock.sleep(rest).await;
+            }
             let woken = pin!(self.wake.notified());
-            select(woken, self.env.clock.sleep(self.options.round)).await;
+            let left = self.options.round.saturating_sub(rest);
+            select(woken, self.env.clock.sleep(left)).await;
         }
     }
 
@@ -123,7 +135,7 @@ impl Manager {
         let present = nodes.iter().filter(|node| node.intent != Intent::Gone);
         let far = present.filter(|node| region(node).is_some_and(|region| region != own));
         let far: BTreeSet<StoreId> = far.map(|node| node.store).collect();
-        let is_spread = &self.registry.is_spread;
+        let is_spread = &self.registry.replicas.shared.is_spread;
         is_spread.store(!far.is_empty(), Ordering::Relaxed);
         self.gateway.set_far_stores(far);
     }
@@ -198,6 +210,7 @@ impl Manager {
             replication_factor: factor,
             strategy: settled.strategy,
             idle_load: self.options.load.busy_share,
+            moves_per_store: pace::moves_per_store(view.shards.len(), view.stores.len()),
             ..Policy::default()
         };
         let moved = moving.iter().filter_map(|(shard, step)| {
@@ -216,8 +229,14 @@ impl Manager {
             BalanceStrategy::Load => self.split_hot(&view, &plan),
             _ => self.forget_hot(),
         }
-        for planned in plan {
-            self.start(planned, &leaders).await?;
+        for some in plan.chunks(pace::starts_at_once(plan.len())) {
+            let mut starts = Vec::new();
+            for planned in some {
+                starts.push(self.start(planned.clone(), &leaders));
+            }
+            for started in join_all(starts).await {
+                started?;
+            }
         }
         none &= !self.follow_rules(splits);
         none &= !self.dismiss_strays(&leaders, &reports);

@@ -132,10 +132,14 @@ impl Manager {
     /// The shards as this node knows them.
     pub(super) fn known_shards(&self) -> Vec<ShardDescriptor> {
         let own = self.registry.replicas.all().into_iter();
-        let own = own.map(|replica| (*replica.descriptor()).clone());
-        let own = own.filter(|shard| !shard.replicas.is_empty());
-        let mut shards = self.gateway.router().map().shards().to_vec();
-        shards.extend(own);
+        let router = self.gateway.router();
+        let mut shards = router.map().shards().to_vec();
+        for shard in own.map(|replica| replica.descriptor()) {
+            let is_known = router.shard(shard.id).is_some_and(|it| *it.shard == *shard);
+            if !is_known && !shard.replicas.is_empty() {
+                shards.push((*shard).clone());
+            }
+        }
         shards
     }
 

@@ -511,7 +511,8 @@ impl SystemRows {
             Ok(((), Some(encode(|out| planned.put(out))), None))
         })
         .await?;
-        match forget {
+        // Once for each move, when it begins.
+        match forget.filter(|_| planned.ended.is_none()) {
             Some(old) => self.delete(MOVES, old).await,
             None => Ok(()),
         }

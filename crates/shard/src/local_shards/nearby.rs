@@ -93,7 +93,9 @@ impl LocalShards {
         if self.may_serve(at).is_err() || replica.stands_for(start, end, at).is_none() {
             let past = self.time.peek();
             let is_past = at <= past.minus_millis(NEAREST_LAG.as_millis() as u64);
-            if is_past && replica.note_read(std::iter::empty()) {
+            // Within one region a gateway asks here only because it has missed a move of the lease, and will not ask again.
+            let is_meant = self.replicas.shared.is_spread.load(Ordering::Relaxed);
+            if is_past && is_meant && replica.note_read(std::iter::empty()) {
                 self.start_following(replica);
             }
             return Err(replica.not_holder());
