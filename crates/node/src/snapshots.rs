@@ -11,6 +11,7 @@
 //! ```
 //! Every step is a call, so a slow receiver slows the sender. A piece carries its number; one that was lost
 //! with its connection is sent again, and the receiver passes over what it has.
+//! Rows are read, sent and written at the same time, and only sent on the threads that answer short statements.
 //! Both ends slow down while statements need the processor, and less for a repair (`admission::Chore`).
 //!
 //! A damaged table is taken out of use while nothing is copied or removed (`snapshots/discard.rs`).
@@ -51,6 +52,8 @@ pub(crate) struct Snapshots {
     sending: tokio::sync::Semaphore,
     /// Those among them, and among the copies that wait for their turn, that repair a shard.
     repairs: AtomicUsize,
+    /// Held while a table of a copy is written, which may outlast the copy.
+    writing: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Snapshots {
@@ -69,6 +72,7 @@ impl Snapshots {
             discards: AtomicU64::new(0),
             sending: tokio::sync::Semaphore::new(1),
             repairs: AtomicUsize::new(0),
+            writing: Arc::default(),
         })
     }
 

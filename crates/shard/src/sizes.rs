@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 use storage::mvcc::span_ranges;
 use storage::{Engine, Keyspace};
-use types::env::Clock;
+use types::env::{Env, computed};
 
 /// Rows looked at in one step: some milliseconds of work.
 const STEP_ROWS: usize = 4000;
@@ -127,7 +127,7 @@ impl Samples {
 /// Goes through the newest versions of all keys from `start` to below `end`, with a pause between two steps.
 pub async fn measure(
     engine: &dyn Engine,
-    clock: &dyn Clock,
+    env: &Env,
     start: &[u8],
     end: Option<&[u8]>,
     pause: Duration,
@@ -135,23 +135,25 @@ pub async fn measure(
     let mut samples = Samples::default();
     let [(_, mut range), _] = span_ranges(start, end);
     loop {
-        let (mut last, mut count) = (None, 0u32);
-        {
-            let snapshot = engine.snapshot();
-            let rows = snapshot.scan(Keyspace::Data, range.clone(), false);
-            for row in rows.take(STEP_ROWS) {
+        let (snapshot, left) = (engine.snapshot(), range.clone());
+        let step = computed(&*env.spawn, move || -> storage::Result<_> {
+            let (mut last, mut count) = (None, 0u32);
+            for row in snapshot.scan(Keyspace::Data, left, false).take(STEP_ROWS) {
                 let (key, value) = row?;
                 samples.add(key.clone(), (key.len() + value.len()) as u64);
                 last = Some(key);
                 count += 1;
             }
-        }
+            Ok((samples, last, count))
+        });
+        let (more, last, count) = step.await?;
+        samples = more;
         match last {
             Some(last) => range.0 = Bound::Excluded(last),
             None => return Ok(samples.end()),
         }
         // By the work done, or thousands of small shards would keep a store awake for minutes.
-        clock.sleep(pause * count / STEP_ROWS as u32).await;
+        env.clock.sleep(pause * count / STEP_ROWS as u32).await;
     }
 }
 

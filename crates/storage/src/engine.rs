@@ -145,6 +145,15 @@ pub trait Engine: Send + Sync + 'static {
         self.write(batch.into())
     }
 
+    /// The same for a caller that no statement waits for: it takes longer, and other writes go on meanwhile. The batch comes after those.
+    fn write_copied(&self, batch: crate::SortedBatch) -> Result<()> {
+        self.write_sorted(batch)
+    }
+
+    /// Starts a compaction that is due, in the background. To be called often between large sorted batches: each of those starts one at
+    /// most, and may need several.
+    fn catch_up(&self) {}
+
     /// Whether compactions lag so far behind that a few more sorted batches would stop all writes for a while.
     fn lags(&self) -> bool {
         false

@@ -17,7 +17,8 @@
 //! that writers go on while the disk works. `fdatasync` suffices: it also writes the file's size and
 //! block map where reading the data needs them; `prefill` sees to it that this is seldom.
 //!
-//! A large sorted batch ([`Engine::write_sorted`]) passes journal and memtables by: it is written once, as a table.
+//! A large sorted batch ([`Engine::write_sorted`]) passes journal and memtables by: it is written once, as a table. That of a replica's
+//! copy is made beside other writes (`copied`).
 //!
 //! When flushes or compactions lag behind, the writer waits, before fjall would make it wait.
 //!
@@ -40,6 +41,7 @@
 //! writes fail with `DiskFull`; once space is back and no snapshot is open, the next write opens the
 //! store again in place and checks that each acknowledged batch is there.
 
+mod copied;
 mod folder;
 mod opened;
 mod options;
@@ -535,6 +537,19 @@ impl Engine for FjallEngine {
         opened
             .ingest(batch)
             .map_err(|error| self.table_failed(&opened, error))
+    }
+
+    fn write_copied(&self, batch: SortedBatch) -> Result<()> {
+        match batch.bytes() < TABLE_LEAST_BYTES || self.ended.load(Ordering::Relaxed) {
+            true => self.write(batch.into()),
+            false => self.ingest_beside_writes(batch),
+        }
+    }
+
+    fn catch_up(&self) {
+        if let Ok(opened) = self.opened() {
+            opened.catch_up();
+        }
     }
 
     fn lags(&self) -> bool {

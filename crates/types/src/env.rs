@@ -69,6 +69,25 @@ pub trait Spawn: Send + Sync {
     }
 }
 
+/// What `work` gives, which runs where long work does ([`Spawn::compute`]): a step of background work that reads many rows.
+pub fn computed<T: Send + 'static>(
+    spawn: &dyn Spawn,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> BoxFuture<T> {
+    let (reply, answer) = std::sync::mpsc::sync_channel(1);
+    let task = spawn.compute(Box::pin(async move {
+        let _ = reply.try_send(work());
+    }));
+    Box::pin(async move {
+        task.await;
+        if let Ok(given) = answer.try_recv() {
+            return given;
+        }
+        // The threads have ended with the node, and so will this task.
+        std::future::pending::<T>().await
+    })
+}
+
 /// Space on a disk for what does not fit into memory. It is never synced, and is freed when this is dropped or the process ends.
 pub trait ScratchFile: Send + Sync {
     /// Returns the offset of the bytes. 53100 if the disk is full.

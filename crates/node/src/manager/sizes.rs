@@ -97,7 +97,7 @@ impl Manager {
         if end.is_some_and(|end| end <= start) {
             return Ok(Measured::default());
         }
-        let measured = measure(&*self.shards.engine, &*self.env.clock, start, end, pause);
+        let measured = measure(&*self.shards.engine, &self.env, start, end, pause);
         Ok(measured.await?)
     }
 

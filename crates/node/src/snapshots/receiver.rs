@@ -43,7 +43,7 @@ type Copies = BTreeMap<ShardId, Arriving>;
 /// See the module.
 pub(crate) struct Receiver {
     snapshots: Arc<Snapshots>,
-    /// Held while rows are written, so that no call that is sent again overtakes them.
+    /// Held while rows are taken, so that no call that is sent again overtakes them.
     arriving: tokio::sync::Mutex<Copies>,
     /// Shards for whose copies room is being made.
     preparing: Mutex<BTreeSet<ShardId>>,
@@ -138,17 +138,19 @@ impl Receiver {
         rows: Vec<Row>,
     ) -> storage::Result<bool> {
         let (engine, clock) = (&*self.snapshots.engine, &self.snapshots.env.clock);
+        engine.catch_up();
         for _ in (0..LAG_PAUSES).take_while(|_| engine.lags()) {
             clock.sleep(LAG_PAUSE).await;
         }
         let mut copies = self.arriving.lock().await;
+        let count = copies.len();
         let Some(arriving) = self.find(&mut copies, from, copy, shard) else {
             return Ok(false);
         };
         if number != arriving.pieces {
             return Ok(number < arriving.pieces);
         }
-        if let Err(error) = arriving.rows.add(rows, engine) {
+        if let Err(error) = arriving.rows.add(rows, count, &self.snapshots).await {
             // Rows of earlier pieces may be lost with it.
             copies.remove(&shard);
             return Err(error);
@@ -177,7 +179,7 @@ impl Receiver {
         let Some(arriving) = arriving.filter(|it| it.pieces == pieces) else {
             return Ok(false);
         };
-        let written = arriving.rows.write(&*self.snapshots.engine);
+        let written = arriving.rows.write(&self.snapshots).await;
         let is_whole = self.find(&mut copies, from, copy, shard).is_some();
         copies.remove(&shard);
         written.map(|()| is_whole)
@@ -227,7 +229,7 @@ impl Receiver {
             return Ok(false);
         };
         let snapshots = &self.snapshots;
-        let removed = remove_rows(&*snapshots.engine, &snapshots.env, &cleared).await;
+        let removed = remove_rows(snapshots, &cleared).await;
         removed.inspect_err(|error| snapshots.note_damage(error))?;
         let arriving = Arriving {
             copy,
@@ -251,7 +253,7 @@ impl Receiver {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::registry::Registry;
     use crate::testing::real_env;
@@ -265,7 +267,7 @@ mod tests {
     use types::Timestamp;
     use types::env::NoTransport;
 
-    fn registry(env: &types::env::Env) -> Arc<Registry> {
+    pub(crate) fn registry(env: &types::env::Env) -> Arc<Registry> {
         let metrics = Arc::new(Metrics::new());
         let clock = Arc::clone(&env.clock);
         let locks = LockManager::new(Default::default(), Arc::clone(&clock), Arc::clone(&metrics));

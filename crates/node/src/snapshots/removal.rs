@@ -2,13 +2,14 @@
 
 use super::Snapshots;
 use crate::replica_record::{Presence, ReplicaRecord};
+use bytes::Bytes;
 use sharding::{ShardDescriptor, ShardId};
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
+use storage::WriteBatch;
 use storage::mvcc::{replica_ranges, span_ranges};
-use storage::{Engine, WriteBatch};
-use types::env::Env;
+use types::env::computed;
 
 /// Rows removed in one batch: some milliseconds of work.
 const BATCH_ROWS: usize = 2000;
@@ -30,10 +31,9 @@ impl Snapshots {
             .insert(shard, record.descriptor.clone());
         let snapshots = Arc::clone(self);
         let task = async move {
-            let (engine, env) = (&*snapshots.engine, &snapshots.env);
             loop {
                 let before = snapshots.undisturbed();
-                match remove_rows(engine, env, &record.descriptor).await {
+                match remove_rows(&snapshots, &record.descriptor).await {
                     Ok(()) if before.is_some() && before == snapshots.undisturbed() => break,
                     Ok(()) => {}
                     Err(error) => {
@@ -41,7 +41,7 @@ impl Snapshots {
                         snapshots.note_damage(&error);
                     }
                 }
-                env.clock.sleep(RETRY_PAUSE).await;
+                snapshots.env.clock.sleep(RETRY_PAUSE).await;
                 if !snapshots.is_open() {
                     return;
                 }
@@ -93,10 +93,12 @@ impl Snapshots {
 
 /// Removes all versions of a shard's keys, a batch at a time.
 pub(super) async fn remove_rows(
-    engine: &dyn Engine,
-    env: &Env,
+    snapshots: &Snapshots,
     descriptor: &ShardDescriptor,
 ) -> storage::Result<()> {
+    let (engine, env) = (&*snapshots.engine, &snapshots.env);
+    // A table of a copy that was given up must not bring rows afterwards.
+    drop(snapshots.writing.lock().await);
     for (keyspace, mut range) in replica_ranges(&descriptor.start, descriptor.end.as_deref()) {
         // Each of those holds thousands.
         let rows = if keyspace == storage::Keyspace::Intents {
@@ -105,13 +107,16 @@ pub(super) async fn remove_rows(
             BATCH_ROWS
         };
         loop {
-            let mut batch = WriteBatch::default();
-            {
-                let snapshot = engine.snapshot();
-                for pair in snapshot.scan(keyspace, range.clone(), false).take(rows) {
-                    batch.delete(keyspace, pair?.0);
+            let (snapshot, left) = (engine.snapshot(), range.clone());
+            let step = computed(&*env.spawn, move || -> storage::Result<WriteBatch> {
+                let mut batch = WriteBatch::default();
+                for pair in snapshot.scan(keyspace, left, false).take(rows) {
+                    // The key itself may keep its whole block in memory, for as long as the memtable has it.
+                    batch.delete(keyspace, Bytes::copy_from_slice(&pair?.0));
                 }
-            }
+                Ok(batch)
+            });
+            let batch = step.await?;
             let Some((_, last, _)) = batch.ops.last() else {
                 break;
             };

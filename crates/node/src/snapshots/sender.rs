@@ -7,16 +7,18 @@ use crate::replica_record::{Presence, ReplicaRecord};
 use admission::Chore;
 use bytes::Bytes;
 use consensus::{GroupId, Message, ReplicaId, Snapshot, wire};
+use futures::future::join;
 use shard::provisional;
 use sharding::ShardId;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use storage::Keyspace;
 use storage::mvcc::replica_ranges;
+use storage::{Keyspace, Pairs};
 use thiserror::Error;
 use types::StoreId;
-use types::env::CallError;
+use types::env::{BoxFuture, CallError, computed};
 
 /// Bytes of rows in one call.
 const PIECE_BYTES: usize = 1 << 20;
@@ -40,6 +42,44 @@ enum Ends {
     Lost(CallError),
     #[error(transparent)]
     Disk(#[from] storage::Error),
+}
+
+/// What is left to send of a replica's rows.
+struct Unsent {
+    copy: u64,
+    shard: ShardId,
+    /// So many were read.
+    pieces: u64,
+    scans: VecDeque<(Keyspace, Pairs<'static>)>,
+}
+
+impl Unsent {
+    /// Encoded. `None`: all rows were read.
+    fn next_piece(&mut self) -> storage::Result<Option<Bytes>> {
+        let mut rows: Vec<Row> = Vec::new();
+        let mut bytes = 0;
+        while bytes < PIECE_BYTES
+            && let Some((keyspace, pairs)) = self.scans.front_mut()
+        {
+            let Some((key, value)) = pairs.next().transpose()? else {
+                self.scans.pop_front();
+                continue;
+            };
+            bytes += key.len() + value.len();
+            rows.push((*keyspace, key, value));
+        }
+        if rows.is_empty() {
+            return Ok(None);
+        }
+        let piece = Call::Piece {
+            copy: self.copy,
+            shard: self.shard,
+            number: self.pieces,
+            rows,
+        };
+        self.pieces += 1;
+        Ok(Some(piece.encode()))
+    }
 }
 
 impl Snapshots {
@@ -95,7 +135,7 @@ impl Snapshots {
         let ranges = replica_ranges(&descriptor.start, descriptor.end.as_deref());
         let unfinished = (Keyspace::Raft, provisional::range(shard, None));
         let scan = |(keyspace, range)| (keyspace, snapshot.detached_scan(keyspace, range));
-        let scans: Vec<_> = ranges.into_iter().chain([unfinished]).map(scan).collect();
+        let scans: VecDeque<_> = ranges.into_iter().chain([unfinished]).map(scan).collect();
         drop(snapshot);
         let copy = self.env.rng.next_u64();
         let offer = Call::Offer {
@@ -104,40 +144,33 @@ impl Snapshots {
             descriptor: record.descriptor.clone(),
             index: head.applied.position.index,
         };
-        self.call(to, &offer).await?;
-        let mut pieces = 0;
-        let mut rows: Vec<Row> = Vec::new();
-        let mut bytes = 0;
-        let mut began_nanos = self.env.clock.monotonic_nanos();
-        for (keyspace, pairs) in scans {
-            for pair in pairs {
-                let (key, value) = pair?;
-                bytes += key.len() + value.len();
-                rows.push((keyspace, key, value));
-                if bytes >= PIECE_BYTES {
-                    self.check_member(shard, message.to)?;
-                    self.piece(to, copy, shard, pieces, std::mem::take(&mut rows))
-                        .await?;
-                    self.pace(began_nanos).await;
-                    began_nanos = self.env.clock.monotonic_nanos();
-                    pieces += 1;
-                    bytes = 0;
-                }
+        self.call(to, offer.encode()).await?;
+        let all = Unsent {
+            copy,
+            shard,
+            pieces: 0,
+            scans,
+        };
+        let (mut unsent, mut next) = self.read(all).await?;
+        while let Some(piece) = next {
+            let began_nanos = self.env.clock.monotonic_nanos();
+            let (sent, read) = join(self.call(to, piece), self.read(unsent)).await;
+            (unsent, next) = read?;
+            sent?;
+            if next.is_some() {
+                self.pace(began_nanos).await;
+                self.check_member(shard, message.to)?;
             }
-        }
-        if !rows.is_empty() {
-            self.piece(to, copy, shard, pieces, rows).await?;
-            pieces += 1;
         }
         let mut encoded = Vec::new();
         wire::encode(&message, &mut encoded);
         let end = Call::End {
             copy,
             shard,
-            pieces,
+            pieces: unsent.pieces,
             head: Bytes::from(encoded),
         };
-        self.call(to, &end).await
+        self.call(to, end.encode()).await
     }
 
     /// A copy ends with the move that it was for.
@@ -155,21 +188,12 @@ impl Snapshots {
         }
     }
 
-    async fn piece(
-        &self,
-        to: StoreId,
-        copy: u64,
-        shard: ShardId,
-        number: u64,
-        rows: Vec<Row>,
-    ) -> Result<(), Ends> {
-        let piece = Call::Piece {
-            copy,
-            shard,
-            number,
-            rows,
-        };
-        self.call(to, &piece).await
+    /// The next piece. Where long work computes it gives way to statements and to other processes, and none waits for its disk.
+    fn read(&self, mut unsent: Unsent) -> BoxFuture<storage::Result<(Unsent, Option<Bytes>)>> {
+        computed(&*self.env.spawn, move || {
+            let piece = unsent.next_piece();
+            piece.map(|piece| (unsent, piece))
+        })
     }
 
     /// Rests after a piece that was begun at `began_nanos`. A copy that a repair waits for goes at the pace of a repair.
@@ -194,8 +218,7 @@ impl Snapshots {
     }
 
     /// Calls until there is an answer. Nothing harms when it is carried out twice.
-    async fn call(&self, to: StoreId, call: &Call) -> Result<(), Ends> {
-        let frame = call.encode();
+    async fn call(&self, to: StoreId, frame: Bytes) -> Result<(), Ends> {
         let mut tries = 0;
         loop {
             match self.transport.call(to, frame.clone()).await {

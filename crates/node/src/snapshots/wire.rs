@@ -10,6 +10,8 @@ use types::service::Part;
 const OFFER: u8 = Part::Snapshot as u8;
 const PIECE: u8 = Part::Snapshot as u8 + 1;
 const END: u8 = Part::Snapshot as u8 + 2;
+/// Ample for a row's keyspace and lengths, so that a piece is not moved while it grows.
+const ROW_HEAD_BYTES: usize = 8;
 
 pub(super) type Row = (Keyspace, Bytes, Bytes);
 
@@ -61,6 +63,8 @@ impl Call {
                 number,
                 rows,
             } => {
+                let bytes = |(_, key, value): &Row| key.len() + value.len() + ROW_HEAD_BYTES;
+                out.reserve(rows.iter().map(bytes).sum());
                 out.push(PIECE);
                 put_varint(&mut out, *copy);
                 put_varint(&mut out, shard.0);

@@ -162,6 +162,12 @@ impl Opened {
         is_compacting(&self.keyspace(keyspace).tree)
     }
 
+    pub fn is_any_compacting(&self) -> bool {
+        KEYSPACES_IN_ORDER
+            .into_iter()
+            .any(|it| self.is_compacting(it))
+    }
+
     /// The keys of a table within a deleted range, if no table among them holds deletions: those may hide rows of tables that stay.
     pub fn dead_table(
         &self,
@@ -303,7 +309,7 @@ fn has_gathered(tree: &AnyTree) -> bool {
 
 /// Also if the level below the first is too large, which each compaction of the first would write again. fjall takes the level
 /// that is farthest over its size.
-fn needs_compaction(tree: &AnyTree) -> bool {
+pub fn needs_compaction(tree: &AnyTree) -> bool {
     let version = tree.current_version();
     let between = version
         .iter_levels()
