@@ -178,7 +178,7 @@ fn wishes(view: &ClusterView, options: &LoadOptions, is_at_rest: bool) -> Vec<Wi
         let cores = shard.load.lease + shard.load.replica;
         let finest = options.finest_cores(holder.cores, mean);
         let is_fine = cores <= mean * COARSE;
-        let is_overloaded = load > fair.max(options.busy_cores(holder.cores)) * HOT;
+        let is_overloaded = load > (fair * HOT).max(options.busy_cores(holder.cores));
         if !is_overloaded || cores <= finest || is_fine && !is_at_rest {
             return None;
         }
@@ -262,6 +262,12 @@ mod tests {
         assert!(pieces(2, &[&[0.01], &[]], true).is_empty());
         assert!(pieces(64, &[&[0.3], &[]], true).is_empty());
         assert_eq!(pieces(64, &[&[0.8], &[], &[]], true), [5]);
+    }
+
+    #[test]
+    fn a_store_that_is_just_busy_is_compared_with_the_mean() {
+        let leases: [&[f64]; 5] = [&[0.022], &[0.018], &[0.018], &[0.018], &[0.014]];
+        assert_eq!(pieces(2, &leases, true), [4]);
     }
 
     #[test]

@@ -43,6 +43,12 @@ impl LoadOptions {
         self.busy_share * f64::from(cores)
     }
 
+    /// A cluster is idle while its shards take less than this part of all cores. Well below what makes a store busy: the planner
+    /// compares the stores of an idle cluster with this and not with their mean, and would leave a busy one far above that.
+    pub(super) fn idle_share(&self) -> f64 {
+        self.busy_share / 2.0
+    }
+
     /// A shard with less load is never split for it. `mean`: the load of a store.
     pub(super) fn finest_cores(&self, cores: u32, mean: f64) -> f64 {
         (self.busy_cores(cores) / PIECES_OF_A_BUSY_STORE).max(mean * FINEST)

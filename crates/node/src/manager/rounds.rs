@@ -209,7 +209,7 @@ impl Manager {
         let policy = Policy {
             replication_factor: factor,
             strategy: settled.strategy,
-            idle_load: self.options.load.busy_share,
+            idle_load: self.options.load.idle_share(),
             moves_per_store: pace::moves_per_store(view.shards.len(), view.stores.len()),
             ..Policy::default()
         };
@@ -221,13 +221,17 @@ impl Manager {
         });
         let moved: Vec<(ShardView, &Move)> = moved.collect();
         self.cancel_needless(&view, &policy, &moved).await;
-        let plan = plan_moves(&view, &policy);
+        let mut plan = plan_moves(&view, &policy);
         // A shard that was being moved had no say in the plan.
         let mut none = plan.is_empty() && !view.shards.iter().any(|shard| shard.changing);
         none &= !is_busy;
         match settled.strategy {
             BalanceStrategy::Load => self.split_hot(&view, &plan),
             _ => self.forget_hot(),
+        }
+        if (reports.keys()).any(|it| states.get(it) == Some(&State::Joining)) {
+            // It takes replicas in a moment. What is shared out without it would be copied once more.
+            plan.retain(|planned| !matches!(planned.step, Move::MoveReplica { .. }));
         }
         for some in plan.chunks(pace::starts_at_once(plan.len())) {
             let mut starts = Vec::new();
