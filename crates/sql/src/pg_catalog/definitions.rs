@@ -28,6 +28,28 @@ pub struct Definition {
     places: FxHashMap<&'static str, usize>,
 }
 
+impl Definition {
+    /// The `attnum`s of the primary key that it has in PostgreSQL. Views have none.
+    pub fn primary_key(&self) -> &'static [i16] {
+        match self.name {
+            _ if self.kind != 'r' || self.schema != "pg_catalog" => &[],
+            "pg_depend" | "pg_shdepend" => &[],
+            "pg_attribute" => &[1, 6],
+            "pg_inherits" => &[1, 3],
+            "pg_auth_members"
+            | "pg_db_role_setting"
+            | "pg_largeobject"
+            | "pg_shdescription"
+            | "pg_statistic_ext_data"
+            | "pg_subscription_rel" => &[1, 2],
+            "pg_description" | "pg_init_privs" | "pg_shseclabel" | "pg_statistic"
+            | "pg_ts_config_map" => &[1, 2, 3],
+            "pg_seclabel" => &[1, 2, 3, 4],
+            _ => &[1],
+        }
+    }
+}
+
 pub struct ColumnDefinition {
     pub name: &'static str,
     pub sql_type: SqlType,

@@ -172,6 +172,7 @@ impl Binder<'_> {
             schema: None,
             columns,
             source: None,
+            catalog_key: &[],
             scalar: scalar && !has_records && !ordinality,
             row: super::scope::WholeRow {
                 // `(row).name` must find a column by its alias.

@@ -246,7 +246,13 @@ impl Binder<'_> {
             .map(|(i, (name, ty))| ((*name).to_string(), ty.clone(), table.oid, (i + 1) as i16))
             .collect();
         let schema = alias.is_none().then(|| table.schema.to_string());
-        self.scan(table.name, schema, source, columns, alias, None)
+        let mut factor = self.scan(table.name, schema, source, columns, alias, None)?;
+        if let Some(definition) = crate::pg_catalog::definitions::definition_by_oid(table.oid) {
+            for relation in &mut factor.names.relations {
+                relation.catalog_key = definition.primary_key();
+            }
+        }
+        Ok(factor)
     }
 
     /// `table`: the stored one, and whether ONLY stands before it.
@@ -303,6 +309,7 @@ impl Binder<'_> {
             schema,
             columns,
             source: table,
+            catalog_key: &[],
             scalar: false,
             row: Default::default(),
         })?;
@@ -399,6 +406,7 @@ impl Binder<'_> {
             schema: None,
             columns,
             source: None,
+            catalog_key: &[],
             scalar: false,
             row: Default::default(),
         })?;

@@ -6,10 +6,11 @@ use super::errors::from_datafusion;
 use super::expressions::Site;
 use super::functions::FunctionUdf;
 use super::names::fold;
+use super::nested::{free_references, subquery_in};
 use super::ordering::ordinal;
-use super::scope::Scope;
+use super::scope::{Relation, Scope};
 use super::select_list::Item;
-use super::subexpressions::{collect, mentions_column, named_columns, replace};
+use super::subexpressions::{collect, named_columns, replace};
 use crate::functions::{ArgType, ReturnType, ScalarFunction, Volatility};
 use datafusion::common::Column;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -224,38 +225,11 @@ impl Binder<'_> {
         used: &[Expr],
         scope: &Scope<'_>,
     ) -> Result<(LogicalPlan, Vec<(Expr, Expr)>)> {
-        // Grouping by a primary key determines the table's other columns.
         for relation in &scope.relations {
-            let Some(table) = &relation.source else {
-                continue;
-            };
-            let Some(key) = &table.primary_key else {
-                continue;
-            };
-            let whole_key = key.columns.iter().all(|position| {
-                let mut columns = relation.columns.iter();
-                columns
-                    .any(|c| c.attribute as usize == position + 1 && groups.contains(&c.value.expr))
-            });
-            if whole_key && !groups.iter().any(|g| matches!(g, Expr::GroupingSet(_))) {
-                let dependent: Vec<Expr> = relation
-                    .columns
-                    .iter()
-                    .map(|c| c.value.expr.clone())
-                    .filter(|c| !groups.contains(c) && used.iter().any(|u| mentions_column(u, c)))
-                    // A key may also be in children. An aggregate is over all those rows.
-                    .filter(|c| !table.is_inherited() || used.iter().any(|u| shows_column(u, c)))
-                    .collect();
-                groups.extend(dependent);
-            }
+            let determined = determined_columns(relation, &groups, used);
+            groups.extend(determined);
         }
-        let plain: Vec<Expr> = groups
-            .iter()
-            .flat_map(|g| match g {
-                Expr::GroupingSet(set) => set.distinct_expr().into_iter().cloned().collect(),
-                other => vec![other.clone()],
-            })
-            .collect();
+        let plain = plain_keys(&groups);
         let (plan, own) = self.keys_with_parameters(plan, &groups, &plain)?;
         let mut map: Vec<(Expr, Expr)> = plain
             .into_iter()
@@ -330,6 +304,60 @@ impl Binder<'_> {
     }
 }
 
+/// All that is grouped by, in any set.
+fn plain_keys(groups: &[Expr]) -> Vec<Expr> {
+    let keys = groups.iter().flat_map(|group| match group {
+        Expr::GroupingSet(set) => set.distinct_expr(),
+        other => vec![other],
+    });
+    keys.cloned().collect()
+}
+
+/// Grouping by a primary key determines the table's other columns. Returns those that are `used` above the groups.
+fn determined_columns(relation: &Relation, groups: &[Expr], used: &[Expr]) -> Vec<Expr> {
+    let key = relation.primary_key();
+    let is_grouped = |attribute: &i16| {
+        let mut columns = relation.columns.iter();
+        columns.any(|it| it.attribute == *attribute && groups.contains(&it.value.expr))
+    };
+    if key.is_empty() || !key.iter().all(is_grouped) {
+        return Vec::new();
+    }
+    // No more than are needed: a key may also be in children, and an aggregate is over all those rows.
+    let keys = plain_keys(groups);
+    let is_computed =
+        |part: &Expr| matches!(part, Expr::AggregateFunction(_)) || keys.contains(part);
+    let mut needed: Vec<Expr> = Vec::new();
+    for expr in used {
+        let walked = expr.apply(|part| {
+            if is_computed(part) {
+                return Ok(TreeNodeRecursion::Jump);
+            }
+            if let Expr::Column(_) = part {
+                needed.push(part.clone());
+            }
+            needed.extend(outer_columns(part).into_iter().map(Expr::Column));
+            Ok(TreeNodeRecursion::Continue)
+        });
+        debug_assert!(walked.is_ok(), "the walk itself cannot fail");
+    }
+    let columns = relation.columns.iter().map(|it| &it.value.expr);
+    columns
+        .filter(|it| needed.contains(it) && !keys.contains(it))
+        .cloned()
+        .collect()
+}
+
+/// Of a subquery: the columns that it reads of the queries around it.
+fn outer_columns(expr: &Expr) -> Vec<Column> {
+    let references = subquery_in(expr).map(|it| free_references(&it.subquery));
+    let columns = references.into_iter().flatten().filter_map(|it| match it {
+        Expr::OuterReferenceColumn(_, column) => Some(column),
+        _ => None,
+    });
+    columns.collect()
+}
+
 /// GROUPING asks about grouped expressions only.
 fn check_grouping_calls(aggregates: &[Expr], groups: &[(Expr, Expr)]) -> Result<()> {
     let grouped = |argument: &Expr| groups.iter().any(|(group, _)| group == argument);
@@ -349,38 +377,34 @@ fn check_grouping_calls(aggregates: &[Expr], groups: &[(Expr, Expr)]) -> Result<
 
 /// After grouping only grouped columns are left; 42803 names the first other one.
 pub(super) fn check_grouped(expr: &Expr, plan: &LogicalPlan, scope: &Scope<'_>) -> Result<()> {
-    let mut offender = None;
-    let walked = expr.apply(|e| {
-        if let Expr::Column(column) = e
-            && !plan.schema().has_column(column)
-        {
-            offender = Some(column.clone());
-            return Ok(TreeNodeRecursion::Stop);
-        }
-        Ok(TreeNodeRecursion::Continue)
+    let name_of = |column: &Column| {
+        scope.relations.iter().find_map(|relation| {
+            let mut columns = relation.columns.iter();
+            let found =
+                columns.find(|it| matches!(&it.value.expr, Expr::Column(own) if own == column))?;
+            Some(format!("{}.{}", relation.alias, found.name))
+        })
+    };
+    let mut complaint: Option<String> = None;
+    let walked = expr.exists(|part| {
+        complaint = match part {
+            Expr::Column(column) if !plan.schema().has_column(column) => {
+                let shown = name_of(column).unwrap_or_else(|| column.name.clone());
+                Some(format!(
+                    "column \"{shown}\" must appear in the GROUP BY clause or be used in an aggregate function"
+                ))
+            }
+            // Columns of queries further out have no name here.
+            _ => outer_columns(part)
+                .iter()
+                .filter(|column| !plan.schema().has_column(column))
+                .find_map(name_of)
+                .map(|shown| format!("subquery uses ungrouped column \"{shown}\" from outer query")),
+        };
+        Ok(complaint.is_some())
     });
     debug_assert!(walked.is_ok(), "the walk itself cannot fail");
-    match offender {
-        None => Ok(()),
-        Some(column) => {
-            let shown = scope
-                .relations
-                .iter()
-                .find_map(|r| {
-                    r.columns
-                        .iter()
-                        .find(|c| c.value.expr == Expr::Column(column.clone()))
-                        .map(|c| format!("{}.{}", r.alias, c.name))
-                })
-                .unwrap_or(column.name);
-            Err(Error::new(
-                SqlState::GROUPING_ERROR,
-                format!(
-                    "column \"{shown}\" must appear in the GROUP BY clause or be used in an aggregate function"
-                ),
-            ))
-        }
-    }
+    complaint.map_or(Ok(()), |it| Err(Error::new(SqlState::GROUPING_ERROR, it)))
 }
 
 /// Most items of a CUBE: PostgreSQL's number.
@@ -421,16 +445,4 @@ fn rollup(sets: Vec<Vec<Expr>>) -> GroupingSet {
         .map(|n| sets[..n].iter().flatten().cloned().collect())
         .collect();
     GroupingSet::GroupingSets(prefixes)
-}
-
-/// Whether an expression has a column outside of its aggregates.
-fn shows_column(expr: &Expr, column: &Expr) -> bool {
-    let walked = expr.apply(|part| {
-        Ok(match part {
-            Expr::AggregateFunction(_) => TreeNodeRecursion::Jump,
-            _ if part == column => TreeNodeRecursion::Stop,
-            _ => TreeNodeRecursion::Continue,
-        })
-    });
-    matches!(walked, Ok(TreeNodeRecursion::Stop))
 }

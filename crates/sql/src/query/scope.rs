@@ -70,12 +70,22 @@ pub(crate) struct Relation {
     pub schema: Option<String>,
     pub columns: Vec<Visible>,
     pub source: Option<Arc<Table>>,
+    /// Of a system catalog: the `attnum`s of its primary key.
+    pub catalog_key: &'static [i16],
     /// A function that returns scalars: its name alone means its one column.
     pub scalar: bool,
     pub row: WholeRow,
 }
 
 impl Relation {
+    /// The `attnum`s of its primary key, if it is a table that has one.
+    pub fn primary_key(&self) -> Vec<i16> {
+        match self.source.as_ref().and_then(|it| it.primary_key.as_ref()) {
+            Some(key) => key.columns.iter().map(|at| (at + 1) as i16).collect(),
+            None => self.catalog_key.to_vec(),
+        }
+    }
+
     /// What its `*` stands for.
     pub fn shown(&self) -> impl Iterator<Item = &Visible> {
         self.columns.iter().filter(|column| !column.hidden)
@@ -179,6 +189,7 @@ impl<'p> Scope<'p> {
                         schema: None,
                         columns: vec![visible.clone()],
                         source: None,
+                        catalog_key: &[],
                         scalar: false,
                         row: WholeRow::default(),
                     }),
