@@ -48,6 +48,7 @@ const IDS: &[&str] = &[
     "state",
     "target_type",
     "type_oid",
+    "used_columns",
     "withheld",
 ];
 /// Maps whose keys are ids.

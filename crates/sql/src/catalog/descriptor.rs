@@ -446,6 +446,9 @@ pub struct View {
     /// Those of them whose columns it selects because their primary key is in a GROUP BY.
     #[serde(default)]
     pub grouped_by_keys: Vec<ObjectId>,
+    /// The columns of those relations that it uses, by position. Only catalogs show them: an earlier release leaves them out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub used_columns: Vec<(ObjectId, usize)>,
     /// How many columns each of them had when the query was written, dropped ones included. It sees no later ones.
     #[serde(default)]
     pub known_columns: Vec<(ObjectId, usize)>,

@@ -79,6 +79,7 @@ mod tests {
             defaults: BTreeMap::new(),
             depends_on: Vec::new(),
             grouped_by_keys: Vec::new(),
+            used_columns: Vec::new(),
             known_columns: Vec::new(),
             comment: None,
             column_comments: BTreeMap::new(),

@@ -61,6 +61,15 @@ pub trait Analyser: Send + Sync {
     /// The result columns of a query.
     fn query(&self, catalog: &Arc<Catalog>, query: &ast::Query) -> Result<Vec<ResultColumn>>;
 
+    /// The columns that a query uses of the relations that it names, each once.
+    fn columns_of_query(
+        &self,
+        _catalog: &Arc<Catalog>,
+        _query: &ast::Query,
+    ) -> Result<Vec<crate::query::permission::ColumnId>> {
+        Ok(Vec::new())
+    }
+
     /// The columns of all relations that a policy's condition uses. `is_stored`: it is from the catalog.
     fn columns_read(
         &self,

@@ -25,6 +25,7 @@ pub(super) async fn create_view(
     let (schema, name) = object_name(d, &create.name)?;
     let (query, depends_on) = bind_relations(d, &*create.query)?;
     let found = d.analyser.query(d.catalog, &query)?;
+    let used_columns = d.analyser.columns_of_query(d.catalog, &query)?;
     let mut query = super::time_literals::fixed(d, &query, |it| d.analyser.query(d.catalog, it));
     crate::cancel::check()?;
     let mut read = depends_on.iter().filter_map(|oid| d.catalog.relation(*oid));
@@ -118,6 +119,7 @@ pub(super) async fn create_view(
             changed.query = query.to_string();
             changed.depends_on = depends_on;
             changed.grouped_by_keys = grouped_by_keys;
+            changed.used_columns = used_columns;
             changed.known_columns = known_columns;
             changed
         }
@@ -142,6 +144,7 @@ pub(super) async fn create_view(
                 depends_on,
                 known_columns,
                 grouped_by_keys,
+                used_columns,
                 comment: None,
                 column_comments: BTreeMap::new(),
                 triggers: Vec::new(),

@@ -89,6 +89,10 @@ fn text_forms(d: &mut Definitions<'_>) {
         "int4" "int4" SqlType::Int4;
         "int8" "int8" SqlType::Int8;
         "text" "text" SqlType::Text;
+        "name" "name" SqlType::Name;
+        "oid" "oid" SqlType::Oid;
+        "int2vector" "int2vector" SqlType::Int2Vector;
+        "oidvector" "oidvector" SqlType::OidVector;
         "uuid_" "uuid" SqlType::Uuid;
         "json_" "json" SqlType::Json;
         "jsonb_" "jsonb" SqlType::Jsonb;

@@ -7,6 +7,7 @@ use super::constraints::referenced_index;
 use super::definitions::RowBuilder;
 use super::indexes::{IndexView, indexes};
 use super::partitions::parent_constraint;
+use super::policies::PG_POLICY;
 use super::relations::{PG_CLASS, PG_CONSTRAINT, PG_NAMESPACE, PG_TYPE, database};
 use super::routines::{PG_PROC, PG_TRIGGER};
 use super::value::{character, int4, oid};
@@ -32,6 +33,10 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
     for (relation, _, trigger) in catalog.triggers(database) {
         let own = (PG_TRIGGER, trigger.oid);
         rows.on(own, (PG_CLASS, relation), 'a')?;
+        rows.on_columns(own, relation, &trigger.columns, 'n')?;
+        if trigger.is_constraint {
+            rows.on((PG_CONSTRAINT, trigger.oid), own, 'i')?;
+        }
         let original = catalog
             .table(relation)
             .and_then(|it| it.original_of(trigger.oid));
@@ -104,6 +109,15 @@ impl Rows<'_> {
             }
             self.on_columns(constraint, table.oid, &read, 'a')?;
             self.on_columns(constraint, table.oid, &read, 'n')?;
+        }
+        // Where a policy reads other relations, a name alone does not tell whose column it is.
+        for policy in (table.row_security.policies.iter())
+            .filter(|it| it.depends_on.iter().all(|of| *of == table.oid))
+        {
+            for condition in policy.using.iter().chain(&policy.check) {
+                let read = columns_read(table, condition);
+                self.on_columns((PG_POLICY, policy.oid), table.oid, &read, 'n')?;
+            }
         }
         for key in &table.foreign_keys {
             let constraint = (PG_CONSTRAINT, key.oid);

@@ -143,6 +143,18 @@ pub fn pg_constraint(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ],
             )?;
         }
+        // The constraint of a trigger has the trigger's object id.
+        for trigger in table.triggers.iter().filter(|it| it.is_constraint) {
+            add(
+                trigger.oid,
+                &trigger.name,
+                't',
+                &[
+                    ("condeferrable", bool(trigger.deferred.is_some())),
+                    ("condeferred", bool(trigger.deferred == Some(true))),
+                ],
+            )?;
+        }
         for key in &table.foreign_keys {
             add(
                 key.oid,

@@ -178,22 +178,27 @@ pub fn pg_depend(ctx: &StatementContext) -> Result<Vec<Row>> {
     Ok(out.rows)
 }
 
-/// A view's rule needs its relations, and the primary keys that its GROUP BY relies on.
+/// A view's rule needs the columns that it uses, the relations of which it uses none, and the primary keys that its GROUP BY relies on.
 fn view_dependencies(ctx: &StatementContext, view: &View, out: &mut RowBuilder) -> Result<()> {
     let relations = view
         .depends_on
         .iter()
-        .map(|relation| (PG_CLASS, *relation, 'n'));
+        .filter(|relation| view.used_columns.iter().all(|(of, _)| of != *relation))
+        .map(|relation| (PG_CLASS, *relation, 0, 'n'));
+    let columns = view.used_columns.iter();
+    let columns = columns.map(|(relation, at)| (PG_CLASS, *relation, at + 1, 'n'));
     let keys = view.grouped_by_keys.iter().filter_map(|table| {
         let key = ctx.catalog.table(*table)?.primary_key.as_ref()?;
-        Some((PG_CONSTRAINT, key.constraint_oid, 'n'))
+        Some((PG_CONSTRAINT, key.constraint_oid, 0, 'n'))
     });
-    for (class, object, kind) in relations.chain(keys).chain([(PG_CLASS, view.oid, 'i')]) {
+    let own = (PG_CLASS, view.oid, 0, 'i');
+    for (class, object, column, kind) in columns.chain(relations).chain(keys).chain([own]) {
         out.push(&[
             ("classid", oid(PG_REWRITE)),
             ("objid", oid(rule_oid(view.oid))),
             ("refclassid", oid(class)),
             ("refobjid", oid(object)),
+            ("refobjsubid", int4(column)),
             ("deptype", character(kind)),
         ])?;
     }

@@ -15,7 +15,7 @@ use crate::dml::updatable::updatable_columns;
 use std::sync::Arc;
 use types::{Datum, Result, Row, SqlType};
 
-const SCHEMA: &str = "information_schema";
+pub(super) const SCHEMA: &str = "information_schema";
 
 fn yes_no(value: bool) -> Datum {
     text(if value { "YES" } else { "NO" })
@@ -605,13 +605,13 @@ pub fn sequences(ctx: &StatementContext) -> Result<Vec<Row>> {
 }
 
 /// The standard knows neither materialized views nor the temporary objects of other sessions.
-fn shown_tables(ctx: &StatementContext) -> impl Iterator<Item = &std::sync::Arc<Table>> {
+pub(super) fn shown_tables(ctx: &StatementContext) -> impl Iterator<Item = &std::sync::Arc<Table>> {
     ctx.catalog
         .plain_tables(database(ctx))
         .filter(|table| !is_of_other_session(ctx, table.schema))
 }
 
-fn shown_views(ctx: &StatementContext) -> impl Iterator<Item = &std::sync::Arc<View>> {
+pub(super) fn shown_views(ctx: &StatementContext) -> impl Iterator<Item = &std::sync::Arc<View>> {
     ctx.catalog
         .plain_views(database(ctx))
         .filter(|view| !is_of_other_session(ctx, view.schema))

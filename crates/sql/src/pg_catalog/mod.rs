@@ -33,6 +33,7 @@ pub(crate) mod server;
 mod session;
 mod shard_views;
 pub mod type_names;
+mod usage;
 mod user_types;
 pub mod value;
 
@@ -308,6 +309,22 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ),
     ("information_schema", "attributes", domains::attributes),
     ("information_schema", "views", information_schema::views),
+    ("information_schema", "view_table_usage", usage::view_tables),
+    (
+        "information_schema",
+        "view_column_usage",
+        usage::view_columns,
+    ),
+    (
+        "information_schema",
+        "triggered_update_columns",
+        usage::trigger_columns,
+    ),
+    (
+        "information_schema",
+        "column_column_usage",
+        usage::generated_columns,
+    ),
     (
         "information_schema",
         "sequences",

@@ -199,6 +199,10 @@ pub fn pg_trigger(ctx: &StatementContext) -> Result<Vec<Row>> {
                 int2(usize::from(it.for_each_row) + timing + events),
             ),
             ("tgenabled", character(enabled)),
+            (
+                "tgconstraint",
+                oid(if it.is_constraint { it.oid } else { 0 }),
+            ),
             ("tgdeferrable", bool(it.deferred.is_some())),
             ("tginitdeferred", bool(it.deferred == Some(true))),
             ("tgnargs", int2(it.arguments.len())),

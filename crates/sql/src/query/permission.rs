@@ -226,6 +226,23 @@ impl<'a> Planner<'a> {
         Ok((binder.permission.places, binder.permission.noted))
     }
 
+    /// The columns that a query uses of the relations that it names, each once and without system columns.
+    pub(crate) fn columns_of_query(&self, query: &ast::Query) -> Result<Vec<ColumnId>> {
+        let mut binder = Binder::new(self, Vec::new());
+        binder.permission.noting = Noting::Named;
+        binder.show_system_columns(query);
+        binder.surrounded(|binder| binder.query(query, None))?;
+        let mut used = binder.permission.noted;
+        used.sort_unstable();
+        used.dedup();
+        used.retain(|(relation, at)| {
+            self.catalog
+                .table(*relation)
+                .is_none_or(|it| *at < it.columns.len())
+        });
+        Ok(used)
+    }
+
     /// The columns that a condition and a select list use, each as often as the binder comes by it.
     pub(crate) fn columns_read(
         &self,

@@ -137,6 +137,14 @@ impl Analyser for SessionAnalyser {
         Ok(places)
     }
 
+    fn columns_of_query(
+        &self,
+        catalog: &Arc<Catalog>,
+        query: &ast::Query,
+    ) -> Result<Vec<ColumnId>> {
+        self.planner(catalog).columns_of_query(query)
+    }
+
     fn columns_read(
         &self,
         catalog: &Arc<Catalog>,

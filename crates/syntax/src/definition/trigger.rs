@@ -125,7 +125,11 @@ impl Parser<'_> {
         self.expect(Symbol::LeftParen)?;
         let arguments = match self.at(Symbol::RightParen) {
             true => Vec::new(),
-            false => self.list(Self::trigger_argument)?,
+            false => {
+                // PostgreSQL lets a comma stand before the first, and programs that put the list together count on it.
+                self.eat(Symbol::Comma);
+                self.list(Self::trigger_argument)?
+            }
         };
         self.expect(Symbol::RightParen)?;
         let create = CreateTrigger {

@@ -263,6 +263,7 @@ async fn define_view(d: &mut DdlContext<'_>, table: Table, query: &ast::Query) -
             query: "SELECT".into(),
             depends_on: Vec::new(),
             grouped_by_keys: Vec::new(),
+            used_columns: Vec::new(),
             known_columns: Vec::new(),
             triggers: Vec::new(),
             rules: table.rules.clone(),

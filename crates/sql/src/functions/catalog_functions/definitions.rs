@@ -146,8 +146,19 @@ fn constraint_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum
             deparse::constraint_definition(&ctx.catalog, &ctx.settings, table, oid, pretty)
         })
         .or_else(|| crate::pg_catalog::domains::check_definition(ctx, oid, pretty))
+        .or_else(|| trigger_constraint(ctx, oid).map(String::from))
         .map(|shown| with_types(ctx, &shown));
     Ok(optional_text(shown.as_deref()))
+}
+
+fn trigger_constraint(ctx: &StatementContext, oid: u32) -> Option<&'static str> {
+    let mut triggers = ctx.catalog.triggers(database(ctx));
+    let (.., trigger) = triggers.find(|(.., it)| it.oid == oid && it.is_constraint)?;
+    Some(match trigger.deferred {
+        None => "TRIGGER",
+        Some(false) => "TRIGGER DEFERRABLE",
+        Some(true) => "TRIGGER DEFERRABLE INITIALLY DEFERRED",
+    })
 }
 
 /// Asked for by a last argument.

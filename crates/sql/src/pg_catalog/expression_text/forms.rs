@@ -43,6 +43,10 @@ impl Writer<'_> {
                 let parts: Vec<String> = parts.iter().map(|it| quote_ident(&fold(it))).collect();
                 Part::new(Kind::Simple, parts.join("."), None::<SqlType>)
             }
+            Expr::QualifiedWildcard(row, _) if self.table.is_none() => {
+                let parts = Vec::from_iter(object_name(row).iter().map(|it| quote_ident(it)));
+                Part::new(Kind::Simple, parts.join(".") + ".*", None::<SqlType>)
+            }
             Expr::Identifier(name) => {
                 let name = fold(name);
                 let column = self.table.and_then(|table| {
@@ -234,6 +238,13 @@ impl Writer<'_> {
             "coalesce" | "greatest" | "least" | "nullif" => {
                 let takes = first.as_ref().map(SqlType::without_typmod);
                 (name.to_uppercase(), takes, first)
+            }
+            "to_tsvector" if schema.is_none() && arguments.len() == 2 => {
+                if arguments[0].undecided {
+                    let text = format!("{}::regconfig", super::quoted(&arguments[0].text));
+                    arguments[0] = Part::new(Kind::Simple, text, None::<SqlType>);
+                }
+                (name.clone(), Some(SqlType::Text), None)
             }
             "current_time" | "current_timestamp" | "localtime" | "localtimestamp" | "row" => {
                 (name.to_uppercase(), None, None)
