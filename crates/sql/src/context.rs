@@ -253,6 +253,8 @@ pub struct StatementParts {
     common_rows: Weak<CommonRows>,
     returned: parking_lot::Mutex<Vec<Returned>>,
     written: parking_lot::Mutex<BTreeSet<Key>>,
+    /// Only one part reads tables. It may look again at a newer snapshot: no other would miss the rows that it finds there.
+    pub has_one_reader: bool,
     /// For the queries of all parts, and set when the last is over: a later one may read on in a WITH query that an earlier
     /// one has begun.
     pub stop: CancelToken,
@@ -263,9 +265,10 @@ type Returned = (Arc<Many<Row>>, Option<KeptRows>);
 
 impl StatementParts {
     /// For a statement whose parts read the same rows of WITH queries; the caller keeps them.
-    pub fn new(common_rows: &Arc<CommonRows>) -> Self {
+    pub fn new(common_rows: &Arc<CommonRows>, has_one_reader: bool) -> Self {
         StatementParts {
             common_rows: Arc::downgrade(common_rows),
+            has_one_reader,
             ..StatementParts::default()
         }
     }

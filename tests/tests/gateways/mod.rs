@@ -5,6 +5,7 @@ mod check;
 mod names;
 mod needs;
 mod numbers;
+mod parts;
 mod prepared;
 pub mod random;
 mod stories;

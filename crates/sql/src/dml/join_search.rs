@@ -38,8 +38,10 @@ impl JoinSearch {
             let next = writer.txn.far_rows(keys[at..].iter().cloned(), mode);
             writer.txn.lock_ahead(next, mode).await?;
             let policy = self.ctx.wait_policy();
-            let locked = writer.txn.lock_row(key, mode, policy).await?;
-            changed |= matches!(locked, LockedRow::Changed(_));
+            let locked = writer
+                .txn
+                .lock_seen_row(key, mode, policy, self.ctx.view.at);
+            changed |= matches!(locked.await?, LockedRow::Changed(_));
         }
         if !changed {
             return Ok(true);

@@ -416,13 +416,10 @@ impl Run {
                 LockWait::NoWait => WaitPolicy::NoWait,
                 LockWait::SkipLocked => WaitPolicy::SkipLocked,
             };
-            match txn.lock_row(&key, mode, policy).await? {
-                // A later statement's snapshot may know what the query's does not.
-                LockedRow::Unchanged(Some(_)) if self.later => {
-                    let newest = ctx.view.shards.newest_version(&key).await?;
-                    if txn.has_written(&key)? || newest.is_some_and(|at| at > ctx.view.at) {
-                        locked = Locked::Changed;
-                    }
+            match txn.lock_seen_row(&key, mode, policy, ctx.view.at).await? {
+                // The query does not see what later statements have written.
+                LockedRow::Unchanged(Some(_)) if self.later && txn.has_written(&key)? => {
+                    locked = Locked::Changed;
                 }
                 LockedRow::Unchanged(Some(_)) => {}
                 LockedRow::Changed(Some(_)) => locked = Locked::Changed,

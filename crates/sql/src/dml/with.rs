@@ -277,6 +277,18 @@ impl WithPlan {
         parts.chain(main)
     }
 
+    /// Whether one part changes rows of a table, and the others only show what it returns, or insert it elsewhere.
+    fn has_one_reader(&self) -> bool {
+        let Some(reader) = self.changes().find(|it| !it.is_insert()) else {
+            return false;
+        };
+        let inserts = self
+            .changes()
+            .filter(|it| it.is_insert() && it.table().oid != reader.table().oid);
+        // Each depends on its own target.
+        self.tables().count() == reader.tables.len() + inserts.count()
+    }
+
     /// Runs all parts. An error leaves the transaction's writes as they were before.
     pub async fn execute(
         &self,
@@ -286,7 +298,7 @@ impl WithPlan {
         params: &[Datum],
     ) -> Result<DmlResult> {
         let common_rows = Arc::new(CommonRows::default());
-        let parts = Arc::new(StatementParts::new(&common_rows));
+        let parts = Arc::new(StatementParts::new(&common_rows, self.has_one_reader()));
         ctx.parts = Some(parts.clone());
         let _stop = crate::query::apart::StopOnDrop(parts.stop.clone());
         let savepoint = txn.savepoint();
@@ -317,6 +329,8 @@ impl WithPlan {
                 Part::Lock(query) => (query.run(txn, ctx, runtime, params).await?.into(), None),
             };
             parts.add_returned(rows);
+            // A later part may look at the same rows, and leave them alone.
+            txn.keep_locks();
         }
         let mut result = match &self.main {
             Main::Change(change) => change.execute(txn, ctx, runtime, params).await?,

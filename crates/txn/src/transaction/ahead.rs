@@ -335,7 +335,7 @@ impl Transaction {
     }
 
     /// What was committed after `at` counts as changed.
-    fn lock_and_judge(
+    pub(super) fn lock_and_judge(
         &mut self,
         key: &[u8],
         mode: LockMode,

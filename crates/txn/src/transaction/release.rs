@@ -2,8 +2,8 @@
 //! keys that it only wanted to know about.
 
 use super::{LockedRow, NOTE_BYTES, Transaction};
-use crate::kv::{LockMode, WaitPolicy};
-use types::Result;
+use crate::kv::{Isolation, LockMode, WaitPolicy};
+use types::{Result, Timestamp};
 
 impl Transaction {
     /// As [`Transaction::lock_and_get`], for a row that is to be changed or kept as it is. Where there is none, nothing
@@ -15,10 +15,31 @@ impl Transaction {
         policy: WaitPolicy,
     ) -> Result<LockedRow> {
         let row = self.lock_and_get(key, mode, policy).await?;
+        Ok(self.let_go_if_missing(key, row))
+    }
+
+    /// The same for a row that was found at the snapshot `seen_at`. What was committed after that counts as changed, also if
+    /// the transaction has taken a newer snapshot since.
+    pub async fn lock_seen_row(
+        &mut self,
+        key: &[u8],
+        mode: LockMode,
+        policy: WaitPolicy,
+        seen_at: Timestamp,
+    ) -> Result<LockedRow> {
+        let at = match self.isolation {
+            Isolation::ReadCommitted => seen_at,
+            Isolation::RepeatableRead | Isolation::Serializable => self.read_timestamp()?,
+        };
+        let row = self.lock_and_judge(key, mode, policy, at).await?;
+        Ok(self.let_go_if_missing(key, row))
+    }
+
+    fn let_go_if_missing(&mut self, key: &[u8], row: LockedRow) -> LockedRow {
         if let LockedRow::Unchanged(None) | LockedRow::Changed(None) = row {
             self.let_go(key);
         }
-        Ok(row)
+        row
     }
 
     /// Releases a row's lock that the present statement was the first to ask for, because it leaves the row alone. No

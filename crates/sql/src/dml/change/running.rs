@@ -18,7 +18,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use txn::LockedRow;
 use txn::kv::{Isolation, Key, LockMode, WaitPolicy};
-use types::{Datum, Error, Result, Row, SqlState};
+use types::{Datum, Error, Result, Row, SqlState, Timestamp};
 
 /// Rows that are found before the first of them is changed.
 const FOUND_AT_ONCE: usize = 4096;
@@ -186,11 +186,12 @@ impl Change {
                 }
             }
         }
+        let may_look_again = ctx.parts.as_ref().is_none_or(|it| it.has_one_reader);
         for pass in 0..=MAX_RESTARTS {
             let found = self.run_pass(plan, writer, runtime, path, wanted, params, result, pass);
             // A row that has gone may only have got another primary key: the newest snapshot tells.
             let is_gone = found.await?;
-            if !is_gone || ctx.parts.is_some() || !writer.txn.restart_statement().await? {
+            if !is_gone || !may_look_again || !writer.txn.restart_statement().await? {
                 break;
             }
         }
@@ -215,8 +216,16 @@ impl Change {
         let mut is_gone = false;
         let mut keys = Vec::new();
         let mut cursor = path.open(params, ctx, None)?;
-        // What other parts of the statement have written is not seen.
-        let mut view = ctx.parts.as_ref().map(|_| ctx.view.clone());
+        // An earlier part of the statement may have raised the transaction's snapshot.
+        let at = match ctx.parts.is_some() && pass == 0 {
+            true => ctx.view.at,
+            false => writer.txn.read_timestamp()?,
+        };
+        // What other parts have written is not seen.
+        let mut view = ctx.parts.as_ref().map(|_| ReadView {
+            at,
+            ..ctx.view.clone()
+        });
         loop {
             let mut reader = match &view {
                 Some(view) => Reader::View(view),
@@ -241,14 +250,14 @@ impl Change {
                 if view.is_none() {
                     // A change may move a row to where the scan has not been yet.
                     view = Some(ReadView {
-                        at: writer.txn.read_timestamp()?,
+                        at,
                         overlay: writer.txn.overlay(),
                         ..ctx.view.clone()
                     });
                 }
             }
             is_gone |= self
-                .change_found(plan, writer, runtime, path, &keys, params, result)
+                .change_found(plan, writer, runtime, path, &keys, at, params, result)
                 .await?;
             if next.is_none() {
                 return Ok(is_gone);
@@ -266,6 +275,7 @@ impl Change {
         runtime: &Runtime,
         path: &AccessPath,
         keys: &[Key],
+        seen_at: Timestamp,
         params: &[Datum],
         result: &mut DmlResult,
     ) -> Result<bool> {
@@ -282,7 +292,7 @@ impl Change {
             }
             loop {
                 let policy = ctx.wait_policy();
-                let value = match writer.txn.lock_row(key, mode, policy).await? {
+                let value = match writer.txn.lock_seen_row(key, mode, policy, seen_at).await? {
                     LockedRow::Unchanged(Some(value)) => value,
                     LockedRow::Changed(Some(value)) if matches(path, &value, params, ctx)? => value,
                     other => {
