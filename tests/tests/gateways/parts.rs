@@ -1,4 +1,4 @@
-//! Statements that write in several steps: with WITH, with rules, and COPY.
+//! Statements that write in several steps: those with WITH, and COPY.
 
 use super::stories::wait_for_waiters;
 use super::{Client, World};
@@ -59,5 +59,51 @@ async fn the_only_reader_follows_a_row_to_its_new_key() {
         .await;
     let both = "WITH x AS (INSERT INTO p SELECT * FROM t) DELETE FROM t";
     assert_eq!(behind(&world, &mut a, both).await, ["DELETE 0"]);
+    world.end().await;
+}
+
+#[tokio::test]
+async fn constraints_and_triggers_wait_for_all_parts() {
+    let (world, mut a) = family().await;
+    a.ok("WITH x AS (DELETE FROM p RETURNING id) DELETE FROM c WHERE p IN (SELECT id FROM x)")
+        .await;
+    a.ok("WITH x AS (INSERT INTO c VALUES (7, 7) RETURNING *) INSERT INTO p SELECT * FROM x")
+        .await;
+    let orphan = "WITH x AS (INSERT INTO c VALUES (8, 8)) SELECT 1";
+    assert_eq!(a.fails(orphan).await, "23503");
+    assert_eq!(a.fails("WITH x AS (SELECT 1) DELETE FROM p").await, "23503");
+    a.ok("CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN UPDATE t SET v = (SELECT count(*) FROM c); RETURN NULL; END'").await;
+    a.ok("CREATE TRIGGER f AFTER INSERT ON p FOR EACH ROW EXECUTE FUNCTION f()")
+        .await;
+    a.ok("WITH x AS (INSERT INTO p VALUES (9, 9) RETURNING *) INSERT INTO c SELECT * FROM x")
+        .await;
+    assert_eq!(a.ok("SELECT v FROM t").await, ["2"]);
+    a.ok("CREATE TABLE d (p int REFERENCES p DEFERRABLE INITIALLY DEFERRED)")
+        .await;
+    a.ok("BEGIN; WITH x AS (INSERT INTO d VALUES (8)) SELECT 1")
+        .await;
+    assert_eq!(a.fails("COMMIT").await, "23503");
+    world.end().await;
+}
+
+#[tokio::test]
+async fn copy_may_bring_a_parent_long_after_its_children() {
+    let (world, mut a) = family().await;
+    a.ok("CREATE TABLE tree (id int PRIMARY KEY, parent int REFERENCES tree)")
+        .await;
+    for (parent, answer) in [(3001, "23503"), (3000, "COPY 3000")] {
+        let mut copy = a.session.simple("COPY tree FROM STDIN (FORMAT csv)");
+        assert!(matches!(
+            a.session.next_simple(&mut copy).await,
+            Some(Ok(_))
+        ));
+        let rest: String = (2..=3000).map(|id| format!("{id},3000\n")).collect();
+        let rows = format!("1,{parent}\n{rest}");
+        a.session.copy_in_data(rows.into()).await.unwrap();
+        let done = a.session.copy_in_done().await;
+        let done = done.unwrap_or_else(|error| error.state.as_str().to_string());
+        assert_eq!(done, answer);
+    }
+    a.ok("COMMIT").await;
     world.end().await;
 }

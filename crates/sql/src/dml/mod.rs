@@ -73,7 +73,7 @@ use types::long_work::Many;
 use types::routine::Event;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 pub use writer::Pending;
-use writer::Writer;
+use writer::{Unfinished, Writer};
 
 /// How often a statement is run again because its rows changed under it. Each time it holds the locks of
 /// all rows found before, so that only rows new to it can make it start once more.
@@ -97,6 +97,8 @@ pub struct DmlResult {
     assigned: Vec<Option<Row>>,
     /// Foreign keys to be looked at later: [`run_deferred_checks`].
     pub deferred: DeferredChecks,
+    /// Of a part of a statement: see `with`.
+    unfinished: Vec<Unfinished>,
 }
 
 impl DmlResult {
@@ -328,6 +330,9 @@ impl DmlPlan {
         }
         // Actions of foreign keys are subject to no policies.
         writer.guard = None;
+        if ctx.parts.is_some() {
+            result.unfinished.extend(writer.postpone(&self.set));
+        }
         writer.finish().await?;
         if !writer.events.is_empty() {
             Box::pin(writer.end_events()).await?;
@@ -428,6 +433,8 @@ pub struct TableWriter {
     target: Arc<Prepared>,
     /// All batches are one statement to triggers.
     events: Vec<writer::Begun>,
+    /// And to foreign keys. Of the batches with rows whose parents had not come yet.
+    unfinished: Vec<Unfinished>,
     /// See [`TableWriter::take_only`].
     condition: Option<crate::direct::Scalar>,
 }
@@ -439,6 +446,7 @@ impl TableWriter {
         Ok(TableWriter {
             condition: None,
             events: Vec::new(),
+            unfinished: Vec::new(),
             set: Arc::new(set),
             target,
         })
@@ -513,8 +521,9 @@ impl TableWriter {
                 }
             }
         }
-        writer.finish().await?;
+        writer.finish_batch().await?;
         self.events = std::mem::take(&mut writer.events);
+        self.unfinished.extend(writer.postpone(&self.set));
         let deferred = std::mem::take(&mut writer.deferred);
         if !deferred.is_empty() {
             result.deferred.add(self.set.clone(), deferred);
@@ -524,21 +533,13 @@ impl TableWriter {
 
     /// After the last rows.
     pub async fn end(&mut self, txn: &mut Transaction, ctx: &StatementContext) -> Result<()> {
+        for batch in std::mem::take(&mut self.unfinished) {
+            // None of these is deferred: they were tried before.
+            Box::pin(batch.finish(txn, ctx)).await?;
+        }
         let mut writer = Writer::new(&self.set, txn, ctx);
         writer.events = std::mem::take(&mut self.events);
         writer.end_events().await
-    }
-
-    /// Inserts one whole row, by position, with all its defaults in place.
-    pub async fn insert_row(
-        &self,
-        txn: &mut Transaction,
-        ctx: &StatementContext,
-        row: Row,
-    ) -> Result<()> {
-        let mut writer = Writer::new(&self.set, txn, ctx);
-        writer.insert(&self.target, row).await?;
-        writer.finish().await
     }
 
     fn defaulted(&self, given: &[usize]) -> Vec<usize> {

@@ -3,7 +3,8 @@
 //!
 //! The parts run in the order written, then the statement proper. All read the snapshot that the
 //! statement began with, so that none sees what another does; what one hands to the next are the rows
-//! of its RETURNING. A row is changed once: what a part has written, a later one passes over.
+//! of its RETURNING. A row is changed once: what a part has written, a later one passes over. Foreign keys, deferrable
+//! keys and AFTER triggers have their turn when all parts have run.
 
 use super::locked_parts;
 use super::row_locks::RowLocks;
@@ -318,12 +319,12 @@ impl WithPlan {
         runtime: &Runtime,
         params: &[Datum],
     ) -> Result<DmlResult> {
-        let mut deferred = super::DeferredChecks::default();
+        let mut unfinished = Vec::new();
         for part in &self.parts {
             let rows = match part {
                 Part::Change(change) => {
                     let result = change.execute(txn, ctx, runtime, params).await?;
-                    deferred.append(result.deferred);
+                    unfinished.extend(result.unfinished);
                     (result.rows, result.memory)
                 }
                 Part::Lock(query) => (query.run(txn, ctx, runtime, params).await?.into(), None),
@@ -353,8 +354,11 @@ impl WithPlan {
                 }
             }
         };
-        deferred.append(std::mem::take(&mut result.deferred));
-        result.deferred = deferred;
+        unfinished.append(&mut result.unfinished);
+        for part in unfinished {
+            let deferred = Box::pin(part.finish(txn, ctx)).await?;
+            result.deferred.append(deferred);
+        }
         Ok(result)
     }
 

@@ -27,6 +27,7 @@ use entries::ordered_indexes;
 pub use firing::Begun;
 pub use partitions::is_partition_changed;
 use regions::Origin;
+pub use settling::Unfinished;
 
 use super::permission::Guard;
 use super::prepared::{Prepared, PreparedSet};
@@ -97,6 +98,8 @@ pub struct Writer<'a> {
     pending: VecDeque<Pending>,
     /// So many of them, from the first on, could not be settled early.
     unsettled: usize,
+    /// During [`Writer::finish_batch`].
+    orphans: Option<VecDeque<Pending>>,
     /// Calls of AFTER triggers that are made one by one, because a series was too short.
     calls_before_series: usize,
     /// See [`Writer::keep`].
@@ -155,6 +158,7 @@ impl<'a> Writer<'a> {
             guard: None,
             pending: VecDeque::new(),
             unsettled: 0,
+            orphans: None,
             calls_before_series: 0,
             memory: None,
             deferred: Vec::new(),

@@ -222,11 +222,10 @@ impl Session {
         copy.decoder.end();
         self.write_records(copy).await?;
         self.write_pending(copy).await?;
+        let mut limit = self.time_limit();
         let mut serving = self.serving(&mut copy.ctx)?;
-        serving
-            .server
-            .run(copy.writer.end(&mut serving.txn, &copy.ctx))
-            .await
+        let end = copy.writer.end(&mut serving.txn, &copy.ctx);
+        limit.run(serving.server.run(end)).await
     }
 
     /// CopyFail.

@@ -106,6 +106,7 @@ impl Rewritten {
                     }
                 };
                 result.deferred.append(std::mem::take(&mut done.deferred));
+                result.unfinished.append(&mut done.unfinished);
                 if step.counts {
                     result.affected = done.affected;
                 }
@@ -130,6 +131,7 @@ async fn returned_by(
 ) -> Result<DmlResult> {
     let mut result = DmlResult {
         deferred: action.deferred,
+        unfinished: action.unfinished,
         ..DmlResult::default()
     };
     let mut writer = Writer::new(&plan.set, txn, ctx);

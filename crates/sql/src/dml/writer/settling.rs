@@ -1,13 +1,79 @@
 //! What is due at a statement's end, and what of it waits for the end of the transaction.
 
 use super::firing::{SERIES_LEAST, SERIES_MOST};
-use super::{Pending, Writer};
+use super::{Begun, Pending, Writer};
 use crate::access::Actor;
 use crate::catalog::descriptor::{ForeignKey, ReferentialAction};
+use crate::context::StatementContext;
+use crate::dml::DeferredChecks;
+use crate::dml::prepared::{Prepared, PreparedSet};
+use crate::query::KeptRows;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use txn::Transaction;
 use txn::kv::Isolation;
-use types::Result;
+use types::{Result, Row, SqlState};
+
+/// The checks, actions and AFTER triggers that a part of a statement leaves for the end of the whole.
+pub struct Unfinished {
+    set: Arc<PreparedSet>,
+    pending: VecDeque<Pending>,
+    events: Vec<Begun>,
+    memory: Option<KeptRows>,
+}
+
+impl std::fmt::Debug for Unfinished {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} checks and triggers", self.pending.len())
+    }
+}
+
+impl Unfinished {
+    /// Returns what waits for the end of the transaction.
+    pub async fn finish(
+        self,
+        txn: &mut Transaction,
+        ctx: &StatementContext,
+    ) -> Result<DeferredChecks> {
+        let ctx = ctx.with_calls();
+        let mut writer = Writer::new(&self.set, txn, &ctx);
+        writer.pending = self.pending;
+        writer.events = self.events;
+        writer.memory = self.memory;
+        writer.finish().await?;
+        writer.end_events().await?;
+        let mut left = DeferredChecks::default();
+        if !writer.deferred.is_empty() {
+            left.add(Arc::clone(&self.set), std::mem::take(&mut writer.deferred));
+        }
+        Ok(left)
+    }
+}
 
 impl Writer<'_> {
+    /// Takes away what is due, because more of the statement follows. `set` is its own. `None`: nothing is due.
+    pub fn postpone(&mut self, set: &Arc<PreparedSet>) -> Option<Unfinished> {
+        if self.pending.is_empty() && self.events.is_empty() {
+            return None;
+        }
+        Some(Unfinished {
+            set: Arc::clone(set),
+            pending: std::mem::take(&mut self.pending),
+            events: std::mem::take(&mut self.events),
+            memory: self.memory.take(),
+        })
+    }
+
+    /// [`Writer::finish`] for a batch of COPY. The checks of rows whose parents a later batch may bring stay due.
+    pub async fn finish_batch(&mut self) -> Result<()> {
+        self.orphans = Some(VecDeque::new());
+        self.finish().await?;
+        self.pending = self.orphans.take().unwrap_or_default();
+        // Of all that was counted only these stay.
+        self.memory = None;
+        (0..self.pending.len()).try_for_each(|_| self.keep(&Row::new()))
+    }
+
     /// Does what foreign keys demand of the statement's changes.
     pub async fn finish(&mut self) -> Result<()> {
         if self.pending.is_empty() {
@@ -118,7 +184,15 @@ impl Writer<'_> {
                 };
                 let columns = &prepared.outgoing[key].key.columns;
                 let values = prepared.codec.decode_row(&value, columns)?;
-                self.require_parent(&prepared, key, &values).await
+                let checked = self.require_parent(&prepared, key, &values).await;
+                if let (Err(error), Some(orphans)) = (&checked, &mut self.orphans)
+                    && error.state == SqlState::FOREIGN_KEY_VIOLATION
+                    && refers_to_itself(&prepared, key, self.ctx)
+                {
+                    orphans.push_back(Pending::Child { table, key, at });
+                    return Ok(());
+                }
+                checked
             }
             Pending::Unique { table, index, at } => {
                 let prepared = self.set.get(table)?.clone();
@@ -135,4 +209,11 @@ impl Writer<'_> {
             }
         }
     }
+}
+
+/// Whether the table's nth foreign key refers to the table, or to one that it is a partition of.
+fn refers_to_itself(child: &Prepared, number: usize, ctx: &StatementContext) -> bool {
+    let parent = child.outgoing[number].key.referenced_table;
+    let mut holders = ctx.catalog.with_ancestors(&child.table);
+    holders.any(|it| it.oid == parent)
 }
