@@ -175,3 +175,39 @@ async fn a_parent_is_not_rewritten_under_those_who_refer_to_it() {
     assert_eq!(migrating.await.expect("it is refused"), "23503");
     world.end().await;
 }
+
+#[tokio::test]
+async fn do_nothing_leaves_a_lock_as_weak_as_it_was() {
+    let world = World::new().await;
+    let (mut a, mut b) = world.clients().await;
+    a.ok("CREATE TABLE p (id int PRIMARY KEY, v int); CREATE TABLE c (id int REFERENCES p); INSERT INTO p VALUES (1, 1)").await;
+    for first in ["INSERT INTO c VALUES (1)", "UPDATE p SET v = 2"] {
+        a.ok(&format!("BEGIN; {first}")).await;
+        let again = "INSERT INTO p VALUES (1, 1) ON CONFLICT DO NOTHING";
+        assert_eq!(a.ok(again).await, ["INSERT 0 0"]);
+        assert_eq!(b.ok("SELECT id FROM p FOR KEY SHARE NOWAIT").await, ["1"]);
+        a.ok("COMMIT").await;
+    }
+    world.end().await;
+}
+
+#[tokio::test]
+async fn an_upsert_that_waits_for_a_row_leaves_its_entries_to_the_holder() {
+    let upsert =
+        "INSERT INTO p VALUES (9, 1, 0) ON CONFLICT (u) DO UPDATE SET v = p.v + 1 RETURNING id, v";
+    for (next, answer) in [
+        (upsert, "1|3"),
+        ("DELETE FROM p", "9|0"),
+        ("UPDATE p SET id = 2", "2|2"),
+    ] {
+        let world = World::new().await;
+        let (mut a, mut b) = world.clients().await;
+        a.ok("CREATE TABLE p (id int PRIMARY KEY, u int UNIQUE, v int); INSERT INTO p VALUES (1, 1, 1)").await;
+        a.ok("BEGIN; SELECT * FROM p FOR UPDATE").await;
+        let waiting = tokio::spawn(async move { b.ok(upsert).await });
+        wait_for_waiters(&world, 1).await;
+        a.ok(&format!("{next}; COMMIT")).await;
+        assert_eq!(waiting.await.expect("it succeeds"), [answer], "{next}");
+        world.end().await;
+    }
+}

@@ -334,6 +334,24 @@ impl Transaction {
         }
     }
 
+    /// As [`Transaction::lock_and_get`] of a key whose lock was asked for before, which is left as weak as it is. `Skipped`: it
+    /// was not asked for.
+    pub async fn get_locked(&mut self, key: &[u8]) -> Result<LockedRow> {
+        if !self.locks.contains_key(key) {
+            return Ok(LockedRow::Skipped);
+        }
+        if let Some(own) = self.buffer.writes().get(key)? {
+            return Ok(LockedRow::Unchanged(own));
+        }
+        self.note_key(key)?;
+        let at = self.read_timestamp()?;
+        let fixed = (self.isolation != Isolation::ReadCommitted).then(|| Key::copy_from_slice(key));
+        match self.known.get(key, Some(LockMode::KeyShare)) {
+            Some(known) => judge(known, at, fixed),
+            None => newest(&self.shared.shards, key, at, fixed).await,
+        }
+    }
+
     /// What was committed after `at` counts as changed.
     pub(super) fn lock_and_judge(
         &mut self,

@@ -8,7 +8,7 @@ use crate::dml::change;
 use crate::dml::prepared::{Assigned, Prepared, assigned, parse_expression};
 use crate::dml::row_query::{RowQuery, highest_parameter};
 use crate::dml::writer::{Writer, found};
-use crate::dml::{DmlPlan, target_column};
+use crate::dml::{DmlPlan, MAX_RESTARTS, target_column};
 use crate::query::Runtime;
 use crate::query::casts::CastUdf;
 use crate::query::coerce::CastContext;
@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use syntax::{MARK, Statement};
-use txn::kv::{Key, LockMode};
+use txn::kv::{Key, LockMode, WaitPolicy};
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
 /// What ON CONFLICT does.
@@ -458,13 +458,49 @@ pub(super) async fn find(
     row: &Row,
 ) -> Result<Option<Key>> {
     let Some(routing) = &target.routing else {
-        return find_by(target, writer, conflict, &conflict.arbiters, row).await;
+        return find_and_lock(target, writer, conflict, &conflict.arbiters, row).await;
     };
     let (leaf, prepared) = writer.leaf_for(target, routing, row)?;
     writer.enter(target, prepared).await?;
     let arbiters = conflict.in_leaf(&writer.ctx.catalog, &target.table, &leaf.table)?;
     let row = leaf.own_row(row);
-    Box::pin(find_by(prepared, writer, conflict, &arbiters, &row)).await
+    Box::pin(find_and_lock(prepared, writer, conflict, &arbiters, &row)).await
+}
+
+/// Other writers lock a row before its index entries. So a row is not waited for with the lock of the entry that has led to it.
+async fn find_and_lock(
+    target: &Prepared,
+    writer: &mut Writer<'_>,
+    conflict: &Conflict,
+    arbiters: &[Option<usize>],
+    row: &Row,
+) -> Result<Option<Key>> {
+    let before = writer.txn.locks_asked();
+    let mut awaited: Option<Key> = None;
+    let mut restarts = 0;
+    loop {
+        let other = find_by(target, writer, conflict, arbiters, row).await?;
+        if let Some(former) = awaited.take().filter(|it| other.as_ref() != Some(it)) {
+            writer.txn.let_go(&former);
+        }
+        let (Some(key), Action::Update { mode, .. }) = (&other, &conflict.action) else {
+            return Ok(other);
+        };
+        if matches!(arbiters, [None]) || restarts == MAX_RESTARTS {
+            return Ok(other);
+        }
+        // The row comes with its lock, so that `act` need not ask again.
+        let far = writer.txn.far_rows([key.clone()], *mode);
+        writer.txn.lock_ahead(far, *mode).await?;
+        if writer.txn.lock(key, *mode, WaitPolicy::SkipLocked).await? {
+            return Ok(other);
+        }
+        writer.txn.unlock_since(before);
+        let policy = writer.ctx.wait_policy();
+        writer.txn.lock(key, *mode, policy).await?;
+        awaited = other;
+        restarts += 1;
+    }
 }
 
 async fn find_by(
@@ -488,7 +524,13 @@ async fn find_by(
         let Some(mut key) = target.unique_key(access, row, ctx)? else {
             continue;
         };
+        // A lock that is there already could not be made weak again, and would keep out those who refer to the row.
+        let held = match conflict.updates() {
+            true => None,
+            false => found(writer.txn.get_locked(&key).await?),
+        };
         let there = match conflict.updates() {
+            _ if held.is_some() => held,
             _ if writer.must_claim(target, access) => {
                 let mode = conflict.updates().then_some(LockMode::NoKeyUpdate);
                 let stored = Box::pin(writer.stored_or_claimed(target, &key, mode)).await?;
