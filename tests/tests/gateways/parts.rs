@@ -107,3 +107,19 @@ async fn copy_may_bring_a_parent_long_after_its_children() {
     a.ok("COMMIT").await;
     world.end().await;
 }
+
+#[tokio::test]
+async fn parts_that_lock_or_upsert_keep_to_the_snapshot() {
+    let (world, mut a) = family().await;
+    let locking = "WITH x AS (INSERT INTO t VALUES (2, 2)) SELECT id FROM t FOR UPDATE";
+    assert_eq!(a.ok(locking).await, ["1"]);
+    let upsert = "INSERT INTO t VALUES (1, 1) ON CONFLICT (id) DO UPDATE SET v = 9 RETURNING id";
+    let twice = format!("WITH x AS ({upsert}) UPDATE t SET v = 0 WHERE id IN (SELECT id FROM x)");
+    assert_eq!(a.ok(&twice).await, ["UPDATE 0"]);
+    a.ok("BEGIN; DELETE FROM t WHERE id = 1; INSERT INTO t VALUES (0, 0)")
+        .await;
+    let pop =
+        "DELETE FROM t WHERE id = (SELECT id FROM t ORDER BY id LIMIT 1 FOR UPDATE) RETURNING id";
+    assert_eq!(behind(&world, &mut a, pop).await, ["2"]);
+    world.end().await;
+}

@@ -141,7 +141,8 @@ impl DirectQuery {
                 let rows = self.run_locking(transaction, ctx, params, lock, &mut is_gone);
                 let rows = rows.await?;
                 // A row that has gone may only have got another primary key: the newest snapshot tells.
-                let again = is_gone && !self.waits && restarts.next().is_some();
+                let is_alone = ctx.parts.as_ref().is_none_or(|it| it.has_one_reader);
+                let again = is_gone && is_alone && !self.waits && restarts.next().is_some();
                 if !again || !transaction.restart_statement().await? {
                     return Ok(Some(rows));
                 }

@@ -83,10 +83,13 @@ impl RowLocks {
         planner: &Planner<'_>,
         query: &ast::Query,
         declared: &mut Vec<Option<SqlType>>,
+        written: &[ObjectId],
     ) -> Result<RowLocks> {
         let analyzed = planner.query(query, declared)?;
         adopt(declared, &analyzed.used_types);
-        let way = match compile_query(&analyzed) {
+        // The direct road reads through the transaction, and would see what earlier parts have written.
+        let is_written = analyzed.tables.iter().any(|(oid, _)| written.contains(oid));
+        let way = match compile_query(&analyzed).filter(|_| !is_written) {
             Some(direct) => Way::Direct(Box::new(direct)),
             None => {
                 let traced = TracedQuery::plan(planner, query, &analyzed, declared)?;

@@ -111,6 +111,7 @@ fn plan_parts(
     let mut declared = declared.to_vec();
     let mut parts = Vec::new();
     let mut returned = Vec::new();
+    let mut written = Vec::new();
     let mut before = with.clone();
     before.cte_tables.clear();
     for cte in &with.cte_tables {
@@ -126,9 +127,10 @@ fn plan_parts(
             if changes_rows(&cte.query) {
                 let part = plan_body(&planner, &cte.query, &mut declared)?;
                 columns = part.returning.clone();
+                written.push(part.table().oid);
                 parts.push(Part::Change(Box::new(part)));
             } else {
-                let part = RowLocks::plan(&planner, &cte.query, &mut declared)?;
+                let part = RowLocks::plan(&planner, &cte.query, &mut declared, &written)?;
                 columns = Some(part.columns().clone());
                 parts.push(Part::Lock(Box::new(part)));
             }
@@ -159,7 +161,8 @@ fn plan_parts(
             super::adopt(&mut declared, &analyzed.used_types);
             Main::Query(Box::new(analyzed))
         } else {
-            Main::Lock(Box::new(RowLocks::plan(&planner, query, &mut declared)?))
+            let locks = RowLocks::plan(&planner, query, &mut declared, &written)?;
+            Main::Lock(Box::new(locks))
         }
     };
     let columns = match &main {
@@ -278,10 +281,10 @@ impl WithPlan {
         parts.chain(main)
     }
 
-    /// Whether one part changes rows of a table, and the others only show what it returns, or insert it elsewhere.
+    /// Whether one part changes or locks rows of a table, and the others only show what it returns, or insert it elsewhere.
     fn has_one_reader(&self) -> bool {
         let Some(reader) = self.changes().find(|it| !it.is_insert()) else {
-            return false;
+            return self.tables().count() == 1;
         };
         let inserts = self
             .changes()

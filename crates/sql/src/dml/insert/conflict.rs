@@ -645,6 +645,9 @@ pub(super) async fn act(
     {
         return Ok(None);
     }
+    if let Some(parts) = &ctx.parts {
+        parts.write(key);
+    }
     let (key, new) = writer.update(&plan.target, key, &old, new).await?;
     Ok(Some((key, old, new)))
 }
