@@ -3,7 +3,7 @@
 //! A measured time is the cost plus whatever else kept the thread, and under overload that is most of it. So the estimate is a
 //! minimum that forgets: it falls to a quicker execution at once, and rises only as long as all executions are slower.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// A statement below this runs on the threads that also serve heartbeats and point reads, which wait for it. Without
 /// optimisation everything takes ten times as long.
@@ -38,15 +38,20 @@ impl Class {
     }
 }
 
-/// The estimate for one plan, shared by all sessions that run it. Nanoseconds; 0 before the first execution.
+/// The estimate for one plan, shared by all sessions that run it.
 #[derive(Debug, Default)]
-pub struct Cost(AtomicU64);
+pub struct Cost {
+    /// 0 before the first execution.
+    nanos: AtomicU64,
+    /// It has been half as much as a medium statement's, and not surely short since.
+    was_high: AtomicBool,
+}
 
 impl Cost {
     /// `None` before the first execution.
     #[inline]
     pub fn class(&self) -> Option<Class> {
-        match self.0.load(Relaxed) {
+        match self.nanos.load(Relaxed) {
             0 => None,
             1..SHORT_NANOS => Some(Class::Short),
             SHORT_NANOS..MEDIUM_NANOS => Some(Class::Medium),
@@ -57,28 +62,37 @@ impl Cost {
     /// No single execution can make it more than short, so it is enough to measure one now and then.
     #[inline]
     pub fn is_surely_short(&self) -> bool {
-        (1..SHORT_NANOS / SHORT_GROWTH).contains(&self.0.load(Relaxed))
+        (1..SHORT_NANOS / SHORT_GROWTH).contains(&self.nanos.load(Relaxed))
     }
 
     /// Short, but by so little that a flood of it would fill the threads of point reads as a medium one would.
     pub fn is_nearly_medium(&self) -> bool {
-        (SHORT_NANOS / 2..SHORT_NANOS).contains(&self.0.load(Relaxed))
+        self.was_high.load(Relaxed) && self.class() == Some(Class::Short)
     }
 
     /// An execution has kept its session's thread for so long. The first one also plans, and proves little.
     pub fn note_thread_time(&self, nanos: u64) {
         let most = self.ceiling().unwrap_or(SHORT_NANOS - 1);
-        self.0.store(nanos.clamp(1, most), Relaxed);
+        self.set(nanos.clamp(1, most));
     }
 
     /// An execution that needed the threads for long work has ended after so long.
     pub fn note_elapsed(&self, nanos: u64) {
         let most = self.ceiling().unwrap_or(u64::MAX);
-        self.0.store(nanos.min(most).max(SHORT_NANOS), Relaxed);
+        self.set(nanos.min(most).max(SHORT_NANOS));
+    }
+
+    fn set(&self, nanos: u64) {
+        self.nanos.store(nanos, Relaxed);
+        // With one border, each quick execution of a plan that lies on it would let a crowd pass the queue.
+        let is_high = nanos >= SHORT_NANOS / 2;
+        if is_high || self.is_surely_short() {
+            self.was_high.store(is_high, Relaxed);
+        }
     }
 
     fn ceiling(&self) -> Option<u64> {
-        match self.0.load(Relaxed) {
+        match self.nanos.load(Relaxed) {
             0 => None,
             known @ 1..SHORT_NANOS => Some((known * SHORT_GROWTH).min(known + SHORT_STEP_NANOS)),
             known => Some(known.saturating_add(known / GROWTH_DIVISOR)),
@@ -116,8 +130,10 @@ mod tests {
     fn a_medium_query_that_was_quick_once_is_nearly_medium_and_an_interrupted_point_read_is_not() {
         let (query, read) = (Cost::default(), Cost::default());
         query.note_elapsed(SHORT_NANOS);
-        query.note_thread_time(SHORT_NANOS * 3 / 4);
+        query.note_thread_time(SHORT_NANOS * 3 / 8);
         assert!(query.is_nearly_medium());
+        query.note_thread_time(POINT_READ);
+        assert!(!query.is_nearly_medium());
         for nanos in [POINT_READ, MEDIUM_NANOS, MEDIUM_NANOS] {
             read.note_thread_time(nanos);
             assert!(!read.is_nearly_medium());
