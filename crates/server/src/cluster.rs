@@ -42,6 +42,8 @@ pub const FULL_DISK: &str = "the disk is nearly full: writes are refused (53100)
 /// Between two looks at what a node tells of itself. Gossip takes half a second to pass it on, so more often
 /// would be for nobody.
 const FACTS_INTERVAL: Duration = Duration::from_secs(1);
+/// Counting leases takes time for each replica. With so many more of them it is done one interval less often.
+const REPLICAS_PER_ROUND: usize = 1000;
 
 /// How long the founder of a cluster listens for members of another one that know its address: they try to reach a peer that
 /// is gone once a second (`rpc::limits`).
@@ -90,7 +92,7 @@ impl ClusterNode {
         let metrics = NodeMetrics::default();
         tokio::spawn(async move {
             let mut report = node::manager::Report::default();
-            loop {
+            for round in 0usize.. {
                 let (Some(store), Some(instance)) = (store.upgrade(), instance.upgrade()) else {
                     return;
                 };
@@ -98,7 +100,10 @@ impl ClusterNode {
                     directory.forget(left);
                 }
                 store.update_report(&mut report).await;
-                facts.leases = store.lease_count() as u64;
+                let rounds = 1 + report.replicas.len() / REPLICAS_PER_ROUND;
+                if report.draining || round.is_multiple_of(rounds) {
+                    facts.leases = store.lease_count() as u64;
+                }
                 facts.replicas = report.replicas.len() as u64;
                 facts.used_bytes = report.used_bytes;
                 facts.draining = report.draining;
