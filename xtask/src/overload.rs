@@ -5,7 +5,8 @@
 //! within `--deadline` of their place in the schedule, each as a share of its kind's peak, so that cheap ones do not flatter it.
 //!
 //! The point reads and writes of [`probe`] run beside the peaks as they do beside the overload. Their writes end read leases, which
-//! makes queries dearer at any load; the table also shows each peak without them.
+//! makes queries dearer at any load; the table also shows each peak without them, before the table is split. A peak is taken
+//! before the overload and after it, and the higher one counts.
 
 mod offer;
 mod pool;
@@ -28,6 +29,8 @@ const LEAST_GOODPUT: f64 = 0.8;
 const MOST_SLOWDOWN: f64 = 5.0;
 /// Plans, caches and costs are learnt in this time.
 const WARM_UP: Duration = Duration::from_secs(2);
+/// In this time of each kind the cluster splits and spreads the table, which changes its peaks.
+const SPREADING: Duration = Duration::from_secs(8);
 
 const KINDS: [Kind; 2] = [
     Kind {
@@ -52,7 +55,7 @@ pub struct Args {
     /// How many times the capacity is offered.
     #[arg(long, default_value_t = 4.0)]
     times: f64,
-    /// How long that lasts. The unloaded cluster is measured for half as long, each peak for a third.
+    /// How long that lasts. The unloaded cluster is measured for half as long, each peak twice for a sixth.
     #[arg(long, default_value_t = 30)]
     seconds: u64,
     /// Milliseconds after which an answer is of no use.
@@ -84,14 +87,13 @@ async fn measure(args: &Args, scratch: &Scratch) -> Result<bool> {
     session.batch_execute(&schema).await?;
     session.batch_execute("ANALYZE orders").await?;
     let time = Duration::from_secs(args.seconds.max(1));
-    let (mut peaks, mut peaks_alone) = (Vec::new(), Vec::new());
+    let mut peaks_alone = Vec::new();
     for kind in KINDS {
         offer::peak(&dsns, kind, WARM_UP).await?;
         peaks_alone.push(offer::peak(&dsns, kind, WARM_UP).await?);
-        let probe = Probe::start(&dsns, ROWS, time / 3);
-        peaks.push(offer::peak(&dsns, kind, time / 3).await?);
-        probe.end(Duration::ZERO).await?;
     }
+    probed_peaks(&dsns, SPREADING).await?;
+    let mut peaks = probed_peaks(&dsns, time / 6).await?;
     let probe = Probe::start(&dsns, ROWS, WARM_UP + time / 2);
     let unloaded = probe.end(WARM_UP).await?;
 
@@ -113,6 +115,9 @@ async fn measure(args: &Args, scratch: &Scratch) -> Result<bool> {
         leases_after.get(shard) != Some(term) && moves_after.get(shard) == moves.get(shard)
     };
     let lost = leases.iter().filter(is_lost).count();
+    for (before, after) in peaks.iter_mut().zip(probed_peaks(&dsns, time / 6).await?) {
+        *before = before.max(after);
+    }
 
     let goodput = print_queries(&peaks, &peaks_alone, &offered, time);
     let slowdown = print_probes(&unloaded, &loaded);
@@ -130,6 +135,17 @@ async fn measure(args: &Args, scratch: &Scratch) -> Result<bool> {
         leases.len(),
     );
     Ok(goodput >= LEAST_GOODPUT && slowdown <= MOST_SLOWDOWN && lost == 0 && failures.is_empty())
+}
+
+/// Of each kind, over so much time, beside point reads and writes.
+async fn probed_peaks(dsns: &[String], time: Duration) -> Result<Vec<f64>> {
+    let mut peaks = Vec::new();
+    for kind in KINDS {
+        let probe = Probe::start(dsns, ROWS, time);
+        peaks.push(offer::peak(dsns, kind, time).await?);
+        probe.end(Duration::ZERO).await?;
+    }
+    Ok(peaks)
 }
 
 async fn terms(session: &Session) -> Result<BTreeMap<i64, i64>> {
