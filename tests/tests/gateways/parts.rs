@@ -123,3 +123,30 @@ async fn parts_that_lock_or_upsert_keep_to_the_snapshot() {
     assert_eq!(behind(&world, &mut a, pop).await, ["2"]);
     world.end().await;
 }
+
+#[tokio::test]
+async fn a_join_that_has_waited_for_a_row_neither_loses_nor_repeats_it() {
+    let (world, mut a) = family().await;
+    let children =
+        "SELECT p.v + coalesce(c.v, 0) FROM p LEFT JOIN c ON c.p = p.id ORDER BY p.id, c.v";
+    let series = "SELECT v + g FROM p, generate_series(1, 2) g ORDER BY g, id";
+    let part = format!("WITH x AS (DELETE FROM c) {children}");
+    for (change, query, answer) in [
+        ("DELETE FROM c", children, "10 2"),
+        ("INSERT INTO c VALUES (1, 3), (1, 4)", children, "13 14 2"),
+        (
+            "DELETE FROM c; INSERT INTO c VALUES (1, 5)",
+            children,
+            "15 2",
+        ),
+        ("SELECT 1", series, "11 3 12 4"),
+        ("SELECT 1", part.as_str(), "15 2"),
+    ] {
+        a.ok("UPDATE p SET v = id").await;
+        a.ok("BEGIN; UPDATE p SET v = 10 WHERE id = 1").await;
+        a.ok(change).await;
+        let rows = behind(&world, &mut a, &format!("{query} FOR UPDATE OF p")).await;
+        assert_eq!(rows.join(" "), answer, "{change}; {query}");
+    }
+    world.end().await;
+}

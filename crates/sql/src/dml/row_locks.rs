@@ -6,8 +6,9 @@
 //! The row executor is asked for little more than LIMIT wants, and again for more if need be.
 //! Cursors do the same with every query that can be traced, as they are read.
 //!
-//! A row that was changed after the snapshot is judged again, as READ COMMITTED wants it: the query is run for just
-//! the rows of tables that it was made of, as they are now.
+//! A row that was changed after the snapshot is judged again, as READ COMMITTED wants it: see `changed`.
+
+mod changed;
 
 use super::adopt;
 use super::identity::RowIdentity;
@@ -26,15 +27,16 @@ use crate::query::{Runtime, names};
 use crate::response::{ResultColumn, RowSource};
 use crate::rows::Outcome;
 use crate::table_codec::TableCodec;
+use changed::Groups;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::LogicalPlan;
 use sqlparser::ast;
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
-use txn::kv::{Key, LockMode, ReadScope, WaitPolicy};
-use txn::{LockedRow, Overlay, Transaction};
+use txn::kv::{Key, LockMode, WaitPolicy};
+use txn::{LockedRow, Transaction};
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
 /// Rows beyond its LIMIT that a traced query is asked for at first: others may have locked some.
@@ -267,6 +269,8 @@ impl TracedQuery {
         let mut rows = TracedRows {
             found: Rows::new(RowSource::Ready(Vec::new()), &self.query),
             asked: None,
+            groups: Groups::default(),
+            locked: VecDeque::new(),
             seen: wanted.map(|_| BTreeSet::new()),
             run: Run {
                 query: Arc::clone(self),
@@ -293,6 +297,9 @@ pub struct TracedRows {
     asked: Option<usize>,
     /// What the rows so far were made of, if the query may run again.
     seen: Option<BTreeSet<Vec<Option<Key>>>>,
+    groups: Groups,
+    /// Rows that are ready to be given.
+    locked: VecDeque<Row>,
     run: Run,
     skip: usize,
     left: Option<usize>,
@@ -314,9 +321,18 @@ impl TracedRows {
 
     /// The next row, with the columns that tell what it is made of.
     pub async fn next(&mut self, txn: &mut Transaction, runtime: &Runtime) -> Result<Option<Row>> {
-        while self.left != Some(0)
-            && let Some(row) = self.unseen(runtime).await?
-        {
+        while self.left != Some(0) {
+            if let Some(row) = self.locked.pop_front() {
+                if self.skip > 0 {
+                    self.skip -= 1;
+                    continue;
+                }
+                self.left = self.left.map(|left| left - 1);
+                return Ok(Some(row));
+            }
+            let Some(row) = self.unseen(runtime).await? else {
+                break;
+            };
             self.run.ctx.pace().await?;
             if self.left.is_none() && !self.run.later {
                 for source in &self.run.query.sources {
@@ -328,23 +344,8 @@ impl TracedRows {
                     }
                 }
             }
-            let row = match self.run.lock(txn, &row).await? {
-                Locked::Same => Some(row),
-                Locked::Changed => {
-                    let own = txn.overlay();
-                    self.run.newest(own, runtime, &row).await?
-                }
-                Locked::Gone => None,
-            };
-            if row.is_none() {
-                continue;
-            }
-            if self.skip > 0 {
-                self.skip -= 1;
-                continue;
-            }
-            self.left = self.left.map(|left| left - 1);
-            return Ok(row);
+            let (run, locked) = (&self.run, &mut self.locked);
+            self.groups.lock(run, txn, runtime, row, locked).await?;
         }
         Ok(None)
     }
@@ -422,7 +423,7 @@ impl Run {
             match txn.lock_seen_row(&key, mode, policy, ctx.view.at).await? {
                 // The query does not see what later statements have written.
                 LockedRow::Unchanged(Some(_)) if self.later && txn.has_written(&key)? => {
-                    locked = Locked::Changed;
+                    locked = locked.max(Locked::Written);
                 }
                 LockedRow::Unchanged(Some(_)) => {}
                 LockedRow::Changed(Some(_)) => locked = Locked::Changed,
@@ -449,29 +450,13 @@ impl Run {
         }
         Ok(locked)
     }
-
-    /// The row as it is made of the newest versions of the same rows of tables, if it still is one.
-    async fn newest(
-        &self,
-        own: Option<Overlay>,
-        runtime: &Runtime,
-        row: &[Datum],
-    ) -> Result<Option<Row>> {
-        let traced = &self.query;
-        let mut ctx = self.ctx.clone();
-        ctx.view.overlay = own;
-        ctx.view.at = ctx.view.shards.read_timestamp(ReadScope::All).await?;
-        let identities = traced.sources.iter().flat_map(|s| s.identity.columns());
-        let query = traced
-            .query
-            .with_values(identities.map(|column| (column, &row[column])))?;
-        let set = runtime.execute(&query, &self.params, ctx).await?;
-        Rows::new(set.rows, &query).next().await
-    }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Locked {
     Same,
+    /// The transaction has written something it is made of since the cursor was opened.
+    Written,
     /// Something it is made of was committed after the snapshot.
     Changed,
     /// Deleted, or locked by another transaction and to be skipped.
