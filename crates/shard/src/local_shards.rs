@@ -694,6 +694,10 @@ impl ShardServer for LocalShards {
         self.locks.long_waits()
     }
 
+    fn let_pass(&self, wait: &Waiting) {
+        self.locks.let_pass(wait.ticket);
+    }
+
     fn end_wait(&self, wait: &Waiting, error: Error) {
         self.locks.end_wait(wait.ticket, error);
     }

@@ -91,7 +91,10 @@ impl LockManager {
                 });
             }
         };
-        let ticket = match state.table.acquire(txn, key, mode) {
+        let acquired = state.table.acquire(txn, key, mode);
+        let passed = state.table.take_passed();
+        state.wake(passed);
+        let ticket = match acquired {
             Ok(Acquire::Granted) => return MaybeReady::ready(Ok(true)),
             Ok(Acquire::Wait(ticket)) => ticket,
             Err(error) => {
@@ -196,6 +199,13 @@ impl LockManager {
         let next = state.table.next_ticket();
         let looked_at = std::mem::replace(&mut state.looked_at, next);
         state.table.queues(|ticket, _| ticket < looked_at)
+    }
+
+    /// See [`LockTable::let_pass`].
+    pub fn let_pass(&self, ticket: Ticket) {
+        let mut state = self.state.lock();
+        let granted = state.table.let_pass(ticket);
+        state.wake(granted);
     }
 
     /// Ends a wait because of a deadlock that the table does not see. One that is over already stays as it is.

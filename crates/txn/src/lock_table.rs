@@ -27,10 +27,11 @@
 //!   compatible with each other can keep out one that is not for as long as it lasts.
 //! - The system's keys, which stand for tables, definitions and advisory locks, are granted in turn: a newcomer waits for holders
 //!   and for earlier waiters that its lock conflicts with, so DDL does not starve behind a stream of writers.
+//!   But who waits only for its turn, and is part of a cycle by that, is granted out of turn ([`LockTable::let_pass`]).
 //! - A holder that strengthens its lock goes before all who hold nothing, because they wait for it anyway.
 //! - A gateway that has given up on an answer asks again, and the first request may still wait. The second one joins it at its
 //!   place. At the end of the queue it would wait for transactions that wait for the first.
-//! - A wait that would close a cycle is refused (40P01) when it begins, so each deadlock is found at
+//! - A wait that would close any other cycle is refused (40P01) when it begins, so each deadlock is found at
 //!   once and costs exactly one transaction, the one whose wait closed it. A cycle can only be
 //!   closed by a wait that begins: what is granted adds edges of the waits-for graph only to transactions that go on,
 //!   as a session waits for one lock at a time.
@@ -237,6 +238,8 @@ pub struct LockTable {
     escalated: BTreeMap<TxnId, LockedSpans>,
     /// A session with several names has been here: see [`crate::AdvisoryLocks`].
     has_relatives: bool,
+    /// See [`LockTable::take_passed`].
+    passed: Vec<Ticket>,
     next_ticket: u64,
     bytes: usize,
     limits: LockLimits,
@@ -251,7 +254,7 @@ impl LockTable {
     }
 
     /// Takes or strengthens a lock, or queues for it. A deadlock is 40P01, a full table 53200;
-    /// then nothing has changed.
+    /// then nothing has changed for `txn`. Others may be granted in any case: see [`LockTable::take_passed`].
     pub fn acquire(&mut self, txn: TxnId, key: &[u8], mode: LockMode) -> Result<Acquire> {
         if self.grant_at_once(txn, key, mode)? {
             return Ok(Acquire::Granted);
@@ -276,7 +279,19 @@ impl LockTable {
         self.waits.insert(ticket, (txn, Arc::clone(&key)));
         let held = self.transactions.entry(txn).or_default();
         held.waiting.push(ticket);
-        if let Some(cycle) = self.find_cycle(txn) {
+        while let Some(cycle) = self.find_cycle(txn) {
+            let passed = cycle
+                .iter()
+                .map(|edge| self.let_pass(edge.ticket))
+                .find(|passed| !passed.is_empty());
+            if let Some(passed) = passed {
+                self.passed
+                    .extend(passed.iter().filter(|it| **it != ticket));
+                if passed.contains(&ticket) {
+                    return Ok(Acquire::Granted);
+                }
+                continue;
+            }
             // The requester is the victim. No other waiter can profit: they are as they were before.
             self.cancel(ticket);
             let error = deadlock::error(cycle.iter().map(Edge::wait));
@@ -763,6 +778,7 @@ impl LockTable {
                 }
                 for blocker in entry.blockers((waiter.txn, waiter.mode), ahead) {
                     let edge = Edge {
+                        ticket: *ticket,
                         waiting: waiter.txn,
                         mode: waiter.mode,
                         key: Arc::clone(key),
@@ -785,6 +801,7 @@ impl LockTable {
 
 /// One wait of the waits-for graph.
 struct Edge {
+    ticket: Ticket,
     waiting: TxnId,
     mode: LockMode,
     key: Key,
@@ -811,6 +828,7 @@ fn path(reached: &FxHashMap<TxnId, Edge>, start: TxnId, last: Edge) -> Vec<Edge>
         };
         at = edge.waiting;
         edges.push(Edge {
+            ticket: edge.ticket,
             waiting: edge.waiting,
             mode: edge.mode,
             key: Arc::clone(&edge.key),

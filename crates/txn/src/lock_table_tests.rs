@@ -163,14 +163,22 @@ fn two_that_strengthen_the_same_lock_are_a_deadlock() {
 }
 
 #[test]
-fn a_cycle_through_the_order_of_a_queue_is_found() {
+fn a_cycle_through_the_order_of_a_queue_costs_nobody() {
     let mut table = LockTable::default();
     take(&mut table, 1, TABLE, LockMode::Share);
     take(&mut table, 3, "b", LockMode::Update);
     wait(&mut table, 2, TABLE, LockMode::Update);
     // 3 does not conflict with the holder 1, only with the place of 2.
-    wait(&mut table, 3, TABLE, LockMode::Share);
-    assert!(table.acquire(t(1), b"b", LockMode::Share).is_err());
+    let behind = wait(&mut table, 3, TABLE, LockMode::Share);
+    let row = wait(&mut table, 1, "b", LockMode::Share);
+    assert_eq!(table.take_passed(), [behind]);
+    assert_eq!(table.release_all(t(3)), [row]);
+    // The same if the wait for a turn comes last. Who is in no cycle keeps its place.
+    wait(&mut table, 5, TABLE, LockMode::Share);
+    take(&mut table, 4, "c", LockMode::Update);
+    wait(&mut table, 1, "c", LockMode::Share);
+    take(&mut table, 4, TABLE, LockMode::Share);
+    assert!(table.take_passed().is_empty());
 }
 
 #[test]
@@ -312,8 +320,8 @@ impl Model {
         reached
     }
 
-    /// `None`: a deadlock.
-    fn acquire(&mut self, txn: u128, key: u8, mode: LockMode) -> Option<bool> {
+    /// `None`: a deadlock. Which of a cycle have `passed` is the table's choice.
+    fn acquire(&mut self, txn: u128, key: u8, mode: LockMode, passed: &[u128]) -> Option<bool> {
         if self.held(txn, key) >= Some(mode) {
             return Some(true);
         }
@@ -327,6 +335,14 @@ impl Model {
         let granted = self.serve();
         assert!(granted.is_empty() || granted == [txn]);
         if !granted.is_empty() {
+            return Some(true);
+        }
+        for other in passed {
+            assert!(self.reached(*other).contains(other), "it passed in vain");
+            let wish = self.wishes.iter_mut().find(|w| w.txn == *other && !w.held);
+            wish.expect("it waited").held = true;
+        }
+        if passed.contains(&txn) {
             return Some(true);
         }
         if self.reached(txn).contains(&txn) {
@@ -383,7 +399,6 @@ struct Sessions {
 
 impl Sessions {
     fn acquire(&mut self, txn: u128, key: u8, mode: LockMode) {
-        let expected = self.model.acquire(txn, key, mode);
         let got = match self.table.acquire(t(txn), &key_of(key), mode) {
             Ok(Acquire::Granted) => Some(true),
             Ok(Acquire::Wait(ticket)) => {
@@ -395,6 +410,12 @@ impl Sessions {
                 None
             }
         };
+        let mut passed = Vec::new();
+        for ticket in self.table.take_passed() {
+            passed.push(self.waiting.remove(&ticket).expect("it waited"));
+        }
+        passed.extend((got == Some(true)).then_some(txn));
+        let expected = self.model.acquire(txn, key, mode, &passed);
         assert_eq!(got, expected, "{txn} wants {mode:?} on {key}");
         if got.is_none() {
             self.end(txn);
@@ -423,7 +444,7 @@ impl Sessions {
             }
             Step::Try(txn, key, mode) if self.model.waits(txn).is_none() => {
                 let got = self.table.try_acquire(t(txn), &key_of(key), mode);
-                let expected = self.model.acquire(txn, key, mode);
+                let expected = self.model.acquire(txn, key, mode, &[]);
                 assert_eq!(got, Ok(expected == Some(true)));
                 self.model.drop(|wish| !wish.held && wish.txn == txn);
             }

@@ -280,6 +280,9 @@ pub trait ShardServer: Send + Sync {
         Vec::new()
     }
 
+    /// Grants a wait of [`ShardServer::long_waits`] out of turn, unless a holder is in its way.
+    fn let_pass(&self, _wait: &Waiting) {}
+
     /// Ends a wait of [`ShardServer::long_waits`], if it lasts still.
     fn end_wait(&self, _wait: &Waiting, _error: Error) {}
 

@@ -13,6 +13,8 @@
 //!   answer. One that does not is passed over.
 //! - Of those who wait for each other one is ended (40P01) at a time, and all nodes choose the same: the one for which most of
 //!   them wait, then the one with the highest name. The store at which it waits does it.
+//! - Who waits in a cycle only for its turn, as a writer behind a definition that waits itself, is let pass by its store, and
+//!   nobody is ended. Other stores cannot tell that from a wait for a holder, so they leave it [`SPARED_LOOKS`] more looks.
 //! - The answers are of different moments, so a cycle is asked for once more: all its waits must have lasted from before the
 //!   first question's end until after the second one's begin.
 //! - A wait that is over by the next look is asked about by nobody, and has cost nothing.
@@ -20,7 +22,7 @@
 use super::asking::Shared;
 use crate::deadlock;
 use crate::kv::{Key, TxnId};
-use crate::lock_table::{Queue, Waiting};
+use crate::lock_table::{Queue, Ticket, Waiting};
 use futures::future::{Either, join_all, select};
 use rustc_hash::{FxHashMap, FxHashSet};
 use std::collections::{BTreeSet, VecDeque};
@@ -32,6 +34,12 @@ use types::StoreId;
 const INTERVAL: Duration = Duration::from_millis(250);
 /// How long a store may take to say whom somebody waits for.
 const PATIENCE: Duration = Duration::from_millis(250);
+
+/// A store needs two looks to notice a wait, and some time for its questions.
+const SPARED_LOOKS: u32 = 4;
+
+/// At how many looks in a row each wait that may be let pass was found in a cycle.
+pub(super) type Spared = FxHashMap<(TxnId, Ticket), u32>;
 
 /// The two ends of a wait.
 const WAITING: usize = 0;
@@ -68,6 +76,23 @@ impl Wait {
         };
         queues.iter().any(is_same)
     }
+}
+
+/// Whether it may be that no holder is in the way: the key is granted in turn, and the lock can be shared.
+fn may_pass(key: &[u8], waiting: &Waiting) -> bool {
+    !types::key::is_row_lock(key) && !waiting.mode.conflicts_with(waiting.mode)
+}
+
+/// Whether a cycle is left to the store that may let one of its waits pass. Counts this look in `now`.
+pub(super) fn is_spared(cycle: &[Wait], before: &Spared, now: &mut Spared) -> bool {
+    let mut is_spared = false;
+    for wait in cycle.iter().filter(|it| may_pass(&it.key, &it.waiting)) {
+        let name = (wait.waiting.txn, wait.waiting.ticket);
+        let looks = before.get(&name).map_or(1, |looks| looks + 1);
+        now.insert(name, looks);
+        is_spared |= looks <= SPARED_LOOKS;
+    }
+    is_spared
 }
 
 impl Graph {
@@ -157,6 +182,20 @@ impl Graph {
         victims
     }
 
+    /// This store's waits that are part of a cycle, and may be only for their turn.
+    pub(super) fn passing(&self) -> Vec<Waiting> {
+        let mut passing = Vec::new();
+        for queue in &self.queues[..self.own] {
+            for waiting in queue.waiting.iter().filter(|it| may_pass(&queue.key, it)) {
+                let session = waiting.txn.session();
+                if self.follow(session, WAITING).contains_key(&session) {
+                    passing.push(*waiting);
+                }
+            }
+        }
+        passing
+    }
+
     /// The cycles that are to be broken at this store. Each begins with the wait that is to end.
     pub(super) fn cycles(&self) -> Vec<Vec<Wait>> {
         let victims = self.victims().into_iter();
@@ -189,7 +228,8 @@ impl Graph {
 
 impl Shared {
     /// One look.
-    pub(super) async fn end_deadlocks(&self) {
+    pub(super) async fn end_deadlocks(&self, spared: &mut Spared) {
+        let before = std::mem::take(spared);
         let waits = self.local.long_waits();
         if waits.is_empty() {
             return;
@@ -206,7 +246,13 @@ impl Shared {
             }
             graph.add(self.waits_at(&stores, &unknown).await);
         }
+        for waiting in graph.passing() {
+            self.local.let_pass(&waiting);
+        }
         for cycle in graph.cycles() {
+            if is_spared(&cycle, &before, spared) {
+                continue;
+            }
             let all: Vec<TxnId> = cycle.iter().map(|wait| wait.waiting.txn).collect();
             let now = self.waits_at(&stores, &all).await;
             if cycle.iter().all(|wait| wait.lasts_in(&now)) {
@@ -248,13 +294,14 @@ impl Shared {
 
 /// Runs until the gateway is gone.
 pub(super) async fn run(shared: Weak<Shared>) {
+    let mut spared = Spared::default();
     loop {
         let Some(clock) = shared.upgrade().map(|shared| Arc::clone(&shared.env.clock)) else {
             return;
         };
         clock.sleep(INTERVAL).await;
         if let Some(shared) = shared.upgrade() {
-            shared.end_deadlocks().await;
+            shared.end_deadlocks(&mut spared).await;
         }
     }
 }

@@ -5,7 +5,7 @@
     reason = "a test's thread is its own, and may wait"
 )]
 
-use super::deadlocks::Graph;
+use super::deadlocks::{Graph, Spared, is_spared};
 use super::fakes::Cluster;
 use crate::gateway::Gateway;
 use crate::kv::{LockMode, ReadScope, Shards, TxnId, WaitPolicy};
@@ -68,7 +68,8 @@ impl Three {
     /// Every node looks once.
     fn look(&self) {
         for gateway in &self.gateways {
-            self.cluster.world.run(gateway.shared.end_deadlocks());
+            let spared = &mut Spared::default();
+            self.cluster.world.run(gateway.shared.end_deadlocks(spared));
         }
     }
 
@@ -184,7 +185,11 @@ impl Tables {
         if self.waiting.contains_key(&t(session)) {
             return;
         }
-        match self.tables[table].acquire(txn, &key, mode) {
+        let acquired = self.tables[table].acquire(txn, &key, mode);
+        for passed in self.tables[table].take_passed() {
+            self.waiting.retain(|_, wait| *wait != (table, passed));
+        }
+        match acquired {
             Ok(Acquire::Granted) => {}
             Ok(Acquire::Wait(ticket)) => {
                 self.waiting.insert(t(session), (table, ticket));
@@ -242,6 +247,29 @@ impl Tables {
         }
         victims
     }
+}
+
+#[test]
+fn a_writer_behind_a_definition_passes_if_the_holder_waits_for_it_elsewhere() {
+    let mut tables = Tables::default();
+    tables.acquire((1, 0, 0, 0, LockMode::KeyShare));
+    tables.acquire((3, 0, 1, 1, LockMode::Exclusive));
+    tables.acquire((2, 0, 0, 0, LockMode::Exclusive));
+    tables.acquire((3, 0, 0, 0, LockMode::KeyShare));
+    tables.acquire((4, 0, 0, 0, LockMode::KeyShare));
+    tables.acquire((1, 0, 1, 1, LockMode::Exclusive));
+    let mut graph = Graph::new(tables.tables[0].queues(|_, _| true));
+    graph.add(tables.waits(&[t(1)]));
+    let (cycles, mut spared) = (graph.cycles(), Spared::default());
+    for expected in [true, true, true, true, false] {
+        let before = std::mem::take(&mut spared);
+        assert_eq!(is_spared(&cycles[0], &before, &mut spared), expected);
+    }
+    let passing = graph.passing();
+    assert_eq!((passing.len(), passing[0].txn), (1, t(3)));
+    let ticket = passing[0].ticket;
+    assert_eq!(tables.tables[0].let_pass(ticket), [ticket]);
+    assert!(tables.victims().is_empty());
 }
 
 proptest! {

@@ -1,4 +1,4 @@
-//! Who waits for whom, told to those who look for deadlocks over several stores.
+//! Who waits for whom, told to those who look for deadlocks over several stores, and the way out of those that only a queue's order makes.
 
 use super::{Entry, Key, LockTable, Ticket};
 use crate::kv::{self, LockMode, TxnId};
@@ -83,6 +83,27 @@ impl LockTable {
             .collect()
     }
 
+    /// Grants a lock out of turn, unless a holder is in its way. Returns who is granted.
+    pub fn let_pass(&mut self, ticket: Ticket) -> Vec<Ticket> {
+        let mut granted = Vec::new();
+        if let Some((txn, key)) = self.waits.get(&ticket).cloned()
+            && let Some(entry) = self.keys.get_mut(&key)
+            && entry.waits_only_for_turn(ticket)
+        {
+            // Its session is about to be a holder, and those wait for no queue.
+            for waiter in &mut entry.queue {
+                waiter.upgrade |= waiter.txn.is_relative_of(txn);
+            }
+            self.advance(&key, &mut granted);
+        }
+        granted
+    }
+
+    /// The others whom [`LockTable::acquire`] has granted out of turn. To be asked after each call of it.
+    pub fn take_passed(&mut self) -> Vec<Ticket> {
+        std::mem::take(&mut self.passed)
+    }
+
     /// The waits under this very name.
     pub fn tickets_of(&self, txn: TxnId) -> Vec<Ticket> {
         let held = self.transactions.get(&txn);
@@ -103,6 +124,11 @@ impl LockTable {
 }
 
 impl Entry {
+    fn waits_only_for_turn(&self, ticket: Ticket) -> bool {
+        let waiter = self.queue.iter().find(|it| it.ticket == ticket);
+        waiter.is_some_and(|it| self.blockers((it.txn, it.mode), 0).next().is_none())
+    }
+
     fn queues(&self, key: &[u8], is_asked: impl Fn(Ticket, TxnId) -> bool) -> Vec<Queue> {
         // For a lock of each mode that joins here: the strongest one among it and those that it waits behind. Whom that one
         // conflicts with, it waits for.
