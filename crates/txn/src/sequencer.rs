@@ -43,6 +43,7 @@ use crate::kv::{Key, Span, Value};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use types::Timestamp;
+use types::key::{is_catalog_key, same_index};
 
 /// Commits remembered for validation after they are done. More saves disk reads for long SERIALIZABLE
 /// transactions, and costs a longer check under the commit lock (about 10 ns a commit and key).
@@ -79,7 +80,15 @@ impl Footprint {
         }
         // Copies, so that the writes' own memory is not kept.
         let copy = |key: &Key| Key::copy_from_slice(key);
-        let ranges = writes.chunks((writes.len() / COMMIT_RANGES).max(RANGE_KEYS));
+        // No range reaches over other tables or their definitions, unless that would make too many.
+        let are_near = |a: &[u8], b: &[u8]| same_index(a, b) && !is_catalog_key(a);
+        let runs = writes.chunk_by(|a, b| are_near(&a.0, &b.0));
+        let mut runs: Vec<_> = runs.take(COMMIT_RANGES + 1).collect();
+        if runs.len() > COMMIT_RANGES {
+            runs = vec![writes];
+        }
+        let range_keys = (writes.len() / COMMIT_RANGES).max(RANGE_KEYS);
+        let ranges = runs.into_iter().flat_map(|run| run.chunks(range_keys));
         Footprint::Ranges(
             ranges
                 .filter_map(|range| Some((copy(&range.first()?.0), copy(&range.last()?.0))))
@@ -374,6 +383,19 @@ mod tests {
         assert_eq!(conflict(&s, &spans, a), Some(b));
         assert_eq!(conflict(&s, &spans, b), None);
         assert_eq!(conflict(&s, &[span(11, 20)], Timestamp::ZERO), None);
+    }
+
+    #[test]
+    fn ranges_leave_out_other_tables_and_definitions() {
+        let row = |table: u8, id: u8| Key::from(vec![0, 0, 0, table, 0, 1, id]);
+        let mut writes = vec![(row(1, 1), None), (row(1, 3), None), (row(100, 0), None)];
+        writes.extend((0..100).map(|id| (row(102, id), None)));
+        let footprint = Footprint::of(&writes);
+        let is_met = |key: &[u8]| footprint.meeting(&[Span::of_key(key)]).is_some();
+        assert!(writes.iter().all(|(key, _)| is_met(key)));
+        for other in [row(1, 2), row(1, 4), row(101, 0)] {
+            assert!(!is_met(&other));
+        }
     }
 
     #[test]
