@@ -24,6 +24,11 @@ pub const MAX_FRAME_BYTES: usize = HEADER_BYTES + PIECE_BYTES;
 /// What a TLS record of a handshake or an alert begins with: the other side speaks TLS, and we don't.
 const TLS_RECORDS: [u8; 2] = [0x15, 0x16];
 
+/// What a frame with this body takes when it is encoded.
+pub fn frame_bytes(body: &[u8]) -> usize {
+    PREFIX_BYTES + HEADER_BYTES + body.len()
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// Who dials, and what for.
@@ -105,7 +110,7 @@ impl Codec {
     /// Appends a frame. `body` has at most [`PIECE_BYTES`].
     pub fn encode(self, kind: Kind, more: bool, id: u64, body: &[u8], out: &mut BytesMut) {
         assert!(body.len() <= PIECE_BYTES, "bodies are cut into pieces");
-        out.reserve(PREFIX_BYTES + HEADER_BYTES + body.len());
+        out.reserve(frame_bytes(body));
         let start = out.len();
         out.put_u32_le((HEADER_BYTES + body.len()) as u32);
         out.put_u32_le(0);

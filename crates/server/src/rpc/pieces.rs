@@ -5,6 +5,9 @@ use crate::rpc::limits::{MAX_BODY_BYTES, MAX_UNFINISHED_BODIES, MAX_UNFINISHED_B
 use bytes::BytesMut;
 use std::collections::BTreeMap;
 
+/// A body has room for so many at first, so that a page of rows is not copied as it grows.
+const FIRST_PIECES: usize = 4;
+
 /// The unfinished bodies of one connection. The pieces of one body are in order; those of different ones
 /// (told apart by kind and id) may be mixed.
 #[derive(Default)]
@@ -27,7 +30,8 @@ impl Pieces {
         if self.unfinished.len() > MAX_UNFINISHED_BODIES {
             return Err(FrameError::TooManyBodies(MAX_UNFINISHED_BODIES));
         }
-        let body = self.unfinished.entry(key).or_default();
+        let room = || BytesMut::with_capacity(FIRST_PIECES * frame.body.len());
+        let body = self.unfinished.entry(key).or_insert_with(room);
         if body.len() + frame.body.len() > MAX_BODY_BYTES {
             return Err(FrameError::BodyTooLong(MAX_BODY_BYTES));
         }

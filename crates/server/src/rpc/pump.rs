@@ -1,7 +1,7 @@
 //! Moves frames between a socket and their owner, as one task for both directions.
 
 use crate::rpc::delay::Delay;
-use crate::rpc::frame::{Codec, Frame, Kind, MAX_FRAME_BYTES};
+use crate::rpc::frame::{Codec, Frame, Kind, MAX_FRAME_BYTES, frame_bytes};
 use crate::rpc::limits::{KEPT_BUFFER_BYTES, Limits, READ_BYTES};
 use crate::rpc::metrics::Meter;
 use crate::rpc::outbox::{Outbox, Part};
@@ -158,6 +158,8 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Pump<'a, S> {
         }
         self.waited = false;
         self.outbox.take(&mut self.batch)?;
+        let frames = self.batch.iter().map(|it| frame_bytes(&it.body));
+        self.output.reserve(frames.sum());
         for part in self.batch.drain(..) {
             let Part {
                 kind,

@@ -4,6 +4,7 @@
 //! threads for long work, so that point reads and heartbeats do not wait for it. There the scan may have to wait. So the asking
 //! end counts its scans that are under way, and admission control takes them for busy threads.
 
+use super::wire::{Outcome, Response};
 use crate::kv::{ScanPage, ScanRequest};
 use crate::shard_server::{Failure, ShardServer};
 use futures::channel::oneshot;
@@ -14,6 +15,8 @@ use types::env::{Clock, Spawn};
 
 /// So many rows are read in some ten microseconds.
 pub(super) const SHORT_ROWS: usize = 128;
+/// To encode and free more rows takes longer than to change threads.
+const SHORT_ENCODED_ROWS: usize = 4 * SHORT_ROWS;
 /// A peer that has answered a scan in this time is near. The time of scans at others goes into the network.
 const NEAR_NANOS: u64 = 5_000_000;
 
@@ -52,6 +55,11 @@ pub(super) async fn scan(
         page.resume = rest.resume;
     }
     Ok(page)
+}
+
+/// Whether an answer is to be encoded on the threads for long work.
+pub(super) fn is_long_to_encode(outcome: &Outcome) -> bool {
+    matches!(outcome, Ok(Response::Page(page)) if page.rows.len() > SHORT_ENCODED_ROWS)
 }
 
 /// The long scans that one peer has been asked for and has not answered.

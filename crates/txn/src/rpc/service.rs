@@ -104,6 +104,10 @@ impl Service {
         }
         Box::pin(async move {
             let outcome = service.carry_out(from, now, request).await;
+            if long_scans::is_long_to_encode(&outcome) {
+                let spawn = Arc::clone(&service.spawn);
+                return types::env::computed(&*spawn, move || service.answer(&outcome)).await;
+            }
             service.answer(&outcome)
         })
     }
