@@ -4,6 +4,7 @@
 //! by the time that passed, that is cores. So it is the same on a busy machine, on a slow disk and in the simulator, and a
 //! shard takes its number along when it moves. What gateways do (parsing, planning, joins) is no shard's load.
 //! Nor are the cluster manager's own rows: each move writes some, and would be a reason for the next.
+//! Nor are the rows of a single pass over a shard, as ANALYZE and dumps make one: it is over before a move could help.
 //!
 //! A request pays one atomic addition and one comparison. Only when the sum passes a mark does it take the [`Meter`]'s lock,
 //! to leave its key in the sample: about a hundred times a second, however busy the shard is. An idle meter has its mark at
@@ -45,6 +46,10 @@ const SAMPLES: usize = 512;
 const SAMPLED_KEY_BYTES: usize = 1024;
 /// One request weighs at most as much as so many ordinary samples.
 const MOST_WEIGHT: u64 = 32;
+
+/// A page of so many rows may be part of a pass. After so long without one, the next begins a new pass.
+const PASS_PAGE_ROWS: usize = 128;
+const PASS_PAUSE_NANOS: u64 = 10_000_000_000;
 
 /// The load of one replica, in millionths of a core.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -101,6 +106,26 @@ struct State {
     /// Nanoseconds of work from one sample to the next; 0: none are taken.
     stride: u64,
     samples: VecDeque<KeySample>,
+    pass: Pass,
+}
+
+/// The long pages that were read since the last pause.
+#[derive(Default)]
+struct Pass {
+    reached: Vec<u8>,
+    /// One of them began before the end of an earlier one.
+    is_repeated: bool,
+    quiet_nanos: u64,
+}
+
+impl Pass {
+    /// Takes a page. `false`: they are no single pass.
+    fn goes_on(&mut self, (first, last): (&[u8], &[u8])) -> bool {
+        self.is_repeated |= *first < self.reached[..];
+        last.clone_into(&mut self.reached);
+        self.quiet_nanos = 0;
+        !self.is_repeated
+    }
 }
 
 /// The keys of a request: one of them, and the first and the last.
@@ -160,10 +185,14 @@ impl Meter {
     }
 
     pub(crate) fn scanned(self: &Arc<Self>, reach: (&[u8], &[u8]), rows: usize, bytes: usize) {
-        let nanos = READ_NANOS + rows as u64 * READ_ROW_NANOS + bytes as u64 * READ_BYTE_NANOS;
-        if is_counted(reach.1) {
-            self.count(nanos, false, |_| (reach.0, Some(reach)));
+        if !is_counted(reach.1) {
+            return;
         }
+        let mut nanos = READ_NANOS;
+        if rows < PASS_PAGE_ROWS || !self.state.lock().pass.goes_on(reach) {
+            nanos += rows as u64 * READ_ROW_NANOS + bytes as u64 * READ_BYTE_NANOS;
+        }
+        self.count(nanos, false, |_| (reach.0, Some(reach)));
     }
 
     /// An entry with these sorted writes was applied. `leads`: it was proposed here.
@@ -297,6 +326,10 @@ impl Meter {
     /// Takes the work of the last `nanos` into the averages. `None`: it is idle.
     fn average(&self, nanos: u64, sampled_cores: f64, holds_lease: bool) -> Option<ReplicaLoad> {
         let mut state = self.state.lock();
+        state.pass.quiet_nanos += nanos;
+        if state.pass.quiet_nanos > PASS_PAUSE_NANOS {
+            state.pass = Pass::default();
+        }
         let (work, applied) = (self.work.load(Relaxed), self.applied.load(Relaxed));
         let served = work.saturating_sub(applied).max(state.seen.0);
         let before = std::mem::replace(&mut state.seen, (served, applied));

@@ -72,3 +72,23 @@ fn the_sample_is_bounded_recent_and_by_cost_and_a_split_goes_by_it() {
     left.absorb(&right);
     assert!((cores(&left) - before[0].cores()).abs() < 1e-5);
 }
+
+#[test]
+fn the_rows_of_a_single_pass_are_no_load_and_those_of_repeated_scans_are() {
+    let mut store = Store::default();
+    let meter = store.meters.meter(ShardId(1));
+    let scan = || {
+        meter.scanned((b"k", b"m"), 10_000, 0);
+        meter.scanned((b"m", b"z"), 10_000, 0);
+    };
+    // A pause ends a pass, whether or not the shard is idle meanwhile.
+    for reads in [0, 1, 0] {
+        assert!(store.pass(1, scan)[0].leased < 100);
+        assert!(store.pass(10, scan)[0].leased > 7000);
+        store.pass(60, || (0..reads).for_each(|_| meter.read(b"k", 0)));
+    }
+    for _ in 0..2 {
+        assert!(store.pass(1, scan)[0].leased < 100);
+        assert!(store.pass(60, || ()).is_empty());
+    }
+}
