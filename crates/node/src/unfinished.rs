@@ -34,14 +34,14 @@ pub(crate) async fn run(shards: Arc<LocalShards>, gateway: Arc<Gateway>, registr
     // Side by side: a large transaction takes until all of its parts are resolved.
     let mut running = FuturesUnordered::new();
     let mut names = BTreeSet::new();
-    let mut pause = shards.clock.sleep(PAUSE);
+    let mut pause = shards.clock.sleep_about(PAUSE);
     loop {
         tokio::select! {
             biased;
             _ = ended.wait_for(|ended| *ended >= Ended::Writer) => return,
             Some(name) = running.next() => drop(names.remove(&name)),
             () = &mut pause => {
-                pause = shards.clock.sleep(PAUSE);
+                pause = shards.clock.sleep_about(PAUSE);
                 for it in shards.unfinished(PATIENCE) {
                     if names.len() < AT_ONCE && names.insert((it.txn, None)) {
                         running.push(finish(&gateway, it).left_future());

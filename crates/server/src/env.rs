@@ -9,6 +9,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use types::env::{BoxFuture, Clock, Env, Rng, Spawn};
 
+/// See [`Clock::sleep_about`]. The most frequent loops take a turn at each.
+const SHARED_TICK: Duration = Duration::from_millis(250);
+
 /// The environment of tools and tests. Call within a tokio runtime: tasks are spawned on it.
 pub fn real() -> Env {
     with_compute(Compute::default())
@@ -54,6 +57,21 @@ impl Clock for RealClock {
         let _timers = self.runtime.enter();
         Box::pin(tokio::time::sleep(duration))
     }
+
+    fn sleep_about(&self, duration: Duration) -> BoxFuture<()> {
+        let _timers = self.runtime.enter();
+        let end = self.start + shared_end(self.start.elapsed(), duration);
+        Box::pin(tokio::time::sleep_until(end.into()))
+    }
+}
+
+/// The tick that is nearest to the end of a pause, unless the pause is shorter than a tick.
+fn shared_end(now: Duration, pause: Duration) -> Duration {
+    if pause < SHARED_TICK {
+        return now + pause;
+    }
+    let late = now + pause + SHARED_TICK / 2;
+    late - Duration::from_nanos((late.as_nanos() % SHARED_TICK.as_nanos()) as u64)
 }
 
 /// A cryptographic generator seeded by the operating system: clients make keys and salts of what it gives.
@@ -127,5 +145,19 @@ impl Spawn for TokioSpawn {
         self.meter
             .lock()
             .pressure(now as u64, busy as u64, computing)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_pauses_end_together_and_short_ones_on_time() {
+        let end = |now, pause| {
+            shared_end(Duration::from_millis(now), Duration::from_millis(pause)).as_millis()
+        };
+        assert_eq!([end(752, 250), end(3, 1000), end(300, 600)], [1000; 3]);
+        assert_eq!(end(752, 20), 772);
     }
 }

@@ -21,6 +21,12 @@ pub trait Clock: Send + Sync {
 
     /// Completes once `duration` of monotonic time has passed.
     fn sleep(&self, duration: Duration) -> BoxFuture<()>;
+
+    /// The pause of a loop that looks after something. It may end an eighth of a second early or late, so that an idle node
+    /// wakes once for all such loops.
+    fn sleep_about(&self, duration: Duration) -> BoxFuture<()> {
+        self.sleep(duration)
+    }
 }
 
 pub trait Rng: Send + Sync {

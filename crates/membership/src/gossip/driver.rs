@@ -45,7 +45,7 @@ impl GossipDirectory {
         let (weak, clock) = (Arc::downgrade(&directory), Arc::clone(&env.clock));
         let ticking = async move {
             loop {
-                clock.sleep(TICK).await;
+                clock.sleep_about(TICK).await;
                 let Some(directory) = Weak::upgrade(&weak) else {
                     return;
                 };

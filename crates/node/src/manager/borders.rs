@@ -74,7 +74,7 @@ impl Manager {
     pub(crate) async fn merge_released(self: Arc<Self>) {
         let mut memory = Memory::default();
         while self.is_open() {
-            self.env.clock.sleep(self.options.size_round).await;
+            self.env.clock.sleep_about(self.options.size_round).await;
             if !self.is_in_charge() {
                 memory = Memory::default();
                 continue;

@@ -120,7 +120,10 @@ impl Manager {
     pub(crate) async fn scale(self: Arc<Self>) {
         let (mut driver, mut rounds) = (None, IDLE_ROUNDS);
         loop {
-            self.env.clock.sleep(self.options.round * rounds).await;
+            self.env
+                .clock
+                .sleep_about(self.options.round * rounds)
+                .await;
             if !self.is_open() {
                 return;
             }

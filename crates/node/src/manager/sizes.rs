@@ -31,7 +31,7 @@ impl Manager {
     pub(crate) async fn split_large_shards(self: Arc<Self>) {
         let most = self.options.shard_max_bytes;
         while self.is_open() && most > 0 {
-            self.env.clock.sleep(self.options.size_round).await;
+            self.env.clock.sleep_about(self.options.size_round).await;
             if self.met.lock().is_empty() {
                 continue;
             }

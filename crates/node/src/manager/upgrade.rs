@@ -68,7 +68,7 @@ impl Manager {
                 Ok(_) => {}
                 Err(error) => tracing::debug!(%error, "the cluster version cannot be read yet"),
             }
-            self.env.clock.sleep(LOOK).await;
+            self.env.clock.sleep_about(LOOK).await;
         }
     }
 

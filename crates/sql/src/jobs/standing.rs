@@ -34,7 +34,7 @@ impl Instance {
         let (weak, clock) = (Arc::downgrade(self), Arc::clone(&self.env.clock));
         let task = async move {
             loop {
-                clock.sleep(LOOK_EVERY).await;
+                clock.sleep_about(LOOK_EVERY).await;
                 match weak.upgrade() {
                     Some(instance) => instance.take_standing_jobs(),
                     None => return,
@@ -152,7 +152,7 @@ impl Owned {
             {
                 return;
             }
-            let rest = instance.env.clock.sleep(LOOK_EVERY);
+            let rest = instance.env.clock.sleep_about(LOOK_EVERY);
             drop(instance);
             rest.await;
         }

@@ -100,7 +100,7 @@ impl Instance {
         let (weak, clock) = (Arc::downgrade(self), Arc::clone(&self.env.clock));
         let task = async move {
             loop {
-                clock.sleep(CHECK_INTERVAL).await;
+                clock.sleep_about(CHECK_INTERVAL).await;
                 let Some(instance) = weak.upgrade() else {
                     return;
                 };

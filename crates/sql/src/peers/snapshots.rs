@@ -45,7 +45,7 @@ impl Instance {
         let (weak, clock) = (Arc::downgrade(self), Arc::clone(&self.env.clock));
         let rounds = async move {
             loop {
-                clock.sleep(ROUND).await;
+                clock.sleep_about(ROUND).await;
                 let Some(instance) = weak.upgrade() else {
                     return;
                 };

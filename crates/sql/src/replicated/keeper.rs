@@ -77,7 +77,7 @@ async fn keep(weak: Weak<Instance>) {
         } else if let Err(error) = look(&instance, &mut running).await {
             tracing::debug!("streams are not looked after: {error}");
         }
-        let rest = instance.env.clock.sleep(LOOK_EVERY);
+        let rest = instance.env.clock.sleep_about(LOOK_EVERY);
         drop(instance);
         rest.await;
     }

@@ -49,7 +49,7 @@ pub(super) async fn run(weak: Weak<Instance>) {
                 }
             }
         }
-        let rest = instance.env.clock.sleep(LOOK_EVERY);
+        let rest = instance.env.clock.sleep_about(LOOK_EVERY);
         drop(instance);
         rest.await;
     }

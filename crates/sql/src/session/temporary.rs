@@ -129,7 +129,7 @@ impl Instance {
         let task = async move {
             let mut silences = Silences::default();
             loop {
-                clock.sleep(BEAT_EVERY).await;
+                clock.sleep_about(BEAT_EVERY).await;
                 let Some(instance) = weak.upgrade() else {
                     return;
                 };

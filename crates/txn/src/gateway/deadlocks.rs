@@ -299,7 +299,7 @@ pub(super) async fn run(shared: Weak<Shared>) {
         let Some(clock) = shared.upgrade().map(|shared| Arc::clone(&shared.env.clock)) else {
             return;
         };
-        clock.sleep(INTERVAL).await;
+        clock.sleep_about(INTERVAL).await;
         if let Some(shared) = shared.upgrade() {
             shared.end_deadlocks(&mut spared).await;
         }

@@ -98,7 +98,7 @@ pub(super) async fn run(shared: Weak<Shared>) {
         let Some(clock) = shared.upgrade().map(|shared| Arc::clone(&shared.env.clock)) else {
             return;
         };
-        clock.sleep(INTERVAL).await;
+        clock.sleep_about(INTERVAL).await;
         if let Some(shared) = shared.upgrade() {
             if shared.has_met.swap(false, Ordering::Relaxed) {
                 // What was lost with a connection does not wait for another interval.
