@@ -7,9 +7,6 @@ use crate::direct::{AccessPath, Scalar};
 use crate::functions::aggregates::RowAggregate;
 use std::sync::Arc;
 
-/// Pages of a scan grow up to so many entries.
-pub const MAX_PAGE_ROWS: usize = 4096;
-
 /// A finished plan and its columns.
 pub struct Output {
     pub node: Node,

@@ -7,17 +7,15 @@ use crate::direct::choice::{list_on, matching, plain_column};
 use crate::direct::scalar::Truth;
 use crate::direct::{AccessPath, Locator, Scalar};
 use crate::rows::cost::{self, Estimate};
-use crate::rows::plan::{MAX_PAGE_ROWS, Node, Operator, Scan, Step};
+use crate::rows::plan::{Node, Operator, Scan, Step};
 use crate::rows::planner::Planner;
 use crate::rows::relation::{Kind, Relation};
 use crate::rows::value::{Conditions, Test, Value, with_slots};
 use crate::table_codec::Access;
 use std::sync::Arc;
 
-/// Entries in a first page, unless fewer are likely to do, or more to be needed.
+/// Entries in a first page, unless fewer are likely to do.
 const PAGE_ROWS: f64 = 256.0;
-/// A first page has room for so many times the entries that are expected.
-const PAGE_MARGIN: f64 = 2.0;
 /// An OR of up to so many alternatives is taken apart, unless a scan takes less work than this.
 const MAX_ALTERNATIVES: usize = 8;
 const SHORT_SCAN: f64 = 50.0;
@@ -144,7 +142,7 @@ impl Planner<'_> {
                 |sum, it| evaluating(sum, it),
             );
             (estimate.once, estimate.start) = (before.once, estimate.start + before.rest);
-            let page_rows = first_page(demand.rows / share, estimate.rows);
+            let page_rows = (demand.rows / share).clamp(1.0, PAGE_ROWS).ceil() as usize;
             let scan = Scan {
                 path,
                 alias: Arc::clone(alias),
@@ -342,24 +340,5 @@ pub(super) fn is_lookup(node: &Node) -> bool {
         Operator::Step(Step::Hash { .. }, _) => false,
         Operator::Step(_, input) => is_lookup(input),
         _ => false,
-    }
-}
-
-/// Entries in the first page of a scan. Each further page from another node costs an exchange, and all work before it again.
-fn first_page(wanted: f64, expected: f64) -> usize {
-    let rows = wanted.min(PAGE_ROWS.max(PAGE_MARGIN * expected));
-    (rows.ceil() as usize).clamp(1, MAX_PAGE_ROWS)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_range_comes_in_one_page_unless_only_its_first_rows_are_wanted() {
-        assert!(first_page(f64::INFINITY, 1500.0) > 2000);
-        assert_eq!(first_page(10.0, 1500.0), 10);
-        assert_eq!(first_page(f64::INFINITY, 1.0), PAGE_ROWS as usize);
-        assert_eq!(first_page(f64::INFINITY, 1e9), MAX_PAGE_ROWS);
     }
 }

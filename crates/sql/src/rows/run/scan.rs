@@ -5,11 +5,14 @@ use crate::direct::cursor::{Target, rest_of};
 use crate::direct::store;
 use crate::monitor::Use;
 use crate::rows::cost;
-use crate::rows::plan::{MAX_PAGE_ROWS, Node, Scan};
+use crate::rows::plan::{Node, Scan};
 use crate::rows::value::Slot;
 use crate::table_codec::{Access, KeyColumn};
 use txn::kv::Span;
 use types::{Datum, SqlType, key};
+
+/// Pages grow up to so many entries.
+const MAX_PAGE_ROWS: usize = 4096;
 
 impl<'e> Execution<'e> {
     pub(super) fn scan(&mut self, node: &Node, scan: &Scan, consumer: Consumer<'_, 'e>) -> Flow {
