@@ -49,15 +49,18 @@ impl Parser<'_> {
             }
             return Ok(array_of(data_type, None));
         }
-        while self.eat(Symbol::LeftBracket) {
-            let size = match self.at(Symbol::RightBracket) {
-                true => None,
-                false => Some(self.unsigned()?),
-            };
-            self.expect(Symbol::RightBracket)?;
-            data_type = array_of(data_type, size);
-        }
-        Ok(data_type)
+        self.measured(|p| {
+            while p.eat(Symbol::LeftBracket) {
+                let size = match p.at(Symbol::RightBracket) {
+                    true => None,
+                    false => Some(p.unsigned()?),
+                };
+                p.expect(Symbol::RightBracket)?;
+                p.rise(1)?;
+                data_type = array_of(data_type, size);
+            }
+            Ok(data_type)
+        })
     }
 
     /// Whether a keyword comes next that names a type, and what follows makes it one: alone it may be a column.

@@ -8,7 +8,7 @@
 //! # What it promises
 //! - Valid PostgreSQL is read, or refused by the name of what is missing (0A000), never as an error of syntax.
 //! - Errors of syntax (42601) name the word and the place that PostgreSQL names.
-//! - The time it takes grows with the length of the text: nothing is read twice. Nesting is bounded ([`MAX_DEPTH`]). It
+//! - The time it takes grows with the length of the text: nothing is read twice. Nesting is bounded ([`MAX_DEPTH`]), and so is the height of a tree. It
 //!   ends early when [`types::long_work`] says so.
 //!
 //! # How it works

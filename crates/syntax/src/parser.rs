@@ -13,6 +13,9 @@ use types::{Error, Result, SqlState, long_work};
 
 /// Deepest nesting of expressions, subqueries and joins in one statement. What works on the tree later goes as deep.
 pub const MAX_DEPTH: usize = 120;
+/// Most levels that chains add to a tree or its plan, as `a + b + …`, `… UNION …` and joins do. They are read in a loop, but
+/// copied, compared and dropped by recursion.
+const MAX_HEIGHT: usize = 1000;
 
 pub(crate) struct Parser<'t> {
     pub text: &'t str,
@@ -21,6 +24,8 @@ pub(crate) struct Parser<'t> {
     broken: Option<Error>,
     at: usize,
     depth: usize,
+    /// Of the highest tree that the innermost [`Parser::measured`] has read so far.
+    height: usize,
     /// Operands read so far.
     operands: usize,
     /// The furthest token that words were compared with after others had fitted: `GROUP` alone fails at what follows it.
@@ -61,6 +66,7 @@ impl<'t> Parser<'t> {
             broken,
             at: 0,
             depth: 0,
+            height: 0,
             operands: 0,
             furthest: Cell::new(0),
             unkept: Vec::new(),
@@ -222,18 +228,33 @@ impl<'t> Parser<'t> {
     #[recursive::recursive]
     pub fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         if self.depth >= MAX_DEPTH {
-            return Err(Error::new(
-                SqlState::STATEMENT_TOO_COMPLEX,
-                "stack depth limit exceeded",
-            )
-            .hint(format!(
+            return Err(too_deep().hint(format!(
                 "Nest expressions and subqueries less deep; at most {MAX_DEPTH} levels are read."
             )));
         }
         self.depth += 1;
-        let read = read(self);
+        let read = self.measured(read);
         self.depth -= 1;
         read
+    }
+
+    /// Reads a tree that stands beside those before it, not above them.
+    pub fn measured<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        let beside = std::mem::take(&mut self.height);
+        let read = read(self);
+        self.height = self.height.max(beside);
+        read
+    }
+
+    /// To be told of the levels that a loop puts above all that it has read.
+    pub fn rise(&mut self, levels: usize) -> Result<()> {
+        self.height += levels;
+        if self.height > MAX_HEIGHT {
+            return Err(too_deep().hint(format!(
+                "Chains of operators other than AND and OR, of set operations and of joins have at most {MAX_HEIGHT} links."
+            )));
+        }
+        Ok(())
     }
 
     /// To be told of each operand, which is a moment to hear that the statement is to end.
@@ -298,4 +319,11 @@ impl<'t> Parser<'t> {
             _ => false,
         }
     }
+}
+
+fn too_deep() -> Error {
+    Error::new(
+        SqlState::STATEMENT_TOO_COMPLEX,
+        "stack depth limit exceeded",
+    )
 }

@@ -185,6 +185,52 @@ fn depth_is_bounded_and_length_is_not() {
 }
 
 #[test]
+fn chains_are_bounded_also_within_each_other() {
+    let parse = |sql: String| Statement::parse(&sql).map(drop).map_err(|it| it.state);
+    for (first, link) in [
+        ("SELECT 1", " + 1"),
+        ("SELECT 1", "::int"),
+        ("SELECT a", "[1]"),
+        ("SELECT NULL::int", "[]"),
+        ("SELECT 1", " UNION SELECT 1"),
+        ("SELECT FROM t", ", t"),
+        ("SELECT FROM t", " CROSS JOIN t"),
+    ] {
+        assert_eq!(
+            parse(first.to_owned() + &link.repeat(600)),
+            Ok(()),
+            "{link}"
+        );
+        let long = parse(first.to_owned() + &link.repeat(2000));
+        assert_eq!(long, Err(SqlState::STATEMENT_TOO_COMPLEX), "{link}");
+    }
+    let chain = " + 1".repeat(600);
+    assert_eq!(parse(format!("SELECT 1{chain}, 1{chain}")), Ok(()));
+    let within = parse(format!("SELECT (1{chain}){chain}"));
+    assert_eq!(within, Err(SqlState::STATEMENT_TOO_COMPLEX));
+    let branches = " UNION SELECT FROM t, t, t CROSS JOIN t".repeat(600);
+    assert_eq!(parse(format!("SELECT{branches}")), Ok(()));
+}
+
+#[test]
+fn a_long_chain_of_or_is_a_low_tree_that_is_printed_as_it_was_written() {
+    fn height(tree: &sqlparser::ast::Expr) -> usize {
+        match tree {
+            sqlparser::ast::Expr::BinaryOp { left, right, .. } => {
+                1 + height(left).max(height(right))
+            }
+            _ => 0,
+        }
+    }
+    let operands = Vec::from_iter((0..50_000).map(|at| format!("a = {at} AND b")));
+    let text = operands.join(" OR ");
+    let mut parser = crate::parser::Parser::new(&text).expect("tokens");
+    let tree = parser.expression().expect("any length");
+    assert!(height(&tree) < 80, "{}", height(&tree));
+    assert!(tree.to_string() == text);
+}
+
+#[test]
 fn clauses_that_the_tree_lacks_are_told_once() {
     let told = |sql| {
         Vec::from_iter(

@@ -26,9 +26,11 @@ fn long_texts() -> Vec<(&'static str, String)> {
     );
     let conditions = joined(50_000, |i| format!("(a = {i} AND id < {i})"), " OR ");
     let branches = joined(50_000, |i| format!("WHEN a = {i} THEN {i}"), " ");
-    let unions = joined(20_000, |i| format!("SELECT a + {i} FROM t"), " UNION ALL ");
+    let unions = (0..3).fold("SELECT a + 1 FROM t".to_owned(), |part, _| {
+        joined(27, |_| format!("({part})"), " UNION ALL ")
+    });
     let nested = format!("{}a{}", "(".repeat(60), ")".repeat(60));
-    let nested = joined(20_000, |_| nested.clone(), "+");
+    let nested = joined(20_000, |_| nested.clone(), ",");
     vec![
         ("rows", format!("SELECT count(*) FROM (VALUES {rows}) v")),
         ("new rows", format!("INSERT INTO t VALUES {rows}")),
@@ -48,7 +50,7 @@ fn long_texts() -> Vec<(&'static str, String)> {
         ),
         ("branches", format!("SELECT CASE {branches} END FROM t")),
         ("unions", unions),
-        ("nested operands", format!("SELECT {nested} FROM t")),
+        ("nested operands", format!("SELECT ARRAY[{nested}] FROM t")),
         (
             "a view",
             format!("CREATE VIEW v AS SELECT * FROM (VALUES {rows}) v"),

@@ -1,9 +1,10 @@
 //! Expressions (manual, chapter 4.2).
 //!
 //! Operators are taken in a loop, each with how tightly it binds (section 4.1.6): what follows an operator is read as far as
-//! it binds tighter. Chains such as `a OR b OR c …` take no depth.
+//! it binds tighter. Chains of AND and of OR may have any length; others are bounded ([`Parser::rise`]).
 
 mod call;
+mod logical;
 mod operators;
 mod primary;
 mod special;
@@ -79,7 +80,15 @@ impl Parser<'_> {
                 if alone == Some(bind) {
                     return Err(p.unexpected());
                 }
-                let (whole, open) = p.infix(left, bind, form)?;
+                let (whole, open) = match bind {
+                    Bind::Or => (p.logical_chain(left, K::Or)?, true),
+                    Bind::And => (p.logical_chain(left, K::And)?, true),
+                    _ => {
+                        let read = p.infix(left, bind, form)?;
+                        p.rise(1)?;
+                        read
+                    }
+                };
                 left = whole;
                 alone = (open && bind.is_alone()).then_some(bind);
             }
@@ -225,16 +234,6 @@ impl Parser<'_> {
             _ => return Err(self.error_at(token, "syntax error")),
         };
         let whole = match keyword {
-            K::Or => Expr::BinaryOp {
-                left,
-                op: BinaryOperator::Or,
-                right: self.boxed_above(bind.above(), form)?,
-            },
-            K::And => Expr::BinaryOp {
-                left,
-                op: BinaryOperator::And,
-                right: self.boxed_above(bind.above(), form)?,
-            },
             K::Isnull => return Ok((Expr::IsNull(left), false)),
             K::Notnull => return Ok((Expr::IsNotNull(left), false)),
             K::Is => return self.is_test(left, form),

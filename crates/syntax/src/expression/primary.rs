@@ -173,6 +173,7 @@ impl Parser<'_> {
             } else if access_chain.is_empty() {
                 return Ok(root);
             } else {
+                self.rise(access_chain.len())?;
                 return Ok(Expr::CompoundFieldAccess {
                     root: Box::new(root),
                     access_chain,

@@ -54,7 +54,11 @@ pub fn name_parts(name: &ObjectName) -> &[ObjectNamePart] {
 
 impl Parser<'_> {
     pub fn tables(&mut self) -> Result<Vec<TableWithJoins>> {
-        self.list(Self::joined_tables)
+        self.measured(|p| {
+            let tables = p.list(Self::joined_tables)?;
+            p.rise(tables.len() - 1)?;
+            Ok(tables)
+        })
     }
 
     pub fn joined_tables(&mut self) -> Result<TableWithJoins> {
@@ -111,6 +115,7 @@ impl Parser<'_> {
         let mut joins = Vec::new();
         while self.at_any(JOINS) {
             joins.push(self.join()?);
+            self.rise(1)?;
         }
         Ok(joins)
     }

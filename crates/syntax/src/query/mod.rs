@@ -140,6 +140,7 @@ impl Parser<'_> {
                 set_quantifier,
                 right: Box::new(self.set_operations(right, binds)?),
             };
+            self.rise(1)?;
         }
     }
 
