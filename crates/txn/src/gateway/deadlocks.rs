@@ -14,7 +14,8 @@
 //! - Of those who wait for each other one is ended (40P01) at a time, and all nodes choose the same: the one for which most of
 //!   them wait, then the one with the highest name. The store at which it waits does it.
 //! - Who waits in a cycle only for its turn, as a writer behind a definition that waits itself, is let pass by its store, and
-//!   nobody is ended. Other stores cannot tell that from a wait for a holder, so they leave it [`SPARED_LOOKS`] more looks.
+//!   nobody is ended. Only that store can tell it from a wait for a holder. So a cycle with a wait that may be of this kind is broken
+//!   there in either case, by letting it pass or by ending it, and other stores leave it [`SPARED_LOOKS`] more looks.
 //! - The answers are of different moments, so a cycle is asked for once more: all its waits must have lasted from before the
 //!   first question's end until after the second one's begin.
 //! - A wait that is over by the next look is asked about by nobody, and has cost nothing.
@@ -64,6 +65,8 @@ pub(super) struct Wait {
     pub(super) waiting: Waiting,
     key: Key,
     blocking: TxnId,
+    /// It is one of this store's long waits.
+    is_own: bool,
 }
 
 impl Wait {
@@ -83,10 +86,11 @@ fn may_pass(key: &[u8], waiting: &Waiting) -> bool {
     !types::key::is_row_lock(key) && !waiting.mode.conflicts_with(waiting.mode)
 }
 
-/// Whether a cycle is left to the store that may let one of its waits pass. Counts this look in `now`.
+/// Whether a cycle is left to another store, which may let one of its waits pass. Counts this look in `now`.
 pub(super) fn is_spared(cycle: &[Wait], before: &Spared, now: &mut Spared) -> bool {
     let mut is_spared = false;
-    for wait in cycle.iter().filter(|it| may_pass(&it.key, &it.waiting)) {
+    let elsewhere = cycle.iter().filter(|wait| !wait.is_own);
+    for wait in elsewhere.filter(|it| may_pass(&it.key, &it.waiting)) {
         let name = (wait.waiting.txn, wait.waiting.ticket);
         let looks = before.get(&name).map_or(1, |looks| looks + 1);
         now.insert(name, looks);
@@ -203,6 +207,14 @@ impl Graph {
         cycles.collect()
     }
 
+    /// As [`Graph::cycles`], after those that begin with one of [`Graph::passing`]. Once one is broken, the others through the
+    /// same wait no longer last.
+    pub(super) fn cycles_in_turn(&self) -> Vec<Vec<Wait>> {
+        let passing = self.passing().into_iter();
+        let first = passing.filter_map(|waiting| self.cycle(waiting.txn.session()));
+        first.chain(self.cycles()).collect()
+    }
+
     /// The shortest way from a session back to itself. `None`: it begins at another store.
     fn cycle(&self, start: TxnId) -> Option<Vec<Wait>> {
         let reached = self.follow(start, WAITING);
@@ -216,10 +228,11 @@ impl Graph {
                 waiting: *waiting.find(|it| it.txn.session() == session)?,
                 key: queue.key.clone(),
                 blocking,
+                is_own: at < self.own,
             });
             if session == start {
                 cycle.reverse();
-                return (at < self.own).then_some(cycle);
+                return cycle[0].is_own.then_some(cycle);
             }
             blocking = session;
         }
@@ -249,7 +262,7 @@ impl Shared {
         for waiting in graph.passing() {
             self.local.let_pass(&waiting);
         }
-        for cycle in graph.cycles() {
+        for cycle in graph.cycles_in_turn() {
             if is_spared(&cycle, &before, spared) {
                 continue;
             }

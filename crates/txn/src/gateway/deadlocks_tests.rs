@@ -110,6 +110,32 @@ fn one_of_two_that_wait_for_each_other_at_two_stores_is_ended() {
 }
 
 #[test]
+fn a_writer_that_waits_for_the_holder_of_a_table_is_ended_at_the_first_look() {
+    const TABLE: &str = "\0\0\0\0table";
+    let three = Three::new(true);
+    let lock_table = |txn, mode| three.gateways[0].lock(txn, TABLE.as_bytes(), mode, FOREVER);
+    // Both have their gateway at the first store.
+    let (writer, definition) = (t(3), t(6));
+    let granted = three
+        .cluster
+        .world
+        .run(lock_table(definition, LockMode::Exclusive));
+    assert_eq!(granted, Ok(true));
+    three.hold(writer, "x");
+    let row = three.wait(definition, "x");
+    let mut table = lock_table(writer, LockMode::KeyShare);
+    assert!((&mut table).now_or_never().is_none());
+    three.look();
+    let ended = table.now_or_never().expect("it waits no longer");
+    assert_eq!(
+        ended.map_err(|it| it.state),
+        Err(SqlState::DEADLOCK_DETECTED)
+    );
+    three.end(writer);
+    assert_eq!(three.cluster.world.run(row), Ok(true));
+}
+
+#[test]
 fn sessions_are_meant_whatever_names_their_locks_have() {
     let three = Three::new(true);
     three.hold(t(1).relative(2), "a");
@@ -252,21 +278,24 @@ impl Tables {
 #[test]
 fn a_writer_behind_a_definition_passes_if_the_holder_waits_for_it_elsewhere() {
     let mut tables = Tables::default();
-    tables.acquire((1, 0, 0, 0, LockMode::KeyShare));
-    tables.acquire((3, 0, 1, 1, LockMode::Exclusive));
-    tables.acquire((2, 0, 0, 0, LockMode::Exclusive));
     tables.acquire((3, 0, 0, 0, LockMode::KeyShare));
+    tables.acquire((2, 0, 1, 1, LockMode::Exclusive));
+    tables.acquire((1, 0, 0, 0, LockMode::Exclusive));
+    tables.acquire((2, 0, 0, 0, LockMode::KeyShare));
     tables.acquire((4, 0, 0, 0, LockMode::KeyShare));
-    tables.acquire((1, 0, 1, 1, LockMode::Exclusive));
-    let mut graph = Graph::new(tables.tables[0].queues(|_, _| true));
-    graph.add(tables.waits(&[t(1)]));
+    tables.acquire((3, 0, 1, 1, LockMode::Exclusive));
+    // The store of the row cannot tell that the writer may pass.
+    let mut graph = Graph::new(tables.tables[1].queues(|_, _| true));
+    graph.add(tables.waits(&[t(2)]));
     let (cycles, mut spared) = (graph.cycles(), Spared::default());
     for expected in [true, true, true, true, false] {
         let before = std::mem::take(&mut spared);
         assert_eq!(is_spared(&cycles[0], &before, &mut spared), expected);
     }
+    let mut graph = Graph::new(tables.tables[0].queues(|_, _| true));
+    graph.add(tables.waits(&[t(3)]));
     let passing = graph.passing();
-    assert_eq!((passing.len(), passing[0].txn), (1, t(3)));
+    assert_eq!((passing.len(), passing[0].txn), (1, t(2)));
     let ticket = passing[0].ticket;
     assert_eq!(tables.tables[0].let_pass(ticket), [ticket]);
     assert!(tables.victims().is_empty());
