@@ -2,8 +2,12 @@
 //!
 //! A near replica answers as of a timestamp that is closed there, and what is newest in global tables and the catalog
 //! (`shard::standing`). It is only ever a short cut: after any refusal or failure the lease holder is asked as if there were none.
+//!
+//! A gateway learns that replicas have moved when it asks for a read timestamp, which reads in the past never do. So while those
+//! go to a far lease holder, it asks for one now and then ([`CHECK_PAUSE`]), and does not wait for the answer.
 
-use super::asking::Shared;
+use super::asking::{Asked, Shared};
+use super::search::Search;
 use super::snapshot::routes_in;
 use crate::kv::{Key, ReadScope, Span};
 use crate::near::{GlobalRead, NearRequest};
@@ -11,7 +15,7 @@ use crate::shard_server::{Answer, Failure, ShardServer};
 use arc_swap::ArcSwap;
 use futures::future::{Either, join_all, select};
 use parking_lot::Mutex;
-use sharding::{Route, ShardDescriptor};
+use sharding::{Route, ShardDescriptor, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,6 +29,8 @@ pub const NEAREST_LAG: Duration = Duration::from_millis(500);
 const NEAR_PATIENCE: Duration = Duration::from_secs(1);
 /// How long it is passed over if it has not.
 const SILENT_PAUSE: Duration = Duration::from_secs(5);
+/// For so long reads in the past may go to the lease holder after the near replica has moved.
+const CHECK_PAUSE: Duration = Duration::from_secs(1);
 
 static CATALOG_START: [u8; 4] = key::CATALOG_TABLE_ID.to_be_bytes();
 static CATALOG_END: [u8; 4] = (key::CATALOG_TABLE_ID + 1).to_be_bytes();
@@ -43,6 +49,25 @@ pub(super) struct Geography {
     global: ArcSwap<BTreeMap<Key, Span>>,
     /// Near stores that have not answered, and until when they are passed over: monotonic nanoseconds.
     silent: Mutex<BTreeMap<StoreId, u64>>,
+    checks: Mutex<Checks>,
+}
+
+/// The shards whose replicas were asked for within the present [`CHECK_PAUSE`].
+#[derive(Default)]
+struct Checks {
+    shards: BTreeSet<ShardId>,
+    until_nanos: u64,
+}
+
+impl Checks {
+    /// `true` once for each shard and pause.
+    fn is_due(&mut self, shard: ShardId, now_nanos: u64) -> bool {
+        if now_nanos >= self.until_nanos {
+            self.shards.clear();
+            self.until_nanos = now_nanos + CHECK_PAUSE.as_nanos() as u64;
+        }
+        self.shards.insert(shard)
+    }
 }
 
 impl Geography {
@@ -53,6 +78,12 @@ impl Geography {
 
     pub(super) fn is_spread(&self) -> bool {
         self.is_spread.load(Ordering::Relaxed)
+    }
+
+    /// The shard's lease holder, if that is in another region.
+    fn far_holder(&self, route: &Route<'_>) -> Option<StoreId> {
+        let holder = route.holder.filter(|_| self.is_spread())?;
+        self.far.load().contains(&holder).then_some(holder)
     }
 
     pub(super) fn set_global(&self, table: &Span, is_global: bool) {
@@ -81,16 +112,12 @@ impl Geography {
 impl Shared {
     /// The store to ask before the lease holder, if that is in another region.
     pub(super) fn nearer_store(&self, route: &Route<'_>) -> Option<StoreId> {
-        if !self.geography.is_spread() {
-            return None;
-        }
-        let far = self.geography.far.load();
-        route.holder.filter(|holder| far.contains(holder))?;
+        self.geography.far_holder(route)?;
         if route.shard.replica_on(self.store).is_some() {
             return Some(self.store);
         }
         let now = self.env.clock.monotonic_nanos();
-        let silent = self.geography.silent.lock();
+        let (far, silent) = (self.geography.far.load(), self.geography.silent.lock());
         let mut stores = route.shard.replicas.iter().map(|replica| replica.store);
         stores.find(|it| !far.contains(it) && silent.get(it).is_none_or(|until| *until < now))
     }
@@ -100,6 +127,25 @@ impl Shared {
         match self.answers_here(route, at) {
             true => Some(self.store),
             false => self.nearer_store(route),
+        }
+    }
+
+    /// Beside a read as of `at` that goes to the lease holder: see the module.
+    pub(super) fn check_replicas(self: &Arc<Self>, route: &Route<'_>, at: Timestamp) {
+        let Some(holder) = self.geography.far_holder(route) else {
+            return;
+        };
+        let now = self.env.clock.monotonic_nanos();
+        if at <= self.lagging() && self.geography.checks.lock().is_due(route.shard.id, now) {
+            let (shared, asked) = (Arc::clone(self), Asked::new(holder, route));
+            let check = async move {
+                let named = [(asked.shard.id, asked.shard.generation)];
+                if let Err(failure) = shared.server(holder).read_timestamp(&named).await {
+                    // The next check goes on with what this one has learned.
+                    let _ = shared.learn_from(failure, &asked, &mut Search::new(shared.patience));
+                }
+            };
+            self.env.spawn.spawn("replicas", Box::pin(check));
         }
     }
 

@@ -60,6 +60,7 @@ impl Shared {
         key: &[u8],
         at: Timestamp,
     ) -> MaybeReady<Result<Option<(Value, Timestamp)>>> {
+        self.check_replicas(route, at);
         self.ask_route(
             route,
             key,

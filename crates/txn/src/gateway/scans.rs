@@ -80,6 +80,7 @@ impl Shared {
         mut begun: Option<(Asked, Answer<Part>)>,
     ) -> Result<ScanPage> {
         loop {
+            self.check_replicas(&target(&request).route(&self.router.load()), request.at);
             let whole = clone(&request, request.span.clone());
             let ask = move |server: &dyn ShardServer, asked: &Asked| -> Answer<Part> {
                 let (part, border) = cut(&whole, &asked.shard);
@@ -187,13 +188,17 @@ impl Shared {
         self.ask(target, None, ask).await
     }
 
-    pub(super) fn locate(&self, span: &Span, at: Timestamp) -> Location {
+    pub(super) fn locate(self: &Arc<Self>, span: &Span, at: Timestamp) -> Location {
         let router = self.router.load();
         let route = router.route(&span.start);
+        let is_near = self.answers_here(&route, at) || self.reads_nearby(&route, span, at);
+        if !is_near {
+            self.check_replicas(&route, at);
+        }
         Location {
             end: within(span, route.shard).end,
             holder: route.holder.filter(|holder| *holder != self.store),
-            is_near: self.answers_here(&route, at) || self.reads_nearby(&route, span, at),
+            is_near,
         }
     }
 

@@ -713,3 +713,41 @@ fn a_node_that_joined_when_there_was_one_replica_survives_its_loss() {
     let took = cluster.world.now() - before;
     assert!(took < PATIENCE / 10, "{took:?}");
 }
+
+#[test]
+fn reads_in_the_past_find_the_near_replica_that_was_made_later() {
+    const PAST: Timestamp = Timestamp(1);
+    let get = |client: &Client| {
+        let found = client.wait(client.gateway.get(b"a", PAST));
+        found.expect("readable");
+    };
+    let scan = |client: &Client| {
+        let request = page(span("a", "b"), PAST, false, 10);
+        client.wait(client.gateway.scan(request)).expect("readable");
+    };
+    let locate = |client: &Client| {
+        client.gateway.locate(&span("a", "b"), PAST);
+    };
+    for read in [get, scan, locate] {
+        let cluster = Cluster::new(3);
+        let near = cluster.state.lock().shards[0].replicas.remove(1);
+        let client = Client::at(&cluster, 4);
+        client.gateway.set_far_stores([1, 3].map(StoreId).into());
+        {
+            let shard = &mut cluster.state.lock().shards[0];
+            shard.replicas.push(near);
+            shard.generation += 1;
+        }
+        let lag = cluster.world.env().clock.sleep(2 * super::NEAREST_LAG);
+        cluster.world.run(lag);
+        for _ in 0..3 {
+            read(&client);
+            cluster.world.settle();
+        }
+        let checks = cluster.asked().into_iter();
+        assert_eq!(checks.filter(|it| it.1 == "read_timestamp").count(), 1);
+        let router = client.gateway.router();
+        let nearer = client.gateway.shared.nearer_store(&router.route(b"a"));
+        assert_eq!(nearer, Some(StoreId(2)));
+    }
+}
