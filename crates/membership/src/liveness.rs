@@ -101,7 +101,7 @@ impl Default for Options {
     fn default() -> Self {
         Options {
             support_millis: 1000,
-            heartbeat_millis: 300,
+            heartbeat_millis: 250,
             grace_millis: 1000,
             offset_millis: 500,
         }
@@ -208,7 +208,7 @@ impl Liveness {
         if !due.is_empty() {
             let expiry = plus_millis(now, self.options.support_millis);
             self.state.requested = self.state.requested.max(expiry);
-            let next = plus_millis(now, self.heartbeat_millis());
+            let next = self.next_heartbeat(now);
             for to in due {
                 self.due.insert(to, next);
                 effects.messages.push(Message {
@@ -225,12 +225,17 @@ impl Liveness {
         self.finish(effects)
     }
 
-    /// An answer from far away has used up a part of the support that it brings, so the next is asked for earlier.
-    fn heartbeat_millis(&self) -> u64 {
+    /// Within one site, at the next multiple of [`Options::heartbeat_millis`] by the clock: so the heartbeats of all stores arrive
+    /// together, and share a sync. An answer from far away has used up a part of the support that it brings, so the next is
+    /// asked for earlier.
+    fn next_heartbeat(&self, now: Timestamp) -> Timestamp {
         let peers = self.round_trips.keys();
         let farthest = peers.map(|peer| self.round_trip_millis(*peer)).max();
         let usual = self.options.heartbeat_millis;
-        usual - farthest.unwrap_or(0).min(usual / 2)
+        match farthest.unwrap_or(0) {
+            0 => Timestamp::from_millis((now.millis() + 1).next_multiple_of(usual)),
+            far => plus_millis(now, usual - far.min(usual / 2)),
+        }
     }
 
     /// How long a heartbeat to `peer` and its answer take; 0 if it is near, or has never answered.

@@ -118,7 +118,7 @@ impl ClusterNode {
                 metrics.tell(&facts, &report);
                 drop((store, instance));
                 tokio::select! {
-                    () = tokio::time::sleep(FACTS_INTERVAL) => {}
+                    () = tokio::time::sleep(crate::env::shared_pause(FACTS_INTERVAL)) => {}
                     changed = intent.changed() => if changed.is_err() {
                         return;
                     },

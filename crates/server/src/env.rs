@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use types::env::{BoxFuture, Clock, Env, Rng, Spawn};
 
-/// See [`Clock::sleep_about`]. The most frequent loops take a turn at each.
+/// See [`Clock::sleep_about`]. The most frequent loops take a turn at each. Ticks count by the wall clock, as the heartbeats of
+/// all stores do, so that a node wakes once for both.
 const SHARED_TICK: Duration = Duration::from_millis(250);
 
 /// The environment of tools and tests. Call within a tokio runtime: tasks are spawned on it.
@@ -59,10 +60,14 @@ impl Clock for RealClock {
     }
 
     fn sleep_about(&self, duration: Duration) -> BoxFuture<()> {
-        let _timers = self.runtime.enter();
-        let end = self.start + shared_end(self.start.elapsed(), duration);
-        Box::pin(tokio::time::sleep_until(end.into()))
+        self.sleep(shared_pause(duration))
     }
+}
+
+/// How long [`Clock::sleep_about`] takes from now on.
+pub(crate) fn shared_pause(about: Duration) -> Duration {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    now.map_or(about, |now| shared_end(now, about) - now)
 }
 
 /// The tick that is nearest to the end of a pause, unless the pause is shorter than a tick.

@@ -32,7 +32,7 @@ pub(crate) async fn measure(store: Weak<Store>, data: PathBuf) {
     let (mut limits, mut limits_read) = (Limits::read(), Instant::now());
     let mut before = (Instant::now(), ProcessStat::read());
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(crate::env::shared_pause(INTERVAL)).await;
         if limits_read.elapsed() > LIMITS_INTERVAL {
             (limits, limits_read) = (Limits::read(), Instant::now());
         }

@@ -258,6 +258,19 @@ fn support_lasts_while_heartbeats_pass_and_ends_soon_after_a_cut() {
 }
 
 #[test]
+fn stores_that_started_at_different_moments_send_their_heartbeats_together() {
+    for started in [1000, 1001, 1042, 1099] {
+        let mut life = Liveness::new(A, Record::default(), options(), at(started));
+        life.ask(B);
+        assert_eq!(life.tick(at(started)).messages.len(), 1);
+        assert_eq!(life.next_wake(), Some(at(1100)));
+        // A late one does not delay the next.
+        assert_eq!(life.tick(at(1107)).messages.len(), 1);
+        assert_eq!(life.next_wake(), Some(at(1200)));
+    }
+}
+
+#[test]
 fn nobody_is_supported_by_a_record_that_is_not_durable() {
     let mut life = Liveness::new(A, Record::default(), options(), at(1000));
     let heartbeat = Message {

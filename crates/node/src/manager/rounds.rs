@@ -88,7 +88,7 @@ impl Manager {
             }
             let woken = pin!(self.wake.notified());
             let left = self.options.round.saturating_sub(rest);
-            select(woken, self.env.clock.sleep(left)).await;
+            select(woken, self.env.clock.sleep_about(left)).await;
         }
     }
 
