@@ -1,8 +1,10 @@
 //! A stream between two clusters beside PostgreSQL's logical replication between two servers, at a fixed rate of changed rows.
 //!
-//! Each pair takes the same load twice: on a table that is not replicated, and on one that is. What both of its servers compute more
-//! in the second case is the cost of replication, with all that it adds to the clients' own writes. Lag is the time from the commit
-//! of a marker at the source until a reader at the target sees it.
+//! Each program takes the same load twice: at a server that replicates nothing, and at a source. What its servers compute more
+//! in the second case is the cost of replication, with all that it adds to the clients' own writes. Another table of the source would
+//! not do for the first: PostgreSQL decodes the changes of all tables, published or not.
+//!
+//! Lag is the time from the commit of a marker at the source until a reader at the target sees it.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -26,6 +28,8 @@ const MOST_LAG: Duration = Duration::from_secs(1);
 /// The share of the wanted rate below which a round says nothing.
 const LEAST_RATE: f64 = 0.95;
 const ROWS: i32 = 100_000;
+const CREATE: &str =
+    "CREATE TABLE shared (id int PRIMARY KEY, amount bigint, changed timestamptz, note text)";
 /// Each waits for the disk at every commit: fewer do not reach the rate.
 const CLIENTS: u32 = 32;
 /// Between two markers, and between two looks for one.
@@ -58,13 +62,17 @@ pub struct Args {
     binary: Option<PathBuf>,
 }
 
-/// A source and its target.
-struct Pair([Server; 2]);
+/// The places of one program's servers in [`Servers`].
+const SOURCE: usize = 0;
+const TARGET: usize = 1;
+const ALONE: usize = 2;
+
+struct Servers([Server; 3]);
 
 /// One load.
 struct Cost {
     rate: f64,
-    /// Of source and target, for each change.
+    /// Of the servers that clients write at and of the target, for each change.
     cpu_micros: [f64; 2],
     lags_micros: Vec<u64>,
 }
@@ -77,17 +85,17 @@ pub async fn run(args: Args) -> Result<bool> {
         Peer::Postgres.program(None)?,
         Peer::Phantom.program(args.binary.as_deref())?,
     ];
-    let mut pairs = Vec::new();
+    let mut sides = Vec::new();
     for program in &programs {
-        pairs.push(Pair::start(program, folder.path(), &args).await?);
+        sides.push(Servers::start(program, folder.path(), &args).await?);
     }
     let mut samples = [Vec::new(), Vec::new()];
     let bar = progress::bar(u64::from(args.rounds) * 2, "replication");
     for _ in 0..args.rounds {
-        for (pair, samples) in pairs.iter().zip(&mut samples) {
+        for (side, samples) in sides.iter().zip(&mut samples) {
             let (alone, shared) = (
-                pair.load("alone", &args).await?,
-                pair.load("shared", &args).await?,
+                side.load(ALONE, &args).await?,
+                side.load(SOURCE, &args).await?,
             );
             let [source, target] = [0, 1].map(|at| shared.cpu_micros[at] - alone.cpu_micros[at]);
             let [usual, longest] =
@@ -105,7 +113,7 @@ pub async fn run(args: Args) -> Result<bool> {
         }
     }
     bar.finish_and_clear();
-    pairs
+    sides
         .iter_mut()
         .flat_map(|it| it.0.iter_mut().rev())
         .try_for_each(Server::stop)?;
@@ -141,8 +149,8 @@ pub async fn run(args: Args) -> Result<bool> {
         && ours[0] >= LEAST_RATE * f64::from(args.rate))
 }
 
-impl Pair {
-    async fn start(program: &Program, folder: &Path, args: &Args) -> Result<Pair> {
+impl Servers {
+    async fn start(program: &Program, folder: &Path, args: &Args) -> Result<Servers> {
         let is_ours = program.peer() == Peer::Phantom;
         let spawn = |role| {
             let mut place = Place::loopback()?;
@@ -155,21 +163,20 @@ impl Pair {
                 &place,
             )
         };
-        let mut servers = [spawn("source")?, spawn("target")?];
+        let mut servers = [spawn("source")?, spawn("target")?, spawn("alone")?];
         try_join_all(servers.iter_mut().map(Server::wait_ready)).await?;
-        let (source, target) =
-            try_join(connect(&servers[0].dsn()), connect(&servers[1].dsn())).await?;
-        for name in ["alone", "shared"] {
-            let create = format!(
-                "CREATE TABLE {name} (id int PRIMARY KEY, amount bigint, changed timestamptz, note text)"
-            );
-            try_join(source.batch_execute(&create), target.batch_execute(&create)).await?;
-            let rows = format!(
-                "INSERT INTO {name} SELECT g, 0, now(), repeat('x', 60) FROM generate_series(0, {ROWS}) g"
-            );
-            source.batch_execute(&rows).await?;
+        let rows = format!(
+            "INSERT INTO shared SELECT g, 0, now(), repeat('x', 60) FROM generate_series(0, {ROWS}) g"
+        );
+        for (place, server) in servers.iter().enumerate() {
+            let session = connect(&server.dsn()).await?;
+            session.batch_execute(CREATE).await?;
+            if place != TARGET {
+                session.batch_execute(&rows).await?;
+            }
         }
-        let url = servers[0].dsn();
+        let url = servers[SOURCE].dsn();
+        let (source, target) = try_join(connect(&url), connect(&servers[TARGET].dsn())).await?;
         if is_ours {
             let replicate = "SELECT phantom.replicate($1, '{shared}', $2)";
             target.execute(replicate, &[&url, &args.direction]).await?;
@@ -183,23 +190,24 @@ impl Pair {
                 ))
                 .await?;
         }
-        let pair = Pair(servers);
-        pair.lags(Duration::ZERO).await?;
-        Ok(pair)
+        let servers = Servers(servers);
+        servers.lags(Duration::ZERO).await?;
+        Ok(servers)
     }
 
     /// Markers are sent under both loads, so what they cost is no part of the difference.
-    async fn load(&self, table: &str, args: &Args) -> Result<Cost> {
+    async fn load(&self, place: usize, args: &Args) -> Result<Cost> {
         tokio::time::sleep(REST).await;
         let cpu = || {
-            Ok::<_, anyhow::Error>([cpu_seconds(self.0[0].pid())?, cpu_seconds(self.0[1].pid())?])
+            let [source, target, alone] = self.0.each_ref().map(|it| cpu_seconds(it.pid()));
+            anyhow::Ok([source? + alone?, target?])
         };
         let (before, time, dsn) = (
             cpu()?,
             Duration::from_secs(args.seconds.into()),
-            self.0[0].dsn(),
+            self.0[place].dsn(),
         );
-        let clients = try_join_all((0..CLIENTS).map(|number| write(&dsn, table, number, args)));
+        let clients = try_join_all((0..CLIENTS).map(|number| write(&dsn, number, args)));
         let (changes, lags_micros) = try_join(clients, self.lags(time)).await?;
         tokio::time::sleep(REST).await;
         let (after, changes) = (cpu()?, changes.iter().sum::<u64>() as f64);
@@ -212,8 +220,11 @@ impl Pair {
 
     /// Sends markers for so long, and one more.
     async fn lags(&self, time: Duration) -> Result<Vec<u64>> {
-        let (source, target) =
-            try_join(connect(&self.0[0].dsn()), connect(&self.0[1].dsn())).await?;
+        let (source, target) = try_join(
+            connect(&self.0[SOURCE].dsn()),
+            connect(&self.0[TARGET].dsn()),
+        )
+        .await?;
         let look = target
             .prepare("SELECT 1 FROM shared WHERE id = 0 AND amount = $1")
             .await?;
@@ -242,7 +253,7 @@ impl Pair {
 }
 
 /// One client's share of the rate. Returns the rows that it has changed.
-async fn write(dsn: &str, table: &str, number: u32, args: &Args) -> Result<u64> {
+async fn write(dsn: &str, number: u32, args: &Args) -> Result<u64> {
     let (session, rows) = (connect(dsn).await?, args.rows_per_commit);
     let condition = if rows == 1 {
         "= $1".to_owned()
@@ -250,7 +261,7 @@ async fn write(dsn: &str, table: &str, number: u32, args: &Args) -> Result<u64> 
         format!("BETWEEN $1 AND $1 + {}", rows - 1)
     };
     let update =
-        format!("UPDATE {table} SET amount = amount + 1, changed = now() WHERE id {condition}");
+        format!("UPDATE shared SET amount = amount + 1, changed = now() WHERE id {condition}");
     let update = session.prepare(&update).await?;
     let period =
         Duration::from_secs_f64(f64::from(CLIENTS) * f64::from(rows) / f64::from(args.rate));
