@@ -37,6 +37,8 @@ const DATABASES: [Database; 2] = [
 const PLACEMENT: &str = "SELECT count(home), max(missing) FROM phantom.shards";
 /// Replicas and leases are evened out after they are placed, which would disturb what is measured.
 const MOVING: &str = "SELECT count(*) FROM phantom.moves WHERE begun > now() - interval '3 s'";
+const LAST_MOVE: &str = "SELECT coalesce(max(id), 0) FROM phantom.moves";
+const MOVES_SINCE: &str = "SELECT format('shard %s, %s: %s', shard, move, reason) FROM phantom.moves WHERE id > $1 ORDER BY id";
 const PLACEMENT_LIMIT: Duration = Duration::from_secs(300);
 const PLACEMENT_POLL: Duration = Duration::from_millis(250);
 /// Load before a region is cut off, and after all is as before.
@@ -57,7 +59,7 @@ pub struct Args {
     /// Between any two regions, in milliseconds.
     #[arg(long, default_value_t = 40)]
     round_trip_ms: u32,
-    /// How often each statement is timed at each node; 0: not at all.
+    /// How often each statement is timed at each node, at least; 0: not at all.
     #[arg(long, default_value_t = 9)]
     samples: usize,
     /// How many regions are cut off, one after the other, the primary one first.
@@ -96,7 +98,7 @@ impl Database {
     }
 }
 
-/// True if writes went on in time after each cut, and no acknowledged one is lost.
+/// True if statements within a region were quick, writes went on in time after each cut, and no acknowledged one is lost.
 pub async fn run(args: Args) -> Result<bool> {
     let scratch = Scratch::open("regions", None)?;
     let outcome = measure(&args, &scratch).await;
@@ -120,10 +122,12 @@ async fn measure(args: &Args, scratch: &Scratch) -> Result<bool> {
     let took = until_placed(&cluster).await?;
     println!("All shards are placed after {:.1} s.\n", took.as_secs_f64());
     until_at_rest(&session).await?;
-    if args.samples > 0 {
-        latency::measure(&cluster, args).await?;
+    let last: i64 = session.query_one(LAST_MOVE, &[]).await?.get(0);
+    let is_near = args.samples == 0 || latency::measure(&cluster, args).await?;
+    for row in session.query(MOVES_SINCE, &[&last]).await? {
+        println!("Meanwhile: {}", row.get::<_, &str>(0));
     }
-    cut_regions(&mut cluster, args).await
+    Ok(cut_regions(&mut cluster, args).await? && is_near)
 }
 
 async fn start(args: &Args, scratch: &Scratch) -> Result<Cluster> {

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
 
@@ -16,6 +16,12 @@ use crate::report;
 const WARM_UP: usize = 3;
 /// Writes by which the disk is timed.
 const SYNCS: usize = 200;
+/// A quick statement is timed for at least so long, and so more often than a slow one.
+const LEAST_TIME: Duration = Duration::from_millis(200);
+/// Between two statements. Without it they are load enough for leases to move, which takes standing leases away for seconds.
+const PAUSE: Duration = Duration::from_millis(1);
+/// The most that a statement may take within its region, in microseconds. A write may take the disk's time besides.
+const NEAR_LIMIT_MICROS: u64 = 2000;
 
 const SCHEMA: &[&str] = &[
     "CREATE TABLE regional (id int PRIMARY KEY, n int NOT NULL)",
@@ -40,6 +46,12 @@ struct Case {
     disturbed: bool,
     /// From how many round trips away the primary region is, and how many a commit takes.
     least: fn(u32, u32) -> u32,
+}
+
+impl Case {
+    fn writes(&self) -> bool {
+        !self.sql.starts_with("SELECT")
+    }
 }
 
 const READ_REGIONAL: &str = "SELECT n FROM regional WHERE id = $1";
@@ -117,8 +129,11 @@ pub(super) async fn create(cluster: &Cluster, database: Database) -> Result<()> 
     Ok(())
 }
 
-/// Prints a table.
-pub(super) async fn measure(cluster: &Cluster, args: &Args) -> Result<()> {
+/// Prints a table. True if all that needs no other region is within its limit at every gateway.
+pub(super) async fn measure(cluster: &Cluster, args: &Args) -> Result<bool> {
+    let sync = |writers| sync_micros(cluster.node(1).data(), writers);
+    let (alone, shared) = (sync(1)?, sync(ZONES)?);
+    let mut misses = Vec::new();
     let mut header = vec!["survives", "statement"];
     header.extend(REGIONS.iter().flat_map(|region| [*region, "least"]));
     let mut table = report::table(&header);
@@ -134,6 +149,11 @@ pub(super) async fn measure(cluster: &Cluster, args: &Args) -> Result<()> {
                 let trips = (case.least)(u32::from(region > 0), database.survives_region.into());
                 row.push(format!("{:.1} to {:.1}", millis(0.0), millis(1.0)));
                 row.push((trips * args.round_trip_ms).to_string());
+                let disk = if case.writes() { shared } else { 0 };
+                if trips == 0 && medians.iter().any(|it| *it >= NEAR_LIMIT_MICROS + disk) {
+                    let (survives, region) = (database.survives(), REGIONS[region]);
+                    misses.push(format!("\"{}\" ({survives}) in {region}", case.name));
+                }
             }
             table.add_row(row);
         }
@@ -143,13 +163,15 @@ pub(super) async fn measure(cluster: &Cluster, args: &Args) -> Result<()> {
          at least one of them has no replica.\n\"least\" is what the distances alone take, at {} ms a round trip.\n\n{table}\n",
         args.round_trip_ms
     );
-    let sync = |writers| sync_micros(cluster.node(1).data(), writers).map(|it| it as f64 / 1000.0);
     println!(
         "The disk takes {:.1} ms for a synced write, and {:.1} ms where three replicas share it, as here.\n",
-        sync(1)?,
-        sync(3)?
+        alone as f64 / 1000.0,
+        shared as f64 / 1000.0
     );
-    Ok(())
+    for miss in &misses {
+        println!("Too slow for a statement within its region: {miss}\n");
+    }
+    Ok(misses.is_empty())
 }
 
 /// The median time of a small synced write beside `folder`, by so many writers at once.
@@ -183,7 +205,9 @@ async fn median_micros(
     let session = database.connect(cluster, node).await?;
     execute(&session, case.setting).await?;
     if !case.disturbed {
-        return time(&session, node, case, |count| count >= samples).await;
+        let began = Instant::now();
+        let is_enough = |count| count >= samples && began.elapsed() >= LEAST_TIME;
+        return time(&session, node, case, is_enough).await;
     }
     // Reads go on until so many writes have passed, so that they meet every phase of one.
     let writer = database.connect(cluster, 1).await?;
@@ -216,6 +240,7 @@ async fn time(
         let rows = session.execute(&statement, &[&key]).await.map_err(failed)?;
         micros.push(began.elapsed().as_micros() as u64);
         ensure!(rows == 1, "node {node}: {rows} rows: {}", case.sql);
+        tokio::time::sleep(PAUSE).await;
     }
     Ok(report::percentile(&micros[WARM_UP..], 0.5))
 }
