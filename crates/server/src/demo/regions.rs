@@ -37,7 +37,7 @@ pub const SCHEMA: &[&str] = &[
 /// Shards with a home, and what one of all shards lacks.
 const PLACEMENT: &str = "SELECT count(home), max(missing) FROM phantom.shards";
 
-pub const TOUR: &str = r"Try, and watch the times:
+pub const TOUR: &str = r"Try, and watch the times. Run each SELECT again after a moment: the first read in a region asks eu.
 
 \gateway us
 SELECT name FROM customers WHERE id = 1;      -- regional: at home in eu, a round trip away
