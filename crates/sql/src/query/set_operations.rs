@@ -15,11 +15,30 @@ use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::{Column, DFSchema, Result as DfResult};
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::{
-    Expr, ExprFunctionExt, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Union, lit,
+    Distinct, Expr, ExprFunctionExt, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Union, lit,
 };
 use sqlparser::ast;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use types::{Error, Result, SqlState, SqlType};
+
+/// UNION, INTERSECT or EXCEPT, with or without ALL.
+#[derive(Clone, Copy, PartialEq)]
+struct Operator {
+    op: ast::SetOperator,
+    all: bool,
+}
+
+impl Operator {
+    fn of(op: ast::SetOperator, quantifier: ast::SetQuantifier) -> Result<Operator> {
+        let all = match quantifier {
+            ast::SetQuantifier::All => true,
+            ast::SetQuantifier::Distinct | ast::SetQuantifier::None => false,
+            _ => return Err(Error::unsupported(format!("{op} BY NAME"))),
+        };
+        Ok(Operator { op, all })
+    }
+}
 
 impl Binder<'_> {
     pub fn set_expr(&mut self, body: &ast::SetExpr, parent: Option<&Scope<'_>>) -> Result<Bound> {
@@ -32,9 +51,25 @@ impl Binder<'_> {
                 left,
                 right,
             } => {
-                let left = self.deeper(|binder| binder.set_expr(left, parent))?;
-                let right = self.deeper(|binder| binder.set_expr(right, parent))?;
-                self.set_operation(*op, *set_quantifier, left, right)
+                let operator = Operator::of(*op, *set_quantifier)?;
+                let (mut first, mut others) = (left, vec![right]);
+                // Programs write rows as chains of hundreds of unions, which become one step.
+                while let ast::SetExpr::SetOperation {
+                    op: op @ ast::SetOperator::Union,
+                    set_quantifier,
+                    left,
+                    right,
+                } = &**first
+                    && Operator::of(*op, *set_quantifier)? == operator
+                {
+                    first = left;
+                    others.push(right);
+                }
+                let mut bind = |part| self.deeper(|binder| binder.set_expr(part, parent));
+                let first = bind(first)?;
+                let others = others.into_iter().rev().map(|part| bind(part));
+                let others = others.collect::<Result<_>>()?;
+                self.set_operation(operator, first, others)
             }
             ast::SetExpr::Values(values) => self.values(values, parent),
             ast::SetExpr::Table(table) => {
@@ -53,23 +88,45 @@ impl Binder<'_> {
         }
     }
 
+    /// Types are matched pair by pair from the left, as in PostgreSQL. Only a union has several `others`.
     fn set_operation(
         &mut self,
-        op: ast::SetOperator,
-        quantifier: ast::SetQuantifier,
-        left: Bound,
-        right: Bound,
+        operator: Operator,
+        first: Bound,
+        mut others: VecDeque<Bound>,
     ) -> Result<Bound> {
-        let word = match op {
-            ast::SetOperator::Union => "UNION",
-            ast::SetOperator::Intersect => "INTERSECT",
-            ast::SetOperator::Except | ast::SetOperator::Minus => "EXCEPT",
+        let Some(second) = others.front() else {
+            return Ok(first);
         };
-        let all = match quantifier {
-            ast::SetQuantifier::All => true,
-            ast::SetQuantifier::Distinct | ast::SetQuantifier::None => false,
-            _ => return Err(Error::unsupported(format!("{word} BY NAME"))),
+        let common = self.common_types(operator, &first, second)?;
+        let mut parts = vec![self.coerce_columns(first, &common)?];
+        while let Some(next) = others.front()
+            && (parts.len() == 1 || self.common_types(operator, &parts[0], next)? == common)
+            && let Some(next) = others.pop_front()
+        {
+            parts.push(self.coerce_columns(next, &common)?);
+        }
+        let mut columns = parts[0].columns.clone();
+        for column in &mut columns {
+            column.table = 0;
+            column.attribute = 0;
+        }
+        let plan = match operator.op {
+            ast::SetOperator::Union => union(parts, operator.all)?,
+            _ => compared(operator, parts.remove(0), parts.remove(0))?,
         };
+        let plan = unqualified(plan, &columns)?;
+        self.deeper(|binder| binder.set_operation(operator, Bound { plan, columns }, others))
+    }
+
+    fn common_types(
+        &self,
+        operator: Operator,
+        left: &Bound,
+        right: &Bound,
+    ) -> Result<Vec<SqlType>> {
+        let word = &operator.op.to_string();
+        let compares = !operator.all || operator.op != ast::SetOperator::Union;
         if left.columns.len() != right.columns.len() {
             return Err(unequal_columns(word));
         }
@@ -78,68 +135,21 @@ impl Binder<'_> {
             common.push(common_type([&l.ty, &r.ty], word)?);
             if let (Some(a), Some(b)) = (l.ty.collation(), r.ty.collation())
                 && a != b
-                && !(all && op == ast::SetOperator::Union)
+                && compares
             {
                 return Err(self.mismatch("implicit", [a.oid, b.oid]));
             }
         }
         let has_no_equality =
             |it: &&SqlType| **it == SqlType::Json || types::packed::xml::XML.is(it);
-        if let Some(ty) = common
-            .iter()
-            .find(has_no_equality)
-            .filter(|_| !all || word != "UNION")
-        {
+        if let Some(ty) = common.iter().find(has_no_equality).filter(|_| compares) {
             let message = format!(
                 "could not identify an equality operator for type {}",
                 ty.bare_name()
             );
             return Err(Error::new(SqlState::UNDEFINED_FUNCTION, message));
         }
-        let left = self.coerce_columns(left, &common)?;
-        let right = self.coerce_columns(right, &common)?;
-        let builder = LogicalPlanBuilder::from(left.plan.clone());
-        let plan = match (op, all) {
-            (ast::SetOperator::Union, true) => {
-                let first = row_order::kept(left.plan, "part row#")?;
-                let second = row_order::kept(right.plan, "part row#")?;
-                LogicalPlanBuilder::from(first)
-                    .union(second)
-                    .and_then(|b| b.build())
-            }
-            (ast::SetOperator::Union, false) => {
-                builder.union_distinct(right.plan).and_then(|b| b.build())
-            }
-            (_, true) => {
-                let left_plan = numbered(left.plan, &left.columns)?;
-                let right_plan = numbered(right.plan, &right.columns)?;
-                let met = match op {
-                    ast::SetOperator::Intersect => {
-                        LogicalPlanBuilder::intersect(left_plan, right_plan, false)
-                    }
-                    _ => LogicalPlanBuilder::except(left_plan, right_plan, false),
-                };
-                met.and_then(|plan| {
-                    let mut shown = plan.schema().columns();
-                    shown.truncate(left.columns.len());
-                    LogicalPlanBuilder::from(plan)
-                        .project(shown.into_iter().map(Expr::Column))
-                        .and_then(|b| b.build())
-                })
-            }
-            (ast::SetOperator::Intersect, false) => {
-                LogicalPlanBuilder::intersect(left.plan, right.plan, false)
-            }
-            (_, false) => LogicalPlanBuilder::except(left.plan, right.plan, false),
-        }
-        .map_err(from_datafusion)?;
-        let mut columns = left.columns;
-        for column in &mut columns {
-            column.table = 0;
-            column.attribute = 0;
-        }
-        let plan = unqualified(plan, &columns)?;
-        Ok(Bound { plan, columns })
+        Ok(common)
     }
 
     fn values(&mut self, values: &ast::Values, parent: Option<&Scope<'_>>) -> Result<Bound> {
@@ -224,6 +234,38 @@ pub(super) fn unequal_columns(word: &str) -> Error {
     Error::syntax(format!(
         "each {word} query must have the same number of columns"
     ))
+}
+
+fn union(parts: Vec<Bound>, all: bool) -> Result<LogicalPlan> {
+    let inputs = parts.into_iter().map(|part| match all {
+        true => row_order::kept(part.plan, "part row#").map(Arc::new),
+        false => Ok(Arc::new(part.plan)),
+    });
+    let union = Union::try_new_with_loose_types(inputs.collect::<Result<_>>()?);
+    let rows = LogicalPlan::Union(union.map_err(from_datafusion)?);
+    Ok(match all {
+        true => rows,
+        false => LogicalPlan::Distinct(Distinct::All(Arc::new(rows))),
+    })
+}
+
+/// INTERSECT and EXCEPT.
+fn compared(operator: Operator, left: Bound, right: Bound) -> Result<LogicalPlan> {
+    let compare = match operator.op {
+        ast::SetOperator::Intersect => LogicalPlanBuilder::intersect,
+        _ => LogicalPlanBuilder::except,
+    };
+    if !operator.all {
+        return compare(left.plan, right.plan, false).map_err(from_datafusion);
+    }
+    let left_plan = numbered(left.plan, &left.columns)?;
+    let right_plan = numbered(right.plan, &right.columns)?;
+    let plan = compare(left_plan, right_plan, false).map_err(from_datafusion)?;
+    let shown = plan.schema().columns().into_iter().take(left.columns.len());
+    LogicalPlanBuilder::from(plan)
+        .project(shown.map(Expr::Column))
+        .and_then(|b| b.build())
+        .map_err(from_datafusion)
 }
 
 /// The rows of a VALUES list.
