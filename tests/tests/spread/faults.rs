@@ -118,3 +118,28 @@ async fn an_open_cursor_holds_its_history_at_all_nodes_and_no_work() {
     world.client.ok("COMMIT").await;
     world.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rows_of_one_tenant_do_not_need_the_shards_of_others() {
+    let mut world = World::new().await;
+    let table = "RESET phantom.executor;
+        CREATE TABLE t (tenant int, id int, n int, PRIMARY KEY (tenant, id));
+        INSERT INTO t SELECT g / 3, g % 3, g FROM generate_series(0, 8) g";
+    world.client.ok(table).await;
+    let last_tenant = world.keys("t").await.remove(6);
+    *world.cluster.lost.lock() = Some(last_tenant);
+    for (sql, rows) in [
+        (
+            "SELECT n FROM t WHERE tenant = ? ORDER BY id LIMIT 2",
+            "3 4",
+        ),
+        ("SELECT n FROM t WHERE tenant = ? AND id IN (0, 2)", "3 5"),
+        ("SELECT n FROM t WHERE tenant = ? FOR UPDATE", "3 4 5"),
+        ("UPDATE t SET n = 0 WHERE tenant = ? RETURNING id", "0 1 2"),
+        ("DELETE FROM t WHERE tenant = ? AND id > 1 RETURNING n", "0"),
+    ] {
+        let [near, lost] = ["1", "2"].map(|tenant| sql.replace('?', tenant));
+        assert_eq!(world.client.ok(&near).await.join(" "), rows, "{near}");
+        assert!(world.client.run(&lost).await.is_err(), "{lost}");
+    }
+}

@@ -55,6 +55,8 @@ struct Cluster {
     nodes: Mutex<Vec<Weak<Instance>>>,
     /// Scans of users' tables at other nodes than the first never end.
     hangs: Mutex<bool>,
+    /// From this key on, shards give no snapshots.
+    lost: Mutex<Option<Key>>,
     calls: Mutex<usize>,
     /// Pages of users' tables that any node has read from the store.
     pages: Mutex<usize>,
@@ -226,7 +228,16 @@ impl Shards for Node {
     }
 
     fn read_timestamp(&self, scope: ReadScope<'_>) -> MaybeReady<Result<Timestamp>> {
+        if let (Some(lost), ReadScope::Spans(spans)) = (&*self.cluster.lost.lock(), scope)
+            && spans.iter().any(|span| span.end > *lost)
+        {
+            return MaybeReady::ready(Err(types::Error::internal("no lease holder")));
+        }
         self.shards.read_timestamp(scope)
+    }
+
+    fn asks_for_points(&self, _: &Span) -> bool {
+        self.cluster.lost.lock().is_some()
     }
 
     fn catalog_changed(&self) -> Timestamp {

@@ -17,6 +17,7 @@ use crate::table_codec::{Access, TableCodec};
 use std::borrow::Cow;
 use std::ops::Bound;
 use std::sync::Arc;
+use txn::kv::Span;
 use types::{Datum, Result};
 
 /// A value to compare a key column with.
@@ -302,6 +303,27 @@ impl AccessPath {
             return None;
         }
         self.primary_point(params, ctx)?.ok()?
+    }
+
+    /// The keys among which all its rows lie, if it names the first columns of the primary key. `None` as for one row.
+    pub fn prefix_ahead(&self, params: &[Datum], ctx: &StatementContext) -> Option<Span> {
+        let (Locator::Range { equal, .. } | Locator::Points { equal, .. }) = &self.locator else {
+            return None;
+        };
+        if self.access != Access::Primary
+            || self.has_rivals()
+            || self.partitions.is_some()
+            || self.codec.is_scattered(self.access)
+            || equal.is_empty()
+            || equal.iter().any(Scalar::is_volatile)
+        {
+            return None;
+        }
+        let columns = self.codec.key_columns(self.access);
+        let values = evaluate_equal(columns, equal, params, ctx).ok()??;
+        let all = Bound::Unbounded;
+        let mut spans = self.codec.ranges(self.access, &values, all, all);
+        spans.pop().filter(|_| spans.is_empty())
     }
 
     /// Evaluates the bounds for one execution. `rows` is how many rows will be asked for, if known.

@@ -86,17 +86,6 @@ impl DirectQuery {
             || !self.repeatable
     }
 
-    /// The key of the one row that it reads, and how it locks that. `None`: there is no such key, or none can be made of
-    /// these parameters, or it does not wait for its lock.
-    pub fn point(
-        &self,
-        params: &[Datum],
-        ctx: &StatementContext,
-    ) -> Option<(Vec<u8>, Option<LockMode>)> {
-        let (path, lock) = self.path_and_lock()?;
-        Some((path.point_ahead(params, ctx)?, lock))
-    }
-
     /// The way to its rows, and how it locks them. `None`: it reads no table, or does not wait for its locks.
     pub fn path_and_lock(&self) -> Option<(&AccessPath, Option<LockMode>)> {
         let Source::Table { path, .. } = &self.source else {

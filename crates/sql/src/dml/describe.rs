@@ -5,10 +5,8 @@ use super::insert::Source;
 use super::returning::Returning;
 use super::{DmlPlan, Work};
 use crate::catalog::descriptor::Table;
-use crate::context::StatementContext;
 use crate::explain::PlanNode;
 use txn::kv::LockMode;
-use types::Datum;
 use types::routine::Event;
 
 impl DmlPlan {
@@ -49,16 +47,6 @@ impl DmlPlan {
             return None;
         };
         Some((self.path()?, Some(change.first_mode())))
-    }
-
-    /// The key of the one row that it changes, and how it locks that. `None`: that is not known before it runs.
-    pub fn point(
-        &self,
-        params: &[Datum],
-        ctx: &StatementContext,
-    ) -> Option<(Vec<u8>, Option<LockMode>)> {
-        let (path, lock) = self.path_and_lock()?;
-        Some((path.point_ahead(params, ctx)?, lock))
     }
 
     /// Whether it reads nothing at its snapshot but the rows that it finds to change. Unique keys are read under their locks.

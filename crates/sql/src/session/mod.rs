@@ -45,6 +45,7 @@ mod routines;
 mod run;
 pub(crate) mod sagas;
 mod schema_elements;
+mod scope;
 mod scroll;
 pub mod settings;
 mod settings_foreign;

@@ -22,37 +22,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use syntax::Statement;
 use txn::ReadTime;
-use txn::kv::{Key, LockMode, Point, ReadScope, Span, WaitPolicy};
+use txn::kv::{LockMode, ReadScope, Span, WaitPolicy};
 use types::{Datum, Error, Result, SqlState, Timestamp};
 
 /// Times a statement is planned again because the catalog changed before it had its tables locked.
 const MAX_REPLANS: usize = 10;
 /// After so many of them only changes of its own tables count: other sessions may define things without pause.
 const STRICT_REPLANS: usize = 2;
-
-/// The one row that a statement is about.
-struct PointKey {
-    key: Key,
-    lock: Option<LockMode>,
-}
-
-impl PointKey {
-    fn point(&self) -> Point<'_> {
-        Point {
-            key: &self.key,
-            lock: self.lock,
-        }
-    }
-
-    fn span(&self) -> Span {
-        let mut end = self.key.to_vec();
-        end.push(0);
-        Span {
-            start: self.key.clone(),
-            end: end.into(),
-        }
-    }
-}
 
 impl Session {
     /// One try of [`Session::execute_prepared`]. After an error the transaction may be open still.
@@ -281,12 +257,9 @@ impl Session {
             } else if !(prepared.is_by_row
                 && Box::pin(self.begin_near(&prepared, &params, &lock_keys)).await?)
             {
-                let row = self.point_of(&prepared, &params);
-                let narrow = self.narrow_scope(&prepared, row.as_ref());
-                let scope =
-                    ReadScope::Spans(narrow.as_ref().map_or(prepared.spans(), |spans| &spans[..]));
-                let row = row.as_ref().map(PointKey::point);
-                self.begin_with(&lock_keys, scope, row).await?;
+                let reads = self.reads_of(&prepared, &params);
+                self.begin_with(&lock_keys, reads.scope(&prepared), reads.point())
+                    .await?;
             }
             drop(lock_keys);
             if !(self.is_current(&prepared)
@@ -362,16 +335,11 @@ impl Session {
         let mut locked = self.tables_with_locked_rows(&prepared, &params);
         let tables: SmallVec<[&[u8]; 4]> = locked.iter().map(|key| &key[..]).collect();
         if !(prepared.is_by_row && Box::pin(self.begin_near(&prepared, &params, &tables)).await?) {
-            let row = self.point_of(&prepared, &params);
-            if row.is_some() || !tables.is_empty() {
-                let only_row = row.as_ref().filter(|_| prepared.is_direct());
-                let row_span = only_row.map(|row| [row.span()]);
-                let scope = row_span.as_ref().map_or(prepared.spans(), |span| &span[..]);
-                let row = row.as_ref().map(PointKey::point);
-                self.begin_with(&tables, ReadScope::Spans(scope), row)
-                    .await?;
-            } else {
-                self.begin_in(ReadScope::Spans(prepared.spans())).await?;
+            let reads = self.reads_of(&prepared, &params);
+            let (scope, row) = (reads.scope(&prepared), reads.point());
+            match row.is_some() || !tables.is_empty() {
+                true => self.begin_with(&tables, scope, row).await?,
+                false => self.begin_in(scope).await?,
             }
         }
         drop(tables);
@@ -631,47 +599,6 @@ impl Session {
         let active = self.active_mut()?;
         active.txn.begin_statement(scope).await?;
         self.catch_up().await
-    }
-
-    /// What a change reads at its snapshot, where that is less than its table and spares asking other shards.
-    fn narrow_scope(
-        &self,
-        prepared: &Prepared,
-        row: Option<&PointKey>,
-    ) -> Option<SmallVec<[Span; 1]>> {
-        let (Plan::Change(plan), [table, ..]) = (&prepared.plan, prepared.spans()) else {
-            return None;
-        };
-        let shards = self.instance.coordinator.shards();
-        let helps = row.is_some()
-            || plan.is_insert() && (prepared.is_by_row || shards.asks_for_points(table));
-        (helps && !prepared.calls.shares_snapshot && plan.reads_no_other_rows())
-            .then(|| row.map(PointKey::span).into_iter().collect())
-    }
-
-    /// The one row that a statement is about, or the first that a query reads, where it helps to know.
-    fn point_of(&mut self, prepared: &Prepared, params: &[Datum]) -> Option<PointKey> {
-        let is_query = matches!(prepared.plan, Plan::Query { .. });
-        if !(is_query || prepared.is_direct()) || prepared.calls.shares_snapshot {
-            return None;
-        }
-        let shards = self.instance.coordinator.shards();
-        let asks = |span: &Span| shards.asks_for_points(span);
-        if !prepared.spans().iter().any(asks) {
-            return None;
-        }
-        let ctx = self.context_without_rows();
-        let (key, lock) = match &prepared.plan {
-            Plan::Query {
-                direct: Some(direct),
-                ..
-            } => direct.point(params, &ctx)?,
-            Plan::Query { analyzed, .. } => (analyzed.row_plans.first_key(params, &ctx)?, None),
-            Plan::Change(plan) => plan.point(params, &ctx)?,
-            Plan::With(_) | Plan::Call(_) | Plan::Other => return None,
-        };
-        let key = key.into();
-        Some(PointKey { key, lock })
     }
 
     /// The same for the statement's next attempt. `false`: earlier statements have used the snapshot, so
