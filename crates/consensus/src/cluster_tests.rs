@@ -373,6 +373,33 @@ fn a_leader_learns_of_a_snapshot_whose_arrival_was_not_told() {
 }
 
 #[test]
+fn a_handover_succeeds_that_arrives_together_with_a_change_of_members() {
+    let mut world = World::new();
+    let first = world.host(1).group.as_mut().expect("runs");
+    first.campaign().expect("campaigns");
+    world.deliver_all();
+    let leader = world.leader().expect("it leads");
+    let removal = leader.propose_membership(&[Change::Remove(ReplicaId(3))], b"");
+    let index = removal.expect("no other change is under way").index;
+    world.turn_all();
+    world.deliver_round();
+    world.deliver_round();
+    let leader = world.leader().expect("it leads");
+    assert_eq!(leader.committed(), index);
+    leader.ping();
+    leader.transfer_leader(ReplicaId(2));
+    world.turn_all();
+    // A busy store takes all that has come in one turn.
+    for (to, (frame, _)) in std::mem::take(&mut world.flying) {
+        let group = world.host(to.0).group.as_mut().expect("runs");
+        assert!(group.log().applied().position.index < index);
+        group.step(wire::decode(frame).expect("our own frame"));
+    }
+    world.deliver_all();
+    assert!(world.host(2).group.as_ref().is_some_and(Group::is_leader));
+}
+
+#[test]
 fn a_leader_that_is_demoted_tells_its_followers_until_another_leads() {
     let mut world = World::new();
     let campaign = |world: &mut World, id| {

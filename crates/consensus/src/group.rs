@@ -109,6 +109,9 @@ pub struct Group {
     unwritten_membership: Option<Membership>,
     /// Where the last snapshot has arrived, unless that replica was out of reach since.
     copied: Option<ReplicaId>,
+    /// A leader's request to take over that came before a change of members was applied here. raft-rs drops it then and does not send
+    /// it again, and the shard would have no lease holder until the handover is given up (`findings/raft-drops-leader-transfer.sh`).
+    invitation: Option<Box<Message>>,
 }
 
 struct Pending {
@@ -147,6 +150,7 @@ impl Group {
             changes: VecDeque::new(),
             unwritten_membership: None,
             copied: None,
+            invitation: None,
         })
     }
 
@@ -416,7 +420,12 @@ impl Group {
             // make room for a snapshot does not reach that far, and raft-rs would end the process.
             message.commit = message.commit.min(self.last_index());
         }
+        let invitation = crate::wire::is_invitation(&message).then(|| Box::new(message.clone()));
         let _ = self.node.step(message);
+        // To follow it is to begin the next term.
+        if let Some(invitation) = invitation.filter(|it| it.term == self.term()) {
+            self.invitation = Some(invitation);
+        }
     }
 
     /// Whether effects were taken whose writing is not reported yet.
@@ -627,6 +636,10 @@ impl Group {
         self.node.advance_apply_to(index);
         if let Some(upto) = record.truncated {
             self.node.mut_store().truncation_written(upto);
+        }
+        // As if the network had delayed it.
+        if let Some(invitation) = self.invitation.take() {
+            self.step(*invitation);
         }
     }
 }
