@@ -71,7 +71,7 @@ use shard::LocalShards;
 use sharding::ShardId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use system::SystemRows;
 use tokio::sync::{Notify, broadcast, watch};
@@ -249,6 +249,10 @@ impl Manager {
             if changed {
                 tracing::info!(?intent, "the cluster wants something else of this node");
                 *known = intent;
+                let is_leaving = matches!(intent, Intent::Decommission | Intent::Gone);
+                self.registry
+                    .is_leaving
+                    .store(is_leaving, Ordering::Relaxed);
             }
             changed
         });

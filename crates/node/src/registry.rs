@@ -7,7 +7,7 @@ use crate::lives::Lives;
 use crate::observe::Observer;
 use shard::{LockManager, Metrics, Proposal, Replicas, Shared, StoreLoop};
 use sharding::ShardId;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use txn::node_clock::NodeClock;
 use types::{Error, StoreId};
@@ -21,6 +21,8 @@ pub(crate) struct Registry {
     pub(crate) deposed: Arc<Deposed>,
     /// The time of all pieces of copies that have left this store and were taken, with their rests.
     pub(crate) copying_nanos: AtomicU64,
+    /// The node is being decommissioned.
+    pub(crate) is_leaving: AtomicBool,
     pub(crate) observer: OnceLock<Arc<dyn Observer>>,
 }
 
@@ -44,6 +46,7 @@ impl Registry {
             lives: Lives::default(),
             deposed: Arc::default(),
             copying_nanos: AtomicU64::new(0),
+            is_leaving: AtomicBool::new(false),
             observer: OnceLock::new(),
         }
     }

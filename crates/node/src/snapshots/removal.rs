@@ -6,6 +6,7 @@ use bytes::Bytes;
 use sharding::{ShardDescriptor, ShardId};
 use std::ops::Bound;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::WriteBatch;
 use storage::mvcc::{replica_ranges, span_ranges};
@@ -15,7 +16,7 @@ use types::env::computed;
 const BATCH_ROWS: usize = 2000;
 /// Between two batches, so that statements go on beside it.
 const BATCH_PAUSE: Duration = Duration::from_millis(5);
-/// When the disk would not take a batch.
+/// When the disk would not take a batch, or the rows are kept for now.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How often the engine is asked to free the tables of removed rows while it compacts, and the pause between two tries. A copy of
 /// the same keys waits meanwhile.
@@ -31,6 +32,12 @@ impl Snapshots {
             .insert(shard, record.descriptor.clone());
         let snapshots = Arc::clone(self);
         let task = async move {
+            while snapshots.keeps_rows() {
+                snapshots.env.clock.sleep_about(RETRY_PAUSE).await;
+                if !snapshots.is_open() {
+                    return;
+                }
+            }
             loop {
                 let before = snapshots.undisturbed();
                 match remove_rows(&snapshots, &record.descriptor).await {
@@ -64,6 +71,12 @@ impl Snapshots {
             }
         };
         self.env.spawn.spawn("replica-removal", Box::pin(task));
+    }
+
+    /// The folder of a node that leaves is of no further use. To empty it would take as much work as the copies that replace it.
+    fn keeps_rows(&self) -> bool {
+        let registry = self.registry.upgrade();
+        registry.is_some_and(|it| it.is_leaving.load(Ordering::Relaxed)) && !self.engine.is_full()
     }
 
     /// Frees the tables that hold only removed rows. Compactions would have to read them, and might not come to them for long.
