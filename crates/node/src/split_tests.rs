@@ -462,7 +462,9 @@ async fn a_shard_that_has_grown_too_large_is_split_where_there_are_several_nodes
         let reports = cluster.reports().await;
         let led = reports.iter().flat_map(|r| &r.replicas).filter(|r| r.leads);
         let sizes: Vec<Option<u64>> = led.map(|r| r.bytes).collect();
-        if sizes.len() > 2 && sizes.iter().all(|bytes| bytes.is_some_and(|b| b <= 20_000)) {
+        // The system's tables have a shard of their own.
+        let is_cut = sizes.len() > 3 && sizes.contains(&Some(0));
+        if is_cut && sizes.iter().all(|bytes| bytes.is_some_and(|b| b <= 20_000)) {
             break;
         }
         assert!(began.elapsed() < DEADLINE, "{sizes:?}");

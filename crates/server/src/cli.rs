@@ -148,7 +148,7 @@ pub struct StartArgs {
     #[arg(long, value_name = "TIME", env = "PHANTOMDB_GC_TTL")]
     pub gc_ttl: Option<Period>,
 
-    /// A shard with more bytes of rows is split in its middle, in a cluster of several nodes; the same on all
+    /// A shard with more bytes of rows is split, in a cluster of several nodes; the same on all
     /// nodes. 0: none is split by itself [default: 512MiB]
     #[arg(long, value_name = "SIZE", env = "PHANTOMDB_SHARD_MAX_BYTES")]
     pub shard_max_bytes: Option<Bytes>,

@@ -1,10 +1,13 @@
-//! How many bytes a shard's keys and values take, and where its middle is.
+//! How many bytes a shard's keys and values take, and where it can be cut.
 //!
 //! A replica counts what is written to it, less what entries say that they replace; that is cheap, and too much where they
 //! do not say. So what it counts is only a reason to look: [`measure`] goes through the rows, a little at a time, and says how many bytes
-//! there are and which key has half of them below it. Splits are decided by that alone.
+//! there are and how they lie among the keys. Splits are decided by that alone. The rows of a copy are counted as they arrive.
+//! A large replica keeps those [`Samples`] until it has changed much,
+//! so that the parts of a split know their sizes without being read again.
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
@@ -16,6 +19,10 @@ use types::env::{Env, computed};
 const STEP_ROWS: usize = 4000;
 /// Keys that are remembered on the way; a split is at one of them, so this close to the middle.
 const SAMPLES: usize = 256;
+/// With fewer samples a part's size is only a guess.
+const LEAST_SAMPLES: usize = 4;
+/// Samples are out of date once one in so many of their bytes has been written or freed.
+const STALE_ONE_IN: u64 = 8;
 
 /// The cluster manager hears of a size when it has changed by about so many bytes.
 pub const SIZE_STEP: u64 = 4 << 20;
@@ -26,12 +33,15 @@ const UNKNOWN: u64 = u64::MAX;
 /// What a replica knows of its size, in bytes.
 #[derive(Debug)]
 pub struct Size {
-    /// When it was measured last, or half of what was split.
+    /// When it was measured last, or its part of what was split.
     known: AtomicU64,
     /// Written since.
     written: AtomicI64,
-    /// It is half of what was split.
+    /// Written and freed since, added up.
+    changed: AtomicU64,
+    /// It is a part of what was split, of which too little was known.
     is_guess: AtomicBool,
+    samples: Mutex<Option<Samples>>,
 }
 
 impl Default for Size {
@@ -39,7 +49,9 @@ impl Default for Size {
         Size {
             known: AtomicU64::new(UNKNOWN),
             written: AtomicI64::new(0),
+            changed: AtomicU64::new(0),
             is_guess: AtomicBool::new(false),
+            samples: Mutex::new(None),
         }
     }
 }
@@ -47,13 +59,50 @@ impl Default for Size {
 impl Size {
     pub fn wrote(&self, bytes: u64) {
         self.written.fetch_add(bytes as i64, Ordering::Relaxed);
+        self.changed.fetch_add(bytes, Ordering::Relaxed);
     }
 
     pub fn freed(&self, bytes: u64) {
         self.written.fetch_sub(bytes as i64, Ordering::Relaxed);
+        self.changed.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    pub fn guess(&self, bytes: u64) {
+    /// Rows have gone that were not counted.
+    pub fn cleared(&self) {
+        *self.samples.lock() = None;
+    }
+
+    pub fn measured(&self, samples: Samples) {
+        self.set(samples.bytes);
+        // A store may have thousands of small shards, which are soon read again.
+        *self.samples.lock() = Some(samples).filter(|it| it.bytes >= SIZE_STEP);
+    }
+
+    /// The keys from `at` on go to `right`.
+    pub fn split(&self, at: &[u8], right: &Size) {
+        let Some(bytes) = self.estimate() else {
+            return;
+        };
+        let changed = self.changed.load(Ordering::Relaxed);
+        let samples = self.samples.lock().take();
+        let Some(mut left) = samples.filter(|it| changed <= it.bytes / STALE_ONE_IN) else {
+            self.guess(bytes / 2);
+            return right.guess(bytes / 2);
+        };
+        let written = self.written.load(Ordering::Relaxed);
+        let behind = left.split_off(at);
+        for (size, samples) in [(self, left), (right, behind)] {
+            // All that has changed may lie in either part.
+            match samples.kept.len() >= LEAST_SAMPLES && changed <= samples.bytes / STALE_ONE_IN {
+                true => size.measured(samples),
+                false => size.guess(samples.bytes),
+            }
+            size.written.store(written / 2, Ordering::Relaxed);
+            size.changed.store(changed, Ordering::Relaxed);
+        }
+    }
+
+    fn guess(&self, bytes: u64) {
         self.set(bytes);
         self.is_guess.store(true, Ordering::Relaxed);
     }
@@ -65,7 +114,9 @@ impl Size {
     pub fn set(&self, bytes: u64) {
         self.known.store(bytes, Ordering::Relaxed);
         self.written.store(0, Ordering::Relaxed);
+        self.changed.store(0, Ordering::Relaxed);
         self.is_guess.store(false, Ordering::Relaxed);
+        *self.samples.lock() = None;
     }
 
     /// `None`: it was not measured in this life of the store.
@@ -75,7 +126,7 @@ impl Size {
     }
 }
 
-/// See [`measure`].
+/// What another store is told of [`Samples`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Measured {
     pub bytes: u64,
@@ -84,20 +135,23 @@ pub struct Measured {
 }
 
 /// Keys with what lies below each, evenly spread over what was seen.
-#[derive(Default)]
-struct Samples {
-    bytes: u64,
+#[derive(Debug, Default)]
+pub struct Samples {
+    /// Of all keys and values.
+    pub bytes: u64,
     /// Bytes between two of them, at least.
     apart: u64,
     kept: Vec<(u64, Bytes)>,
 }
 
 impl Samples {
-    fn add(&mut self, key: Bytes, bytes: u64) {
+    /// Keys come in ascending order.
+    pub fn add(&mut self, key: &[u8], bytes: u64) {
         let last = self.kept.last().map_or(0, |(below, _)| *below);
         // The first key has nothing below it, and is no place to split at.
         if self.bytes > 0 && self.bytes >= last + self.apart {
-            self.kept.push((self.bytes, key));
+            // The key of a scan may keep its whole block in memory.
+            self.kept.push((self.bytes, Bytes::copy_from_slice(key)));
             if self.kept.len() > SAMPLES {
                 let mut odd = false;
                 self.kept.retain(|_| {
@@ -110,16 +164,32 @@ impl Samples {
         self.bytes += bytes;
     }
 
-    fn end(self) -> Measured {
-        let half = self.bytes / 2;
-        let after = self.kept.partition_point(|(below, _)| *below < half);
-        let near = [after.checked_sub(1), Some(after)].into_iter().flatten();
-        let near = near.filter_map(|place| self.kept.get(place));
+    /// Ascending keys that cut the rows into so many parts of about the same size; fewer where there are too few samples.
+    pub fn cuts(&self, parts: u64) -> Vec<Bytes> {
+        let parts = parts.min(SAMPLES as u64);
+        let nearest = |bytes| self.kept.iter().min_by_key(|it| it.0.abs_diff(bytes));
+        let cuts = (1..parts).filter_map(|part| nearest(self.bytes * part / parts));
+        let mut cuts = Vec::from_iter(cuts.map(|(_, key)| key.clone()));
+        cuts.dedup();
+        cuts
+    }
+
+    pub fn summary(&self) -> Measured {
         Measured {
             bytes: self.bytes,
-            middle: near
-                .min_by_key(|(below, _)| below.abs_diff(half))
-                .map(|(_, key)| key.clone()),
+            middle: self.cuts(2).pop(),
+        }
+    }
+
+    /// Takes out those from `at` on. The rows between it and the next sample count for the left part.
+    fn split_off(&mut self, at: &[u8]) -> Samples {
+        let place = self.kept.partition_point(|(_, key)| key[..] < *at);
+        let mut behind = self.kept.drain(place..);
+        let left = behind.next().map_or(self.bytes, |(below, _)| below);
+        Samples {
+            bytes: std::mem::replace(&mut self.bytes, left) - left,
+            apart: self.apart,
+            kept: behind.map(|(below, key)| (below - left, key)).collect(),
         }
     }
 }
@@ -131,7 +201,7 @@ pub async fn measure(
     start: &[u8],
     end: Option<&[u8]>,
     pause: Duration,
-) -> storage::Result<Measured> {
+) -> storage::Result<Samples> {
     let mut samples = Samples::default();
     let [(_, mut range), _] = span_ranges(start, end);
     loop {
@@ -140,7 +210,7 @@ pub async fn measure(
             let (mut last, mut count) = (None, 0u32);
             for row in snapshot.scan(Keyspace::Data, left, false).take(STEP_ROWS) {
                 let (key, value) = row?;
-                samples.add(key.clone(), (key.len() + value.len()) as u64);
+                samples.add(&key, (key.len() + value.len()) as u64);
                 last = Some(key);
                 count += 1;
             }
@@ -150,7 +220,7 @@ pub async fn measure(
         samples = more;
         match last {
             Some(last) => range.0 = Bound::Excluded(last),
-            None => return Ok(samples.end()),
+            None => return Ok(samples),
         }
         // By the work done, or thousands of small shards would keep a store awake for minutes.
         env.clock.sleep(pause * count / STEP_ROWS as u32).await;
@@ -168,9 +238,9 @@ mod tests {
             let mut samples = Samples::default();
             let keys = || (0u32..).map(|n| Bytes::copy_from_slice(&n.to_be_bytes()));
             for (key, length) in keys().zip(&lengths) {
-                samples.add(key, *length);
+                samples.add(&key, *length);
             }
-            let measured = samples.end();
+            let measured = samples.summary();
             let whole: u64 = lengths.iter().sum();
             prop_assert_eq!(measured.bytes, whole);
             prop_assert_eq!(measured.middle.is_some(), lengths.len() > 1);
@@ -181,6 +251,37 @@ mod tests {
                 prop_assert!(below.abs_diff(whole / 2) <= 100 + whole / 64, "{} of {}", below, whole);
             }
         }
+    }
+
+    /// Of a MiB under each key from 0 to 99.
+    fn hundred_rows() -> Samples {
+        let mut samples = Samples::default();
+        (0..100).for_each(|key| samples.add(&[key], 1 << 20));
+        samples
+    }
+
+    #[test]
+    fn one_pass_gives_all_cuts() {
+        assert_eq!(hundred_rows().cuts(4).concat(), [25, 50, 75]);
+        assert_eq!(hundred_rows().cuts(1000).len(), 99);
+    }
+
+    #[test]
+    fn the_parts_of_a_split_know_their_sizes_unless_much_has_changed() {
+        let sizes = [(); 5].map(|()| Size::default());
+        sizes[0].measured(hundred_rows());
+        sizes[0].split(&[10], &sizes[1]);
+        sizes[1].split(&[40], &sizes[2]);
+        sizes[2].split(&[42], &sizes[3]);
+        sizes[3].wrote(20 << 20);
+        sizes[3].freed(20 << 20);
+        sizes[3].split(&[50], &sizes[4]);
+        let mib = sizes.each_ref().map(|it| it.estimate().unwrap() >> 20);
+        assert_eq!(mib, [10, 30, 2, 29, 29]);
+        assert_eq!(
+            sizes.map(|it| it.is_guess()),
+            [false, false, true, true, true]
+        );
     }
 
     #[test]

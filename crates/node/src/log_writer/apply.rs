@@ -352,7 +352,10 @@ fn finish(
                     .freeze_applied(generation, position, now_nanos);
             }
             Effect::Thaw(generation) => member.replica.thawed(generation),
-            Effect::Clear(clear) => done.push(clear.commit_ts),
+            Effect::Clear(clear) => {
+                member.replica.size.cleared();
+                done.push(clear.commit_ts);
+            }
             Effect::Absorb(_) => {
                 // Of one that was taken in that is known already.
                 let error = not_merged(member.replica.shard, "it has changed meanwhile");

@@ -221,21 +221,14 @@ impl LogWriter {
             let index = consensus::ORIGIN.index;
             parent.readers.renamed(index, |id| named(home(id)?))
         });
-        let half = self.members.get(&parent).and_then(|parent| {
-            let half = parent.replica.size.estimate()? / 2;
-            parent.replica.size.guess(half);
-            Some(half)
-        });
-        let load = self.members.get(&parent).map(|it| it.replica.load.clone());
+        let left = self.members.get(&parent).map(|it| it.replica.clone());
         self.forget_wake(shard);
         let opened = self.open_member(record);
         opened.map_err(|error| storage::Error::Corrupt(error.to_string()))?;
         if let Some(member) = self.members.get_mut(&shard) {
-            if let Some(half) = half {
-                member.replica.size.guess(half);
-            }
-            if let Some(load) = load {
-                load.split(&birth.right.start, &member.replica.load);
+            if let Some(left) = left {
+                left.size.split(&birth.right.start, &member.replica.size);
+                left.load.split(&birth.right.start, &member.replica.load);
             }
             member.readers = readers.unwrap_or_default();
             if leads {

@@ -122,7 +122,7 @@ impl Manager {
         }
     }
 
-    /// The middle cut first: replicas take a split to halve the shard's bytes. No piece moves before all are there.
+    /// The middle cut first: replicas without samples take a split to halve the shard's bytes. No piece moves before all are there.
     async fn cut(&self, wish: &Wish, cuts: &[Bytes]) -> Result<()> {
         let mut held = vec![Held::new(self, [wish.shard; 2])];
         let mut left = vec![cuts];

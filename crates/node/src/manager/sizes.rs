@@ -1,8 +1,8 @@
 //! Shards that have grown too large, and splits in the middle.
 //!
 //! Every store looks at the shards that it leads, once in some seconds, in one loop for all. One that has been written
-//! so much that it may be too large is measured, as is each once after the start and after a split; one that is too large is split in its
-//! middle, by way of the manager.
+//! so much that it may be too large is measured, as is each once after the start, and one whose size is a guess. One that is too large is
+//! cut into as many parts as it takes, by way of the manager.
 //! A cluster of one node splits nothing by itself: there is no other node to which a part could move.
 
 use super::Manager;
@@ -11,7 +11,7 @@ use super::system::{BorderRow, Cause};
 use super::wire::{Call, Reply};
 use crate::inbox::Request;
 use bytes::Bytes;
-use shard::sizes::{Measured, SIZE_STEP, Size, measure};
+use shard::sizes::{Measured, SIZE_STEP, Samples, Size, measure};
 use sharding::ShardId;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +25,8 @@ const STEP_PAUSE: Duration = Duration::from_millis(20);
 const PAUSE: Duration = Duration::from_millis(50);
 /// How often the shards of a span are asked for while they change.
 const TRIES: usize = 20;
+/// Parts have at most this share of the largest size, so that none is split again at once.
+const PART_SHARE: f64 = 0.75;
 
 impl Manager {
     /// Until the store closes.
@@ -66,36 +68,35 @@ impl Manager {
         }
         // The first size is news however small: until then the manager goes by another replica's guess.
         let before = replica.size.estimate().map(|bytes| bytes / SIZE_STEP);
-        replica.size.set(found.bytes);
-        if before != Some(found.bytes / SIZE_STEP) {
+        let bytes = found.bytes;
+        let mut cuts = match bytes > most {
+            true => found.cuts((bytes as f64 / most as f64 / PART_SHARE).ceil() as u64),
+            false => Vec::new(),
+        };
+        if start.is_empty() && !cuts.is_empty() {
+            // Every statement needs the catalog. Apart from users' rows it is seldom written, so that read leases answer for it.
+            cuts.push(Bytes::copy_from_slice(&table_prefix(FIRST_USER_TABLE_ID)));
+        }
+        replica.size.measured(found);
+        if before != Some(bytes / SIZE_STEP) {
             self.registry.inbox.request(Request::Measured { shard });
         }
-        if found.bytes <= most {
-            return Ok(());
-        }
-        if let Some(middle) = found.middle {
-            let why = format!(
-                "shard {} has {} MiB, more than {} MiB",
-                shard.0,
-                found.bytes >> 20,
-                most >> 20
-            );
-            self.split_at(middle.clone(), &why).await?;
-            let border = BorderRow {
-                at: middle,
-                cause: Cause::Size,
-            };
-            self.rows.release(&[border]).await?;
+        for at in cuts {
+            let (id, mib, most_mib) = (shard.0, bytes >> 20, most >> 20);
+            let why = format!("shard {id} has {mib} MiB, more than {most_mib} MiB");
+            self.split_at(at.clone(), &why).await?;
+            let cause = Cause::Size;
+            self.rows.release(&[BorderRow { at, cause }]).await?;
         }
         Ok(())
     }
 
-    /// What of these keys is on this store. The middle is never among the system's tables.
-    async fn measure(&self, start: &[u8], end: Option<&[u8]>, pause: Duration) -> Result<Measured> {
+    /// What of these keys is on this store. No sample is among the system's tables.
+    async fn measure(&self, start: &[u8], end: Option<&[u8]>, pause: Duration) -> Result<Samples> {
         let first = table_prefix(FIRST_USER_TABLE_ID);
         let start = start.max(&first[..]);
         if end.is_some_and(|end| end <= start) {
-            return Ok(Measured::default());
+            return Ok(Samples::default());
         }
         let measured = measure(&*self.shards.engine, &self.env, start, end, pause);
         Ok(measured.await?)
@@ -190,7 +191,7 @@ impl Manager {
             return Err(Failure::Refused(Refusal::Mismatch { newer }));
         }
         let measured = self.measure(start, Some(end), Duration::ZERO).await;
-        measured.map_err(Failure::Failed)
+        Ok(measured?.summary())
     }
 }
 
