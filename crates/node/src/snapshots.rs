@@ -4,7 +4,7 @@
 //!   leader's store                                  follower's store
 //!   one engine snapshot: head and rows
 //!      │── offer: replica, descriptor, index ──────►│  wanted? forgets its log and rows
-//!      │── rows, a piece at a time ────────────────►│  writes them, a table at a time
+//!      │── rows, a piece at a time ────────────────►│  writes them into tables
 //!      │── end: the head ──────────────────────────►│  the group takes the head: the copy counts
 //!      ▼                                            ▼
 //!   tells the group, which probes the follower and starts over if need be
@@ -52,7 +52,7 @@ pub(crate) struct Snapshots {
     sending: tokio::sync::Semaphore,
     /// Those among them, and among the copies that wait for their turn, that repair a shard.
     repairs: AtomicUsize,
-    /// Held while a table of a copy is written, which may outlast the copy.
+    /// Held while rows of a copy enter the engine, which may outlast the copy.
     writing: Arc<tokio::sync::Mutex<()>>,
 }
 

@@ -4,6 +4,7 @@ use crate::leaf::{Leaf, Place};
 use bytes::Bytes;
 use std::fmt;
 use std::ops::Bound;
+use std::sync::Arc;
 use types::env::{MemoryFile, ScratchFile};
 
 /// The four keyspaces of a store (architecture, "Storage: current and history apart").
@@ -145,9 +146,9 @@ pub trait Engine: Send + Sync + 'static {
         self.write(batch.into())
     }
 
-    /// The same for a caller that no statement waits for: it takes longer, and other writes go on meanwhile. The batch comes after those.
-    fn write_copied(&self, batch: crate::SortedBatch) -> Result<()> {
-        self.write_sorted(batch)
+    /// For the rows of a replica's copy. `None`: they are written as batches.
+    fn begin_ingestion(self: Arc<Self>, _keyspace: Keyspace) -> Option<Box<dyn Ingestion>> {
+        None
     }
 
     /// Starts a compaction that is due, in the background. To be called often between large sorted batches: each of those starts one at
@@ -246,3 +247,13 @@ pub struct Damage {
     /// Names the file.
     pub what: String,
 }
+
+/// Many rows with ascending keys that go to the disk as they come, beside other writes. They are seen only at its end, and come
+/// after those writes. If it is dropped before, nothing is left of them.
+pub trait Ingestion: Send {
+    /// Returns at once. To be called again only after `done` was called with `Ok`. Where that is dropped instead, the ingestion has failed.
+    fn write(&mut self, rows: Vec<(Bytes, Bytes)>, is_last: bool, done: Done);
+}
+
+/// Is told what became of a step of an [`Ingestion`].
+pub type Done = Box<dyn FnOnce(Result<()>) + Send>;

@@ -17,8 +17,8 @@
 //! that writers go on while the disk works. `fdatasync` suffices: it also writes the file's size and
 //! block map where reading the data needs them; `prefill` sees to it that this is seldom.
 //!
-//! A large sorted batch ([`Engine::write_sorted`]) passes journal and memtables by: it is written once, as a table. That of a replica's
-//! copy is made beside other writes (`copied`).
+//! A large sorted batch ([`Engine::write_sorted`]) passes journal and memtables by: it is written once, as a table. Those of a replica's
+//! copy are made beside other writes (`copied`), and compacted slowly (`easing`).
 //!
 //! When flushes or compactions lag behind, the writer waits, before fjall would make it wait.
 //!
@@ -42,6 +42,7 @@
 //! store again in place and checks that each acknowledged batch is there.
 
 mod copied;
+mod easing;
 mod folder;
 mod opened;
 mod options;
@@ -59,7 +60,8 @@ pub use options::{CACHE_DEFAULT_BYTES, FjallOptions};
 use crate::SortedBatch;
 use crate::disk_space::DiskSpace;
 use crate::engine::{
-    Damage, Engine, Error, KeyRange, Keyspace, Result, Snapshot, SyncPoint, TableRef, WriteBatch,
+    Damage, Engine, Error, Ingestion, KeyRange, Keyspace, Result, Snapshot, SyncPoint, TableRef,
+    WriteBatch,
 };
 use crate::folder_lock::FolderLock;
 use crate::frontier::Frontier;
@@ -539,10 +541,11 @@ impl Engine for FjallEngine {
             .map_err(|error| self.table_failed(&opened, error))
     }
 
-    fn write_copied(&self, batch: SortedBatch) -> Result<()> {
-        match batch.bytes() < TABLE_LEAST_BYTES || self.ended.load(Ordering::Relaxed) {
-            true => self.write(batch.into()),
-            false => self.ingest_beside_writes(batch),
+    fn begin_ingestion(self: Arc<Self>, keyspace: Keyspace) -> Option<Box<dyn Ingestion>> {
+        // Only a batch opens the store again.
+        match self.ended.load(Ordering::Relaxed) {
+            true => None,
+            false => Some(Box::new(copied::Writer::start(self, keyspace))),
         }
     }
 
@@ -577,6 +580,7 @@ impl Engine for FjallEngine {
             return Ok(true);
         }
         if opened.is_compacting(keyspace) {
+            opened.easing.end();
             return Ok(false);
         }
         let mut writer = self.writer.lock();

@@ -15,11 +15,14 @@ use bytes::Bytes;
 use consensus::{ReplicaId, wire};
 use futures::channel::oneshot;
 use parking_lot::Mutex;
+use shard::sizes::Samples;
 use sharding::{ShardDescriptor, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use storage::Keyspace;
 use types::StoreId;
+use types::key::is_user_key;
 
 /// A copy of which nothing was heard for so long is given up, with the rows that it keeps in memory.
 const SILENCE_NANOS: u64 = 60_000_000_000;
@@ -34,6 +37,8 @@ struct Arriving {
     /// Pieces that are taken.
     pieces: u64,
     rows: Gathered,
+    /// Of the pieces that are taken.
+    samples: Samples,
     since: Undisturbed,
     heard_nanos: u64,
 }
@@ -143,17 +148,21 @@ impl Receiver {
             clock.sleep(LAG_PAUSE).await;
         }
         let mut copies = self.arriving.lock().await;
-        let count = copies.len();
         let Some(arriving) = self.find(&mut copies, from, copy, shard) else {
             return Ok(false);
         };
         if number != arriving.pieces {
             return Ok(number < arriving.pieces);
         }
-        if let Err(error) = arriving.rows.add(rows, count, &self.snapshots).await {
+        if let Err(error) = arriving.rows.add(&rows, &self.snapshots).await {
             // Rows of earlier pieces may be lost with it.
             copies.remove(&shard);
             return Err(error);
+        }
+        for (keyspace, key, value) in &rows {
+            if *keyspace == Keyspace::Data && is_user_key(key) {
+                arriving.samples.add(key, (key.len() + value.len()) as u64);
+            }
         }
         arriving.pieces += 1;
         arriving.heard_nanos = clock.monotonic_nanos();
@@ -181,7 +190,12 @@ impl Receiver {
         };
         let written = arriving.rows.write(&self.snapshots).await;
         let is_whole = self.find(&mut copies, from, copy, shard).is_some();
-        copies.remove(&shard);
+        if let Some(arrived) = copies.remove(&shard)
+            && let Some(registry) = self.snapshots.registry.upgrade()
+            && let Some(replica) = registry.replicas.get(shard)
+        {
+            replica.size.measured(arrived.samples);
+        }
         written.map(|()| is_whole)
     }
 
@@ -236,6 +250,7 @@ impl Receiver {
             from,
             pieces: 0,
             rows: Gathered::default(),
+            samples: Samples::default(),
             since,
             heard_nanos: snapshots.env.clock.monotonic_nanos(),
         };
@@ -262,7 +277,7 @@ pub(super) mod tests {
     use sharding::{Replica, ShardMap};
     use std::future::poll_fn;
     use std::pin::pin;
-    use storage::{Engine, Keyspace, SimDisk, WriteBatch};
+    use storage::{Engine, SimDisk, WriteBatch};
     use txn::node_clock::NodeClock;
     use types::Timestamp;
     use types::env::NoTransport;

@@ -1,6 +1,7 @@
 //! An open fjall database with its four keyspaces.
 
 use super::FjallOptions;
+use super::easing::Easing;
 use super::options::{L0_TABLES, TABLE_BYTES, compaction};
 use crate::engine::{Damage, Error, KeyRange, Keyspace, Result, TableRef};
 use crate::{SortedBatch, journal_check, manifest_check};
@@ -12,6 +13,7 @@ use std::ops::{RangeBounds, RangeInclusive};
 use std::os::unix::fs::MetadataExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// Keyspaces beside fjall's own, which has number 0.
 pub const KEYSPACES: usize = 4;
@@ -41,7 +43,15 @@ pub struct Opened {
     pub intents: fjall::Keyspace,
     pub raft: fjall::Keyspace,
     pub database: Database,
+    pub easing: Easing,
     store: PathBuf,
+}
+
+impl Drop for Opened {
+    /// fjall waits for its compactions.
+    fn drop(&mut self) {
+        self.easing.end();
+    }
 }
 
 impl Opened {
@@ -65,7 +75,12 @@ impl Opened {
     }
 
     fn try_open(store: &Path, options: &FjallOptions) -> fjall::Result<Self> {
+        let easing = Easing::default();
+        let of_data = easing.factory();
         let database = Database::builder(store)
+            .with_compaction_filter_factories(Arc::new(move |keyspace| {
+                (keyspace == "data").then(|| Arc::clone(&of_data))
+            }))
             .cache_size(options.cache_bytes)
             .max_journaling_size(options.journals_bytes)
             .worker_threads(options.workers)
@@ -78,6 +93,7 @@ impl Opened {
             intents: database.keyspace("intents", || options.intents())?,
             raft: database.keyspace("raft", || options.raft())?,
             database,
+            easing,
             store: store.to_owned(),
         })
     }
@@ -106,6 +122,7 @@ impl Opened {
 
     /// Whether writers should wait: one step before fjall itself would stop them.
     pub fn is_backlogged(&self) -> bool {
+        self.hurry_if_behind();
         [&self.data, &self.history, &self.intents, &self.raft]
             .into_iter()
             .any(|keyspace| {
@@ -141,9 +158,16 @@ impl Opened {
 
     /// See [`crate::Engine::lags`].
     pub fn lags(&self) -> bool {
+        self.hurry_if_behind();
         [&self.data.tree, &self.history.tree]
             .into_iter()
             .any(|tree| has_gathered(tree) && is_compacting(tree))
+    }
+
+    pub fn hurry_if_behind(&self) {
+        if has_gathered(&self.data.tree) {
+            self.easing.end();
+        }
     }
 
     /// fjall starts compactions only after a flush or an ingestion, and there is neither while the writer waits.
@@ -272,6 +296,7 @@ impl Opened {
 
     /// See [`crate::Engine::discard`]. Waits for compactions, which may be reading the table.
     pub fn discard(&self, damage: &Damage) -> Result<bool> {
+        self.easing.end();
         let keyspace = self.keyspace(damage.table.keyspace);
         let range = damage.first.as_ref()..=damage.last.as_ref();
         let dropped = keyspace.tree.drop_range::<&[u8], _>(range);
