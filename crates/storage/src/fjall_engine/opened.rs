@@ -28,6 +28,8 @@ const L0_RUNS_MAX: usize = 18;
 /// memtables that it flushes before each: that writes the whole next level again for every two batches.
 const INGESTED_RUNS: usize = 10;
 const INGESTED_TABLES: usize = 64;
+/// One compaction takes all of the first level, and must end before writers have filled it with runs.
+const INGESTED_BYTES: u64 = 1 << 30;
 const KEYSPACES_IN_ORDER: [Keyspace; KEYSPACES] = [
     Keyspace::Data,
     Keyspace::History,
@@ -329,7 +331,9 @@ fn is_compacting(tree: &AnyTree) -> bool {
 }
 
 fn has_gathered(tree: &AnyTree) -> bool {
-    tree.l0_run_count() >= INGESTED_RUNS || tree.level_table_count(0) >= Some(INGESTED_TABLES)
+    tree.l0_run_count() >= INGESTED_RUNS
+        || tree.level_table_count(0) >= Some(INGESTED_TABLES)
+        || tree.current_version().l0().size() >= INGESTED_BYTES
 }
 
 /// Also if the level below the first is too large, which each compaction of the first would write again. fjall takes the level
