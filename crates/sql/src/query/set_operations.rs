@@ -112,7 +112,7 @@ impl Binder<'_> {
             column.attribute = 0;
         }
         let plan = match operator.op {
-            ast::SetOperator::Union => union(parts, operator.all)?,
+            ast::SetOperator::Union => union(parts, &columns, operator.all)?,
             _ => compared(operator, parts.remove(0), parts.remove(0))?,
         };
         let plan = unqualified(plan, &columns)?;
@@ -236,10 +236,14 @@ pub(super) fn unequal_columns(word: &str) -> Error {
     ))
 }
 
-fn union(parts: Vec<Bound>, all: bool) -> Result<LogicalPlan> {
-    let inputs = parts.into_iter().map(|part| match all {
-        true => row_order::kept(part.plan, "part row#").map(Arc::new),
-        false => Ok(Arc::new(part.plan)),
+/// All parts get the same names: DataFusion 55 moves a projection from above a union into its parts, and keeps the names in it.
+fn union(parts: Vec<Bound>, columns: &[OutputColumn], all: bool) -> Result<LogicalPlan> {
+    let inputs = parts.into_iter().map(|part| {
+        let rows = match all {
+            true => row_order::kept(part.plan, "part row#")?,
+            false => part.plan,
+        };
+        unqualified(rows, columns).map(Arc::new)
     });
     let union = Union::try_new_with_loose_types(inputs.collect::<Result<_>>()?);
     let rows = LogicalPlan::Union(union.map_err(from_datafusion)?);
