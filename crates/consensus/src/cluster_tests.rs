@@ -326,8 +326,10 @@ fn a_leader_awaits_that_followers_know_what_is_committed() {
     // Whoever starts again may have forgotten it.
     let leader = world.leader().expect("it leads");
     leader.reconnected(ReplicaId(2));
+    assert!(!leader.has_answered(ReplicaId(2)) && leader.has_answered(ReplicaId(3)));
     assert_eq!(world.awaited(), [2]);
     world.deliver_all();
+    assert!(world.leader().expect("it leads").has_answered(ReplicaId(2)));
     assert_eq!(world.awaited(), []);
 }
 

@@ -274,6 +274,12 @@ impl Group {
         Some(progress.matched)
     }
 
+    /// Whether a follower has answered this leader since it was [`Group::reconnected`].
+    pub fn has_answered(&self, replica: ReplicaId) -> bool {
+        let progress = self.node.raft.prs().get(replica.0);
+        progress.is_some_and(|progress| progress.committed_index > 0)
+    }
+
     /// What the leader has yet to hear from a follower. `None` also where this replica does not lead.
     pub fn awaited(&self, replica: ReplicaId) -> Option<Awaited> {
         if !self.is_leader() {

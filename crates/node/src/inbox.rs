@@ -117,6 +117,7 @@ pub(crate) struct Inspection {
     /// Its rows are all there, and sound as far as known.
     pub(crate) whole: bool,
     /// How far the leader knows each replica's log to match its own.
+    /// 0 for a replica that has not answered over its present connection.
     pub(crate) matched: BTreeMap<ReplicaId, u64>,
 }
 

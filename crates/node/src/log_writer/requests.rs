@@ -229,16 +229,21 @@ impl LogWriter {
             Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
         })?;
         let descriptor = member.record.descriptor.clone();
-        let ids = descriptor.replicas.iter().map(|r| ReplicaId(r.id));
+        let matched = descriptor.replicas.iter().filter_map(|replica| {
+            let id = ReplicaId(replica.id);
+            let matched = member.group.matched(id)?;
+            // A store that has just started is connected before it listens: see `is_awake`.
+            let listens = replica.store == self.store
+                || self.connected.contains(&replica.store) && member.group.has_answered(id);
+            Some((id, if listens { matched } else { 0 }))
+        });
         Ok(Inspection {
             leads: member.group.is_leader(),
             membership: member.group.membership().clone(),
             committed: member.group.committed(),
             applied: member.group.log().applied().position.index,
             whole: member.record.presence == Presence::Whole,
-            matched: ids
-                .filter_map(|id| Some((id, member.group.matched(id)?)))
-                .collect(),
+            matched: matched.collect(),
             descriptor,
         })
     }
