@@ -244,6 +244,10 @@ impl Manager {
 
     /// The cluster wants this of this node. Who has left does not come back.
     fn note_intent(&self, intent: Intent) {
+        if intent == Intent::Drain && !self.registered.load(Ordering::Relaxed) {
+            // That was meant for its last life, and ends when it registers.
+            return;
+        }
         self.intent.send_if_modified(|known| {
             let changed = *known != intent && *known != Intent::Gone;
             if changed {
