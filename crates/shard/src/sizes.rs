@@ -67,11 +67,6 @@ impl Size {
         self.changed.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Rows have gone that were not counted.
-    pub fn cleared(&self) {
-        *self.samples.lock() = None;
-    }
-
     pub fn measured(&self, samples: Samples) {
         self.set(samples.bytes);
         // A store may have thousands of small shards, which are soon read again.

@@ -17,7 +17,7 @@ use sharding::{ShardDescriptor, ShardId};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::mvcc::{self, Applier};
-use storage::{Engine, WriteBatch};
+use storage::{Engine, Keyspace, WriteBatch};
 use types::Timestamp;
 
 /// How long half a turn goes on applying: a part of the time in which heartbeats must be answered.
@@ -352,10 +352,7 @@ fn finish(
                     .freeze_applied(generation, position, now_nanos);
             }
             Effect::Thaw(generation) => member.replica.thawed(generation),
-            Effect::Clear(clear) => {
-                member.replica.size.cleared();
-                done.push(clear.commit_ts);
-            }
+            Effect::Clear(clear) => done.push(clear.commit_ts),
             Effect::Absorb(_) => {
                 // Of one that was taken in that is known already.
                 let error = not_merged(member.replica.shard, "it has changed meanwhile");
@@ -437,7 +434,8 @@ fn apply_effects(
         }
         Effect::Clear(clear) => {
             member.replica.note_cleared(&clear.start, clear.dropped);
-            remove_span(engine, batch, clear, batch_writes)?;
+            let freed = remove_span(engine, batch, clear, batch_writes)?;
+            member.replica.size.freed(freed);
         }
         Effect::Hold(hold, record) => {
             provisional::put_state(shard, hold.name, record.clone(), batch);
@@ -482,25 +480,29 @@ fn apply_outcome(
     Ok(())
 }
 
-/// All versions of all keys of a span, in pieces.
+/// All versions of all keys of a span, in pieces. Returns the bytes of the newest.
 fn remove_span(
     engine: &dyn Engine,
     batch: &mut WriteBatch,
     clear: &Clear,
     batch_writes: usize,
-) -> storage::Result<()> {
+) -> storage::Result<u64> {
     let snapshot = engine.snapshot();
-    let mut piece = WriteBatch::default();
+    let (mut piece, mut bytes) = (WriteBatch::default(), 0);
     for (keyspace, range) in mvcc::span_ranges(&clear.start, Some(&clear.end)) {
         for pair in snapshot.scan(keyspace, range, false) {
-            piece.delete(keyspace, pair?.0);
+            let (key, value) = pair?;
+            if keyspace == Keyspace::Data {
+                bytes += (key.len() + value.len()) as u64;
+            }
+            piece.delete(keyspace, key);
             if piece.ops.len() >= batch_writes {
                 write_promised(engine, std::mem::take(&mut piece))?;
             }
         }
     }
     batch.ops.append(&mut piece.ops);
-    Ok(())
+    Ok(bytes)
 }
 
 /// Small commits together, a large one in pieces.
