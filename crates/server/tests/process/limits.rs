@@ -158,3 +158,13 @@ async fn a_cancel_request_ends_every_statement() {
         assert_eq!(state(&error), "57014", "{what}: {error}");
     }
 }
+
+/// It is within the bounds on a statement's depth.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_chain_of_unions_is_answered() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (node, _holder) = node_with_locks(&folder).await;
+    let chain = joined(200, |i| format!("SELECT {i}"), " UNION ALL ");
+    let rows = node.connect().await.query(&chain, &[]).await;
+    assert_eq!(rows.expect("rows").len(), 200);
+}
