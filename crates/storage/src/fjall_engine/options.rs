@@ -104,7 +104,7 @@ impl FjallOptions {
 
     /// Point reads first: bloom filters on all levels (a new key is looked up before it is
     /// inserted), always in memory, as are the directories of indexes. Filters take ten bits a row; those
-    /// written for the third level or below are cut in pieces of which only the directory stays.
+    /// of the second level, and from the fourth on, are cut in pieces of which only the directory stays.
     ///
     /// Only flushed memtables are not compressed. Sorted batches count as the second level, and a load waits for the disk.
     pub(super) fn data(&self) -> KeyspaceCreateOptions {
@@ -118,6 +118,9 @@ impl FjallOptions {
                 BloomConstructionPolicy::BitsPerKey(BLOOM_BITS_PER_KEY),
             )))
             .data_block_hash_ratio_policy(HashRatioPolicy::all(HASH_BUCKETS_PER_KEY))
+            // An ingested table's filter is not pinned. In one piece it may be too large for the block cache, and be read for each
+            // lookup (lsm-tree 3.1.10, `findings/lsm-tree-ingested-filters-not-pinned.sh`).
+            .filter_block_partitioning_policy(PartitioningPolicy::new([false, true, false, true]))
             .filter_block_pinning_policy(PinningPolicy::all(true))
             .index_block_pinning_policy(PinningPolicy::all(true))
             .data_block_restart_interval_policy(RestartIntervalPolicy::all(POINT_RESTART_INTERVAL))

@@ -218,6 +218,28 @@ fn a_failed_background_write_ends_writing_but_not_reading() {
     );
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn a_lookup_does_not_read_the_whole_filter_of_a_sorted_batch() {
+    let folder = tempfile::tempdir().unwrap();
+    let options = FjallOptions {
+        cache_bytes: 64 << 10,
+        ..small()
+    };
+    let engine = FjallEngine::open(folder.path(), options).unwrap();
+    let mut sorted = SortedBatch::new(Keyspace::Data);
+    (0..50_000u32).for_each(|it| sorted.put(&(2 * it).to_be_bytes(), b"value"));
+    engine.write_sorted(sorted).unwrap();
+    let read_bytes = || -> u64 {
+        let counts = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+        counts.split_whitespace().nth(1).unwrap().parse().unwrap()
+    };
+    let before = read_bytes();
+    assert_eq!(engine.get_replaced(&1u32.to_be_bytes()).unwrap(), None);
+    // The whole has 62,500.
+    assert!((1000..20_000).contains(&(read_bytes() - before)));
+}
+
 #[test]
 fn a_sorted_batch_takes_its_place_among_others_also_after_a_restart() {
     let folder = tempfile::tempdir().unwrap();
