@@ -199,7 +199,7 @@ fn cast_value(
         (Datum::Json(text), SqlType::Jsonb) => Ok(Datum::Jsonb(json::parse(text)?)),
         (Datum::Record(record), SqlType::Composite(to)) => record.cast(to, context, ctx),
         (Datum::Record(_), SqlType::Record) => Ok(datum),
-        (Datum::Array(array), _) => cast_array(array, to, context, ctx),
+        (Datum::Array(array), _) => cast_array(array, from, to, context, ctx),
         (Datum::Bool(v), SqlType::Int4) => Ok(Datum::Int4(i32::from(*v))),
         (Datum::Int4(v), SqlType::Bool) => Ok(Datum::Bool(*v != 0)),
         (Datum::Int2(v), SqlType::Bytea) => Ok(Datum::Bytea(v.to_be_bytes().to_vec().into())),
@@ -512,19 +512,24 @@ fn from_jsonb(value: &Jsonb, target: String, to: &SqlType, ctx: &FormatContext) 
 
 fn cast_array(
     array: &Arc<Array>,
+    from: &SqlType,
     to: &SqlType,
     context: CastContext,
     ctx: &FormatContext,
 ) -> Result<Datum> {
-    let from = SqlType::array_of(array.element_type.clone());
-    let element_type = to.element_type().ok_or_else(|| cannot(&from, to))?;
-    if element_type == array.element_type {
+    let element_type = to.element_type().ok_or_else(|| cannot(from, to))?;
+    let own = match from.without_array() {
+        // An array that was made of such values takes them for texts.
+        padded @ SqlType::Char(_) => padded,
+        _ => &array.element_type,
+    };
+    if element_type == *own {
         return Ok(Datum::Array(array.clone()));
     }
     let elements = array
         .elements
         .iter()
-        .map(|e| cast_value(e.clone(), &array.element_type, &element_type, context, ctx))
+        .map(|e| cast_value(e.clone(), own, &element_type, context, ctx))
         .collect::<Result<Vec<_>>>()?;
     Ok(Datum::Array(Arc::new(Array {
         element_type,
