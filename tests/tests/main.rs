@@ -17,6 +17,7 @@ mod large;
 mod locality;
 mod locks;
 mod lulls;
+mod paths;
 mod pruning;
 mod queues;
 mod retries;

@@ -76,12 +76,12 @@ pub struct AccessPath {
     pub residual: Option<Scalar>,
     /// The whole condition, for a row whose newest version must be judged again.
     pub condition: Option<Scalar>,
-    /// Ways to the same rows by other indexes, if no order is taken from this one: see [`AccessPath::cheapest`].
+    /// Ways to the same rows by other indexes: see [`AccessPath::cheapest`].
     pub others: Vec<AccessPath>,
     /// The codec is that of a family of partitions, and the rows are those of these leaves.
     pub partitions: Option<Partitions>,
-    /// What further ways are derived from for each execution, and the order that they must give.
-    pub deriving: Option<(Definitions, Vec<OrderColumn>)>,
+    /// What further ways are derived from for each execution.
+    pub deriving: Option<Definitions>,
 }
 
 /// A wish for an order of rows: column position, ascending, NULLs first.
@@ -161,23 +161,15 @@ impl AccessPath {
         let Some(mut best) = matches.pop().map(path) else {
             return AccessPath::whole(codec, condition);
         };
-        if !best.is_point() && (order.is_empty() || !best.gives_order(order)) {
-            best.others = matches
-                .into_iter()
-                .map(path)
-                .filter(AccessPath::is_bounded)
-                .collect();
+        if !best.is_plainly_best(order) {
+            best.others = matches.into_iter().map(path).collect();
         }
         best
     }
 
-    /// Lets [`AccessPath::cheapest`] look at the paths of [`super::derived`] that give this order.
-    pub fn or_derived(mut self, definitions: Definitions, order: &[OrderColumn]) -> AccessPath {
-        let terms = self.condition.as_ref().map_or(&[][..], conjuncts);
-        if !self.is_point() && definitions.may_serve(terms) {
-            self.deriving = Some((definitions, order.to_vec()));
-        }
-        self
+    /// Whether no other index can be of more use.
+    pub(super) fn is_plainly_best(&self, order: &[OrderColumn]) -> bool {
+        self.is_point() || self.residual.is_none() && self.gives_order(order)
     }
 
     /// The path with what one execution makes of its condition: rows are not compared with each value of a long list.

@@ -177,20 +177,20 @@ pub(super) fn order_of(
         .key_columns(Access::Primary)
         .iter()
         .filter(|key| has_suffix && keys.iter().all(|own| own.column != key.column));
-    let mut rest = keys[fixed.len()..].iter().chain(suffix);
+    let mut rest = keys.iter().chain(suffix).enumerate().skip(fixed.len());
     let mut direction = None;
     for wanted in order {
         if fixed.iter().any(|key| key.column == Some(wanted.column)) {
             continue;
         }
-        let Some(key) = rest.next() else {
+        let Some((at, key)) = rest.next() else {
             // The whole primary key is one row: what follows decides nothing.
             return match access {
                 Access::Primary => Some(direction.unwrap_or(false)),
                 Access::Secondary(_) => None,
             };
         };
-        if key.column != Some(wanted.column) {
+        if key.column.unwrap_or(FIRST_EXPRESSION + at) != wanted.column {
             return None;
         }
         let backwards = wanted.ascending == key.descending;
@@ -273,7 +273,7 @@ fn comparison_on(term: &Scalar) -> Option<(usize, Comparison, &Scalar)> {
     None
 }
 
-pub(super) fn equality_on(term: &Scalar, column: usize) -> Option<&Scalar> {
+pub(crate) fn equality_on(term: &Scalar, column: usize) -> Option<&Scalar> {
     match term {
         Scalar::Is {
             truth: Truth::Null,

@@ -3,7 +3,7 @@
 use super::access::{AccessPath, OrderColumn};
 use super::derived::Definitions;
 use super::query::{DirectQuery, RowLock, Source};
-use super::scalar::{Input, Scalar, Truth};
+use super::scalar::{Input, Scalar};
 use super::steps::{Aggregate, AggregateKind, SortKey, Step, can_sum};
 use crate::arrow_bridge::sql_type_of;
 use crate::catalog::descriptor::Table;
@@ -321,6 +321,7 @@ impl<'p> Builder<'p> {
             let waits = self.steps.iter().any(Step::waits);
             return Some(DirectQuery {
                 queue: Default::default(),
+                order: Vec::new(),
                 source: Source::OneRow,
                 waits,
                 may_leave: !waits && self.steps.iter().any(Step::may_take_long),
@@ -346,6 +347,9 @@ impl<'p> Builder<'p> {
             return None;
         }
         let codec = Arc::new(TableCodec::new(table.clone()).ok()?);
+        if lock.is_some() && !self.steps.iter().any(Step::is_volatile) {
+            self.lower_filters();
+        }
         let mut conditions = Vec::new();
         while let Some(Step::Filter(_)) = self.steps.first() {
             if let Step::Filter(condition) = self.steps.remove(0) {
@@ -366,16 +370,24 @@ impl<'p> Builder<'p> {
         let unordered = self.order_before_extreme();
         let sort = self.wanted_order();
         let order = sort.as_ref().map_or(&[][..], |(_, order)| order.as_slice());
-        let path = match &self.family {
+        let mut path = match &self.family {
             Some(family) => AccessPath::choose_in(family, condition, order),
             None => AccessPath::choose(codec, condition, order),
         };
         let ordered = sort.is_some() && path.gives_order(order);
-        let path = path.or_derived(self.definitions.clone(), if ordered { order } else { &[] });
+        if ordered && lock.is_none() {
+            path.others.clear();
+        }
+        let path = path.or_derived(self.definitions.clone(), order);
+        let mut order = order.to_vec();
         if let Some((step, _)) = sort
             && ordered
         {
             self.steps.remove(step);
+            if let Some(Step::Sort(_)) = self.steps.get(streaming_count(&self.steps)) {
+                // That of a query around it.
+                order.clear();
+            }
         } else if let Some(steps) = unordered {
             self.steps = steps;
         }
@@ -428,6 +440,7 @@ impl<'p> Builder<'p> {
             repeatable: lock.is_none() && !volatile,
             may_take_long: self.steps.iter().any(Step::may_take_long)
                 || path.residual.iter().any(Scalar::may_take_long),
+            order,
             source: Source::Table { path, wanted },
             steps: self.steps,
             waits,
@@ -435,6 +448,31 @@ impl<'p> Builder<'p> {
             plain,
             lock,
         })
+    }
+
+    /// Takes conditions on the columns of a view or subquery below its select list, where an index can have them.
+    fn lower_filters(&mut self) {
+        for filter in 1..streaming_count(&self.steps) {
+            for at in (1..=filter).rev() {
+                let [Step::Project(columns), Step::Filter(condition)] =
+                    &mut self.steps[at - 1..=at]
+                else {
+                    break;
+                };
+                let stays = condition.any(&mut |part| match part {
+                    Scalar::Column(place) => !matches!(columns[*place], Scalar::Column(_)),
+                    other => matches!(other, Scalar::Physical(_)),
+                });
+                if stays {
+                    return;
+                }
+                condition.rewrite(&mut |part| match part {
+                    Scalar::Column(place) => Some(columns[*place].clone()),
+                    _ => None,
+                });
+                self.steps.swap(at - 1, at);
+            }
+        }
     }
 
     /// Whether all calls that wait are in the select list and not sorted by, so that they can be made once a row is locked.
@@ -494,11 +532,7 @@ impl<'p> Builder<'p> {
             }
         };
         let value = one.argument.clone().filter(|_| one.filter.is_none())?;
-        let not_null = Scalar::Is {
-            truth: Truth::Null,
-            negated: true,
-            operand: Box::new(value.clone()),
-        };
+        let not_null = value.clone().not_null();
         let order = SortKey {
             value,
             sql_type: one.argument_type.clone(),

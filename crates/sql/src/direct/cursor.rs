@@ -59,7 +59,7 @@ pub(crate) enum Target {
 }
 
 impl Target {
-    pub(super) fn into_spans(self) -> Spans {
+    pub(crate) fn into_spans(self) -> Spans {
         match self {
             Target::Span(span) => smallvec![span],
             Target::Merged(spans) => spans,

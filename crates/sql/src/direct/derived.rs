@@ -2,7 +2,7 @@
 //! prefixes of patterns. Whether they may be taken depends on parameters: see [`super::implication`].
 
 use super::access::{AccessPath, Locator, OrderColumn, conjuncts};
-use super::choice::{FIRST_EXPRESSION, matching, plain_column};
+use super::choice::{FIRST_EXPRESSION, Match, matching, plain_column};
 use super::implication::{Judge, bare, is_known};
 use super::prefixes;
 use super::scalar::{LikeKind, Scalar};
@@ -14,6 +14,12 @@ use crate::query::Planner;
 use crate::table_codec::{Access, TableCodec};
 use std::sync::Arc;
 use types::SqlType;
+
+/// In an [`Order`], its nth expression stands as the column with this number and n more.
+pub const FIRST_SORTED: usize = FIRST_EXPRESSION / 2;
+
+/// An order that is wanted, and the expressions in it.
+pub type Order<'o> = (&'o [OrderColumn], &'o [Scalar]);
 
 /// The compiled definitions of those of a table's indexes that need any to be used.
 #[derive(Clone, Default)]
@@ -33,6 +39,30 @@ pub struct Derived {
     pub used: Vec<usize>,
     /// Those that it has made use of and that are still to be tested.
     pub narrowing: Vec<usize>,
+    /// The order that was wanted, as [`AccessPath::gives_order`] takes it for this index.
+    pub order: Vec<OrderColumn>,
+}
+
+impl Derived {
+    pub(super) fn of(
+        codec: &Arc<TableCodec>,
+        access: Access,
+        found: Match,
+        order: &[OrderColumn],
+    ) -> Derived {
+        Derived {
+            path: AccessPath {
+                access,
+                locator: found.locator,
+                reverse: found.reverse,
+                merged: found.merged,
+                ..AccessPath::whole(Arc::clone(codec), None)
+            },
+            used: found.used,
+            narrowing: Vec::new(),
+            order: order.to_vec(),
+        }
+    }
 }
 
 impl Definitions {
@@ -91,10 +121,10 @@ impl Definitions {
         &self,
         codec: &Arc<TableCodec>,
         terms: &[Scalar],
-        order: &[OrderColumn],
+        (order, sorted): Order<'_>,
         judge: &mut Judge<'_>,
     ) -> Vec<Derived> {
-        if !self.may_serve(terms) {
+        if !self.may_serve(terms) && sorted.is_empty() {
             return Vec::new();
         }
         let defined = self.0.as_deref().unwrap_or_default();
@@ -104,14 +134,18 @@ impl Definitions {
                 .any(|it| Access::Secondary(it.index) == access)
         };
         let mut found = Vec::new();
-        for access in codec.usable_accesses().filter(|it| !is_defined(*it)) {
+        let has_pattern = terms.iter().any(|it| prefixes::like_of(it).is_some());
+        for access in codec
+            .usable_accesses()
+            .filter(|it| has_pattern && !is_defined(*it))
+        {
             let path = ordered(codec, access, terms.to_vec(), order, judge);
             found.extend(path.filter(|it| !it.narrowing.is_empty()));
         }
         found.extend(
             defined
                 .iter()
-                .filter_map(|it| it.path(codec, terms, order, judge)),
+                .filter_map(|it| it.path(codec, terms, (order, sorted), judge)),
         );
         found
     }
@@ -122,7 +156,7 @@ impl Definition {
         &self,
         codec: &Arc<TableCodec>,
         terms: &[Scalar],
-        order: &[OrderColumn],
+        (order, sorted): Order<'_>,
         judge: &mut Judge<'_>,
     ) -> Option<Derived> {
         let (mut used, mut narrowing) = (Vec::new(), Vec::new());
@@ -142,7 +176,7 @@ impl Definition {
         }
         let access = Access::Secondary(self.index);
         let mut found = match codec.index_descriptor(self.index).kind {
-            IndexKind::Inverted => self.inverted(codec, terms, judge)?,
+            IndexKind::Inverted => self.inverted(codec, terms, order, judge)?,
             IndexKind::Vector(_) => return None,
             IndexKind::Ordered | IndexKind::Covering => {
                 let terms = terms.iter().map(|term| self.by_keys(term, judge)).collect();
@@ -153,8 +187,17 @@ impl Definition {
                     },
                     used: Vec::new(),
                     narrowing: Vec::new(),
+                    order: order.to_vec(),
                 };
-                let bounded = ordered(codec, access, terms, order, judge);
+                let mut own = order.to_vec();
+                for key in own.iter_mut().filter(|key| key.column >= FIRST_SORTED) {
+                    if let Scalar::Column(column) =
+                        self.by_keys(&sorted[key.column - FIRST_SORTED], judge)
+                    {
+                        key.column = column;
+                    }
+                }
+                let bounded = ordered(codec, access, terms, &own, judge);
                 bounded.or_else(|| self.predicate.is_some().then(whole))?
             }
         };
@@ -186,6 +229,7 @@ impl Definition {
         &self,
         codec: &Arc<TableCodec>,
         terms: &[Scalar],
+        order: &[OrderColumn],
         judge: &mut Judge<'_>,
     ) -> Option<Derived> {
         let classes = Class::of_columns(codec.table(), codec.index_descriptor(self.index));
@@ -230,6 +274,7 @@ impl Definition {
             path,
             used,
             narrowing: Vec::new(),
+            order: order.to_vec(),
         })
     }
 }
@@ -263,17 +308,10 @@ fn ordered(
     let (used, added): (Vec<usize>, Vec<usize>) = found.used.iter().partition(|it| **it < given);
     let mut narrowing: Vec<usize> = added.iter().map(|number| origins[number - given]).collect();
     narrowing.dedup();
-    let path = AccessPath {
-        access,
-        locator: found.locator,
-        reverse: found.reverse,
-        merged: found.merged,
-        ..AccessPath::whole(Arc::clone(codec), None)
-    };
     Some(Derived {
-        path,
         used,
         narrowing,
+        ..Derived::of(codec, access, found, order)
     })
 }
 

@@ -2,9 +2,12 @@
 
 use super::access::AccessPath;
 use super::query::{DirectQuery, Source};
+use super::rivals::Chosen;
 use super::steps::Step;
+use crate::context::StatementContext;
 use crate::explain::PlanNode;
 use crate::table_codec::Access;
+use types::{Datum, Result};
 
 impl DirectQuery {
     pub fn explain(&self) -> PlanNode {
@@ -12,14 +15,48 @@ impl DirectQuery {
             Source::OneRow => PlanNode::new("Result"),
             Source::Table { path, .. } => path.explain(false),
         };
+        self.over(source, None)
+    }
+
+    /// With the indexes by which it would lock rows in this execution.
+    pub async fn explain_for(&self, params: &[Datum], ctx: &StatementContext) -> Result<PlanNode> {
+        let (Source::Table { path, .. }, true) = (&self.source, self.locks_rows()) else {
+            return Ok(self.explain());
+        };
+        let chosen = path.cheapest(self.wanted(params, ctx)?, params, ctx).await;
+        let source = match &chosen.paths[..] {
+            _ if self.order.is_empty() => return Ok(self.over(chosen.explain(), None)),
+            [only] if only.gives_order(&self.order) => chosen.explain(),
+            _ => PlanNode::new("Sort").over(chosen.explain()),
+        };
+        Ok(self.over(source, self.sort().map(|_| self.streaming)))
+    }
+
+    /// `done`: a step that the source stands for.
+    fn over(&self, source: PlanNode, done: Option<usize>) -> PlanNode {
         let steps = self
             .steps
             .iter()
-            .filter_map(kind_of)
+            .enumerate()
+            .filter(|(at, _)| Some(*at) != done);
+        let steps = steps
+            .filter_map(|(_, step)| kind_of(step))
             .chain(self.locks_rows().then_some("LockRows"));
         let mut plan = steps.fold(source, |input, kind| PlanNode::new(kind).over(input));
         plan.label += "  (direct)";
         plan
+    }
+}
+
+impl Chosen<'_> {
+    pub fn explain(&self) -> PlanNode {
+        match &self.paths[..] {
+            [] => PlanNode::new("Result"),
+            [only] => only.explain(false),
+            paths => paths.iter().fold(PlanNode::new("Append"), |all, it| {
+                all.over(it.explain(false))
+            }),
+        }
     }
 }
 

@@ -13,6 +13,8 @@ use types::Datum;
 
 /// What a plan may assume. Further questions are answered with no, which only leaves an index unused.
 const MAX_ASSUMPTIONS: usize = 256;
+/// Of an array whose elements are compared with those of a predicate, each with each.
+const MAX_ELEMENTS: usize = 100;
 
 /// See the module.
 pub struct Judge<'a> {
@@ -36,6 +38,8 @@ pub(super) enum Question {
     Compares(Comparison, Datum, bool),
     /// It is a pattern whose matches lie in a range: see [`super::prefixes`].
     HasPrefix,
+    /// As a condition it holds, or does not.
+    Holds(bool),
 }
 
 /// `operand comparison value`.
@@ -72,6 +76,7 @@ impl Question {
                 };
                 ordering.is_some_and(|ordering| comparison.holds(ordering))
             }
+            Question::Holds(holds) => (*value == Datum::Bool(true)) == *holds,
             Question::HasPrefix => super::prefixes::range_of(&value).is_some(),
         }
     }
@@ -128,8 +133,49 @@ impl Judge<'_> {
                 },
             ) if strict_operands(condition).any(|it| self.is_same(bare(it), bare(operand))) => true,
             _ if self.is_same(condition, predicate) => true,
-            _ => self.follows(&facts_of(condition), &facts_of(predicate)),
+            _ => {
+                let listed = self.as_list(predicate).map(|(list, ..)| list);
+                let wanted = facts_of(listed.as_ref().unwrap_or(predicate));
+                let Some((list, array, value)) = self.as_list(condition) else {
+                    return self.follows(&facts_of(condition), &wanted);
+                };
+                self.follows(&facts_of(&list), &wanted)
+                    && self.ask(array, Question::IsIdenticalTo(value))
+            }
         }
+    }
+
+    /// `operand = ANY (array)` as an IN list of this execution's elements; the array, and its value.
+    fn as_list<'s>(&self, condition: &'s Scalar) -> Option<(Scalar, &'s Scalar, Datum)> {
+        let Scalar::Call {
+            function,
+            arguments,
+            ..
+        } = condition
+        else {
+            return None;
+        };
+        let ("op = any", [operand, array]) = (function.name, &arguments[..]) else {
+            return None;
+        };
+        let value = is_known(array).then(|| array.eval(&[], self.params, self.ctx).ok())??;
+        let list = match &value {
+            Datum::Array(array) if (1..=MAX_ELEMENTS).contains(&array.elements.len()) => {
+                Scalar::InList {
+                    negated: false,
+                    blank_padded: false,
+                    operand: Box::new(operand.clone()),
+                    list: array
+                        .elements
+                        .iter()
+                        .cloned()
+                        .map(Scalar::Constant)
+                        .collect(),
+                }
+            }
+            _ => return None,
+        };
+        Some((list, array, value))
     }
 
     fn follows(&mut self, known: &Facts<'_>, wanted: &Facts<'_>) -> bool {
@@ -387,9 +433,10 @@ fn parts_of(scalar: &Scalar) -> (Vec<&Scalar>, bool) {
 }
 
 /// Whether they are the same for any parameters.
-fn is_written_alike(a: &Scalar, b: &Scalar) -> bool {
+pub(super) fn is_written_alike(a: &Scalar, b: &Scalar) -> bool {
     match (a, b) {
         (Scalar::Parameter(a), Scalar::Parameter(b)) => a == b,
+        (Scalar::Field(a, own), Scalar::Field(b, other)) => (a, own) == (b, other),
         (Scalar::Constant(a), Scalar::Constant(b)) => is_identical(a, b),
         _ => pairs(a, b).is_some_and(|pairs| pairs.iter().all(|(a, b)| is_written_alike(a, b))),
     }

@@ -2,9 +2,8 @@
 
 use super::implication::{Judge, Question};
 use super::scalar::{LikeKind, Scalar};
+use crate::functions::Evaluate;
 use crate::functions::comparison::Comparison;
-use crate::functions::{ArgType, Evaluate, ReturnType, ScalarFunction, Volatility};
-use std::sync::Arc;
 use types::{Datum, SqlType};
 
 /// The text and the pattern, if the condition is a LIKE that may have a prefix.
@@ -27,28 +26,11 @@ pub(super) fn bounds(
     pattern: &Scalar,
     judge: &mut Judge<'_>,
 ) -> Option<[Scalar; 2]> {
-    let bound = |comparison, name, evaluate: Evaluate| {
-        let function = ScalarFunction {
-            name,
-            arguments: vec![ArgType::Exact(SqlType::Text)],
-            variadic: false,
-            returns: ReturnType::Exact(SqlType::Text),
-            volatility: Volatility::Immutable,
-            strict: true,
-            evaluate,
-            kernel: None,
-            callee: None,
-        };
-        Scalar::Compare {
-            comparison,
-            blank_padded: false,
-            left: Box::new(text.clone()),
-            right: Box::new(Scalar::Call {
-                function: Arc::new(function),
-                arguments: vec![pattern.clone()],
-                integers: None,
-            }),
-        }
+    let bound = |comparison, name, evaluate: Evaluate| Scalar::Compare {
+        comparison,
+        blank_padded: false,
+        left: Box::new(text.clone()),
+        right: Box::new(pattern.clone().through(name, SqlType::Text, evaluate)),
     };
     judge.ask(pattern, Question::HasPrefix).then(|| {
         [

@@ -1,21 +1,19 @@
 //! Direct queries: steps over the rows of one table, and running them.
 
-use super::access::AccessPath;
+use super::access::{AccessPath, OrderColumn};
 use super::cursor::Reader;
-use super::scalar::{LARGE_VALUE_BYTES, is_large};
-use super::steps::{Step, limits, project, sort_tagged};
+use super::locking::Locking;
+use super::scalar::{LARGE_VALUE_BYTES, Scalar, is_large};
+use super::steps::{Step, limits, project};
 use crate::context::{ReadView, StatementContext};
 use crate::dml::MAX_RESTARTS;
 use crate::query::planner::LockWait;
 use crate::table_codec::{Access, TableCodec};
 use crate::waiting::settled;
-use std::borrow::Cow;
-use txn::kv::{Key, LockMode, Value, WaitPolicy};
-use txn::{LockedRow, Transaction};
+use txn::Transaction;
+use txn::kv::{LockMode, Value};
 use types::{Datum, Result, Row};
 
-/// Rows that SKIP LOCKED is likely to pass over: its first page has so many more.
-const LOCKED_BY_OTHERS: usize = 15;
 /// Rows a direct query may read before it leaves the statement to DataFusion, whose work per row is
 /// less once it has started.
 pub(super) const MAX_ROWS_READ: usize = 4096;
@@ -56,6 +54,8 @@ pub struct DirectQuery {
     /// The steps are one projection to these columns, and nothing else.
     pub(super) plain: Option<Vec<usize>>,
     pub(super) lock: Option<RowLock>,
+    /// The order in which rows are locked, if it is one of columns. The steps sort by it unless the query's own path has it.
+    pub(super) order: Vec<OrderColumn>,
     pub(super) queue: super::queue::QueueHead,
     pub(super) may_leave: bool,
     /// Running it a second time does nothing twice.
@@ -123,12 +123,23 @@ impl DirectQuery {
         ctx: &StatementContext,
         params: &[Datum],
     ) -> Result<Option<Vec<Row>>> {
-        if let Some(lock) = self.lock {
+        if let (Some(lock), Source::Table { path, wanted }) = (self.lock, &self.source) {
             let mut restarts = 0..MAX_RESTARTS;
             loop {
-                let mut is_gone = false;
-                let rows = self.run_locking(transaction, ctx, params, lock, &mut is_gone);
-                let rows = rows.await?;
+                let mut locking = Locking {
+                    query: self,
+                    path,
+                    columns: wanted,
+                    lock,
+                    transaction,
+                    ctx,
+                    params,
+                    memory: ctx.large_values.kept_rows(),
+                    is_gone: false,
+                };
+                let rows = Box::pin(locking.run()).await?;
+                let is_gone = locking.is_gone;
+                drop(locking);
                 // A row that has gone may only have got another primary key: the newest snapshot tells.
                 let is_alone = ctx.parts.as_ref().is_none_or(|it| it.has_one_reader);
                 let again = is_gone && is_alone && !self.waits && restarts.next().is_some();
@@ -227,146 +238,9 @@ impl DirectQuery {
         self.finish(rows, self.streaming, ctx, params).map(Some)
     }
 
-    /// Locks row after row in the order of the result until LIMIT is met, as PostgreSQL does, so that
-    /// rows beyond it stay free for others. `is_gone`: a row was not there any more when its lock was granted.
-    async fn run_locking(
-        &self,
-        transaction: &mut Transaction,
-        ctx: &StatementContext,
-        params: &[Datum],
-        lock: RowLock,
-        is_gone: &mut bool,
-    ) -> Result<Vec<Row>> {
-        let Source::Table { path, wanted, .. } = &self.source else {
-            return Ok(Vec::new());
-        };
-        let mut rows = Vec::new();
-        let mut memory = ctx.large_values.kept_rows();
-        let order = match self.steps.get(self.streaming) {
-            Some(Step::Sort(keys)) => Some(keys),
-            _ => None,
-        };
-        let done = self.streaming + usize::from(order.is_some());
-        let enough = self.rows_needed(done, ctx, params)?;
-        // The head of a queue is known for one index only.
-        let is_queue = order.is_none() && enough.is_some();
-        let path = match is_queue && path.deriving.is_none() || !path.has_rivals() {
-            true => Cow::Borrowed(path),
-            false => Box::pin(path.cheapest(params, ctx)).await,
-        };
-        let path = &*path.for_execution(params, ctx);
-        ctx.note_scan(path);
-        if order.is_none()
-            && let Some(enough) = enough
-        {
-            let skipped = if lock.wait == LockWait::SkipLocked {
-                LOCKED_BY_OTHERS
-            } else {
-                0
-            };
-            let mut cursor = path.open(params, ctx, Some(enough.saturating_add(skipped)))?;
-            let mut search = self.queue.skip(path, &mut cursor, transaction, ctx, params);
-            while rows.len() < enough {
-                let next = cursor.next(&mut Reader::Transaction(transaction)).await?;
-                let Some((key, value)) = next else {
-                    search.into_iter().for_each(|search| search.finish());
-                    break;
-                };
-                ctx.pace().await?;
-                if let Some(going) = search {
-                    search = going.pass(
-                        &key,
-                        &decode_wanted(&path.codec, &value, wanted)?,
-                        ctx,
-                        params,
-                    )?;
-                }
-                if self
-                    .stream(&value, path, ctx, params, self.waits)?
-                    .is_some()
-                {
-                    let locked = self.lock_row(transaction, path, &key, ctx, params, lock, is_gone);
-                    let locked = locked.await?;
-                    memory.add(locked.as_slice())?;
-                    rows.extend(locked);
-                }
-            }
-            return self.finish(rows, done, ctx, params);
-        }
-        let mut found = Vec::new();
-        let mut cursor = path.open(params, ctx, None)?;
-        while let Some((key, value)) = cursor.next(&mut Reader::Transaction(transaction)).await? {
-            if let Some(row) = self.stream(&value, path, ctx, params, self.waits)? {
-                // Only their order is of use: the row is read again under its lock.
-                let row = order.map_or_else(Row::new, |_| row);
-                memory.add(std::slice::from_ref(&row))?;
-                found.push((key, row));
-            }
-            ctx.pace().await?;
-        }
-        if let Some(order) = order {
-            found = sort_tagged(found, order, params, ctx)?;
-        }
-        for (number, (key, _)) in found.iter().enumerate() {
-            match enough {
-                Some(enough) if rows.len() >= enough => break,
-                Some(_) => {}
-                None => {
-                    let next = found[number..].iter().map(|(key, _)| key.clone());
-                    let next = transaction.far_rows(next, lock.mode);
-                    transaction.lock_ahead(next, lock.mode).await?;
-                }
-            }
-            ctx.pace().await?;
-            let locked = self.lock_row(transaction, path, key, ctx, params, lock, is_gone);
-            let locked = locked.await?;
-            memory.add(locked.as_slice())?;
-            rows.extend(locked);
-        }
-        self.finish(rows, done, ctx, params)
-    }
-
-    /// Locks a row and gives its newest version through the streaming steps; `None` if it is to be
-    /// skipped, gone, or no longer meets the condition.
-    #[expect(clippy::too_many_arguments, reason = "the parts of one step of a loop")]
-    async fn lock_row(
-        &self,
-        transaction: &mut Transaction,
-        path: &AccessPath,
-        key: &Key,
-        ctx: &StatementContext,
-        params: &[Datum],
-        lock: RowLock,
-        is_gone: &mut bool,
-    ) -> Result<Option<Row>> {
-        let policy = match lock.wait {
-            LockWait::Block => ctx.wait_policy(),
-            LockWait::NoWait => WaitPolicy::NoWait,
-            LockWait::SkipLocked => WaitPolicy::SkipLocked,
-        };
-        let newest = match transaction.lock_row(key, lock.mode, policy).await? {
-            LockedRow::Skipped => None,
-            LockedRow::Unchanged(found) => found,
-            LockedRow::Changed(Some(value)) if matches(path, &value, params, ctx)? => Some(value),
-            LockedRow::Changed(other) => {
-                *is_gone |= other.is_none() && lock.wait == LockWait::Block;
-                transaction.let_go(key);
-                None
-            }
-        };
-        match newest {
-            Some(value) if self.waits => {
-                let _loan = ctx.lend(transaction);
-                Box::pin(settled(ctx, |ctx| self.row(&value, path, ctx, params))).await
-            }
-            Some(value) => self.row(&value, path, ctx, params),
-            None => Ok(None),
-        }
-    }
-
     /// How many rows the step at `from` must be given, if a LIMIT comes next after steps that keep their
     /// number.
-    fn rows_needed(
+    pub(super) fn rows_needed(
         &self,
         from: usize,
         ctx: &StatementContext,
@@ -390,33 +264,33 @@ impl DirectQuery {
     }
 
     /// A stored row through the residual condition and the streaming steps.
-    fn row(
+    pub(super) fn row(
         &self,
         value: &Value,
         path: &AccessPath,
         ctx: &StatementContext,
         params: &[Datum],
     ) -> Result<Option<Row>> {
-        self.stream(value, path, ctx, params, false)
+        self.stream(value, path.residual.as_ref(), ctx, params, false)
     }
 
     /// `without_calls`: columns whose calls wait are NULL.
-    fn stream(
+    pub(super) fn stream(
         &self,
         value: &Value,
-        path: &AccessPath,
+        residual: Option<&Scalar>,
         ctx: &StatementContext,
         params: &[Datum],
         without_calls: bool,
     ) -> Result<Option<Row>> {
-        if let Some(columns) = &self.plain {
-            return path.codec.decode_row(value, columns).map(Some);
-        }
-        let Source::Table { wanted, .. } = &self.source else {
+        let Source::Table { path, wanted } = &self.source else {
             return Ok(None);
         };
+        if let (Some(columns), None) = (&self.plain, residual) {
+            return path.codec.decode_row(value, columns).map(Some);
+        }
         let mut row = decode_wanted(&path.codec, value, wanted)?;
-        if let Some(residual) = &path.residual
+        if let Some(residual) = residual
             && !residual.holds(&row, params, ctx)?
         {
             return Ok(None);
@@ -445,7 +319,7 @@ impl DirectQuery {
         Ok(Some(row))
     }
 
-    fn finish(
+    pub(super) fn finish(
         &self,
         mut rows: Vec<Row>,
         done: usize,

@@ -2,12 +2,12 @@
 
 use super::physical::PhysicalScalar;
 use super::sets::Membership;
-use crate::functions::ScalarFunction;
 use crate::functions::comparison::Comparison;
+use crate::functions::{Evaluate, ReturnType, ScalarFunction, Volatility};
 use crate::query::casts::CastUdf;
 use datafusion::common::{Column, DFSchema};
 use std::sync::Arc;
-use types::Datum;
+use types::{Datum, SqlType};
 
 /// What the columns of an expression refer to.
 pub struct Input<'a> {
@@ -150,6 +150,49 @@ pub fn is_large(value: &Datum) -> bool {
 }
 
 impl Scalar {
+    /// `self IS NOT NULL`.
+    pub fn not_null(self) -> Scalar {
+        self.not(Truth::Null)
+    }
+
+    /// `self IS NOT TRUE`.
+    pub fn not_true(self) -> Scalar {
+        self.not(Truth::True)
+    }
+
+    fn not(self, truth: Truth) -> Scalar {
+        Scalar::Is {
+            truth,
+            negated: true,
+            operand: Box::new(self),
+        }
+    }
+
+    /// A call with it of a strict function that only plans have.
+    pub(super) fn through(
+        self,
+        name: &'static str,
+        returns: SqlType,
+        evaluate: Evaluate,
+    ) -> Scalar {
+        let function = ScalarFunction {
+            name,
+            arguments: Vec::new(),
+            variadic: false,
+            returns: ReturnType::Exact(returns),
+            volatility: Volatility::Stable,
+            strict: true,
+            evaluate,
+            kernel: None,
+            callee: None,
+        };
+        Scalar::Call {
+            function: Arc::new(function),
+            arguments: vec![self],
+            integers: None,
+        }
+    }
+
     /// The value, if it stands somewhere already.
     #[inline]
     pub(super) fn standing<'a>(
@@ -177,9 +220,7 @@ impl Scalar {
     /// Whether calls of the expression may give different values, or do more than give one.
     pub fn is_volatile(&self) -> bool {
         self.any(&mut |node| match node {
-            Scalar::Call { function, .. } => {
-                function.volatility == crate::functions::Volatility::Volatile
-            }
+            Scalar::Call { function, .. } => function.volatility == Volatility::Volatile,
             Scalar::Physical(physical) => physical.is_volatile(),
             _ => false,
         })

@@ -8,6 +8,7 @@ use super::writer::same_values;
 use crate::catalog::descriptor::{ForeignKey, IndexKey, ObjectId, Table};
 use crate::context::StatementContext;
 use crate::direct::access::AccessPath;
+use crate::direct::derived::Definitions;
 use crate::direct::{Input, Scalar, convert};
 use crate::functions::comparison::Comparison;
 use crate::functions::session::next_value;
@@ -335,6 +336,7 @@ fn needs_no_query<T>(compiled: Option<T>, what: &str) -> Result<T> {
 
 impl Prepared {
     pub fn new(planner: &Planner<'_>, table: &Arc<Table>) -> Result<Prepared> {
+        let incoming = incoming_keys(planner, table)?;
         let planner = &planner.for_definitions();
         let codec = Arc::new(TableCodec::new(table.clone())?);
         let schema = Planner::table_schema(table, &table.name)?;
@@ -457,7 +459,6 @@ impl Prepared {
                 key: key.clone(),
             });
         }
-        let incoming = incoming_keys(catalog, table)?;
         let of_indexes = indexes
             .iter()
             .flat_map(|it| it.values.iter().chain(&it.predicate));
@@ -731,8 +732,8 @@ impl Prepared {
 }
 
 /// The foreign keys that refer to a table's rows, also by a table above it. Partitioned tables have no rows on either side.
-fn incoming_keys(catalog: &crate::catalog::Catalog, table: &Arc<Table>) -> Result<Vec<Incoming>> {
-    let mut incoming = Vec::new();
+fn incoming_keys(planner: &Planner<'_>, table: &Arc<Table>) -> Result<Vec<Incoming>> {
+    let (catalog, mut incoming) = (planner.catalog, Vec::new());
     if table.triggers_disabled || table.partitioning.is_some() {
         return Ok(incoming);
     }
@@ -744,6 +745,13 @@ fn incoming_keys(catalog: &crate::catalog::Catalog, table: &Arc<Table>) -> Resul
                 .iter()
                 .filter(|key| key.referenced_table == referenced.oid)
             {
+                let mut path = path_by_columns(child, &key.columns, |number| {
+                    &referenced.columns[key.referenced_columns[number]].sql_type
+                })?;
+                if path.residual.is_some() {
+                    // The index of a reference that few rows have often leaves out its NULLs.
+                    path = path.or_derived(Definitions::of(planner, child), &[]);
+                }
                 incoming.push(Incoming {
                     key: ForeignKey {
                         referenced_columns: table.positions_of(referenced, &key.referenced_columns),
@@ -751,9 +759,7 @@ fn incoming_keys(catalog: &crate::catalog::Catalog, table: &Arc<Table>) -> Resul
                     },
                     child: child.clone(),
                     parent: Arc::clone(table),
-                    path: path_by_columns(child, &key.columns, |number| {
-                        &referenced.columns[key.referenced_columns[number]].sql_type
-                    })?,
+                    path,
                 });
             }
         }

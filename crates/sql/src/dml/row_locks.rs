@@ -106,6 +106,13 @@ impl RowLocks {
         })
     }
 
+    pub fn direct(&self) -> Option<&DirectQuery> {
+        match &self.way {
+            Way::Direct(direct) => Some(direct),
+            Way::Traced(_) => None,
+        }
+    }
+
     pub fn columns(&self) -> &Arc<[ResultColumn]> {
         &self.analyzed.columns
     }

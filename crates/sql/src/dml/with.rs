@@ -365,6 +365,15 @@ impl WithPlan {
         Ok(result)
     }
 
+    /// Its parts that lock rows of one table.
+    pub fn direct_locks(&self) -> Vec<&crate::direct::DirectQuery> {
+        let locks = self.parts.iter().filter_map(|part| match part {
+            Part::Lock(query) => query.direct(),
+            Part::Change(_) => None,
+        });
+        locks.collect()
+    }
+
     /// For EXPLAIN.
     pub fn explain(&self) -> PlanNode {
         self.changes().fold(PlanNode::new("Query"), |plan, change| {

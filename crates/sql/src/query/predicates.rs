@@ -233,7 +233,6 @@ impl Binder<'_> {
         }
         let value = self.uncollated(value)?;
         pattern = self.uncollated(pattern)?;
-        let mut default_escape = true;
         if let Some(escape) = escape {
             let text = super::literals::string_value(&escape.value);
             if text.is_some_and(|text| text.chars().count() > 1) {
@@ -243,7 +242,7 @@ impl Binder<'_> {
                 );
             }
             let escape = self.value(&escape.value)?;
-            default_escape = matches!(&escape.expr,
+            let default_escape = matches!(&escape.expr,
                 Expr::Literal(ScalarValue::Utf8(Some(text)), _) if text == "\\");
             if !default_escape {
                 pattern = self.call("like_escape", vec![pattern, escape])?;
@@ -253,7 +252,7 @@ impl Binder<'_> {
         if let Some(collation) = collation.filter(|_| text(&value.ty) && text(&pattern.ty)) {
             return self.like_by(collation, value, pattern, negated);
         }
-        if default_escape && text(&value.ty) && text(&pattern.ty) {
+        if text(&value.ty) && text(&pattern.ty) {
             // LIKE sees the blanks of a char(n).
             let value = match value.ty {
                 SqlType::Char(_) => value,

@@ -172,7 +172,10 @@ impl Tree<'_> {
     fn named(&self, node: &Node) -> PlanNode {
         PlanNode::new(match &node.operator {
             Operator::Scan(scan) => {
-                let mut shown = scan.path.explain(scan.is_covered);
+                let mut shown = match scan.row_keys {
+                    Some(_) => PlanNode::new("Tid Scan").on(&scan.path.named_table().name),
+                    None => scan.path.explain(scan.is_covered),
+                };
                 if is_alias(&scan.alias, &scan.path) {
                     shown.label += &format!(" {}", scan.alias);
                 }

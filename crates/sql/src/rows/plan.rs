@@ -50,6 +50,8 @@ pub enum Operator {
 pub struct Scan {
     /// Its parameters are slots.
     pub path: AccessPath,
+    /// Of the path, which is the whole table then, only the rows with these keys are read.
+    pub row_keys: Option<List>,
     pub alias: Arc<str>,
     /// The slot of the table's first column.
     pub first: Slot,

@@ -5,7 +5,7 @@ use super::value::Slot;
 use super::{cost, optimize::Demand};
 use crate::context::StatementContext;
 use crate::direct::Scalar;
-use crate::direct::implication::Assumption;
+use crate::direct::implication::{Assumption, Judge};
 use crate::query::catalog_cache::CatalogRows;
 use crate::statistics::TableStatistics;
 use datafusion::common::DFSchemaRef;
@@ -86,6 +86,8 @@ pub struct Made {
     pub batch_pairs: BTreeMap<Slot, f64>,
     /// Its work for each row of a table in conditions that an index would spare, by the table's first slot.
     pub batch_tests: BTreeMap<Slot, f64>,
+    /// The expressions that rows are sorted by, by their slots.
+    pub sorted: BTreeMap<Slot, Scalar>,
     /// What the choice of indexes has found of the parameters.
     pub assumed: Vec<Assumption>,
 }
@@ -141,6 +143,14 @@ impl Planner<'_> {
             batch_work,
             assumed,
         })
+    }
+
+    pub fn judge(&mut self) -> Judge<'_> {
+        Judge {
+            params: self.params,
+            ctx: self.ctx,
+            assumed: &mut self.made.assumed,
+        }
     }
 
     pub fn slot(&mut self, sql_type: SqlType, origin: Origin) -> Slot {

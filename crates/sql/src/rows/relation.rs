@@ -68,6 +68,16 @@ impl Join {
 }
 
 impl Relation {
+    /// Whether it is one stored table, perhaps with conditions.
+    pub fn is_table(&self) -> bool {
+        match &self.kind {
+            Kind::Join(join) => {
+                matches!(&join.members[..], [only] if only.optional.is_none() && only.relation.is_table())
+            }
+            other => matches!(other, Kind::Table { .. }),
+        }
+    }
+
     pub fn new(kind: Kind, slots: Range<Slot>) -> Relation {
         let mut reads = Vec::new();
         match &kind {

@@ -4,6 +4,7 @@ use super::Session;
 use super::prepared::{Plan, Prepared};
 use super::utility::{rows, text_column, text_columns};
 use crate::direct::DirectQuery;
+use crate::direct::rivals::Wanted;
 use crate::explain::{Explanation, Measured, PlanNode};
 use crate::query::AnalyzedQuery;
 use crate::response::{Response, ResultColumn, RowsTag};
@@ -99,12 +100,26 @@ impl Session {
                         self.ensure_active();
                         self.begin_statement().await?;
                         let ctx = self.statement_context(false)?;
-                        plan.inputs = vec![path.cheapest(params, &ctx).await.explain(false)];
+                        plan.inputs = vec![
+                            path.cheapest(Wanted::default(), params, &ctx)
+                                .await
+                                .explain(),
+                        ];
                     }
                     (plan, None)
                 }
             },
-            Plan::With(with) => (with.explain(), None),
+            Plan::With(with) => {
+                let mut plan = with.explain();
+                for (place, locking) in with.direct_locks().into_iter().enumerate() {
+                    self.ensure_active();
+                    self.begin_statement().await?;
+                    let ctx = self.statement_context(false)?;
+                    plan.inputs
+                        .insert(place, locking.explain_for(params, &ctx).await?);
+                }
+                (plan, None)
+            }
             Plan::Call(_) | Plan::Other => {
                 return Err(Error::unsupported("EXPLAIN of this statement"));
             }
@@ -138,7 +153,7 @@ impl Session {
                 Ok((
                     PlanNode {
                         estimated,
-                        ..direct.explain()
+                        ..direct.explain_for(params, &ctx).await?
                     },
                     None,
                 ))

@@ -6,6 +6,7 @@ use crate::direct::access::AccessPath;
 use crate::direct::convert;
 use crate::direct::cursor::Reader;
 use crate::direct::query::{decode_wanted, matches};
+use crate::direct::rivals::{Paths, Wanted};
 use crate::dml::identity::RowIdentity;
 use crate::dml::images::Changed;
 use crate::dml::insert::Rows;
@@ -14,7 +15,6 @@ use crate::dml::writer::{Writer, found};
 use crate::dml::{DmlPlan, DmlResult, MAX_RESTARTS};
 use crate::query::Runtime;
 use crate::query::planner::AnalyzedQuery;
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use txn::LockedRow;
 use txn::kv::{Isolation, Key, LockMode, WaitPolicy};
@@ -138,13 +138,15 @@ impl Change {
         result: &mut DmlResult,
     ) -> Result<()> {
         let ctx = writer.ctx;
-        let path = match path.has_rivals() {
-            true => Box::pin(path.cheapest(params, ctx)).await,
-            false => Cow::Borrowed(path),
-        };
-        let path = &*path.for_execution(params, ctx);
-        ctx.note_scan(path);
+        let chosen = path.cheapest(Wanted::default(), params, ctx).await;
+        let paths: Paths<'_> = chosen
+            .paths
+            .iter()
+            .map(|it| it.for_execution(params, ctx))
+            .collect();
+        paths.iter().for_each(|path| ctx.note_scan(path));
         if ctx.parts.is_none()
+            && let [path] = &paths[..]
             && let Some(key) = path.near_primary_point(params, ctx)
         {
             // What is not in this region may be in another.
@@ -188,7 +190,7 @@ impl Change {
         }
         let may_look_again = ctx.parts.as_ref().is_none_or(|it| it.has_one_reader);
         for pass in 0..=MAX_RESTARTS {
-            let found = self.run_pass(plan, writer, runtime, path, wanted, params, result, pass);
+            let found = self.run_pass(plan, writer, runtime, &paths, wanted, params, result, pass);
             // A row that has gone may only have got another primary key: the newest snapshot tells.
             let is_gone = found.await?;
             if !is_gone || !may_look_again || !writer.txn.restart_statement().await? {
@@ -206,7 +208,7 @@ impl Change {
         plan: &DmlPlan,
         writer: &mut Writer<'_>,
         runtime: &Runtime,
-        path: &AccessPath,
+        paths: &Paths<'_>,
         wanted: &[usize],
         params: &[Datum],
         result: &mut DmlResult,
@@ -215,6 +217,10 @@ impl Change {
         let ctx = writer.ctx;
         let mut is_gone = false;
         let mut keys = Vec::new();
+        let mut paths = paths.iter();
+        let Some(mut path) = paths.next() else {
+            return Ok(false);
+        };
         let mut cursor = path.open(params, ctx, None)?;
         // An earlier part of the statement may have raised the transaction's snapshot.
         let at = match ctx.parts.is_some() && pass == 0 {
@@ -255,6 +261,9 @@ impl Change {
                         ..ctx.view.clone()
                     });
                 }
+            } else if let Some(next) = paths.next() {
+                (path, cursor) = (next, next.open(params, ctx, None)?);
+                continue;
             }
             is_gone |= self
                 .change_found(plan, writer, runtime, path, &keys, at, params, result)

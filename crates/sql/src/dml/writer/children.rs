@@ -99,6 +99,8 @@ impl Writer<'_> {
             return Ok(Vec::new());
         };
         let values = &values[..];
+        let rival = path.exact_rival(values, self.ctx);
+        let path = rival.as_ref().unwrap_or(path);
         let newest = match self.txn.isolation() {
             // The statement's end has taken a new snapshot.
             Isolation::ReadCommitted => None,

@@ -231,6 +231,23 @@ impl Planner<'_> {
     }
 }
 
+/// An expression that is made of parts of another one, with those of its subqueries that it needs.
+pub(super) fn part_of(whole: &Value, scalar: Scalar) -> Value {
+    let (mut read, mut subqueries) = (Vec::new(), Vec::new());
+    scalar.collect_columns(&mut read);
+    for subquery in whole.subqueries.iter().rev() {
+        if read.contains(&subquery.slot) {
+            if let Test::Quantified { operand, .. } = &subquery.test {
+                operand.collect_columns(&mut read);
+            }
+            subqueries.push(subquery.clone());
+        }
+    }
+    subqueries.reverse();
+    guard(&scalar, &mut Vec::new(), &mut subqueries);
+    Value::new(scalar, subqueries)
+}
+
 pub(super) fn type_of(expr: &Expr, scope: &Scope) -> Planned<SqlType> {
     expr.to_field(scope.0.as_ref())
         .map(|(_, field)| sql_type_of(&field))

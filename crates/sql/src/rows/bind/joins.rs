@@ -4,20 +4,19 @@
 //! begin with either side; where it begins with `x`, it looks for one row only.
 
 use super::Bound;
-use super::expressions::hash_alike;
-use crate::direct::Scalar;
+use super::expressions::{hash_alike, part_of};
+use crate::direct::folding::may_fold;
+use crate::direct::{Scalar, implied};
 use crate::query::nested::contains_subquery;
 use crate::rows::plan::Step;
 use crate::rows::planner::{Planned, Planner, Scope};
 use crate::rows::relation::{Join, Kind, Member, Relation};
 use crate::rows::value::{Conditions, Slot, Value};
 use datafusion::common::NullEquality;
-use datafusion::logical_expr::utils::{split_binary, split_conjunction};
-use datafusion::logical_expr::{
-    self as logical, Expr, JoinType, LogicalPlan, Operator, binary_expr,
-};
+use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::{self as logical, Expr, JoinType, LogicalPlan};
 use std::sync::Arc;
-use types::SqlType;
+use types::{Datum, SqlType};
 
 impl Planner<'_> {
     pub(super) fn filter(&mut self, filter: &logical::Filter) -> Planned<Bound> {
@@ -79,18 +78,41 @@ impl Planner<'_> {
     }
 
     fn conditions(&mut self, condition: &Expr, scope: &Scope) -> Planned<Conditions> {
+        let is_fixed = |value: &Scalar| {
+            !value.any(&mut |it| matches!(it, Scalar::Column(slot) if scope.1.contains(slot)))
+        };
         let mut all = Vec::new();
         for term in split_conjunction(condition) {
-            let mut value = self.repeatable(|planner| planner.value(term, scope))?;
-            if value.subqueries.is_empty()
-                && let Some(bound) = implied_bound(term)
-            {
-                all.push(Arc::new(self.value(&bound, scope)?));
-                value.is_counted = true;
+            let written = self.repeatable(|planner| planner.value(term, scope))?;
+            for mut value in self.folded(written) {
+                if value.subqueries.is_empty() {
+                    let implied = implied::terms(&value.scalar, &is_fixed);
+                    value.is_counted = !implied.is_empty();
+                    all.extend(
+                        implied
+                            .into_iter()
+                            .map(|it| Arc::new(Value::new(it, Vec::new()))),
+                    );
+                }
+                all.push(Arc::new(value));
             }
-            all.push(Arc::new(value));
         }
         Ok(all)
+    }
+
+    /// See [`crate::direct::folding`].
+    fn folded(&mut self, condition: Value) -> Vec<Value> {
+        if !may_fold(&condition.scalar) {
+            return vec![condition];
+        }
+        let terms = self.judge().condition(&condition.scalar);
+        let terms = terms.unwrap_or_else(|| vec![Scalar::Constant(Datum::Bool(false))]);
+        // The sides of an equality keep their types.
+        let value = |term| Value {
+            is_hashable: condition.is_hashable,
+            ..part_of(&condition, term)
+        };
+        terms.into_iter().map(value).collect()
     }
 
     pub(super) fn join(&mut self, join: &logical::Join) -> Planned<Bound> {
@@ -204,7 +226,7 @@ fn for_existence(relation: Relation) -> Relation {
         Kind::Step(Step::Limit(limit), input)
             if matches!(
                 (&limit.skip, &limit.fetch),
-                (None, Some(Scalar::Constant(types::Datum::Int8(1..))))
+                (None, Some(Scalar::Constant(Datum::Int8(1..))))
             ) =>
         {
             for_existence(*input)
@@ -216,36 +238,4 @@ fn for_existence(relation: Relation) -> Relation {
 fn has_plain_equality(query: &LogicalPlan) -> bool {
     let sql_type = crate::arrow_bridge::sql_type_of(query.schema().field(0));
     hash_alike(&sql_type, &sql_type) && !matches!(sql_type, SqlType::Char(_))
-}
-
-/// What an index can use of alternatives that all begin with the same column: `a = 1 OR a = 2` implies `a IN (1, 2)`, and
-/// `a < x OR a = x AND b < y`, which is also what `(a, b) < (x, y)` means, implies `a <= x`.
-fn implied_bound(condition: &Expr) -> Option<Expr> {
-    let alternatives = split_binary(condition, Operator::Or).into_iter().map(|it| {
-        match split_conjunction(it)[0] {
-            Expr::BinaryExpr(first) if !first.right.any_column_refs() => Some(first),
-            _ => None,
-        }
-    });
-    let all: Vec<_> = alternatives.collect::<Option<_>>()?;
-    let column = &all.get(1)?.left;
-    if all.iter().any(|it| it.left != *column) {
-        return None;
-    }
-    let Some(unequal) = all.iter().find(|it| it.op != Operator::Eq) else {
-        return Some(
-            (**column)
-                .clone()
-                .in_list(all.iter().map(|it| (*it.right).clone()).collect(), false),
-        );
-    };
-    let operator = match unequal.op {
-        Operator::Lt => Operator::LtEq,
-        Operator::Gt => Operator::GtEq,
-        _ => return None,
-    };
-    let is_one_bound = all
-        .iter()
-        .all(|it| it.right == unequal.right && [unequal.op, Operator::Eq].contains(&it.op));
-    is_one_bound.then(|| binary_expr((**column).clone(), operator, (*unequal.right).clone()))
 }

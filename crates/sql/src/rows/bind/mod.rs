@@ -12,6 +12,7 @@ use super::plan::{Limit, Order, Step};
 use super::planner::{Planned, Planner, Scope, TOO_LARGE};
 use super::relation::{Join, Kind, Relation};
 use super::value::{Slot, Value};
+use crate::direct::Scalar;
 use crate::query::{barrier, nested};
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, SortExpr};
 use std::sync::Arc;
@@ -168,10 +169,11 @@ impl Planner<'_> {
             return Ok(input);
         }
         let mut computed = Vec::new();
-        let order = self.order_of(keys, scope, &mut computed)?;
+        let mut order = self.order_of(keys, scope, &mut computed)?;
         let input = self.over(input, Step::Compute(computed));
         let (input, later) = match input.kind {
             Kind::Step(Step::Compute(values), below) => {
+                order.retain_mut(|key| self.fold_key(key, &values, &below));
                 let (before, later) = values
                     .into_iter()
                     .partition(|(slot, _)| order.iter().any(|key| key.slot == *slot));
@@ -180,9 +182,30 @@ impl Planner<'_> {
             _ => (input, Vec::new()),
         };
         let slots = input.slots.clone();
-        Ok(self.over(
-            Relation::new(Kind::Ordered(order, Box::new(input)), slots),
-            Step::Compute(later),
-        ))
+        let sorted = match order.is_empty() {
+            true => input,
+            false => Relation::new(Kind::Ordered(order, Box::new(input)), slots),
+        };
+        Ok(self.over(sorted, Step::Compute(later)))
+    }
+
+    /// `CASE WHEN $1 = 'name' THEN name END` sorts by a column, or not at all. `false`: the latter.
+    fn fold_key(&mut self, key: &mut Order, computed: &Computed, input: &Relation) -> bool {
+        let found = computed.iter().find(|(slot, _)| *slot == key.slot);
+        let Some((_, value)) = found.filter(|(_, it)| it.subqueries.is_empty()) else {
+            return true;
+        };
+        match self.judge().value(&value.scalar) {
+            Scalar::Constant(_) => return false,
+            Scalar::Column(slot)
+                if input.slots.contains(&slot)
+                    && self.made.types[slot] == self.made.types[key.slot] =>
+            {
+                key.slot = slot
+            }
+            Scalar::Column(_) => {}
+            expression => drop(self.made.sorted.insert(key.slot, expression)),
+        }
+        true
     }
 }

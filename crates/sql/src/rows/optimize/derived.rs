@@ -1,7 +1,6 @@
 //! Estimates for the paths of [`crate::direct::derived`].
 
-use crate::direct::access::OrderColumn;
-use crate::direct::implication::Judge;
+use crate::direct::derived::Order;
 use crate::direct::{AccessPath, Locator, Scalar};
 use crate::rows::cost;
 use crate::rows::planner::Planner;
@@ -9,8 +8,14 @@ use crate::rows::relation::{Kind, Relation};
 use crate::rows::value::{Conditions, Value};
 use std::sync::Arc;
 
-/// A path, the numbers of the conditions that it stands for, and the share of the table's rows that it reads, where those do not tell.
-pub(super) type Candidate = (AccessPath, Vec<usize>, Option<f64>);
+pub(super) struct Candidate {
+    pub path: AccessPath,
+    /// The numbers of the conditions that it stands for.
+    pub used: Vec<usize>,
+    /// The share of the table's rows that it reads, where those do not tell.
+    pub read: Option<f64>,
+    pub is_ordered: bool,
+}
 
 impl Planner<'_> {
     /// `terms`: the conditions over the table's columns by position.
@@ -19,7 +24,7 @@ impl Planner<'_> {
         relation: &Relation,
         conditions: &[Arc<Value>],
         terms: &[Scalar],
-        order: &[OrderColumn],
+        order: Order<'_>,
     ) -> Vec<Candidate> {
         let Kind::Table {
             codec,
@@ -31,17 +36,8 @@ impl Planner<'_> {
         else {
             return Vec::new();
         };
-        let (params, ctx, assumed) = (self.params, self.ctx, &mut self.made.assumed);
-        let found = definitions.paths(
-            codec,
-            terms,
-            order,
-            &mut Judge {
-                params,
-                ctx,
-                assumed,
-            },
-        );
+        let (params, ctx) = (self.params, self.ctx);
+        let found = definitions.paths(codec, terms, order, &mut self.judge());
         let mut candidates = Vec::with_capacity(found.len());
         for mut found in found {
             let numbers = found.used.iter().chain(&found.narrowing);
@@ -69,7 +65,12 @@ impl Planner<'_> {
                 .collect();
             let pruned = |family| super::partitions::pruned(family, relation, conditions, &bounds);
             found.path.partitions = family.as_ref().map(pruned);
-            candidates.push((found.path, found.used, Some(share)));
+            candidates.push(Candidate {
+                is_ordered: found.path.gives_order(&found.order),
+                path: found.path,
+                used: found.used,
+                read: Some(share),
+            });
         }
         candidates
     }

@@ -247,7 +247,7 @@ impl Planner<'_> {
     }
 
     /// The value in the execution that is planned for.
-    fn known(&self, scalar: &Scalar) -> Option<Datum> {
+    pub(super) fn known(&self, scalar: &Scalar) -> Option<Datum> {
         let is_known =
             scalar.is_row_independent() && !scalar.is_volatile() && !scalar.may_take_long();
         is_known

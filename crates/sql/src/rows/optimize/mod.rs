@@ -19,6 +19,7 @@ use super::relation::{Kind, Relation};
 use super::value::{Conditions, Slot, Test, Value, with_slots};
 use crate::direct::Scalar;
 use std::sync::Arc;
+use types::Datum;
 
 /// Planning gives up after so many: some tens of milliseconds.
 const MAX_ALTERNATIVES: usize = 20_000;
@@ -76,6 +77,13 @@ impl Node {
         Node::new(Operator::Step(step, Box::new(self)), estimate)
     }
 
+    /// The rows of one after those of the other, in the same slots.
+    fn appended(parts: Vec<Node>) -> Node {
+        let estimate = parts.iter().map(|part| part.estimate).sum();
+        let parts = parts.into_iter().map(|part| (part, Vec::new()));
+        Node::new(Operator::Union(parts.collect(), Vec::new()), estimate)
+    }
+
     fn providing(self, relation: &Relation) -> Node {
         Node {
             slots: relation.slots.clone().collect(),
@@ -118,14 +126,24 @@ impl Planner<'_> {
         demand: Demand<'_>,
     ) -> Option<Node> {
         let (own, gates) = split(conditions, |it| it.reads_any(&relation.slots));
+        let is_shut = |it: &Arc<Value>| {
+            self.known(&it.scalar)
+                .is_some_and(|it| it != Datum::Bool(true))
+        };
+        let is_shut = gates.iter().any(is_shut);
         let (outer, inner) = (
             Box::new(filter(joins::one_row(), gates, 1.0)),
             Box::new(self.best(relation, &own, demand)?),
         );
+        let behind = if is_shut {
+            joins::one_row().estimate
+        } else {
+            inner.estimate
+        };
         let estimate = Estimate {
-            once: outer.estimate.once + inner.estimate.once,
-            start: outer.estimate.rest + inner.estimate.start,
-            ..inner.estimate
+            once: outer.estimate.once + behind.once,
+            start: outer.estimate.rest + behind.start,
+            ..behind
         };
         Some(Node::new(
             Operator::Loop {

@@ -231,6 +231,7 @@ impl Planner<'_> {
         let pruned = |family| super::partitions::pruned(family, relation, conditions, &[]);
         let nearest = Nearest {
             scan: Scan {
+                row_keys: None,
                 path: AccessPath {
                     partitions: family.as_ref().map(pruned),
                     ..AccessPath::whole(Arc::clone(codec), None)

@@ -1,12 +1,13 @@
 //! What pruning does for a scan of partitions.
 
+use super::scans::by_positions;
 use crate::direct::Scalar;
 use crate::direct::partitions::Partitions;
 use crate::pruning::{Family, Pruning};
 use crate::rows::cost::{self, Estimate};
 use crate::rows::planner::Planner;
 use crate::rows::relation::Relation;
-use crate::rows::value::{Value, with_slots};
+use crate::rows::value::Value;
 use std::sync::Arc;
 
 /// What DataFusion takes to begin a partition's scan.
@@ -21,11 +22,7 @@ pub(super) fn pruned(
 ) -> Partitions {
     let plain = conditions.iter().filter(|it| it.subqueries.is_empty());
     let all = plain.chain(bounds.iter().filter(|it| !it.subqueries.is_empty()));
-    let in_table = |slot| match table.slots.contains(&slot) {
-        true => Scalar::Column(slot - table.slots.start),
-        false => Scalar::Parameter(slot),
-    };
-    let terms: Vec<Scalar> = all.map(|it| with_slots(&it.scalar, in_table)).collect();
+    let terms: Vec<Scalar> = all.map(|it| by_positions(&it.scalar, table)).collect();
     Partitions::new(Pruning::new(family, &terms))
 }
 

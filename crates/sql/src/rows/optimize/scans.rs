@@ -3,11 +3,12 @@
 use super::derived::Candidate;
 use super::{Demand, evaluating, filter, split};
 use crate::direct::access::{List, OrderColumn, conjuncts};
-use crate::direct::choice::{list_on, matching, plain_column};
-use crate::direct::scalar::Truth;
+use crate::direct::choice::{equality_on, list_on, matching, plain_column};
+use crate::direct::derived::FIRST_SORTED;
+use crate::direct::rivals::MAX_ALTERNATIVES;
 use crate::direct::{AccessPath, Locator, Scalar};
 use crate::rows::cost::{self, Estimate};
-use crate::rows::plan::{Node, Operator, Scan, Step};
+use crate::rows::plan::{Node, Operator, Order, Scan, Step};
 use crate::rows::planner::Planner;
 use crate::rows::relation::{Kind, Relation};
 use crate::rows::value::{Conditions, Test, Value, with_slots};
@@ -16,8 +17,7 @@ use std::sync::Arc;
 
 /// Entries in a first page, unless fewer are likely to do.
 const PAGE_ROWS: f64 = 256.0;
-/// An OR of up to so many alternatives is taken apart, unless a scan takes less work than this.
-const MAX_ALTERNATIVES: usize = 8;
+/// An OR is not taken apart if a scan takes less work than this.
 const SHORT_SCAN: f64 = 50.0;
 
 impl Planner<'_> {
@@ -41,14 +41,13 @@ impl Planner<'_> {
             return None;
         };
         let terms: Vec<Scalar> = conditions.iter().map(|it| as_term(it, relation)).collect();
-        let order = demand.order.iter().map(|key| {
-            own.contains(&key.slot).then(|| OrderColumn {
-                column: key.slot - own.start,
-                ascending: key.ascending,
-                nulls_first: key.nulls_first,
-            })
-        });
-        let order: Vec<OrderColumn> = order.collect::<Option<_>>()?;
+        let (order, sorted) = self.in_table(demand.order, relation)?;
+        let plain = |path: AccessPath, used| Candidate {
+            is_ordered: path.gives_order(&order),
+            path,
+            used,
+            read: None,
+        };
         let pruned = |bounds: &[Arc<Value>]| {
             let family = family.as_ref()?;
             Some(super::partitions::pruned(
@@ -64,7 +63,7 @@ impl Planner<'_> {
             .filter_map(|access| {
                 let found = matching(codec, access, &terms, &order)?;
                 let bounds = found.used.iter().map(|at| Arc::clone(&conditions[*at]));
-                Some((
+                Some(plain(
                     AccessPath {
                         access,
                         locator: found.locator,
@@ -73,25 +72,25 @@ impl Planner<'_> {
                         ..whole.clone()
                     },
                     found.used,
-                    None,
                 ))
             })
             .collect();
-        if !paths.iter().any(|(path, ..)| is_single(path)) {
-            paths.extend(self.derived_paths(relation, conditions, &terms, &order));
+        if !paths.iter().any(|it| is_single(&it.path)) {
+            paths.extend(self.derived_paths(relation, conditions, &terms, (&order, &sorted)));
         }
-        let least = paths
-            .iter()
-            .filter_map(|(.., share)| *share)
-            .reduce(f64::min);
+        let least = paths.iter().filter_map(|it| it.read).reduce(f64::min);
+        let mut nodes = Vec::new();
+        if order.is_empty() {
+            nodes.push(self.by_row_keys(relation, &whole, alias, conditions, &terms));
+        }
         // A key is taken also where the table is small: it may have grown since, and fewer writes conflict with the read.
-        if paths.iter().any(|(path, ..)| is_single(path)) {
-            paths.retain(|(path, ..)| is_single(path));
+        if paths.iter().any(|it| is_single(&it.path)) {
+            paths.retain(|it| is_single(&it.path));
         } else if !paths
             .iter()
-            .any(|(path, ..)| path.is_narrow() && statistics.is_exact)
+            .any(|it| it.path.is_narrow() && statistics.is_exact)
         {
-            paths.push((whole, Vec::new(), None));
+            paths.push(plain(whole, Vec::new()));
         }
         let all = statistics.rows.max(1.0);
         let matches = all
@@ -99,10 +98,10 @@ impl Planner<'_> {
                 .selectivity(conditions, relation, all)
                 .min(least.unwrap_or(1.0));
         self.made.batch_rows.entry(own.start).or_insert(all);
-        let mut nodes = Vec::new();
-        for (path, used, read) in paths
-            .into_iter()
-            .filter(|(path, ..)| is_single(path) || path.gives_order(&order))
+        paths.retain(|it| it.is_ordered || is_single(&it.path));
+        for Candidate {
+            path, used, read, ..
+        } in paths
         {
             let bounds: Conditions = used.iter().map(|at| Arc::clone(&conditions[*at])).collect();
             let (_, rest) = split(conditions, |it| {
@@ -145,6 +144,7 @@ impl Planner<'_> {
             let page_rows = (demand.rows / share).clamp(1.0, PAGE_ROWS).ceil() as usize;
             let scan = Scan {
                 path,
+                row_keys: None,
                 alias: Arc::clone(alias),
                 first: own.start,
                 bounds,
@@ -195,20 +195,78 @@ impl Planner<'_> {
         for alternative in alternatives {
             let own = conjuncts(alternative).iter().cloned().map(condition);
             let all: Conditions = others.iter().cloned().chain(own).collect();
-            parts.push((self.best(relation, &all, demand)?, Vec::new()));
-            let operand = Box::new(alternative.clone());
-            let is_not_met = Scalar::Is {
-                truth: Truth::True,
-                negated: true,
-                operand,
-            };
+            parts.push(self.best(relation, &all, demand)?);
             others.push(Arc::new(Value {
                 is_counted: true,
-                ..Value::new(is_not_met, Vec::new())
+                ..Value::new(alternative.clone().not_true(), Vec::new())
             }));
         }
-        let estimate = parts.iter().map(|(part, _)| part.estimate).sum();
-        Some(Node::new(Operator::Union(parts, Vec::new()), estimate))
+        Some(Node::appended(parts))
+    }
+
+    /// An order of slots as one of the table's columns, and of expressions over them.
+    fn in_table(
+        &self,
+        order: &[Order],
+        table: &Relation,
+    ) -> Option<(Vec<OrderColumn>, Vec<Scalar>)> {
+        let (mut columns, mut sorted) = (Vec::new(), Vec::new());
+        for key in order {
+            let column = match table.slots.contains(&key.slot) {
+                true => key.slot - table.slots.start,
+                false => {
+                    sorted.push(by_positions(self.made.sorted.get(&key.slot)?, table));
+                    FIRST_SORTED + sorted.len() - 1
+                }
+            };
+            columns.push(OrderColumn {
+                column,
+                ascending: key.ascending,
+                nulls_first: key.nulls_first,
+            });
+        }
+        Some((columns, sorted))
+    }
+
+    /// The rows that a condition names by their `ctid`.
+    fn by_row_keys(
+        &self,
+        table: &Relation,
+        whole: &AccessPath,
+        alias: &Arc<str>,
+        conditions: &[Arc<Value>],
+        terms: &[Scalar],
+    ) -> Option<Node> {
+        let place = whole.codec.table().columns.len();
+        let (at, list) = terms.iter().enumerate().find_map(|(at, term)| {
+            let equal = equality_on(term, place).filter(|it| it.is_row_independent());
+            let equal = equal.map(|key| List::Values(vec![key.clone()]));
+            Some((at, equal.or_else(|| Some(list_on(term, place)?.0))?))
+        })?;
+        let rows = match &list {
+            List::Values(keys) => keys.len().max(1) as f64,
+            List::Array(array) => self.elements(array),
+        };
+        let scan = Scan {
+            path: whole.clone(),
+            row_keys: Some(list),
+            alias: Arc::clone(alias),
+            first: table.slots.start,
+            bounds: vec![Arc::clone(&conditions[at])],
+            page_rows: 1,
+            is_covered: false,
+        };
+        let estimate = Estimate {
+            rows,
+            ..Estimate::default()
+        }
+        .each(cost::GET);
+        let node = Node::new(Operator::Scan(Box::new(scan)), estimate).providing(table);
+        Some(self.filtered(
+            node,
+            [&conditions[..at], &conditions[at + 1..]].concat(),
+            table,
+        ))
     }
 
     /// Rows that lie in the order of the index are found in blocks that were just read.
@@ -306,7 +364,7 @@ impl Planner<'_> {
     }
 }
 
-/// A condition as [`matching`] takes it: the table's columns by position, and all other slots as parameters.
+/// A condition as [`matching`] takes it.
 fn as_term(condition: &Value, table: &Relation) -> Scalar {
     let own = &table.slots;
     let is_known_before = condition.subqueries.iter().all(|it| {
@@ -316,16 +374,18 @@ fn as_term(condition: &Value, table: &Relation) -> Scalar {
             })
             && !it.output.reads.iter().any(|slot| own.contains(slot))
     });
-    match is_known_before && !condition.is_counted && !matches!(condition.scalar, Scalar::Or(_)) {
-        true => with_slots(&condition.scalar, |slot| {
-            if own.contains(&slot) {
-                Scalar::Column(slot - own.start)
-            } else {
-                Scalar::Parameter(slot)
-            }
-        }),
+    match is_known_before && !matches!(condition.scalar, Scalar::Or(_)) {
+        true => by_positions(&condition.scalar, table),
         false => Scalar::And(Vec::new()),
     }
+}
+
+/// With the table's columns by position, and all other slots as parameters.
+pub(super) fn by_positions(scalar: &Scalar, table: &Relation) -> Scalar {
+    with_slots(scalar, |slot| match table.slots.contains(&slot) {
+        true => Scalar::Column(slot - table.slots.start),
+        false => Scalar::Parameter(slot),
+    })
 }
 
 /// Whether it finds one row at most. A unique index may have many NULLs.

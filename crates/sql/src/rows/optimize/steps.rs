@@ -1,7 +1,6 @@
 //! Steps over one input: which conditions and demands pass through them.
 
 use super::{Demand, evaluating, split};
-use crate::direct::scalar::Truth;
 use crate::direct::{Scalar, limits};
 use crate::rows::cost::{self, Estimate};
 use crate::rows::plan::{Aggregate, Limit, Node, Operator, Order, Step};
@@ -37,10 +36,11 @@ impl Planner<'_> {
         let demand = self.before(&above, relation, demand);
         let node = match step {
             Step::Compute(values) | Step::Unnest { sets: values, .. } => {
-                if values
+                let sorts_by_own = values
                     .iter()
-                    .any(|(slot, _)| demand.order.iter().any(|key| key.slot == *slot))
-                {
+                    .any(|(slot, _)| demand.order.iter().any(|key| key.slot == *slot));
+                // A table may have an index of the expression.
+                if sorts_by_own && !input.is_table() {
                     return None;
                 }
                 let node = self.best(input, &below, demand)?;
@@ -148,9 +148,9 @@ impl Planner<'_> {
                     ..demand
                 },
             )?;
-        } else if let ([], [only]) = (keys, &aggregates[..]) {
-            let first = self.extreme_row(only, input, conditions, demand);
-            node = demand.all_rows().cheapest([Some(node), first])?;
+        } else if keys.is_empty() {
+            let extremes = self.extreme_rows(aggregates, input, conditions, demand);
+            node = demand.all_rows().cheapest([Some(node), extremes])?;
         }
         let step = Step::Group {
             keys: keys.to_vec(),
@@ -169,6 +169,27 @@ impl Planner<'_> {
         Some(node.then(step, estimate))
     }
 
+    /// A row for each aggregate, if all are `min` or `max`. Only a table is sure to have the same rows each time.
+    fn extreme_rows(
+        &mut self,
+        aggregates: &[Aggregate],
+        input: &Relation,
+        conditions: &[Arc<Value>],
+        demand: Demand<'_>,
+    ) -> Option<Node> {
+        let mut row = |aggregate| self.extreme_row(aggregate, input, conditions, demand);
+        match aggregates {
+            [only] => row(only),
+            [_, ..] if input.is_table() => {
+                let rows = aggregates
+                    .iter()
+                    .map(|it| row(it).filter(tests_only_for_null));
+                Some(Node::appended(rows.collect::<Option<_>>()?))
+            }
+            _ => None,
+        }
+    }
+
     /// `min` or `max` is in the first row of its column's order.
     fn extreme_row(
         &mut self,
@@ -183,25 +204,33 @@ impl Planner<'_> {
             .filter(|_| aggregate.filter.is_none() && aggregate.inputs.is_empty())?
             .is_lt();
         let slot = *aggregate.arguments.first()?;
-        let not_null = Scalar::Is {
-            truth: Truth::Null,
-            negated: true,
-            operand: Box::new(Scalar::Column(slot)),
-        };
+        let not_null = Scalar::Column(slot).not_null();
         let conditions = [conditions, &[Arc::new(Value::new(not_null, Vec::new()))]].concat();
-        self.limited(
-            Limit::one_row(),
-            input,
-            &conditions,
-            Demand {
-                order: &[Order {
-                    slot,
-                    ascending,
-                    nulls_first: !ascending,
-                }],
-                ..demand
-            },
-        )
+        // It does not matter where an index has its NULLs.
+        [!ascending, ascending].into_iter().find_map(|nulls_first| {
+            let order = &[Order {
+                slot,
+                ascending,
+                nulls_first,
+            }];
+            self.limited(
+                Limit::one_row(),
+                input,
+                &conditions,
+                Demand { order, ..demand },
+            )
+        })
+    }
+}
+
+/// Of an extreme row's node. With another condition, the scans from both ends of an index may pass all other rows between them.
+fn tests_only_for_null(node: &Node) -> bool {
+    match &node.operator {
+        Operator::Step(Step::Filter(conditions), _) => conditions.len() == 1,
+        Operator::Step(_, input) | Operator::Loop { inner: input, .. } => {
+            tests_only_for_null(input)
+        }
+        _ => true,
     }
 }
 

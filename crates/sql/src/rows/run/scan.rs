@@ -1,6 +1,7 @@
 //! Stored rows into slots.
 
 use super::{Consumer, Execution, Flow, State};
+use crate::direct::access::List;
 use crate::direct::cursor::{Target, rest_of};
 use crate::direct::store;
 use crate::monitor::Use;
@@ -8,6 +9,7 @@ use crate::rows::cost;
 use crate::rows::plan::{Node, Scan};
 use crate::rows::value::Slot;
 use crate::table_codec::{Access, KeyColumn};
+use std::collections::BTreeSet;
 use txn::kv::Span;
 use types::{Datum, SqlType, key};
 
@@ -19,6 +21,12 @@ impl<'e> Execution<'e> {
         scan.bounds
             .iter()
             .try_for_each(|bound| self.run_subqueries(bound))?;
+        if let Some(keys) = &scan.row_keys {
+            let keys = self.row_keys(scan, keys)?;
+            return keys
+                .into_iter()
+                .try_for_each(|key| self.point(node, scan, key, consumer));
+        }
         self.note_scan(scan.path.named_table().oid, Use::scan(&scan.path));
         if let Some(key) = scan.path.primary_point(&self.slots, self.ctx) {
             return key?.map_or(Ok(()), |key| self.point(node, scan, key, consumer));
@@ -33,6 +41,26 @@ impl<'e> Execution<'e> {
                 Target::Search(search) => self.search_terms(node, scan, *search, consumer),
                 Target::Merged(_) => unreachable!("no path of this executor merges buckets"),
             })
+    }
+
+    /// Those of the list that lie among the table's rows: a client can write any bytes for a `ctid`.
+    fn row_keys(&self, scan: &Scan, list: &List) -> Flow<BTreeSet<Vec<u8>>> {
+        let whole = scan.path.open(&self.slots, self.ctx, None)?.into_targets();
+        let spans = Vec::from_iter(whole.flat_map(Target::into_spans));
+        let is_own = |key: &[u8]| {
+            key.len() <= key::MAX_KEY_BYTES
+                && spans
+                    .iter()
+                    .any(|span| span.start[..] <= *key && *key < span.end[..])
+        };
+        let keys = list
+            .eval(&self.slots, self.ctx)?
+            .into_iter()
+            .filter_map(|value| match value {
+                Datum::Bytea(key) if is_own(&key) => Some(key.to_vec()),
+                _ => None,
+            });
+        Ok(keys.collect())
     }
 
     /// Neighbouring rows often refer to the same one.

@@ -1,0 +1,213 @@
+//! Terms that an index can use, and that follow from one which it cannot. That one is still tested on the rows that they find.
+//!
+//! | Written | Implied |
+//! | --- | --- |
+//! | `a = 1 OR a = 2 AND …` | `a IN (1, 2)` |
+//! | `a < x OR a = x AND b < y`, which is what `(a, b) < (x, y)` means | `a <= x` |
+//! | a `timestamp` or `date` beside a later kind of time: `created_at < now()` | a bound of its own type |
+//! | a `char(n)` equal to a `varchar`, as JDBC binds strings | equal as a `char(n)` |
+//! | `starts_with(a, x)` | `a LIKE` a pattern |
+
+use super::access::conjuncts;
+use super::choice::plain_column;
+use super::implication::is_written_alike;
+use super::scalar::{LikeKind, Scalar};
+use crate::context::StatementContext;
+use crate::functions::comparison::Comparison::{self, Eq, Gt, GtEq, Lt, LtEq, NotEq};
+use types::datetime::{
+    DATE_INFINITY, DATE_NEG_INFINITY, MICROS_PER_SECOND, TIMESTAMP_INFINITY, TIMESTAMP_NEG_INFINITY,
+};
+use types::interval::MICROS_PER_DAY;
+use types::{Datum, Result, SqlType};
+
+/// No zone has moved its clocks by more than a day, so only changes within so many days of an instant bear on what lies before it.
+const NEAR_DAYS: i64 = 2;
+
+/// `is_fixed`: whether a value is known before the rows are read.
+pub fn terms(term: &Scalar, is_fixed: &dyn Fn(&Scalar) -> bool) -> Vec<Scalar> {
+    match term {
+        Scalar::Or(alternatives) => {
+            let Some(bound) = of_alternatives(alternatives, is_fixed) else {
+                return Vec::new();
+            };
+            Some(terms(&bound, is_fixed))
+                .filter(|it| !it.is_empty())
+                .unwrap_or(vec![bound])
+        }
+        Scalar::Compare {
+            comparison,
+            left,
+            right,
+            ..
+        } if is_fixed(right) => within_cast(left, *comparison, right),
+        Scalar::Compare {
+            comparison,
+            left,
+            right,
+            ..
+        } if is_fixed(left) => within_cast(right, comparison.flipped(), left),
+        Scalar::Between {
+            negated: false,
+            operand,
+            low,
+            high,
+            ..
+        } if is_fixed(low) && is_fixed(high) => [
+            within_cast(operand, GtEq, low),
+            within_cast(operand, LtEq, high),
+        ]
+        .concat(),
+        Scalar::Call {
+            function,
+            arguments,
+            ..
+        } => match (function.name, &arguments[..]) {
+            ("starts_with" | "op ^@", [text, prefix])
+                if is_fixed(prefix) && !text.is_volatile() =>
+            {
+                vec![Scalar::Like {
+                    kind: LikeKind::Sensitive,
+                    negated: false,
+                    escape: Some('\\'),
+                    text: Box::new(text.clone()),
+                    pattern: Box::new(prefix.clone().through(
+                        "as prefix",
+                        SqlType::Text,
+                        as_prefix,
+                    )),
+                }]
+            }
+            _ => Vec::new(),
+        },
+        _ => Vec::new(),
+    }
+}
+
+/// If all of them begin with the same operand.
+fn of_alternatives(alternatives: &[Scalar], is_fixed: &dyn Fn(&Scalar) -> bool) -> Option<Scalar> {
+    let Scalar::Compare {
+        left: operand,
+        blank_padded,
+        ..
+    } = conjuncts(alternatives.first()?).first()?
+    else {
+        return None;
+    };
+    let firsts = alternatives.iter().map(|it| match conjuncts(it).first()? {
+        Scalar::Compare {
+            comparison,
+            left,
+            right,
+            ..
+        } if is_fixed(right) && is_written_alike(left, operand) => Some((*comparison, &**right)),
+        _ => None,
+    });
+    let firsts: Vec<_> = firsts
+        .collect::<Option<_>>()
+        .filter(|_| !operand.is_volatile())?;
+    let Some((unequal, value)) = firsts.iter().find(|(comparison, _)| *comparison != Eq) else {
+        return Some(Scalar::InList {
+            negated: false,
+            blank_padded: *blank_padded,
+            operand: operand.clone(),
+            list: firsts.into_iter().map(|(_, value)| value.clone()).collect(),
+        });
+    };
+    let comparison = match unequal {
+        Lt => LtEq,
+        Gt => GtEq,
+        _ => return None,
+    };
+    let is_within = |(own, other): &(_, &Scalar)| {
+        [*unequal, Eq].contains(own) && is_written_alike(other, value)
+    };
+    let bound = || compare(operand, comparison, (*value).clone(), *blank_padded);
+    firsts.iter().all(is_within).then(bound)
+}
+
+/// What `operand comparison value` says of a column of which the operand is a cast.
+fn within_cast(operand: &Scalar, comparison: Comparison, value: &Scalar) -> Vec<Scalar> {
+    use SqlType::{Char, Date, Text, Timestamp, TimestampTz};
+    let Scalar::Cast {
+        operand: column,
+        cast,
+    } = operand
+    else {
+        return Vec::new();
+    };
+    // A cast to a precision rounds.
+    if plain_column(column).is_none() || cast.rules.is_some() || cast.to.typmod() != -1 {
+        return Vec::new();
+    }
+    let sides: &[Comparison] = match (&cast.from, &cast.to, comparison) {
+        (Char(_), Text, Eq) => return vec![compare(column, Eq, value.clone(), true)],
+        (Date, Timestamp(_), _) | (Date | Timestamp(_), TimestampTz(_), _) => match comparison {
+            Eq => &[GtEq, LtEq],
+            Gt | GtEq => &[GtEq],
+            Lt | LtEq => &[LtEq],
+            NotEq => &[],
+        },
+        _ => &[],
+    };
+    let bound = |side: &Comparison| {
+        let mut time = match side {
+            GtEq => {
+                value
+                    .clone()
+                    .through("earliest local time", Timestamp(None), local_time::<false>)
+            }
+            _ => value
+                .clone()
+                .through("latest local time", Timestamp(None), local_time::<true>),
+        };
+        if cast.from == Date {
+            time = time.through("day of", Date, day_of);
+        }
+        compare(column, *side, time, false)
+    };
+    sides.iter().map(bound).collect()
+}
+
+fn compare(left: &Scalar, comparison: Comparison, right: Scalar, blank_padded: bool) -> Scalar {
+    Scalar::Compare {
+        comparison,
+        blank_padded,
+        left: Box::new(left.clone()),
+        right: Box::new(right),
+    }
+}
+
+/// An instant by the least or the greatest offset that the session's zone has near it. Around a change of the clocks, local times are
+/// not in the order of their instants.
+fn local_time<const LATEST: bool>(ctx: &StatementContext, time: &[Datum]) -> Result<Datum> {
+    let Datum::TimestampTz(micros) = time[0] else {
+        return Ok(time[0].clone());
+    };
+    let zone = &ctx.settings.time_zone.zone;
+    let days = (-NEAR_DAYS..=NEAR_DAYS)
+        .filter(|_| ![TIMESTAMP_NEG_INFINITY, TIMESTAMP_INFINITY].contains(&micros));
+    let offsets = days.map(|day| zone.offset_at(micros.saturating_add(day * MICROS_PER_DAY)));
+    let seconds = if LATEST { offsets.max() } else { offsets.min() };
+    Ok(Datum::Timestamp(micros.saturating_add(
+        i64::from(seconds.unwrap_or(0)) * MICROS_PER_SECOND,
+    )))
+}
+
+/// Unlike the cast it cannot fail.
+fn day_of(_: &StatementContext, time: &[Datum]) -> Result<Datum> {
+    Ok(match time[0] {
+        Datum::Timestamp(TIMESTAMP_NEG_INFINITY) => Datum::Date(DATE_NEG_INFINITY),
+        Datum::Timestamp(TIMESTAMP_INFINITY) => Datum::Date(DATE_INFINITY),
+        Datum::Timestamp(micros) => Datum::Date(micros.div_euclid(MICROS_PER_DAY) as i32),
+        ref other => other.clone(),
+    })
+}
+
+fn as_prefix(_: &StatementContext, text: &[Datum]) -> Result<Datum> {
+    let escaped = text[0]
+        .as_str()
+        .unwrap_or_default()
+        .chars()
+        .flat_map(|it| ['\\', it]);
+    Ok(Datum::Text(String::from_iter(escaped.chain(['%'])).into()))
+}

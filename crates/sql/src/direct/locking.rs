@@ -1,0 +1,244 @@
+//! Direct queries that lock rows: one after the other in the order of the result until LIMIT is met, as PostgreSQL does, so that rows
+//! beyond it stay free for others.
+
+use super::access::AccessPath;
+use super::cursor::Reader;
+use super::query::{DirectQuery, RowLock, decode_wanted, matches};
+use super::rivals::{Chosen, Paths, Wanted};
+use super::scalar::Scalar;
+use super::steps::{SortKey, Step, sort_tagged};
+use crate::context::StatementContext;
+use crate::query::KeptRows;
+use crate::query::planner::LockWait;
+use crate::waiting::settled;
+use std::collections::BTreeSet;
+use txn::kv::{Key, WaitPolicy};
+use txn::{LockedRow, Transaction};
+use types::{Datum, Result, Row};
+
+/// Rows that SKIP LOCKED is likely to pass over: its first page has so many more.
+const LOCKED_BY_OTHERS: usize = 15;
+
+/// One attempt at an execution.
+pub(super) struct Locking<'a> {
+    pub query: &'a DirectQuery,
+    /// The query's own, and the positions that it reads.
+    pub path: &'a AccessPath,
+    pub columns: &'a [usize],
+    pub lock: RowLock,
+    pub transaction: &'a mut Transaction,
+    pub ctx: &'a StatementContext,
+    pub params: &'a [Datum],
+    pub memory: KeptRows,
+    /// A row was not there any more when its lock was granted.
+    pub is_gone: bool,
+}
+
+/// What a path in the order of the result has given.
+#[derive(Default)]
+struct First {
+    rows: Vec<Row>,
+    is_all: bool,
+    /// If not: the keys of those rows, and of the skipped ones between them.
+    tried: BTreeSet<Key>,
+}
+
+impl DirectQuery {
+    /// The sort that comes before its LIMIT, if it has kept one.
+    pub(super) fn sort(&self) -> Option<&[SortKey]> {
+        match self.steps.get(self.streaming) {
+            Some(Step::Sort(keys)) => Some(keys),
+            _ => None,
+        }
+    }
+
+    /// How many of its steps are done when rows are locked.
+    fn steps_before_locks(&self) -> usize {
+        self.streaming + usize::from(self.sort().is_some())
+    }
+
+    /// No index ends early for a sort by anything but columns.
+    pub(super) fn wanted(&self, params: &[Datum], ctx: &StatementContext) -> Result<Wanted<'_>> {
+        let rows = self.rows_needed(self.steps_before_locks(), ctx, params)?;
+        Ok(Wanted {
+            order: &self.order,
+            rows: rows.filter(|_| self.sort().is_none() || !self.order.is_empty()),
+        })
+    }
+}
+
+impl Locking<'_> {
+    pub async fn run(&mut self) -> Result<Vec<Row>> {
+        let Locking {
+            query,
+            path,
+            ctx,
+            params,
+            ..
+        } = *self;
+        let (done, wanted) = (query.steps_before_locks(), query.wanted(params, ctx)?);
+        let Chosen {
+            mut paths,
+            patience,
+        } = path.cheapest(wanted, params, ctx).await;
+        let mut first = First::default();
+        if let ([only], Some(enough)) = (&paths[..], wanted.rows)
+            && only.gives_order(wanted.order)
+        {
+            first = self.first(only, enough, patience).await?;
+            if first.is_all {
+                return query.finish(first.rows, done, ctx, params);
+            }
+            paths = path.cheapest(Wanted::default(), params, ctx).await.paths;
+        }
+        let mut found = self.sorted(&paths).await?;
+        found.retain(|(key, _)| !first.tried.contains(key));
+        let (enough, mut rows) = (query.rows_needed(done, ctx, params)?, first.rows);
+        for (number, (key, _)) in found.iter().enumerate() {
+            match enough {
+                Some(enough) if rows.len() >= enough => break,
+                Some(_) => {}
+                None => {
+                    let next = found[number..].iter().map(|(key, _)| key.clone());
+                    let next = self.transaction.far_rows(next, self.lock.mode);
+                    self.transaction.lock_ahead(next, self.lock.mode).await?;
+                }
+            }
+            ctx.pace().await?;
+            rows.extend(self.lock_row(key).await?);
+        }
+        query.finish(rows, done, ctx, params)
+    }
+
+    /// Locks rows as they come, and reads no more than [`Chosen::patience`] says.
+    async fn first(
+        &mut self,
+        path: &AccessPath,
+        enough: usize,
+        patience: Option<usize>,
+    ) -> Result<First> {
+        let Locking {
+            query, ctx, params, ..
+        } = *self;
+        // The head of a queue is known for one path only.
+        let is_own = std::ptr::eq(path, self.path);
+        let path = &*path.for_execution(params, ctx);
+        ctx.note_scan(path);
+        let skipped = LOCKED_BY_OTHERS * usize::from(self.lock.wait == LockWait::SkipLocked);
+        let mut cursor = path.open(params, ctx, Some(enough.saturating_add(skipped)))?;
+        let skip = || {
+            query
+                .queue
+                .skip(path, &mut cursor, self.transaction, ctx, params)
+        };
+        let (mut search, mut first) = (is_own.then(skip).flatten(), First::default());
+        while first.rows.len() < enough {
+            if patience.is_some_and(|most| cursor.rows_read() > most) {
+                return Ok(first);
+            }
+            let next = cursor
+                .next(&mut Reader::Transaction(self.transaction))
+                .await?;
+            let Some((key, value)) = next else {
+                search.into_iter().for_each(|search| search.finish());
+                break;
+            };
+            ctx.pace().await?;
+            if let Some(going) = search {
+                let row = decode_wanted(&path.codec, &value, self.columns)?;
+                search = going.pass(&key, &row, ctx, params)?;
+            }
+            if query
+                .stream(&value, path.residual.as_ref(), ctx, params, query.waits)?
+                .is_some()
+            {
+                first.rows.extend(self.lock_row(&key).await?);
+                first.tried.extend(patience.map(|_| key));
+            }
+        }
+        first.is_all = true;
+        Ok(first)
+    }
+
+    /// The keys of all rows in the order of the result, each with what it was sorted by.
+    async fn sorted(&mut self, paths: &Paths<'_>) -> Result<Vec<(Key, Row)>> {
+        let Locking {
+            query, ctx, params, ..
+        } = *self;
+        let (codec, mut found) = (&self.path.codec, Vec::new());
+        let is_sorted = matches!(&paths[..], [only] if only.gives_order(&query.order));
+        let order = if is_sorted { &[][..] } else { &query.order };
+        let positions = Vec::from_iter(order.iter().map(|key| key.column));
+        let by_columns = Vec::from_iter(order.iter().enumerate().map(|(at, key)| SortKey {
+            value: Scalar::Column(at),
+            sql_type: codec.table().columns[key.column].sql_type.clone(),
+            ascending: key.ascending,
+            nulls_first: key.nulls_first,
+        }));
+        let by_step = query.sort().filter(|_| query.order.is_empty());
+        for path in paths {
+            let path = &*path.for_execution(params, ctx);
+            ctx.note_scan(path);
+            let mut cursor = path.open(params, ctx, None)?;
+            while let Some((key, value)) = cursor
+                .next(&mut Reader::Transaction(self.transaction))
+                .await?
+            {
+                if let Some(row) =
+                    query.stream(&value, path.residual.as_ref(), ctx, params, query.waits)?
+                {
+                    let row = if by_step.is_some() {
+                        row
+                    } else {
+                        codec.decode_row(&value, &positions)?
+                    };
+                    self.memory.add(std::slice::from_ref(&row))?;
+                    found.push((key, row));
+                }
+                ctx.pace().await?;
+            }
+        }
+        match by_step.unwrap_or(&by_columns) {
+            [] => Ok(found),
+            keys => sort_tagged(found, keys, params, ctx),
+        }
+    }
+
+    /// Locks a row that meets the condition, and gives its newest version through the streaming steps. `None`: it is to be
+    /// skipped, is gone, or meets the condition no longer.
+    async fn lock_row(&mut self, key: &Key) -> Result<Option<Row>> {
+        let Locking {
+            query,
+            path,
+            lock,
+            ctx,
+            params,
+            ..
+        } = *self;
+        let policy = match lock.wait {
+            LockWait::Block => ctx.wait_policy(),
+            LockWait::NoWait => WaitPolicy::NoWait,
+            LockWait::SkipLocked => WaitPolicy::SkipLocked,
+        };
+        let value = match self.transaction.lock_row(key, lock.mode, policy).await? {
+            LockedRow::Skipped | LockedRow::Unchanged(None) => return Ok(None),
+            LockedRow::Unchanged(Some(value)) => value,
+            LockedRow::Changed(Some(value)) if matches(path, &value, params, ctx)? => value,
+            LockedRow::Changed(other) => {
+                self.is_gone |= other.is_none() && lock.wait == LockWait::Block;
+                self.transaction.let_go(key);
+                return Ok(None);
+            }
+        };
+        let row = match query.waits {
+            // A call for an earlier row may have written this one.
+            true => {
+                let _loan = ctx.lend(self.transaction);
+                Box::pin(settled(ctx, |ctx| query.row(&value, path, ctx, params))).await?
+            }
+            false => query.stream(&value, None, ctx, params, false)?,
+        };
+        self.memory.add(row.as_slice())?;
+        Ok(row)
+    }
+}
