@@ -101,6 +101,7 @@ const DIFFERENT: &[(&str, &str)] = &[
         "a string that would be printed as another one is an E string",
     ),
     ("it''''s", "the same"),
+    ("ESCAPE '''''", "the same"),
     (
         "NORMALIZE(note",
         "the form is a string for the function behind it",
