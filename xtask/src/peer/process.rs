@@ -99,15 +99,17 @@ pub fn cpu_seconds(pid: u32) -> Result<f64> {
     let sum = |pid: u32, fields: &[StatField]| -> Option<u64> {
         fields.iter().map(|field| stat_field(pid, *field)).sum()
     };
-    let of_process = sum(pid, &own)
-        .zip(sum(pid, &ended))
-        .context("the process is gone")?;
-    // A child that ends meanwhile is not counted; it moves to the ended ones for the next reading.
-    let of_children: u64 = children_of(pid)
-        .into_iter()
-        .filter_map(|child| sum(child, &own))
-        .sum();
-    Ok((of_process.0 + of_process.1 + of_children) as f64 / ticks_per_second()?)
+    let of_process = |fields| sum(pid, fields).context("the process is gone");
+    // A child that ends between the readings is in neither, and backends end just when a load does.
+    for _ in 0..100 {
+        let of_ended = of_process(&ended)?;
+        let children = children_of(pid).into_iter();
+        let of_children: u64 = children.filter_map(|child| sum(child, &own)).sum();
+        if of_process(&ended)? == of_ended {
+            return Ok((of_process(&own)? + of_ended + of_children) as f64 / ticks_per_second()?);
+        }
+    }
+    anyhow::bail!("the children of process {pid} keep ending")
 }
 
 fn ticks_per_second() -> Result<f64> {
