@@ -19,6 +19,7 @@ mod sagas;
 mod search;
 mod shop;
 mod tpch;
+pub mod training;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -162,7 +163,9 @@ async fn beside_postgres(args: Args) -> Result<bool> {
             for side in Side::BOTH {
                 bar.set_message(format!("{} on {}", workload.name, side.name()));
                 if !result.is_broken(side) {
-                    tokio::time::sleep(REST).await;
+                    if workload.kind.leaves_work() {
+                        tokio::time::sleep(REST).await;
+                    }
                     let sample = bench.measure(&workload.kind, side, servers.of(side)).await;
                     let shown = result.add(side, sample);
                     bar.suspend(|| {
@@ -201,7 +204,10 @@ impl Bench {
                         ..
                     },
                 ..
-            } => query.prepare(&server.dsn()).await,
+            } => {
+                shop::fill(&server.dsn(), query.size.0).await?;
+                shop::warm_up(&self.tools, &At::of(server), query.size)
+            }
             Kind::Pgbench { .. } => pgbench::prepare(&self.tools, &server.dsn()),
             Kind::Language(load) => load.prepare(server).await,
             Kind::CopyIn => copy_in::prepare(),

@@ -4,6 +4,7 @@
 
 mod debian;
 mod notices;
+mod optimised;
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -68,9 +69,12 @@ pub struct Args {
     /// What it is to run on [default: this machine]. Another one needs `rustup target add` and a C compiler for it.
     #[arg(long, value_parser = TARGETS.map(|target| target.triple))]
     target: Option<String>,
-    /// A program that is built already, instead of a release build.
+    /// A program that is built already.
     #[arg(long)]
     binary: Option<PathBuf>,
+    /// Build once, as for another target: half the time, for a slower program.
+    #[arg(long, conflicts_with = "binary")]
+    no_training: bool,
     /// The program that strips programs of the target.
     #[arg(long, default_value = "strip")]
     strip: PathBuf,
@@ -82,7 +86,7 @@ pub struct Args {
     out: Option<PathBuf>,
 }
 
-pub fn run(args: Args) -> Result<bool> {
+pub async fn run(args: Args) -> Result<bool> {
     let about_rustc = said(Command::new("rustc").arg("-vV"))?;
     let host = about_rustc.lines().find_map(|it| it.strip_prefix("host: "));
     let host = host.context("rustc does not name this machine")?;
@@ -91,7 +95,8 @@ pub fn run(args: Args) -> Result<bool> {
     let target = target.with_context(|| format!("no release is made for {triple}"))?;
     let binary = match args.binary {
         Some(binary) => binary,
-        None => build(Some(triple).filter(|it| *it != host))?,
+        None if args.no_training || triple != host => optimised::build(triple, None)?,
+        None => optimised::build(triple, Some(&optimised::profile(triple).await?))?,
     };
     let mut head = [0; 20];
     let read = File::open(&binary).and_then(|mut file| file.read_exact(&mut head));
@@ -150,17 +155,6 @@ impl Target {
     fn runs(&self, head: &[u8; 20]) -> bool {
         head.starts_with(self.magic) && head[self.machine.0..].starts_with(self.machine.1)
     }
-}
-
-/// For this machine it is the build that the other tasks use.
-fn build(other: Option<&str>) -> Result<PathBuf> {
-    let mut command = cargo();
-    command.args(["build", "--release", "--locked", "--package", "server"]);
-    command.args(other.map(|triple| format!("--target={triple}")));
-    let status = command.status().context("cannot run cargo")?;
-    ensure!(status.success(), "the release build failed ({status})");
-    let folder = target_folder().join(other.unwrap_or_default());
-    Ok(folder.join("release/phantomdb"))
 }
 
 /// What the archive holds. Only files that git knows are taken.

@@ -188,7 +188,7 @@ async fn perform(task: Task) -> anyhow::Result<bool> {
         Task::Manifests(args) => manifests::run(args),
         Task::Sim(args) => sim::run(args),
         Task::Slt(args) => slt::run(args).await,
-        Task::Dist(args) => dist::run(args),
+        Task::Dist(args) => dist::run(args).await,
         Task::Site(args) => site::run(args),
         Task::Tidy => tidy::run(),
     }

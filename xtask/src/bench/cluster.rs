@@ -14,7 +14,7 @@ mod etcd;
 mod grpc;
 mod kv;
 mod postgres;
-mod tpcc;
+pub mod tpcc;
 
 use std::time::Duration;
 
@@ -446,7 +446,7 @@ impl Sides {
 }
 
 /// One address for libpq that names all hosts; each connection picks one at random.
-fn many_hosts(dsns: &[String]) -> String {
+pub fn many_hosts(dsns: &[String]) -> String {
     let mut hosts = Vec::new();
     let (mut user, mut database) = ("", "");
     for dsn in dsns {

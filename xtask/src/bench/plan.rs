@@ -46,6 +46,14 @@ pub enum Kind {
 }
 
 impl Kind {
+    /// Whether a server may be busy in the background afterwards.
+    pub fn leaves_work(&self) -> bool {
+        let Kind::Pgbench { run, .. } = self else {
+            return true;
+        };
+        !matches!(run.script, Script::Shop(query) if !query.writes())
+    }
+
     /// The name of the data that has to be there first.
     pub fn data(&self) -> &'static str {
         match self {
@@ -125,8 +133,8 @@ pub fn workloads() -> Vec<Workload> {
         Kind::CopyIn,
         Unit::Seconds,
         Target::Ratio {
-            floor: 0.5,
-            goal: 1.0,
+            floor: 1.0,
+            goal: 1.2,
         },
     ));
     all.push(other(

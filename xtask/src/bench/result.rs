@@ -299,7 +299,7 @@ mod tests {
     fn a_ratio_above_one_is_better_for_rates_and_for_times() {
         let rate = measured("select prepared, 8 clients", 100.0, 200.0);
         assert_eq!((rate.ratio(), rate.verdict()), (Some(2.0), "goal"));
-        let time = measured("copy in of 1 M rows", 2.0, 3.0);
+        let time = measured("copy in of 1 M rows", 2.2, 2.0);
         assert_eq!(time.verdict(), "floor");
         assert_eq!(measured("copy in of 1 M rows", 2.0, 5.0).verdict(), "BELOW");
         assert_eq!(

@@ -9,7 +9,7 @@ use super::result::median;
 use crate::clients::Scratch;
 use crate::peer::{Server, Session, connect, describe, workspace_folder};
 
-const DEFINITIONS: &str = include_str!("routines.sql");
+pub const DEFINITIONS: &str = include_str!("routines.sql");
 /// A figure is the median of so many runs, after one that makes the plans. Differences of two times need many.
 const RUNS: usize = 15;
 
@@ -71,6 +71,15 @@ impl Load {
         }
     }
 
+    /// What it runs, unless a script does.
+    pub fn statement(self) -> Option<String> {
+        match self {
+            Load::Statement(sql) => Some(sql.to_owned()),
+            Load::Trigger(table) => Some(update(table)),
+            Load::Script(_) => None,
+        }
+    }
+
     pub async fn prepare(self, server: &Server) -> Result<()> {
         match self.data() {
             "reflection" => script(server, "prepare").map(drop),
@@ -82,7 +91,6 @@ impl Load {
 
     pub async fn measure(self, server: &Server) -> Result<f64> {
         let session = connect(&server.dsn()).await?;
-        let update = |table: &str| format!("UPDATE {table} SET n = n + 1");
         let mut times = Vec::new();
         for run in 0..=RUNS {
             times.push(match self {
@@ -102,6 +110,10 @@ impl Load {
         // A difference may be less than its noise.
         Ok(median(&times[1..]).context("no sample")?.max(1.0))
     }
+}
+
+fn update(table: &str) -> String {
+    format!("UPDATE {table} SET n = n + 1")
 }
 
 async fn time(session: &Session, sql: &str) -> Result<f64> {

@@ -1,10 +1,15 @@
 //! What applications ask all day, written as an ORM would: joins, pages, subqueries and sums over a few rows of a shop.
 
+use super::pgbench::{self, At, Mode, Run, Script};
 use crate::peer::connect;
 use anyhow::{Context, Result};
+use std::path::Path;
 
 /// Numbers of orders, and their names.
 pub const SIZES: [(u32, &str); 2] = [(200_000, "shop 200k"), (5_000_000, "shop 5M")];
+
+/// For so many orders each query runs a second before any is measured.
+const WARMED_ORDERS: u32 = 2_000_000;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Query {
@@ -31,18 +36,31 @@ impl Query {
         )
     }
 
-    /// Makes its shop, in the place of any other.
-    pub async fn prepare(&self, dsn: &str) -> Result<()> {
-        let session = connect(dsn).await?;
-        for sql in include_str!("shop/schema.sql")
-            .replace(":orders", &self.size.0.to_string())
-            .split_terminator(";\n")
-        {
-            session
-                .batch_execute(sql)
-                .await
-                .with_context(|| sql.to_owned())?;
-        }
-        Ok(())
+    pub fn writes(&self) -> bool {
+        self.sql.starts_with("INSERT") || self.sql.starts_with("UPDATE")
     }
+}
+
+/// Makes a shop, in the place of any other.
+pub async fn fill(dsn: &str, orders: u32) -> Result<()> {
+    let session = connect(dsn).await?;
+    let statements = include_str!("shop/schema.sql").replace(":orders", &orders.to_string());
+    for sql in statements.split_terminator(";\n") {
+        let done = session.batch_execute(sql).await;
+        done.with_context(|| sql.to_owned())?;
+    }
+    Ok(())
+}
+
+/// Fills the server's caches, so that a figure does not depend on which queries ran before it.
+pub fn warm_up(tools: &Path, at: &At, size: (u32, &'static str)) -> Result<()> {
+    for query in queries(size).filter(|query| !query.writes()) {
+        let run = Run {
+            script: Script::Shop(query),
+            mode: Mode::Prepared,
+            clients: 1,
+        };
+        pgbench::run(tools, at, run, size.0.div_ceil(WARMED_ORDERS))?;
+    }
+    Ok(())
 }
