@@ -14,6 +14,7 @@ mod flat;
 mod gateways;
 mod histories;
 mod large;
+mod loads;
 mod locality;
 mod locks;
 mod lulls;

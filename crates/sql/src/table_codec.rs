@@ -48,8 +48,10 @@ const TABLE_LOCK_DATA_ID: u32 = key::FIRST_USER_TABLE_ID - 1;
 
 /// Room for a key of a few columns, in bytes.
 const KEY_CAPACITY: usize = 32;
-/// Beside the locks of tables, which have index 0.
+/// Kinds of keys that are only there to be locked.
+const TABLE_LOCK_INDEX_ID: u16 = 0;
 const ADVISORY_LOCK_INDEX_ID: u16 = 1;
+const LOAD_LOCK_INDEX_ID: u16 = 2;
 /// Room for an encoded row, in bytes.
 const ROW_CAPACITY: usize = 128;
 
@@ -59,10 +61,17 @@ const VALUE_TAG: u8 = 0x01;
 /// The key in the system shard whose lock stands for the whole table: `KeyShare` to write rows, `Update` for DDL. Writers of a table
 /// with regions lock another: see [`writer_lock_key`].
 pub fn table_lock_key(table: ObjectId) -> Vec<u8> {
-    let mut out = Vec::with_capacity(key::INDEX_PREFIX_LEN + 4);
-    out.extend_from_slice(&key::index_prefix(TABLE_LOCK_DATA_ID, 0));
-    out.extend_from_slice(&table.to_be_bytes());
-    out
+    lock_key(TABLE_LOCK_INDEX_ID, table)
+}
+
+/// Its holder may give rows of the table other keys than row ids (`dml::writer::load_keys`). No transaction waits for it.
+pub fn load_lock_key(table: ObjectId) -> Vec<u8> {
+    lock_key(LOAD_LOCK_INDEX_ID, table)
+}
+
+fn lock_key(kind: u16, table: ObjectId) -> Vec<u8> {
+    let prefix = key::index_prefix(TABLE_LOCK_DATA_ID, kind);
+    [&prefix[..], &table.to_be_bytes()].concat()
 }
 
 /// The key of an advisory lock: of a bigint, or of two integers, in a database. `None`: one is NULL.
@@ -365,9 +374,14 @@ impl TableCodec {
     /// The key of a row of a table without primary key.
     pub fn row_id_key(&self, row: &[Datum], row_id: i64) -> Vec<u8> {
         let mut out = Vec::with_capacity(KEY_CAPACITY);
-        self.put_row_prefix(&mut out, |position| row.get(position));
-        key::encode(&mut out, &Datum::Int8(row_id), false, false);
+        self.put_hidden_key(row, &Datum::Int8(row_id), &mut out);
         out
+    }
+
+    /// Appends the same, for a row id or for an integer that stands in for one (`dml::writer::load_keys`).
+    pub fn put_hidden_key(&self, row: &[Datum], id: &Datum, out: &mut Vec<u8>) {
+        self.put_row_prefix(out, |position| row.get(position));
+        key::encode(out, id, false, false);
     }
 
     /// What an index entry's value says: the row key behind its prefix.

@@ -8,7 +8,7 @@ use super::store::{FIRST_USER_DATA_ID, counter_key};
 use parking_lot::Mutex;
 use txn::kv::{LockMode, WaitPolicy};
 use txn::{Coordinator, Isolation, LockedRow};
-use types::{Error, Result, SqlState};
+use types::{Datum, Error, Result, SqlState};
 
 /// Numbers reserved at once: one write per this many objects; what a crash may skip.
 const BLOCK: u32 = 256;
@@ -154,6 +154,15 @@ async fn advance<T, const BYTES: usize>(
     txn.put(key, next.to_vec())?;
     txn.commit().await?;
     Ok(taken)
+}
+
+/// Whether the first byte of an integer's key puts it before all row ids.
+pub fn is_below_row_ids(integer: &Datum) -> bool {
+    match integer {
+        Datum::Int4(value) => i64::from(*value) < FIRST_ROW_ID >> i32::BITS,
+        Datum::Int8(value) => *value < FIRST_ROW_ID,
+        _ => false,
+    }
 }
 
 /// Hands out the hidden ids of rows without primary key, ascending. One per instance.

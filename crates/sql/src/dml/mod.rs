@@ -437,6 +437,7 @@ pub struct TableWriter {
     unfinished: Vec<Unfinished>,
     /// See [`TableWriter::take_only`].
     condition: Option<crate::direct::Scalar>,
+    load_keys: writer::LoadKeys,
 }
 
 impl TableWriter {
@@ -445,6 +446,7 @@ impl TableWriter {
         let target = set.get(table.oid)?.clone();
         Ok(TableWriter {
             condition: None,
+            load_keys: writer::LoadKeys::Undecided,
             events: Vec::new(),
             unfinished: Vec::new(),
             set: Arc::new(set),
@@ -509,7 +511,9 @@ impl TableWriter {
             }
         }
         if writer.events.is_empty() {
+            writer.load_keys = self.load_keys;
             result.affected = writer.insert_all(&self.target, rows).await?.len() as u64;
+            self.load_keys = writer.load_keys;
         } else {
             for mut row in rows {
                 if writer

@@ -16,6 +16,7 @@ mod entries;
 mod excluding;
 mod firing;
 mod inserting;
+mod load_keys;
 mod parents;
 mod partitions;
 mod regions;
@@ -25,6 +26,7 @@ mod unique;
 
 use entries::ordered_indexes;
 pub use firing::Begun;
+pub use load_keys::LoadKeys;
 pub use partitions::is_partition_changed;
 use regions::Origin;
 pub use settling::Unfinished;
@@ -119,6 +121,8 @@ pub struct Writer<'a> {
     pub(super) locks_partitions: bool,
     /// Its changes of replicated tables are writes of this cluster, and not what states say already.
     is_origin: bool,
+    /// For the next rows of [`Writer::insert_all`].
+    pub(super) load_keys: LoadKeys,
 }
 
 fn values_at(row: &[Datum], positions: &[usize]) -> Vec<Datum> {
@@ -165,6 +169,7 @@ impl<'a> Writer<'a> {
             claims: Default::default(),
             entered: BTreeSet::new(),
             locks_partitions: false,
+            load_keys: LoadKeys::RowIds,
         }
     }
 

@@ -89,12 +89,12 @@ fn progress(jobs: Vec<Job>, ctx: &StatementContext) -> Result<Vec<Row>> {
                 phase(build),
                 &build.rows.read,
             ),
-            Work::Copy(TableCopy {
-                table,
-                change: Change::PrimaryKey { index, .. },
-                rows,
-                ..
-            }) => (*table, *index, false, "building index", &rows.read),
+            Work::Copy(
+                copy @ TableCopy {
+                    change: Change::PrimaryKey { index, .. },
+                    ..
+                },
+            ) => (copy.table, *index, false, "building index", copy.read()),
             _ => continue,
         };
         let database = ctx.catalog.database(job.database);

@@ -58,6 +58,9 @@ pub struct TableCopy {
     /// Of the table's successor, once there is one.
     pub data_id: Option<u32>,
     pub rows: LockedRead,
+    /// The rows that were found to have their new keys already. `None`: some have not, and all are copied.
+    #[serde(default)]
+    pub in_place: Option<TableRead>,
 }
 
 /// Why rows are to have other keys.
@@ -211,7 +214,13 @@ impl TableCopy {
             change,
             data_id: None,
             rows: LockedRead::default(),
+            in_place: None,
         }
+    }
+
+    /// How far it has read the table.
+    pub fn read(&self) -> &TableRead {
+        self.in_place.as_ref().unwrap_or(&self.rows.read)
     }
 }
 
@@ -233,7 +242,7 @@ impl Work {
     pub fn read(&self) -> Option<&TableRead> {
         match self {
             Work::Index(build) => Some(&build.rows.read),
-            Work::Copy(copy) => Some(&copy.rows.read),
+            Work::Copy(copy) => Some(copy.read()),
             Work::Constraint(check) => Some(&check.read),
             Work::Deletion(_) | Work::Sagas(_) | Work::Backup | Work::Nothing => None,
         }

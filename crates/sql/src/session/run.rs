@@ -417,7 +417,9 @@ impl Session {
             };
             let complete = before.indexes.iter().filter(|index| index.valid);
             let known = |id: u16| complete.clone().any(|index| index.id == id);
-            let same_rows = before.data_id == table.data_id;
+            // A primary key may have come without a move of the rows, and says nothing of older ones.
+            let same_rows = before.data_id == table.data_id
+                && before.primary_key.is_some() == table.primary_key.is_some();
             let mut valid = table.indexes.iter().filter(|index| index.valid);
             // A search itself sees to it that its snapshot has the entries of an index that a job has built.
             let is_dated = |index: &crate::catalog::descriptor::Index| {

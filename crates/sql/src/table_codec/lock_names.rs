@@ -1,6 +1,6 @@
 //! What a key that is locked stands for, in words.
 
-use super::{ADVISORY_LOCK_INDEX_ID, TABLE_LOCK_DATA_ID};
+use super::{ADVISORY_LOCK_INDEX_ID, TABLE_LOCK_DATA_ID, TABLE_LOCK_INDEX_ID};
 use crate::access::{Privileges, Rights};
 use crate::catalog::descriptor::{PRIMARY_INDEX_ID, Table};
 use types::{FormatContext, key};
@@ -28,7 +28,7 @@ impl Locked {
                     bits: u64::from_be_bytes(bits.try_into().ok()?),
                 })
             }
-            (TABLE_LOCK_DATA_ID, _, table) => {
+            (TABLE_LOCK_DATA_ID, TABLE_LOCK_INDEX_ID, table) => {
                 Some(Locked::Table(u32::from_be_bytes(table.try_into().ok()?)))
             }
             _ => key::regionally_locked(key).map(Locked::Table),

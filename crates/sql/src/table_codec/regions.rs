@@ -3,7 +3,7 @@
 //! A row and all of its index entries lie in the bucket of its region. A unique key that does not contain the region column is
 //! therefore *scattered*: each of its values has one possible key in every bucket, its *places*, and at most one of them is taken.
 
-use super::{Access, TableCodec, prefix_span};
+use super::{Access, KEY_CAPACITY, TableCodec, index_of_key, prefix_span};
 use crate::catalog::descriptor::PRIMARY_INDEX_ID;
 use smallvec::{SmallVec, smallvec};
 use txn::kv::Span;
@@ -11,9 +11,6 @@ use types::{Datum, key};
 
 /// The keys under which one value of a unique key may be stored.
 pub type Places = SmallVec<[Vec<u8>; 1]>;
-
-/// A hidden row id as it stands in a key, in bytes.
-const ROW_ID_BYTES: usize = 9;
 
 impl TableCodec {
     /// Whether equal keys of an access path may lie in different buckets, though they are to be unique.
@@ -58,9 +55,9 @@ impl TableCodec {
 
     /// The key that a row without primary key has here, if it was stored under `old_key` here or in another layout.
     pub fn with_row_id_of(&self, row: &[Datum], old_key: &[u8]) -> Vec<u8> {
-        let mut out = Vec::with_capacity(key::BUCKET_INDEX_PREFIX_LEN + ROW_ID_BYTES);
+        let mut out = Vec::with_capacity(KEY_CAPACITY);
         self.put_row_prefix(&mut out, |position| row.get(position));
-        out.extend_from_slice(&old_key[old_key.len().saturating_sub(ROW_ID_BYTES)..]);
+        out.extend_from_slice(index_of_key(old_key).map_or(old_key, |(_, id)| id));
         out
     }
 

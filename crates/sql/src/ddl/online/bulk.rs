@@ -10,6 +10,8 @@
 //! index that the other way begins with. Writers are not kept waiting: each leaves a mark in the successor (`dml::successor`).
 //! The last step has the table's lock, so if it finds no mark, all steps have read the same rows. A mark, a NULL or a key that
 //! comes twice ends the attempt; the job then takes the other way, which also words the error.
+//!
+//! A load may have given the rows their keys already (`dml::writer::load_keys`). Then the steps only read, and the table stays where it is.
 
 use super::super::DdlContext;
 use super::super::rows::{IndexExpressions, PAGE_BYTES};
@@ -24,6 +26,8 @@ use types::{Datum, Result};
 /// A batch ends after so many bytes of keys and values, or so many keys.
 const BATCH_BYTES: usize = 2 << 20;
 const BATCH_KEYS: usize = 32 << 10;
+/// Of rows that a step only reads: some tenths of a second, for which a definition may have to wait.
+const READ_STEP_BYTES: u64 = 32 << 20;
 /// Rows that are read, or keys that are asked for, at a time.
 const PAGE_ROWS: usize = 2048;
 
@@ -94,6 +98,48 @@ pub(super) async fn add_entries(
     });
     d.txn.require_unchanged(read, view.at);
     Ok(())
+}
+
+/// Whether the next rows have the keys that `keyed` gives them, but for its data id. Those are all different, and none is of a NULL.
+pub(super) async fn are_in_place(
+    d: &DdlContext<'_>,
+    codec: &TableCodec,
+    keyed: &TableCodec,
+    read: &mut TableRead,
+) -> Result<bool> {
+    let (Some(primary), [rows]) = (
+        &keyed.table().primary_key,
+        &codec.spans(Access::Primary)[..],
+    ) else {
+        return Ok(false);
+    };
+    let (mut row, mut wanted) = (vec![Datum::Null; codec.table().columns.len()], Vec::new());
+    let mut is_in_place = |key: &[u8], stored: &[u8]| -> Result<bool> {
+        let columns = codec.view(stored)?;
+        for position in &primary.columns {
+            row[*position] = codec.column(&columns, *position)?;
+        }
+        wanted.clear();
+        keyed.put_row_key(&row, &mut wanted);
+        Ok(wanted[size_of::<u32>()..] == key[size_of::<u32>()..])
+    };
+    let view = d.newest_view().await?;
+    // Rows that came after the load lie at the end.
+    if read.begin(codec.table())
+        && let [(key, stored, _)] = &view.scan(rows.clone(), true, 1, PAGE_BYTES).await?.rows[..]
+        && !is_in_place(key, stored)?
+    {
+        return Ok(false);
+    }
+    let end = read.bytes + READ_STEP_BYTES;
+    while !read.is_over && read.bytes < end {
+        for (key, stored) in read.page(d, codec, &view, PAGE_ROWS).await? {
+            if !is_in_place(&key, &stored)? {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
 }
 
 /// Copies the next rows. `false`: they cannot have this primary key.

@@ -17,15 +17,14 @@ use super::index::place_of;
 use super::reading::hold;
 use crate::catalog::descriptor::{Descriptor, IndexKey, PrimaryKey, Table};
 use crate::dml::Successor;
-use crate::jobs::work::{Change, LockedRead, TableCopy, Work};
+use crate::jobs::work::{Change, LockedRead, TableCopy, TableRead, Work};
 use crate::table_codec::TableCodec;
 use std::sync::Arc;
 use types::{Error, Result, SqlState};
 
-/// The table with the change, for rows that are all written anew.
+/// The table with the change.
 fn changed(table: &Table, change: &Change) -> Result<Table> {
     let mut next = table.clone();
-    next.successor = None;
     match change {
         Change::PrimaryKey { index, constraint } => {
             let index = next.indexes.remove(place_of(table, *index)?);
@@ -46,9 +45,6 @@ fn changed(table: &Table, change: &Change) -> Result<Table> {
         }
         Change::Sharding(_) if table.is_by_row() => return Err(locality::sharded_by_row()),
         Change::Sharding(sharding) => next.sharding = sharding.clone(),
-    }
-    for column in &mut next.columns {
-        column.missing = None;
     }
     Ok(next)
 }
@@ -73,7 +69,8 @@ pub(super) async fn step(d: &mut DdlContext<'_>, mut copy: TableCopy) -> Result<
         begin(d, &mut copy).await?;
         return Ok(Some(Work::Copy(copy)));
     };
-    let is_over = copy.rows.is_over();
+    let is_in_place = copy.in_place.as_ref().is_some_and(|read| read.is_over);
+    let is_over = is_in_place || copy.rows.is_over();
     let table = match is_over {
         true => d.lock_table(copy.table).await?,
         false => hold(d, copy.table).await?,
@@ -93,6 +90,9 @@ pub(super) async fn step(d: &mut DdlContext<'_>, mut copy: TableCopy) -> Result<
     }
     if is_over {
         d.lock_referencing(&table).await?;
+        if is_in_place {
+            return keep_rows(d, &table, &copy.change).await.map(|()| None);
+        }
         let mut next = next.clone();
         next.version = table.version + 1;
         cleanup::mark(d.txn, table.data_id)?;
@@ -100,6 +100,13 @@ pub(super) async fn step(d: &mut DdlContext<'_>, mut copy: TableCopy) -> Result<
         return Ok(None);
     }
     let codec = TableCodec::new(Arc::clone(&table))?;
+    if let Some(read) = &mut copy.in_place
+        && successor.marks.is_some()
+        && bulk::are_in_place(d, &codec, &successor.codec, read).await?
+    {
+        return Ok(Some(Work::Copy(copy)));
+    }
+    copy.in_place = None;
     let mut expressions = Vec::with_capacity(table.indexes.len());
     for index in &table.indexes {
         expressions.push(IndexExpressions::new(d, &table, index)?);
@@ -125,6 +132,15 @@ pub(super) async fn step(d: &mut DdlContext<'_>, mut copy: TableCopy) -> Result<
     Ok(Some(Work::Copy(copy)))
 }
 
+/// Gives the table its primary key where it is. The successor goes, without any row.
+async fn keep_rows(d: &mut DdlContext<'_>, table: &Arc<Table>, change: &Change) -> Result<()> {
+    if let Change::PrimaryKey { index, .. } = change {
+        // Writers have maintained it until there was a successor.
+        super::delete_later(d, table, &table.indexes[place_of(table, *index)?]).await?;
+    }
+    d.put_table(changed(table, change)?).map(drop)
+}
+
 /// Gives the quick way to a primary key up, with its successor.
 async fn build_index_first(d: &mut DdlContext<'_>, copy: &TableCopy) -> Result<Work> {
     let Change::PrimaryKey { index, constraint } = copy.change else {
@@ -140,8 +156,14 @@ async fn begin(d: &mut DdlContext<'_>, copy: &mut TableCopy) -> Result<()> {
     let table = d.lock_table(copy.table).await?;
     refuse_second(&table)?;
     let mut next = changed(&table, &copy.change)?;
+    next.successor = None;
+    // All rows are written anew.
+    for column in &mut next.columns {
+        column.missing = None;
+    }
     next.data_id = d.data_id_for(&next).await?;
     copy.data_id = Some(next.data_id);
+    copy.in_place = Some(TableRead::default());
     copy.rows = LockedRead::default();
     d.put_successor((*table).clone(), next)
 }

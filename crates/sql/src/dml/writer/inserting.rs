@@ -2,14 +2,14 @@
 
 use super::entries::ordered_indexes;
 use super::regions::Origin;
-use super::{Writer, regions};
+use super::{LoadKeys, Writer, regions};
 use crate::access::policy::Rows;
 use crate::dml::prepared::Prepared;
 use crate::monitor::Use;
-use crate::table_codec::Access;
+use crate::table_codec::{Access, TableCodec};
 use txn::kv::{Key, LockMode};
 use txn::{FreshBuilder, FreshRows};
-use types::{Result, Row};
+use types::{Datum, Result, Row};
 
 /// Rows from which on a batch pays: its set-up costs as much as a few rows.
 const FRESH_ROWS_MIN: usize = 16;
@@ -17,6 +17,27 @@ const FRESH_ROWS_MIN: usize = 16;
 const FRESH_ROW_BYTES: usize = 128;
 /// New rows whose keys are locked ahead.
 const INSERTS_AHEAD: usize = 64;
+
+/// What the keys of a batch of new rows are made of.
+#[derive(Clone, Copy)]
+enum RowKeys {
+    Primary,
+    /// Row ids, from this one on.
+    Ids(i64),
+    /// See [`LoadKeys`].
+    Column(usize),
+}
+
+impl RowKeys {
+    /// Appends that of the batch's row with this number.
+    fn put(self, codec: &TableCodec, row: &[Datum], number: i64, out: &mut Vec<u8>) {
+        match self {
+            RowKeys::Primary => codec.put_row_key(row, out),
+            RowKeys::Ids(first) => codec.put_hidden_key(row, &Datum::Int8(first + number), out),
+            RowKeys::Column(position) => codec.put_hidden_key(row, &row[position], out),
+        }
+    }
+}
 
 impl Writer<'_> {
     /// A new row, complete but for its generated columns. Returns its key and itself.
@@ -80,9 +101,14 @@ impl Writer<'_> {
         prepared: &Prepared,
         mut rows: Vec<Row>,
     ) -> Result<Vec<Row>> {
+        if rows.is_empty() {
+            return Ok(rows);
+        }
+        // Rows that are inserted one by one get row ids, and so do all after them.
+        let load = std::mem::take(&mut self.load_keys);
         let mut indexes = prepared.table.indexes.iter();
         let is_searched = indexes.any(|index| index.is_searched());
-        if rows.len() >= FRESH_ROWS_MIN
+        if (rows.len() >= FRESH_ROWS_MIN || matches!(load, LoadKeys::Column { .. }))
             && !is_searched
             && self.guard.is_none()
             && !prepared.waits
@@ -92,7 +118,7 @@ impl Writer<'_> {
             && prepared.routing.is_none()
             && !self.must_claim_any(prepared)
             && self.txn.takes_fresh()
-            && self.insert_fresh(prepared, &mut rows).await?
+            && self.insert_fresh(prepared, &mut rows, load).await?
         {
             return Ok(rows);
         }
@@ -151,13 +177,22 @@ impl Writer<'_> {
     /// Inserts all rows at once if nothing is in the way of any. Else, or if there is anything wrong
     /// with one of them, changes nothing and returns `false`: inserted one by one, the first that
     /// fails is the one whose error the client gets.
-    async fn insert_fresh(&mut self, prepared: &Prepared, rows: &mut [Row]) -> Result<bool> {
-        let least = prepared.codec.table().first_row_id;
-        let first_id = match prepared.codec.has_primary_key() {
-            true => None,
-            false => Some(self.ctx.row_ids.take_from(least, rows.len()).await?),
-        };
-        let Some(batches) = self.fresh_batches(prepared, rows, first_id) else {
+    async fn insert_fresh(
+        &mut self,
+        prepared: &Prepared,
+        rows: &mut [Row],
+        mut load: LoadKeys,
+    ) -> Result<bool> {
+        let mut keys = RowKeys::Primary;
+        if !prepared.codec.has_primary_key() {
+            load = Box::pin(self.keys_of_load(load, prepared, rows)).await?;
+            let least = prepared.codec.table().first_row_id;
+            keys = match load {
+                LoadKeys::Column { position, .. } => RowKeys::Column(position),
+                _ => RowKeys::Ids(self.ctx.row_ids.take_from(least, rows.len()).await?),
+            };
+        }
+        let Some(batches) = self.fresh_batches(prepared, rows, keys) else {
             return Ok(false);
         };
         let (batches, unique): (Vec<FreshRows>, Vec<bool>) = batches.into_iter().unzip();
@@ -167,13 +202,12 @@ impl Writer<'_> {
         for batch in batches {
             self.txn.put_fresh(batch)?;
         }
+        self.load_keys = load;
         self.note_rows(prepared, Use::Insert, rows.len());
         if !prepared.outgoing.is_empty() {
             for (row, number) in rows.iter().zip(0..) {
-                let key = match first_id {
-                    None => prepared.codec.row_key(row),
-                    Some(first) => prepared.codec.row_id_key(row, first + number),
-                };
+                let mut key = Vec::new();
+                keys.put(&prepared.codec, row, number, &mut key);
                 self.queue_children(prepared, None, row, &key.into());
             }
             self.settle_early().await?;
@@ -181,26 +215,19 @@ impl Writer<'_> {
         Ok(true)
     }
 
-    /// The rows and the entries of each index, and whether their keys must be locked. `first_id`: of
-    /// rows without primary key.
+    /// The rows and the entries of each index, and whether their keys must be locked.
     fn fresh_batches(
         &mut self,
         prepared: &Prepared,
         rows: &mut [Row],
-        first_id: Option<i64>,
+        keys: RowKeys,
     ) -> Option<Vec<(FreshRows, bool)>> {
         let codec = &prepared.codec;
         let mut batches = Vec::with_capacity(1 + prepared.indexes.len());
         let mut batch = FreshBuilder::with_capacity(rows.len(), rows.len() * FRESH_ROW_BYTES);
         for (row, number) in rows.iter_mut().zip(0i64..) {
             prepared.complete(row, self.ctx).ok()?;
-            match first_id {
-                None => codec.put_row_key(row, batch.bytes()),
-                Some(first) => {
-                    let key = codec.row_id_key(row, first + number);
-                    batch.bytes().extend_from_slice(&key);
-                }
-            }
+            keys.put(codec, row, number, batch.bytes());
             batch.end_key();
             codec.put_row(row, self.xid, batch.bytes()).ok()?;
             codec.set_xmin(row, self.xid);

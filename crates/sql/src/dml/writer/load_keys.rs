@@ -1,0 +1,98 @@
+//! Rows that are loaded into an empty table without primary key get the keys that they will probably have.
+//!
+//! Dumps and bulk loads fill a table first and add its primary key afterwards, which gives each row another key. So where a column
+//! of integers ascends from row to row, its values stand in for the hidden row ids. If that column becomes the primary key, the rows
+//! are in their places already (`ddl::online`'s `bulk`). Until then the keys mean nothing: an UPDATE of the column leaves them alone.
+//!
+//! # Why no key is taken
+//! These keys lie below all row ids. They are written only under the table's [`load_lock_key`], by a statement that found the table
+//! empty after it got that lock, and in ascending order. From the first batch that is otherwise, rows get row ids; so the table is still
+//! read in the order in which it was filled.
+
+use super::Writer;
+use crate::catalog::ids::is_below_row_ids;
+use crate::dml::prepared::Prepared;
+use crate::table_codec::{Access, load_lock_key};
+use txn::kv::{LockMode, WaitPolicy};
+use types::{Datum, Result, Row};
+
+/// A load that begins with fewer rows is small, and copied sooner than its table is looked at.
+const LEAST_ROWS: usize = 1000;
+
+/// What the next rows of a statement get, if their table has no primary key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LoadKeys {
+    #[default]
+    RowIds,
+    /// The first rows of a load decide.
+    Undecided,
+    /// The values of this column, while they are above `last`.
+    Column { position: usize, last: i64 },
+}
+
+impl Writer<'_> {
+    /// What these rows get, after earlier ones got `before`.
+    pub(super) async fn keys_of_load(
+        &mut self,
+        before: LoadKeys,
+        prepared: &Prepared,
+        rows: &[Row],
+    ) -> Result<LoadKeys> {
+        let found = match before {
+            LoadKeys::Column { position, last } => ascending(rows, position, last),
+            LoadKeys::Undecided if rows.len() >= LEAST_ROWS => {
+                let mut positions = 0..prepared.table.columns.len();
+                match positions.find_map(|position| ascending(rows, position, i64::MIN)) {
+                    Some(keys) if self.claim_empty(prepared).await? => Some(keys),
+                    _ => None,
+                }
+            }
+            _ => None,
+        };
+        Ok(found.unwrap_or(LoadKeys::RowIds))
+    }
+
+    /// Whether the table is empty, and no other transaction can write keys of a load into it.
+    async fn claim_empty(&mut self, prepared: &Prepared) -> Result<bool> {
+        let table = &prepared.table;
+        let [rows] = &prepared.codec.spans(Access::Primary)[..] else {
+            return Ok(false);
+        };
+        // The lock would lie in another region.
+        if table.locality.is_some() {
+            return Ok(false);
+        }
+        let lock = load_lock_key(table.oid);
+        let locked = self
+            .txn
+            .lock(&lock, LockMode::Update, WaitPolicy::SkipLocked);
+        if !locked.await? {
+            return Ok(false);
+        }
+        let newest = self.newest_view(table).await?;
+        if newest.has_own_writes(rows) {
+            return Ok(false);
+        }
+        // A snapshot that is older may still have rows which are deleted by now.
+        for view in [&newest, &self.ctx.view] {
+            let first = view.scan(rows.clone(), false, 1, 1).await?;
+            if !first.rows.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// `None` unless the column's values can be keys, and each is above the one before it.
+fn ascending(rows: &[Row], position: usize, before: i64) -> Option<LoadKeys> {
+    let last = rows.iter().try_fold(before, |last, row| {
+        let value = match row[position] {
+            Datum::Int4(value) => value.into(),
+            Datum::Int8(value) => value,
+            _ => return None,
+        };
+        (value > last && is_below_row_ids(&row[position])).then_some(value)
+    })?;
+    Some(LoadKeys::Column { position, last })
+}

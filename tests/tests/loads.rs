@@ -1,0 +1,155 @@
+//! Tables that are filled first and get their primary key afterwards, as in the restore of a dump.
+
+use crate::gateways::{Client, World};
+use sql::response::Response;
+
+/// More than are looked at within a definition's own transaction, and with a last batch of a few rows.
+const ROWS: i64 = 5 * 1024 + 3;
+
+async fn begin_copy(client: &mut Client) {
+    let mut copy = client.session.simple("COPY t (name, id) FROM STDIN");
+    let response = client.session.next_simple(&mut copy).await;
+    assert!(matches!(response, Some(Ok(Response::CopyIn(_)))));
+}
+
+async fn send(client: &mut Client, ids: impl IntoIterator<Item = i64>) {
+    let rows: String = ids.into_iter().map(|id| format!("n{id}\t{id}\n")).collect();
+    client.session.copy_in_data(rows.into()).await.unwrap();
+}
+
+async fn copy(client: &mut Client, ids: impl IntoIterator<Item = i64>) {
+    begin_copy(client).await;
+    send(client, ids).await;
+    client.session.copy_in_done().await.unwrap();
+}
+
+async fn empty_table(id_type: &str) -> (World, Client, Client) {
+    let world = World::new().await;
+    let (mut one, other) = world.clients().await;
+    let table = format!("CREATE TABLE t (name text, id {id_type}); CREATE INDEX ON t (name)");
+    one.ok(&table).await;
+    (world, one, other)
+}
+
+/// Adds the key, looks for rows by it and by the index, and says whether they have stayed where they were.
+async fn stays_in_place(client: &mut Client) -> bool {
+    let place = "SELECT ctid FROM t WHERE name = 'n7'";
+    let rows = "SELECT * FROM t ORDER BY id + 0";
+    let before = (client.ok(place).await, client.ok(rows).await);
+    client.ok("ALTER TABLE t ADD PRIMARY KEY (id)").await;
+    assert_eq!(client.ok("SELECT * FROM t ORDER BY id").await, before.1);
+    let by_key = "SELECT name FROM t WHERE id = 7";
+    assert_eq!(client.ok(by_key).await, ["n7"]);
+    assert_eq!(client.fails("INSERT INTO t VALUES ('', 7)").await, "23505");
+    assert_eq!(client.fails("INSERT INTO t VALUES ('')").await, "23502");
+    client.ok(place).await == before.0
+}
+
+#[tokio::test]
+async fn rows_that_were_loaded_in_the_order_of_their_key_are_not_copied() {
+    for id_type in ["int", "bigint"] {
+        let (world, mut one, mut other) = empty_table(id_type).await;
+        copy(&mut one, (-3..).step_by(2).take(ROWS as usize)).await;
+        one.ok("ALTER TABLE t ADD later int DEFAULT 4").await;
+        one.ok("UPDATE t SET name = 'changed' WHERE id = 9; DELETE FROM t WHERE id = 11")
+            .await;
+        assert!(stays_in_place(&mut other).await);
+        world.end().await;
+    }
+}
+
+#[tokio::test]
+async fn rows_are_copied_if_one_has_not_its_key() {
+    let changes = [
+        "INSERT INTO t VALUES ('late', 0)",
+        "UPDATE t SET id = -1 WHERE id = 3000",
+        "UPDATE t SET id = 6001 - id WHERE id IN (3000, 3001)",
+        "ALTER TABLE t ALTER id TYPE bigint",
+    ];
+    for change in changes {
+        let (world, mut one, mut other) = empty_table("int").await;
+        copy(&mut one, 1..=ROWS).await;
+        one.ok(change).await;
+        assert!(!stays_in_place(&mut other).await, "{change}");
+        world.end().await;
+    }
+}
+
+#[tokio::test]
+async fn a_value_that_comes_twice_or_is_null_refuses_the_key() {
+    for (value, state) in [("2999", "23505"), ("NULL", "23502")] {
+        let (world, mut one, _) = empty_table("int").await;
+        copy(&mut one, 1..=ROWS).await;
+        one.ok(&format!("UPDATE t SET id = {value} WHERE id = 3000"))
+            .await;
+        assert_eq!(one.fails("ALTER TABLE t ADD PRIMARY KEY (id)").await, state);
+        world.end().await;
+    }
+}
+
+#[tokio::test]
+async fn a_table_without_key_keeps_all_rows_in_the_order_of_their_loads() {
+    let large = i64::from(i32::MAX) - 2000;
+    let loads: [&[(i64, i64)]; 3] = [
+        &[(1, 2048), (1, 2048), (3000, 5000)],
+        &[(1, 2050), (2050, 4000)],
+        &[(1, 1024), (large, large + 2000), (0, 100)],
+    ];
+    for runs in loads {
+        let (world, mut one, _) = empty_table("int").await;
+        let ids = Vec::from_iter(runs.iter().flat_map(|(first, last)| *first..=*last));
+        // The second one finds rows of its own transaction, the third committed ones.
+        one.ok("BEGIN").await;
+        copy(&mut one, ids.clone()).await;
+        copy(&mut one, ids.clone()).await;
+        one.ok("COMMIT").await;
+        copy(&mut one, ids.clone()).await;
+        let all = Vec::from_iter(ids.repeat(3).iter().map(i64::to_string));
+        assert_eq!(one.ok("SELECT id FROM t").await, all);
+        world.end().await;
+    }
+}
+
+#[tokio::test]
+async fn two_loads_of_the_same_values_into_an_empty_table_lose_no_row() {
+    let (world, mut one, mut other) = empty_table("int").await;
+    let count = "SELECT count(*) FROM t";
+    begin_copy(&mut one).await;
+    send(&mut one, 1..=2048).await;
+    copy(&mut other, 1..=2048).await;
+    one.session.copy_in_done().await.unwrap();
+    assert_eq!(one.ok(count).await, ["4096"]);
+
+    // A snapshot has none of the rows that another load has committed since.
+    one.ok("TRUNCATE t").await;
+    one.ok("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t")
+        .await;
+    copy(&mut other, 1..=2048).await;
+    copy(&mut one, 1..=2048).await;
+    one.ok("COMMIT").await;
+    assert_eq!(one.ok(count).await, ["4096"]);
+
+    // Or it has rows that are deleted since.
+    one.ok("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t")
+        .await;
+    other.ok("DELETE FROM t").await;
+    copy(&mut one, 1..=2048).await;
+    assert_eq!(one.ok(count).await, ["6144"]);
+    one.ok("COMMIT").await;
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_snapshot_from_before_the_key_is_not_searched_by_it() {
+    let (world, mut one, mut other) = empty_table("int").await;
+    copy(&mut one, 1..=ROWS).await;
+    one.ok("INSERT INTO t VALUES ('stray', 0)").await;
+    other
+        .ok("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+        .await;
+    one.ok("DELETE FROM t WHERE id = 0").await;
+    assert!(stays_in_place(&mut one).await);
+    assert_eq!(other.fails("SELECT * FROM t WHERE id = 0").await, "40001");
+    other.ok("ROLLBACK").await;
+    world.end().await;
+}
