@@ -19,6 +19,7 @@ mod locality;
 mod locks;
 mod lulls;
 mod paths;
+mod pools;
 mod pruning;
 mod queues;
 mod retries;

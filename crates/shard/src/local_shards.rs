@@ -33,7 +33,8 @@ use txn::kv::{
 use txn::near::{Announcement, Closing, FollowRequest, NearRequest};
 use txn::node_clock::NodeClock;
 use txn::shard_server::{
-    Answer, ConfirmRequest, Failure, Fate, Granted, LeaseId, Refusal, SentCommit, ShardServer,
+    Answer, ConfirmRequest, Failure, Fate, Granted, InheritRequest, LeaseId, Refusal, SentCommit,
+    ShardServer,
 };
 use txn::two_phase::HoldRequest;
 use txn::{Queue, Waiting};
@@ -746,6 +747,18 @@ impl ShardServer for LocalShards {
             });
         }
         MaybeReady::ready(self.promise(&replica, &request))
+    }
+
+    fn inherit(&self, shard: ShardId, request: InheritRequest) -> Answer<Timestamp> {
+        if !self.locks.inherit(request.pool, &request.heirs) {
+            return MaybeReady::ready(Err(lease_moved().into()));
+        }
+        let request = ConfirmRequest {
+            txn: request.pool,
+            locked_under: Some(request.locked_under),
+            ..ConfirmRequest::default()
+        };
+        self.confirm(shard, request)
     }
 
     fn stage(&self, shard: ShardId, txn: TxnId, number: u64, part: txn::Part) -> Answer<()> {

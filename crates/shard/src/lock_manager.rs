@@ -13,6 +13,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use sharding::ShardDescriptor;
 use std::sync::Arc;
 use std::time::Duration;
+use txn::gateway::POOL_LIFE;
 use txn::kv::{Key, LockMode, TxnId, WaitPolicy};
 use txn::{Acquire, LockLimits, LockTable, Queue, Ticket};
 use types::env::Clock;
@@ -81,15 +82,14 @@ impl LockManager {
         let mut state = self.state.lock();
         let deadline_nanos = match policy {
             WaitPolicy::Wait { deadline_nanos } => deadline_nanos,
-            WaitPolicy::SkipLocked => {
-                return MaybeReady::ready(state.table.try_acquire(txn, key, mode));
-            }
-            WaitPolicy::NoWait => {
-                return MaybeReady::ready(match state.table.try_acquire(txn, key, mode) {
-                    Ok(false) => Err(not_available("could not obtain lock on row")),
-                    granted => granted,
-                });
-            }
+            _ => match state.table.try_acquire(txn, key, mode) {
+                // Only its end tells whether any transaction has the lock.
+                Ok(false) if state.table.is_held_by_pools_only(txn, key, mode) => {
+                    Some(self.clock.monotonic_nanos() + POOL_LIFE.as_nanos() as u64)
+                }
+                Ok(false) => return MaybeReady::ready(not_granted(policy)),
+                granted => return MaybeReady::ready(granted),
+            },
         };
         let acquired = state.table.acquire(txn, key, mode);
         let passed = state.table.take_passed();
@@ -124,9 +124,7 @@ impl LockManager {
                     let timeout = clock.sleep(Duration::from_nanos(left));
                     match select(granted, timeout).await {
                         Either::Left((answer, _)) => answer,
-                        Either::Right(((), _)) => {
-                            return Err(not_available("canceling statement due to lock timeout"));
-                        }
+                        Either::Right(((), _)) => return not_granted(policy),
                     }
                 }
             };
@@ -156,6 +154,20 @@ impl LockManager {
             }
             MutexGuard::bump(&mut state);
         }
+    }
+
+    /// Makes the heirs holders of keys that the pool holds. `false`: one of them is not held any more.
+    pub fn inherit(&self, pool: TxnId, heirs: &[(TxnId, Vec<Key>)]) -> bool {
+        let table = &mut self.state.lock().table;
+        for (heir, keys) in heirs {
+            for key in keys {
+                match table.held(pool, key) {
+                    Some(mode) => table.impose(*heir, key, mode),
+                    None => return false,
+                }
+            }
+        }
+        true
     }
 
     pub fn unlock(&self, txn: TxnId, keys: &[Key]) {
@@ -276,8 +288,13 @@ impl Drop for Place {
     }
 }
 
-fn not_available(message: &str) -> Error {
-    Error::new(SqlState::LOCK_NOT_AVAILABLE, message)
+fn not_granted(policy: WaitPolicy) -> Result<bool> {
+    let message = match policy {
+        WaitPolicy::SkipLocked => return Ok(false),
+        WaitPolicy::NoWait => "could not obtain lock on row",
+        WaitPolicy::Wait { .. } => "canceling statement due to lock timeout",
+    };
+    Err(Error::new(SqlState::LOCK_NOT_AVAILABLE, message))
 }
 
 #[cfg(test)]

@@ -42,14 +42,9 @@ use types::packed::xid::Xid;
 use types::row::{RowLayout, RowView, put_writer};
 use types::{Datum, Error, FormatContext, Result, Row, SqlType, key};
 
-/// Keys of table locks: in the system shard, so that a granted lock tells of newer definitions, apart from
-/// system rows.
-const TABLE_LOCK_DATA_ID: u32 = key::FIRST_USER_TABLE_ID - 1;
-
 /// Room for a key of a few columns, in bytes.
 const KEY_CAPACITY: usize = 32;
-/// Kinds of keys that are only there to be locked.
-const TABLE_LOCK_INDEX_ID: u16 = 0;
+/// Beside [`key::TABLE_LOCKS_INDEX_ID`].
 const ADVISORY_LOCK_INDEX_ID: u16 = 1;
 const LOAD_LOCK_INDEX_ID: u16 = 2;
 /// Room for an encoded row, in bytes.
@@ -61,7 +56,7 @@ const VALUE_TAG: u8 = 0x01;
 /// The key in the system shard whose lock stands for the whole table: `KeyShare` to write rows, `Update` for DDL. Writers of a table
 /// with regions lock another: see [`writer_lock_key`].
 pub fn table_lock_key(table: ObjectId) -> Vec<u8> {
-    lock_key(TABLE_LOCK_INDEX_ID, table)
+    lock_key(key::TABLE_LOCKS_INDEX_ID, table)
 }
 
 /// Its holder may give rows of the table other keys than row ids (`dml::writer::load_keys`). No transaction waits for it.
@@ -70,7 +65,7 @@ pub fn load_lock_key(table: ObjectId) -> Vec<u8> {
 }
 
 fn lock_key(kind: u16, table: ObjectId) -> Vec<u8> {
-    let prefix = key::index_prefix(TABLE_LOCK_DATA_ID, kind);
+    let prefix = key::index_prefix(key::LOCKS_TABLE_ID, kind);
     [&prefix[..], &table.to_be_bytes()].concat()
 }
 
@@ -78,7 +73,7 @@ fn lock_key(kind: u16, table: ObjectId) -> Vec<u8> {
 pub fn advisory_lock_key(database: ObjectId, numbers: &[Datum]) -> Option<txn::kv::Key> {
     let mut out = Vec::with_capacity(key::INDEX_PREFIX_LEN + 16);
     out.extend_from_slice(&key::index_prefix(
-        TABLE_LOCK_DATA_ID,
+        key::LOCKS_TABLE_ID,
         ADVISORY_LOCK_INDEX_ID,
     ));
     out.extend_from_slice(&database.to_be_bytes());

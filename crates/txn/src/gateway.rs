@@ -21,6 +21,7 @@
 //! - A read timestamp holds every commit acknowledged before, in the shards of the scope (`gateway/snapshot.rs`).
 //! - A transaction commits only while its locks stand, within the bounds that `gateway/commit.rs` states, and
 //!   holds none of them after its end, if necessary by the roll call (`gateway/roll_call.rs`).
+//! - The same holds for locks of tables that a pool keeps for it (`gateway/pools.rs`).
 //! - A commit is sent once; if its answer is lost and the shard cannot tell what became of it, the error is 40003.
 //! - Transactions do not wait for each other for ever, at whatever stores they do (`gateway/deadlocks.rs`).
 
@@ -40,6 +41,7 @@ mod opening;
 #[cfg(test)]
 mod opening_tests;
 mod over_shards;
+mod pools;
 mod roll_call;
 mod scans;
 mod search;
@@ -62,6 +64,7 @@ use crate::{Overlay, PartOptions};
 use asking::Shared;
 pub use asking::{Connect, MapSource};
 pub use nearby::NEAREST_LAG;
+pub use pools::POOL_LIFE;
 pub use search::PATIENCE;
 use sharding::{Route, Router, ShardDescriptor, ShardMap};
 use std::collections::BTreeSet;

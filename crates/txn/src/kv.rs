@@ -112,6 +112,18 @@ impl TxnId {
     /// The last of the names that belong together.
     pub(crate) const MAX_RELATIVE: u32 = (1 << 20) - 1;
 
+    /// The end of a gateway's counter, which no transaction has.
+    const POOL_BITS: u64 = (1 << Self::RELATIVE_SHIFT) - 1;
+
+    /// A name under which a gateway holds locks for several transactions (`gateway/pools.rs`).
+    pub fn of_pool(random: u64) -> TxnId {
+        TxnId(u128::from(random) << 64 | u128::from(Self::POOL_BITS))
+    }
+
+    pub fn is_pool(self) -> bool {
+        self.0 as u64 == Self::POOL_BITS
+    }
+
     /// Another name of the same session: see [`crate::AdvisoryLocks`]. 0 is the one that they are made of.
     pub fn relative(self, number: u32) -> TxnId {
         TxnId(self.0 & !Self::RELATIVE_BITS | u128::from(number) << Self::RELATIVE_SHIFT)

@@ -34,7 +34,7 @@
 //! - A wait that would close any other cycle is refused (40P01) when it begins, so each deadlock is found at
 //!   once and costs exactly one transaction, the one whose wait closed it. A cycle can only be
 //!   closed by a wait that begins: what is granted adds edges of the waits-for graph only to transactions that go on,
-//!   as a session waits for one lock at a time.
+//!   as a session waits for one lock at a time. Cycles through locks that are imposed are left to `gateway/deadlocks.rs`.
 //!
 //! # Batches
 //! A bulk load locks its new keys by the batch ([`LockTable::acquire_fresh`]): nobody else holds or
@@ -308,6 +308,15 @@ impl LockTable {
     /// Like [`LockTable::acquire`], but `false` where that would wait.
     pub fn try_acquire(&mut self, txn: TxnId, key: &[u8], mode: LockMode) -> Result<bool> {
         self.grant_at_once(txn, key, mode)
+    }
+
+    /// Of a lock that would have to be waited for: whether nothing but gateways' pools is in its way (`gateway/pools.rs`).
+    pub fn is_held_by_pools_only(&self, txn: TxnId, key: &[u8], mode: LockMode) -> bool {
+        let entry = self.keys.get(key).filter(|_| key::is_table_lock(key));
+        entry.is_some_and(|entry| {
+            let ahead = Entry::ahead(key, entry.queue.len(), entry.held_for(txn));
+            entry.blockers((txn, mode), ahead).all(TxnId::is_pool)
+        })
     }
 
     /// Locks `keys` (ascending, all different) in `Exclusive` mode if nobody holds or wants any of them,

@@ -107,6 +107,14 @@ pub struct ConfirmRequest {
     pub read_spans: Vec<Span>,
 }
 
+/// Transactions are to hold under their own names what a pool holds for them: see [`ShardServer::inherit`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InheritRequest {
+    pub pool: TxnId,
+    pub locked_under: LeaseId,
+    pub heirs: Vec<(TxnId, Vec<Key>)>,
+}
+
 /// A commit of one shard whose answer was lost: see [`ShardServer::recall`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SentCommit {
@@ -294,6 +302,12 @@ pub trait ShardServer: Send + Sync {
     /// Promises that up to the answer's timestamp no other transaction commits that takes one of the locks of this one in the
     /// shard, or writes what it has read there. 40001 if one has already. The promise ends with the transaction's locks.
     fn confirm(&self, shard: ShardId, request: ConfirmRequest) -> Answer<Timestamp>;
+
+    /// Makes the heirs holders beside the pool, whoever waits for the keys, and confirms the pool's locks as
+    /// [`ShardServer::confirm`] does. It may be repeated.
+    fn inherit(&self, _shard: ShardId, _request: InheritRequest) -> Answer<Timestamp> {
+        not_here()
+    }
 
     /// What this store's own replica of the shard says who has one. Others know by their calls only.
     fn descriptor(&self, _shard: ShardId) -> Option<ShardDescriptor> {

@@ -66,6 +66,10 @@ pub const FIRST_USER_TABLE_ID: u32 = 100;
 pub const CATALOG_TABLE_ID: u32 = 1;
 /// Its rows name the data ids of tables that are gone, and whose rows are to be deleted.
 pub const DROPPED_TABLE_ID: u32 = 4;
+/// Of keys that are only there to be locked: in the system shard, so that a granted lock tells of newer definitions.
+pub const LOCKS_TABLE_ID: u32 = FIRST_USER_TABLE_ID - 1;
+/// Of those among them that stand for tables.
+pub const TABLE_LOCKS_INDEX_ID: u16 = 0;
 /// Of the tables that the system keeps for itself.
 const SYSTEM_INDEX_ID: u16 = 1;
 /// The most dimensions an array may have, as in PostgreSQL.
@@ -139,6 +143,11 @@ pub fn regionally_locked(key: &[u8]) -> Option<u32> {
         }
         _ => None,
     }
+}
+
+/// Whether it is the key in the system shard whose lock stands for a table.
+pub fn is_table_lock(key: &[u8]) -> bool {
+    key.starts_with(&index_prefix(LOCKS_TABLE_ID, TABLE_LOCKS_INDEX_ID))
 }
 
 /// Whether its lock is that of a row or an index entry, and not of a table or of something of the system's.

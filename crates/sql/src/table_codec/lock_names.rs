@@ -1,6 +1,6 @@
 //! What a key that is locked stands for, in words.
 
-use super::{ADVISORY_LOCK_INDEX_ID, TABLE_LOCK_DATA_ID, TABLE_LOCK_INDEX_ID};
+use super::ADVISORY_LOCK_INDEX_ID;
 use crate::access::{Privileges, Rights};
 use crate::catalog::descriptor::{PRIMARY_INDEX_ID, Table};
 use types::{FormatContext, key};
@@ -19,7 +19,7 @@ pub enum Locked {
 impl Locked {
     pub fn of(key: &[u8]) -> Option<Locked> {
         match key::split_index_prefix(key)? {
-            (TABLE_LOCK_DATA_ID, ADVISORY_LOCK_INDEX_ID, rest) => {
+            (key::LOCKS_TABLE_ID, ADVISORY_LOCK_INDEX_ID, rest) => {
                 let (database, rest) = rest.split_first_chunk()?;
                 let (count, bits) = rest.split_first()?;
                 Some(Locked::Advisory {
@@ -28,7 +28,7 @@ impl Locked {
                     bits: u64::from_be_bytes(bits.try_into().ok()?),
                 })
             }
-            (TABLE_LOCK_DATA_ID, TABLE_LOCK_INDEX_ID, table) => {
+            (key::LOCKS_TABLE_ID, key::TABLE_LOCKS_INDEX_ID, table) => {
                 Some(Locked::Table(u32::from_be_bytes(table.try_into().ok()?)))
             }
             _ => key::regionally_locked(key).map(Locked::Table),

@@ -1,6 +1,7 @@
 //! Finding the lease holder of a key, and following what refusals teach.
 
 use super::nearby::Geography;
+use super::pools::Pools;
 use super::roll_call::Debts;
 use super::search::{Next, Search};
 use super::touched::Touched;
@@ -44,6 +45,7 @@ pub(super) struct Shared {
     peers: RwLock<BTreeMap<StoreId, Arc<dyn ShardServer>>>,
     pub(super) geography: Geography,
     pub(super) touched: Touched,
+    pub(super) pools: Pools,
     pub(super) debts: Debts,
     /// Of the large transactions that are committed here and not known to be resolved.
     pub(super) unresolved_parts: AtomicU64,
@@ -112,6 +114,7 @@ impl Shared {
             peers: RwLock::default(),
             geography: Geography::default(),
             touched: Touched::default(),
+            pools: Pools::default(),
             unresolved_parts: AtomicU64::new(0),
             debts: Debts::default(),
             has_met: AtomicBool::new(false),

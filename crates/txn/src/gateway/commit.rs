@@ -22,7 +22,7 @@
 
 use super::asking::{Asked, Shared, Target};
 use super::search::Search;
-use super::touched::{Touch, Touches, stores};
+use super::touched::{Touch, Touches};
 use crate::kv::{CommitRequest, Committed, Span, TxnId};
 use crate::shard_server::{
     Answer, ConfirmRequest, Failure, Fate, LeaseId, PROMISE, Refusal, SentCommit,
@@ -79,6 +79,7 @@ impl Shared {
         request: CommitRequest,
     ) -> MaybeReady<Result<Committed>> {
         let txn = request.txn;
+        let is_in_pool = self.pools.begin_commit(txn);
         let touches = self.touched.of(txn);
         let router = self.router.load();
         let plan = match plan(&router, &request, &touches) {
@@ -91,7 +92,7 @@ impl Shared {
         };
         let shard = plan.route.shard.id;
         let elsewhere = |touch: &Touch| touch.store != self.store || touch.shard != shard;
-        let is_all_here = !touches.iter().any(elsewhere) && plan.reads.is_empty();
+        let is_all_here = !touches.iter().any(elsewhere) && plan.reads.is_empty() && !is_in_pool;
         if plan.route.holder != Some(self.store) || !is_all_here {
             return self.commit_as_task(request, touches);
         }
@@ -147,23 +148,15 @@ impl Shared {
             let txn = request.txn;
             let (outcome, owner) = shared.commit_somewhere(request, &touches).await;
             let is_unknown = matches!(&outcome, Err(error) if error.state == SqlState::STATEMENT_COMPLETION_UNKNOWN);
-            let release = || {
-                shared.touched.take(txn);
-                for store in stores(&touches) {
-                    if Some(store) != owner {
-                        shared.server(store).unlock_all(txn);
-                    }
-                }
-            };
             if !is_unknown {
-                release();
+                shared.release(txn, owner);
             }
             // A session that is gone has committed all the same.
             let _ = sender.send(outcome);
             if is_unknown {
                 // It may still be on its way, and relies on what the other shards have promised.
                 shared.env.clock.sleep(2 * PROMISE).await;
-                release();
+                shared.release(txn, owner);
             }
         };
         self.env.spawn.spawn("commit", carried(Box::pin(task)));
@@ -312,8 +305,18 @@ impl Shared {
         }
     }
 
-    /// Up to when the locks in other shards stand.
+    /// Up to when the locks in other shards stand, and those in pools.
     pub(super) async fn confirm(&self, txn: TxnId, elsewhere: &Elsewhere) -> Result<Timestamp> {
+        let own = self.confirm_locks(txn, elsewhere);
+        let (own, pooled) = futures::join!(own, self.confirm_pools(txn));
+        Ok(own?.min(pooled?))
+    }
+
+    pub(super) async fn confirm_locks(
+        &self,
+        txn: TxnId,
+        elsewhere: &Elsewhere,
+    ) -> Result<Timestamp> {
         let ask = |(touch, lease): &(Touch, LeaseId)| {
             let request = ConfirmRequest {
                 txn,

@@ -12,6 +12,7 @@ use types::{Result, Timestamp};
 
 impl Shared {
     pub(super) async fn hold(self: Arc<Self>, request: HoldRequest) -> Result<Vec<(Key, Key)>> {
+        self.inherit(request.txn).await?;
         let mut touches = self.touched.of(request.txn);
         touches.retain(|touch| touch.lease.is_some());
         let stores = stores(&touches).into_iter();

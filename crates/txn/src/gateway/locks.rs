@@ -41,6 +41,30 @@ impl Shared {
         mode: LockMode,
         policy: WaitPolicy,
     ) -> MaybeReady<Result<bool>> {
+        if mode == LockMode::KeyShare && self.join_pool(txn, key) {
+            return MaybeReady::ready(Ok(true));
+        }
+        if mode > LockMode::KeyShare
+            && types::key::is_table_lock(key)
+            && self.pools.make_way(txn, key)
+        {
+            // As a holder it goes before those who wait for it.
+            let (shared, key) = (Arc::clone(self), Key::copy_from_slice(key));
+            return MaybeReady::pending(async move {
+                shared.inherit(txn).await?;
+                shared.lock_key(txn, &key, mode, policy).await
+            });
+        }
+        self.lock_key(txn, key, mode, policy)
+    }
+
+    fn lock_key(
+        self: &Arc<Self>,
+        txn: TxnId,
+        key: &[u8],
+        mode: LockMode,
+        policy: WaitPolicy,
+    ) -> MaybeReady<Result<bool>> {
         let ask = |server: &dyn ShardServer, shard| {
             server.lock(shard, self.store, txn, key, mode, policy)
         };
@@ -181,6 +205,7 @@ impl Shared {
 
     /// Some locks of the transaction, which goes on.
     pub(super) fn unlock(&self, txn: TxnId, keys: &[Key]) {
+        self.pools.unlock(txn, keys);
         let router = self.router.load();
         let mut by_shard: BTreeMap<ShardId, Vec<Key>> = BTreeMap::new();
         for key in keys {
@@ -207,8 +232,16 @@ impl Shared {
     }
 
     pub(super) fn unlock_all(&self, txn: TxnId) {
-        let touches = self.touched.take(txn);
-        for store in stores(&touches) {
+        self.release(txn, None);
+    }
+
+    /// The transaction has ended. `owner`: the store that releases by itself what it had when the commit came.
+    pub(super) fn release(&self, txn: TxnId, owner: Option<StoreId>) {
+        let is_heir = self.pools.leave(txn);
+        for store in stores(&self.touched.take(txn)) {
+            if Some(store) == owner && !is_heir {
+                continue;
+            }
             if store == self.store {
                 self.local.unlock_all(txn);
             } else {

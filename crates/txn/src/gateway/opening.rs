@@ -93,12 +93,16 @@ impl Shared {
     ) -> Option<MaybeReady<Result<Opened>>> {
         let router = self.router.load();
         let row = opening.point.map(|point| router.route(point.key));
-        let first = row.or_else(|| Some(router.route(opening.tables.first()?)))?;
+        let keys = opening.tables.iter().copied();
+        let missing: SmallVec<[&[u8]; 4]> = keys
+            .filter(|key| !self.join_pool(opening.txn, key))
+            .collect();
+        let first = row.or_else(|| Some(router.route(missing.first()?)))?;
         let store = first.holder.filter(|holder| *holder != self.store)?;
         let is_there = |route: &Route<'_>| route.holder == Some(store);
         let mut touches = Touches::new();
-        let mut tables = Vec::with_capacity(opening.tables.len());
-        for key in opening.tables {
+        let mut tables = Vec::with_capacity(missing.len());
+        for key in missing {
             let route = router.route(key);
             if !is_there(&route) {
                 return None;

@@ -27,7 +27,7 @@ impl LockTable {
         Some(locks)
     }
 
-    /// Makes `txn` a holder whoever else is one, and however full the table is: the lock was granted before, and is in a log.
+    /// Makes `txn` a holder whoever else is one, and however full the table is: the lock was granted before, and is in a log or a pool's.
     pub fn impose(&mut self, txn: TxnId, key: &[u8], mode: LockMode) {
         let (shared, entry) = self.entry(key);
         if entry.held_by(txn).is_none() {

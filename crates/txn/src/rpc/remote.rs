@@ -14,8 +14,8 @@ use crate::near::{Announcement, Closing, FollowRequest, NearRequest};
 use crate::node_clock::NodeClock;
 use crate::part::Part;
 use crate::shard_server::{
-    Answer, ConfirmRequest, Failure, Fate, Granted, LeaseId, LockedRows, OpenAnswer, OpenRequest,
-    SentCommit, ShardServer,
+    Answer, ConfirmRequest, Failure, Fate, Granted, InheritRequest, LeaseId, LockedRows,
+    OpenAnswer, OpenRequest, SentCommit, ShardServer,
 };
 use crate::two_phase::HoldRequest;
 use bytes::Bytes;
@@ -393,6 +393,18 @@ impl ShardServer for RemoteShards {
 
     fn confirm(&self, shard: ShardId, request: ConfirmRequest) -> Answer<Timestamp> {
         self.ask(&Request::Confirm { shard, request }, timestamp)
+    }
+
+    fn inherit(&self, shard: ShardId, request: InheritRequest) -> Answer<Timestamp> {
+        let call = self.next_call();
+        self.ask(
+            &Request::Inherit {
+                call,
+                shard,
+                request,
+            },
+            timestamp,
+        )
     }
 
     fn advance(&self, shard: ShardId, txn: TxnId, span: &(Key, Key), at: Timestamp) -> Answer<()> {

@@ -263,6 +263,19 @@ impl Service {
                 }
                 respond(shards.confirm(shard, request), Response::Timestamp)
             }
+            Request::Inherit {
+                call,
+                shard,
+                request,
+            } => {
+                let mut heirs = request.heirs.iter();
+                if self.has_expelled(from, request.pool)
+                    || !heirs.all(|(heir, keys)| self.remember_keys(from, *heir, call, keys))
+                {
+                    return expelled();
+                }
+                respond(shards.inherit(shard, request), Response::Timestamp)
+            }
             Request::Advance {
                 shard,
                 txn,

@@ -11,7 +11,7 @@ use crate::history::HistoryRequest;
 use crate::kv::{CommitRequest, Key, LockMode, ScanRequest, TxnId, WaitPolicy};
 use crate::near::{Announcement, FollowRequest, NearRequest};
 use crate::part::Part;
-use crate::shard_server::{ConfirmRequest, LeaseId, OpenRequest, SentCommit};
+use crate::shard_server::{ConfirmRequest, InheritRequest, LeaseId, OpenRequest, SentCommit};
 use crate::two_phase::HoldRequest;
 use sharding::ShardId;
 use std::sync::Arc;
@@ -27,6 +27,7 @@ const NEAR_TIMESTAMP: u8 = 0x25;
 const FOLLOW: u8 = 0x26;
 const ANNOUNCE: u8 = 0x27;
 const SEQUENCED: u8 = 0x28;
+const INHERIT: u8 = 0x29;
 const HOLD: u8 = 0x2c;
 const RECALL: u8 = 0x2f;
 const READ_TIMESTAMP: u8 = 0x30;
@@ -128,6 +129,13 @@ pub enum Request {
         shard: ShardId,
         request: ConfirmRequest,
     },
+    /// A node that does not know it refuses, and its gateways have no pools.
+    Inherit {
+        /// As in [`Request::Lock`].
+        call: u64,
+        shard: ShardId,
+        request: InheritRequest,
+    },
     Advance {
         shard: ShardId,
         txn: TxnId,
@@ -202,6 +210,7 @@ impl Request {
             | Request::LockFresh { shard, .. }
             | Request::LockRows { shard, .. } => ("shard.lock", Some(*shard)),
             Request::Confirm { shard, .. } => ("shard.confirm", Some(*shard)),
+            Request::Inherit { shard, .. } => ("shard.inherit", Some(*shard)),
             Request::Advance { shard, .. } => ("shard.advance", Some(*shard)),
             Request::Decide { shard, .. } => ("shard.decide", Some(*shard)),
             Request::Recall { shard, .. } => ("shard.recall", Some(*shard)),

@@ -9,7 +9,8 @@ use crate::kv::{
 use crate::lock_table::{Queue, Ticket, Waiting};
 use crate::near::{Announcement, Closing, FollowRequest, GlobalRead, NearRequest};
 use crate::shard_server::{
-    ConfirmRequest, Failure, Fate, Granted, LeaseId, LockedRows, OpenAnswer, OpenRequest, Refusal,
+    ConfirmRequest, Failure, Fate, Granted, InheritRequest, LeaseId, LockedRows, OpenAnswer,
+    OpenRequest, Refusal,
 };
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -172,6 +173,24 @@ fn request() -> impl Strategy<Value = Request> {
                         locked_under,
                         read_at,
                         read_spans,
+                    },
+                }
+            ),
+        (
+            any::<u64>(),
+            shard(),
+            txn(),
+            lease(),
+            vec((txn(), vec(bytes(), 0..3)), 0..3)
+        )
+            .prop_map(
+                |(call, shard, pool, locked_under, heirs)| Request::Inherit {
+                    call,
+                    shard,
+                    request: InheritRequest {
+                        pool,
+                        locked_under,
+                        heirs
                     },
                 }
             ),

@@ -4,15 +4,15 @@ use super::arguments::{
     commit, named, open, patience, put_commit, put_named, put_open, put_patience, put_scan, scan,
 };
 use super::{
-    ADVANCE, ANNOUNCE, COMMIT, COMMIT_STAGED, CONFIRM, DECIDE, FOLLOW, GET, HISTORY, HOLD, INQUIRE,
-    LOCK, LOCK_FRESH, LOCK_ROWS, NEAR_TIMESTAMP, NEWEST_VERSION, OPEN, READ_TIMESTAMP, RECALL,
-    ROLL_CALL, Request, SCAN, STAGE, WAITS,
+    ADVANCE, ANNOUNCE, COMMIT, COMMIT_STAGED, CONFIRM, DECIDE, FOLLOW, GET, HISTORY, HOLD, INHERIT,
+    INQUIRE, LOCK, LOCK_FRESH, LOCK_ROWS, NEAR_TIMESTAMP, NEWEST_VERSION, OPEN, READ_TIMESTAMP,
+    RECALL, ROLL_CALL, Request, SCAN, STAGE, WAITS,
 };
-use crate::kv::{Key, Staged, Value};
+use crate::kv::{Key, Staged, TxnId, Value};
 use crate::part::Part;
 use crate::rpc::wire::fields::*;
 use crate::rpc::wire::{history, near};
-use crate::shard_server::{ConfirmRequest, SentCommit};
+use crate::shard_server::{ConfirmRequest, InheritRequest, SentCommit};
 use crate::two_phase::HoldRequest;
 use bytes::Bytes;
 use types::Timestamp;
@@ -49,6 +49,7 @@ fn kind(request: &Request) -> u8 {
         Request::Lock { .. } => LOCK,
         Request::LockFresh { .. } => LOCK_FRESH,
         Request::Confirm { .. } => CONFIRM,
+        Request::Inherit { .. } => INHERIT,
         Request::Advance { .. } => ADVANCE,
         Request::Decide { .. } => DECIDE,
         Request::Recall { .. } => RECALL,
@@ -146,6 +147,21 @@ fn put_request(out: &mut Vec<u8>, request: &Request) {
             put_option(out, request.locked_under, put_lease);
             put_timestamp(out, request.read_at);
             put_spans(out, &request.read_spans);
+        }
+        Request::Inherit {
+            call,
+            shard,
+            request,
+        } => {
+            put_varint(out, *call);
+            put_varint(out, shard.0);
+            put_txn(out, request.pool);
+            put_lease(out, request.locked_under);
+            put_varint(out, request.heirs.len() as u64);
+            for (heir, keys) in &request.heirs {
+                put_txn(out, *heir);
+                put_keys(out, keys);
+            }
         }
         Request::Advance {
             shard,
@@ -295,6 +311,17 @@ fn read_request(reader: &mut Reader, kind: u8) -> Option<Request> {
                 locked_under: option(reader, lease)?,
                 read_at: timestamp(reader)?,
                 read_spans: list(reader, 2, span)?,
+            },
+        },
+        INHERIT => Request::Inherit {
+            call: reader.varint()?,
+            shard: shard(reader)?,
+            request: InheritRequest {
+                pool: txn(reader)?,
+                locked_under: lease(reader)?,
+                heirs: list(reader, size_of::<TxnId>(), |reader| {
+                    Some((txn(reader)?, keys(reader)?))
+                })?,
             },
         },
         ADVANCE => Request::Advance {
