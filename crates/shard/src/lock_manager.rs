@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use txn::gateway::POOL_LIFE;
 use txn::kv::{Key, LockMode, TxnId, WaitPolicy};
+use txn::shard_server::Heir;
 use txn::{Acquire, LockLimits, LockTable, Queue, Ticket};
 use types::env::Clock;
 use types::trace::Span;
@@ -157,7 +158,7 @@ impl LockManager {
     }
 
     /// Makes the heirs holders of keys that the pool holds. `false`: one of them is not held any more.
-    pub fn inherit(&self, pool: TxnId, heirs: &[(TxnId, Vec<Key>)]) -> bool {
+    pub fn inherit(&self, pool: TxnId, heirs: &[Heir]) -> bool {
         let table = &mut self.state.lock().table;
         for (heir, keys) in heirs {
             for key in keys {
@@ -302,7 +303,7 @@ mod tests {
     use super::*;
     use futures::FutureExt;
     use sharding::{Replica, ShardMap};
-    use types::StoreId;
+    use types::{StoreId, key};
 
     #[test]
     fn a_wait_that_is_taken_out_of_its_queue_is_answered() {
@@ -328,5 +329,31 @@ mod tests {
             assert_eq!(waiting.now_or_never(), Some(Err(lease_moved())));
             assert_eq!(locks.counts(), (1, 0));
         }
+    }
+
+    #[test]
+    fn nowait_waits_for_a_pool_and_not_for_its_heirs() {
+        let clock = txn::testing::still_env(1, 0).clock;
+        let locks = LockManager::new(LockLimits::default(), clock, Arc::new(Metrics::new()));
+        let (locks, pool, heir) = (Arc::new(locks), TxnId::of_pool(7), TxnId(1));
+        let prefix = key::index_prefix(key::LOCKS_TABLE_ID, key::TABLE_LOCKS_INDEX_ID);
+        let [used, idle] = [1, 2].map(|table| Key::from([&prefix[..], &[table]].concat()));
+        let at_once = |txn, table: &Key, mode| locks.lock(txn, table, mode, WaitPolicy::NoWait);
+        for table in [&used, &idle] {
+            let granted = at_once(pool, table, LockMode::KeyShare);
+            assert_eq!(granted.now_or_never(), Some(Ok(true)));
+        }
+        assert!(locks.inherit(pool, &[(heir, vec![used.clone()])]));
+
+        let refused = at_once(TxnId(2), &used, LockMode::Update);
+        assert!(matches!(refused, MaybeReady::Ready(Some(Err(_)))));
+        let waiting = at_once(TxnId(2), &idle, LockMode::Update);
+        assert_eq!(locks.counts().1, 1);
+        locks.unlock_all([pool]);
+        assert_eq!(waiting.now_or_never(), Some(Ok(true)));
+        assert!(
+            !locks.inherit(pool, &[(heir, vec![idle])]),
+            "it is too late"
+        );
     }
 }

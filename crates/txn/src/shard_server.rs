@@ -112,8 +112,11 @@ pub struct ConfirmRequest {
 pub struct InheritRequest {
     pub pool: TxnId,
     pub locked_under: LeaseId,
-    pub heirs: Vec<(TxnId, Vec<Key>)>,
+    pub heirs: Vec<Heir>,
 }
+
+/// A member of a pool, and its keys.
+pub type Heir = (TxnId, Vec<Key>);
 
 /// A commit of one shard whose answer was lost: see [`ShardServer::recall`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -196,6 +199,11 @@ pub trait ShardServer: Send + Sync {
     fn get(&self, shard: ShardId, key: &[u8], at: Timestamp) -> Answer<Option<(Value, Timestamp)>>;
 
     fn newest_version(&self, shard: ShardId, key: &[u8]) -> Answer<Option<Timestamp>>;
+
+    /// See [`crate::kv::Shards::is_unwritten`].
+    fn is_unwritten(&self, _shard: ShardId, _span: &Span) -> Answer<bool> {
+        MaybeReady::ready(Ok(false))
+    }
 
     /// The span lies within the shard.
     fn scan(&self, shard: ShardId, request: ScanRequest) -> Answer<ScanPage>;

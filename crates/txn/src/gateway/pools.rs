@@ -12,7 +12,7 @@
 //! # What it guarantees
 //! - **A member's tables are locked until it ends.** The pool is released only when each member has ended, has inherited its locks,
 //!   or is known to have lost them, and then cannot commit. A commit stands on the pool's promise as it would on one of its own.
-//! - **Nobody waits for a pool for long,** whatever its members do: only those that are committing keep it beyond twice [`OPEN`], and they
+//! - **Nobody waits for a pool for long,** whatever its members do: only those that are committing keep their tables beyond three times [`OPEN`], and they
 //!   wait for no lock. The next pool takes no lock that another transaction waits for. So definitions get their turn, and whoever is in
 //!   a deadlock soon holds its locks under its own name, where the search finds it.
 //!
@@ -24,9 +24,9 @@ use super::search::PATIENCE;
 use super::touched::Touch;
 use crate::advisory::is_name_of_locks;
 use crate::kv::{Key, LockMode, TxnId};
-use crate::shard_server::{Failure, InheritRequest, PROMISE};
+use crate::shard_server::{Failure, Heir, InheritRequest, PROMISE};
 use futures::channel::oneshot;
-use futures::future::select;
+use futures::future::{Either, select};
 use parking_lot::Mutex;
 use rustc_hash::FxHashSet;
 use smallvec::SmallVec;
@@ -38,7 +38,7 @@ use types::{Result, Timestamp, key};
 
 /// How long a pool takes members.
 const OPEN: Duration = Duration::from_millis(40);
-/// The longest that a pool is in the way of a lock, unless its members' commits or the network are slow.
+/// The longest that a pool is in the way of a lock, unless the network is slow, or the commit of a member that has that lock.
 pub const POOL_LIFE: Duration = Duration::from_millis(200);
 /// The next pool is asked for so long before one closes: two round trips of busy nodes.
 const AHEAD: Duration = Duration::from_millis(8);
@@ -291,10 +291,12 @@ impl Shared {
         }
         if is_open {
             select(closes, self.env.clock.sleep(OPEN)).await;
-            select(self.close_pool(name), self.env.clock.sleep(OPEN)).await;
-            self.inherit_from(name, None).await;
-            // Cancelled, as it always is.
-            let _ = self.close_pool(name).await;
+            if self.is_used_after_a_while(name).await {
+                self.inherit_from(name, None).await;
+            }
+            while self.is_used_after_a_while(name).await {
+                self.release_unused(name).await;
+            }
             self.pools
                 .with(|state| state.pools.retain(|pool| pool.name != name));
         }
@@ -325,21 +327,38 @@ impl Shared {
         })
     }
 
-    /// It takes no more members. What is returned ends when it has none.
-    fn close_pool(&self, name: TxnId) -> oneshot::Receiver<()> {
+    /// It takes no more members. Returns once it has none, or after [`OPEN`].
+    async fn is_used_after_a_while(&self, name: TxnId) -> bool {
         let (sender, emptied) = oneshot::channel();
         self.pools.with_pool(name, |pool| {
             pool.closes_nanos = 0;
             pool.emptied = Some(sender).filter(|_| !pool.members.is_empty());
         });
-        emptied
+        let ended = select(emptied, self.env.clock.sleep(OPEN)).await;
+        matches!(ended, Either::Right(_))
+    }
+
+    /// A commit that is slow keeps only its own tables.
+    async fn release_unused(&self, name: TxnId) {
+        let unused = self.pools.with_pool(name, |pool| {
+            let members = &pool.members;
+            let is_unused = |table: &mut Key| !members.values().any(|it| it.tables.contains(table));
+            let tables = Vec::from_iter(pool.tables.extract_if(.., is_unused));
+            (pool.touch, tables)
+        });
+        // The call comes first, since its clock is above the commits of the members that have left.
+        if let Some((touch, tables)) = unused.filter(|(_, tables)| !tables.is_empty())
+            && self.ask_to_inherit(name, touch, Vec::new()).await.is_ok()
+        {
+            self.unlock(name, &tables);
+        }
     }
 
     async fn ask_to_inherit(
         &self,
         pool: TxnId,
         touch: Touch,
-        heirs: Vec<(TxnId, Vec<Key>)>,
+        heirs: Vec<Heir>,
     ) -> std::result::Result<Timestamp, Failure> {
         let Some(locked_under) = touch.lease else {
             return Err(super::commit::lease_moved());
@@ -379,7 +398,7 @@ impl Shared {
     }
 
     /// `None`: there are none.
-    fn heirs(&self, name: TxnId, only: Option<TxnId>) -> Option<(Touch, Vec<(TxnId, Vec<Key>)>)> {
+    fn heirs(&self, name: TxnId, only: Option<TxnId>) -> Option<(Touch, Vec<Heir>)> {
         self.pools.with_pool(name, |pool| {
             let (lease, mut heirs) = (None, Vec::new());
             for (txn, member) in &mut pool.members {
