@@ -2,14 +2,22 @@
 
 use crate::gateways::{Client, World};
 use sql::response::Response;
+use sql::session::SimpleQuery;
 
 /// More than are looked at within a definition's own transaction, and with a last batch of a few rows.
 const ROWS: i64 = 5 * 1024 + 3;
 
-async fn begin_copy(client: &mut Client) {
+async fn begin_copy(client: &mut Client) -> SimpleQuery<'static> {
     let mut copy = client.session.simple("COPY t (name, id) FROM STDIN");
     let response = client.session.next_simple(&mut copy).await;
     assert!(matches!(response, Some(Ok(Response::CopyIn(_)))));
+    copy
+}
+
+/// Outside of a block that commits it.
+async fn end_copy(client: &mut Client, mut copy: SimpleQuery<'_>) {
+    client.session.copy_in_done().await.unwrap();
+    assert!(client.session.next_simple(&mut copy).await.is_none());
 }
 
 async fn send(client: &mut Client, ids: impl IntoIterator<Item = i64>) {
@@ -18,9 +26,9 @@ async fn send(client: &mut Client, ids: impl IntoIterator<Item = i64>) {
 }
 
 async fn copy(client: &mut Client, ids: impl IntoIterator<Item = i64>) {
-    begin_copy(client).await;
+    let copy = begin_copy(client).await;
     send(client, ids).await;
-    client.session.copy_in_done().await.unwrap();
+    end_copy(client, copy).await;
 }
 
 async fn empty_table(id_type: &str) -> (World, Client, Client) {
@@ -105,7 +113,10 @@ async fn a_table_without_key_keeps_all_rows_in_the_order_of_their_loads() {
         one.ok("COMMIT").await;
         copy(&mut one, ids.clone()).await;
         let all = Vec::from_iter(ids.repeat(3).iter().map(i64::to_string));
-        assert_eq!(one.ok("SELECT id FROM t").await, all);
+        for executor in ["rows", "datafusion", "datafusion"] {
+            let query = format!("SET phantom.executor = '{executor}'; SELECT id FROM t");
+            assert!(one.ok(&query).await == all, "{runs:?} by {executor}");
+        }
         world.end().await;
     }
 }
@@ -114,10 +125,10 @@ async fn a_table_without_key_keeps_all_rows_in_the_order_of_their_loads() {
 async fn two_loads_of_the_same_values_into_an_empty_table_lose_no_row() {
     let (world, mut one, mut other) = empty_table("int").await;
     let count = "SELECT count(*) FROM t";
-    begin_copy(&mut one).await;
+    let first = begin_copy(&mut one).await;
     send(&mut one, 1..=2048).await;
     copy(&mut other, 1..=2048).await;
-    one.session.copy_in_done().await.unwrap();
+    end_copy(&mut one, first).await;
     assert_eq!(one.ok(count).await, ["4096"]);
 
     // A snapshot has none of the rows that another load has committed since.
@@ -151,5 +162,20 @@ async fn a_snapshot_from_before_the_key_is_not_searched_by_it() {
     assert!(stays_in_place(&mut one).await);
     assert_eq!(other.fails("SELECT * FROM t WHERE id = 0").await, "40001");
     other.ok("ROLLBACK").await;
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_cursor_does_not_take_a_row_of_the_next_load_for_its_own() {
+    let (world, mut one, mut other) = empty_table("int").await;
+    copy(&mut one, 1..=2048).await;
+    other
+        .ok("BEGIN; DECLARE c CURSOR FOR SELECT * FROM t; FETCH c")
+        .await;
+    one.ok("DELETE FROM t").await;
+    copy(&mut one, 1..=2048).await;
+    let delete = "DELETE FROM t WHERE CURRENT OF c";
+    assert_eq!(other.ok(delete).await, ["DELETE 0"]);
+    other.ok("COMMIT").await;
     world.end().await;
 }

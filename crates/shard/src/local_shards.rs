@@ -499,6 +499,15 @@ impl ShardServer for LocalShards {
         MaybeReady::ready(newest)
     }
 
+    fn is_unwritten(&self, shard: ShardId, Span { start, end }: &Span) -> Answer<bool> {
+        let replica = ready!(self.replica(shard));
+        let snapshot = self.engine.snapshot();
+        let is_written = mvcc::span_changed_since(&*snapshot, start, end, Timestamp::ZERO);
+        let is_written = ready!(self.replicas.checked(&replica, is_written));
+        ready!(self.holds_now(&replica));
+        MaybeReady::ready(Ok(!is_written && replica.holds_span(start, end)))
+    }
+
     fn scan(&self, shard: ShardId, mut request: ScanRequest) -> Answer<ScanPage> {
         if request.span.start >= request.span.end {
             return MaybeReady::ready(Ok(ScanPage::default()));

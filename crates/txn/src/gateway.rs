@@ -212,6 +212,10 @@ impl Shards for Gateway {
         self.shared.newest_version(key)
     }
 
+    fn is_unwritten(&self, span: &Span) -> MaybeReady<Result<bool>> {
+        self.shared.is_unwritten(span.clone())
+    }
+
     fn scan(&self, request: ScanRequest) -> MaybeReady<Result<ScanPage>> {
         self.shared.scan(request)
     }

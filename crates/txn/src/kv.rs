@@ -399,6 +399,12 @@ pub trait Shards: Send + Sync + 'static {
     /// The commit timestamp of the newest version or tombstone of `key`, however new.
     fn newest_version(&self, key: &[u8]) -> MaybeReady<Result<Option<Timestamp>>>;
 
+    /// Whether no key of the span has a version or tombstone that any snapshot may still read. Commits that are under way do not
+    /// count. `false` also where that is not known, as of a span in several shards.
+    fn is_unwritten(&self, _span: &Span) -> MaybeReady<Result<bool>> {
+        MaybeReady::ready(Ok(false))
+    }
+
     /// A page may be short, as at a shard's border: only `resume` tells whether more follows. One without rows is the last.
     fn scan(&self, request: ScanRequest) -> MaybeReady<Result<ScanPage>>;
 

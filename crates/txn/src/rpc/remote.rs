@@ -7,7 +7,7 @@ use super::wire::{
 };
 use crate::history::{HistoryPage, HistoryRequest};
 use crate::kv::{
-    CommitRequest, Committed, Key, LockMode, ScanPage, ScanRequest, TxnId, Value, WaitPolicy,
+    CommitRequest, Committed, Key, LockMode, ScanPage, ScanRequest, Span, TxnId, Value, WaitPolicy,
 };
 use crate::lock_table::Queue;
 use crate::near::{Announcement, Closing, FollowRequest, NearRequest};
@@ -256,6 +256,17 @@ impl ShardServer for RemoteShards {
             Response::Newest(at) => Some(at),
             _ => None,
         })
+    }
+
+    fn is_unwritten(&self, shard: ShardId, span: &Span) -> Answer<bool> {
+        let span = span.clone();
+        self.ask(
+            &Request::IsUnwritten { shard, span },
+            |response| match response {
+                Response::Flag(flag) => Some(flag),
+                _ => None,
+            },
+        )
     }
 
     fn history(&self, shard: ShardId, request: HistoryRequest) -> Answer<HistoryPage> {

@@ -212,6 +212,9 @@ impl Service {
             Request::NewestVersion { shard, key } => {
                 respond(shards.newest_version(shard, &key), Response::Newest)
             }
+            Request::IsUnwritten { shard, span } => {
+                respond(shards.is_unwritten(shard, &span), Response::Flag)
+            }
             Request::History { shard, request } => {
                 respond(shards.history(shard, request), Response::History)
             }

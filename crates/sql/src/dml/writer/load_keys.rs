@@ -7,7 +7,8 @@
 //! # Why no key is taken
 //! These keys lie below all row ids. They are written only under the table's [`load_lock_key`], by a statement that found the table
 //! empty after it got that lock, and in ascending order. From the first batch that is otherwise, rows get row ids; so the table is still
-//! read in the order in which it was filled.
+//! read in the order in which it was filled. A table with deleted rows does not count as empty: a cursor, or a statement that has
+//! waited, would take a new row for the one that had its key.
 
 use super::Writer;
 use crate::catalog::ids::is_below_row_ids;
@@ -52,7 +53,7 @@ impl Writer<'_> {
         Ok(found.unwrap_or(LoadKeys::RowIds))
     }
 
-    /// Whether the table is empty, and no other transaction can write keys of a load into it.
+    /// Whether the table is empty for all snapshots, and no other transaction can write keys of a load into it.
     async fn claim_empty(&mut self, prepared: &Prepared) -> Result<bool> {
         let table = &prepared.table;
         let [rows] = &prepared.codec.spans(Access::Primary)[..] else {
@@ -69,18 +70,11 @@ impl Writer<'_> {
         if !locked.await? {
             return Ok(false);
         }
-        let newest = self.newest_view(table).await?;
-        if newest.has_own_writes(rows) {
-            return Ok(false);
-        }
-        // A snapshot that is older may still have rows which are deleted by now.
-        for view in [&newest, &self.ctx.view] {
-            let first = view.scan(rows.clone(), false, 1, 1).await?;
-            if !first.rows.is_empty() {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+        let view = self.newest_view(table).await?;
+        // The scan waits for commits that are under way.
+        Ok(!view.has_own_writes(rows)
+            && view.scan(rows.clone(), false, 1, 1).await?.rows.is_empty()
+            && view.shards.is_unwritten(rows).await?)
     }
 }
 

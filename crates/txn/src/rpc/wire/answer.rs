@@ -28,6 +28,7 @@ const WAITS: u8 = 11;
 const HISTORY: u8 = 12;
 const CLOSING: u8 = 13;
 const HOLDS: u8 = 14;
+const FLAG: u8 = 15;
 
 /// Bytes that a row of a page takes at least: two lengths and a timestamp.
 const LEAST_ROW: usize = 10;
@@ -54,6 +55,7 @@ pub enum Response {
     Fate(Fate),
     Committed(Committed),
     Done,
+    Flag(bool),
     Opened(OpenAnswer),
     LockedRows(LockedRows),
     Waits(Vec<Queue>),
@@ -159,6 +161,7 @@ fn put_response(out: &mut Vec<u8>, response: &Response) {
             put_timestamp(out, committed.catalog_before);
         }
         Response::Done => out.push(DONE),
+        Response::Flag(flag) => out.extend([FLAG, u8::from(*flag)]),
         Response::Opened(answer) => {
             out.push(OPENED);
             put_opened(out, answer);
@@ -211,6 +214,7 @@ fn response(reader: &mut Reader) -> Option<Response> {
             catalog_before: timestamp(reader)?,
         }),
         DONE => Response::Done,
+        FLAG => Response::Flag(flag(reader)?),
         OPENED => Response::Opened(opened(reader)?),
         LOCKED_ROWS => Response::LockedRows(LockedRows {
             lease: option(reader, lease)?,

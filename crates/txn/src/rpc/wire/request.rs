@@ -8,7 +8,7 @@ pub use codec::{decode_request, encode_request};
 pub use notice::{Notice, decode_notice, encode_notice};
 
 use crate::history::HistoryRequest;
-use crate::kv::{CommitRequest, Key, LockMode, ScanRequest, TxnId, WaitPolicy};
+use crate::kv::{CommitRequest, Key, LockMode, ScanRequest, Span, TxnId, WaitPolicy};
 use crate::near::{Announcement, FollowRequest, NearRequest};
 use crate::part::Part;
 use crate::shard_server::{ConfirmRequest, InheritRequest, LeaseId, OpenRequest, SentCommit};
@@ -28,6 +28,7 @@ const FOLLOW: u8 = 0x26;
 const ANNOUNCE: u8 = 0x27;
 const SEQUENCED: u8 = 0x28;
 const INHERIT: u8 = 0x29;
+const IS_UNWRITTEN: u8 = 0x2a;
 const HOLD: u8 = 0x2c;
 const RECALL: u8 = 0x2f;
 const READ_TIMESTAMP: u8 = 0x30;
@@ -101,6 +102,11 @@ pub enum Request {
     NewestVersion {
         shard: ShardId,
         key: Key,
+    },
+    /// A node that does not know it refuses, which counts as no.
+    IsUnwritten {
+        shard: ShardId,
+        span: Span,
     },
     Scan {
         shard: ShardId,
@@ -204,6 +210,7 @@ impl Request {
             Request::Announce(_) => ("shard.announce", None),
             Request::Get { shard, .. } => ("shard.get", Some(*shard)),
             Request::NewestVersion { shard, .. } => ("shard.newest_version", Some(*shard)),
+            Request::IsUnwritten { shard, .. } => ("shard.is_unwritten", Some(*shard)),
             Request::Scan { shard, .. } => ("shard.scan", Some(*shard)),
             Request::History { shard, .. } => ("shard.history", Some(*shard)),
             Request::Lock { shard, .. }

@@ -130,6 +130,7 @@ fn request() -> impl Strategy<Value = Request> {
             at
         }),
         (shard(), bytes()).prop_map(|(shard, key)| Request::NewestVersion { shard, key }),
+        (shard(), span()).prop_map(|(shard, span)| Request::IsUnwritten { shard, span }),
         (shard(), bytes(), timestamp(), any::<bool>()).prop_map(|(shard, end, upto, newest)| {
             let spans = vec![Span {
                 start: Bytes::new(),
@@ -415,6 +416,7 @@ fn response() -> impl Strategy<Value = Response> {
         (timestamp(), timestamp())
             .prop_map(|(at, catalog_before)| Response::Committed(Committed { at, catalog_before })),
         Just(()).prop_map(|()| Response::Done),
+        any::<bool>().prop_map(Response::Flag),
         opened().prop_map(Response::Opened),
         (option::of(lease()), vec(version(), 0..3))
             .prop_map(|(lease, rows)| Response::LockedRows(LockedRows { lease, rows })),

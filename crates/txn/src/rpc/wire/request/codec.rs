@@ -5,8 +5,8 @@ use super::arguments::{
 };
 use super::{
     ADVANCE, ANNOUNCE, COMMIT, COMMIT_STAGED, CONFIRM, DECIDE, FOLLOW, GET, HISTORY, HOLD, INHERIT,
-    INQUIRE, LOCK, LOCK_FRESH, LOCK_ROWS, NEAR_TIMESTAMP, NEWEST_VERSION, OPEN, READ_TIMESTAMP,
-    RECALL, ROLL_CALL, Request, SCAN, STAGE, WAITS,
+    INQUIRE, IS_UNWRITTEN, LOCK, LOCK_FRESH, LOCK_ROWS, NEAR_TIMESTAMP, NEWEST_VERSION, OPEN,
+    READ_TIMESTAMP, RECALL, ROLL_CALL, Request, SCAN, STAGE, WAITS,
 };
 use crate::kv::{Key, Staged, TxnId, Value};
 use crate::part::Part;
@@ -44,6 +44,7 @@ fn kind(request: &Request) -> u8 {
         Request::Announce(_) => ANNOUNCE,
         Request::Get { .. } => GET,
         Request::NewestVersion { .. } => NEWEST_VERSION,
+        Request::IsUnwritten { .. } => IS_UNWRITTEN,
         Request::Scan { .. } => SCAN,
         Request::History { .. } => HISTORY,
         Request::Lock { .. } => LOCK,
@@ -106,6 +107,10 @@ fn put_request(out: &mut Vec<u8>, request: &Request) {
         Request::NewestVersion { shard, key } => {
             put_varint(out, shard.0);
             put_bytes(out, key);
+        }
+        Request::IsUnwritten { shard, span } => {
+            put_varint(out, shard.0);
+            put_span(out, span);
         }
         Request::History { shard, request } => {
             put_varint(out, shard.0);
@@ -281,6 +286,10 @@ fn read_request(reader: &mut Reader, kind: u8) -> Option<Request> {
         NEWEST_VERSION => Request::NewestVersion {
             shard: shard(reader)?,
             key: reader.bytes()?,
+        },
+        IS_UNWRITTEN => Request::IsUnwritten {
+            shard: shard(reader)?,
+            span: span(reader)?,
         },
         HISTORY => Request::History {
             shard: shard(reader)?,
