@@ -130,27 +130,56 @@ pub(crate) struct SpanFacts {
 }
 
 /// Probes a span at the snapshot, guesses its rows and splits it in at most `partitions`.
+///
+/// Keys may lie in two groups far apart, as those of a load and the row ids after it do. Then each group is probed by itself.
 pub(crate) async fn probe(view: &ReadView, span: Span, partitions: usize) -> Result<SpanFacts> {
+    let (whole, middle) = probe_evenly(view, span.clone(), partitions).await?;
+    let Some(middle) = middle.filter(|_| whole.rows >= 2 * MIN_PARTITION_ROWS) else {
+        return Ok(whole);
+    };
+    let between = view.scan(middle.clone(), false, 1, PROBE_BYTES).await?;
+    if !between.rows.is_empty() {
+        return Ok(whole);
+    }
+    let (mut lower, mut upper) = (span.clone(), span);
+    (lower.end, upper.start) = (middle.start.clone(), middle.start);
+    let (mut facts, _) = probe_evenly(view, lower, partitions).await?;
+    let (upper, _) = probe_evenly(view, upper, partitions).await?;
+    let mut parts = upper.parts.into_iter();
+    // A small group is no part of its own.
+    if facts.rows.min(upper.rows) < MIN_PARTITION_ROWS
+        && let Some((last, next)) = facts.parts.last_mut().zip(parts.next())
+    {
+        last.end = next.end;
+    }
+    facts.parts.extend(parts);
+    facts.rows = facts.rows.saturating_add(upper.rows);
+    Ok(facts)
+}
+
+/// The same for keys that are evenly spread. Also returns the middle half of the way from the first to the last, if it has guessed.
+async fn probe_evenly(
+    view: &ReadView,
+    span: Span,
+    partitions: usize,
+) -> Result<(SpanFacts, Option<Span>)> {
     let first = view
         .scan(span.clone(), false, PROBE_ROWS, PROBE_BYTES)
         .await?;
     let seen = first.rows.len() as u64;
     let bytes: usize = first.rows.iter().map(|(_, value, _)| value.len()).sum();
     let row_bytes = bytes / first.rows.len().max(1);
+    let few = SpanFacts {
+        rows: seen,
+        row_bytes,
+        parts: vec![span.clone()],
+    };
     let (Some(resume), Some((front, _, _))) = (first.resume, first.rows.first()) else {
-        return Ok(SpanFacts {
-            rows: seen,
-            row_bytes,
-            parts: vec![span],
-        });
+        return Ok((few, None));
     };
     let last = view.scan(span.clone(), true, 1, PROBE_BYTES).await?;
     let Some((back, _, _)) = last.rows.first() else {
-        return Ok(SpanFacts {
-            rows: seen,
-            row_bytes,
-            parts: vec![span],
-        });
+        return Ok((few, None));
     };
     // Keys as numbers: the bytes from where the first and the last key part.
     let shared = front
@@ -168,12 +197,18 @@ pub(crate) async fn probe(view: &ReadView, span: Span, partitions: usize) -> Res
         seen * PROBE_ROWS as u64
     };
     let parts = (rows / MIN_PARTITION_ROWS).clamp(1, partitions as u64);
+    let key_at = |part: u64, parts: u64| {
+        let at = low + ((u128::from(width) * u128::from(part)) / u128::from(parts)) as u64;
+        Bytes::from([&front[..shared], &at.to_be_bytes()].concat())
+    };
+    let middle = Span {
+        start: key_at(1, 4),
+        end: key_at(3, 4),
+    };
+    let middle = Some(middle).filter(|it| *front < it.start && it.start < it.end && it.end < *back);
     let mut bounds: Vec<Key> = vec![span.start.clone()];
     for part in 1..parts {
-        let at = low + ((u128::from(width) * u128::from(part)) / u128::from(parts)) as u64;
-        let mut key = front[..shared].to_vec();
-        key.extend_from_slice(&at.to_be_bytes());
-        let key = Bytes::from(key);
+        let key = key_at(part, parts);
         if bounds.last().is_some_and(|b| *b < key) && key < span.end {
             bounds.push(key);
         }
@@ -186,11 +221,12 @@ pub(crate) async fn probe(view: &ReadView, span: Span, partitions: usize) -> Res
             end: w[1].clone(),
         })
         .collect();
-    Ok(SpanFacts {
+    let facts = SpanFacts {
         rows,
         row_bytes,
         parts,
-    })
+    };
+    Ok((facts, middle))
 }
 
 fn number_at(key: &[u8], from: usize) -> u64 {
