@@ -10,8 +10,9 @@ use crate::catalog::descriptor::*;
 use crate::catalog::store::span_of;
 use crate::context::{ReadView, StatementContext};
 use crate::jobs::work::TableRead;
-use crate::table_codec::{Access, TableCodec};
+use crate::table_codec::{Access, Places, TableCodec};
 use crate::waiting::settled;
+use std::collections::BTreeSet;
 use std::collections::VecDeque;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -402,6 +403,9 @@ pub(super) async fn check_not_null(
     }
 }
 
+/// Rows whose parents are looked up together: their calls to another node share its round trip.
+const PARENTS_AT_ONCE: usize = 64;
+
 /// What all rows of a table must meet.
 pub(super) enum Rule {
     Check(Check, Box<dyn RowExpression>),
@@ -480,25 +484,28 @@ impl Rule {
         view: &ReadView,
         rows: &[(Key, Row)],
     ) -> Result<()> {
+        let (check, condition) = match self {
+            Rule::Check(check, condition) => (check, condition),
+            Rule::ForeignKey(reference) => {
+                for rows in rows.chunks(PARENTS_AT_ONCE) {
+                    reference.check(d, table, view, rows).await?;
+                }
+                return Ok(());
+            }
+        };
         for (_, row) in rows {
             d.statement.pace().await?;
-            match self {
-                Rule::Check(check, condition) => {
-                    if settled(d.statement, |ctx| condition.evaluate(row, ctx)).await?
-                        == Datum::Bool(false)
-                    {
-                        return Err(Error::new(
-                            SqlState::CHECK_VIOLATION,
-                            format!(
-                                "check constraint \"{}\" of relation \"{}\" is violated by some row",
-                                check.name, table.name
-                            ),
-                        )
-                        .table(&table.name)
-                        .constraint(&check.name));
-                    }
-                }
-                Rule::ForeignKey(reference) => reference.check(table, view, row).await?,
+            if settled(d.statement, |ctx| condition.evaluate(row, ctx)).await? == Datum::Bool(false)
+            {
+                return Err(Error::new(
+                    SqlState::CHECK_VIOLATION,
+                    format!(
+                        "check constraint \"{}\" of relation \"{}\" is violated by some row",
+                        check.name, table.name
+                    ),
+                )
+                .table(&table.name)
+                .constraint(&check.name));
             }
         }
         Ok(())
@@ -506,41 +513,81 @@ impl Rule {
 }
 
 impl Reference {
-    async fn check(&self, table: &Table, view: &ReadView, row: &Row) -> Result<()> {
+    /// The error names the first row without a parent.
+    async fn check(
+        &self,
+        d: &DdlContext<'_>,
+        table: &Table,
+        view: &ReadView,
+        rows: &[(Key, Row)],
+    ) -> Result<()> {
         let key = &self.key;
-        let nulls = key.columns.iter().filter(|at| row[**at].is_null()).count();
-        if nulls == key.columns.len() || (nulls > 0 && !key.match_full) {
-            return Ok(());
-        }
         let link = crate::dml::key_types::Link {
             key,
             child: table,
             parent: &self.table,
         };
-        let own = Vec::from_iter(key.columns.iter().map(|at| row[*at].clone()));
-        let Some(wanted) = link.in_parent(&own).filter(|_| nulls == 0) else {
-            return Err(missing_reference(table, &self.table, key, row));
-        };
-        for Lookup {
-            codec,
-            access,
-            order,
-        } in &self.lookups
-        {
-            // An integer that the referenced type cannot hold is not there.
-            let values = order.iter().map(|(from, to)| {
-                as_key_type(&wanted[*from], &codec.table().columns[*to].sql_type)
-            });
-            let values: Option<Vec<Datum>> = values.collect();
-            let places = values.and_then(|values| codec.places(*access, &values, 0));
-            for place in places.unwrap_or_default() {
-                if view.get(&place).await?.is_some() {
-                    return Ok(());
-                }
+        // Each with the values that it wants, if a parent can have them.
+        let mut orphans = Vec::new();
+        for (_, row) in rows {
+            d.statement.pace().await?;
+            let own = Vec::from_iter(key.columns.iter().map(|at| row[*at].clone()));
+            match own.iter().filter(|value| value.is_null()).count() {
+                0 => orphans.push((row, link.in_parent(&own).map(Vec::from))),
+                nulls if key.match_full && nulls < own.len() => orphans.push((row, None)),
+                _ => {}
             }
         }
-        Err(missing_reference(table, &self.table, key, row))
+        for lookup in &self.lookups {
+            let mut places = Vec::with_capacity(orphans.len());
+            for (_, wanted) in &orphans {
+                d.statement.pace().await?;
+                let found = wanted.as_ref().and_then(|wanted| lookup.places(wanted));
+                places.push(found.unwrap_or_default());
+            }
+            let taken = taken(view, places.iter().flatten().collect()).await?;
+            let mut of_each = places.iter();
+            orphans.retain(|_| {
+                !of_each
+                    .next()
+                    .into_iter()
+                    .flatten()
+                    .any(|it| taken.contains(it))
+            });
+        }
+        match orphans.first() {
+            Some((row, _)) => Err(missing_reference(table, &self.table, key, row)),
+            None => Ok(()),
+        }
     }
+}
+
+impl Lookup {
+    /// Where a row with these values would be. `None`: the referenced type cannot hold one of them.
+    fn places(&self, wanted: &[Datum]) -> Option<Places> {
+        let columns = &self.codec.table().columns;
+        let value =
+            |(from, to): &(usize, usize)| as_key_type(&wanted[*from], &columns[*to].sql_type);
+        let values: Vec<Datum> = self.order.iter().map(value).collect::<Option<_>>()?;
+        self.codec.places(self.access, &values, 0)
+    }
+}
+
+/// Those of the keys that have a value. Other nodes are asked for all at once.
+async fn taken<'k>(
+    view: &ReadView,
+    mut keys: BTreeSet<&'k Vec<u8>>,
+) -> Result<BTreeSet<&'k Vec<u8>>> {
+    let mut asked = Vec::with_capacity(keys.len());
+    for key in &keys {
+        asked.push(
+            view.get(key)
+                .map(|found| found.map(|value| value.is_some())),
+        );
+    }
+    let mut are_taken = futures::future::try_join_all(asked).await?.into_iter();
+    keys.retain(|_| are_taken.next() == Some(true));
+    Ok(keys)
 }
 
 /// Checks that all rows of a locked table meet a check or a foreign key.
