@@ -75,7 +75,8 @@ impl AsyncScalarUDFImpl for Sleep {
                 context.cancel.check().map_err(external)?;
             }
         }
-        let void = scalar_value(&Datum::void(), &SqlType::Void);
-        void.map(ColumnarValue::Scalar).map_err(external)
+        // DataFusion 55 takes a scalar from an asynchronous function for one row, however many there are.
+        let void = scalar_value(&Datum::void(), &SqlType::Void).map_err(external)?;
+        void.to_array_of_size(rows).map(ColumnarValue::Array)
     }
 }
