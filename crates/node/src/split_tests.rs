@@ -20,7 +20,7 @@ use storage::SimDisk;
 use txn::kv::{Isolation, LockMode, ReadScope, Span, WaitPolicy};
 use txn::shard_server::{Failure, Refusal};
 use txn::{Coordinator, Limits};
-use types::key::{FIRST_SEPARATE_TABLE_ID, table_prefix};
+use types::key::{FIRST_SEPARATE_TABLE_ID, FIRST_USER_TABLE_ID, table_prefix};
 use types::{Result, SqlState, StoreId};
 
 pub(crate) fn open(disk: &SimDisk) -> (Arc<Store>, Coordinator) {
@@ -461,9 +461,10 @@ async fn a_shard_that_has_grown_too_large_is_split_where_there_are_several_nodes
     loop {
         let reports = cluster.reports().await;
         let led = reports.iter().flat_map(|r| &r.replicas).filter(|r| r.leads);
-        let sizes: Vec<Option<u64>> = led.map(|r| r.bytes).collect();
+        let sizes: Vec<Option<u64>> = led.clone().map(|r| r.bytes).collect();
         // The system's tables have a shard of their own.
-        let is_cut = sizes.len() > 3 && sizes.contains(&Some(0));
+        let mut starts = led.map(|r| &r.descriptor.start[..]);
+        let is_cut = sizes.len() > 3 && starts.any(|it| it == table_prefix(FIRST_USER_TABLE_ID));
         if is_cut && sizes.iter().all(|bytes| bytes.is_some_and(|b| b <= 20_000)) {
             break;
         }
