@@ -1,4 +1,7 @@
 //! Files without a name in the data folder: the system frees them when they are closed, however the process ends.
+//!
+//! A large one is synced as it grows, although nothing of it has to last. Left alone, the system gathers gigabytes and writes them at
+//! once; a sync of the log then takes over a second, and the leases on that disk end.
 
 use super::io;
 use crate::disk_space::DiskSpace;
@@ -9,6 +12,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use types::env::ScratchFile;
+
+/// Up to so many bytes a file need never reach the disk.
+const UNSYNCED_BYTES: u64 = 32 << 20;
+/// Between two syncs from there on: some ten milliseconds of a disk's time.
+const STEP_BYTES: u64 = 4 << 20;
 
 pub(super) struct UnnamedFile {
     file: File,
@@ -34,6 +42,11 @@ impl ScratchFile for UnnamedFile {
         let offset = self.length.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         let written = self.file.write_all_at(bytes, offset);
         written.map_err(|error| io(&self.folder, error))?;
+        let end = offset + bytes.len() as u64;
+        if end >= UNSYNCED_BYTES && end / STEP_BYTES > offset / STEP_BYTES {
+            let synced = self.file.sync_data();
+            synced.map_err(|error| io(&self.folder, error))?;
+        }
         Ok(offset)
     }
 
