@@ -6,7 +6,7 @@
 //! the steps are taken one by one, each with its own search ([`super::search`]). Locks that were granted on the way
 //! are granted once more then, or are of a lease that has gone, which the commit finds out.
 
-use super::asking::{Asked, Shared, Target};
+use super::asking::{Asked, Shared};
 use super::commit::locks_lost;
 use super::snapshot::{named, routes_in};
 use super::touched::{LeaseMoved, Reach, Touch};
@@ -84,18 +84,6 @@ impl Shared {
                 }
             },
         )
-    }
-
-    pub(super) fn is_unwritten(self: &Arc<Self>, span: Span) -> MaybeReady<Result<bool>> {
-        let target = Target::At(span.start.clone());
-        let asking = Arc::clone(self).ask(target, None, move |server, asked| {
-            server.is_unwritten(asked.shard.id, &span)
-        });
-        MaybeReady::pending(asking).map(|answer| match answer {
-            // A node of an earlier release.
-            Err(error) if error.state == SqlState::PROTOCOL_VIOLATION => Ok(false),
-            answer => answer,
-        })
     }
 
     /// `None`: no single other store answers for all of it, as far as is known.

@@ -16,7 +16,7 @@
 //!   wait for no lock. The next pool takes no lock that another transaction waits for. So definitions get their turn, and whoever is in
 //!   a deadlock soon holds its locks under its own name, where the search finds it.
 //!
-//! A pool may hold a table that none of its members uses. To the store it is a transaction like any other.
+//! A pool may hold a table that none of its members uses. To the store it is a transaction, but one that NOWAIT waits for, up to [`POOL_LIFE`].
 
 use super::asking::Shared;
 use super::commit::{locks, locks_lost};

@@ -13,7 +13,7 @@ use crate::shard_server::{Answer, Failure, ShardServer};
 use futures::future::join_all;
 use sharding::ShardDescriptor;
 use std::sync::Arc;
-use types::{MaybeReady, Result, Timestamp};
+use types::{MaybeReady, Result, SqlState, Timestamp};
 
 /// See the module. Their parts of a large page are short scans, which a store answers at once.
 const SHARDS_AHEAD: usize = 64;
@@ -22,6 +22,18 @@ const SHARDS_AHEAD: usize = 64;
 type Part = (ScanPage, Option<Key>);
 
 impl Shared {
+    pub(super) fn is_unwritten(self: &Arc<Self>, span: Span) -> MaybeReady<Result<bool>> {
+        let target = Target::At(span.start.clone());
+        let asking = Arc::clone(self).ask(target, None, move |server, asked| {
+            server.is_unwritten(asked.shard.id, &span)
+        });
+        MaybeReady::pending(asking).map(|answer| match answer {
+            // A node of an earlier release.
+            Err(error) if error.state == SqlState::PROTOCOL_VIOLATION => Ok(false),
+            answer => answer,
+        })
+    }
+
     pub(super) fn scan(self: &Arc<Self>, mut request: ScanRequest) -> MaybeReady<Result<ScanPage>> {
         while request.span.start < request.span.end {
             let router = self.router.load();
