@@ -4,7 +4,7 @@ use super::constraints::{self, Pending};
 use super::context::DdlContext;
 use super::drop::{drop_orphaned_foreign_keys, drop_secondary_index, drop_views_of_key};
 use super::names::ident;
-use super::{index, online, rewrite, rows};
+use super::{index, online, rewrite, rows, validation};
 use crate::catalog::descriptor::*;
 use crate::catalog::store::NameKind;
 use sqlparser::ast;
@@ -78,7 +78,7 @@ pub(super) async fn validate_constraint(
     if online::is_for_job(d, table).await? {
         return online::check_constraint(d, table, constraint, false).await;
     }
-    rows::check_rows(d, table, constraint).await?;
+    validation::check_rows(d, table, constraint).await?;
     d.put_table(changed)?;
     Ok(())
 }

@@ -15,7 +15,7 @@ use super::drop_column::drop_column;
 use super::names::{ident, no_column, object_name, simple_name};
 use super::rename::{rename_column, rename_view_column};
 use super::table_change;
-use super::{index, locality, namespace, online, rewrite, rows, sharding};
+use super::{index, locality, namespace, online, rewrite, rows, sharding, validation};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
 use crate::catalog::routines::Enabled;
@@ -428,10 +428,10 @@ pub(super) async fn settle(
             Added::Index(_) if rekey => {}
             Added::Index(at) => rows::build_index(d, &new, at).await?,
             Added::Check(at) if !new.checks[at].not_valid => {
-                rows::check_rows(d, &new, new.checks[at].oid).await?;
+                validation::check_rows(d, &new, new.checks[at].oid).await?;
             }
             Added::ForeignKey(at) if !new.foreign_keys[at].not_valid => {
-                rows::check_rows(d, &new, new.foreign_keys[at].oid).await?;
+                validation::check_rows(d, &new, new.foreign_keys[at].oid).await?;
             }
             Added::Check(_) | Added::ForeignKey(_) => {}
         }

@@ -90,6 +90,7 @@ mod tests;
 mod time_literals;
 mod trigger;
 mod truncate;
+mod validation;
 mod vector_index;
 mod view;
 mod view_text;
@@ -100,9 +101,9 @@ pub use context::DdlContext;
 pub(crate) use index::columns_needed;
 pub use index::{complete_indexes, rebuilt_as};
 pub use names::quote_ident;
-pub(crate) use rows::as_key_type;
 pub(crate) use sequence::regclass_constant;
 pub use truncate::truncated_tables;
+pub(crate) use validation::as_key_type;
 pub(crate) use view::qualified;
 
 use sqlparser::ast::{self, Statement};

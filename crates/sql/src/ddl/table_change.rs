@@ -5,7 +5,7 @@ use super::names::{ident, no_column, object_name};
 use super::rewrite::{self, NewValue};
 use super::view::quoted_ident;
 use super::{
-    DdlContext, alter_column, alter_constraint, alter_sequence, alter_table, locality, rows,
+    DdlContext, alter_column, alter_constraint, alter_sequence, alter_table, locality, validation,
 };
 use crate::catalog::descriptor::*;
 use crate::catalog::locality::LOCALITY;
@@ -263,7 +263,7 @@ async fn set_expression(
     )
     .await?;
     for check in new.checks.iter().filter(|check| !check.not_valid) {
-        rows::check_rows(d, &new, check.oid).await?;
+        validation::check_rows(d, &new, check.oid).await?;
     }
     let mut tables: Vec<Arc<Table>> = d.catalog.referencing_tables(new.oid).cloned().collect();
     tables.push(new);
@@ -273,7 +273,7 @@ async fn set_expression(
                 || key.referenced_table == table.oid && key.referenced_columns.contains(&position)
             {
                 let other = d.lock_table(other.oid).await?;
-                rows::check_rows(d, &other, key.oid).await?;
+                validation::check_rows(d, &other, key.oid).await?;
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use super::super::DdlContext;
 use super::super::context::gone;
-use super::super::rows::Rule;
+use super::super::validation::Rule;
 use super::reading::{STEP_ROWS, hold};
 use crate::jobs::work::ConstraintCheck;
 use crate::table_codec::TableCodec;

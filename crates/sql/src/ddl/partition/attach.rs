@@ -4,7 +4,7 @@ use super::{bounds, copies, invalid, lock_tree, owned_table, parts};
 use crate::catalog::descriptor::*;
 use crate::catalog::partitions::Partition;
 use crate::ddl::alter_table::current;
-use crate::ddl::{DdlContext, rows};
+use crate::ddl::{DdlContext, rows, validation};
 use crate::dml::routing::Place;
 use sqlparser::ast::ObjectName;
 use std::sync::Arc;
@@ -141,7 +141,7 @@ pub(in crate::ddl) async fn detach(
             .iter()
             .filter(|key| holders.contains(&key.referenced_table))
         {
-            rows::check_rows(d, &other, key.oid)
+            validation::check_rows(d, &other, key.oid)
                 .await
                 .map_err(|mut error| {
                     if error.state == SqlState::FOREIGN_KEY_VIOLATION {

@@ -272,7 +272,7 @@ async fn renew(
     }
     let table = d.put_table(changed)?;
     match unchecked {
-        true => crate::ddl::rows::check_rows(d, &table, own).await,
+        true => crate::ddl::validation::check_rows(d, &table, own).await,
         false => Ok(()),
     }
 }
