@@ -145,6 +145,36 @@ async fn an_index_that_was_built_beside_writers_agrees_with_its_table() {
     }
 }
 
+/// Rows behind those of [`FILL`] come, change and go.
+fn change_at_the_end(dice: &mut Dice) -> String {
+    let (id, n) = (ROWS + dice.below(1_000_000), dice.below(50));
+    match dice.below(4) {
+        0 => format!("UPDATE t SET a = {n} WHERE id > {id}"),
+        1 => format!("DELETE FROM t WHERE id > {id} + 500000"),
+        _ => format!("INSERT INTO t (id, a) VALUES ({id}, {n}) ON CONFLICT DO NOTHING"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_index_has_the_last_row_of_its_table_and_all_that_come_behind_it() {
+    let world = World::new().await;
+    let mut client = world.client(0).await;
+    client.ok(FILL).await;
+    client.ok("ALTER TABLE t ADD b int DEFAULT 7").await;
+    client.ok("CREATE INDEX ON t (b, a) INCLUDE (u)").await;
+    let writers = Writers::start(&world, 1, &["40P01"], change_at_the_end);
+    for sql in [
+        "CREATE INDEX ON t (a)",
+        "CREATE INDEX ON t (a) WHERE u > 100",
+        "CREATE INDEX ON t (b, (a + u))",
+        "CREATE UNIQUE INDEX ON t (u)",
+    ] {
+        writers.beside(client.ok(sql)).await;
+    }
+    writers.end().await;
+    world.end().await;
+}
+
 /// Rows by their primary key, in the order of another index: both must lead to the same ones.
 async fn count(client: &mut Client, seed: u64) {
     let by_key = "SELECT count(*), sum(a), sum(u) FROM t WHERE id + 0 >= 0";

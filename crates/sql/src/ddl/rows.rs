@@ -138,6 +138,18 @@ impl IndexExpressions {
         Ok(IndexExpressions { keys, predicate })
     }
 
+    /// The positions of the columns that [`IndexExpressions::values`] may read.
+    pub fn columns(&self, table: &Table, index: &Index) -> Vec<usize> {
+        let plain = index.columns.iter().map(|column| match column.key {
+            IndexKey::Column(position) if self.predicate.is_none() => Some(position),
+            _ => None,
+        });
+        let included = index.stored_includes().iter().copied().map(Some);
+        let all = || (0..table.columns.len()).filter(|at| !table.columns[*at].dropped);
+        let plain: Option<Vec<usize>> = plain.chain(included).collect();
+        plain.unwrap_or_else(|| all().collect())
+    }
+
     /// The same as [`IndexExpressions::values`], with the calls of routines that they need.
     pub async fn settled_values(
         &self,

@@ -128,6 +128,9 @@ pub struct LockedRead {
     /// Steps without locks since then: each is longer than the one before.
     #[serde(default)]
     pub bulk_steps: u32,
+    /// A step has met a writer.
+    #[serde(default)]
+    pub was_disturbed: bool,
 }
 
 /// Rows of the first step, and of any.
@@ -138,6 +141,8 @@ const MOST_ROWS: usize = 4000;
 const LOCKING_STEPS: u32 = 25;
 /// About a second of work. Few large commits make less work for the storage engine than many small ones.
 const MOST_BATCHES: usize = 32;
+/// A GiB of rows. The entries of each step lie between those of all earlier ones, so the engine sorts less the fewer steps there are.
+const MOST_QUIET_BATCHES: usize = 512;
 /// How long a step is to take before its commit: a writer may have to wait for all of it.
 const STEP_TIME: Duration = Duration::from_millis(100);
 
@@ -176,12 +181,22 @@ impl LockedRead {
     /// A step has met a writer, or has failed.
     pub fn disturb(&mut self) {
         (self.locking_steps, self.bulk_steps) = (LOCKING_STEPS, 0);
+        self.was_disturbed = true;
     }
 
     /// Counts a step without locks, and says how many batches it takes.
     pub fn next_bulk_step(&mut self) -> usize {
         self.bulk_steps += 1;
         8usize.saturating_pow(self.bulk_steps - 1).min(MOST_BATCHES)
+    }
+
+    /// The same of a step that locks nothing at all, and so may be far longer until one has been in vain.
+    pub fn next_quiet_step(&mut self) -> usize {
+        let usual = self.next_bulk_step();
+        match self.was_disturbed {
+            true => usual,
+            false => (8usize.saturating_pow(self.bulk_steps - 1)).min(MOST_QUIET_BATCHES),
+        }
     }
 
     pub fn is_over(&self) -> bool {

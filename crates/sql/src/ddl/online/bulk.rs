@@ -3,7 +3,7 @@
 //! # An index
 //! A step reads rows at a snapshot and locks none. It commits only if none of them has changed since, as a SERIALIZABLE transaction
 //! does; a change that commits later finds the entry. Unique entries are locked as ever, a batch at a time. Where anything is in the way,
-//! some steps take the way with locks.
+//! some steps take the way with locks. Rows behind the last one that the table had are left to their writers, so inserts there disturb no step.
 //!
 //! # A primary key
 //! The rows are copied to the successor at once, many MiB in a step, without a lock on any of them and without the unique
@@ -44,31 +44,38 @@ pub(super) async fn add_entries(
     rows: &mut LockedRead,
 ) -> Result<()> {
     let (index, view) = (&codec.table().indexes[at], d.newest_view().await?);
-    let from = rows
-        .read
-        .next
-        .clone()
-        .map(|next| next.0)
-        .unwrap_or_default();
-    for _ in 0..rows.next_bulk_step() {
+    let from = position(&rows.read);
+    let batches = match index.unique {
+        true => rows.next_bulk_step(),
+        false => rows.next_quiet_step(),
+    };
+    let end_bytes = rows.read.bytes + (batches * BATCH_BYTES) as u64;
+    let columns = expressions.columns(codec.table(), index);
+    let mut row = vec![Datum::Null; codec.table().columns.len()];
+    while !rows.read.is_over && rows.read.bytes < end_bytes {
         let (mut read, mut entries) = (rows.read.clone(), FreshBuilder::default());
-        while !read.is_over && read.bytes - rows.read.bytes < BATCH_BYTES as u64 {
-            for (key, stored) in read.page(d, codec, &view, PAGE_ROWS).await? {
+        // By its entries: a transaction keeps only a few batches apart that overlap.
+        while !read.is_over && read.bytes < end_bytes && entries.bytes().len() < BATCH_BYTES {
+            for (key, stored) in read.old_rows(d, codec, &view, PAGE_ROWS).await? {
                 d.statement.pace().await?;
-                let row = codec.decode_whole_row(&stored)?;
-                if let Some(values) = expressions.settled_values(index, &row, d.statement).await? {
-                    if !index.is_ordered() {
-                        for (key, value) in codec.index_entries(at, &values, &key)? {
-                            entries.bytes().extend_from_slice(&key);
-                            entries.end_with(&value);
-                        }
-                        continue;
-                    }
-                    entries
-                        .bytes()
-                        .extend_from_slice(&codec.index_key(at, &values, &key).key);
-                    entries.end_with(codec.row_suffix(&key));
+                let stored = codec.view(&stored)?;
+                for position in &columns {
+                    row[*position] = codec.column(&stored, *position)?;
                 }
+                let Some(values) = expressions.settled_values(index, &row, d.statement).await?
+                else {
+                    continue;
+                };
+                if !index.is_ordered() {
+                    for (key, value) in codec.index_entries(at, &values, &key)? {
+                        entries.bytes().extend_from_slice(&key);
+                        entries.end_with(&value);
+                    }
+                    continue;
+                }
+                let entry = codec.index_key(at, &values, &key);
+                entries.bytes().extend_from_slice(&entry.key);
+                entries.end_with(codec.row_suffix(&key));
             }
         }
         let is_written = match entries.finish() {
@@ -86,18 +93,18 @@ pub(super) async fn add_entries(
         }
         rows.read = read;
     }
-    let to = rows
-        .read
-        .next
-        .clone()
-        .map(|next| next.0)
-        .unwrap_or_default();
+    let to = position(&rows.read);
     let read = codec.spans(Access::Primary).into_iter().map(|span| Span {
         start: span.start.max(from.clone()),
         end: span.end.min(to.clone()),
     });
     d.txn.require_unchanged(read, view.at);
     Ok(())
+}
+
+/// The first key that has not been read.
+fn position(read: &TableRead) -> Key {
+    read.next.clone().map(|next| next.0).unwrap_or_default()
 }
 
 /// Whether the next rows have the keys that `keyed` gives them, but for its data id. Those are all different, and none is of a NULL.

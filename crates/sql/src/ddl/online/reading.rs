@@ -104,6 +104,27 @@ impl TableRead {
         self.is_over = true;
         Ok(Vec::new())
     }
+
+    /// The same, but it ends with the row that was the last when it began.
+    pub(super) async fn old_rows(
+        &mut self,
+        d: &DdlContext<'_>,
+        codec: &TableCodec,
+        view: &ReadView,
+        rows: usize,
+    ) -> Result<Vec<(Key, Value)>> {
+        let from = self.next.clone();
+        let mut page = self.page(d, codec, view, rows).await?;
+        if let (Some(StoredKey(next)), Some((_, StoredKey(last)))) = (&self.next, &self.ends)
+            && next > last
+        {
+            page.truncate(page.partition_point(|(key, _)| key <= last));
+            let end = Key::from([&last[..], b"\0"].concat());
+            let end = from.map_or(end.clone(), |from| from.0.max(end));
+            (self.next, self.is_over) = (Some(StoredKey(end)), true);
+        }
+        Ok(page)
+    }
 }
 
 /// The key of a table's last row.
