@@ -3,7 +3,7 @@
 //! The files state what PostgreSQL answers, so PostgreSQL itself is the default peer: a file that fails
 //! there is wrong. Each file has a fresh database. Text is shown as the test of the same files shows it:
 //! `NULL`, `(empty)`, else the value's own text. Lines for one server alone carry
-//! `skipif`/`onlyif` with the label `postgres` or `phantomdb`.
+//! `skipif`/`onlyif` with the label `postgres` or `phantomdb`; those that count a single node's exchanges `skipif cluster`.
 //!
 //! The runner's crate is behind the feature `slt`; without it this task calls cargo once more with it.
 
@@ -61,6 +61,10 @@ mod over_the_wire {
         "sharding",
         "table_locality",
     ];
+    /// They count on the first ids of sagas, which a new database does not bring back.
+    const FILES_WITH_OWN_SERVER: [&str; 2] = ["saga_workers", "sagas"];
+    /// It needs thirteen nodes in five regions, which the node of `cargo test` is told that it has.
+    const FILE_OF_REGIONS: &str = "table_locality";
 
     pub async fn run(args: Args) -> Result<bool> {
         let folder = workspace_folder().join("tests/slt");
@@ -79,11 +83,20 @@ mod over_the_wire {
         }
         ensure!(!files.is_empty(), "no .slt file is selected");
         files.sort();
-        let server = Target::start(args.peer, args.binary, &args.shape).await?;
+        let start = || Target::start(args.peer, args.binary.clone(), &args.shape);
+        let server = start().await?;
         let mut good = true;
         for file in &files {
-            let failures = run_file(&server, args.peer, file).await?;
             let name = file.file_stem().unwrap_or_default().to_string_lossy();
+            if name == FILE_OF_REGIONS {
+                println!("{name}: skipped, as it needs regions; `cargo test` runs it");
+                continue;
+            }
+            let own = match args.peer {
+                Peer::Phantom if FILES_WITH_OWN_SERVER.contains(&&*name) => Some(start().await?),
+                _ => None,
+            };
+            let failures = run_file(own.as_ref().unwrap_or(&server), &args, file).await?;
             println!(
                 "{name}: {}",
                 if failures.is_empty() { "ok" } else { "FAILED" }
@@ -96,7 +109,7 @@ mod over_the_wire {
         Ok(good)
     }
 
-    async fn run_file(server: &Target, peer: Peer, file: &Path) -> Result<Vec<String>> {
+    async fn run_file(server: &Target, args: &Args, file: &Path) -> Result<Vec<String>> {
         let (address, _) = server
             .dsn()
             .rsplit_once('/')
@@ -112,10 +125,13 @@ mod over_the_wire {
             let dsn = dsn.clone();
             async move { Ok(Client(try_connect(&dsn).await.map_err(Failure)?)) }
         });
-        runner.add_label(match peer {
+        runner.add_label(match args.peer {
             Peer::Postgres => "postgres",
             Peer::Phantom => "phantomdb",
         });
+        if args.shape.is_cluster() {
+            runner.add_label("cluster");
+        }
         let mut failures = Vec::new();
         for record in sqllogictest::parse_file::<DefaultColumnType>(file)? {
             if matches!(record, Record::Halt { .. }) {

@@ -39,6 +39,11 @@ impl Shape {
         nodes: 1,
         shard_max_bytes: None,
     };
+
+    #[cfg(feature = "slt")]
+    pub fn is_cluster(&self) -> bool {
+        self.nodes > 1
+    }
 }
 
 /// A server to talk to. One that was started is ended, and its data removed, when this is dropped.
