@@ -5,6 +5,7 @@
     reason = "tests with real threads; those in virtual time are in `sim`"
 )]
 
+mod drafts;
 mod moves;
 mod reading;
 mod regions;

@@ -8,6 +8,7 @@
 //!
 //! A proposal that no client waits for may be *deferred*: it keeps its place in the queue, and does not begin a turn (decision 42).
 
+use crate::log_writer::drafting;
 use crate::outbox::Addressed;
 use crate::replica_record::ReplicaRecord;
 use crate::report::Survey;
@@ -80,6 +81,10 @@ pub(crate) enum Request {
         damage: Damage,
         reply: oneshot::Sender<bool>,
     },
+    /// The leader of a shard is about to resolve parts.
+    Draft(drafting::Order),
+    /// A draft is finished, here or at a store that was asked for it.
+    Drafted,
     /// A peer was let in: remember it.
     Admitted,
     /// Messages to and from a peer pass again, or no more.

@@ -40,6 +40,7 @@ mod apply;
 mod births;
 mod cleared;
 mod damage;
+pub(crate) mod drafting;
 mod driver;
 mod handover;
 mod overlap;
@@ -144,8 +145,10 @@ pub struct LogWriter {
     resolver: Option<ShardId>,
     /// Oldest first; one for each large transaction and shard.
     held: Vec<pacing::Held>,
-    /// When another commit was last under way while some were held: monotonic nanoseconds.
-    last_commit_nanos: u64,
+    /// Requests for drafts that are not answered yet, and until when each is recent: monotonic nanoseconds.
+    orders: Vec<(drafting::Order, u64)>,
+    /// Replicas that cannot apply until a draft is finished.
+    awaiting: BTreeSet<ShardId>,
     cleared: cleared::ClearedSpan,
     /// Turns in a row whose batch a full disk has refused.
     refused_turns: u32,
@@ -220,7 +223,8 @@ impl LogWriter {
             reclaims: true,
             resolver: None,
             held: Vec::new(),
-            last_commit_nanos: 0,
+            orders: Vec::new(),
+            awaiting: BTreeSet::new(),
             cleared: Default::default(),
             refused_turns: 0,
             traced: Default::default(),
@@ -354,12 +358,15 @@ impl LogWriter {
         self.stand_for_elections();
         let now = self.env.clock.monotonic_nanos();
         self.outbox.take_due(now);
+        self.look_at_drafts();
         let proposals = self.pace(work.proposals);
         self.traced.end_lost(&self.members);
         self.propose(proposals);
         if let Err(error) = self.write_effects() {
             outcome.failure = Some(error);
         }
+        // Now, for the apply may take a good part of what a heartbeat has brought.
+        self.refresh_lease_ends();
         if self.open_sync.is_some() {
             // The turn must not pause while entries count as committed that are not on the disk.
             self.apply(outcome);

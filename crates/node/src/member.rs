@@ -5,6 +5,7 @@ mod ground;
 #[cfg(test)]
 mod tests;
 
+use crate::log_writer::drafting::Drafts;
 use crate::prompt::Prompt;
 use crate::replica_record::{Presence, ReplicaRecord};
 use crate::report::ReplicaReport;
@@ -161,6 +162,7 @@ pub(crate) struct Member {
     /// Committed and not applied yet, and the position up to which.
     pub(crate) committed: VecDeque<(Position, Effect)>,
     pub(crate) committed_to: Option<Position>,
+    pub(crate) drafts: Drafts,
     /// What the shard is as of the copy that is arriving.
     pub(crate) arriving: Option<ShardDescriptor>,
     pub(crate) commit_ts: Timestamp,
@@ -216,6 +218,7 @@ impl Member {
             proposed: VecDeque::new(),
             committed: VecDeque::new(),
             committed_to: None,
+            drafts: Drafts::default(),
             arriving: None,
             commit_ts,
             readers: Granted::default(),
@@ -518,6 +521,7 @@ impl Member {
     /// Whether there is something to apply that may be applied now.
     pub(crate) fn has_to_apply(&mut self, now: Timestamp) -> bool {
         self.committed_to.is_some()
+            && !self.drafts.is_awaited
             && !self.readers.hold_back(&self.group, now)
             && !self.leaves_others_behind()
     }

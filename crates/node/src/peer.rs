@@ -3,6 +3,7 @@
 use crate::identity::Identity;
 use crate::inbox::Request;
 use crate::lives;
+use crate::log_writer::drafting;
 use crate::manager::Manager;
 use crate::outbox;
 use crate::registry::Registry;
@@ -119,6 +120,9 @@ impl Peer for StorePeer {
     fn call(&self, from: Option<StoreId>, request: Bytes) -> BoxFuture<Bytes> {
         match (Part::of(&request), from) {
             (Some(Part::Kv | Part::Outcomes), _) => self.kv.call(from, request),
+            (Some(Part::Raft), Some(_)) => {
+                Box::pin(drafting::answer(&self.registry.inbox, request))
+            }
             (Some(Part::Snapshot), Some(from)) => {
                 let snapshots = Arc::clone(&self.snapshots);
                 Box::pin(async move { snapshots.call(from, request).await })

@@ -742,7 +742,7 @@ impl ShardServer for LocalShards {
             return MaybeReady::pending(async move {
                 // Whatever came first.
                 select(begun, timeout).await;
-                shards.promise(&replica, &request)
+                shards.promise(replica, request).await
             });
         }
         if self.is_late(&replica) {
@@ -752,10 +752,10 @@ impl ShardServer for LocalShards {
                     .clone()
                     .until_lease_goes_on(Arc::clone(&replica))
                     .await;
-                shards.promise(&replica, &request)
+                shards.promise(replica, request).await
             });
         }
-        MaybeReady::ready(self.promise(&replica, &request))
+        self.promise(replica, request)
     }
 
     fn inherit(&self, shard: ShardId, request: InheritRequest) -> Answer<Timestamp> {

@@ -18,7 +18,7 @@
 //! That the shard is frozen (`replica/merging.rs`) stands among them, too, as the state of a transaction whose name nobody has. So
 //! does each hold (`replica/holds.rs`), which a split cuts in two.
 
-use crate::command::{Command, CommitName, Hold, StagedPart};
+use crate::command::{Command, CommitName, Hold, Resolve, StagedPart};
 use bytes::Bytes;
 use sharding::ShardId;
 use std::ops::Bound;
@@ -48,23 +48,33 @@ pub fn put_part(shard: ShardId, staged: &StagedPart, batch: &mut WriteBatch) {
     );
 }
 
-/// `None`: it is resolved, or has gone to another shard.
-pub fn load_part(
+/// The headers of those parts of an entry that are not resolved, and have not gone to another shard.
+pub fn headers(
     shard: ShardId,
-    name: CommitName,
-    number: u64,
+    resolve: &Resolve,
     engine: &dyn Engine,
-) -> storage::Result<Option<StagedPart>> {
-    let key = key(shard, name, number);
-    let Some(record) = engine.get(Keyspace::Raft, &key)? else {
-        return Ok(None);
-    };
-    let Command::Part(mut staged) = state_of(&key, &record)? else {
-        return Err(damaged(&key));
-    };
-    let body = engine.get(Keyspace::Intents, &body_key(&staged))?;
-    staged.part.body = body.ok_or_else(|| damaged(&key))?;
-    Ok(Some(staged))
+) -> storage::Result<Vec<StagedPart>> {
+    let mut headers = Vec::with_capacity(resolve.numbers.len());
+    for number in &resolve.numbers {
+        let key = key(shard, resolve.name, *number);
+        if let Some(record) = engine.get(Keyspace::Raft, &key)? {
+            let Command::Part(header) = state_of(&key, &record)? else {
+                return Err(damaged(&key));
+            };
+            headers.push(header);
+        }
+    }
+    Ok(headers)
+}
+
+/// The part of a header, with its body.
+pub fn load_part(header: &StagedPart, engine: &dyn Engine) -> storage::Result<Part> {
+    let key = body_key(header);
+    let body = engine.get(Keyspace::Intents, &key)?;
+    Ok(Part {
+        body: body.ok_or_else(|| damaged(&key))?,
+        ..header.part.clone()
+    })
 }
 
 pub fn remove_part(shard: ShardId, staged: &StagedPart, batch: &mut WriteBatch) {
@@ -158,13 +168,12 @@ pub fn split(
             split_hold(hold, at, [Some(from), to], batch);
             continue;
         }
-        if let Command::Part(StagedPart { name, number, part }) = state {
-            if part.first < *at {
-                if part.last >= *at
-                    && is_whole
-                    && let Some(whole) = load_part(from, name, number, engine)?
-                {
-                    let [left, right] = whole.part.split(at).map_err(|_| damaged(&key))?;
+        if let Command::Part(header) = state {
+            if header.part.first < *at {
+                if header.part.last >= *at && is_whole {
+                    let (whole, name, number) =
+                        (load_part(&header, engine)?, header.name, header.number);
+                    let [left, right] = whole.split(at).map_err(|_| damaged(&key))?;
                     let halves: [Option<(ShardId, Part)>; 2] =
                         [Some(from).zip(left), to.zip(right)];
                     for (shard, part) in halves.into_iter().flatten() {
@@ -274,8 +283,13 @@ mod tests {
         }
         write(&|batch| split(left, &"d".into(), Some(right), true, &disk, batch).unwrap());
         for (shard, expected) in [(left, ["a", "b", "c"]), (right, ["e", "f", "g"])] {
-            let parts = (0..3).filter_map(|number| load_part(shard, name, number, &disk).unwrap());
-            let writes = parts.flat_map(|staged| staged.part.writes().unwrap());
+            let all = Resolve {
+                name,
+                commit_ts: types::Timestamp::ZERO,
+                numbers: vec![0, 1, 2],
+            };
+            let parts = headers(shard, &all, &disk).unwrap().into_iter();
+            let writes = parts.flat_map(|it| load_part(&it, &disk).unwrap().writes().unwrap());
             assert_eq!(writes.map(|(key, _)| key).collect::<Vec<_>>(), expected);
             write(&|batch| abandon(shard, name, &disk, batch).unwrap());
         }

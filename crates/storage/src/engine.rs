@@ -1,5 +1,6 @@
 //! What the layers above need of a disk: four ordered keyspaces, atomic batches, one sync.
 
+use crate::SortedBatch;
 use crate::leaf::{Leaf, Place};
 use bytes::Bytes;
 use std::fmt;
@@ -141,9 +142,16 @@ pub trait Engine: Send + Sync + 'static {
     /// and then so does every batch written before it.
     fn write(&self, batch: WriteBatch) -> Result<()>;
 
-    /// Like [`Engine::write`]; the engine may make a table of it at once.
-    fn write_sorted(&self, batch: crate::SortedBatch) -> Result<()> {
-        self.write(batch.into())
+    /// Begins to make tables of the batches, beside other writes, and calls or drops `done` when that is over. Within a keyspace their
+    /// keys ascend.
+    fn draft(self: Arc<Self>, batches: SortedBatches, done: Box<dyn FnOnce() + Send>) -> Draft {
+        let batches: Result<Vec<SortedBatch>> = batches.collect();
+        done();
+        Box::new(move || {
+            batches?
+                .into_iter()
+                .try_for_each(|it| self.write(it.into()))
+        })
     }
 
     /// For the rows of a replica's copy. `None`: they are written as batches.
@@ -193,6 +201,9 @@ pub trait Engine: Send + Sync + 'static {
         self.sync()
     }
 
+    /// No write is waiting: the engine may do now what the next sync would have to.
+    fn work_ahead(&self) {}
+
     /// Bytes on disk, for metrics and limits.
     fn disk_bytes(&self) -> u64;
 
@@ -223,6 +234,13 @@ pub trait Engine: Send + Sync + 'static {
         Ok(false)
     }
 }
+
+/// They are made as they are taken, so that few are in memory at a time.
+pub type SortedBatches = Box<dyn Iterator<Item = Result<SortedBatch>> + Send>;
+
+/// Sorted batches that no read sees yet. The call waits for their tables and writes them, those of `history` before those of `data`;
+/// a crash may leave only the first ones. Dropped, it leaves nothing.
+pub type Draft = Box<dyn FnOnce() -> Result<()> + Send>;
 
 /// The last batch before [`Engine::begin_sync`].
 #[must_use]

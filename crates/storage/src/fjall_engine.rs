@@ -17,8 +17,8 @@
 //! that writers go on while the disk works. `fdatasync` suffices: it also writes the file's size and
 //! block map where reading the data needs them; `prefill` sees to it that this is seldom.
 //!
-//! A large sorted batch ([`Engine::write_sorted`]) passes journal and memtables by: it is written once, as a table. Those of a replica's
-//! copy are made beside other writes (`copied`), and compacted slowly (`easing`).
+//! Many sorted rows pass journal and memtables by: they are written once, as tables (`run`). Threads of their own make those beside other
+//! writes: of a large commit (`drafts`), and of a replica's copy (`copied`), which is compacted slowly (`easing`).
 //!
 //! When flushes or compactions lag behind, the writer waits, before fjall would make it wait.
 //!
@@ -42,6 +42,7 @@
 //! store again in place and checks that each acknowledged batch is there.
 
 mod copied;
+mod drafts;
 mod easing;
 mod folder;
 mod opened;
@@ -50,6 +51,7 @@ mod packing;
 mod prefill;
 mod read_ahead;
 mod row_cache;
+mod run;
 mod scratch;
 mod snapshot;
 #[cfg(test)]
@@ -57,11 +59,10 @@ mod tests;
 
 pub use options::{CACHE_DEFAULT_BYTES, FjallOptions};
 
-use crate::SortedBatch;
 use crate::disk_space::DiskSpace;
 use crate::engine::{
-    Damage, Engine, Error, Ingestion, KeyRange, Keyspace, Result, Snapshot, SyncPoint, TableRef,
-    WriteBatch,
+    Damage, Draft, Engine, Error, Ingestion, KeyRange, Keyspace, Result, Snapshot, SortedBatches,
+    SyncPoint, TableRef, WriteBatch,
 };
 use crate::folder_lock::FolderLock;
 use crate::frontier::Frontier;
@@ -92,8 +93,8 @@ const BACKLOG_PAUSE: Duration = Duration::from_millis(5);
 const FLUSH_LEAST_BYTES: u64 = 1 << 20;
 /// Half of fjall's limit of 32 bits, so that no sum on the way overflows.
 const ENGINE_VALUE_MAX_BYTES: usize = 1 << 31;
-/// From so many bytes on a sorted batch becomes a table, which takes several syncs.
-const TABLE_LEAST_BYTES: u64 = 256 << 10;
+/// A batch of a page or more is worth a write of its own while nothing else is to be done.
+const WRITE_AHEAD_BYTES: u64 = 4 << 10;
 /// Less of deleted provisional writes is left to compactions.
 const RECLAIM_LEAST_BYTES: u64 = 16 << 20;
 /// Below all keys of `intents`, and written with each deletion there. fjall 3.1 removes a journal once each keyspace has a table with
@@ -126,6 +127,8 @@ pub struct FjallEngine {
 struct Writer {
     /// Written since the last look at the backlog.
     unchecked_bytes: u64,
+    /// Of the last batch, until [`Engine::work_ahead`].
+    last_bytes: u64,
     prefill: Prefill,
     packer: Packer,
 }
@@ -510,35 +513,21 @@ impl Engine for FjallEngine {
                 self.store.display()
             )));
         }
-        writer.unchecked_bytes += batch.bytes();
+        let bytes = batch.bytes();
+        writer.last_bytes = bytes;
+        writer.unchecked_bytes += bytes;
         if writer.unchecked_bytes >= self.options.backlog_check_bytes() {
             writer.unchecked_bytes = 0;
             self.wait_for_backlog()?;
         }
-        if writer.prefill.is_due(batch.bytes()) {
+        if writer.prefill.is_due(bytes) {
             self.prefill_journal(&mut writer.prefill);
         }
         self.commit(&mut writer, batch)
     }
 
-    fn write_sorted(&self, batch: SortedBatch) -> Result<()> {
-        if batch.bytes() < TABLE_LEAST_BYTES || self.ended.load(Ordering::Relaxed) {
-            return self.write(batch.into());
-        }
-        check_sizes(batch.lengths())?;
-        let _writer = self.writer.lock();
-        self.space.admit_promised(batch.bytes())?;
-        self.wait_for_backlog()?;
-        // The table is durable at once, so all that comes before it must be.
-        self.sync()?;
-        let opened = self.opened()?;
-        let keys = batch
-            .first_and_last()
-            .filter(|_| batch.keyspace() == Keyspace::Data);
-        let _writing = keys.map(|(first, last)| self.row_cache.begin_change(first, last));
-        opened
-            .ingest(batch)
-            .map_err(|error| self.table_failed(&opened, error))
+    fn draft(self: Arc<Self>, batches: SortedBatches, done: Box<dyn FnOnce() + Send>) -> Draft {
+        drafts::begin(self, batches, done)
     }
 
     fn begin_ingestion(self: Arc<Self>, keyspace: Keyspace) -> Option<Box<dyn Ingestion>> {
@@ -625,6 +614,21 @@ impl Engine for FjallEngine {
             .frontier
             .advance(batch)
             .map_err(|error| self.fail(error))
+    }
+
+    fn work_ahead(&self) {
+        let Some(mut writer) = self.writer.try_lock() else {
+            return;
+        };
+        let is_large = std::mem::take(&mut writer.last_bytes) >= WRITE_AHEAD_BYTES;
+        if writer.prefill.is_nearly_due() {
+            self.prefill_journal(&mut writer.prefill);
+        }
+        drop(writer);
+        if is_large {
+            // A failure is noted, and shows at the next write.
+            let _ = self.begin_sync();
+        }
     }
 
     fn disk_bytes(&self) -> u64 {

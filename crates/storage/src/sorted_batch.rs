@@ -56,16 +56,6 @@ impl SortedBatch {
         self.lengths.iter().copied()
     }
 
-    /// Of its keys.
-    pub(crate) fn first_and_last(&self) -> Option<(&[u8], &[u8])> {
-        let ((first, _), (last, value)) = (self.lengths.first()?, self.lengths.last()?);
-        let chunk = self.chunks.last()?;
-        Some((
-            &self.chunks[0][..*first],
-            &chunk[chunk.len() - last - value..][..*last],
-        ))
-    }
-
     /// Bytes of keys and values.
     pub(crate) fn bytes(&self) -> u64 {
         self.chunks.iter().map(|chunk| chunk.len() as u64).sum()

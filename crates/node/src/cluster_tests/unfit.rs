@@ -3,8 +3,11 @@
 use super::*;
 use crate::health::Fitness;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use storage::{Snapshot, WriteBatch};
+use storage::{Draft, Snapshot, SortedBatches, WriteBatch};
 use types::env::{BoxFuture, Clock, Env};
+
+/// Says that a draft is finished.
+type Done = Box<dyn FnOnce() + Send>;
 
 /// What is wrong with a node.
 #[derive(Default)]
@@ -13,6 +16,10 @@ pub(super) struct Hurt {
     ahead_millis: AtomicI64,
     /// How long each sync takes.
     sync_millis: AtomicU64,
+    /// While this is `Some`, its drafts are not finished: here is what would say that they are.
+    pub(super) unfinished: parking_lot::Mutex<Option<Vec<Done>>>,
+    /// Drafts that it has begun.
+    pub(super) drafts: AtomicU64,
 }
 
 struct WrongClock {
@@ -62,6 +69,16 @@ impl Engine for SlowDisk {
 
     fn write(&self, batch: WriteBatch) -> storage::Result<()> {
         self.disk.write(batch)
+    }
+
+    fn draft(self: Arc<Self>, batches: SortedBatches, done: Done) -> Draft {
+        self.hurt.drafts.fetch_add(1, Ordering::Relaxed);
+        let draft = Arc::new(self.disk.clone()).draft(batches, Box::new(|| ()));
+        match &mut *self.hurt.unfinished.lock() {
+            Some(unfinished) => unfinished.push(done),
+            None => done(),
+        }
+        draft
     }
 
     fn sync(&self) -> storage::Result<()> {

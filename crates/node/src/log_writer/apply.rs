@@ -14,6 +14,7 @@ use shard::read_leases::Granted;
 use shard::replica::{not_merged, not_split};
 use shard::{Clear, Command, Commit, Replaced, provisional, seconds};
 use sharding::{ShardDescriptor, ShardId};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::mvcc::{self, Applier};
@@ -67,7 +68,6 @@ impl LogWriter {
 
     /// One batch. `false`: there was nothing to apply.
     fn write_applied(&mut self) -> storage::Result<bool> {
-        let started_nanos = self.env.clock.monotonic_nanos();
         let mut batch = WriteBatch::default();
         let mut written: Vec<Written> = Vec::new();
         let mut damaged = Vec::new();
@@ -81,6 +81,7 @@ impl LogWriter {
                 continue;
             }
             let lacks_rows = self.lacks_rows_of_neighbour(shard);
+            self.await_draft(shard);
             let Some(member) = self.members.get_mut(&shard) else {
                 continue;
             };
@@ -106,7 +107,7 @@ impl LogWriter {
             let mut count = lease.map_or(all, |at| at + 1);
             if member.record.presence != Presence::Damaged {
                 let before = batch.ops.len();
-                match apply_effects(&*self.engine, &mut batch, shard, member, writes) {
+                match apply_effects(&self.engine, &mut batch, shard, member, writes) {
                     Err(storage::Error::Corrupt(what)) if !member.is_alone() => {
                         // What it has written of this so far harms nobody: its rows are worth nothing now.
                         batch.ops.truncate(before);
@@ -177,12 +178,12 @@ impl LogWriter {
         for (shard, what) in damaged {
             self.set_damaged(shard, &what);
         }
-        self.take_effect(written, started_nanos)?;
+        self.take_effect(written)?;
         Ok(found)
     }
 
     /// What was written counts.
-    fn take_effect(&mut self, written: Vec<Written>, started_nanos: u64) -> storage::Result<()> {
+    fn take_effect(&mut self, written: Vec<Written>) -> storage::Result<()> {
         let now = self.env.clock.monotonic_nanos();
         for Written {
             shard,
@@ -214,7 +215,7 @@ impl LogWriter {
                     self.cleared.add(clear);
                 }
                 self.traced.applied(shard, record.position().index);
-                let done = finish(member, count, changed, started_nanos, now);
+                let done = finish(member, count, changed, now);
                 if self.options.skip_readers {
                     member.readers = Granted::default();
                 }
@@ -228,13 +229,17 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Leases, who leads, what is to be done when; then the turn's replicas are silent.
-    fn finish_turn(&mut self) {
+    pub(super) fn refresh_lease_ends(&mut self) {
         if self.lease_ends.refresh(&self.liveness) {
             // Leases stand on it, and so does who may be elected.
             let concerned = self.members.iter().filter(|(_, member)| !member.is_alone());
             self.touched.extend(concerned.map(|(shard, _)| *shard));
         }
+    }
+
+    /// Leases, who leads, what is to be done when; then the turn's replicas are silent.
+    fn finish_turn(&mut self) {
+        self.refresh_lease_ends();
         let now = self.clock.peek();
         for shard in std::mem::take(&mut self.touched) {
             let Some(member) = self.members.get_mut(&shard) else {
@@ -297,7 +302,6 @@ fn finish(
     member: &mut Member,
     count: usize,
     changed: Option<Changed>,
-    started_nanos: u64,
     now_nanos: u64,
 ) -> Vec<Timestamp> {
     let mut done = Vec::with_capacity(count);
@@ -318,10 +322,7 @@ fn finish(
                 member.replica.load.wrote_part(&staged.part, leads);
                 member.replica.part_applied(&staged);
             }
-            Effect::Resolve(resolve) => {
-                let took = Duration::from_nanos(now_nanos.saturating_sub(started_nanos));
-                member.replica.resolve_applied(&resolve, took);
-            }
+            Effect::Resolve(resolve) => member.replica.resolve_applied(&resolve),
             Effect::Abandon(name) => member.replica.abandon_applied(name),
             Effect::Split(_) => splits += 1,
             Effect::ReadLease(lease) => {
@@ -342,6 +343,7 @@ fn finish(
                 member.replica.prepare_applied(&prepare, now_nanos);
             }
             Effect::Outcome(outcome) => {
+                member.drafts.drop_of(outcome.name);
                 member.replica.outcome_applied(&outcome);
             }
             Effect::Hold(hold, _) => member.replica.hold_applied(*hold, now_nanos),
@@ -411,13 +413,13 @@ fn after(record: &ReplicaRecord, descriptor: &ShardDescriptor) -> ReplicaRecord 
 
 /// What a shard's effects change, into the batch: as many of them as go together, or one that goes apart. Returns how many.
 fn apply_effects(
-    engine: &dyn Engine,
+    shared_engine: &Arc<dyn Engine>,
     batch: &mut WriteBatch,
     shard: ShardId,
     member: &mut Member,
     batch_writes: usize,
 ) -> storage::Result<usize> {
-    let effects = member.committed.make_contiguous();
+    let (engine, effects) = (&**shared_engine, member.committed.make_contiguous());
     let together = effects.iter().position(|(_, effect)| effect.is_apart());
     let together = together.unwrap_or(effects.len());
     if together > 0 || effects.is_empty() {
@@ -426,13 +428,15 @@ fn apply_effects(
     }
     match &effects[0].1 {
         Effect::Resolve(resolve) => {
-            super::parts::resolve(engine, batch, shard, resolve)?;
+            let resolve = resolve.clone();
+            super::parts::resolve(shared_engine, batch, member, &resolve)?;
         }
         Effect::Abandon(name) => provisional::abandon(shard, *name, engine, batch)?,
         Effect::Outcome(outcome) => {
             apply_outcome(engine, batch, &member.record.descriptor, outcome)?
         }
         Effect::Clear(clear) => {
+            member.drafts.drop_cleared(clear);
             member.replica.note_cleared(&clear.start, clear.dropped);
             let freed = remove_span(engine, batch, clear, batch_writes)?;
             member.replica.size.freed(freed);

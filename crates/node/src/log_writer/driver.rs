@@ -19,7 +19,7 @@ const REFUSED_TURNS: u32 = 8;
 pub(crate) async fn run(mut writer: LogWriter, registry: Arc<Registry>) {
     let end = End(Arc::clone(&registry));
     writer.recovering = false;
-    while let Some(work) = next_work(&writer, &registry).await {
+    while let Some(work) = next_work(&mut writer, &registry).await {
         let mut turned = turn(&mut writer, work, &registry).await;
         while turned == Turned::Blocked && !registry.inbox.is_closing() {
             writer.env.clock.sleep(FULL_DISK_PAUSE).await;
@@ -44,7 +44,7 @@ pub(crate) async fn run(mut writer: LogWriter, registry: Arc<Registry>) {
 }
 
 /// Work, or nothing when it is time to look at the clock. `None`: the store closes and all is done.
-async fn next_work(writer: &LogWriter, registry: &Registry) -> Option<Work> {
+async fn next_work(writer: &mut LogWriter, registry: &Registry) -> Option<Work> {
     let inbox = &registry.inbox;
     if inbox.has_failed() {
         // Whoever has failed says nothing more: it may be a copy, whose votes must not count.
@@ -53,6 +53,13 @@ async fn next_work(writer: &LogWriter, registry: &Registry) -> Option<Work> {
     let is_stuck = writer.refused_turns >= REFUSED_TURNS;
     if writer.is_busy() && !is_stuck {
         return Some(inbox.take_work());
+    }
+    if !is_stuck {
+        let work = inbox.take_work();
+        if !work.is_empty() {
+            return Some(work);
+        }
+        writer.engine.work_ahead();
     }
     let Some(pause) = is_stuck
         .then_some(FULL_DISK_PAUSE)

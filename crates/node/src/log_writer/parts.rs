@@ -1,62 +1,75 @@
 //! Parts of large transactions become versions, and their space is freed. See [`shard::provisional`].
 
 use super::LogWriter;
-use crate::member::Effect;
+use crate::member::{Effect, Member};
 use crate::replica_record::Presence;
-use shard::{Resolve, provisional};
-use sharding::ShardId;
+use shard::{Resolve, StagedPart, provisional};
 use std::ops::Bound::Included;
-use storage::{Engine, Keyspace, SortedBatch, WriteBatch, mvcc};
+use std::sync::Arc;
+use storage::{Engine, Keyspace, SortedBatch, SortedBatches, WriteBatch, mvcc};
 use types::Timestamp;
 
 /// Writes the versions at once, and leaves the removal of the parts to `batch`: after a crash in between it is done again, which
-/// changes nothing. They are sorted, so the engine makes tables of them and writes each only once.
+/// changes nothing.
 pub(super) fn resolve(
-    engine: &dyn Engine,
+    engine: &Arc<dyn Engine>,
     batch: &mut WriteBatch,
-    shard: ShardId,
+    member: &mut Member,
     resolve: &Resolve,
 ) -> storage::Result<()> {
+    let shard = member.replica.shard;
+    let headers = provisional::headers(shard, resolve, &**engine)?;
+    for header in &headers {
+        provisional::remove_part(shard, header, batch);
+    }
+    let write = member.drafts.take(resolve, &headers).unwrap_or_else(|| {
+        let versions = versions(engine, headers, resolve.commit_ts);
+        Arc::clone(engine).draft(versions, Box::new(|| ()))
+    });
+    write()
+}
+
+/// What the parts add to the history and to the present. They are sorted, so the engine makes tables of them and writes each only once.
+pub(super) fn versions(
+    engine: &Arc<dyn Engine>,
+    headers: Vec<StagedPart>,
+    commit_ts: Timestamp,
+) -> SortedBatches {
+    let engine = Arc::clone(engine);
+    let of_parts = headers.into_iter();
+    Box::new(of_parts.flat_map(
+        move |header| match versions_of(&*engine, &header, commit_ts) {
+            Ok(batches) => Vec::from(batches.map(Ok)),
+            Err(error) => vec![Err(error)],
+        },
+    ))
+}
+
+/// History first: a read of the past looks there as soon as it finds the new version.
+fn versions_of(
+    engine: &dyn Engine,
+    header: &StagedPart,
+    commit_ts: Timestamp,
+) -> storage::Result<[SortedBatch; 2]> {
     let [mut history, mut data] = [Keyspace::History, Keyspace::Data].map(SortedBatch::new);
     let damaged = |error: types::Error| storage::Error::Corrupt(error.to_string());
-    for number in &resolve.numbers {
-        let Some(staged) = provisional::load_part(shard, resolve.name, *number, engine)? else {
-            continue;
-        };
-        provisional::remove_part(shard, &staged, batch);
-        let part = &staged.part;
-        let span = (Included(part.first.clone()), Included(part.last.clone()));
-        if engine
-            .snapshot()
-            .scan(Keyspace::Data, span, false)
-            .next()
-            .is_none()
-        {
-            mvcc::put_first_versions(
-                &mut data,
-                part.unpack().map_err(damaged)?.iter(),
-                resolve.commit_ts,
-            );
-            continue;
-        }
-        let mut versions = WriteBatch::default();
-        mvcc::apply_sorted(
-            engine,
-            &mut versions,
-            &part.writes().map_err(damaged)?,
-            resolve.commit_ts,
-        )?;
-        for (keyspace, key, value) in versions.ops {
-            let value = value.expect("a deletion is a version, too");
-            match keyspace {
-                Keyspace::History => history.put(&key, &value),
-                _ => data.put(&key, &value),
-            }
+    let part = provisional::load_part(header, engine)?;
+    let span = (Included(part.first.clone()), Included(part.last.clone()));
+    let snapshot = engine.snapshot();
+    if snapshot.scan(Keyspace::Data, span, false).next().is_none() {
+        mvcc::put_first_versions(&mut data, part.unpack().map_err(damaged)?.iter(), commit_ts);
+        return Ok([history, data]);
+    }
+    let (mut versions, writes) = (WriteBatch::default(), part.writes().map_err(damaged)?);
+    mvcc::apply_sorted(engine, &mut versions, &writes, commit_ts)?;
+    for (keyspace, key, value) in versions.ops {
+        let value = value.expect("a deletion is a version, too");
+        match keyspace {
+            Keyspace::History => history.put(&key, &value),
+            _ => data.put(&key, &value),
         }
     }
-    // History first: a read of the past looks there as soon as it finds the new version.
-    engine.write_sorted(history)?;
-    engine.write_sorted(data)
+    Ok([history, data])
 }
 
 impl LogWriter {

@@ -54,7 +54,8 @@ impl LogWriter {
             // One more: a wake within this millisecond would turn in circles until it is over.
             Duration::from_millis(millis + 1)
         });
-        let held = (!self.held.is_empty()).then_some(super::pacing::HOLD_PAUSE);
+        let is_held = !(self.held.is_empty() && self.orders.is_empty() && self.awaiting.is_empty());
+        let held = is_held.then_some(super::pacing::HOLD_PAUSE);
         [member, later, liveness, held].into_iter().flatten().min()
     }
 

@@ -59,6 +59,7 @@ impl LogWriter {
             if effects.snapshot.is_some() {
                 // The rows are in place, and now the log is.
                 member.record.presence = Presence::Whole;
+                member.drafts = Default::default();
                 if let Some(descriptor) = member.arriving.take() {
                     member.record.descriptor = descriptor;
                 }

@@ -11,14 +11,49 @@ use txn::TxnId;
 use txn::conflict::{Other, not_serializable, somewhere_in};
 use txn::kv::{Key, Span};
 use txn::shard_server::{Answer, ConfirmRequest, Failure, Fate, Granted, LeaseId, PROMISE};
+use types::env::computed;
 use types::{MaybeReady, Result, Timestamp};
+
+enum Promise {
+    Until(Timestamp),
+    /// Commits up to this timestamp are not remembered.
+    AskDisk(Timestamp),
+}
 
 impl LocalShards {
     pub(super) fn promise(
         &self,
+        replica: Arc<Replica>,
+        request: ConfirmRequest,
+    ) -> Answer<Timestamp> {
+        let mut upto = match self.try_to_promise(&replica, &request, request.read_at) {
+            Ok(Promise::AskDisk(upto)) => upto,
+            Ok(Promise::Until(until)) => return MaybeReady::ready(Ok(until)),
+            Err(failure) => return MaybeReady::ready(Err(failure)),
+        };
+        let (shards, request) = (self.clone(), Arc::new(request));
+        MaybeReady::pending(async move {
+            for _ in 0..VALIDATION_ATTEMPTS {
+                let (own, of, asked) = (shards.clone(), Arc::clone(&replica), Arc::clone(&request));
+                // The spans may be the whole shard.
+                let check = move || own.check_unchanged(&of, &asked.read_spans, asked.read_at);
+                computed(&*shards.peers.env.spawn, check).await?;
+                match shards.try_to_promise(&replica, &request, upto)? {
+                    Promise::AskDisk(later) => upto = later,
+                    Promise::Until(until) => return Ok(until),
+                }
+            }
+            Err(not_serializable().into())
+        })
+    }
+
+    /// `checked`: up to here the disk has no commit in what was read.
+    fn try_to_promise(
+        &self,
         replica: &Replica,
         request: &ConfirmRequest,
-    ) -> std::result::Result<Timestamp, Failure> {
+        checked: Timestamp,
+    ) -> std::result::Result<Promise, Failure> {
         if let Some(lease) = request.locked_under
             && !self.stands(replica, request.txn, lease)?
         {
@@ -28,23 +63,17 @@ impl LocalShards {
         let until = now
             .plus_millis(PROMISE.as_millis() as u64)
             .min(replica.lease_end());
-        let mut checked = request.read_at;
-        for _ in 0..VALIDATION_ATTEMPTS {
-            let Some(upto) = replica.promise(request, checked, until)? else {
-                self.holds_now(replica)?;
-                let mut spans = request.read_spans.iter();
-                let held = spans.all(|span| replica.holds_span(&span.start, &span.end));
-                let until = if self.skip_promises {
-                    Timestamp::MAX
-                } else {
-                    until
-                };
-                return self.if_held(replica, held, until);
-            };
-            self.check_unchanged(replica, &request.read_spans, request.read_at)?;
-            checked = upto;
+        if let Some(upto) = replica.promise(request, checked, until)? {
+            return Ok(Promise::AskDisk(upto));
         }
-        Err(not_serializable().into())
+        self.holds_now(replica)?;
+        let mut spans = request.read_spans.iter();
+        let held = spans.all(|span| replica.holds_span(&span.start, &span.end));
+        let until = match self.skip_promises {
+            true => Timestamp::MAX,
+            false => until,
+        };
+        self.if_held(replica, held, Promise::Until(until))
     }
 
     /// Asks the disk whether anything was written into the spans after a snapshot.

@@ -87,11 +87,11 @@ impl Parts {
         };
         let following = self.by_first.range::<Key, _>(first..);
         let following = following.take_while(|(key, _)| same_index(key, first));
+        let mut next = Vec::from_iter(following.take(most));
         // Those who wait for other parts do not wait for more than is wanted here.
-        let most = if self.wanted.len() > 1 { 1 } else { most };
-        following
-            .take(most)
-            .map(|(_, staged)| staged.number)
-            .collect()
+        if !(self.wanted.iter()).all(|wanted| next.iter().any(|(key, _)| *key == wanted)) {
+            next.truncate(1);
+        }
+        next.iter().map(|(_, staged)| staged.number).collect()
     }
 }

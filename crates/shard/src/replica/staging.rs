@@ -15,15 +15,13 @@ use crate::prepared::Known;
 use crate::store_loop::Proposal;
 use futures::channel::oneshot;
 use std::ops::Bound;
-use std::time::Duration;
 use txn::kv::{Key, Span, Staged, TxnId};
 use txn::shard_server::{Failure, LeaseId};
 use types::{Error, SqlState, Timestamp};
 
-/// Parts that one entry resolves at most. Several at once make larger tables, and take fewer rounds.
-const MOST_PARTS_AT_ONCE: usize = 8;
-/// How long such an entry may take to apply: other commits of the store wait meanwhile.
-const RESOLVE_TIME: Duration = Duration::from_millis(200);
+/// Parts that one entry resolves at most. The more they are, the less often the engine writes their rows again, and the longer
+/// a statement may wait for one of them.
+const MOST_PARTS_AT_ONCE: usize = 32;
 
 /// Completes once a part is applied. Fails or is cancelled if it is not, or if that is unknown.
 type Applied = oneshot::Receiver<Result<(), Error>>;
@@ -110,7 +108,7 @@ impl Replica {
     }
 
     /// The lease holder goes on with the next parts, or with the outcome. The transaction's locks go with the first.
-    pub fn resolve_applied(&self, resolve: &Resolve, took: Duration) {
+    pub fn resolve_applied(&self, resolve: &Resolve) {
         let mut state = self.state.lock();
         let (name, at) = (resolve.name, resolve.commit_ts);
         let is_left = |staged: &StagedPart| {
@@ -124,9 +122,7 @@ impl Replica {
             .prepared
             .staged
             .retain(|of, parts| *of != name || parts.retain(is_left));
-        if took > RESOLVE_TIME {
-            state.parts_at_once = state.parts_at_once.div_ceil(2);
-        } else if took < RESOLVE_TIME / 2 && resolve.numbers.len() >= state.parts_at_once {
+        if resolve.numbers.len() >= state.parts_at_once {
             state.parts_at_once = MOST_PARTS_AT_ONCE.min(2 * state.parts_at_once);
         }
         state.prepared.wake(name);
@@ -251,7 +247,7 @@ mod tests {
             commit_ts: at,
             numbers: vec![0],
         };
-        replica.resolve_applied(&first, Duration::ZERO);
+        replica.resolve_applied(&first);
         assert!(!locks.is_known(txn));
         assert!(replica.await_outcome(b"a", None, at).is_none());
         assert!(replica.await_outcome(b"b", None, at).is_some());

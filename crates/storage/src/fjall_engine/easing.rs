@@ -50,7 +50,7 @@ impl Easing {
         *self.until() = None;
     }
 
-    /// Of two compactions neither rests: they hold all workers that other keyspaces could have.
+    /// Of two compactions neither rests: they hold most workers that other keyspaces could have.
     fn holds(&self, now: Instant) -> bool {
         self.0.compactions.load(Ordering::Relaxed) == 1 && Some(now) < *self.until()
     }

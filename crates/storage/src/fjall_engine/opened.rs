@@ -4,7 +4,7 @@ use super::FjallOptions;
 use super::easing::Easing;
 use super::options::{L0_TABLES, TABLE_BYTES, compaction};
 use crate::engine::{Damage, Error, KeyRange, Keyspace, Result, TableRef};
-use crate::{SortedBatch, journal_check, manifest_check};
+use crate::{journal_check, manifest_check};
 use bytes::Bytes;
 use fjall::Database;
 use lsm_tree::{AbstractTree, AnyTree};
@@ -141,21 +141,6 @@ impl Opened {
             }
         }
         Ok(())
-    }
-
-    /// Makes a table of a batch: see [`crate::Engine::write_sorted`]. Nothing else may be written meanwhile.
-    pub fn ingest(&self, batch: SortedBatch) -> fjall::Result<()> {
-        let target = self.keyspace(batch.keyspace());
-        let mut pairs = batch.into_pairs();
-        // fjall's ingestion starts one compaction, the tree's own none.
-        if needs_compaction(&target.tree) {
-            let mut table = target.start_ingestion()?;
-            pairs.try_for_each(|(key, value)| table.write(key, value))?;
-            return table.finish();
-        }
-        let mut table = target.tree.ingestion()?;
-        pairs.try_for_each(|(key, value)| table.write(key, value))?;
-        Ok(table.finish()?)
     }
 
     /// See [`crate::Engine::lags`].

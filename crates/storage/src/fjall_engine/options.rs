@@ -19,10 +19,9 @@ pub const CACHE_DEFAULT_BYTES: u64 = 64 * MIB;
 /// Journals kept at most: what a restart replays. A keyspace that is seldom written is flushed once
 /// they reach this, so that the oldest can go.
 const JOURNALS_DEFAULT_BYTES: u64 = 128 * MIB;
-/// One for flushes and two for compactions. With two in all, fjall's flushing worker spins on the
-/// queue for as long as the other one compacts, which burns a core; with one, flushes wait for
-/// compactions and memtables grow meanwhile. Idle workers sleep.
-const WORKERS_DEFAULT: usize = 3;
+/// One for flushes and three for compactions: a load fills three keyspaces at once. While all of those compact, the flushing
+/// worker burns a core (fjall 3.1.13, `findings/fjall-flush-worker-spins.sh`). Idle workers sleep.
+const WORKERS_DEFAULT: usize = 4;
 
 /// Memtable sizes, in bytes, entry overhead included. An idle store keeps what is in the active ones.
 /// Up to four full ones may wait for their flush beside each, so the worst case under load is five

@@ -45,6 +45,15 @@ impl Prefill {
         is_due
     }
 
+    /// The same for a caller that has time now, and so spares a commit the wait.
+    pub fn is_nearly_due(&mut self) -> bool {
+        let is_due = self.unseen_bytes >= LOOK_EVERY_BYTES / 2;
+        if is_due {
+            self.unseen_bytes = 0;
+        }
+        is_due
+    }
+
     /// Writes a piece of zeros if the journal's end is near the last one's. Nothing else may write the file meanwhile.
     pub fn fill(&mut self, store: &Path, journal: u64) -> io::Result<()> {
         if self.journal != journal {

@@ -1,6 +1,8 @@
 //! The real disk in a temporary folder: restarts, locks, a full disk; damage and a mirror below.
 
+use super::drafts::TABLE_LEAST_BYTES;
 use super::*;
+use crate::SortedBatch;
 use crate::engine::KeyRange;
 use lsm_tree::AbstractTree;
 use std::ops::Bound;

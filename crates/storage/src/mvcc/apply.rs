@@ -60,7 +60,7 @@ pub fn apply_sorted<E: Engine + ?Sized>(
     let mut applier = Applier::new(engine, &mut part);
     applier.pending.reserve(writes.len());
     // Rows that the scan may pass over: that costs about a quarter of a lookup.
-    let mut spare = writes.len() * 2;
+    let mut spare = writes.len() * 4;
     for (key, value) in writes {
         while spare > 0 && next.as_ref().is_some_and(|(stored, _)| stored < key) {
             next = stored.next().transpose()?;
