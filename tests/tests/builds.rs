@@ -165,8 +165,7 @@ async fn an_index_has_the_last_row_of_its_table_and_all_that_come_behind_it() {
     let writers = Writers::start(&world, 1, &["40P01"], change_at_the_end);
     for sql in [
         "CREATE INDEX ON t (a)",
-        "CREATE INDEX ON t (a) WHERE u > 100",
-        "CREATE INDEX ON t (b, (a + u))",
+        "CREATE INDEX ON t (b, u DESC) INCLUDE (a)",
         "CREATE UNIQUE INDEX ON t (u)",
     ] {
         writers.beside(client.ok(sql)).await;

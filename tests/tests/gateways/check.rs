@@ -90,14 +90,13 @@ fn expected(
     let mut entries = BTreeMap::new();
     for (key, value) in rows {
         let row = codec.decode_whole_row(value).expect("a readable row");
-        let values = table.indexes[number]
-            .columns
-            .iter()
-            .map(|column| match column.key {
-                IndexKey::Column(position) => row[position].clone(),
-                IndexKey::Expression(..) => panic!("not made in these tests"),
-            });
-        let entry = codec.index_key(number, &values.collect::<Vec<_>>(), key);
+        let index = &table.indexes[number];
+        let included = index.stored_includes().iter().map(|at| row[*at].clone());
+        let values = index.columns.iter().map(|column| match column.key {
+            IndexKey::Column(position) => row[position].clone(),
+            IndexKey::Expression(..) => panic!("not made in these tests"),
+        });
+        let entry = codec.index_key(number, &Vec::from_iter(values.chain(included)), key);
         let suffix = Value::copy_from_slice(codec.row_suffix(key));
         entries.insert(Key::from(entry.key), suffix);
     }
