@@ -145,7 +145,7 @@ pub struct LogWriter {
     resolver: Option<ShardId>,
     /// Oldest first; one for each large transaction and shard.
     held: Vec<pacing::Held>,
-    /// Requests for drafts that are not answered yet, and until when each is recent: monotonic nanoseconds.
+    /// Requests for drafts that are not answered yet, and when each came: monotonic nanoseconds.
     orders: Vec<(drafting::Order, u64)>,
     /// Replicas that cannot apply until a draft is finished.
     awaiting: BTreeSet<ShardId>,

@@ -36,8 +36,11 @@ async fn the_slowest_replica_sets_the_pace_and_other_commits_pass() {
         let found = get_large(&slow.coordinator, ROWS).await;
         assert_eq!(found, Ok(vec![Some(value); ROWS as usize]));
     }
-    // No replica has made a draft a second time when it came to the entry.
-    let drafts = |node: &Node| node.hurt.drafts.load(Ordering::Relaxed);
-    assert!(cluster.nodes.iter().all(|it| drafts(it) == drafts(leader)));
+    // Each row has an entry of its own here. A replica that did not use its drafts would make two for each.
+    let entries = 2 * u64::from(ROWS);
+    for node in &cluster.nodes {
+        let drafts = node.hurt.drafts.load(Ordering::Relaxed);
+        assert!(drafts < 2 * entries, "{drafts} drafts");
+    }
     assert_eq!(leader.store.check_copies().await, 0);
 }

@@ -12,6 +12,7 @@
 //! a part until the part is resolved. What else changes them drops the draft: a copy of the replica, the rows of a dropped table being
 //! cleared. A draft is used only for the very parts that it was made of.
 
+use super::pacing::MOST_HOLD;
 use super::{LogWriter, parts};
 use crate::inbox::{Inbox, Request};
 use crate::member::{Effect, Member};
@@ -21,6 +22,7 @@ use futures::channel::oneshot;
 use shard::{Clear, Command, CommitName, Resolve, StagedPart, provisional};
 use sharding::ShardId;
 use std::sync::Arc;
+use std::time::Duration;
 use storage::{Draft, Engine};
 use types::codec::{Reader, put_bytes, put_varint};
 use types::service::Part;
@@ -29,6 +31,8 @@ use types::service::Part;
 const DRAFT: u8 = Part::Raft as u8 + 1;
 /// Drafts that one replica makes ahead: the next is asked for before a follower has heard that the last entry is committed.
 const MOST_DRAFTS: usize = 2;
+/// How long an order waits for their entries, which are usually on their way.
+const WAIT_FOR_ROOM: Duration = Duration::from_millis(500);
 
 /// A leader's request for a draft. It is answered by being dropped: the draft is made, or none will be.
 #[derive(Debug)]
@@ -61,10 +65,9 @@ impl Begun {
 }
 
 /// Why a draft is asked for.
-#[derive(Clone, Copy, PartialEq)]
 enum Need {
-    /// Its entry is still to be proposed.
-    Ahead,
+    /// Its entry is still to be proposed; the order has waited so long.
+    Ahead(Duration),
     /// Its entry is the next to be applied.
     Now,
 }
@@ -89,9 +92,13 @@ impl Drafts {
         self.begun.retain(|it| !it.headers.iter().any(meets));
     }
 
-    /// Whether another may be begun ahead. The oldest finished one gives way: after a split, or under another leader, its entry may never come.
-    fn make_room(&mut self) -> bool {
+    /// Whether another may be begun. In the end the oldest finished one gives way: after a split, or under another leader, its entry may never come.
+    fn make_room(&mut self, need: Need) -> bool {
+        let Need::Ahead(waited) = need else {
+            return true;
+        };
         if self.begun.len() >= MOST_DRAFTS
+            && waited >= WAIT_FOR_ROOM
             && !self.is_awaited
             && let Some(oldest) = self.begun.iter_mut().position(Begun::is_finished)
         {
@@ -139,9 +146,10 @@ impl LogWriter {
     /// Begins the drafts that can be made now, and answers for those that are finished.
     pub(super) fn look_at_drafts(&mut self) {
         let now = self.env.clock.monotonic_nanos();
-        for (order, until_nanos) in std::mem::take(&mut self.orders) {
-            if !order.answer.is_canceled() && self.is_open(&order, now < until_nanos) {
-                self.orders.push((order, until_nanos));
+        for (order, since_nanos) in std::mem::take(&mut self.orders) {
+            let waited = Duration::from_nanos(now - since_nanos);
+            if !order.answer.is_canceled() && self.is_open(&order, waited) {
+                self.orders.push((order, since_nanos));
             }
         }
         for shard in std::mem::take(&mut self.awaiting) {
@@ -155,17 +163,18 @@ impl LogWriter {
         }
     }
 
-    /// Whether the order is to be answered later. `is_recent`: its transaction may be unknown here as the log is behind.
-    fn is_open(&mut self, Order { shard, resolve, .. }: &Order, is_recent: bool) -> bool {
+    /// Whether the order is to be answered later.
+    fn is_open(&mut self, Order { shard, resolve, .. }: &Order, waited: Duration) -> bool {
         let Some(member) = self.members.get(shard) else {
             return false;
         };
         match provisional::load_state(*shard, resolve.name, &*self.engine) {
             Ok(Some(Command::Prepare(_))) => {
                 let is_urgent = member.replica.has_wanted_parts();
-                self.is_drafting(*shard, resolve, Need::Ahead, is_urgent)
+                self.is_drafting(*shard, resolve, Need::Ahead(waited), is_urgent)
             }
-            Ok(None) => is_recent && member.record.presence == Presence::Whole,
+            // The log may be behind here.
+            Ok(None) => waited < MOST_HOLD && member.record.presence == Presence::Whole,
             Ok(Some(_)) | Err(_) => false,
         }
     }
@@ -208,7 +217,7 @@ impl LogWriter {
             None if headers.is_empty() => false,
             // More tables would soon make all writes wait for compactions.
             None if !is_urgent && self.engine.lags() => true,
-            None if need == Need::Ahead && !member.drafts.make_room() => true,
+            None if !member.drafts.make_room(need) => true,
             None => {
                 begin(&self.engine, &self.registry.inbox, member, resolve, headers);
                 true
@@ -245,7 +254,8 @@ mod tests {
     #[test]
     fn drafts_whose_entries_do_not_come_give_way() {
         let (mut drafts, mut working) = (Drafts::default(), Vec::new());
-        while drafts.make_room() {
+        let late = || Need::Ahead(WAIT_FOR_ROOM);
+        while drafts.make_room(late()) {
             let (worker, work) = oneshot::channel();
             working.push(worker);
             drafts.begun.push(Begun {
@@ -257,9 +267,13 @@ mod tests {
         assert_eq!(working.len(), MOST_DRAFTS);
         working.pop();
         drafts.is_awaited = true;
-        assert!(!drafts.make_room(), "the finished one may be the next");
+        assert!(
+            !drafts.make_room(late()),
+            "the finished one may be the next"
+        );
         drafts.is_awaited = false;
-        assert!(drafts.make_room());
+        assert!(!drafts.make_room(Need::Ahead(Duration::ZERO)));
+        assert!(drafts.make_room(late()));
         assert!(!drafts.begun.iter_mut().any(Begun::is_finished));
     }
 }

@@ -79,11 +79,7 @@ impl LogWriter {
                     self.mark_damaged(|member| member.has_keys_in(&damage), &damage.what)?;
                 let _ = reply.send(marked);
             }
-            Request::Draft(order) => {
-                let patience = super::pacing::MOST_HOLD.as_nanos() as u64;
-                let until_nanos = self.env.clock.monotonic_nanos() + patience;
-                self.orders.push((order, until_nanos));
-            }
+            Request::Draft(order) => self.orders.push((order, self.env.clock.monotonic_nanos())),
             // This turn looks at drafts, and at what is held for them.
             Request::Drafted => {}
             // It is written with this turn's batch.
