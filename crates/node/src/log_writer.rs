@@ -149,6 +149,7 @@ pub struct LogWriter {
     orders: Vec<(drafting::Order, u64)>,
     /// Replicas that cannot apply until a draft is finished.
     awaiting: BTreeSet<ShardId>,
+    drafts_at_work: drafting::AtWork,
     cleared: cleared::ClearedSpan,
     /// Turns in a row whose batch a full disk has refused.
     refused_turns: u32,
@@ -225,6 +226,7 @@ impl LogWriter {
             held: Vec::new(),
             orders: Vec::new(),
             awaiting: BTreeSet::new(),
+            drafts_at_work: drafting::AtWork::default(),
             cleared: Default::default(),
             refused_turns: 0,
             traced: Default::default(),

@@ -15,7 +15,7 @@
 use super::pacing::MOST_HOLD;
 use super::{LogWriter, parts};
 use crate::inbox::{Inbox, Request};
-use crate::member::{Effect, Member};
+use crate::member::Effect;
 use crate::replica_record::Presence;
 use bytes::Bytes;
 use futures::channel::oneshot;
@@ -31,6 +31,8 @@ use types::service::Part;
 const DRAFT: u8 = Part::Raft as u8 + 1;
 /// Drafts that one replica makes ahead: the next is asked for before a follower has heard that the last entry is committed.
 const MOST_DRAFTS: usize = 2;
+/// Drafts that one store works on, unless statements wait for them: it may follow many leaders, or catch up on many shards.
+const MOST_AT_WORK: usize = 4;
 /// How long an order waits for their entries, which are usually on their way.
 const WAIT_FOR_ROOM: Duration = Duration::from_millis(500);
 
@@ -61,6 +63,21 @@ struct Begun {
 impl Begun {
     fn is_finished(&mut self) -> bool {
         self.work.try_recv().is_err()
+    }
+}
+
+/// Counts the unfinished drafts of a store, also those that their replicas have dropped.
+#[derive(Default)]
+pub(super) struct AtWork(Arc<()>);
+
+impl AtWork {
+    /// One counts until this is dropped.
+    fn enter(&self) -> Arc<()> {
+        Arc::clone(&self.0)
+    }
+
+    fn is_full(&self) -> bool {
+        Arc::strong_count(&self.0) > MOST_AT_WORK
     }
 }
 
@@ -217,9 +234,12 @@ impl LogWriter {
             None if headers.is_empty() => false,
             // More tables would soon make all writes wait for compactions.
             None if !is_urgent && self.engine.lags() => true,
+            None if !is_urgent && self.drafts_at_work.is_full() => true,
             None if !member.drafts.make_room(need) => true,
             None => {
-                begin(&self.engine, &self.registry.inbox, member, resolve, headers);
+                let (inbox, at_work) = (&self.registry.inbox, &self.drafts_at_work);
+                let begun = begin(&self.engine, inbox, at_work, resolve, headers);
+                member.drafts.begun.push(begun);
                 true
             }
         }
@@ -229,22 +249,23 @@ impl LogWriter {
 fn begin(
     engine: &Arc<dyn Engine>,
     inbox: &Arc<Inbox>,
-    member: &mut Member,
+    at_work: &AtWork,
     resolve: &Resolve,
     headers: Vec<StagedPart>,
-) {
+) -> Begun {
     let ((working, work), inbox) = (oneshot::channel(), Arc::clone(inbox));
+    let counted = at_work.enter();
     let done = move || {
-        drop(working);
+        drop((counted, working));
         inbox.request(Request::Drafted);
     };
     let versions = parts::versions(engine, headers.clone(), resolve.commit_ts);
     let draft = Arc::clone(engine).draft(versions, Box::new(done));
-    member.drafts.begun.push(Begun {
+    Begun {
         headers,
         draft,
         work,
-    });
+    }
 }
 
 #[cfg(test)]

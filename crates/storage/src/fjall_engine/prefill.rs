@@ -38,16 +38,16 @@ impl Prefill {
         if batch_bytes < LOOK_EVERY_BYTES {
             self.unseen_bytes += batch_bytes;
         }
-        let is_due = self.unseen_bytes >= LOOK_EVERY_BYTES;
-        if is_due {
-            self.unseen_bytes = 0;
-        }
-        is_due
+        self.is_due_after(LOOK_EVERY_BYTES)
     }
 
     /// The same for a caller that has time now, and so spares a commit the wait.
     pub fn is_nearly_due(&mut self) -> bool {
-        let is_due = self.unseen_bytes >= LOOK_EVERY_BYTES / 2;
+        self.is_due_after(LOOK_EVERY_BYTES / 2)
+    }
+
+    fn is_due_after(&mut self, bytes: u64) -> bool {
+        let is_due = self.unseen_bytes >= bytes;
         if is_due {
             self.unseen_bytes = 0;
         }

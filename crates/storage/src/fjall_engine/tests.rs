@@ -182,6 +182,27 @@ fn a_flush_empties_the_memory_and_loses_nothing() {
 }
 
 #[test]
+fn a_store_without_work_puts_zeros_ahead_of_its_journal() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = FjallEngine::open(folder.path(), small()).unwrap();
+    let journal = format!("{}.jnl", engine.syncer.lock().journal);
+    let journal = File::open(engine.store.join(journal)).unwrap();
+    let filled = || rustix::fs::seek(&journal, rustix::fs::SeekFrom::Hole(0)).unwrap();
+    let value = "v".repeat(10_000);
+    engine.write(put("before", &value)).unwrap();
+    assert!(filled() < 100_000);
+    engine.work_ahead();
+    assert!(filled() > 100_000);
+    engine.write(put("after", &value)).unwrap();
+    drop(engine);
+    let engine = FjallEngine::open(folder.path(), small()).unwrap();
+    for key in ["before", "after"] {
+        let read = engine.get(Keyspace::Data, key.as_bytes()).unwrap();
+        assert_eq!(read.unwrap(), value);
+    }
+}
+
+#[test]
 fn oversized_keys_are_refused() {
     let folder = tempfile::tempdir().unwrap();
     let engine = FjallEngine::open(folder.path(), small()).unwrap();
