@@ -408,14 +408,14 @@ fn plan<'r>(
         elsewhere: Elsewhere::new(),
         reads,
     };
-    for (touch, lease) in locks(router, touches)? {
+    for (touch, lease) in locks(router, touches) {
         plan.count(touch, lease)?;
     }
     Ok(Some(plan))
 }
 
 /// All locks, by the shards that hold them now.
-pub(super) fn locks(router: &Router, touches: &Touches) -> Result<Elsewhere> {
+pub(super) fn locks(router: &Router, touches: &Touches) -> Elsewhere {
     let mut locks = Elsewhere::new();
     for touch in touches {
         let Some(lease) = touch.lease else {
@@ -428,19 +428,17 @@ pub(super) fn locks(router: &Router, touches: &Touches) -> Result<Elsewhere> {
         }
         // The keys went to several shards, and the locks with them as long as the same store leads them under the
         // same lease: its answer will tell.
-        let heirs = router.heirs(touch.shard, touch.span_since);
+        let mut heirs = router.heirs(touch.shard, touch.span_since);
         if heirs.is_empty() {
-            return Err(locks_lost(format!(
-                "Shard {} was split or merged.",
-                touch.shard.0
-            )));
+            // Too many splits and merges are forgotten. The reach alone may name a neighbour too, which then refuses.
+            heirs.extend(router.overlapping(&[], None));
         }
         for heir in heirs.iter().filter(|heir| touch.reach.meets(heir.shard)) {
             let shard = heir.shard.id;
             locks.push((Touch { shard, ..*touch }, lease));
         }
     }
-    Ok(locks)
+    locks
 }
 
 impl Plan<'_> {

@@ -63,7 +63,7 @@ impl Shared {
             return Ok(false);
         }
         // A store that has lost the lease without knowing grants what somebody has at the next one.
-        let locks = locks(&self.router.load(), &self.touched.of(txn))?;
+        let locks = locks(&self.router.load(), &self.touched.of(txn));
         self.confirm(txn, &locks).await.map(|_| true)
     }
 

@@ -475,7 +475,7 @@ fn shares(
         }
     }
     let mut elsewhere = super::commit::Elsewhere::new();
-    for (touch, lease) in super::commit::locks(router, touches)? {
+    for (touch, lease) in super::commit::locks(router, touches) {
         match shards.iter().position(|shard| shard.id == touch.shard) {
             None => elsewhere.push((touch, lease)),
             Some(place) => {

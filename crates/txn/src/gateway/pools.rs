@@ -439,7 +439,7 @@ impl Shared {
         let mut until = Timestamp::MAX;
         for (name, mut promised) in self.pools.of(txn)? {
             if promised < self.node.now().plus_millis(PROMISE.as_millis() as u64 / 2) {
-                let held = locks(&self.router.load(), &self.touched.of(name))?;
+                let held = locks(&self.router.load(), &self.touched.of(name));
                 promised = self.confirm_locks(name, &held).await?;
                 self.pools.with_pool(name, |pool| pool.promised = promised);
             }

@@ -291,6 +291,22 @@ fn locks_go_along_with_a_split_under_the_same_lease_only() {
 }
 
 #[test]
+fn locks_stand_through_more_splits_than_a_gateway_remembers() {
+    for is_moved in [false, true] {
+        let cluster = Cluster::new(3);
+        let client = Client::at(&cluster, 1);
+        client.lock(T1, "x", LockMode::Update).expect("granted");
+        for shard in 2..=40 {
+            cluster.split(&format!("m{shard:02}"), shard);
+            client.try_get("x").expect("learned");
+        }
+        cluster.move_lease(if is_moved { 40 } else { 39 }, Some(2));
+        client.try_get("x").expect("learned");
+        assert_eq!(client.commit(write(T1, &["x"])).is_ok(), !is_moved);
+    }
+}
+
+#[test]
 fn a_part_that_was_split_off_without_locks_may_move() {
     let cluster = Cluster::new(3);
     let client = Client::at(&cluster, 1);
