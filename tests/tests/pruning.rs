@@ -211,3 +211,18 @@ fn a_row_goes_to_a_partition_that_came_while_it_waited() {
     stage.ok(0, "COMMIT");
     assert_eq!(stage.ok(1, "SELECT id FROM own"), ["50"]);
 }
+
+#[test]
+fn definitions_of_partitions_lock_the_parent_first_and_no_sibling() {
+    let mut stage = with_partitions(3);
+    stage.ok(0, "BEGIN; INSERT INTO t0 VALUES (2, 2)");
+    stage.ok(1, "ALTER TABLE t DETACH PARTITION t2");
+    stage.ok(
+        1,
+        "ALTER TABLE t ATTACH PARTITION t2 FOR VALUES FROM (20) TO (30)",
+    );
+    stage.ok(0, "INSERT INTO t VALUES (3, 3)");
+    assert!(stage.act(1, "DROP TABLE t1").is_none());
+    stage.ok(0, "UPDATE t SET n = 0");
+    stage.ok(0, "COMMIT");
+}

@@ -162,6 +162,13 @@ async fn drop_relations(
     for relation in &wanted {
         match relation {
             Relation::Table(table) => {
+                // In the order in which writers lock them.
+                if let Some(partition) = &table.partition
+                    && let Err(error) = d.lock_table(partition.parent).await
+                    && error.state != SqlState::UNDEFINED_TABLE
+                {
+                    return Err(error);
+                }
                 let table = d.lock_named_table(table).await?;
                 super::partition::lock_tree(d, table.oid).await?;
                 plan.depend_on_table(d, &table)?;

@@ -94,8 +94,9 @@ impl Shared {
         let router = self.router.load();
         let row = opening.point.map(|point| router.route(point.key));
         let keys = opening.tables.iter().copied();
+        // In their order: to hold a partition while its parent is waited for would be a deadlock with a definition.
         let missing: SmallVec<[&[u8]; 4]> = keys
-            .filter(|key| !self.join_pool(opening.txn, key))
+            .skip_while(|key| self.join_pool(opening.txn, key))
             .collect();
         let first = row.or_else(|| Some(router.route(missing.first()?)))?;
         let store = first.holder.filter(|holder| *holder != self.store)?;

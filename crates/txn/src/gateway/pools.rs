@@ -250,6 +250,12 @@ impl Shared {
         let mut guard = self.pools.state.lock();
         let state = &mut *guard;
         state.demand.count(key, now);
+        // Also through a pool that has closed. The store would queue it behind a definition that waits for this very pool.
+        let mut own = state.pools.iter().filter_map(|it| it.members.get(&txn));
+        if own.any(|member| !member.is_heir && member.tables.iter().any(|table| table[..] == *key))
+        {
+            return true;
+        }
         let open = state.pools.last_mut().filter(|it| now < it.closes_nanos);
         let is_due = (open.as_ref()).is_none_or(|it| now + nanos(AHEAD) >= it.closes_nanos);
         let joined = open.and_then(|pool| {

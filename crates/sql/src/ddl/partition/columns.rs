@@ -26,6 +26,10 @@ pub(in crate::ddl) async fn alter(
         return table_change::apply(d, table, change).await;
     }
     d.jobs = None;
+    // These lock the partitions that they concern, and leave the others to their writers.
+    if matches!(change, TableChange::Attach(..) | TableChange::Detach(_)) {
+        return table_change::apply(d, table, change).await;
+    }
     let tree = lock_tree(d, table.oid).await?;
     tree.iter()
         .try_for_each(|member| refuse_in_key(member, change))?;
