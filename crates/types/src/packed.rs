@@ -21,6 +21,7 @@ pub mod geometry;
 pub mod hstore;
 pub mod inet;
 pub mod jsonpath;
+pub mod lquery;
 pub mod lsn;
 pub mod ltree;
 pub mod macaddr;
@@ -54,6 +55,7 @@ pub static KINDS: &[&Kind] = &[
     &inet::CIDR,
     &inet::INET,
     &jsonpath::JSONPATH,
+    &lquery::LQUERY,
     &lsn::PG_LSN,
     &ltree::LTREE,
     &macaddr::MACADDR,
@@ -142,8 +144,8 @@ pub struct Kind {
     pub category: char,
     pub preferred: bool,
     pub ordered: bool,
-    /// Its name is found only where the extension of that name is installed. Its object ids are the same in all databases.
-    pub of_extension: bool,
+    /// Its name is found only where this extension is installed. Its object ids are the same in all databases.
+    pub extension: Option<&'static str>,
     /// Of the kinds of [`collated`], which are not in [`KINDS`].
     pub collation: Option<&'static Collation>,
     /// Of the kinds of [`range::made`], which are not there either.
@@ -185,7 +187,7 @@ impl Kind {
             category,
             preferred: false,
             ordered: true,
-            of_extension: false,
+            extension: None,
             collation: None,
             made: None,
             modifier: None,

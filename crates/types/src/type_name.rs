@@ -101,7 +101,7 @@ impl SqlType {
                         |digits| SqlType::Interval(IntervalModifier::of_fields(fields, digits));
                     return precise(with, "INTERVAL", modifiers);
                 }
-                if let Some(kind) = Kind::by_name(name).filter(|kind| !kind.of_extension) {
+                if let Some(kind) = Kind::by_name(name).filter(|kind| kind.extension.is_none()) {
                     return kind.declared(modifiers);
                 }
                 if let Some(element) = name.strip_prefix('_')

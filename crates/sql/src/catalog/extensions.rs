@@ -30,11 +30,28 @@ pub struct Extensions {
 }
 
 impl Extension {
-    /// The type that it brings, which has its name, as if that had a descriptor.
+    /// The types that it brings, as if they had descriptors. All have its object id, and one has its name.
+    pub fn types(&self) -> impl Iterator<Item = Arc<NamedType>> {
+        self.kinds().map(|kind| {
+            Arc::new(NamedType {
+                name: kind.name.into(),
+                ..self.as_type(kind.sql_type())
+            })
+        })
+    }
+
+    pub fn type_named(&self, name: &str) -> Option<Arc<NamedType>> {
+        self.types().find(|it| it.name == name)
+    }
+
+    /// The type that has its name.
     pub fn named_type(&self) -> Option<Arc<NamedType>> {
-        Some(Arc::new(
-            self.as_type(Kind::by_name(&self.name)?.sql_type()),
-        ))
+        self.type_named(&self.name)
+    }
+
+    fn kinds(&self) -> impl Iterator<Item = &'static Kind> {
+        let all = types::packed::KINDS.iter().copied();
+        all.filter(|kind| kind.extension == Some(&self.name[..]))
     }
 
     pub(crate) fn as_type(&self, sql_type: SqlType) -> NamedType {
@@ -95,12 +112,23 @@ impl Catalog {
         self.extension_by_name(database, name)
     }
 
+    /// The installed extension that has a type of this name.
+    pub fn extension_with_type(&self, database: ObjectId, name: &str) -> Option<&Extension> {
+        self.extension_by_name(database, Kind::by_name(name)?.extension?)
+    }
+
+    /// The type that a definition's text has with this name and object id.
+    pub fn kept_type(&self, name: &str, oid: ObjectId) -> Option<Arc<NamedType>> {
+        let of_extension = Kind::by_name(name).and_then(|_| self.extension(oid)?.type_named(name));
+        of_extension.or_else(|| self.any_type(oid))
+    }
+
     /// The extension of the type with this object id, or of that type's elements.
     pub fn extension_of_type(&self, database: ObjectId, oid: u32) -> Option<&Extension> {
         let has = |kind: &Kind| kind.oid == oid || kind.array_oid == oid;
         self.extensions(database)
             .iter()
-            .find(|own| Kind::by_name(&own.name).is_some_and(has))
+            .find(|own| own.kinds().any(has))
     }
 
     /// Whether a name with this schema, or without one, finds what the extension has.

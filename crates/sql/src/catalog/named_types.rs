@@ -32,9 +32,9 @@ impl Catalog {
         schema: Option<&str>,
         name: &str,
     ) -> Option<Arc<NamedType>> {
-        if let Some(extension) = self.extension_by_name(database, name)
+        if let Some(extension) = self.extension_with_type(database, name)
             && self.reaches(extension, search_path, schema)
-            && let Some(found) = extension.named_type()
+            && let Some(found) = extension.type_named(name)
         {
             return Some(found);
         }
@@ -110,7 +110,8 @@ impl Catalog {
 
     pub(crate) fn listed_in(&self, database: ObjectId, oid: u32) -> Option<(Arc<NamedType>, bool)> {
         self.user_type(oid).or_else(|| {
-            let named = self.extension_of_type(database, oid)?.named_type()?;
+            let mut types = self.extension_of_type(database, oid)?.types();
+            let named = types.find(|it| <[u32; 2]>::from(it.type_oids()).contains(&oid))?;
             let is_array = named.sql_type.oid() != oid;
             Some((named, is_array))
         })

@@ -236,6 +236,11 @@ impl OfTypes {
         let own = extension
             .named_type()
             .unwrap_or_else(|| extension.as_type(SqlType::Unknown).into());
+        for other in extension.types().filter(|it| it.name != own.name) {
+            // Texts have it with the extension's object id, and are found with the type of its name.
+            let (oid, depended) = (other.sql_type.oid(), format!("type {}", shown(d, &other)));
+            self.add_users(d, oid, Some(&other), &depended, plan)?;
+        }
         self.add(d, &own, plan)
     }
 

@@ -73,10 +73,7 @@ async fn claim(d: &mut DdlContext<'_>, schema: ObjectId, name: &str, oid: Object
     if let Some(Relation::Table(_) | Relation::View(_)) = d.catalog.relation_in(schema, name) {
         return Err(store::name_taken(NameKind::Type, name));
     }
-    let of_extension = d
-        .catalog
-        .extension_by_name(d.database, name)
-        .and_then(|own| own.named_type());
+    let of_extension = d.catalog.extension_with_type(d.database, name);
     if of_extension.is_some_and(|own| own.schema == schema) {
         return Err(store::name_taken(NameKind::Type, name));
     }

@@ -40,7 +40,7 @@ pub(super) async fn create(
     }
     let is_plain = match &subtype {
         SqlType::Packed(own) => {
-            !own.kind().of_extension && matches!(own.kind().category, 'D' | 'I')
+            own.kind().extension.is_none() && matches!(own.kind().category, 'D' | 'I')
         }
         SqlType::Char(_) => false,
         other => "BDNSTU".contains(other.category()) && !other.is_oid(),

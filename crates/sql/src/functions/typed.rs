@@ -71,6 +71,7 @@ plain!(packed::geometry::Rectangle, unpack, pack);
 plain!(packed::geometry::Segment, unpack, pack);
 plain!(packed::hstore::Hstore, unpack, pack);
 plain!(packed::inet::Inet, unpack, pack);
+plain!(packed::lquery::Lquery, unpack, pack);
 plain!(packed::ltree::Ltree, unpack, pack);
 plain!(packed::macaddr::MacAddress, unpack, pack);
 plain!(packed::macaddr8::MacAddress8, unpack, pack);

@@ -169,7 +169,7 @@ pub(super) fn type_name(sql_type: &SqlType) -> String {
         SqlType::Packed(own) if own.kind().made.is_some() => {
             type_names::kept_name(own.kind().name, own.kind().oid)
         }
-        SqlType::Packed(own) if own.kind().of_extension => {
+        SqlType::Packed(own) if own.kind().extension.is_some() => {
             let modifier = own.modifier.map(|modifier| format!("({modifier})"));
             type_names::kept_name(own.kind().name, own.kind().oid) + &modifier.unwrap_or_default()
         }

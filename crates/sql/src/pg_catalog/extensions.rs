@@ -113,7 +113,7 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
     };
     for own in ctx.catalog.extensions(database(ctx)) {
         add((PG_EXTENSION, own.oid), (PG_NAMESPACE, own.schema), 'n')?;
-        if let Some(named) = own.named_type() {
+        for named in own.types() {
             add(
                 (PG_TYPE, named.sql_type.oid()),
                 (PG_EXTENSION, own.oid),

@@ -31,7 +31,7 @@ pub fn pg_type(ctx: &StatementContext) -> Result<Vec<Row>> {
     let of_extensions = catalog
         .extensions(database)
         .iter()
-        .filter_map(|own| own.named_type());
+        .flat_map(|own| own.types());
     for named in catalog
         .named_types(database)
         .cloned()

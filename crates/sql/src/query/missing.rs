@@ -108,7 +108,7 @@ pub(super) fn operator(symbol: &str, left: &SqlType, right: &SqlType) -> Option<
     let is_of = |name: &str| left.bare_name() == name || right.bare_name() == name;
     let feature = match (symbol, left) {
         ("@>" | "<@" | "@@@", _) if is_of("tsquery") => "this operator of tsquery",
-        ("~" | "?" | "@", path) if types::packed::ltree::LTREE.is(path) => "a pattern of ltree",
+        ("@", path) if types::packed::ltree::LTREE.is(path) => "a search of ltree by ltxtquery",
         ("+" | "-", _) if is_of("pg_lsn") => "this arithmetic of pg_lsn",
         _ => return None,
     };

@@ -316,7 +316,8 @@ impl Binder<'_> {
             return self.array_comparison(value, operator, list, all);
         }
         let symbol = super::operators::operator_symbol(op)?;
-        if super::comparisons::is_pattern_operator(&symbol) {
+        let is_path = types::packed::ltree::LTREE.is(&value.ty);
+        if super::comparisons::is_pattern_operator(&symbol) && !is_path {
             return self.matches_elements(value, list, &symbol, all);
         }
         self.operator_on_elements(&symbol, value, list, element, all)

@@ -33,8 +33,8 @@ pub fn in_catalog(
 ) -> Result<SqlType> {
     let refusal = std::cell::Cell::new(None);
     let found = sql_type_with(data_type, &|schema, name| {
-        if let Some(oid) = kept_id(name) {
-            return Some(catalog.any_type(oid)?.sql_type.clone());
+        if let Some((name, oid)) = kept_parts(name) {
+            return Some(catalog.kept_type(name, oid)?.sql_type.clone());
         }
         let find = |name: &str| catalog.resolve_sql_type(database, search_path, schema, name);
         let found = find(name);
@@ -109,7 +109,9 @@ pub fn domain(
 pub fn among(data_type: &ast::DataType, known: &[&SqlType]) -> Result<SqlType> {
     sql_type_with(data_type, &|_, name| {
         let (name, wanted) = kept_parts(name)?;
-        if let Some(kind) = types::packed::Kind::by_name(name).filter(|kind| kind.of_extension) {
+        if let Some(kind) =
+            types::packed::Kind::by_name(name).filter(|kind| kind.extension.is_some())
+        {
             return Some(kind.sql_type());
         }
         let mut found = *known

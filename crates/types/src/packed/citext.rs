@@ -5,7 +5,7 @@ use crate::CastContext::{Assignment, Implicit};
 use crate::{Datum, FormatContext, Result, SqlType};
 
 pub static CITEXT: Kind = Kind {
-    of_extension: true,
+    extension: Some("citext"),
     casts,
     ..Kind::of::<Citext>("citext", 16000, 16001, 'S')
 };

@@ -7,7 +7,7 @@ use crate::{Datum, Error, FormatContext, Result, SqlState, SqlType};
 use std::collections::BTreeMap;
 
 pub static HSTORE: Kind = Kind {
-    of_extension: true,
+    extension: Some("hstore"),
     casts,
     ..Kind::of::<Hstore>("hstore", 16002, 16003, 'U')
 };

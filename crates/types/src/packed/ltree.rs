@@ -4,12 +4,16 @@ use super::{Kind, Reader, Value};
 use crate::{Error, FormatContext, Result};
 
 pub static LTREE: Kind = Kind {
-    of_extension: true,
+    extension: Some("ltree"),
     ..Kind::of::<Ltree>("ltree", 16004, 16005, 'U')
 };
 
 /// Before the text, in the binary form.
-const VERSION: u8 = 1;
+pub(super) const VERSION: u8 = 1;
+
+pub(super) fn is_of_label(c: char) -> bool {
+    c.is_alphanumeric() || matches!(c, '_' | '-')
+}
 
 pub struct Ltree(pub Vec<String>);
 
@@ -18,7 +22,7 @@ impl Ltree {
     pub fn read(text: &str) -> Result<Ltree> {
         let mut last = '.';
         for (c, at) in text.chars().zip(1..) {
-            if !(c.is_alphanumeric() || matches!(c, '_' | '-') || (c == '.' && last != '.')) {
+            if !(is_of_label(c) || (c == '.' && last != '.')) {
                 return Err(Error::syntax(format!(
                     "ltree syntax error at character {at}"
                 )));

@@ -11,7 +11,7 @@ mod distance;
 pub use distance::{Elements, Metric, sums};
 
 pub static VECTOR: Kind = Kind {
-    of_extension: true,
+    extension: Some("vector"),
     modifier: Some(dimensions),
     casts,
     ..Kind::of::<Vector>("vector", 16006, 16007, 'U')

@@ -1,12 +1,15 @@
-//! `ltree`: ancestors, descendants and parts of paths.
+//! `ltree`: ancestors, descendants, patterns and parts of paths.
 
 use crate::functions::define::*;
 use crate::functions::typed::typed;
-use types::Result;
+use types::packed::Value;
+use types::packed::lquery::Lquery;
 use types::packed::ltree::Ltree;
+use types::{Datum, Error, Result, SqlState};
 
 pub(super) fn register(d: &mut Definitions<'_>) {
     operators(d);
+    patterns(d);
     d.strict("nlevel(ltree) int4", typed!(|a: Ltree| a.0.len() as i32));
     d.strict(
         "text2ltree(text) ltree",
@@ -57,6 +60,56 @@ fn operators(d: &mut Definitions<'_>) {
         "op ||(text, ltree) ltree",
         typed!(|a: &str, b: Ltree| Ltree([Ltree::read(a)?.0, b.0].concat())),
     );
+}
+
+fn patterns(d: &mut Definitions<'_>) {
+    for signature in [
+        "op ~(ltree, lquery) bool",
+        "op ~(ltree[], lquery) bool",
+        "op ?(ltree, lquery[]) bool",
+        "op ?(ltree[], lquery[]) bool",
+    ] {
+        d.strict(
+            signature,
+            typed!(|paths: &Datum, patterns: &Datum| any_matches(paths, patterns)?),
+        );
+    }
+    for signature in [
+        "op ~(lquery, ltree) bool",
+        "op ~(lquery, ltree[]) bool",
+        "op ?(lquery[], ltree) bool",
+        "op ?(lquery[], ltree[]) bool",
+    ] {
+        d.strict(
+            signature,
+            typed!(|patterns: &Datum, paths: &Datum| any_matches(paths, patterns)?),
+        );
+    }
+}
+
+/// Either may be an array.
+fn any_matches(paths: &Datum, patterns: &Datum) -> Result<bool> {
+    let paths: Vec<Ltree> = unpacked(paths)?;
+    for pattern in unpacked::<Lquery>(patterns)? {
+        for (done, path) in (1..).zip(&paths) {
+            types::long_work::check(done)?;
+            if pattern.matches(path)? {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+fn unpacked<T: Value>(value: &Datum) -> Result<Vec<T>> {
+    match value {
+        Datum::Array(array) if array.elements.iter().any(Datum::is_null) => Err(Error::new(
+            SqlState::NULL_VALUE_NOT_ALLOWED,
+            "array must not contain nulls",
+        )),
+        Datum::Array(array) => array.elements.iter().map(T::unpack).collect(),
+        one => Ok(vec![T::unpack(one)?]),
+    }
 }
 
 /// Negative numbers count from the end.

@@ -330,7 +330,7 @@ impl Rewriter<'_> {
         self.extensions
             .iter()
             .copied()
-            .find(|it| it.name == own.kind().name)
+            .find(|it| own.kind().extension == Some(&it.name[..]))
     }
 
     fn schema_of(&self, extension: &Extension) -> Option<String> {
