@@ -1,7 +1,10 @@
 //! Names of the functions that the catalogs refer to: `regproc` and `regprocedure`.
 
 use crate::catalog::Catalog;
+use crate::catalog::routines::pseudo;
 use crate::context::ExprSettings;
+use crate::functions::{ArgType, Registry, ReturnType, ScalarFunction};
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use types::SqlType;
 
@@ -31,7 +34,12 @@ static FUNCTIONS: LazyLock<Vec<Function>> = LazyLock::new(|| {
 });
 
 /// Types that only functions of the system have, and no value.
-const PSEUDO: &[(u32, &str)] = &[(2281, "internal")];
+const PSEUDO: &[(u32, &str)] = &[
+    (2281, "internal"),
+    (ANY, "\"any\""),
+    (pseudo::ANY_ELEMENT, "anyelement"),
+    (pseudo::ANY_ARRAY, "anyarray"),
+];
 
 fn type_oid(name: &str) -> Option<u32> {
     let pseudo = PSEUDO.iter().find(|(_, known)| *known == name);
@@ -48,35 +56,123 @@ fn type_name(oid: u32) -> String {
     }
 }
 
-/// The function called `name` or `name(type, …)`, if there is exactly one.
-pub fn oid_of(text: &str) -> Option<u32> {
+/// The name and the types in `name` or `name(type, …)`.
+fn parts(text: &str) -> Option<(&str, Option<Vec<u32>>)> {
     let text = text.strip_prefix("pg_catalog.").unwrap_or(text);
-    let (name, arguments) = match text.split_once('(') {
-        None => (text, None),
-        Some((name, rest)) => {
-            let list = rest.strip_suffix(')')?.split(',').map(str::trim);
-            let types = list.filter(|name| !name.is_empty()).map(type_oid);
-            (name, Some(types.collect::<Option<Vec<u32>>>()?))
-        }
+    let Some((name, rest)) = text.split_once('(') else {
+        return Some((text.trim(), None));
     };
+    let list = rest.strip_suffix(')')?.split(',').map(str::trim);
+    let types = list.filter(|name| !name.is_empty()).map(type_oid);
+    Some((name.trim(), Some(types.collect::<Option<_>>()?)))
+}
+
+/// The function of the file that is called so, if there is exactly one.
+pub fn oid_of(text: &str) -> Option<u32> {
+    let (name, arguments) = parts(text)?;
     let mut found = FUNCTIONS.iter().filter(|function| {
         let same = |wanted: &Vec<u32>| *wanted == function.arguments;
-        function.name == name.trim() && arguments.as_ref().is_none_or(same)
+        function.name == name && arguments.as_ref().is_none_or(same)
     });
     let first = found.next()?;
     found.next().is_none().then_some(first.oid)
 }
 
-/// The other built-in functions have no rows in pg_proc. They are numbered by name, from an id that PostgreSQL leaves free.
-static UNLISTED: LazyLock<Vec<(u32, &str)>> = LazyLock::new(|| {
-    (7000..)
-        .zip(crate::functions::Registry::built_in().names())
-        .collect()
+/// One signature of a built-in function that the file does not have.
+pub(super) struct Unlisted {
+    pub oid: u32,
+    /// With a blank in it: an operator, or what stands for a form of SQL.
+    pub name: &'static str,
+    pub function: &'static ScalarFunction,
+    pub returns_set: bool,
+}
+
+/// They are numbered from an id that PostgreSQL leaves free.
+pub(super) static UNLISTED: LazyLock<Vec<Unlisted>> = LazyLock::new(|| {
+    let registry = Registry::built_in();
+    let all = registry.names().flat_map(|name| registry.overloads(name));
+    let mut first_columns = BTreeMap::new();
+    let named = all.filter_map(|function| {
+        let words = Vec::from_iter(function.name.split(' '));
+        match words[..] {
+            ["set", name] => Some((name, function, true)),
+            // A set has a function for each of its columns.
+            ["set", name, _] => {
+                let column = *first_columns.entry(name).or_insert(function.name);
+                (column == function.name).then_some((name, function, true))
+            }
+            _ => Some((function.name, function, false)),
+        }
+    });
+    let named = named.filter(|(name, ..)| FUNCTIONS.iter().all(|it| it.name != *name));
+    let numbered = (7000..).zip(named);
+    Vec::from_iter(
+        numbered.map(|(oid, (name, function, returns_set))| Unlisted {
+            oid,
+            name,
+            function,
+            returns_set,
+        }),
+    )
 });
 
-/// A built-in function by its name alone.
-pub fn built_in(name: &str) -> Option<u32> {
-    oid_of(name).or_else(|| Some(UNLISTED.iter().find(|(_, known)| *known == name)?.0))
+/// The pseudo-type `"any"`.
+const ANY: u32 = 2276;
+
+impl Unlisted {
+    /// Of an argument that repeats, its array's.
+    pub fn argument_types(&self) -> Vec<u32> {
+        let mut types = Vec::from_iter(self.function.arguments.iter().map(argument_type));
+        if let (true, Some(ArgType::Exact(element)), Some(last)) = (
+            self.function.variadic,
+            self.function.arguments.last(),
+            types.last_mut(),
+        ) {
+            *last = element.array_oid();
+        }
+        types
+    }
+
+    /// That of an argument that repeats; 0 if none does.
+    pub fn variadic_type(&self) -> u32 {
+        let last = self.function.arguments.last();
+        last.filter(|_| self.function.variadic)
+            .map_or(0, argument_type)
+    }
+
+    pub fn result_type(&self) -> u32 {
+        let has_columns = self.function.name.split(' ').count() > 2;
+        match (&self.function.returns, self.returns_set) {
+            (_, true) if has_columns => SqlType::Record.oid(),
+            (ReturnType::Exact(set), true) => set.without_array().oid(),
+            (ReturnType::Exact(own), false) => own.oid(),
+            (ReturnType::Element, _) | (_, true) => pseudo::ANY_ELEMENT,
+            (ReturnType::ArrayOfElement, _) => pseudo::ANY_ARRAY,
+            (ReturnType::SameAs(at), _) => {
+                (self.function.arguments.get(*at)).map_or(ANY, argument_type)
+            }
+        }
+    }
+}
+
+fn argument_type(argument: &ArgType) -> u32 {
+    match argument {
+        ArgType::Exact(own) => own.oid(),
+        ArgType::Any => ANY,
+        ArgType::AnyElement => pseudo::ANY_ELEMENT,
+        ArgType::AnyArray => pseudo::ANY_ARRAY,
+    }
+}
+
+/// A built-in function by its name alone, or with the types of its arguments.
+pub fn built_in(text: &str) -> Option<u32> {
+    let (name, arguments) = parts(text)?;
+    let fits = |it: &&Unlisted| {
+        it.name == name && (arguments.as_ref()).is_none_or(|own| *own == it.argument_types())
+    };
+    let listed = || FUNCTIONS.iter().find(|it| it.name == text).map(|it| it.oid);
+    let unlisted = || UNLISTED.iter().find(fits).map(|it| it.oid);
+    oid_of(text).or_else(unlisted).or_else(listed)
 }
 
 /// The same as [`oid_of`] for a user's routine.
@@ -101,14 +197,34 @@ pub fn name_of(oid: u32) -> Option<&'static str> {
         .iter()
         .find(|function| function.oid == oid)
         .map(|function| function.name);
-    listed.or_else(|| Some(UNLISTED.iter().find(|(known, _)| *known == oid)?.1))
+    listed.or_else(|| Some(UNLISTED.iter().find(|it| it.oid == oid)?.name))
+}
+
+/// What `pg_get_function_arguments` and `pg_get_function_result` say of one.
+pub fn declaration_of(oid: u32) -> Option<(String, String)> {
+    let found = UNLISTED.iter().find(|it| it.oid == oid)?;
+    let mut types = Vec::from_iter(found.argument_types().into_iter().map(type_name));
+    if let Some(last) = types.last_mut().filter(|_| found.function.variadic) {
+        last.insert_str(0, "VARIADIC ");
+    }
+    let set = if found.returns_set { "SETOF " } else { "" };
+    Some((
+        types.join(", "),
+        set.to_owned() + &type_name(found.result_type()),
+    ))
 }
 
 /// The name with the types of the arguments.
 pub fn signature_of(oid: u32) -> Option<String> {
-    let function = FUNCTIONS.iter().find(|function| function.oid == oid)?;
-    let types: Vec<String> = function.arguments.iter().map(|o| type_name(*o)).collect();
-    Some(format!("{}({})", function.name, types.join(",")))
+    let (name, types) = match FUNCTIONS.iter().find(|function| function.oid == oid) {
+        Some(listed) => (listed.name, listed.arguments.clone()),
+        None => {
+            let unlisted = UNLISTED.iter().find(|it| it.oid == oid)?;
+            (unlisted.name, unlisted.argument_types())
+        }
+    };
+    let types: Vec<String> = types.into_iter().map(type_name).collect();
+    Some(format!("{name}({})", types.join(",")))
 }
 
 #[cfg(test)]

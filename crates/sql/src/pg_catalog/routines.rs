@@ -4,9 +4,12 @@ use super::definitions::{self, RowBuilder};
 use super::relations::database;
 use super::value::*;
 use super::{function_names, routine_text};
+use crate::catalog::descriptor::PG_CATALOG_OID;
 use crate::catalog::routines::{Enabled, Routine, pseudo};
+use crate::catalog::store::BOOTSTRAP_ROLE_OID;
 use crate::context::StatementContext;
 use crate::query::type_names::kept_id;
+use std::sync::LazyLock;
 use types::routine::{Event, Mode, RoutineKind, Timing, Volatility};
 use types::{Datum, Result, Row, SqlType};
 
@@ -25,6 +28,8 @@ fn list(is_shown: bool, element: SqlType, values: impl Iterator<Item = Datum>) -
 pub fn pg_proc(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_proc")?;
     out.rows = definitions::pg_proc(ctx)?;
+    static UNLISTED: LazyLock<Result<Vec<Row>>> = LazyLock::new(unlisted_rows);
+    out.rows.extend(UNLISTED.clone()?);
     let built_in = crate::large_objects::routines::ALL.iter();
     let built_in = built_in.chain(crate::ddl::events::ROUTINES.iter());
     for it in built_in.chain(ctx.catalog.routines(database(ctx))) {
@@ -54,11 +59,6 @@ pub fn pg_proc(ctx: &StatementContext) -> Result<Vec<Row>> {
             ),
             _ => (13563, &*it.body),
         };
-        let volatility = match it.volatility {
-            Volatility::Immutable => 'i',
-            Volatility::Stable => 's',
-            Volatility::Volatile => 'v',
-        };
         out.push(&[
             ("oid", oid(it.oid)),
             ("proname", text(&it.name)),
@@ -83,7 +83,7 @@ pub fn pg_proc(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("proleakproof", bool(it.leakproof)),
             ("proisstrict", bool(it.strict)),
             ("proretset", bool(it.returns_set)),
-            ("provolatile", character(volatility)),
+            ("provolatile", volatility(it.volatility)),
             ("proparallel", character(it.parallel.unwrap_or('u'))),
             ("pronargs", int2(it.inputs().count())),
             ("pronargdefaults", int2(defaults.len())),
@@ -128,6 +128,47 @@ pub fn pg_proc(ctx: &StatementContext) -> Result<Vec<Row>> {
         ])?;
     }
     Ok(out.rows)
+}
+
+/// Those of the built-in functions that can be called by their names: programs look there for what a server can do.
+fn unlisted_rows() -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_proc")?;
+    for it in (function_names::UNLISTED.iter()).filter(|it| !it.name.contains(' ')) {
+        let types = it.argument_types();
+        let rows = if it.returns_set {
+            routine_text::DEFAULT_ROWS
+        } else {
+            0.0
+        };
+        out.push(&[
+            ("oid", oid(it.oid)),
+            ("proname", text(it.name)),
+            ("pronamespace", oid(PG_CATALOG_OID)),
+            ("proowner", oid(BOOTSTRAP_ROLE_OID)),
+            ("prolang", oid(12)),
+            ("procost", Datum::Float4(1.0)),
+            ("prorows", Datum::Float4(rows)),
+            ("provariadic", oid(it.variadic_type())),
+            ("prokind", text("f")),
+            ("proisstrict", bool(it.function.strict)),
+            ("proretset", bool(it.returns_set)),
+            ("provolatile", volatility(it.function.volatility)),
+            ("proparallel", character('s')),
+            ("pronargs", int2(types.len())),
+            ("prorettype", oid(it.result_type())),
+            ("proargtypes", oid_vector(types)),
+            ("prosrc", text(it.name)),
+        ])?;
+    }
+    Ok(out.rows)
+}
+
+fn volatility(of: Volatility) -> Datum {
+    character(match of {
+        Volatility::Immutable => 'i',
+        Volatility::Stable => 's',
+        Volatility::Volatile => 'v',
+    })
 }
 
 /// In pg_proc, and in the standard.

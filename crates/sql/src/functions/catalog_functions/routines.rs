@@ -3,6 +3,7 @@
 use super::{Register, oid_at};
 use crate::catalog::routines::Routine;
 use crate::context::StatementContext;
+use crate::pg_catalog::function_names::declaration_of;
 use crate::pg_catalog::relations::database;
 use crate::pg_catalog::routine_text as text;
 use crate::pg_catalog::value::optional_text;
@@ -14,17 +15,23 @@ pub(super) fn routines(to: &mut Register<'_>) {
         about(ctx, args, |it| text::definition(ctx, it))
     });
     to.add("pg_get_function_arguments", &[Oid], Text, |ctx, args| {
-        about(ctx, args, |it| Some(text::arguments(ctx, it, true)))
+        arguments(ctx, args, true)
     });
     to.add(
         "pg_get_function_identity_arguments",
         &[Oid],
         Text,
-        |ctx, args| about(ctx, args, |it| Some(text::arguments(ctx, it, false))),
+        |ctx, args| arguments(ctx, args, false),
     );
-    to.add("pg_get_function_result", &[Oid], Text, |ctx, args| {
-        about(ctx, args, |it| text::result(ctx, it))
-    });
+    to.add(
+        "pg_get_function_result",
+        &[Oid],
+        Text,
+        |ctx, args| match declaration_of(oid_at(args, 0)?) {
+            Some((_, result)) => Ok(Datum::Text(result.into())),
+            None => about(ctx, args, |it| text::result(ctx, it)),
+        },
+    );
     to.add("pg_get_function_sqlbody", &[Oid], Text, |ctx, args| {
         about(ctx, args, |it| text::standard_body(ctx, it))
     });
@@ -73,6 +80,15 @@ pub(super) fn routines(to: &mut Register<'_>) {
     to.add("pg_trigger_depth", &[], Int4, |ctx, _| {
         Ok(Datum::Int4(ctx.effects.trigger_depth()))
     });
+}
+
+fn arguments(ctx: &StatementContext, args: &[Datum], with_defaults: bool) -> Result<Datum> {
+    match declaration_of(oid_at(args, 0)?) {
+        Some((arguments, _)) => Ok(Datum::Text(arguments.into())),
+        None => about(ctx, args, |it| {
+            Some(text::arguments(ctx, it, with_defaults))
+        }),
+    }
 }
 
 fn about(
