@@ -524,7 +524,7 @@ pub(super) async fn define_column(
             table.name
         )));
     }
-    if column.default.is_some() && identity.is_some() {
+    if (column.default.is_some() || serial.is_some()) && identity.is_some() {
         return Err(Error::syntax(format!(
             "both default and identity specified for column \"{name}\" of table \"{}\"",
             table.name
