@@ -15,6 +15,7 @@
 use crate::catalog::descriptor::ObjectId;
 use crate::context::StatementContext;
 use crate::functions::catalog_functions::sizes::Counted;
+use crate::routines::replay::Wanted;
 use crate::routines::{Callee, Evaluation, trial};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -50,6 +51,8 @@ pub enum Call {
 pub struct Calls {
     row: Mutex<RowCalls>,
     rows_left: AtomicUsize,
+    /// In an attempt, where nothing waits.
+    wanted: Option<Arc<Wanted>>,
 }
 
 #[derive(Default)]
@@ -72,6 +75,18 @@ impl StatementContext {
     pub fn with_calls(&self) -> StatementContext {
         StatementContext {
             calls: Some(Arc::default()),
+            ..self.clone()
+        }
+    }
+
+    /// A context in which a call that needs the session fails, and is noted: see [`crate::routines::replay`].
+    pub fn for_attempts(&self, wanted: &Arc<Wanted>) -> StatementContext {
+        let calls = Calls {
+            wanted: Some(Arc::clone(wanted)),
+            ..Calls::default()
+        };
+        StatementContext {
+            calls: Some(Arc::new(calls)),
             ..self.clone()
         }
     }
@@ -141,6 +156,13 @@ impl StatementContext {
             return self.try_call(callee, arguments, None).ok_or_else(given_up);
         }
         let calls = self.calls.as_ref().ok_or_else(|| callee.misplaced())?;
+        let at_hand = || {
+            let kept = || self.queue.as_ref()?.answers.find(callee, arguments);
+            self.try_call(callee, arguments, None).or_else(kept)
+        };
+        if let Some(wanted) = &calls.wanted {
+            return at_hand().ok_or_else(|| wanted.note(callee, arguments));
+        }
         let row = calls.row.lock();
         let printed = if row.by_arguments {
             format!("{arguments:?}")
@@ -156,7 +178,7 @@ impl StatementContext {
             return Ok(known);
         }
         drop(row);
-        let tried = self.try_call(callee, arguments, None);
+        let tried = at_hand();
         let mut row = calls.row.lock();
         match tried {
             Some(value) => {

@@ -78,8 +78,10 @@ pub(crate) struct Binder<'p> {
     used_parameters: BTreeSet<usize>,
     tables: Vec<(ObjectId, u64)>,
     pub volatility: Volatility,
-    /// See [`super::planner::AnalyzedQuery::has_effects`].
+    /// It calls what does more than give a value.
     pub has_effects: bool,
+    /// Some that need the session for their rows. Either makes [`super::planner::AnalyzedQuery::has_effects`].
+    pub calls_routines: bool,
     pub locking: Vec<Locking>,
     qualifiers: BTreeSet<String>,
     pub common_tables: Vec<CommonTable>,
@@ -109,8 +111,10 @@ pub(crate) struct Parts {
     pub used_types: Vec<Option<SqlType>>,
     pub tables: Vec<(ObjectId, u64)>,
     pub volatility: Volatility,
-    /// See [`super::planner::AnalyzedQuery::has_effects`].
+    /// It calls what does more than give a value.
     pub has_effects: bool,
+    /// Some that need the session for their rows. Either makes [`super::planner::AnalyzedQuery::has_effects`].
+    pub calls_routines: bool,
     pub locking: Vec<Locking>,
     pub acts: Option<&'static Action>,
 }
@@ -126,6 +130,7 @@ impl<'p> Binder<'p> {
             tables: Vec::new(),
             volatility: Volatility::Immutable,
             has_effects: false,
+            calls_routines: false,
             locking: Vec::new(),
             qualifiers: BTreeSet::new(),
             common_tables: Vec::new(),
@@ -154,6 +159,7 @@ impl<'p> Binder<'p> {
             tables: self.tables,
             volatility: self.volatility,
             has_effects: self.has_effects,
+            calls_routines: self.calls_routines,
             locking: self.locking,
             acts: self.acts,
         }

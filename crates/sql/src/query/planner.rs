@@ -180,7 +180,7 @@ impl<'a> Planner<'a> {
             used_types: parts.used_types,
             tables: parts.tables,
             volatility: parts.volatility,
-            has_effects: parts.has_effects,
+            has_effects: parts.has_effects || parts.calls_routines,
             locking: parts.locking,
         })
     }

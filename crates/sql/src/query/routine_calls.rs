@@ -431,7 +431,8 @@ impl Binder<'_> {
             callee.evaluation = Evaluation::Constant(place);
             return Ok(call_of(callee, routine.volatility, Vec::new()));
         }
-        self.has_effects = true;
+        self.calls_routines = true;
+        self.has_effects |= is_recursive || routine.volatility == Volatility::Volatile;
         Ok(call)
     }
 
@@ -482,7 +483,11 @@ impl Binder<'_> {
                 target,
             )
             .ok()?;
-        if binder.has_effects || binder.acts.is_some() || !body.ty.same_base(&callee.returns) {
+        if binder.has_effects
+            || binder.calls_routines
+            || binder.acts.is_some()
+            || !body.ty.same_base(&callee.returns)
+        {
             return None;
         }
         let is_immutable =

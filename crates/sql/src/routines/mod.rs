@@ -14,12 +14,13 @@
 //!   lent, such as the check of a new constraint: no call ever waits for the transaction.
 //!
 //! Two kinds of calls need no queue while rows are read, and so can choose an index or stand in any condition ([`Evaluation`]).
-//! Others are first tried without it (`trial`).
+//! Others are first tried without it (`trial`). The row executor begins again after each that needs it (`replay`).
 
 pub(crate) mod built_in;
 mod checks;
 mod declared;
 mod queue;
+pub(crate) mod replay;
 pub(crate) mod trial;
 mod variables;
 
@@ -134,6 +135,12 @@ impl Callee {
             Evaluation::Elements(each, _) => each.waits(),
             other => matches!(other, Evaluation::Session),
         }
+    }
+
+    /// Whether an execution that calls it may begin again: see [`replay`].
+    pub fn can_be_replayed(&self) -> bool {
+        matches!(self.evaluation, Evaluation::Session)
+            && self.routine.volatility != Volatility::Volatile
     }
 
     /// Its value within an expression.

@@ -22,6 +22,7 @@ pub struct CallQueue {
     pub constants: Mutex<Vec<Result<Datum>>>,
     /// See [`StatementContext::call_as`].
     pub actor: Mutex<Option<Actor>>,
+    pub answers: super::replay::Answers,
 }
 
 pub struct Request {
@@ -57,6 +58,7 @@ impl CallQueue {
             lent: Mutex::new(txn.stand_in()),
             constants: Mutex::default(),
             actor: Mutex::default(),
+            answers: Default::default(),
         };
         (Arc::new(queue), receiver)
     }

@@ -13,10 +13,11 @@ use crate::context::StatementContext;
 use crate::direct::scalar::is_large;
 use crate::query::{AnalyzedQuery, Runtime, virtual_table};
 use crate::response::RowSource;
+use crate::routines::replay::{self, Wanted};
 use crate::statistics::TableStatistics;
 use datafusion::logical_expr::LogicalPlan;
 use parking_lot::RwLock;
-use std::sync::atomic::{AtomicI64, AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use txn::kv::{Key, Value};
 use types::{Datum, Result};
@@ -65,6 +66,8 @@ pub struct RowPlans {
     tables: OnceLock<Tables>,
     /// Why no execution can run here.
     pub(super) refusal: OnceLock<&'static str>,
+    /// It was planned, and has calls that may need the session. If DataFusion runs it, that is as if it were refused.
+    pub(super) calls_routines: AtomicBool,
     /// Of a query that is refused.
     pub(super) subplans: OnceLock<Subplans>,
     kept: RwLock<Option<Arc<Kept>>>,
@@ -184,6 +187,7 @@ impl RowPlans {
             } else {
                 OnceLock::new()
             },
+            calls_routines: AtomicBool::default(),
             subplans: OnceLock::new(),
             kept: RwLock::default(),
             misses: AtomicU32::default(),
@@ -236,6 +240,11 @@ impl RowPlans {
             runtime,
             ..
         } = request;
+        if let Some(queue) = &ctx.queue
+            && self.calls_routines.load(Relaxed)
+        {
+            queue.answers.forget();
+        }
         if let Some(what) = self.obstacle(&request) {
             return Ok(Verdict::Refused(what));
         }
@@ -289,6 +298,8 @@ impl RowPlans {
                 return Ok(Verdict::Costly(kept));
             } else if request.purpose == Purpose::Explain {
                 return Ok(Verdict::Chosen(kept));
+            } else if kept.plan.calls_routines && ctx.queue.is_none() {
+                return Ok(Verdict::Refused("routines"));
             }
             let most = PATIENCE * kept.rival_work(ctx);
             let limit = match is_second {
@@ -355,6 +366,7 @@ impl RowPlans {
             made: Default::default(),
         };
         let mut plan = planner.plan(&self.bound, types, request.rows)?;
+        self.calls_routines.store(plan.calls_routines, Relaxed);
         if self.repeats {
             plan.batch_work = f64::INFINITY;
         } else if self.tables().has_recursion {
@@ -414,6 +426,12 @@ impl Kept {
     async fn run(&self, given: &Given<'_>, reads: &mut Reads, limit: f64) -> Flow<Answer> {
         let expected = f64::from(self.expected.load(Relaxed));
         let mut is_long = expected > SHORT_WORK * 0.75;
+        let wanted = self.plan.calls_routines.then(Arc::<Wanted>::default);
+        let ctx = (wanted.as_ref()).map(|it| Box::new(given.ctx.for_attempts(it)));
+        let given = &Given {
+            ctx: ctx.as_deref().unwrap_or(given.ctx),
+            ..*given
+        };
         while reads.exchanges <= MAX_EXCHANGES {
             if is_long {
                 given.ctx.pause().await?;
@@ -432,6 +450,10 @@ impl Kept {
                     drop(void);
                     Box::pin(reads.exchange(given.ctx)).await?;
                 }
+                Err(Stop::Failed(error)) if replay::is_wanted(&error) => match &wanted {
+                    Some(wanted) if Box::pin(wanted.answer(given.ctx)).await? => {}
+                    _ => break,
+                },
                 Err(Stop::TooMuchWork) if !is_long && limit > SHORT_WORK => is_long = true,
                 Ok(answer)
                     if !(expected * 0.75..=expected / 0.75 + 20.0).contains(&answer.work) =>

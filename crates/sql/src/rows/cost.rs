@@ -17,6 +17,8 @@ pub const KEEP: f64 = 0.15;
 pub const PASS: f64 = 0.05;
 /// Testing a document, an array or a text for what an inverted index would know.
 pub const SEARCH_TEST: f64 = 1.0;
+/// A call of a routine that only computes.
+pub const ROUTINE: f64 = 2.0;
 /// DataFusion: planning for each step of a query, and reading a row that is likely to be in the column cache.
 pub const BATCH_STEP: f64 = 200.0;
 pub const BATCH_ROW: f64 = 0.03;
@@ -29,6 +31,7 @@ pub fn of_expression(scalar: &Scalar) -> f64 {
     scalar.any(&mut |part| {
         work += match part {
             Scalar::Column(_) | Scalar::Constant(_) | Scalar::Parameter(_) => 0.0,
+            Scalar::Call { function, .. } if function.waits() => ROUTINE,
             Scalar::Call { integers: None, .. } | Scalar::Like { .. } => 0.15,
             Scalar::InList { list, .. } if list.iter().all(Scalar::is_row_independent) => {
                 0.02 - list.iter().map(of_expression).sum::<f64>()

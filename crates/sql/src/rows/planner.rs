@@ -28,6 +28,8 @@ pub struct Plan {
     pub nodes: usize,
     /// Expressions whose parameters may ask for a large value.
     pub growing: Vec<Scalar>,
+    /// Some that may need the session.
+    pub calls_routines: bool,
     /// What it is expected to take, and what DataFusion would.
     pub work: f64,
     pub batch_work: f64,
@@ -70,6 +72,7 @@ pub struct Made {
     pub origins: Vec<Origin>,
     pub nodes: usize,
     pub growing: Vec<Scalar>,
+    pub calls_routines: bool,
     /// The queries around the one that is being bound, the innermost last.
     pub scopes: Vec<Scope>,
     /// WITH queries and recursions, by their names in the bound plan.
@@ -121,6 +124,7 @@ impl Planner<'_> {
             types,
             nodes,
             growing,
+            calls_routines,
             steps,
             batch_rows,
             batch_pairs,
@@ -139,6 +143,7 @@ impl Planner<'_> {
             parameters: parameters.len(),
             nodes,
             growing,
+            calls_routines,
             work: estimate.once + estimate.until(rows),
             batch_work,
             assumed,

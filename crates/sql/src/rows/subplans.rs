@@ -1,6 +1,6 @@
 //! Indexes for queries that need DataFusion.
 //!
-//! One call of a routine or one ROLLUP leaves a query to DataFusion, which reads tables whole. But the joins and conditions
+//! One call of a volatile routine or one ROLLUP leaves a query to DataFusion, which reads tables whole. But the joins and conditions
 //! below that step may touch few rows. So each input of a refused step is offered to the row executor, and so on downwards.
 //! DataFusion gets the rows of those that ran in their place:
 //!
@@ -21,6 +21,7 @@ use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan};
 use futures::future::BoxFuture;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use types::Result;
 
 /// Each level plans what is below it again, so no more are tried.
@@ -82,7 +83,7 @@ impl Replacement<'_> {
     ) -> BoxFuture<'s, Result<Option<LogicalPlan>>> {
         Box::pin(async move {
             if depth == 0
-                || query.refusal.get().is_none()
+                || query.refusal.get().is_none() && !query.calls_routines.load(Ordering::Relaxed)
                 || self.request.ctx.settings.executor == Executor::DataFusion
             {
                 return Ok(None);

@@ -116,11 +116,16 @@ impl Planner<'_> {
             }
             Scalar::Call { function, .. } if function.volatility == Volatility::Volatile => {
                 self.made.volatile += 1;
-                !WITHOUT_EFFECTS.contains(&function.name)
+                function.waits() || !WITHOUT_EFFECTS.contains(&function.name)
             }
+            Scalar::Call { function, .. } if function.waits() => {
+                self.made.calls_routines = true;
+                !(function.callee.as_ref()).is_some_and(|it| it.can_be_replayed())
+            }
+            Scalar::Cast { cast, .. } => cast.rules.as_ref().is_some_and(|it| it.waits()),
             other => matches!(other, Scalar::Physical(_)),
         });
-        if is_unfit || scalar.waits() {
+        if is_unfit {
             return Err("a function that waits, has effects, or works on batches");
         }
         if scalar.may_take_long() {

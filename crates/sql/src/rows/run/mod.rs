@@ -160,7 +160,11 @@ pub fn attempt(plan: &Plan, given: &Given<'_>, reads: &mut Reads, max_work: f64)
             Ok(rows.len() < given.rows)
         })
     });
-    if matches!(flow, Ok(()) | Err(Stop::Failed(_))) && !execution.reads.is_waiting() {
+    let is_last = match &flow {
+        Err(Stop::Failed(error)) => !crate::routines::replay::is_wanted(error),
+        other => other.is_ok(),
+    };
+    if is_last && !execution.reads.is_waiting() {
         for (table, what, times) in &execution.scans {
             if let Some(table) = given.ctx.catalog.table(*table) {
                 given.ctx.note_use(table, *what, *times);

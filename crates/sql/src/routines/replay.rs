@@ -1,0 +1,94 @@
+//! Calls in an execution that can begin again, as the row executor's can (decision 50).
+//!
+//! A routine that is not volatile gives the same value for the same arguments throughout a statement. So where a [trial](super::trial)
+//! does not give it, the *attempt* fails, the session makes the call, its answer is kept, and the next attempt comes further. If the
+//! query goes to DataFusion after all, that finds the answers too: no call is made twice.
+
+use super::Callee;
+use crate::context::StatementContext;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use types::{Datum, Error, Result, Row};
+
+/// Each repeats the work before it.
+const MAX_CALLS: usize = 32;
+/// Of the arguments of one call, which each attempt compares again, and of all values.
+const MAX_ARGUMENT_BYTES: usize = 8 << 10;
+const MAX_VALUE_BYTES: usize = 32 << 20;
+
+/// The message of the error that ends an attempt.
+const WANTED: &str = "a call was not made for its attempt";
+
+/// The last call of an attempt that had no answer.
+#[derive(Default)]
+pub struct Wanted(Mutex<Option<(Arc<Callee>, Row)>>);
+
+/// Those of one execution.
+#[derive(Default)]
+pub struct Answers(Mutex<Vec<Answer>>);
+
+struct Answer {
+    callee: Arc<Callee>,
+    /// As printed: so NaN is equal to itself, and 1.0 differs from 1.00.
+    arguments: String,
+    value: Datum,
+}
+
+/// Whether an attempt has ended only for want of an answer.
+pub fn is_wanted(error: &Error) -> bool {
+    error.message.ends_with(WANTED)
+}
+
+impl Wanted {
+    /// Gives the error that is to end the attempt.
+    pub fn note(&self, callee: &Arc<Callee>, arguments: &[Datum]) -> Error {
+        *self.0.lock() = Some((Arc::clone(callee), arguments.to_vec()));
+        Error::internal(WANTED)
+    }
+
+    /// Has the session make the call, and keeps its answer. `false`: there are too many, or they are too large.
+    pub async fn answer(&self, ctx: &StatementContext) -> Result<bool> {
+        let wanted = self.0.lock().take();
+        let (Some((callee, arguments)), Some(queue)) = (wanted, &ctx.queue) else {
+            return Ok(false);
+        };
+        if !is_small(&arguments) || queue.answers.is_full() {
+            return Ok(false);
+        }
+        let printed = format!("{arguments:?}");
+        let value = ctx.call(&callee, arguments, None).await?;
+        ctx.cancel.check()?;
+        queue.answers.0.lock().push(Answer {
+            callee,
+            arguments: printed,
+            value,
+        });
+        Ok(true)
+    }
+}
+
+impl Answers {
+    pub fn find(&self, callee: &Arc<Callee>, arguments: &[Datum]) -> Option<Datum> {
+        let all = self.0.lock();
+        let own = all.iter().filter(|it| Arc::ptr_eq(&it.callee, callee));
+        let mut own = own.peekable();
+        own.peek().filter(|_| is_small(arguments))?;
+        let printed = format!("{arguments:?}");
+        Some(own.find(|it| it.arguments == printed)?.value.clone())
+    }
+
+    /// Another execution begins, perhaps at another snapshot.
+    pub fn forget(&self) {
+        self.0.lock().clear();
+    }
+
+    fn is_full(&self) -> bool {
+        let all = self.0.lock();
+        let bytes: usize = all.iter().map(|it| it.value.memory_size()).sum();
+        all.len() >= MAX_CALLS || bytes > MAX_VALUE_BYTES
+    }
+}
+
+fn is_small(arguments: &[Datum]) -> bool {
+    arguments.iter().map(Datum::memory_size).sum::<usize>() <= MAX_ARGUMENT_BYTES
+}
