@@ -251,7 +251,7 @@ pub struct SessionContext {
 #[derive(Default)]
 pub struct StatementParts {
     common_rows: Weak<CommonRows>,
-    returned: parking_lot::Mutex<Vec<Returned>>,
+    returned: parking_lot::Mutex<std::collections::BTreeMap<usize, Returned>>,
     written: parking_lot::Mutex<BTreeSet<Key>>,
     /// Only one part reads tables. It may look again at a newer snapshot: no other would miss the rows that it finds there.
     pub has_one_reader: bool,
@@ -280,11 +280,11 @@ impl StatementParts {
     /// The rows that the part with this number returned; `None` if it has not run.
     pub fn returned(&self, part: usize) -> Option<Arc<Many<Row>>> {
         let parts = self.returned.lock();
-        parts.get(part).map(|(rows, _)| Arc::clone(rows))
+        parts.get(&part).map(|(rows, _)| Arc::clone(rows))
     }
 
-    pub fn add_returned(&self, (rows, memory): (Many<Row>, Option<KeptRows>)) {
-        self.returned.lock().push((Arc::new(rows), memory));
+    pub fn add_returned(&self, part: usize, (rows, memory): (Many<Row>, Option<KeptRows>)) {
+        self.returned.lock().insert(part, (Arc::new(rows), memory));
     }
 
     /// Notes that a row was written. `false` if the statement has written it before.

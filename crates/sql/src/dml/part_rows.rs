@@ -115,6 +115,7 @@ pub fn plan(
     let Some(mut planned) = planned.ok().filter(DmlPlan::finds_by_key) else {
         return Ok(None);
     };
+    planner.surrounding.returned[slot].note_read();
     planned.parameter_types.truncate(own);
     types.truncate(own);
     *declared = types;

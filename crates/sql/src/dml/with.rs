@@ -1,13 +1,15 @@
 //! Statements of several parts: with WITH queries that change or lock rows, with other queries inside that lock rows
 //! (`locked_parts`), and changes of rows with WITH in front.
 //!
-//! The parts run in the order written, then the statement proper. All read the snapshot that the
+//! Parts that the statement proper reads run before it. As in PostgreSQL the others run after it, the last one first: programs
+//! rely on that where a unique value passes from one row to another. All read the snapshot that the
 //! statement began with, so that none sees what another does; what one hands to the next are the rows
 //! of its RETURNING. A row is changed once: what a part has written, a later one passes over. Foreign keys, deferrable
 //! keys and AFTER triggers have their turn when all parts have run.
 
 use super::locked_parts;
 use super::row_locks::RowLocks;
+use super::writer::Unfinished;
 use super::{DmlPlan, DmlResult, plan_part};
 use crate::catalog::descriptor::ObjectId;
 use crate::context::{StatementContext, StatementParts};
@@ -19,6 +21,7 @@ use crate::query::{Runtime, names};
 use crate::response::{ResultColumn, RowSet};
 use sqlparser::ast;
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use syntax::{Statement, changes_rows};
 use txn::Transaction;
@@ -40,6 +43,9 @@ pub struct WithPlan {
     pub columns: Option<Arc<[ResultColumn]>>,
     parts: Vec<Part>,
     main: Main,
+    /// The numbers of the parts in the order in which they run, and how many of them come before `main`.
+    order: Vec<usize>,
+    early: usize,
 }
 
 /// Plans a statement if queries inside of it lock rows.
@@ -112,6 +118,7 @@ fn plan_parts(
     let mut parts = Vec::new();
     let mut returned = Vec::new();
     let mut written = Vec::new();
+    let mut inputs = Vec::new();
     let mut before = with.clone();
     before.cte_tables.clear();
     for cte in &with.cte_tables {
@@ -134,10 +141,8 @@ fn plan_parts(
                 columns = Some(part.columns().clone());
                 parts.push(Part::Lock(Box::new(part)));
             }
-            returned.push(ReturnedRows {
-                name: names::fold(&cte.alias.name),
-                columns,
-            });
+            inputs.push(take_read(&returned));
+            returned.push(ReturnedRows::new(names::fold(&cte.alias.name), columns));
         }
         before.cte_tables.push(cte.clone());
     }
@@ -171,12 +176,39 @@ fn plan_parts(
         Main::Change(change) => change.returning.clone(),
     };
     let parameter_types = declared.into_iter().map(super::known_or_text).collect();
+    // Those that lock rows were planned for what is written before them in the text.
+    let mut first = take_read(&returned);
+    first.extend((0..parts.len()).filter(|at| matches!(parts[*at], Part::Lock(_))));
+    let mut order = with_inputs(first, &inputs, &[]);
+    let early = order.len();
+    for last in (0..parts.len()).rev() {
+        order.extend(with_inputs(vec![last], &inputs, &order));
+    }
     Ok(WithPlan {
         parameter_types,
         columns,
         parts,
         main,
+        order,
+        early,
     })
+}
+
+/// The numbers of the parts that were named since the last call.
+fn take_read(returned: &[ReturnedRows]) -> Vec<usize> {
+    let is_read = |at: &usize| returned[*at].take_read();
+    (0..returned.len()).filter(is_read).collect()
+}
+
+/// These parts and all that they read, but for those that are `done`, in the order written.
+fn with_inputs(mut parts: Vec<usize>, inputs: &[Vec<usize>], done: &[usize]) -> Vec<usize> {
+    let mut found = BTreeSet::new();
+    while let Some(part) = parts.pop() {
+        if !done.contains(&part) && found.insert(part) {
+            parts.extend(&inputs[part]);
+        }
+    }
+    found.into_iter().collect()
 }
 
 /// The WITH queries that a part may name: those before it, and those in front of its own change. Rows that are computed
@@ -323,18 +355,10 @@ impl WithPlan {
         params: &[Datum],
     ) -> Result<DmlResult> {
         let mut unfinished = Vec::new();
-        for part in &self.parts {
-            let rows = match part {
-                Part::Change(change) => {
-                    let result = change.execute(txn, ctx, runtime, params).await?;
-                    unfinished.extend(result.unfinished);
-                    (result.rows, result.memory)
-                }
-                Part::Lock(query) => (query.run(txn, ctx, runtime, params).await?.into(), None),
-            };
-            parts.add_returned(rows);
-            // A later part may look at the same rows, and leave them alone.
-            txn.keep_locks();
+        let (early, late) = self.order.split_at(self.early);
+        for number in early {
+            let part = self.run_part(*number, txn, ctx, parts, runtime, params);
+            unfinished.extend(part.await?);
         }
         let mut result = match &self.main {
             Main::Change(change) => change.execute(txn, ctx, runtime, params).await?,
@@ -358,11 +382,39 @@ impl WithPlan {
             }
         };
         unfinished.append(&mut result.unfinished);
+        txn.keep_locks();
+        for number in late {
+            let part = self.run_part(*number, txn, ctx, parts, runtime, params);
+            unfinished.extend(part.await?);
+        }
         for part in unfinished {
             let deferred = Box::pin(part.finish(txn, ctx)).await?;
             result.deferred.append(deferred);
         }
         Ok(result)
+    }
+
+    /// Returns what the part leaves for the end of the statement.
+    async fn run_part(
+        &self,
+        number: usize,
+        txn: &mut Transaction,
+        ctx: &StatementContext,
+        parts: &StatementParts,
+        runtime: &Runtime,
+        params: &[Datum],
+    ) -> Result<Vec<Unfinished>> {
+        let result = match &self.parts[number] {
+            Part::Change(change) => change.execute(txn, ctx, runtime, params).await?,
+            Part::Lock(query) => DmlResult {
+                rows: query.run(txn, ctx, runtime, params).await?.into(),
+                ..DmlResult::default()
+            },
+        };
+        parts.add_returned(number, (result.rows, result.memory));
+        // A later part may look at the same rows, and leave them alone.
+        txn.keep_locks();
+        Ok(result.unfinished)
     }
 
     /// Its parts that lock rows of one table.

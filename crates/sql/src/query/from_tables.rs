@@ -93,7 +93,7 @@ impl Binder<'_> {
                 .find(|t| t.name == relation)
                 .cloned()
         {
-            self.must_return(relation)?;
+            self.note_named(relation)?;
             let shown = alias.map_or_else(|| relation.to_string(), |a| fold(&a.name));
             return self.derived(found.bound, &shown, alias, false);
         }

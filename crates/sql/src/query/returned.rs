@@ -14,6 +14,7 @@ use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{LogicalPlanBuilder, TableSource};
 use sqlparser::ast;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use syntax::changes_rows;
 use types::{Error, Result, SqlState};
 
@@ -22,7 +23,7 @@ use types::{Error, Result, SqlState};
 pub struct Surrounding<'a> {
     /// The WITH queries that it may name.
     pub with: Option<&'a ast::With>,
-    /// Those among them that change or lock rows, in the order in which they run.
+    /// Those among them that change or lock rows, in the order in which they are written.
     pub returned: &'a [ReturnedRows],
     /// The text is from the catalog: its names are found in all schemas.
     pub is_stored: bool,
@@ -54,6 +55,27 @@ pub struct ReturnedRows {
     pub name: String,
     /// `None`: it has no RETURNING.
     pub columns: Option<Arc<[ResultColumn]>>,
+    is_read: AtomicBool,
+}
+
+impl ReturnedRows {
+    pub fn new(name: String, columns: Option<Arc<[ResultColumn]>>) -> ReturnedRows {
+        ReturnedRows {
+            name,
+            columns,
+            is_read: AtomicBool::new(false),
+        }
+    }
+
+    /// What is being planned reads these rows, and so has to run after their part.
+    pub fn note_read(&self) {
+        self.is_read.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether that was noted since the last call.
+    pub fn take_read(&self) -> bool {
+        self.is_read.swap(false, Ordering::Relaxed)
+    }
 }
 
 impl Binder<'_> {
@@ -69,7 +91,7 @@ impl Binder<'_> {
         result
     }
 
-    /// Whether a WITH query is a part that runs by itself, before the rest.
+    /// Whether a WITH query is a part that runs by itself.
     pub(super) fn is_part(&self, name: &str, query: &ast::Query) -> bool {
         let known = self.planner.surrounding.returned;
         changes_rows(query) || !query.locks.is_empty() && known.iter().any(|r| r.name == name)
@@ -107,15 +129,19 @@ impl Binder<'_> {
         Ok(Bound { plan, columns })
     }
 
-    /// 0A000 for a WITH query that returns nothing.
-    pub(super) fn must_return(&self, name: &str) -> Result<()> {
+    /// Notes that a WITH query is named; 0A000 if it returns nothing.
+    pub(super) fn note_named(&self, name: &str) -> Result<()> {
         let known = self.planner.surrounding.returned;
         match known.iter().find(|r| r.name == name) {
             Some(part) if part.columns.is_none() => Err(Error::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
                 format!("WITH query \"{name}\" does not have a RETURNING clause"),
             )),
-            _ => Ok(()),
+            Some(part) => {
+                part.note_read();
+                Ok(())
+            }
+            None => Ok(()),
         }
     }
 }
