@@ -441,6 +441,7 @@ pub trait SessionEffects: Send + Sync {
     fn trigger_depth(&self) -> i32 {
         0
     }
+    fn add_trigger_depth(&self, _levels: i32) {}
     /// `session_replication_role` is `replica`.
     fn is_replica(&self) -> bool {
         false

@@ -342,6 +342,10 @@ impl SessionEffects for Effects {
         self.shared.trigger_depth.load(Ordering::Relaxed)
     }
 
+    fn add_trigger_depth(&self, levels: i32) {
+        (self.shared.trigger_depth).fetch_add(levels, Ordering::Relaxed);
+    }
+
     fn current_query(&self) -> Option<String> {
         Some(self.shared.activity.lock().query.clone())
     }

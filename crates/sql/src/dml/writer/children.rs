@@ -3,6 +3,7 @@
 use super::{Writer, found, regions, values_at};
 use crate::access::Actor;
 use crate::catalog::descriptor::ReferentialAction;
+use crate::context::StatementContext;
 use crate::direct::cursor::Reader;
 use crate::dml::prepared::{Incoming, Prepared};
 use crate::dml::{MAX_RESTARTS, key_types, violations};
@@ -11,6 +12,22 @@ use txn::LockedRow;
 use txn::kv::{Isolation, Key, LockMode};
 use types::routine::Event;
 use types::{Datum, Error, Result, Row};
+
+/// In PostgreSQL the action of a foreign key is a trigger, which `pg_trigger_depth()` counts. AFTER triggers fire once it has ended.
+struct WithinAction<'a>(&'a StatementContext);
+
+impl<'a> WithinAction<'a> {
+    fn enter(ctx: &'a StatementContext) -> Self {
+        ctx.effects.add_trigger_depth(1);
+        WithinAction(ctx)
+    }
+}
+
+impl Drop for WithinAction<'_> {
+    fn drop(&mut self) {
+        self.0.effects.add_trigger_depth(-1);
+    }
+}
 
 impl Writer<'_> {
     pub(super) async fn release_children(
@@ -139,6 +156,7 @@ impl Writer<'_> {
             return Ok(false);
         };
         let _actor = self.ctx.call_as(Actor::Role(child.table.owner));
+        let _depth = WithinAction::enter(self.ctx);
         let deletes = action == ReferentialAction::Cascade && new_parent.is_none();
         let set = match new_parent {
             None if !deletes && !incoming.key.set_on_delete.is_empty() => {
@@ -164,8 +182,10 @@ impl Writer<'_> {
         if !child.triggers.is_empty() {
             Box::pin(self.begin_event(child, event, set)).await?;
         }
-        for key in keys {
+        for (number, key) in keys.iter().cloned().enumerate() {
             self.ctx.pace().await?;
+            let next = self.txn.far_rows(keys[number..].iter().cloned(), mode);
+            self.txn.lock_ahead(next, mode).await?;
             let policy = self.ctx.wait_policy();
             let locked = self.txn.lock_row(&key, mode, policy).await?;
             is_gone |= locked == LockedRow::Changed(None);
