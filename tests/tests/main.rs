@@ -32,3 +32,4 @@ mod slt;
 mod spread;
 mod stage;
 mod two_phase;
+mod upserts;

@@ -41,4 +41,5 @@ mod spread;
 mod streams;
 mod traces;
 mod two_phase;
+mod upserts;
 mod workload;

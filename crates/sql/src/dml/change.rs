@@ -1,5 +1,6 @@
 //! UPDATE and DELETE, and how they are planned.
 
+mod ahead;
 mod assignments;
 mod running;
 

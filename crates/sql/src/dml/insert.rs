@@ -2,6 +2,7 @@
 
 mod conflict;
 mod series;
+mod upsert;
 mod xmax;
 
 use super::images::Changed;
@@ -12,7 +13,6 @@ use super::{
     DmlPlan, DmlResult, Work, adopt, defaulted, is_default, target_column, target_factor,
     target_table,
 };
-use crate::access::policy;
 use crate::catalog::descriptor::{Identity, Table};
 use crate::context::StatementContext;
 use crate::direct::convert;
@@ -523,6 +523,8 @@ struct Written {
     waiting_bytes: usize,
     /// Each row is written before the next one is computed.
     is_one_by_one: bool,
+    /// Of a series: the executions after this one.
+    to_come: usize,
 }
 
 impl Insert {
@@ -546,7 +548,7 @@ impl Insert {
         let found = self.write_all(plan, writer, runtime, params, &mut written);
         let found = found.await;
         // A row that cannot be computed comes after those that were.
-        self.write_waiting(plan, writer, params, &mut written)
+        self.write_waiting(plan, writer, runtime, params, &mut written)
             .await?;
         found?;
         Ok(written.result)
@@ -570,7 +572,7 @@ impl Insert {
                 drop(loan);
                 for (number, values) in rows.iter().enumerate() {
                     ctx.pace().await?;
-                    ctx.expect_rows(rows.len() - number);
+                    ctx.expect_rows(rows.len() - number + written.to_come);
                     let mut row = vec![Datum::Null; plan.target.table.columns.len()];
                     for (position, value) in self.columns.iter().zip(values) {
                         let _loan = ctx.lend(writer.txn);
@@ -649,53 +651,11 @@ impl Insert {
                 )
                 .await;
         }
-        if let Some(conflict) = &self.conflict {
-            if let Some(guard) = &plan.guard {
-                Box::pin(guard.inserted.require(
-                    &plan.target,
-                    &row,
-                    policy::Rows::New,
-                    ctx,
-                    runtime,
-                ))
-                .await?;
-            }
-            if plan.target.waits {
-                Box::pin(writer.settle_calls(&plan.target, None, Some(&row))).await?;
-            }
-            plan.target.complete(&mut row, ctx)?;
-            let other = conflict::find(&plan.target, writer, conflict, &row).await?;
-            if let Some(key) = other {
-                let touched = &written.touched;
-                let acted =
-                    conflict::act(plan, writer, runtime, conflict, &key, row, params, touched);
-                if let Some((key, old, row)) = acted.await? {
-                    writer.keep(&Row::new())?;
-                    written.touched.insert(key);
-                    plan.give(
-                        &mut written.result,
-                        Changed::updated(&old, &row),
-                        &xmax::UPDATED,
-                        params,
-                        writer,
-                    )
-                    .await?;
-                }
-                return Ok(());
-            }
-            let (key, row) = writer.insert(&plan.target, row).await?;
-            if self.updates() {
-                writer.keep(&Row::new())?;
-                written.touched.insert(key);
-            }
-            return plan
-                .give(
-                    &mut written.result,
-                    Changed::inserted(&row),
-                    &xmax::INSERTED,
-                    params,
-                    writer,
-                )
+        if let Some(conflict) = &self.conflict
+            && (written.is_one_by_one || !conflict.can_look_ahead(plan, writer))
+        {
+            return conflict
+                .write(plan, writer, runtime, row, params, written)
                 .await;
         }
         written.waiting_bytes += row.iter().map(Datum::memory_size).sum::<usize>();
@@ -704,7 +664,8 @@ impl Insert {
             || written.waiting.len() >= ROWS_AT_ONCE
             || written.waiting_bytes >= BYTES_AT_ONCE
         {
-            self.write_waiting(plan, writer, params, written).await?;
+            self.write_waiting(plan, writer, runtime, params, written)
+                .await?;
         }
         Ok(())
     }
@@ -713,11 +674,16 @@ impl Insert {
         &self,
         plan: &DmlPlan,
         writer: &mut Writer<'_>,
+        runtime: &Runtime,
         params: &[Datum],
         written: &mut Written,
     ) -> Result<()> {
         let rows = std::mem::take(&mut written.waiting);
         written.waiting_bytes = 0;
+        if let Some(conflict) = &self.conflict {
+            return Box::pin(conflict.write_all(plan, writer, runtime, rows, params, written))
+                .await;
+        }
         for row in writer.insert_all(&plan.target, rows).await? {
             plan.give(
                 &mut written.result,

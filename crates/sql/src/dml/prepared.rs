@@ -57,6 +57,17 @@ impl Assigned {
         self.eval(row, params, ctx)
     }
 
+    /// The value that a row will get, if it is harmless and cheap to compute it twice.
+    pub fn foreseen(
+        &self,
+        row: &[Datum],
+        params: &[Datum],
+        ctx: &StatementContext,
+    ) -> Option<Datum> {
+        let is_plain = !(self.waits || self.may_take_long || self.scalar.is_volatile());
+        is_plain.then(|| self.eval(row, params, ctx).ok())?
+    }
+
     fn eval(&self, row: &[Datum], params: &[Datum], ctx: &StatementContext) -> Result<Datum> {
         let value = self.scalar.eval(row, params, ctx)?;
         match &self.cast {

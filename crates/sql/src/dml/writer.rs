@@ -10,6 +10,7 @@
 //! Invariant: a unique index entry comes or goes only under the `Exclusive` lock of its key, and so does a row;
 //! a row is changed only under its key's lock.
 
+pub mod ahead;
 mod children;
 mod early;
 mod entries;

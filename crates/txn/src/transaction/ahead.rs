@@ -30,13 +30,18 @@ pub enum LockedRow {
 
 /// Most rows that are locked ahead of their turn.
 const ROWS_AHEAD: usize = 128;
-/// Rows that are remembered. Their memory is bounded by what one exchange carries.
-const ROWS_KNOWN: usize = 2 * ROWS_AHEAD;
+/// The latest so many are remembered at least: rows, and the entries of their unique indexes. At most twice as many are, so their
+/// memory is bounded by what a few exchanges carry.
+const ROWS_KNOWN: usize = 4 * ROWS_AHEAD;
 
 /// Rows that other nodes told the present statement. Nobody changes a locked one (whoever wants its key only may change the
 /// rest: those see the row as it was when it was locked), so it needs not be asked for again.
 #[derive(Default)]
-pub(super) struct KnownRows(FxHashMap<Key, Known>);
+pub(super) struct KnownRows {
+    latest: FxHashMap<Key, Known>,
+    /// Empty unless `latest` has been full.
+    earlier: FxHashMap<Key, Known>,
+}
 
 struct Known {
     /// As its newest version; `None`: as of the snapshot.
@@ -46,23 +51,20 @@ struct Known {
 
 impl KnownRows {
     pub(super) fn forget(&mut self) {
-        if !self.0.is_empty() {
-            self.0.clear();
+        for rows in self.maps() {
+            rows.clear();
         }
     }
 
     pub(super) fn forget_row(&mut self, key: &[u8]) {
-        if !self.0.is_empty() {
-            self.0.remove(key);
+        for rows in self.maps() {
+            rows.remove(key);
         }
     }
 
     /// The row as it was locked in `lock` or stronger, or as the snapshot has it.
     pub(super) fn get(&self, key: &[u8], lock: Option<LockMode>) -> Option<Version> {
-        if self.0.is_empty() {
-            return None;
-        }
-        let known = self.0.get(key)?;
+        let known = self.find(key)?;
         let fits = match lock {
             Some(_) => known.lock >= lock,
             None => known.lock.is_none(),
@@ -71,22 +73,30 @@ impl KnownRows {
     }
 
     fn holds(&self, key: &[u8], lock: LockMode) -> bool {
-        !self.0.is_empty()
-            && self
-                .0
-                .get(key)
-                .is_some_and(|known| known.lock >= Some(lock))
+        self.find(key).is_some_and(|known| known.lock >= Some(lock))
     }
 
-    /// Makes room for more, if necessary at the cost of those that are there.
+    fn find(&self, key: &[u8]) -> Option<&Known> {
+        let maps = [&self.latest, &self.earlier].into_iter();
+        maps.filter(|it| !it.is_empty()).find_map(|it| it.get(key))
+    }
+
+    /// Those that are not empty.
+    fn maps(&mut self) -> impl Iterator<Item = &mut FxHashMap<Key, Known>> {
+        let maps = [&mut self.latest, &mut self.earlier].into_iter();
+        maps.filter(|it| !it.is_empty())
+    }
+
+    /// Makes room for more, if necessary at the cost of the oldest.
     fn expect(&mut self, rows: usize) {
-        if self.0.len() + rows > ROWS_KNOWN {
-            self.0.clear();
+        if self.latest.len() + rows > ROWS_KNOWN {
+            std::mem::swap(&mut self.latest, &mut self.earlier);
+            self.latest.clear();
         }
     }
 
     fn add(&mut self, key: Key, lock: Option<LockMode>, version: Version) {
-        self.0.insert(key, Known { lock, version });
+        self.latest.insert(key, Known { lock, version });
     }
 }
 
@@ -220,7 +230,7 @@ impl Transaction {
     pub fn opened_row(&self) -> Option<(Key, Option<Value>)> {
         let (key, known) = self
             .known
-            .0
+            .latest
             .iter()
             .find(|(_, known)| known.lock.is_none())?;
         Some((key.clone(), known.version.value.clone()))
@@ -295,6 +305,16 @@ impl Transaction {
             self.known.add(key, Some(mode), version);
         }
         Ok(())
+    }
+
+    /// What [`Transaction::lock_ahead`] has found under a key that it has locked in `mode` or stronger. `None`: it has not.
+    pub fn found_ahead(&self, key: &[u8], mode: LockMode) -> Option<Option<Value>> {
+        Some(self.known.get(key, Some(mode))?.value)
+    }
+
+    /// Whether any lock of the key was asked for.
+    pub fn has_asked(&self, key: &[u8]) -> bool {
+        self.locks.contains_key(key)
     }
 
     /// Whether the lock is known to be held, without asking.

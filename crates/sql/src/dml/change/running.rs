@@ -11,6 +11,7 @@ use crate::dml::identity::RowIdentity;
 use crate::dml::images::Changed;
 use crate::dml::insert::Rows;
 use crate::dml::join_search::JoinSearch;
+use crate::dml::writer::ahead::ROWS_AHEAD;
 use crate::dml::writer::{Writer, found};
 use crate::dml::{DmlPlan, DmlResult, MAX_RESTARTS};
 use crate::query::Runtime;
@@ -109,6 +110,10 @@ impl Change {
                     let next = rows[number..].iter().map(|(key, _)| key.clone());
                     let next = writer.txn.far_rows(next, self.mode);
                     writer.txn.lock_ahead(next, self.mode).await?;
+                    if number.is_multiple_of(ROWS_AHEAD) && rows.len() > 1 {
+                        let next = rows[number..].iter().map(|(key, row)| (key, &row[..]));
+                        Box::pin(self.lock_keys_ahead(&plan.target, writer, next, params)).await?;
+                    }
                     if is_written(writer.ctx, key) {
                         continue;
                     }
@@ -296,6 +301,10 @@ impl Change {
             let mut mode = self.first_mode();
             let next = writer.txn.far_rows(keys[number..].iter().cloned(), mode);
             writer.txn.lock_ahead(next, mode).await?;
+            if number.is_multiple_of(ROWS_AHEAD) && keys.len() > 1 {
+                let next = keys[number..].iter().map(|key| (key, &[][..]));
+                Box::pin(self.lock_keys_ahead(&plan.target, writer, next, params)).await?;
+            }
             if is_written(ctx, key) {
                 continue;
             }

@@ -27,7 +27,7 @@ use txn::kv::{Key, LockMode, WaitPolicy};
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
 /// What ON CONFLICT does.
-enum Action {
+pub(super) enum Action {
     Nothing,
     /// On the stored row's columns by position, then the proposed row's.
     Update {
@@ -38,24 +38,24 @@ enum Action {
 }
 
 /// What a column of the row in the way gets.
-enum Replacement {
+pub(super) enum Replacement {
     Default,
     Value(Assigned),
     /// For what has a subquery in it.
     Query(Box<RowQuery>, Option<Arc<CastUdf>>),
 }
 
-enum Condition {
+pub(super) enum Condition {
     Scalar(Scalar),
     Query(Box<RowQuery>),
 }
 
 pub(super) struct Conflict {
     /// Unique indexes that are looked at; `None` is the primary key.
-    arbiters: Vec<Option<usize>>,
+    pub arbiters: Vec<Option<usize>>,
     /// The statement names none, and so means all.
     means_all: bool,
-    action: Action,
+    pub action: Action,
 }
 
 impl Conflict {

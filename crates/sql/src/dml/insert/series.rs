@@ -50,13 +50,14 @@ impl DmlPlan {
         };
         let (mut writer, mut written) = (Writer::new(&self.set, txn, ctx), Written::default());
         let mut computed = Ok(());
-        for params in parameters {
+        for (done, params) in parameters.iter().enumerate() {
+            written.to_come = parameters.len() - done - 1;
             computed = (insert.write_all(self, &mut writer, runtime, params, &mut written)).await;
             if computed.is_err() {
                 break;
             }
         }
-        (insert.write_waiting(self, &mut writer, &[], &mut written)).await?;
+        (insert.write_waiting(self, &mut writer, runtime, &[], &mut written)).await?;
         computed?;
         writer.finish().await?;
         if !writer.deferred.is_empty() {

@@ -30,7 +30,7 @@ impl Writer<'_> {
         }
     }
 
-    async fn try_checks(&mut self) -> Result<()> {
+    pub(super) async fn try_checks(&mut self) -> Result<()> {
         let mode = LockMode::KeyShare;
         let checks = self.pending.split_off(self.unsettled);
         let mut parents = Vec::with_capacity(checks.len());

@@ -93,6 +93,9 @@ impl Writer<'_> {
         {
             self.see_newest().await?;
         }
+        if self.has_checks_between_triggers() {
+            Box::pin(self.try_checks()).await?;
+        }
         // What actions add from here on takes its turn.
         self.unsettled = usize::MAX;
         while let Some(pending) = self.pending.pop_front() {
@@ -104,6 +107,16 @@ impl Writer<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Those would keep the calls from being a series.
+    fn has_checks_between_triggers(&self) -> bool {
+        let new = || self.pending.iter().skip(self.unsettled);
+        new()
+            .filter(|it| matches!(it, Pending::Trigger { .. }))
+            .count()
+            >= SERIES_LEAST
+            && new().any(|it| matches!(it, Pending::Child { .. }))
     }
 
     /// Runs checks that were deferred, but for those whose constraints still are.
