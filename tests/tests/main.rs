@@ -18,6 +18,7 @@ mod loads;
 mod locality;
 mod locks;
 mod lulls;
+mod numbers;
 mod paths;
 mod pools;
 mod pruning;

@@ -326,11 +326,12 @@ impl SessionContext {
 /// Effects a function call may have beyond its value. Called from either road, possibly on another
 /// thread than the session's: implementations synchronise themselves.
 pub trait SessionEffects: Send + Sync {
-    /// The next value of a sequence, of which this statement may soon want `rows`.
+    /// The next value of a sequence, of which the statement that has these `calls` may soon want `rows`.
     fn nextval(
         &self,
         sequence: crate::catalog::descriptor::ObjectId,
         rows: usize,
+        calls: Option<&Arc<crate::waiting::Calls>>,
     ) -> MaybeReady<Result<i64>>;
     /// Makes a value what `currval` answers and, if it was given by `nextval`, `lastval` too.
     fn remember(&self, _sequence: crate::catalog::descriptor::ObjectId, _value: i64, _given: bool) {

@@ -1,6 +1,7 @@
 //! What the instances of a cluster's nodes say to each other beside transactions.
 
 pub(crate) mod handover;
+mod sequences;
 pub(crate) mod snapshots;
 pub mod survey;
 
@@ -33,10 +34,13 @@ pub(crate) const CANCEL_SLICE: u8 = NOTIFIED + 3;
 /// A message: the sender's oldest snapshot ([`snapshots`]).
 const OLDEST_SNAPSHOT: u8 = NOTIFIED + 4;
 
+/// A call: values of a sequence are wanted ([`sequences`]).
+const DRAW: u8 = NOTIFIED + 5;
+
 /// A message: sagas are due in a partition that the receiver runs ([`crate::sagas`]).
 pub(crate) const SAGAS_DUE: u8 = NOTIFIED + 8;
 
-/// A node that takes longer is left out of views.
+/// A node that takes longer is left out of views, and does not serve a sequence.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -74,6 +78,7 @@ impl Instance {
     pub fn answer_peer(self: Arc<Self>, request: Bytes) -> BoxFuture<Bytes> {
         match request.first() {
             Some(&RUN_SLICE) => self.serve_slice(request.slice(1..)),
+            Some(&DRAW) => Box::pin(self.answer_draw(request.slice(1..))),
             _ => Box::pin(self.answer_question(request)),
         }
     }
@@ -150,7 +155,7 @@ impl Instance {
         Survey::merged(others.chain([own]))
     }
 
-    fn has_peers(&self) -> bool {
+    pub(crate) fn has_peers(&self) -> bool {
         self.peers.get().is_some() && !self.is_only_node()
     }
 

@@ -8,7 +8,12 @@ use types::{MaybeReady, Result};
 pub struct FixedEffects;
 
 impl SessionEffects for FixedEffects {
-    fn nextval(&self, _: ObjectId, _: usize) -> MaybeReady<Result<i64>> {
+    fn nextval(
+        &self,
+        _: ObjectId,
+        _: usize,
+        _: Option<&std::sync::Arc<crate::waiting::Calls>>,
+    ) -> MaybeReady<Result<i64>> {
         MaybeReady::ready(Ok(1))
     }
     fn currval(&self, _: ObjectId) -> Result<i64> {

@@ -71,7 +71,12 @@ fn none() -> Error {
 }
 
 impl SessionEffects for NoEffects {
-    fn nextval(&self, _: ObjectId, _: usize) -> MaybeReady<Result<i64>> {
+    fn nextval(
+        &self,
+        _: ObjectId,
+        _: usize,
+        _: Option<&Arc<crate::waiting::Calls>>,
+    ) -> MaybeReady<Result<i64>> {
         MaybeReady::ready(Err(none()))
     }
     fn currval(&self, _: ObjectId) -> Result<i64> {

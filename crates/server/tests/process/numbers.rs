@@ -1,4 +1,4 @@
-//! Tables with serial and identity keys are filled at every node of a cluster: by INSERT and by COPY.
+//! Tables with serial and identity keys are filled at every node of a cluster: by INSERT and by COPY, from one counter.
 
 use crate::cluster::{at_last, number, rpc_of, start, until};
 use crate::node::DEADLINE;
@@ -54,5 +54,30 @@ async fn keys_are_given_at_every_node() {
             let keys = format!("SELECT count(DISTINCT id) FROM {table}");
             assert!(number(&client, &keys).await >= rows, "{table}");
         }
+    }
+    one_counter_for_all([client, second.connect().await, third.connect().await]).await;
+}
+
+/// What one node has given, set or shown holds for the next statement at another.
+async fn one_counter_for_all(clients: [Client; 3]) {
+    let next = "SELECT nextval('s_id_seq')";
+    for (turn, own) in clients.iter().enumerate() {
+        let other = &clients[(turn + 1) % clients.len()];
+        let given = number(own, next).await;
+        let shown = number(other, "SELECT last_value FROM s_id_seq").await;
+        assert!(given <= shown && shown < number(own, next).await);
+        assert_eq!(number(other, "SELECT setval('s_id_seq', 7)").await, 7);
+        assert_eq!(number(own, next).await, 8);
+        // The first statement uses one value of its batch, and the next one none.
+        let block = "DO $$ BEGIN
+            PERFORM CASE WHEN g = 1 THEN nextval('s_id_seq') END FROM generate_series(1, 9) g;
+            PERFORM nextval('s_id_seq');
+        END $$";
+        at_last(async || own.batch_execute(block).await).await;
+        let drawn = number(own, "SELECT currval('s_id_seq')").await;
+        assert_eq!(
+            number(other, "SELECT last_value FROM s_id_seq").await,
+            drawn
+        );
     }
 }

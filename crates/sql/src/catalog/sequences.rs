@@ -11,20 +11,21 @@
 //!                       └── served from memory ─┘
 //! ```
 //!
-//! In a database with regions the state row may be far away. There each write reserves twice as many as the one before, up to
-//! [`MAX_FAR_AHEAD`].
-//!
-//! `CACHE n` is remembered and shown but reserves nothing of its own: values are given in order to all
-//! sessions.
+//! In a cluster one node serves a sequence for all, so that values stay in order ([`batches`]). With `CACHE` above 1, and in a
+//! database with regions, each gateway has a reservation of its own. Where the state row is far away, each write reserves twice as
+//! many as the one before, up to [`MAX_FAR_AHEAD`].
+
+pub mod batches;
 
 use super::descriptor::{ObjectId, Sequence};
 use super::store::{sequence_key, span_of};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use txn::kv::{LockMode, ReadScope, WaitPolicy};
 use txn::{Coordinator, Isolation, LockedRow, Transaction};
-use types::{Error, MaybeReady, Result, SqlState};
+use types::{Error, MaybeReady, Result, SqlState, Timestamp};
 
 /// Values reserved by one durable write; PostgreSQL's `SEQ_LOG_VALS`.
 pub const LOG_AHEAD: u32 = 32;
@@ -42,7 +43,7 @@ const WRITES_PER_STATEMENT: usize = 4;
 const MAX_STATEMENTS_RESERVED: usize = 64;
 
 /// Where a sequence stands: the value, and whether it was given already.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Position {
     last: i64,
     called: bool,
@@ -132,6 +133,10 @@ struct State {
     at: Option<Position>,
     /// What the state row says, as far as this instance knows.
     durable: Option<Position>,
+    /// When its last reservation was committed.
+    reserved_at: Timestamp,
+    /// Nothing was told of `at` since the last batch, whose unused values may therefore come back.
+    takes_back: bool,
     /// Values that can be given without another write.
     left: u32,
     /// How many reservations in a row were for several rows.
@@ -197,10 +202,12 @@ impl Sequences {
         let sequence = Arc::clone(sequence);
         MaybeReady::pending(async move {
             let _writing = entry.writing.lock().await;
-            if let Some(value) = entry.take(&sequence) {
-                return Ok(value);
+            loop {
+                if let Some(value) = entry.take(&sequence) {
+                    return Ok(value);
+                }
+                this.reserve(&entry, &sequence, rows, is_far).await?;
             }
-            this.reserve(&entry, &sequence, rows, is_far).await
         })
     }
 
@@ -262,7 +269,7 @@ impl Sequences {
         let entry = self.entry(sequence);
         let state = entry.state.lock();
         let position = match (state.at, durable) {
-            (Some(at), durable) if durable == state.durable => at,
+            (Some(at), Some(_)) if durable == state.durable => at,
             (_, Some(durable)) => durable,
             (_, None) => Position::start(sequence),
         };
@@ -295,6 +302,8 @@ impl Sequences {
                         definition: definition(sequence),
                         at: None,
                         durable: None,
+                        reserved_at: Timestamp::ZERO,
+                        takes_back: false,
                         left: 0,
                         streak: 0,
                         ahead: 0,
@@ -321,20 +330,22 @@ impl Sequences {
         Ok((txn, found))
     }
 
-    /// Reserves the next values durably and gives the first of them.
+    /// Reserves the next values durably: at least one.
     async fn reserve(
         &self,
         entry: &Entry,
         sequence: &Sequence,
         rows: usize,
         is_far: bool,
-    ) -> Result<i64> {
+    ) -> Result<()> {
         let (mut txn, durable) = self.locked(sequence).await?;
         let (from, streak) = {
-            let state = entry.state.lock();
+            let mut state = entry.state.lock();
+            // Statements with the former definition would go on taking values.
+            state.left = 0;
             let from = match (state.at, durable) {
                 // Nobody else has moved the row since: go on from the last value given.
-                (Some(at), _) if durable == state.durable => at,
+                (Some(at), Some(_)) if durable == state.durable => at,
                 (_, Some(durable)) => durable,
                 // The row was deleted: to start again would give values twice.
                 (Some(_), None) => {
@@ -345,9 +356,8 @@ impl Sequences {
             };
             (from, if rows > 1 { state.streak + 1 } else { 0 })
         };
-        let first = from.step(sequence)?;
-        let mut end = first;
-        let mut left = 0;
+        let mut end = from.step(sequence)?;
+        let mut left = 1;
         let statements = (streak / WRITES_PER_STATEMENT).clamp(1, MAX_STATEMENTS_RESERVED);
         let spare = match is_far {
             true => (2 * entry.state.lock().ahead).clamp(LOG_AHEAD, MAX_FAR_AHEAD),
@@ -358,7 +368,7 @@ impl Sequences {
                 .saturating_mul(statements)
                 .saturating_sub(1)
                 .min(MAX_ROWS_RESERVED) as u32;
-        while left < ahead {
+        while left <= ahead {
             match end.step(sequence) {
                 Ok(next) => end = next,
                 Err(_) => break,
@@ -369,15 +379,16 @@ impl Sequences {
             sequence_key(sequence.oid, sequence.generation),
             end.encode(),
         )?;
-        txn.commit().await?;
+        let committed = txn.commit().await?;
         let mut state = entry.state.lock();
         state.definition = definition(sequence);
-        state.at = Some(first);
+        state.at = Some(from);
+        state.reserved_at = committed.at;
         state.durable = Some(end);
         state.left = left;
         state.streak = streak;
         state.ahead = spare;
-        Ok(first.last)
+        Ok(())
     }
 }
 

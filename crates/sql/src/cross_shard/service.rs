@@ -194,7 +194,12 @@ fn refused<T>() -> Result<T> {
 }
 
 impl SessionEffects for NoSession {
-    fn nextval(&self, _: ObjectId, _: usize) -> MaybeReady<Result<i64>> {
+    fn nextval(
+        &self,
+        _: ObjectId,
+        _: usize,
+        _: Option<&Arc<crate::waiting::Calls>>,
+    ) -> MaybeReady<Result<i64>> {
         MaybeReady::ready(refused())
     }
 

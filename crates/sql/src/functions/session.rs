@@ -100,7 +100,7 @@ fn refuse_if_read_only(context: &StatementContext, name: &str) -> Result<()> {
 pub fn next_value(context: &StatementContext, sequence: ObjectId) -> Result<i64> {
     refuse_if_read_only(context, "nextval")?;
     let value = context.answer("nextval", Call::NextValue(sequence), || {
-        context.effects.nextval(sequence, context.rows_left())
+        (context.effects).nextval(sequence, context.rows_left(), context.calls.as_ref())
     })?;
     context.effects.remember(sequence, value, true);
     Ok(value)

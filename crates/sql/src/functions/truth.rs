@@ -21,7 +21,12 @@ fn nothing<T>() -> MaybeReady<Result<T>> {
 }
 
 impl SessionEffects for Nothing {
-    fn nextval(&self, _: u32, _: usize) -> MaybeReady<Result<i64>> {
+    fn nextval(
+        &self,
+        _: u32,
+        _: usize,
+        _: Option<&Arc<crate::waiting::Calls>>,
+    ) -> MaybeReady<Result<i64>> {
         nothing()
     }
     fn currval(&self, _: u32) -> Result<i64> {

@@ -47,6 +47,7 @@ pub(crate) mod sagas;
 mod schema_elements;
 mod scope;
 mod scroll;
+mod sequences;
 pub mod settings;
 mod settings_foreign;
 pub(crate) mod settings_table;

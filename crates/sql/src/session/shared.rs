@@ -3,10 +3,10 @@
 use super::activity::Activity;
 use super::listed::{Listed, ListedCursor, ListedStatement};
 use super::modes::ShownModes;
+use super::sequences::SequenceValues;
 use super::settings::Settings;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
-use crate::catalog::sequences::LOG_AHEAD;
 use crate::cluster::{ClusterActions, ClusterStatus};
 use crate::context::{CancelToken, SessionEffects};
 use crate::instance::Instance;
@@ -14,8 +14,8 @@ use crate::monitor::Use;
 use crate::monitor::tally::Tally;
 use crate::notify::pending::Pending;
 use crate::peers::handover::NodeHandover;
+use crate::waiting::Calls;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use txn::AdvisoryLocks;
@@ -31,9 +31,9 @@ pub struct SessionShared {
     pub(super) settings_version: AtomicU64,
     /// Of the running statement's transaction.
     pub(super) modes: ShownModes,
-    sequences: Mutex<SequenceValues>,
+    pub(super) sequences: Mutex<SequenceValues>,
     /// Their `drawn` is of this transaction.
-    has_drawn: AtomicBool,
+    pub(super) has_drawn: AtomicBool,
     pub(super) statements: Listed<ListedStatement>,
     pub(super) cursors: Listed<ListedCursor>,
     pub(crate) advisory: Arc<AdvisoryLocks>,
@@ -63,14 +63,6 @@ pub struct SessionShared {
 }
 
 /// What `currval` and `lastval` answer.
-#[derive(Default)]
-struct SequenceValues {
-    current: BTreeMap<ObjectId, i64>,
-    last: Option<ObjectId>,
-    /// How many values the transaction has drawn of each.
-    drawn: BTreeMap<ObjectId, usize>,
-}
-
 impl SessionShared {
     pub(crate) fn new(instance: &Arc<Instance>, settings: Settings) -> Self {
         let (_, database) = settings.login();
@@ -109,18 +101,6 @@ impl SessionShared {
     pub(super) fn begin_transaction(&self) {
         self.note_number(false);
         self.has_drawn.store(false, Ordering::Relaxed);
-    }
-
-    /// Counts a value of a sequence. Returns how many more to expect: a transaction that has drawn many, one by one as its
-    /// triggers do, may draw half as many again.
-    fn draw(&self, sequence: ObjectId) -> usize {
-        let drawn = &mut self.sequences.lock().drawn;
-        if !self.has_drawn.swap(true, Ordering::Relaxed) {
-            drawn.clear();
-        }
-        let drawn = drawn.entry(sequence).or_default();
-        *drawn += 1;
-        drawn.saturating_sub(LOG_AHEAD as usize) / 2
     }
 
     pub(super) fn note_number(&self, is_given: bool) {
@@ -210,15 +190,15 @@ impl SessionEffects for Effects {
         shortcuts.call(version, ctx, callee, arguments, firing)
     }
 
-    fn nextval(&self, sequence: ObjectId, rows: usize) -> MaybeReady<Result<i64>> {
+    fn nextval(
+        &self,
+        sequence: ObjectId,
+        rows: usize,
+        calls: Option<&Arc<Calls>>,
+    ) -> MaybeReady<Result<i64>> {
         let next = self.shared.instance().and_then(|instance| {
             let descriptor = self.catalog.sequence(sequence).ok_or_else(no_sequence)?;
-            let has_regions = || {
-                let database = self.catalog.database(descriptor.database);
-                database.is_some_and(|it| !it.regions.names.is_empty())
-            };
-            let rows = rows.max(self.shared.draw(sequence));
-            Ok(instance.sequences.nextval(descriptor, rows, has_regions))
+            Ok(self.next_value(instance, descriptor, rows, calls))
         });
         next.unwrap_or_else(|error| MaybeReady::ready(Err(error)))
     }
@@ -260,6 +240,7 @@ impl SessionEffects for Effects {
     fn setval(&self, sequence: ObjectId, value: i64, is_called: bool) -> MaybeReady<Result<i64>> {
         let set = self.shared.instance().and_then(|instance| {
             let descriptor = self.catalog.sequence(sequence).ok_or_else(no_sequence)?;
+            self.give_up_batch(sequence);
             Ok(instance.sequences.setval(descriptor, value, is_called))
         });
         set.unwrap_or_else(|error| MaybeReady::ready(Err(error)))
@@ -268,19 +249,14 @@ impl SessionEffects for Effects {
     fn sequence_row(&self, sequence: ObjectId) -> MaybeReady<Result<(i64, bool)>> {
         let row = self.shared.instance().and_then(|instance| {
             let descriptor = self.catalog.sequence(sequence).ok_or_else(no_sequence)?;
-            let (sequences, descriptor) = (instance.sequences.clone(), Arc::clone(descriptor));
-            Ok(MaybeReady::pending(async move {
-                sequences.state(&descriptor).await
-            }))
+            Ok(self.state_of(instance, descriptor))
         });
         row.unwrap_or_else(|error| MaybeReady::ready(Err(error)))
     }
 
     fn sequence_state(&self, sequence: ObjectId) -> Option<(i64, bool)> {
         let instance = self.shared.instance().ok()?;
-        instance
-            .sequences
-            .known_state(self.catalog.sequence(sequence)?)
+        self.known_state(&instance, self.catalog.sequence(sequence)?)
     }
 
     fn prepared_statements(&self) -> Vec<Arc<ListedStatement>> {
