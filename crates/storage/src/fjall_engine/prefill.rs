@@ -7,7 +7,8 @@
 //! **Guarantee:** the file's contents do not change. Zeros are written only over what was just read as zeros, and the caller
 //! keeps all other writes away meanwhile. So a failure does no harm, and is not reported.
 //!
-//! A journal that fjall has recovered ends with its last batch and grows from there: it gets no zeros.
+//! A journal that fjall has recovered ends with its last batch and grows from there: it gets no zeros. So it is with the first one after
+//! each start (`findings/fjall-reopened-journal-grows.sh`).
 
 use rustix::fs::{SeekFrom, seek};
 use std::fs::{File, OpenOptions};

@@ -182,23 +182,19 @@ fn a_flush_empties_the_memory_and_loses_nothing() {
 }
 
 #[test]
-fn a_store_without_work_puts_zeros_ahead_of_its_journal() {
+fn a_store_without_work_passes_a_large_batch_on_to_its_journal() {
     let folder = tempfile::tempdir().unwrap();
     let engine = FjallEngine::open(folder.path(), small()).unwrap();
     let journal = format!("{}.jnl", engine.syncer.lock().journal);
-    let journal = File::open(engine.store.join(journal)).unwrap();
-    let filled = || rustix::fs::seek(&journal, rustix::fs::SeekFrom::Hole(0)).unwrap();
-    let value = "v".repeat(10_000);
-    engine.write(put("before", &value)).unwrap();
-    assert!(filled() < 100_000);
-    engine.work_ahead();
-    assert!(filled() > 100_000);
-    engine.write(put("after", &value)).unwrap();
-    drop(engine);
-    let engine = FjallEngine::open(folder.path(), small()).unwrap();
-    for key in ["before", "after"] {
-        let read = engine.get(Keyspace::Data, key.as_bytes()).unwrap();
-        assert_eq!(read.unwrap(), value);
+    let is_in_journal = |key: &str| {
+        let bytes = std::fs::read(engine.store.join(&journal)).unwrap();
+        bytes.windows(key.len()).any(|it| it == key.as_bytes())
+    };
+    for (key, bytes, is_passed_on) in [("small", 10, false), ("large", WRITE_AHEAD_BYTES, true)] {
+        engine.write(put(key, &"v".repeat(bytes as usize))).unwrap();
+        assert!(!is_in_journal(key));
+        engine.work_ahead();
+        assert_eq!(is_in_journal(key), is_passed_on);
     }
 }
 
