@@ -79,7 +79,7 @@ impl StatementContext {
         }
     }
 
-    /// A context in which a call that needs the session fails, and is noted: see [`crate::routines::replay`].
+    /// A context in which a call that needs the session fails, and is noted: see `routines::replay`.
     pub fn for_attempts(&self, wanted: &Arc<Wanted>) -> StatementContext {
         let calls = Calls {
             wanted: Some(Arc::clone(wanted)),

@@ -137,7 +137,7 @@ impl Callee {
         }
     }
 
-    /// Whether an execution that calls it may begin again: see [`replay`].
+    /// Whether an execution that calls it may begin again: see `replay`.
     pub fn can_be_replayed(&self) -> bool {
         matches!(self.evaluation, Evaluation::Session)
             && self.routine.volatility != Volatility::Volatile
