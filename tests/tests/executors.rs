@@ -20,7 +20,9 @@ const TABLES: &str = "
     INSERT INTO indexed (a, b) SELECT nullif(g * 5 % 13, 2), nullif(g % 7, 4) FROM generate_series(1, 40) g;
     INSERT INTO heap SELECT nullif(g % 4, 1), nullif(g % 6, 5) FROM generate_series(1, 14) g;
     INSERT INTO pairs SELECT nullif(g / 3, 0), nullif(g % 3, 0) FROM generate_series(0, 15) g;
-    CREATE FUNCTION twice(n bigint) RETURNS bigint LANGUAGE plpgsql STABLE AS 'BEGIN RETURN 2 * n; END'";
+    CREATE FUNCTION twice(n bigint) RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RETURN 2 * n; END';
+    CREATE FUNCTION half(n bigint) RETURNS bigint LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN n / 2; END';
+    CREATE FUNCTION below(n bigint) RETURNS bigint LANGUAGE plpgsql STABLE AS 'BEGIN RETURN (SELECT count(*) FROM keyed WHERE a < n); END'";
 
 /// `@` is a relation, `?x` a condition on `x`, `#` a small number, and `[…|…]` one of these.
 const QUERIES: &[&str] = &[
@@ -52,6 +54,13 @@ const OVER_SUBPLANS: &[&str] = &[
     "SELECT x.a, y.b FROM (SELECT * FROM @ x WHERE ?x) x FULL JOIN (SELECT * FROM @ y WHERE ?y) y ON x.a = y.a",
     "SELECT twice(x.a) a, y.b FROM @ x JOIN @ y ON x.b = y.a WHERE ?x AND twice(y.b) [>|<] # AND ?y",
     "SELECT x.a, twice(x.b) b FROM @ x WHERE ?x AND EXISTS (SELECT 1 FROM @ y WHERE y.a = x.b) ORDER BY 1, 2 LIMIT # + 1",
+];
+
+/// With routines that are not volatile: one that only computes, and one that needs the session.
+const WITH_ROUTINES: &[&str] = &[
+    "SELECT [half|below](x.a) a, y.b FROM @ x [|LEFT] JOIN @ y ON x.b = y.a WHERE ?x AND [half|below](y.b) [>|<] # AND ?y",
+    "SELECT x.a, y.b FROM @ x JOIN @ y ON y.a = [half|below](x.b) WHERE ?x",
+    "SELECT x.a, [half|below](x.b) b FROM @ x WHERE ?x AND EXISTS (SELECT 1 FROM @ y WHERE y.a = x.b) ORDER BY 1, 2 LIMIT # + 1",
 ];
 
 const CONDITIONS: &[&str] = &[
@@ -132,6 +141,11 @@ async fn also_when_the_rows_lie_in_regions() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subplans_change_no_rows() {
     compare(TABLES, OVER_SUBPLANS, SEEDS / 3, "Subplan 1:").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn attempts_that_call_routines_change_no_rows() {
+    compare(TABLES, WITH_ROUTINES, SEEDS / 6, "Executor: rows").await;
 }
 
 /// `mark`: what EXPLAIN says where the row executor takes part.
