@@ -11,11 +11,13 @@
 use super::LogWriter;
 use shard::Command;
 use sharding::ShardId;
-use storage::SyncPoint;
+use storage::{SyncAhead, SyncPoint};
 use types::Timestamp;
 
-/// Bytes of a turn's entries. More rows than that overflow the journal's buffer, and the sync would write a second time.
-const MAX_ENTRY_BYTES: u64 = 8 << 10;
+/// Bytes of a turn's entries. More rows than that overflow the journal's buffer, and the sync's second half would write again.
+const MAX_PAGES_AHEAD_BYTES: u64 = 8 << 10;
+/// From so many on, to apply them takes longer than to write their pages.
+const LEAST_WHOLE_AHEAD_BYTES: u64 = 2 << 10;
 
 /// A sync that has begun.
 pub(super) struct OpenSync {
@@ -26,13 +28,19 @@ pub(super) struct OpenSync {
 impl LogWriter {
     /// Begins the sync of a batch of entries, if this turn has nothing but a few commits for an only replica. `false`: it has not.
     pub(super) fn begin_sync(&mut self, entry_bytes: u64) -> storage::Result<bool> {
-        let is_small = entry_bytes <= MAX_ENTRY_BYTES;
-        let Some((shard, first)) = self.lone_commits().filter(|_| is_small) else {
+        let Some((shard, first)) = self.lone_commits() else {
             return Ok(false);
+        };
+        // Where commits come together, their sessions keep the other cores busy.
+        let is_single = self.members[&shard].proposed.len() == 1;
+        let ahead = match entry_bytes {
+            LEAST_WHOLE_AHEAD_BYTES.. if is_single => SyncAhead::Whole,
+            ..=MAX_PAGES_AHEAD_BYTES => SyncAhead::Pages,
+            _ => return Ok(false),
         };
         self.open_sync = Some(OpenSync {
             shard,
-            point: self.engine.begin_sync()?,
+            point: self.engine.begin_sync(ahead)?,
         });
         self.members[&shard].replica.set_durable_up_to(first.prev());
         Ok(true)
