@@ -397,7 +397,10 @@ pub(super) fn scan(text: &str, ctx: ParseContext<'_>) -> Result<Parsed, Refusal>
                     s.at += 1;
                     continue;
                 }
-                if parsed.time.is_none() || parsed.zone.is_some() {
+                // JDBC sends a date as `2024-07-03 +02`. A hyphen right behind a date would be a part of it.
+                let stands_apart = byte == b'+' || lower[..s.at].ends_with(is_sql_space);
+                let has_place = parsed.time.is_some() || fields.any() && stands_apart;
+                if !has_place || parsed.zone.is_some() {
                     return Err(Refusal::Syntax);
                 }
                 let start = s.at;
