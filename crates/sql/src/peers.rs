@@ -37,10 +37,13 @@ const OLDEST_SNAPSHOT: u8 = NOTIFIED + 4;
 /// A call: values of a sequence are wanted ([`sequences`]).
 const DRAW: u8 = NOTIFIED + 5;
 
+/// A call: rows for the sample of a table are wanted (`statistics::picking`).
+pub(crate) const PICK_ROWS: u8 = NOTIFIED + 6;
+
 /// A message: sagas are due in a partition that the receiver runs ([`crate::sagas`]).
 pub(crate) const SAGAS_DUE: u8 = NOTIFIED + 8;
 
-/// A node that takes longer is left out of views, and does not serve a sequence.
+/// A node that takes longer is left out of views, and neither serves a sequence nor picks rows.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -61,7 +64,8 @@ enum Question {
 pub trait Peers: Transport {
     fn own_node(&self) -> StoreId;
 
-    /// All that may have sessions, also those that are out of reach.
+    /// All that may have sessions, also those that are out of reach. None leaves this list while the process runs, so a node that
+    /// is the only one again still checks its reservations of sequences.
     fn other_nodes(&self) -> Vec<StoreId>;
 }
 
@@ -79,7 +83,17 @@ impl Instance {
         match request.first() {
             Some(&RUN_SLICE) => self.serve_slice(request.slice(1..)),
             Some(&DRAW) => Box::pin(self.answer_draw(request.slice(1..))),
+            Some(&PICK_ROWS) => Box::pin(self.answer_pick(request.slice(1..))),
             _ => Box::pin(self.answer_question(request)),
+        }
+    }
+
+    /// `None`: the node has not answered in time.
+    pub(crate) async fn call_peer(&self, node: StoreId, request: Bytes) -> Option<Bytes> {
+        let call = self.peers.get()?.call(node, request);
+        match select(call, self.env.clock.sleep(PATIENCE)).await {
+            Either::Left((answer, _)) => answer.ok(),
+            Either::Right(_) => None,
         }
     }
 

@@ -4,6 +4,7 @@
 mod answers;
 mod faults;
 mod joins;
+mod samples;
 
 use crate::gateways::Client;
 use bytes::Bytes;

@@ -48,7 +48,7 @@ mod wire;
 pub(crate) use exec::SpreadExec;
 pub(crate) use placement::{Placement, place};
 pub(crate) use pushdown::PushToNodes;
-pub(crate) use service::SliceService;
+pub(crate) use service::{SliceService, apart};
 pub(crate) use slice::Quota;
 
 type Plan = std::sync::Arc<dyn datafusion::physical_plan::ExecutionPlan>;

@@ -170,7 +170,7 @@ impl Instance {
 }
 
 /// Starts `work` where statements compute, and ends it when what is returned is dropped. `None`: it broke off.
-pub(super) fn apart<T: Send + 'static>(
+pub(crate) fn apart<T: Send + 'static>(
     env: &Env,
     cancel: &CancelToken,
     work: impl Future<Output = T> + Send + 'static,

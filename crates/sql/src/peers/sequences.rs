@@ -1,12 +1,11 @@
 //! Requests for the values of sequences go to the node that serves them: see [`crate::catalog::sequences::batches`].
 
-use super::{DRAW, PATIENCE};
+use super::DRAW;
 use crate::catalog::descriptor::Sequence;
 use crate::catalog::sequences::batches::{Batch, Request};
 use crate::catalog::store::sequence_key;
 use crate::instance::Instance;
 use bytes::Bytes;
-use futures::future::{Either, select};
 use std::sync::Arc;
 use txn::kv::Span;
 use types::{Result, Timestamp};
@@ -16,13 +15,13 @@ impl Instance {
     pub(crate) async fn draw(&self, sequence: &Arc<Sequence>, request: Request) -> Result<Batch> {
         let row = Span::of_key(&sequence_key(sequence.oid, sequence.generation));
         let holder = self.coordinator.shards().locate(&row, Timestamp::MAX);
-        let Some((peers, holder)) = self.peers.get().zip(holder.holder) else {
+        let Some(holder) = holder.holder else {
             return self.sequences.serve(sequence, request).await;
         };
         // With its definition, which may not be committed yet.
         let json = serde_json::to_vec(&(&**sequence, request)).expect("a request is plain data");
-        let call = peers.call(holder, [&[DRAW], &json[..]].concat().into());
-        if let Either::Left((Ok(answer), _)) = select(call, self.env.clock.sleep(PATIENCE)).await
+        let call = self.call_peer(holder, [&[DRAW], &json[..]].concat().into());
+        if let Some(answer) = call.await
             && let Ok(batch) = serde_json::from_slice(&answer)
         {
             if request.values > 0 {

@@ -1,6 +1,6 @@
 //! What the planner knows of the rows of tables. No answer depends on it, but for their `sizes`.
 //!
-//! `ANALYZE` reads a table, keeps a random `sample`, and writes what that shows into the system shard (`store`). A node does the
+//! `ANALYZE` has the lease holders read a table (`picking`), keeps a random `sample`, and writes what that shows into the system shard (`store`). A node does the
 //! same by itself once its sessions have changed a tenth of a table, and when a query needs a table that has no statistics.
 //! Nodes read stored statistics again after [`RELOAD_MICROS`].
 //!
@@ -9,6 +9,7 @@
 
 mod column;
 mod families;
+mod picking;
 mod sample;
 pub(crate) mod sizes;
 pub(crate) mod store;
@@ -194,10 +195,10 @@ impl Statistics {
 async fn read(table: &Arc<Table>, ctx: &StatementContext) -> Result<(TableStatistics, bool)> {
     let first = sample::first_page(table, &ctx.view).await?;
     if first.is_whole {
-        return Ok((first.statistics(first.rows), false));
+        return Ok((first.statistics(first.rows()), false));
     }
     Ok(match store::read(&ctx.view.shards, table).await? {
-        Some(stored) if stored.rows >= first.rows => (stored, false),
+        Some(stored) if stored.rows >= first.rows() => (stored, false),
         _ => (first.statistics(UNKNOWN_ROWS), true),
     })
 }
@@ -218,12 +219,12 @@ impl Instance {
         let statistics = &self.runtime.statistics;
         let entry = statistics.entry(table);
         let before = entry.lock().changes;
-        let sample = sample::whole(table, view, &self.env).await?;
-        let known = Arc::new(sample.statistics(sample.rows));
+        let sample = sample::whole(table, view, self).await?;
+        let known = Arc::new(sample.statistics(sample.rows()));
         let committed = self.catalog.current().table(table.oid).cloned();
         if let Some(committed) = committed.filter(|it| it.data_id == table.data_id) {
             let at_micros = self.env.clock.wall_micros();
-            store::write(&self.coordinator, table, &known, sample.bytes, at_micros).await?;
+            store::write(&self.coordinator, table, &known, sample.bytes(), at_micros).await?;
             self.retrain(&committed, &known).await?;
         }
         let mut entry = entry.lock();

@@ -1,11 +1,12 @@
-//! A random sample of a table's rows (Vitter's algorithm R).
+//! A random sample of a table's rows: their values, and the statistics that they show. `picking` says which rows.
 
+use super::picking::{Pick, Picker};
 use super::{ColumnStatistics, TableStatistics};
 use crate::catalog::descriptor::Table;
 use crate::context::ReadView;
+use crate::instance::Instance;
 use crate::table_codec::{Access, TableCodec};
 use std::sync::Arc;
-use types::env::Env;
 use types::{Datum, Result};
 
 /// Rows in a sample, and values: a table of many columns gives fewer rows.
@@ -16,19 +17,14 @@ const WIDE_BYTES: usize = 256;
 /// What is read while a plan is made.
 const FIRST_ROWS: usize = 256;
 const FIRST_BYTES: usize = 256 << 10;
-const PAGE_ROWS: usize = 4096;
-const PAGE_BYTES: usize = 1 << 20;
 
 pub struct Sample {
     codec: TableCodec,
     /// Each with its number in the table. A wide value is its size.
     kept: Vec<(u64, Vec<Result<Datum, usize>>)>,
-    /// How many were seen, and whether they are all.
-    pub rows: f64,
+    picker: Picker,
+    /// All rows were seen.
     pub is_whole: bool,
-    /// Of those that were seen.
-    pub bytes: u64,
-    random: u64,
 }
 
 pub async fn first_page(table: &Arc<Table>, view: &ReadView) -> Result<Sample> {
@@ -45,9 +41,12 @@ pub async fn first_page(table: &Arc<Table>, view: &ReadView) -> Result<Sample> {
                 .scan(span.clone(), false, FIRST_ROWS, FIRST_BYTES)
                 .await?;
             for (_, row, _) in &page.rows {
-                sample.add(row)?;
+                if let Some(pick) = sample.picker.pick(row) {
+                    sample.keep(pick)?;
+                }
             }
-            sample.is_whole = sample.rows < FIRST_ROWS as f64 && sample.bytes < FIRST_BYTES as u64;
+            sample.is_whole =
+                sample.rows() < FIRST_ROWS as f64 && sample.bytes() < FIRST_BYTES as u64;
             match page.resume {
                 _ if !sample.is_whole => return Ok(sample),
                 Some(resume) => span.start = resume,
@@ -58,7 +57,7 @@ pub async fn first_page(table: &Arc<Table>, view: &ReadView) -> Result<Sample> {
     Ok(sample)
 }
 
-pub async fn whole(table: &Arc<Table>, view: &ReadView, env: &Env) -> Result<Sample> {
+pub async fn whole(table: &Arc<Table>, view: &ReadView, instance: &Instance) -> Result<Sample> {
     let (mut sample, view) = (
         Sample::new(table)?,
         ReadView {
@@ -66,16 +65,14 @@ pub async fn whole(table: &Arc<Table>, view: &ReadView, env: &Env) -> Result<Sam
             ..view.clone()
         },
     );
+    let mut failed = Vec::new();
     for mut span in sample.codec.spans(Access::Primary) {
-        loop {
-            env.spawn.make_way().await;
-            crate::cancel::check()?;
-            match view
-                .visit(&span, PAGE_ROWS, PAGE_BYTES, &mut |row| sample.add(row))
-                .await?
-            {
-                Some(resume) => span.start = resume,
-                None => break,
+        while span.start < span.end {
+            let step = instance.pick_rows(&view, &span, sample.picker, &mut failed);
+            let step = step.await?;
+            (sample.picker, span.start) = (step.picker, step.resume);
+            for pick in step.picks {
+                sample.keep(pick)?;
             }
         }
     }
@@ -88,40 +85,30 @@ impl Sample {
         Ok(Sample {
             codec: TableCodec::new(Arc::clone(table))?,
             kept: Vec::new(),
-            rows: 0.0,
+            picker: Picker::new(SAMPLE_ROWS.min(SAMPLE_VALUES / table.columns.len().max(1))),
             is_whole: true,
-            bytes: 0,
-            random: 0,
         })
     }
 
-    fn add(&mut self, row: &[u8]) -> Result<()> {
-        let (number, size) = (
-            self.rows as u64,
-            SAMPLE_ROWS.min(SAMPLE_VALUES / self.codec.table().columns.len().max(1)),
-        );
-        self.rows += 1.0;
-        self.bytes += row.len() as u64;
-        // Knuth's generator for MMIX, always from the same seed: the same rows give the same plans.
-        self.random = self
-            .random
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        let place = ((u128::from(self.random) * u128::from(number + 1)) >> 64) as usize;
-        if place >= size {
-            return Ok(());
-        }
-        let values =
-            self.codec
-                .decode_whole_row(row)?
-                .into_iter()
-                .map(|value| match value.memory_size() {
-                    bytes if bytes > WIDE_BYTES => Err(bytes),
-                    _ => Ok(value),
-                });
-        self.kept.push((number, values.collect()));
-        if self.kept.len() > size {
-            self.kept.swap_remove(place);
+    /// How many were seen.
+    pub fn rows(&self) -> f64 {
+        self.picker.rows as f64
+    }
+
+    /// Of those that were seen.
+    pub fn bytes(&self) -> u64 {
+        self.picker.bytes
+    }
+
+    fn keep(&mut self, pick: Pick) -> Result<()> {
+        let values = self.codec.decode_whole_row(&pick.row)?.into_iter();
+        let values = values.map(|value| match value.memory_size() {
+            bytes if bytes > WIDE_BYTES => Err(bytes),
+            _ => Ok(value),
+        });
+        self.kept.push((pick.number, values.collect()));
+        if self.kept.len() > self.picker.size() {
+            self.kept.swap_remove(pick.place as usize);
         }
         Ok(())
     }
