@@ -3,8 +3,8 @@
 //! At a node without the lease each lock is an exchange. These functions only spare exchanges: they wait for no lock, and each row
 //! locks its keys and reports its errors in its turn, as it does without them.
 //!
-//! If another transaction has one of the keys, all are given back. So nothing is waited for with the lock of a later row, which would
-//! make deadlocks of statements that write their rows in the same order.
+//! If another transaction has one of the keys, those of later rows are not taken or are given back. So nothing is waited for with the lock of
+//! a later row, which would make deadlocks of statements that write their rows in the same order.
 
 use super::{Writer, found};
 use crate::dml::prepared::Prepared;
@@ -36,6 +36,29 @@ impl Writer<'_> {
     /// `None` also if the key cannot be computed.
     pub fn unique_key(&self, prepared: &Prepared, access: Access, row: &[Datum]) -> Option<Key> {
         Some(prepared.unique_key(access, row, self.ctx).ok()??.into())
+    }
+
+    /// Asks for the keys that the first of these new rows will have, in the order in which they are locked, up to one that another
+    /// transaction has.
+    pub(super) async fn lock_inserts_ahead(
+        &mut self,
+        prepared: &Prepared,
+        rows: &[Row],
+    ) -> Result<()> {
+        let (mut keys, mode) = (Vec::new(), LockMode::Exclusive);
+        for row in rows.iter().take(ROWS_AHEAD) {
+            let mut row = row.clone();
+            if prepared.complete(&mut row, self.ctx).is_err() {
+                break;
+            }
+            let key = |access| self.unique_key(prepared, access, &row);
+            keys.extend(unique_accesses(prepared).filter_map(key));
+            if keys.first().is_some_and(|it| !self.txn.is_far(it, mode)) {
+                return Ok(());
+            }
+        }
+        let keys = self.txn.far_rows(keys, mode);
+        self.txn.lock_ahead(keys, mode).await
     }
 
     async fn lock_keys_ahead(&mut self, keys: &[Key], mode: LockMode) -> Result<()> {

@@ -1,5 +1,6 @@
 //! New rows: one by one, or many at once where nothing is in the way of any.
 
+use super::ahead::ROWS_AHEAD;
 use super::entries::ordered_indexes;
 use super::regions::Origin;
 use super::{LoadKeys, Writer, regions};
@@ -7,7 +8,7 @@ use crate::access::policy::Rows;
 use crate::dml::prepared::Prepared;
 use crate::monitor::Use;
 use crate::table_codec::{Access, TableCodec};
-use txn::kv::{Key, LockMode};
+use txn::kv::Key;
 use txn::{FreshBuilder, FreshRows};
 use types::{Datum, Result, Row};
 
@@ -15,8 +16,6 @@ use types::{Datum, Result, Row};
 const FRESH_ROWS_MIN: usize = 16;
 /// A usual row with its key, in bytes, for the first guess of a batch's size.
 const FRESH_ROW_BYTES: usize = 128;
-/// New rows whose keys are locked ahead.
-const INSERTS_AHEAD: usize = 64;
 
 /// What the keys of a batch of new rows are made of.
 #[derive(Clone, Copy)]
@@ -128,7 +127,7 @@ impl Writer<'_> {
                 if number.is_multiple_of(regions::CLAIMS_AHEAD) && rows.len() > 1 {
                     Box::pin(self.claim_ahead(prepared, &rows[number..])).await?;
                 }
-            } else if number.is_multiple_of(INSERTS_AHEAD)
+            } else if number.is_multiple_of(ROWS_AHEAD)
                 && rows.len() > 1
                 && prepared.routing.is_none()
             {
@@ -138,40 +137,6 @@ impl Writer<'_> {
             rows[number] = self.insert(prepared, row).await?.1;
         }
         Ok(rows)
-    }
-
-    /// Asks for the keys that these rows will have, in the order in which they are locked, where that spares exchanges
-    /// with another node.
-    async fn lock_inserts_ahead(&mut self, prepared: &Prepared, rows: &[Row]) -> Result<()> {
-        let mode = LockMode::Exclusive;
-        let has_key = prepared.codec.has_primary_key();
-        let unique = |index: &usize| prepared.table.indexes[*index].unique;
-        let unique: Vec<usize> = (0..prepared.indexes.len()).filter(unique).collect();
-        let mut keys: Vec<Key> = Vec::new();
-        for row in rows.iter().take(INSERTS_AHEAD) {
-            let mut row = row.clone();
-            // What is wrong with a row is said when its turn comes.
-            if prepared.complete(&mut row, self.ctx).is_err() {
-                break;
-            }
-            if has_key {
-                keys.push(prepared.codec.row_key(&row).into());
-            }
-            for index in &unique {
-                // The entry of a unique value does not hold the row's key.
-                match prepared.index_entry(*index, &row, &[], self.ctx) {
-                    Ok(Some(entry)) if entry.unique => keys.push(entry.key.into()),
-                    _ => {}
-                }
-            }
-            match keys.first() {
-                Some(first) if self.txn.is_far(first, mode) => {}
-                Some(_) => return Ok(()),
-                None => {}
-            }
-        }
-        let keys = self.txn.far_rows(keys, mode);
-        self.txn.lock_ahead(keys, mode).await
     }
 
     /// Inserts all rows at once if nothing is in the way of any. Else, or if there is anything wrong
