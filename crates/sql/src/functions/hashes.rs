@@ -1,11 +1,11 @@
-//! `hashtext` and `hashtextextended`, whose values programs use as keys of advisory locks.
+//! `hashtext`, `hashint4` and their kin, whose values programs use as keys of advisory locks, and to sample rows.
 //!
 //! PostgreSQL's `hash_bytes` is Bob Jenkins' lookup3 (2006). Other databases of a program may compute the same locks, so
 //! the values are PostgreSQL's, too.
 
 use super::define::*;
 use super::{Registry, Volatility};
-use types::Datum;
+use types::{Datum, Result};
 
 /// PostgreSQL's addition to the state at the beginning.
 const INITIAL: u32 = 0x9e37_79b9_u32.wrapping_add(3_923_095);
@@ -20,6 +20,31 @@ pub(super) fn register(registry: &mut Registry) {
         let (high, low) = hash(text(args, 0)?.as_bytes(), int8(args, 1)? as u64);
         Ok(Datum::Int8(joined(high, low)))
     });
+    for (plain, extended) in [
+        ("hashint2(int2) int4", "hashint2extended(int2, int8) int8"),
+        ("hashint4(int4) int4", "hashint4extended(int4, int8) int8"),
+        ("hashint8(int8) int4", "hashint8extended(int8, int8) int8"),
+    ] {
+        d.strict(plain, |_, args| {
+            Ok(Datum::Int4(hash_integer(integer(args)?, 0).1 as i32))
+        });
+        d.strict(extended, |_, args| {
+            let (high, low) = hash_integer(integer(args)?, int8(args, 1)? as u64);
+            Ok(Datum::Int8(joined(high, low)))
+        });
+    }
+}
+
+/// The first argument, of any width.
+fn integer(args: &[Datum]) -> Result<i64> {
+    let value = args.first().and_then(Datum::as_i64);
+    value.ok_or_else(|| wrong(args, 0))
+}
+
+/// Integers of all widths that are equal have one hash.
+fn hash_integer(n: i64, seed: u64) -> (u32, u32) {
+    let word = n as u32 ^ (if n < 0 { !n } else { n } >> 32) as u32;
+    hash(&word.to_le_bytes(), seed)
 }
 
 /// The hash by which PostgreSQL chooses among hash partitions, so that the rows of its dumps are in their places here too.
@@ -29,9 +54,7 @@ pub(crate) fn partition_hash(values: &[Datum]) -> Option<u64> {
     /// From 1970 to 2000.
     const EPOCH_DAYS: i64 = 10_957;
     const MIXED_IN: u64 = 0x49A0_F4DD_15E5_A8E3;
-    let of_word = |word: u32| hash(&word.to_le_bytes(), SEED);
-    // Integers of all widths that are equal have one hash.
-    let of_integer = |n: i64| of_word(n as u32 ^ (if n < 0 { !n } else { n } >> 32) as u32);
+    let of_integer = |n: i64| hash_integer(n, SEED);
     let mut all = 0_u64;
     for value in values {
         let (high, low) = match value {
@@ -46,7 +69,7 @@ pub(crate) fn partition_hash(values: &[Datum]) -> Option<u64> {
                 i64::MIN | i64::MAX => *micros,
                 finite => finite.saturating_sub(EPOCH_DAYS * 86_400_000_000),
             }),
-            Datum::Bool(flag) => of_word(u32::from(*flag)),
+            Datum::Bool(flag) => of_integer(i64::from(*flag)),
             Datum::Text(text) => hash(text.as_bytes(), SEED),
             Datum::Bytea(bytes) => hash(bytes, SEED),
             Datum::Uuid(uuid) => hash(uuid.as_ref(), SEED),
