@@ -72,7 +72,7 @@ pub use query::{KEY_SHARE, NO_KEY_UPDATE, ROWS_FROM, SHARE, UPDATE, is_only, mar
 pub use query::{name_parts, relation_name};
 pub use statement::{
     ChannelStatement, Discard, ExplainFormat, ExplainOptions, Isolation, SetValue, Statement,
-    TransactionModes, changes_rows, is_change,
+    TransactionModes, changes_rows,
 };
 
 use parser::Parser;

@@ -215,12 +215,19 @@ impl Statement {
         }
     }
 
+    /// A query as a statement of its own. It may change rows.
+    pub fn of_query(query: Box<ast::Query>) -> Statement {
+        match is_change(&query) {
+            true => Statement::ChangeWith(query),
+            false => Statement::Query(query),
+        }
+    }
+
     /// The query that a cursor or a new table takes its rows from.
     pub fn inner_query(&self) -> Option<Statement> {
         match self {
-            Statement::Declare { query, .. } | Statement::CreateTableAs { query, .. } => {
-                Some(Statement::Query(query.clone()))
-            }
+            Statement::Declare { query, .. } => Some(Statement::Query(query.clone())),
+            Statement::CreateTableAs { query, .. } => Some(Statement::of_query(query.clone())),
             _ => None,
         }
     }
@@ -339,7 +346,7 @@ pub fn changes_rows(query: &ast::Query) -> bool {
 }
 
 /// Whether the query or one of its WITH queries changes rows.
-pub fn is_change(query: &ast::Query) -> bool {
+fn is_change(query: &ast::Query) -> bool {
     let with = query.with.iter().flat_map(|with| &with.cte_tables);
     changes_rows(query) || with.into_iter().any(|cte| changes_rows(&cte.query))
 }
@@ -348,10 +355,7 @@ impl Parser<'_> {
     pub fn statement(&mut self) -> Result<Statement> {
         if self.at_query_or_paren() {
             let query = self.query_or_change(true)?;
-            return match is_change(&query) {
-                true => Ok(Statement::ChangeWith(query)),
-                false => select_into(query),
-            };
+            return Ok(select_into(query));
         }
         if let Some(statement) = self.backup_statement()? {
             return Ok(Statement::Backup(Box::new(statement)));

@@ -243,6 +243,8 @@ struct Binder<'a, 'b> {
     /// Names of common table expressions: they hide relations.
     hidden: BTreeSet<String>,
     found: BTreeSet<ObjectId>,
+    /// The query is run once, and not kept in a definition.
+    may_change_rows: bool,
 }
 
 impl VisitorMut for Binder<'_, '_> {
@@ -254,7 +256,7 @@ impl VisitorMut for Binder<'_, '_> {
                 self.hidden.insert(ident(&table.alias.name));
             }
         }
-        if syntax::changes_rows(query) {
+        if syntax::changes_rows(query) && !self.may_change_rows {
             return ControlFlow::Break(Error::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
                 "views must not contain data-modifying statements in WITH",
@@ -494,11 +496,20 @@ pub(super) fn bind_relations<T: VisitMut + Clone>(
     d: &DdlContext<'_>,
     query: &T,
 ) -> Result<(T, Vec<ObjectId>)> {
+    bound(d, query, false)
+}
+
+fn bound<T: VisitMut + Clone>(
+    d: &DdlContext<'_>,
+    query: &T,
+    may_change_rows: bool,
+) -> Result<(T, Vec<ObjectId>)> {
     let mut bound = query.clone();
     let mut binder = Binder {
         d,
         hidden: BTreeSet::new(),
         found: BTreeSet::new(),
+        may_change_rows,
     };
     match syntax::walk::visit_mut(&mut bound, &mut binder) {
         ControlFlow::Break(error) => Err(error),
@@ -508,7 +519,7 @@ pub(super) fn bind_relations<T: VisitMut + Clone>(
 
 /// The query with the schemas of its relations, so that it means the same after another relation has got one of their names.
 pub(crate) fn qualified(d: &DdlContext<'_>, query: &Query) -> Result<Query> {
-    Ok(bind_relations(d, query)?.0)
+    Ok(bound(d, query, true)?.0)
 }
 
 /// The tables without whose primary key the query would be refused.

@@ -438,6 +438,8 @@ pub struct TableWriter {
     /// See [`TableWriter::take_only`].
     condition: Option<crate::direct::Scalar>,
     load_keys: writer::LoadKeys,
+    /// After an error of [`TableWriter::insert`]: the number of the row that it was at, from 0 on.
+    pub row_in_turn: Option<usize>,
 }
 
 impl TableWriter {
@@ -447,6 +449,7 @@ impl TableWriter {
         Ok(TableWriter {
             condition: None,
             load_keys: writer::LoadKeys::Undecided,
+            row_in_turn: None,
             events: Vec::new(),
             unfinished: Vec::new(),
             set: Arc::new(set),
@@ -490,6 +493,7 @@ impl TableWriter {
             let count = rows.len();
             let mut whole = Vec::with_capacity(count);
             for given in rows {
+                self.row_in_turn = Some(whole.len());
                 ctx.expect_rows(count - whole.len());
                 let mut row = vec![Datum::Null; width];
                 for (position, value) in columns.iter().zip(given) {
@@ -502,20 +506,28 @@ impl TableWriter {
             }
             whole
         };
+        // Of the rows that the condition leaves.
+        let mut numbers = Vec::new();
         if let Some(condition) = &self.condition {
             let _loan = ctx.lend(writer.txn);
-            for row in std::mem::take(&mut rows) {
+            for (number, row) in std::mem::take(&mut rows).into_iter().enumerate() {
+                self.row_in_turn = Some(number);
                 if crate::waiting::settled(ctx, |ctx| condition.holds(&row, &[], ctx)).await? {
                     rows.push(row);
+                    numbers.push(number);
                 }
             }
         }
+        let as_given = |number: usize| numbers.get(number).copied().unwrap_or(number);
         if writer.events.is_empty() {
             writer.load_keys = self.load_keys;
-            result.affected = writer.insert_all(&self.target, rows).await?.len() as u64;
+            let inserted = writer.insert_all(&self.target, rows).await;
+            self.row_in_turn = writer.failed_row.map(as_given);
+            result.affected = inserted?.len() as u64;
             self.load_keys = writer.load_keys;
         } else {
-            for mut row in rows {
+            for (number, mut row) in rows.into_iter().enumerate() {
+                self.row_in_turn = Some(as_given(number));
                 if writer
                     .before_row(&self.target, None, Some(&mut row))
                     .await?
@@ -525,6 +537,7 @@ impl TableWriter {
                 }
             }
         }
+        self.row_in_turn = None;
         writer.finish_batch().await?;
         self.events = std::mem::take(&mut writer.events);
         self.unfinished.extend(writer.postpone(&self.set));

@@ -75,7 +75,7 @@ pub fn plan_locking(
     }
 }
 
-/// Plans a query of which [`syntax::is_change`] is true, or that locks rows as a whole.
+/// Plans a query that changes rows, itself or in WITH, or that locks rows as a whole.
 pub fn plan(
     planner: &Planner<'_>,
     query: &ast::Query,

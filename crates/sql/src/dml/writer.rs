@@ -124,6 +124,8 @@ pub struct Writer<'a> {
     is_origin: bool,
     /// For the next rows of [`Writer::insert_all`].
     pub(super) load_keys: LoadKeys,
+    /// The number of the row at which [`Writer::insert_all`] has failed, if one row is to blame.
+    pub(super) failed_row: Option<usize>,
 }
 
 fn values_at(row: &[Datum], positions: &[usize]) -> Vec<Datum> {
@@ -171,6 +173,7 @@ impl<'a> Writer<'a> {
             entered: BTreeSet::new(),
             locks_partitions: false,
             load_keys: LoadKeys::RowIds,
+            failed_row: None,
         }
     }
 

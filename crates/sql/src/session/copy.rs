@@ -29,6 +29,9 @@ const COPY_OUT_BYTES: usize = 64 << 10;
 /// Rows that are written in one go: enough that the set-up of a batch costs nothing.
 const COPY_BATCH_ROWS: usize = 1024;
 
+/// Of a field that an error shows, as in PostgreSQL.
+const SHOWN_FIELD_BYTES: usize = 100;
+
 /// COPY … FROM STDIN between its messages.
 pub(super) struct CopyIn {
     table: Arc<Table>,
@@ -43,6 +46,8 @@ pub(super) struct CopyIn {
     types: Vec<SqlType>,
     /// Rows read and not yet written.
     pending: Vec<Row>,
+    /// Of the first of them.
+    pending_line: u64,
     /// How NULL is written, which may stand between quotes in a column of FORCE_NULL.
     null: String,
     force_null: Vec<bool>,
@@ -111,16 +116,20 @@ impl Session {
             )
             .hint("Use INSERT statements instead."));
         }
-        let forced = |names: &[String]| -> Vec<bool> {
-            places
-                .iter()
-                .map(|place| names.contains(&table.columns[*place].name))
-                .collect()
+        let forced = |option: &str, names: &[String]| -> Result<Vec<bool>> {
+            let mut forced = vec![false; places.len()];
+            for name in names {
+                let place = named_column(&table, name)?;
+                let Some(at) = places.iter().position(|it| *it == place) else {
+                    let message = format!("{option} column \"{name}\" not referenced by COPY");
+                    return Err(Error::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+                };
+                forced[at] = true;
+            }
+            Ok(forced)
         };
-        let (force_null, force_not_null) = (
-            forced(&copy.options.force_null),
-            forced(&copy.options.force_not_null),
-        );
+        let force_null = forced("FORCE_NULL", &copy.options.force_null)?;
+        let force_not_null = forced("FORCE_NOT_NULL", &copy.options.force_not_null)?;
         let ctx = self.statement_context(false)?;
         let writer = self.table_writer(&table, copy.condition.as_deref())?;
         let format = CopyFormat {
@@ -139,6 +148,7 @@ impl Session {
                 .collect(),
             columns: places,
             pending: Vec::new(),
+            pending_line: 0,
             null: copy.options.null.clone(),
             force_null,
             force_not_null,
@@ -239,11 +249,10 @@ impl Session {
     }
 
     async fn write_records(&mut self, copy: &mut CopyIn) -> Result<()> {
-        while copy.decoder.next_record(&mut copy.fields)? {
-            let line = copy.decoder.line();
-            let row = copy
-                .row()
-                .map_err(|error| at_line(error, &copy.table.name, line))?;
+        while let Some(row) = copy.next_row()? {
+            if copy.pending.is_empty() {
+                copy.pending_line = copy.decoder.line();
+            }
             copy.pending.push(row);
             copy.ctx.pace().await?;
             if copy.pending.len() >= COPY_BATCH_ROWS {
@@ -262,8 +271,10 @@ impl Session {
             .insert(&mut serving.txn, &copy.ctx, &copy.columns, rows);
         let result = limit.run(serving.server.run(insert)).await;
         drop(serving);
-        let result =
-            result.map_err(|error| at_line(error, &copy.table.name, copy.decoder.line()))?;
+        let result = result.map_err(|error| match copy.writer.row_in_turn {
+            Some(number) => error.context(copy.place(copy.pending_line + number as u64)),
+            None => error,
+        })?;
         copy.rows += result.affected;
         self.active_mut()?.deferred.append(result.deferred);
         self.require_same_layout(vec![copy.table.oid], &copy.ctx)
@@ -299,8 +310,8 @@ impl Session {
         let encoding = self.copy_encoding(&copy.options)?;
         let set = match &copy.source {
             CopySource::Query(query) => {
-                let prepared = self.plan_plain_query(query)?;
-                self.run_plain_query(prepared).await?
+                let prepared = self.plan_copied_query(query, &copy.options.force_quote)?;
+                self.run_copied_query(prepared).await?
             }
             CopySource::Table {
                 schema,
@@ -321,7 +332,7 @@ impl Session {
                 let only = if table.is_inherited() { "ONLY " } else { "" };
                 let query =
                     syntax::query(&format!("SELECT {} FROM {only}{from}", names.join(", ")))?;
-                let prepared = self.plan_plain_query(&query)?;
+                let prepared = self.plan_copied_query(&query, &copy.options.force_quote)?;
                 self.table_rows(prepared, table.oid).await?
             }
         };
@@ -359,7 +370,7 @@ impl Session {
                 && prepared.tables().iter().any(|(read, _)| *read == oid)
         });
         let Some((table, columns)) = stored else {
-            return self.run_plain_query(prepared).await;
+            return self.run_copied_query(prepared).await;
         };
         let names: Vec<String> = columns.iter().map(|column| column.name.clone()).collect();
         let places = copy_columns(table, &names)?;
@@ -390,13 +401,28 @@ impl Session {
         Ok(RowSet { columns, rows })
     }
 
-    fn plan_plain_query(&mut self, query: &ast::Query) -> Result<Arc<Prepared>> {
+    /// `quoted`: the columns of FORCE_QUOTE.
+    fn plan_copied_query(
+        &mut self,
+        query: &ast::Query,
+        quoted: &[String],
+    ) -> Result<Arc<Prepared>> {
         let text: Arc<str> = query.to_string().into();
-        let statement = Statement::Query(Box::new(query.clone()));
-        Ok(Arc::new(self.plan(text, statement, Vec::new())?))
+        let statement = Statement::of_query(Box::new(query.clone()));
+        let prepared = self.plan(text, statement, Vec::new())?;
+        let Some(columns) = &prepared.columns else {
+            let message = "COPY query must have a RETURNING clause";
+            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        };
+        let is_missing = |name: &&String| !columns.iter().any(|it| it.name == **name);
+        if let Some(name) = quoted.iter().find(is_missing) {
+            let message = format!("column \"{name}\" does not exist");
+            return Err(Error::new(SqlState::UNDEFINED_COLUMN, message));
+        }
+        Ok(Arc::new(prepared))
     }
 
-    async fn run_plain_query(&mut self, prepared: Arc<Prepared>) -> Result<RowSet> {
+    async fn run_copied_query(&mut self, prepared: Arc<Prepared>) -> Result<RowSet> {
         match Box::pin(self.run_query(prepared, &[])).await? {
             Response::Rows { set, .. } => Ok(set),
             _ => Err(Error::internal("a query gave no rows")),
@@ -416,37 +442,68 @@ impl CopyIn {
         }
     }
 
-    /// The record's values, in the order of the data's columns.
-    fn row(&mut self) -> Result<Row> {
-        let fields = &self.fields;
-        if self.columns.is_empty() && fields.len() == 1 {
-            return Ok(Vec::new());
+    /// The next record's values, in the order of the data's columns. `None`: no whole record is here.
+    fn next_row(&mut self) -> Result<Option<Row>> {
+        let line = self.decoder.line() + 1;
+        let found = self.decoder.next_record(&mut self.fields);
+        let line = line.max(self.decoder.line());
+        if !found.map_err(|error| error.context(self.place(line)))? {
+            return Ok(None);
         }
-        if fields.len() > self.columns.len() {
-            return Err(bad_format("extra data after last expected column"));
+        if self.columns.is_empty() && self.fields.len() == 1 {
+            return Ok(Some(Vec::new()));
         }
-        if let Some(place) = self.columns.get(fields.len()) {
+        let bad_format = |message: String| {
+            Error::new(SqlState::BAD_COPY_FILE_FORMAT, message).context(self.place(line))
+        };
+        if self.fields.len() > self.columns.len() {
+            return Err(bad_format("extra data after last expected column".into()));
+        }
+        let mut row = Vec::with_capacity(self.columns.len());
+        for index in 0..self.fields.len() {
+            let value = self.value(index);
+            row.push(value.map_err(|error| error.context(self.place_of_field(line, index)))?);
+        }
+        if let Some(place) = self.columns.get(row.len()) {
             let column = &self.table.columns[*place].name;
             return Err(bad_format(format!("missing data for column \"{column}\"")));
         }
-        let mut row = Vec::with_capacity(self.columns.len());
-        for (index, sql_type) in self.types.iter().enumerate() {
-            row.push(match self.kind {
-                CopyKind::Binary => match fields.get(index) {
-                    None => Datum::Null,
-                    Some(bytes) => Datum::parse_binary(bytes, sql_type)?,
-                },
-                _ => match fields.text(index)? {
-                    None if self.force_not_null[index] => {
-                        Datum::parse_text(&self.null, sql_type, &self.format)?
-                    }
-                    None => Datum::Null,
-                    Some(text) if self.force_null[index] && text == self.null => Datum::Null,
-                    Some(text) => Datum::parse_text(text, sql_type, &self.format)?,
-                },
-            });
+        Ok(Some(row))
+    }
+
+    #[inline]
+    fn value(&self, index: usize) -> Result<Datum> {
+        let sql_type = &self.types[index];
+        if self.kind == CopyKind::Binary {
+            let bytes = self.fields.get(index);
+            return bytes.map_or(Ok(Datum::Null), |it| Datum::parse_binary(it, sql_type));
         }
-        Ok(row)
+        match self.fields.text(index)? {
+            None if self.force_not_null[index] => {
+                Datum::parse_text(&self.null, sql_type, &self.format)
+            }
+            None => Ok(Datum::Null),
+            Some(text) if self.force_null[index] && text == self.null => Ok(Datum::Null),
+            Some(text) => Datum::parse_text(text, sql_type, &self.format),
+        }
+    }
+
+    /// For the context of an error. Loaders such as pgloader read it, to leave that line out.
+    fn place(&self, line: u64) -> String {
+        format!("COPY {}, line {line}", self.table.name)
+    }
+
+    fn place_of_field(&self, line: u64, index: usize) -> String {
+        let column = &self.table.columns[self.columns[index]].name;
+        let place = format!("{}, column {column}", self.place(line));
+        match self.fields.text(index) {
+            Ok(Some(text)) if self.kind != CopyKind::Binary => {
+                let shown = &text[..text.floor_char_boundary(SHOWN_FIELD_BYTES)];
+                let rest = if shown.len() < text.len() { "..." } else { "" };
+                format!("{place}: \"{shown}{rest}\"")
+            }
+            _ => place,
+        }
     }
 }
 
@@ -472,15 +529,7 @@ fn copy_columns(table: &Table, names: &[String]) -> Result<Vec<usize>> {
     }
     let mut places = Vec::with_capacity(names.len());
     for name in names {
-        let place = table.column_position(name).ok_or_else(|| {
-            Error::new(
-                SqlState::UNDEFINED_COLUMN,
-                format!(
-                    "column \"{name}\" of relation \"{}\" does not exist",
-                    table.name
-                ),
-            )
-        })?;
+        let place = named_column(table, name)?;
         if places.contains(&place) {
             return Err(Error::new(
                 SqlState::DUPLICATE_COLUMN,
@@ -497,6 +546,14 @@ fn copy_columns(table: &Table, names: &[String]) -> Result<Vec<usize>> {
         places.push(place);
     }
     Ok(places)
+}
+
+fn named_column(table: &Table, name: &str) -> Result<usize> {
+    table.column_position(name).ok_or_else(|| {
+        let table = &table.name;
+        let message = format!("column \"{name}\" of relation \"{table}\" does not exist");
+        Error::new(SqlState::UNDEFINED_COLUMN, message)
+    })
 }
 
 /// Rows that COPY TO encodes between two looks at how much it has: a chunk may be a whole result.
@@ -585,17 +642,6 @@ fn encode_chunk(
             Ok(())
         }
     }
-}
-
-fn at_line(error: Error, table: &str, line: u64) -> Error {
-    match error.fields.detail {
-        Some(_) => error,
-        None => error.detail(format!("COPY {table}, line {line}")),
-    }
-}
-
-fn bad_format(message: impl Into<String>) -> Error {
-    Error::new(SqlState::BAD_COPY_FILE_FORMAT, message)
 }
 
 fn vanished(name: &str) -> Error {

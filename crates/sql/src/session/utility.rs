@@ -748,7 +748,7 @@ impl Session {
         self.ensure_active();
         self.refuse_if_read_only("CREATE TABLE AS")?;
         let text: Arc<str> = query.to_string().into();
-        let inner = Statement::Query(Box::new(query.clone()));
+        let inner = Statement::of_query(Box::new(query.clone()));
         let mut source = self.plan(Arc::clone(&text), inner, statement.declared_types())?;
         let name = crate::query::names::object_name(&table.name)
             .pop()
@@ -760,7 +760,7 @@ impl Session {
                 .await?;
             source = self.plan(
                 text,
-                Statement::Query(Box::new(query)),
+                Statement::of_query(Box::new(query)),
                 statement.declared_types(),
             )?;
         }
@@ -789,15 +789,12 @@ impl Session {
         with_data: bool,
     ) -> Result<String> {
         let (source, params) = self.with_arguments(name, arguments).await?;
-        if source.statement.command() != "SELECT" {
+        let (Statement::Query(query) | Statement::ChangeWith(query), "SELECT") =
+            (&source.statement, source.statement.command())
+        else {
             return Err(Error::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 "prepared statement is not a SELECT",
-            ));
-        }
-        let Statement::Query(query) = &source.statement else {
-            return Err(Error::unsupported(
-                "CREATE TABLE … AS EXECUTE of a query that changes rows",
             ));
         };
         // The query's parameters are its own, and it sees no variables of a routine that executes it.

@@ -226,19 +226,19 @@ fn nameless_type(name: ast::Ident) -> ColumnDef {
 }
 
 /// `SELECT … INTO t FROM …` is a CREATE TABLE AS.
-pub(crate) fn select_into(mut query: Box<ast::Query>) -> Result<Statement> {
+pub(crate) fn select_into(mut query: Box<ast::Query>) -> Statement {
     let Some(into) = first_select(&mut query.body).and_then(|select| select.into.take()) else {
-        return Ok(Statement::Query(query));
+        return Statement::of_query(query);
     };
     let table = CreateTableBuilder::new(into.name)
         .temporary(into.temporary)
         .transient(into.unlogged)
         .build();
-    Ok(Statement::CreateTableAs {
+    Statement::CreateTableAs {
         table: Box::new(table),
         query,
         with_data: true,
-    })
+    }
 }
 
 /// The SELECT that a query begins with, which is the only one that may have INTO.

@@ -134,7 +134,8 @@ impl Writer<'_> {
                 self.lock_inserts_ahead(prepared, &rows[number..]).await?;
             }
             let row = std::mem::take(&mut rows[number]);
-            rows[number] = self.insert(prepared, row).await?.1;
+            let inserted = self.insert(prepared, row).await;
+            rows[number] = inserted.inspect_err(|_| self.failed_row = Some(number))?.1;
         }
         Ok(rows)
     }
