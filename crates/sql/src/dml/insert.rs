@@ -579,6 +579,8 @@ impl Insert {
                         row[*position] = match value {
                             Given::Value(value) => value.value(&[], params, ctx).await?,
                             Given::Query(_) => found.next().unwrap_or(Datum::Null),
+                            // With OVERRIDING USER VALUE it gets its default in any case, and only once.
+                            Given::Default if self.missing.contains(position) => Datum::Null,
                             Given::Default => plan.target.default_value(*position, ctx).await?,
                         };
                     }

@@ -261,7 +261,6 @@ impl<'a> Writer<'a> {
         if prepared.states.is_some() {
             Box::pin(self.change_state(prepared, Some(old), Some(&new))).await?;
         }
-        self.queue_children(prepared, Some((old, evades_check)), &new, &new_key);
         for (number, incoming) in prepared.incoming.iter().enumerate() {
             let columns = &incoming.key.referenced_columns;
             if !same_values(old, &new, columns)
@@ -276,6 +275,8 @@ impl<'a> Writer<'a> {
                 });
             }
         }
+        // After the actions: one of them may mend a row that refers to itself.
+        self.queue_children(prepared, Some((old, evades_check)), &new, &new_key);
         if !self.events.is_empty() {
             Box::pin(self.after_row(prepared, Some(old), Some(&new))).await?;
         }

@@ -465,7 +465,13 @@ impl Binder<'_> {
         let value = Expr::Column(datafusion::common::Column::new_unqualified(
             &column.internal,
         ));
-        let (input, order) = into_ordered(bound.plan);
+        let (mut input, mut order) = into_ordered(bound.plan);
+        if order.is_empty()
+            && let Some((numbered, number)) =
+                super::row_order::numbered_unless_limited(&input, &self.qualifier("row#"))?
+        {
+            (input, order) = (numbered, vec![number.sort(true, false)]);
+        }
         let aggregate = match nested {
             Some(nested) => {
                 super::aggregates::aggregate(nested.udaf, vec![value], false, None, order)

@@ -53,20 +53,27 @@ pub(super) fn numbered(plan: &LogicalPlan, name: &str) -> Result<Option<(Logical
     Ok(found.map(|(plan, number)| (plan, Expr::Column(number))))
 }
 
-/// The plan with a sort that stays although no step above asks for it: that of a part of a UNION ALL, or below a window without an order.
-pub(super) fn kept(plan: LogicalPlan, name: &str) -> Result<LogicalPlan> {
-    let mut below = &plan;
+/// The same, but `None` also below a limit, which asks for the sort itself and spares it most of its work.
+pub(super) fn numbered_unless_limited(
+    plan: &LogicalPlan,
+    name: &str,
+) -> Result<Option<(LogicalPlan, Expr)>> {
+    let mut below = plan;
     while let LogicalPlan::Projection(Projection { input, .. })
     | LogicalPlan::Filter(Filter { input, .. })
     | LogicalPlan::SubqueryAlias(SubqueryAlias { input, .. }) = below
     {
         below = input;
     }
-    // A limit asks for it.
-    if matches!(below, LogicalPlan::Limit(_)) {
-        return Ok(plan);
+    match below {
+        LogicalPlan::Limit(_) => Ok(None),
+        _ => numbered(plan, name),
     }
-    let Some((rows, number)) = numbered(&plan, name)? else {
+}
+
+/// The plan with a sort that stays although no step above asks for it: that of a part of a UNION ALL, or below a window without an order.
+pub(super) fn kept(plan: LogicalPlan, name: &str) -> Result<LogicalPlan> {
+    let Some((rows, number)) = numbered_unless_limited(&plan, name)? else {
         return Ok(plan);
     };
     let shown = plan.schema().columns().into_iter().map(Expr::Column);

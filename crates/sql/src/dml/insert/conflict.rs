@@ -166,6 +166,7 @@ pub(super) fn plan(
                 planner,
                 target,
                 &names[0].value[MARK.len_utf8()..],
+                alias,
                 declared,
             )?
         }
@@ -281,6 +282,7 @@ fn infer_clause(
     planner: &Planner<'_>,
     target: &Prepared,
     clause: &str,
+    alias: &str,
     declared: &mut Vec<Option<SqlType>>,
 ) -> Result<Vec<Option<usize>>> {
     let table = &target.table;
@@ -292,6 +294,16 @@ fn infer_clause(
     let ast::Statement::CreateIndex(mut wanted) = *defined else {
         return Err(broken());
     };
+    // The indexes know the table by its own name.
+    let _ = syntax::walk::expressions_mut(&mut wanted, |expr| {
+        if let ast::Expr::CompoundIdentifier(path) = expr
+            && let [relation, _] = path.as_mut_slice()
+            && syntax::folded(relation) == alias
+        {
+            *relation = ast::Ident::with_quote('"', &table.name);
+        }
+        ControlFlow::<()>::Continue(())
+    });
     let schema = Planner::table_schema(table, &table.name)?;
     let mut is_known = true;
     if let Some(condition) = (wanted.predicate.as_mut()).filter(|it| highest_parameter(&**it) > 0) {
