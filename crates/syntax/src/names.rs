@@ -23,11 +23,12 @@ pub(crate) const LABELS: &[Class] = &[
 /// All that do not have to be quoted somewhere.
 pub(crate) const FREE: &[Class] = &[Class::Unreserved, Class::ColumnName, Class::TypeFunction];
 
-/// An identifier as the catalog has it: in lower case, unless it was quoted.
+/// An identifier as the catalog has it: with A to Z in lower case, unless it was quoted. Other capitals stay, as they do
+/// in a UTF8 database of PostgreSQL.
 pub fn folded(name: &Ident) -> String {
     match name.quote_style {
         Some(_) => name.value.clone(),
-        None => name.value.to_lowercase(),
+        None => name.value.to_ascii_lowercase(),
     }
 }
 
@@ -46,7 +47,7 @@ pub fn place_of(expr: &Expr) -> Option<u64> {
 /// What a token says as a name; `None` if it is none.
 pub(crate) fn folded_token(token: Token, text: &str) -> Option<String> {
     match token.kind {
-        TokenKind::Name | TokenKind::Keyword(_) => Some(token.text(text).to_lowercase()),
+        TokenKind::Name | TokenKind::Keyword(_) => Some(token.text(text).to_ascii_lowercase()),
         TokenKind::QuotedName => literals::quoted_name(token, text).ok(),
         _ => None,
     }

@@ -287,7 +287,7 @@ pub fn split_name(name: &str) -> Vec<String> {
             ('"', _) => quoted = !quoted,
             ('.', _) if !quoted => parts.push(String::new()),
             (c, Some(part)) if quoted => part.push(c),
-            (c, Some(part)) => part.extend(c.to_lowercase()),
+            (c, Some(part)) => part.push(c.to_ascii_lowercase()),
             (_, None) => {}
         }
     }

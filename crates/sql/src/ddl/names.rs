@@ -14,11 +14,7 @@ pub(super) const MAX_NAME_BYTES: usize = 63;
 
 /// An identifier as the catalog keeps it: folded to lower case unless quoted, cut to the limit.
 pub(super) fn ident(ident: &Ident) -> String {
-    let folded = match ident.quote_style {
-        Some(_) => ident.value.clone(),
-        None => ident.value.to_lowercase(),
-    };
-    truncated(folded, MAX_NAME_BYTES)
+    truncated(syntax::folded(ident), MAX_NAME_BYTES)
 }
 
 fn truncated(mut name: String, limit: usize) -> String {

@@ -212,7 +212,7 @@ pub(super) fn named_column(table: &Table, name: &str, option: &str) -> Result<us
     let name = name.trim();
     let name = match name.strip_prefix('"').and_then(|n| n.strip_suffix('"')) {
         Some(quoted) => quoted.replace("\"\"", "\""),
-        None => name.to_lowercase(),
+        None => name.to_ascii_lowercase(),
     };
     table.column_position(&name).ok_or_else(|| {
         Error::new(

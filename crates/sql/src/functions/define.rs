@@ -156,7 +156,7 @@ fn sql_type(name: &str) -> Option<SqlType> {
 
 // ---- arguments --------------------------------------------------------------------------------
 
-fn wrong(args: &[Datum], index: usize) -> Error {
+pub(super) fn wrong(args: &[Datum], index: usize) -> Error {
     wrong_arguments(&format!(
         "a function of {} with argument {index}",
         args.len()

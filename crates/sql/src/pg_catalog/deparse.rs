@@ -27,19 +27,7 @@ pub fn default_text(
     match crate::ddl::parse_expression(text) {
         Ok(Expr::Value(value)) => match &value.value {
             Value::SingleQuotedString(text) | Value::EscapedStringLiteral(text) => {
-                let is_respelt = sql_type.is_numeric()
-                    || matches!(
-                        sql_type,
-                        SqlType::Bool | SqlType::Jsonb | SqlType::Interval(_)
-                    );
-                if is_respelt {
-                    return expression_text::shown_constant(text, &sql_type.without_typmod());
-                }
-                format!(
-                    "'{}'::{}",
-                    text.replace('\'', "''"),
-                    expression_text::type_name(&sql_type.without_typmod())
-                )
+                expression_text::shown_constant(text, &sql_type.without_typmod())
             }
             Value::Boolean(flag) => flag.to_string(),
             _ => text.to_string(),

@@ -13,6 +13,7 @@ mod tests;
 
 use crate::catalog::descriptor::Table;
 use crate::ddl::parse_expression;
+use crate::query::casts::is_read_by_the_clock;
 use crate::query::type_names;
 use sqlparser::ast::DataType;
 use types::{Datum, FormatContext, SqlType};
@@ -138,8 +139,9 @@ impl Part {
         let context = FormatContext::default();
         let base = to.without_typmod();
         // 'now' and its like are read when they are used.
-        let is_word_for_time =
-            base.category() == 'D' && value.trim_start().starts_with(char::is_alphabetic);
+        let is_word_for_time = base.category() == 'D'
+            && value.trim_start().starts_with(char::is_alphabetic)
+            || is_read_by_the_clock(value, &base, &context);
         let value = match Datum::parse_text(value, &base, &context) {
             Ok(parsed) if !base.is_string() && !is_word_for_time => parsed.to_text(&base, &context),
             _ => value.to_string(),

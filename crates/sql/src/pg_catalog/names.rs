@@ -41,7 +41,7 @@ fn split(text: &str) -> Result<Vec<String>> {
                 if c.is_whitespace() || c == '"' {
                     return Err(invalid());
                 }
-                part.extend(c.to_lowercase());
+                part.push(c.to_ascii_lowercase());
             }
         }
         if part.is_empty() {

@@ -3,13 +3,7 @@
 use sqlparser::ast;
 use syntax::sql_json::Kind;
 
-/// An identifier as the catalog knows it: folded to lower case unless quoted.
-pub fn fold(identifier: &ast::Ident) -> String {
-    match identifier.quote_style {
-        Some(_) => identifier.value.clone(),
-        None => identifier.value.to_lowercase(),
-    }
-}
+pub use syntax::folded as fold;
 
 /// The functions without parentheses that stand in the tree as names. The others, such as USER, stand there as calls.
 pub fn is_bare_function(name: &str) -> bool {
@@ -22,7 +16,7 @@ pub fn object_name(name: &ast::ObjectName) -> Vec<String> {
         .iter()
         .map(|part| match part {
             ast::ObjectNamePart::Identifier(identifier) => fold(identifier),
-            other => other.to_string().to_lowercase(),
+            other => other.to_string().to_ascii_lowercase(),
         })
         .collect()
 }

@@ -298,7 +298,7 @@ fn split_name(text: &str) -> Result<Vec<String>> {
             '"' => quoted = !quoted,
             '.' if !quoted => parts.push(std::mem::take(&mut current)),
             c if quoted => current.push(c),
-            c => current.extend(c.to_lowercase()),
+            c => current.push(c.to_ascii_lowercase()),
         }
     }
     if quoted {

@@ -230,7 +230,7 @@ fn flaw(
     let body = body_of(catalog, routine);
     let tokens = tokenize(&body)?;
     let word = |at: usize| match (tokens[at].kind, tokens[at].text(&body)) {
-        (TokenKind::Name | TokenKind::Keyword(_), text) => text.to_lowercase(),
+        (TokenKind::Name | TokenKind::Keyword(_), text) => text.to_ascii_lowercase(),
         (TokenKind::QuotedName, text) => text.trim_matches('"').to_owned(),
         _ => String::new(),
     };

@@ -51,13 +51,11 @@ impl Parser<'_> {
         self.expect(K::Select)?;
         let mut select = nothing();
         select.distinct = match self.eat_any(&[K::All, K::Distinct]) {
-            Some(K::All) => Some(Distinct::All),
+            Some(K::All) | None => None,
             Some(_) if self.eat(K::On) => Some(Distinct::On(self.in_parens(Self::expression)?)),
             Some(_) => Some(Distinct::Distinct),
-            None => None,
         };
-        let needs_columns = matches!(select.distinct, Some(Distinct::Distinct | Distinct::On(_)));
-        if needs_columns || !self.at_end_of_select_list() {
+        if select.distinct.is_some() || !self.at_end_of_select_list() {
             select.projection = self.select_list()?;
         }
         if self.eat(K::Into) {

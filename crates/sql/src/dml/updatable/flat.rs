@@ -67,7 +67,7 @@ fn simple(catalog: &Catalog, view: &View) -> Result<Simple, &'static str> {
             _ => return Err(NOT_SINGLE),
         }
     };
-    if !matches!(select.distinct, None | Some(ast::Distinct::All)) {
+    if select.distinct.is_some() {
         return Err("containing DISTINCT");
     }
     if !matches!(&select.group_by, ast::GroupByExpr::Expressions(keys, _) if keys.is_empty()) {
