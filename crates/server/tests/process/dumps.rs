@@ -62,6 +62,12 @@ async fn an_error_of_copy_names_its_line() {
     let lines = |ids: std::ops::Range<i32>| String::from_iter(ids.map(|id| format!("{id},1\n")));
     for (rest, wrong, state, context) in [
         ("", "x", "22P02", Some("line 1500, column id: \"x\"")),
+        (
+            "FORCE NOT NULL n",
+            "1500,",
+            "22P02",
+            Some("line 1500, column n: \"\""),
+        ),
         ("", "1500", "22P04", Some("line 1500")),
         ("", "1500,1,1", "22P04", Some("line 1500")),
         ("", "1500,", "23502", Some("line 1500")),

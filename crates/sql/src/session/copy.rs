@@ -478,14 +478,20 @@ impl CopyIn {
             let bytes = self.fields.get(index);
             return bytes.map_or(Ok(Datum::Null), |it| Datum::parse_binary(it, sql_type));
         }
-        match self.fields.text(index)? {
-            None if self.force_not_null[index] => {
-                Datum::parse_text(&self.null, sql_type, &self.format)
-            }
-            None => Ok(Datum::Null),
-            Some(text) if self.force_null[index] && text == self.null => Ok(Datum::Null),
+        match self.text(index)? {
             Some(text) => Datum::parse_text(text, sql_type, &self.format),
+            None => Ok(Datum::Null),
         }
+    }
+
+    /// `None`: NULL.
+    #[inline]
+    fn text(&self, index: usize) -> Result<Option<&str>> {
+        Ok(match self.fields.text(index)? {
+            None if self.force_not_null[index] => Some(&self.null),
+            Some(text) if self.force_null[index] && text == self.null => None,
+            text => text,
+        })
     }
 
     /// For the context of an error. Loaders such as pgloader read it, to leave that line out.
@@ -496,7 +502,7 @@ impl CopyIn {
     fn place_of_field(&self, line: u64, index: usize) -> String {
         let column = &self.table.columns[self.columns[index]].name;
         let place = format!("{}, column {column}", self.place(line));
-        match self.fields.text(index) {
+        match self.text(index) {
             Ok(Some(text)) if self.kind != CopyKind::Binary => {
                 let shown = &text[..text.floor_char_boundary(SHOWN_FIELD_BYTES)];
                 let rest = if shown.len() < text.len() { "..." } else { "" };
