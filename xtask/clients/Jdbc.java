@@ -57,6 +57,11 @@ class Jdbc {
             rows.next();
             return rows.getObject(1);
         });
+        step("setDate", "2024-07-03 2024-07-03 00:00:00.0", () -> {
+            PreparedStatement query = connection.prepareStatement("SELECT ?::date AS day, ?::timestamp AS midnight");
+            for (int i = 1; i <= 2; i++) query.setDate(i, java.sql.Date.valueOf("2024-07-03"));
+            return all(query.executeQuery(), "day", "midnight");
+        });
         Statement definitions = other.createStatement();
         for (String change : List.of("int>bigint", "bigint>int", "int>text", "int>numeric", "real>float8")) {
             String[] types = change.split(">");
