@@ -71,6 +71,7 @@ const DIFFERENT: &[(&str, &str)] = &[
     ("(LIKE words)", "the same"),
     ("(LIKE old_jobs", "the same"),
     ("SYSTEM_ROWS", "a sample of so many rows is a subquery"),
+    ("SELECT ALL ", "ALL says nothing more"),
     ("MATCHED BY TARGET", "BY TARGET says nothing more"),
     ("EXISTS (SELECT FROM", "a query without columns has one"),
     ("ROW(", "ROW says nothing about a row of several items"),
