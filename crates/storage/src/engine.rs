@@ -192,7 +192,7 @@ pub trait Engine: Send + Sync + 'static {
     fn sync(&self) -> Result<()>;
 
     /// The first half of a sync: the disk may begin to write, and the caller goes on.
-    fn begin_sync(&self, _ahead: SyncAhead) -> Result<SyncPoint> {
+    fn begin_sync(&self) -> Result<SyncPoint> {
         Ok(SyncPoint(0))
     }
 
@@ -241,15 +241,6 @@ pub type SortedBatches = Box<dyn Iterator<Item = Result<SortedBatch>> + Send>;
 /// Sorted batches that no read sees yet. The call waits for their tables and writes them, those of `history` before those of `data`;
 /// a crash may leave only the first ones. Dropped, it leaves nothing.
 pub type Draft = Box<dyn FnOnce() -> Result<()> + Send>;
-
-/// How much of a sync runs between [`Engine::begin_sync`] and [`Engine::end_sync`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SyncAhead {
-    /// The pages are written, which is about half of it and costs nothing more.
-    Pages,
-    /// All of it, on a thread that needs a free core.
-    Whole,
-}
 
 /// The last batch before [`Engine::begin_sync`].
 #[must_use]

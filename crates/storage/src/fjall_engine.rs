@@ -14,7 +14,7 @@
 //! [`FjallEngine::write`] numbers the batch, appends it to fjall's journal (in user memory, then the
 //! page cache) and puts it into memtables (`packing`); readers see it. [`FjallEngine::sync`] flushes the journal's
 //! buffer and then calls `fdatasync` on the journal file itself, outside of fjall's journal lock, so
-//! that writers go on while the disk works (`syncer`). `fdatasync` suffices: it also writes the file's size and
+//! that writers go on while the disk works. `fdatasync` suffices: it also writes the file's size and
 //! block map where reading the data needs them; `prefill` sees to it that this is seldom.
 //!
 //! Many sorted rows pass journal and memtables by: they are written once, as tables (`run`). Threads of their own make those beside other
@@ -54,7 +54,6 @@ mod row_cache;
 mod run;
 mod scratch;
 mod snapshot;
-mod syncer;
 #[cfg(test)]
 mod tests;
 
@@ -63,24 +62,26 @@ pub use options::{CACHE_DEFAULT_BYTES, FjallOptions};
 use crate::disk_space::DiskSpace;
 use crate::engine::{
     Damage, Draft, Engine, Error, Ingestion, KeyRange, Keyspace, Result, Snapshot, SortedBatches,
-    SyncAhead, SyncPoint, TableRef, WriteBatch,
+    SyncPoint, TableRef, WriteBatch,
 };
 use crate::folder_lock::FolderLock;
+use crate::frontier::Frontier;
 use crate::journal_check::{self, MARK_KEY};
 use crate::leaf::{Leaf, Place};
 use bytes::Bytes;
-use folder::{create, open_store, wait_until_closed};
+use folder::{create, newest_journal, open_store, wait_until_closed};
 use opened::Opened;
 use packing::Packer;
 use parking_lot::{Mutex, RwLock};
 use prefill::Prefill;
 use row_cache::RowCache;
+use rustix::fs::{Access, AtFlags, accessat};
 use snapshot::{FjallSnapshot, NoSnapshot};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
-use syncer::Syncer;
 use types::env::ScratchFile;
 
 const STORE_FOLDER: &str = "store";
@@ -132,6 +133,44 @@ struct Writer {
     packer: Packer,
 }
 
+struct Syncer {
+    frontier: Frontier,
+    /// The folder of the journals.
+    store: File,
+    journal: u64,
+    file: File,
+}
+
+impl Syncer {
+    fn open(store: &Path, frontier: Frontier) -> Result<Syncer> {
+        let (journal, file) = newest_journal(store)?;
+        Ok(Syncer {
+            frontier,
+            store: File::open(store).map_err(|error| io(store, error))?,
+            journal,
+            file,
+        })
+    }
+
+    /// fjall may have gone on to a newer journal; it synced the older ones before. After many writes without a sync it may
+    /// have removed the next one again, and then this one before that.
+    fn follow_journal(&mut self, store: &Path) -> Result<()> {
+        let exists = |journal: u64| {
+            let name = format!("{journal}.jnl");
+            match accessat(&self.store, &name, Access::EXISTS, AtFlags::empty()) {
+                Err(rustix::io::Errno::NOENT) => Ok(false),
+                found => found
+                    .map(|()| true)
+                    .map_err(|error| io(&store.join(name), error.into())),
+            }
+        };
+        if exists(self.journal + 1)? || !exists(self.journal)? {
+            (self.journal, self.file) = newest_journal(store)?;
+        }
+        Ok(())
+    }
+}
+
 impl FjallEngine {
     /// Opens the store in `folder`, making both if need be.
     pub fn open(folder: impl AsRef<Path>, options: FjallOptions) -> Result<Self> {
@@ -149,7 +188,8 @@ impl FjallEngine {
         // Whatever the journal holds now counts as durable from here on, so make it so.
         frontier.set_journals(None)?;
         let mut syncer = Syncer::open(&store, frontier)?;
-        syncer.sync(batch)?;
+        syncer.file.sync_all().map_err(|error| io(&store, error))?;
+        syncer.frontier.advance(batch)?;
         let opened = Arc::new(RwLock::new(Some(Arc::new(opened))));
         let (row_cache, _read_ahead) =
             read_ahead::start(options.row_cache_bytes, Arc::clone(&opened))
@@ -330,7 +370,7 @@ impl FjallEngine {
 
     /// Under the writers' lock, and with fjall's buffer empty, nothing else writes the journal.
     fn prefill_journal(&self, prefill: &mut Prefill) {
-        let Some(journal) = self.syncer.try_lock().map(|syncer| syncer.journal()) else {
+        let Some(journal) = self.syncer.try_lock().map(|syncer| syncer.journal) else {
             return;
         };
         let persist =
@@ -388,7 +428,7 @@ impl FjallEngine {
         };
         tracing::warn!(store = %self.store.display(), "space is back: opening the store again");
         drop(opened);
-        syncer.close_journal().map_err(|error| self.fail(error))?;
+        syncer.file = File::open(&self.store).map_err(|error| self.fail(io(&self.store, error)))?;
         wait_until_closed(&self.store).map_err(|error| self.fail(error))?;
         let reopened =
             open_store(&self.store, &self.options).and_then(|(opened, frontier, batch)| {
@@ -553,21 +593,27 @@ impl Engine for FjallEngine {
         self.end_sync(self.empty_buffer()?)
     }
 
-    fn begin_sync(&self, ahead: SyncAhead) -> Result<SyncPoint> {
+    fn begin_sync(&self) -> Result<SyncPoint> {
         let point = self.empty_buffer()?;
-        let mut syncer = self.syncer.lock();
-        self.check_usable()?;
-        match ahead {
-            SyncAhead::Pages => syncer.start_writeback(),
-            SyncAhead::Whole => syncer.hand_over(point.0).map_err(|it| self.fail(it))?,
-        }
+        start_writeback(&self.syncer.lock().file);
         Ok(point)
     }
 
     fn end_sync(&self, SyncPoint(batch): SyncPoint) -> Result<()> {
         let mut syncer = self.syncer.lock();
         self.check_usable()?;
-        syncer.sync(batch).map_err(|error| self.fail(error))
+        syncer
+            .follow_journal(&self.store)
+            .map_err(|error| self.fail(error))?;
+        // After a failed fsync the kernel may have dropped the pages: never try again.
+        syncer
+            .file
+            .sync_data()
+            .map_err(|error| self.fail(io(&self.store, error)))?;
+        syncer
+            .frontier
+            .advance(batch)
+            .map_err(|error| self.fail(error))
     }
 
     fn work_ahead(&self) {
@@ -581,7 +627,7 @@ impl Engine for FjallEngine {
         drop(writer);
         if is_large {
             // A failure is noted, and shows at the next write.
-            let _ = self.begin_sync(SyncAhead::Pages);
+            let _ = self.begin_sync();
         }
     }
 
@@ -643,6 +689,18 @@ impl Drop for FjallEngine {
         }
     }
 }
+
+/// Has the disk begin with what is not written of the file, without waiting. A failure shows at the next sync.
+#[cfg(target_os = "linux")]
+#[expect(unsafe_code, reason = "rustix does not wrap this call")]
+fn start_writeback(file: &File) {
+    use std::os::fd::AsRawFd;
+    // SAFETY: the call takes no pointers, and the file is open.
+    unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
+}
+
+#[cfg(not(target_os = "linux"))]
+fn start_writeback(_file: &File) {}
 
 /// Of keys and their values.
 fn check_sizes(lengths: impl Iterator<Item = (usize, usize)>) -> Result<()> {

@@ -20,7 +20,7 @@ mod sorted_batch;
 
 pub use engine::{
     Damage, Draft, Engine, Error, Ingestion, KeyRange, Keyspace, Pairs, Result, Snapshot,
-    SortedBatches, SyncAhead, SyncPoint, TableRef, WriteBatch,
+    SortedBatches, SyncPoint, TableRef, WriteBatch,
 };
 pub use fjall_engine::{CACHE_DEFAULT_BYTES, FjallEngine, FjallOptions};
 pub use leaf::{Leaf, Place};

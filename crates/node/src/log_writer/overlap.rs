@@ -11,13 +11,11 @@
 use super::LogWriter;
 use shard::Command;
 use sharding::ShardId;
-use storage::{SyncAhead, SyncPoint};
+use storage::SyncPoint;
 use types::Timestamp;
 
-/// Bytes of a turn's entries. More rows than that overflow the journal's buffer, and the sync's second half would write again.
-const MAX_PAGES_AHEAD_BYTES: u64 = 8 << 10;
-/// From so many on, to apply them takes longer than to write their pages.
-const LEAST_WHOLE_AHEAD_BYTES: u64 = 2 << 10;
+/// Bytes of a turn's entries. More rows than that overflow the journal's buffer, and the sync would write a second time.
+const MAX_ENTRY_BYTES: u64 = 8 << 10;
 
 /// A sync that has begun.
 pub(super) struct OpenSync {
@@ -28,19 +26,13 @@ pub(super) struct OpenSync {
 impl LogWriter {
     /// Begins the sync of a batch of entries, if this turn has nothing but a few commits for an only replica. `false`: it has not.
     pub(super) fn begin_sync(&mut self, entry_bytes: u64) -> storage::Result<bool> {
-        let Some((shard, first)) = self.lone_commits() else {
+        let is_small = entry_bytes <= MAX_ENTRY_BYTES;
+        let Some((shard, first)) = self.lone_commits().filter(|_| is_small) else {
             return Ok(false);
-        };
-        // Where commits come together, their sessions keep the other cores busy.
-        let is_single = self.members[&shard].proposed.len() == 1;
-        let ahead = match entry_bytes {
-            LEAST_WHOLE_AHEAD_BYTES.. if is_single => SyncAhead::Whole,
-            ..=MAX_PAGES_AHEAD_BYTES => SyncAhead::Pages,
-            _ => return Ok(false),
         };
         self.open_sync = Some(OpenSync {
             shard,
-            point: self.engine.begin_sync(ahead)?,
+            point: self.engine.begin_sync()?,
         });
         self.members[&shard].replica.set_durable_up_to(first.prev());
         Ok(true)

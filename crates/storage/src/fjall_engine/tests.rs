@@ -185,7 +185,7 @@ fn a_flush_empties_the_memory_and_loses_nothing() {
 fn a_store_without_work_passes_a_large_batch_on_to_its_journal() {
     let folder = tempfile::tempdir().unwrap();
     let engine = FjallEngine::open(folder.path(), small()).unwrap();
-    let journal = format!("{}.jnl", engine.syncer.lock().journal());
+    let journal = format!("{}.jnl", engine.syncer.lock().journal);
     let is_in_journal = |key: &str| {
         let bytes = std::fs::read(engine.store.join(&journal)).unwrap();
         bytes.windows(key.len()).any(|it| it == key.as_bytes())
@@ -383,4 +383,20 @@ fn tables_of_deleted_rows_are_freed_and_no_row_comes_back() {
         engine.snapshot().scan(Keyspace::Data, ALL, false).count(),
         1
     );
+}
+
+#[test]
+fn syncs_follow_the_journal_also_over_one_that_came_and_went() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = FjallEngine::open(folder.path(), small()).unwrap();
+    let mut syncer = engine.syncer.lock();
+    for (journals, newest) in [(&[0][..], 0), (&[0, 1], 1), (&[3], 3), (&[5, 6], 6)] {
+        let store = tempfile::tempdir().unwrap();
+        for journal in journals {
+            File::create(store.path().join(format!("{journal}.jnl"))).unwrap();
+        }
+        syncer.store = File::open(store.path()).unwrap();
+        syncer.follow_journal(store.path()).unwrap();
+        assert_eq!(syncer.journal, newest);
+    }
 }
