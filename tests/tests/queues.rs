@@ -1,6 +1,8 @@
 //! Workers that take jobs from a table: each job is done once, and nobody waits for another.
 
 use crate::gateways::World;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,8 +69,10 @@ async fn work_off(world: &World, key: &str, form: &'static str) {
         }));
     }
     let mut taken = BTreeSet::new();
-    for worker in workers {
-        for job in worker.await.expect("a worker") {
+    // Not one after the other: if one fails, the others wait for it at the barrier.
+    let mut workers = FuturesUnordered::from_iter(workers);
+    while let Some(jobs) = workers.next().await {
+        for job in jobs.expect("a worker") {
             assert!(taken.insert(job), "a job is done twice: {form}");
         }
     }
