@@ -32,6 +32,17 @@ pub struct ReadView {
 }
 
 impl ReadView {
+    /// Of committed rows alone. The caller sees to it that their versions are kept while it reads.
+    pub fn committed(shards: Arc<dyn Shards>, at: Timestamp) -> ReadView {
+        ReadView {
+            shards,
+            at,
+            overlay: None,
+            reads: None,
+            guard: None,
+        }
+    }
+
     pub fn get(&self, key: &[u8]) -> MaybeReady<Result<Option<Value>>> {
         match self.get_version(key) {
             MaybeReady::Ready(result) => {

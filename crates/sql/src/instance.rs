@@ -184,13 +184,7 @@ impl Instance {
         let mut txn = coordinator.begin(Isolation::RepeatableRead, true);
         let at = txn.begin_statement(ReadScope::All).await?;
         let shards = Arc::clone(coordinator.shards());
-        let view = ReadView {
-            shards,
-            at,
-            overlay: None,
-            reads: None,
-            guard: None,
-        };
+        let view = ReadView::committed(shards, at);
         let catalog = store::load(&view).await?;
         txn.rollback();
         let registry = Arc::clone(Registry::built_in());

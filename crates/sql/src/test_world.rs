@@ -216,13 +216,10 @@ impl World {
             beginning.now_or_never().expect("a local store is ready")
         });
         StatementContext {
-            view: ReadView {
-                shards: self.coordinator.shards().clone(),
-                at: begun.expect("a snapshot"),
-                overlay: None,
-                reads: None,
-                guard: None,
-            },
+            view: ReadView::committed(
+                self.coordinator.shards().clone(),
+                begun.expect("a snapshot"),
+            ),
             settings: self.settings.clone(),
             session: Arc::new(SessionContext {
                 catalog: self.catalog.clone(),

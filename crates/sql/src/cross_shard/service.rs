@@ -124,13 +124,7 @@ impl Instance {
 
     fn slice_context(&self, settings: Settings, cancel: CancelToken) -> StatementContext {
         StatementContext {
-            view: ReadView {
-                shards: self.coordinator.shards().clone(),
-                at: Timestamp(settings.at),
-                overlay: None,
-                reads: None,
-                guard: None,
-            },
+            view: ReadView::committed(self.coordinator.shards().clone(), Timestamp(settings.at)),
             // No function of a fragment looks at the names or the role, which has no rights.
             settings: Arc::new(ExprSettings {
                 region: None,

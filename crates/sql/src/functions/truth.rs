@@ -51,13 +51,7 @@ const NOW: i64 = 1_710_074_096_789_012;
 
 pub(super) fn context() -> StatementContext {
     StatementContext {
-        view: ReadView {
-            shards: Arc::new(MapShards::default()),
-            at: Timestamp::default(),
-            overlay: None,
-            reads: None,
-            guard: None,
-        },
+        view: ReadView::committed(Arc::new(MapShards::default()), Timestamp::default()),
         settings: Arc::new(ExprSettings {
             region: None,
             executor: Default::default(),

@@ -176,13 +176,7 @@ impl World {
 
     pub fn context(&self) -> StatementContext {
         StatementContext {
-            view: ReadView {
-                shards: self.memory.clone(),
-                at: Timestamp::from_millis(2),
-                overlay: None,
-                reads: None,
-                guard: None,
-            },
+            view: ReadView::committed(self.memory.clone(), Timestamp::from_millis(2)),
             settings: self.settings.clone(),
             session: Arc::new(SessionContext {
                 catalog: self.catalog.clone(),

@@ -654,13 +654,10 @@ impl Session {
 
     /// For expressions that read no rows, so that no snapshot is needed.
     pub(super) fn context_without_rows(&mut self) -> StatementContext {
-        self.context(ReadView {
-            shards: Arc::clone(self.instance.coordinator.shards()),
-            at: Timestamp::ZERO,
-            overlay: None,
-            reads: None,
-            guard: None,
-        })
+        self.context(ReadView::committed(
+            Arc::clone(self.instance.coordinator.shards()),
+            Timestamp::ZERO,
+        ))
     }
 
     pub(super) fn needs_reads_noted(&self) -> bool {

@@ -312,16 +312,6 @@ impl Instance {
         }
         let mut txn = self.coordinator.begin(Isolation::RepeatableRead, true);
         let at = txn.begin_statement(ReadScope::All).await?;
-        self.analyze(
-            table,
-            &ReadView {
-                shards,
-                at,
-                overlay: None,
-                reads: None,
-                guard: None,
-            },
-        )
-        .await
+        self.analyze(table, &ReadView::committed(shards, at)).await
     }
 }

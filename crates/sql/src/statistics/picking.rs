@@ -163,13 +163,10 @@ impl Instance {
         let env = self.env.clone();
         let step = async move {
             let mut reader = Reader::new(request);
-            let view = ReadView {
-                shards: Arc::clone(self.coordinator.shards()),
-                at: Timestamp(reader.varint()?),
-                overlay: None,
-                reads: None,
-                guard: None,
-            };
+            let view = ReadView::committed(
+                Arc::clone(self.coordinator.shards()),
+                Timestamp(reader.varint()?),
+            );
             let (start, end) = (reader.bytes()?, reader.bytes()?);
             let picker = Picker::decode(&mut reader)?;
             let step = self.pick_here(&view, Span { start, end }, picker).await;

@@ -60,13 +60,7 @@ pub async fn present(instance: &Instance, scope: ReadScope<'_>) -> Result<Timest
 
 /// What was committed up to `at`.
 pub(crate) fn view(instance: &Instance, at: Timestamp) -> ReadView {
-    ReadView {
-        shards: Arc::clone(instance.coordinator.shards()),
-        at,
-        overlay: None,
-        reads: None,
-        guard: None,
-    }
+    ReadView::committed(Arc::clone(instance.coordinator.shards()), at)
 }
 
 /// Of all rows that a view has of a table.
