@@ -15,6 +15,7 @@
 use crate::catalog::descriptor::ObjectId;
 use crate::context::StatementContext;
 use crate::functions::catalog_functions::sizes::Counted;
+use crate::query::subquery_calls::{self, Running};
 use crate::routines::replay::Wanted;
 use crate::routines::{Callee, Evaluation, trial};
 use parking_lot::Mutex;
@@ -53,6 +54,7 @@ pub struct Calls {
     rows_left: AtomicUsize,
     /// In an attempt, where nothing waits.
     wanted: Option<Arc<Wanted>>,
+    subqueries: Option<Running>,
 }
 
 #[derive(Default)]
@@ -75,6 +77,18 @@ impl StatementContext {
     pub fn with_calls(&self) -> StatementContext {
         StatementContext {
             calls: Some(Arc::default()),
+            ..self.clone()
+        }
+    }
+
+    /// The same, and its rows may ask these subqueries.
+    pub(crate) fn with_subqueries(&self, subqueries: Running) -> StatementContext {
+        let calls = Calls {
+            subqueries: Some(subqueries),
+            ..Calls::default()
+        };
+        StatementContext {
+            calls: Some(Arc::new(calls)),
             ..self.clone()
         }
     }
@@ -140,6 +154,16 @@ impl StatementContext {
         let mut row = calls.row.lock();
         let asked = (row.site, Call::Value, String::new());
         row.answer(asked, start)
+    }
+
+    /// The same for a subquery that runs in its turn.
+    pub(crate) fn subquery_answer(&self, arguments: &[Datum]) -> Result<Datum> {
+        let subqueries = self.calls.as_ref().and_then(|it| it.subqueries.clone());
+        let subqueries =
+            subqueries.ok_or_else(|| Error::unsupported("a subquery in this place"))?;
+        self.answer_value(subquery_calls::NAME, || {
+            MaybeReady::pending(subqueries.answer(arguments.to_vec()))
+        })
     }
 
     /// Within [`settled`]: several rows are evaluated, and will be again afterwards, when routines get the same answers.

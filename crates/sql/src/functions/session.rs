@@ -73,6 +73,7 @@ const WAITING: &[&str] = &[
     "pg_total_relation_size",
     "pg_database_size",
     "set phantom.changes",
+    crate::query::subquery_calls::NAME,
     "pg_create_logical_replication_slot",
     "pg_drop_replication_slot",
     "pg_replication_slot_advance",

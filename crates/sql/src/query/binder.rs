@@ -80,6 +80,8 @@ pub(crate) struct Binder<'p> {
     pub volatility: Volatility,
     /// It calls what does more than give a value.
     pub has_effects: bool,
+    /// A call of `set_config` has been bound, so a routine that follows cannot be called before the statement runs.
+    pub changes_settings: bool,
     /// Some that need the session for their rows. Either makes [`super::planner::AnalyzedQuery::has_effects`].
     pub calls_routines: bool,
     pub locking: Vec<Locking>,
@@ -130,6 +132,7 @@ impl<'p> Binder<'p> {
             tables: Vec::new(),
             volatility: Volatility::Immutable,
             has_effects: false,
+            changes_settings: false,
             calls_routines: false,
             locking: Vec::new(),
             qualifiers: BTreeSet::new(),

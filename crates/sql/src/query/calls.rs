@@ -189,6 +189,7 @@ impl Binder<'_> {
             return Ok(Typed::new(oid, SqlType::Regtype));
         }
         self.has_effects |= matches!(call.name.as_str(), "set_config" | "pg_notify");
+        self.changes_settings |= call.name == "set_config";
         let arguments = match self.advisory(&call.name, arguments)? {
             Ok(locking) => return Ok(locking),
             Err(arguments) => arguments,

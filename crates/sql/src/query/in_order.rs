@@ -13,37 +13,29 @@
 //!
 //! A plan with one runs on one core.
 
-use super::errors::external;
+mod function;
+
 use super::functions::FunctionUdf;
-use super::nested_function::ListOf;
+use super::nested_function::{ListOf, SingleRow};
 use super::scope::Typed;
 use super::statement::Statement;
-use crate::arrow_bridge::{BatchRows, array_from_datums, field, sql_type_of};
-use crate::context::StatementContext;
-use crate::direct::{Input, Scalar};
-use crate::functions::ScalarFunction;
-use crate::waiting::settled;
-use async_trait::async_trait;
-use datafusion::arrow::array::{ArrayRef, StructArray};
-use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields};
+use super::subquery_calls::{self, Subqueries, SubqueryCall};
+use crate::functions::{ScalarFunction, Volatility};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Column, DFSchema, Result as DfResult, ScalarValue};
+use datafusion::common::{Column, Result as DfResult, ScalarValue};
 use datafusion::execution::SessionState;
 use datafusion::functions_window::expr_fn::row_number;
-use datafusion::logical_expr::async_udf::{AsyncScalarUDF, AsyncScalarUDFImpl};
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprFunctionExt, ExprSchemable, Filter, JoinType, LogicalPlan,
-    LogicalPlanBuilder, Projection, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDFImpl, Signature,
-    Sort, TypeSignature, Values, Volatility,
+    Expr, ExprFunctionExt, Filter, JoinType, LogicalPlan, LogicalPlanBuilder, Projection, Sort,
+    Values,
 };
 use datafusion::physical_plan::ExecutionPlan;
-use std::fmt;
-use std::hash::{Hash, Hasher};
+use function::InOrder;
 use std::sync::Arc;
-use types::{Datum, Error, Result, SqlType};
+use types::{Datum, SqlType};
 
 /// Whether an expression has a call that is to be waited for, outside of its subqueries.
 pub(crate) fn has_waiting_call(expr: &Expr) -> bool {
@@ -51,21 +43,32 @@ pub(crate) fn has_waiting_call(expr: &Expr) -> bool {
 }
 
 pub(super) fn has_volatile_call(expr: &Expr) -> bool {
-    has_call(expr, |it| {
-        it.volatility == crate::functions::Volatility::Volatile
-    })
+    has_call(expr, |it| it.volatility == Volatility::Volatile)
 }
 
-fn has_call(expr: &Expr, test: fn(&ScalarFunction) -> bool) -> bool {
-    let waits = |expr: &Expr| match expr {
-        Expr::ScalarFunction(call) => {
-            let rules = super::CastUdf::of(&call.func).and_then(|cast| cast.rules.as_ref());
-            FunctionUdf::of(&call.func).is_some_and(|own| test(&own.function))
-                || rules.is_some_and(|rules| rules.calls(test))
-        }
-        _ => false,
-    };
-    expr.exists(|expr| Ok(waits(expr))).unwrap_or(false)
+pub(super) fn has_call(expr: &Expr, test: fn(&ScalarFunction) -> bool) -> bool {
+    call_in(expr, test).is_some()
+}
+
+/// The site of the first call that passes the test, outside of subqueries.
+fn call_in(expr: &Expr, test: fn(&ScalarFunction) -> bool) -> Option<usize> {
+    let mut site = None;
+    let walked = expr.exists(|expr| {
+        let Expr::ScalarFunction(call) = expr else {
+            return Ok(false);
+        };
+        let own = FunctionUdf::of(&call.func).map(|own| &own.function);
+        let own = own.or_else(|| SubqueryCall::of(&call.func).map(|it| &it.function));
+        let rules = super::CastUdf::of(&call.func).and_then(|cast| cast.rules.as_ref());
+        site = match (own, rules) {
+            (Some(own), _) if test(own) => Some(Arc::as_ptr(own).addr()),
+            (_, Some(rules)) if rules.calls(test) => Some(Arc::as_ptr(&call.func).addr()),
+            _ => None,
+        };
+        Ok(site.is_some())
+    });
+    debug_assert!(walked.is_ok(), "the walk itself cannot fail");
+    site
 }
 
 /// See [`for_copies`].
@@ -74,7 +77,7 @@ pub(crate) const ONCE: &str = "once";
 /// An operand that the binder is about to copy. A volatile one is evaluated row by row, where its copies are one call.
 pub(super) fn for_copies(value: Typed) -> Typed {
     if !has_call(&value.expr, |it| {
-        it.volatility == crate::functions::Volatility::Volatile
+        it.volatility == Volatility::Volatile
             && it.name != super::series::NAME
             && it.callee.is_none()
     }) {
@@ -82,10 +85,7 @@ pub(super) fn for_copies(value: Typed) -> Typed {
     }
     let function = ScalarFunction {
         evaluate: |_, arguments| Ok(arguments[0].clone()),
-        ..crate::functions::signature(
-            "once(anyelement) anyelement",
-            crate::functions::Volatility::Volatile,
-        )
+        ..crate::functions::signature("once(anyelement) anyelement", Volatility::Volatile)
     };
     Typed::new(
         FunctionUdf::new(Arc::new(function), vec![value.ty.clone()], value.ty.clone())
@@ -97,21 +97,19 @@ pub(super) fn for_copies(value: Typed) -> Typed {
 /// Whether a plan has calls that do more than give a value, so that it matters how often they are made.
 pub(crate) fn has_effects(plan: &LogicalPlan) -> bool {
     plan_has_call(plan, |it| {
-        it.waits() && it.volatility == crate::functions::Volatility::Volatile
+        it.waits() && it.volatility == Volatility::Volatile
     })
 }
 
 /// Whether a plan has calls that may give another value each time.
 pub(super) fn is_volatile(plan: &LogicalPlan) -> bool {
     plan_has_call(plan, |it| {
-        it.volatility == crate::functions::Volatility::Volatile && it.name != super::series::NAME
+        it.volatility == Volatility::Volatile && it.name != super::series::NAME
     })
 }
 
-fn is_volatile_routine(function: &ScalarFunction) -> bool {
-    function.callee.is_some()
-        && function.waits()
-        && function.volatility == crate::functions::Volatility::Volatile
+pub(super) fn is_volatile_routine(function: &ScalarFunction) -> bool {
+    function.callee.is_some() && function.waits() && function.volatility == Volatility::Volatile
 }
 
 /// Whether a query calls volatile routines, and can do so for one row at a time. The parts of a union run by themselves.
@@ -159,18 +157,23 @@ pub(super) fn is_needed(plan: &LogicalPlan) -> bool {
 }
 
 fn plan_has_call(plan: &LogicalPlan, test: fn(&ScalarFunction) -> bool) -> bool {
-    let mut found = false;
+    site_of_call(plan, test).is_some()
+}
+
+/// The site ([`crate::waiting`]) of the first call that passes the test, also in subqueries.
+pub(super) fn site_of_call(plan: &LogicalPlan, test: fn(&ScalarFunction) -> bool) -> Option<usize> {
+    let mut site = None;
     let walked = plan.apply_with_subqueries(|node| {
         node.apply_expressions(|expr| {
-            found |= has_call(expr, test);
-            Ok(match found {
-                true => TreeNodeRecursion::Stop,
-                false => TreeNodeRecursion::Continue,
+            site = call_in(expr, test);
+            Ok(match site {
+                Some(_) => TreeNodeRecursion::Stop,
+                None => TreeNodeRecursion::Continue,
             })
         })
     });
     debug_assert!(walked.is_ok(), "the walk itself cannot fail");
-    found
+    site
 }
 
 /// The plan with all calls that are to be waited for where that is done.
@@ -214,7 +217,7 @@ pub(super) fn all_columns_needed(input: Arc<LogicalPlan>) -> DfResult<LogicalPla
     let function = ScalarFunction {
         strict: false,
         evaluate: |_, _| Ok(Datum::Bool(true)),
-        ..crate::functions::signature("needed() bool", crate::functions::Volatility::Volatile)
+        ..crate::functions::signature("needed() bool", Volatility::Volatile)
     };
     let columns = input
         .schema()
@@ -231,21 +234,43 @@ pub(super) fn all_columns_needed(input: Arc<LogicalPlan>) -> DfResult<LogicalPla
     Filter::try_new(condition, input).map(LogicalPlan::Filter)
 }
 
+pub(super) fn changes_settings(items: &[Expr]) -> bool {
+    items
+        .iter()
+        .any(|it| has_call(it, |call| call.name == "set_config"))
+}
+
+/// Which items of a select list are evaluated row after row: those with calls to wait for, and with them those that change
+/// settings, or read changed ones.
+fn taking_turns(items: &[Expr]) -> Vec<bool> {
+    let is_of_settings = |it: &ScalarFunction| matches!(it.name, "set_config" | "current_setting");
+    let changes_settings = changes_settings(items);
+    let takes_turn = |it| has_waiting_call(it) || changes_settings && has_call(it, is_of_settings);
+    items.iter().map(takes_turn).collect()
+}
+
+/// Whether it is a subquery that runs before the row's expression, and so is no part of that.
+fn runs_before(expr: &Expr) -> bool {
+    match expr {
+        Expr::ScalarFunction(call) if SubqueryCall::of(&call.func).is_some() => false,
+        Expr::ScalarFunction(call) => super::runs_a_query(&call.func) || SingleRow::is(&call.func),
+        other => super::nested::subquery_in(other).is_some(),
+    }
+}
+
 fn place_node(node: LogicalPlan, names: &mut usize) -> DfResult<LogicalPlan> {
     match node {
         LogicalPlan::Projection(projection) => {
-            let preserver = NamePreserver::new_for_projection();
-            let saved: Vec<_> = projection.expr.iter().map(|e| preserver.save(e)).collect();
-            let (waiting, _): (Vec<Expr>, Vec<Expr>) =
-                projection.expr.iter().cloned().partition(has_waiting_call);
-            let (input, values) = beside(projection.input, waiting, None, names)?;
-            let mut values = values.into_iter();
-            let exprs = projection.expr.into_iter().zip(saved).map(|(expr, name)| {
-                let value = match has_waiting_call(&expr) {
-                    true => values.next().unwrap_or(expr),
-                    false => expr,
-                };
-                name.restore(value)
+            let turns = taking_turns(&projection.expr);
+            let items = || projection.expr.iter().zip(&turns);
+            let waiting = items().filter(|it| *it.1).map(|it| it.0.clone()).collect();
+            let (input, values) = beside(Arc::clone(&projection.input), waiting, None, names)?;
+            let (preserver, mut values) = (NamePreserver::new_for_projection(), values.into_iter());
+            let exprs = items().map(|(expr, takes_turn)| {
+                let value = takes_turn.then(|| values.next()).flatten();
+                preserver
+                    .save(expr)
+                    .restore(value.unwrap_or_else(|| expr.clone()))
             });
             Projection::try_new(exprs.collect(), Arc::new(input)).map(LogicalPlan::Projection)
         }
@@ -444,31 +469,35 @@ fn after_sort(sort: Sort, names: &mut usize) -> DfResult<Transformed<LogicalPlan
         let mut keys = sort.expr.iter();
         keys.any(|key| key.expr.column_refs().contains(column))
     };
-    let waiting: Vec<bool> = projection.expr.iter().map(has_waiting_call).collect();
-    let mut items = waiting.iter().zip(&outputs);
-    if !waiting.contains(&true) || items.any(|(waits, column)| *waits && read(column)) {
+    // As in PostgreSQL, subqueries alone run before the sort.
+    let calls = |item: &Expr| has_call(item, |it| it.waits() && it.name != subquery_calls::NAME);
+    let turns = taking_turns(&projection.expr).into_iter().zip(&outputs);
+    let waiting: Vec<bool> = turns.map(|(turn, column)| turn && !read(column)).collect();
+    let mut items = projection.expr.iter().zip(&outputs);
+    if !projection.expr.iter().any(calls) || items.any(|(item, column)| calls(item) && read(column))
+    {
         return Ok(Transformed::no(LogicalPlan::Sort(sort)));
     }
     *names += 1;
     let mut below: Vec<Expr> = Vec::new();
-    let mut kept: Vec<(Column, Column)> = Vec::new();
+    let mut kept: Vec<(Expr, Column)> = Vec::new();
     let mut moved = Vec::new();
     for (expr, waits) in projection.expr.iter().zip(&waiting) {
         if !waits {
             below.push(expr.clone());
             continue;
         }
-        let above = expr.clone().transform_up(|e| {
-            let Expr::Column(column) = e else {
+        let above = expr.clone().transform_down(|e| {
+            if !matches!(e, Expr::Column(_)) && !runs_before(&e) {
                 return Ok(Transformed::no(e));
-            };
-            if let Some((_, known)) = kept.iter().find(|(from, _)| *from == column) {
+            }
+            if let Some((_, known)) = kept.iter().find(|(from, _)| *from == e) {
                 return Ok(Transformed::yes(Expr::Column(known.clone())));
             }
             let alias = format!("unsorted#{names}.{}", kept.len());
-            below.push(Expr::Column(column.clone()).alias(alias.clone()));
+            below.push(e.clone().alias(alias.clone()));
             let known = Column::new_unqualified(alias);
-            kept.push((column, known.clone()));
+            kept.push((e, known.clone()));
             Ok(Transformed::yes(Expr::Column(known)))
         });
         moved.push(above.data()?);
@@ -511,16 +540,18 @@ fn beside(
         .into_iter()
         .map(Expr::Column)
         .collect();
-    // Subqueries are no part of a row's expression.
+    let mut subqueries = Subqueries::default();
     let mut queries = shown.clone();
     let mut plain = Vec::with_capacity(exprs.len());
     for expr in exprs {
         let expr = expr.transform_down(|e| {
-            let runs = match &e {
-                Expr::ScalarFunction(call) => super::runs_a_query(&call.func),
-                other => super::nested::subquery_in(other).is_some(),
-            };
-            if !runs {
+            if let Expr::ScalarFunction(call) = &e
+                && let Some(subquery) = SubqueryCall::of(&call.func)
+            {
+                let placed = subqueries.place(subquery, &call.args, input.schema())?;
+                return Ok(Transformed::yes(placed));
+            }
+            if !runs_before(&e) {
                 return Ok(Transformed::no(e));
             }
             let alias = format!("query#{names}.{}", queries.len());
@@ -537,7 +568,7 @@ fn beside(
         }
         false => input,
     };
-    let (call, fields) = InOrder::call(plain, place, input.schema())?;
+    let (call, fields) = InOrder::call(plain, subqueries, place, input.schema())?;
     let name = format!("in order#{names}");
     let mut all = shown;
     all.push(call.alias(name.clone()));
@@ -548,177 +579,4 @@ fn beside(
     let parts = parts.collect();
     let input = Projection::try_new(all, input)?;
     Ok((LogicalPlan::Projection(input), parts))
-}
-
-/// Several expressions as one function of the columns that they read; its value is a struct of theirs.
-struct InOrder {
-    exprs: Vec<Expr>,
-    scalars: Vec<Scalar>,
-    argument_types: Vec<SqlType>,
-    result_types: Vec<SqlType>,
-    returns: FieldRef,
-    signature: Signature,
-}
-
-impl InOrder {
-    fn call(
-        exprs: Vec<Expr>,
-        place: Option<Column>,
-        schema: &DFSchema,
-    ) -> DfResult<(Expr, Fields)> {
-        let mut columns: Vec<Column> = Vec::new();
-        for column in exprs.iter().flat_map(Expr::column_refs) {
-            if !columns.contains(column) {
-                columns.push(column.clone());
-            }
-        }
-        // Their order is a set's.
-        columns.sort();
-        let mut narrow = Vec::with_capacity(columns.len());
-        for column in &columns {
-            let (table, own) = schema.qualified_field(schema.index_of_column(column)?);
-            narrow.push((table.cloned(), own.clone()));
-        }
-        let argument_types = narrow.iter().map(|(_, own)| sql_type_of(own)).collect();
-        let narrow = DFSchema::new_with_metadata(narrow, Default::default())?;
-        let input = Input {
-            schema: &narrow,
-            places: None,
-        };
-        let mut scalars = Vec::with_capacity(exprs.len());
-        let mut result_types = Vec::with_capacity(exprs.len());
-        let mut fields = Vec::with_capacity(exprs.len());
-        for (number, expr) in exprs.iter().enumerate() {
-            let scalar = Scalar::compile(expr, &input);
-            scalars.push(scalar.ok_or_else(|| {
-                external(Error::unsupported(
-                    "a sequence function or a user's function in this place",
-                ))
-            })?);
-            let (_, own) = expr.to_field(&narrow)?;
-            let sql_type = sql_type_of(&own);
-            fields.push(match own.data_type() {
-                // What Unnest takes apart stays a list.
-                list @ DataType::List(_) => Field::new(number.to_string(), list.clone(), true),
-                _ => field(&number.to_string(), &sql_type, true),
-            });
-            result_types.push(sql_type);
-        }
-        let fields = Fields::from(fields);
-        let returns = Field::new("in order", DataType::Struct(fields.clone()), false);
-        let function: Arc<dyn AsyncScalarUDFImpl> = Arc::new(InOrder {
-            exprs,
-            scalars,
-            argument_types,
-            result_types,
-            returns: Arc::new(returns),
-            // Volatile, so that no rule moves or copies the call.
-            signature: Signature::one_of(
-                vec![TypeSignature::Nullary, TypeSignature::VariadicAny],
-                Volatility::Volatile,
-            ),
-        });
-        // Each twice: a projection whose column is read once is merged into this one, and a call that waits cannot be within another.
-        let arguments = columns.iter().chain(&columns).cloned().chain(place);
-        let arguments = arguments.map(Expr::Column).collect();
-        let call = Arc::new(AsyncScalarUDF::new(function).into_scalar_udf()).call(arguments);
-        Ok((call, fields))
-    }
-}
-
-impl fmt::Debug for InOrder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "in order({:?})", self.exprs)
-    }
-}
-
-impl PartialEq for InOrder {
-    fn eq(&self, other: &Self) -> bool {
-        self.exprs == other.exprs && self.returns == other.returns
-    }
-}
-
-impl Eq for InOrder {}
-
-impl Hash for InOrder {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.exprs.hash(state);
-    }
-}
-
-impl ScalarUDFImpl for InOrder {
-    fn name(&self) -> &str {
-        "in order"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, _arguments: &[DataType]) -> DfResult<DataType> {
-        Ok(self.returns.data_type().clone())
-    }
-
-    fn return_field_from_args(&self, _args: ReturnFieldArgs) -> DfResult<FieldRef> {
-        Ok(self.returns.clone())
-    }
-
-    fn invoke_with_args(&self, _args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        Err(external(Error::unsupported(
-            "a sequence function or a user's function in this place",
-        )))
-    }
-}
-
-/// Rows of a batch that are tried in vain before the rest is not.
-const MISSES_OF_TRIALS: usize = 8;
-
-#[async_trait]
-impl AsyncScalarUDFImpl for InOrder {
-    async fn invoke_async_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        let context = Statement::of(&args.config_options)?.with_calls();
-        let rows = args.number_rows;
-        let arguments = args.args.into_iter().map(|value| value.into_array(rows));
-        let arguments = arguments.collect::<DfResult<Vec<_>>>()?;
-        let mut results: Vec<Vec<Datum>> = Vec::new();
-        results.resize_with(self.scalars.len(), || Vec::with_capacity(rows));
-        let mut source = BatchRows::new(&arguments, &self.argument_types, rows);
-        let mut row = Vec::new();
-        let is_repeatable = self.scalars.iter().all(Scalar::is_repeatable);
-        let mut misses = 0;
-        for number in 0..rows {
-            context.pace().await.map_err(external)?;
-            source.read_into(&mut row).map_err(external)?;
-            let mut evaluate = |ctx: &StatementContext| -> Result<()> {
-                for (column, scalar) in results.iter_mut().zip(&self.scalars) {
-                    column.truncate(number);
-                    column.push(scalar.eval(&row, &[], ctx)?);
-                }
-                Ok(())
-            };
-            // A row whose calls are all tried needs no notes of them.
-            if is_repeatable && misses <= MISSES_OF_TRIALS {
-                match context.try_all(|| evaluate(&context)) {
-                    Some(()) => continue,
-                    None => misses += 1,
-                }
-            }
-            context.expect_rows(rows - number);
-            settled(&context, evaluate).await.map_err(external)?;
-        }
-        let columns = results.iter().zip(&self.result_types);
-        let columns = columns.map(|(values, ty)| array_from_datums(values.iter(), ty));
-        let columns: Vec<ArrayRef> = columns.collect::<Result<_>>().map_err(external)?;
-        let DataType::Struct(fields) = self.returns.data_type() else {
-            return Err(super::functions::broken(
-                "values in order that are no struct",
-            ));
-        };
-        let columns = columns.into_iter().zip(fields.iter());
-        let columns =
-            columns.map(|(column, field)| super::kernels::as_type(column, field.data_type()));
-        let columns = columns.collect::<Result<_>>().map_err(external)?;
-        let all = StructArray::try_new_with_length(fields.clone(), columns, None, rows)?;
-        Ok(ColumnarValue::Array(Arc::new(all)))
-    }
 }

@@ -130,6 +130,7 @@ pub(crate) mod sleep;
 mod sql_json;
 pub mod statement;
 mod subexpressions;
+pub(crate) mod subquery_calls;
 pub(crate) mod system_columns;
 mod traversal;
 pub mod type_names;

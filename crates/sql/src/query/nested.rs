@@ -8,6 +8,8 @@
 //! - `EXISTS` outside WHERE becomes `count(*) > 0`;
 //! - what is left becomes a [`NestedQuery`](super::nested_function::NestedQuery), which runs once for each distinct outer row, in a
 //!   projection below the step that needs it.
+//!
+//! A subquery in a select list whose calls must be made in their turn is none of these: see [`super::subquery_calls`].
 
 mod finding;
 mod joinable;
@@ -24,6 +26,7 @@ use super::case_branches::Branches;
 use super::errors::from_datafusion;
 use super::expressions::binary_expr;
 use super::quantified::subquery_of;
+use super::subquery_calls::SelectList;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ExprSchema, Result as DfResult};
 use datafusion::logical_expr::expr::Exists;
@@ -35,7 +38,7 @@ use datafusion::logical_expr::{
 use finding::has_subquery;
 use joinable::{is_told_by_marks, runs_in_filter};
 use lateral::settle_outer_join;
-use projected::in_projection;
+use projected::{When, in_projection};
 use std::sync::Arc;
 use types::Result;
 
@@ -179,6 +182,7 @@ fn settle_projection(projection: Projection) -> DfResult<LogicalPlan> {
     let node = LogicalPlan::Projection(projection.clone());
     let mut exprs = Vec::with_capacity(projection.expr.len());
     let preserver = NamePreserver::new_for_projection();
+    let list = SelectList::of(&projection.expr);
     for expr in projection.expr {
         let name = preserver.save(&expr);
         let branches = Branches::of(&expr);
@@ -187,9 +191,12 @@ fn settle_projection(projection: Projection) -> DfResult<LogicalPlan> {
                 if subquery_in(&e).is_none() {
                     return Ok(Transformed::no(e));
                 }
-                let wanted = branches.wanted(&e);
+                let when = match list.turn_of(&e) {
+                    Some(site) => When::InTurn(site),
+                    None => When::Before(branches.wanted(&e)),
+                };
                 Ok(
-                    match in_projection(&e, &node, projection.input.schema(), wanted)? {
+                    match in_projection(&e, &node, projection.input.schema(), when)? {
                         Some(other) => Transformed::yes(other),
                         None => Transformed::no(e),
                     },

@@ -11,6 +11,7 @@ use super::errors::external;
 use super::functions::broken;
 use super::in_order;
 use super::statement::Statement;
+use super::subquery_calls::SubqueryCall;
 use crate::arrow_bridge::{array_from_datums, datum_from_scalar, field, sql_type_of};
 use crate::context::StatementContext;
 use crate::direct::{DirectQuery, compile_repeated};
@@ -86,33 +87,44 @@ impl fmt::Debug for NestedQuery {
 }
 
 impl NestedQuery {
-    /// The call of a query: `arguments` fill its `slots`.
-    pub fn call(
+    pub fn new(
         plan: Arc<LogicalPlan>,
         slots: Vec<Slot>,
-        arguments: Vec<Expr>,
         shape: Shape,
         returns: FieldRef,
-    ) -> Expr {
+    ) -> NestedQuery {
         // Volatile, so that no rule moves or copies the call.
         let signature = Signature::one_of(
             vec![TypeSignature::Nullary, TypeSignature::VariadicAny],
             Volatility::Volatile,
         );
-        let function = NestedQuery {
+        NestedQuery {
             plan,
             slots,
             shape,
             returns,
             signature,
-        };
-        let function: Arc<dyn AsyncScalarUDFImpl> = Arc::new(function);
+        }
+    }
+
+    /// Its call: `arguments` fill its slots.
+    pub fn call(self, arguments: Vec<Expr>) -> Expr {
+        let function: Arc<dyn AsyncScalarUDFImpl> = Arc::new(self);
         Arc::new(AsyncScalarUDF::new(function).into_scalar_udf()).call(arguments)
     }
 
     /// Whether a function is one of ours.
     pub fn is(udf: &ScalarUDF) -> bool {
-        udf.inner().downcast_ref::<AsyncScalarUDF>().is_some()
+        udf.inner().downcast_ref::<AsyncScalarUDF>().is_some() || SubqueryCall::of(udf).is_some()
+    }
+
+    pub fn returns(&self) -> &FieldRef {
+        &self.returns
+    }
+
+    /// Whether it takes anything from the outer row.
+    pub fn is_correlated(&self) -> bool {
+        self.slots.iter().any(|it| matches!(it, Slot::Outer(_)))
     }
 
     fn is_wanted(&self, values: &[ScalarValue]) -> bool {
@@ -310,20 +322,16 @@ impl ScalarUDFImpl for NestedQuery {
 #[async_trait]
 impl AsyncScalarUDFImpl for NestedQuery {
     async fn invoke_async_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        let options = args.config_options;
-        let context = Statement::of(&options)?;
-        let state = Template::state(&options)?;
         let rows = args.number_rows;
         let arguments = args
             .args
             .into_iter()
             .map(|value| value.into_array(rows))
             .collect::<DfResult<Vec<_>>>()?;
-        let mut directly = Directly::new(self, &args.arg_fields, &state, context).await?;
+        let mut runs = Runs::new(self, &args.arg_fields, &args.config_options).await?;
         let mut known: FxHashMap<Vec<ScalarValue>, u64> = FxHashMap::default();
         let mut results: Vec<ArrayRef> = Vec::new();
-        let is_volatile = self.slots.iter().any(|it| matches!(it, Slot::Outer(_)))
-            && in_order::is_volatile(&self.plan);
+        let is_volatile = self.is_correlated() && in_order::is_volatile(&self.plan);
         let mut indices = Vec::with_capacity(rows);
         for row in 0..rows {
             let values = arguments
@@ -334,23 +342,8 @@ impl AsyncScalarUDFImpl for NestedQuery {
                 indices.push(*index);
                 continue;
             }
-            context.cancel.check().map_err(external)?;
-            let found = match &directly {
-                Some(query) if self.is_wanted(&values) => query.run(context, &values).await?,
-                _ => None,
-            };
-            let result = match found {
-                Some(found) => self.shaped(found).await?,
-                None if self.is_wanted(&values) => {
-                    directly = None;
-                    self.run(&state, &values).await?
-                }
-                None => self.nothing()?,
-            };
-            let result =
-                super::kernels::as_type(result, self.returns.data_type()).map_err(external)?;
             let index = results.len() as u64;
-            results.push(result);
+            results.push(runs.answer(self, &values).await?);
             if !is_volatile {
                 known.insert(values, index);
             }
@@ -365,6 +358,54 @@ impl AsyncScalarUDFImpl for NestedQuery {
         let results = concat(&results)?;
         let indices = datafusion::arrow::array::UInt64Array::from(indices);
         Ok(ColumnarValue::Array(take(&results, &indices, None)?))
+    }
+}
+
+/// What the runs of a nested query within one statement share.
+pub(super) struct Runs {
+    context: Arc<StatementContext>,
+    state: SessionState,
+    /// `None`: each run needs a plan of DataFusion.
+    directly: Option<Directly>,
+}
+
+impl Runs {
+    pub async fn new(
+        query: &NestedQuery,
+        arguments: &[FieldRef],
+        options: &ConfigOptions,
+    ) -> DfResult<Runs> {
+        let context = Arc::clone(Statement::of(options)?);
+        let state = Template::state(options)?;
+        let directly = Directly::new(query, arguments, &state, &context).await?;
+        Ok(Runs {
+            context,
+            state,
+            directly,
+        })
+    }
+
+    /// The query's value for one combination of arguments.
+    pub async fn answer(
+        &mut self,
+        query: &NestedQuery,
+        values: &[ScalarValue],
+    ) -> DfResult<ArrayRef> {
+        self.context.cancel.check().map_err(external)?;
+        let is_wanted = query.is_wanted(values);
+        let found = match &self.directly {
+            Some(directly) if is_wanted => directly.run(&self.context, values).await?,
+            _ => None,
+        };
+        let answer = match found {
+            Some(found) => query.shaped(found).await?,
+            None if is_wanted => {
+                self.directly = None;
+                query.run(&self.state, values).await?
+            }
+            None => query.nothing()?,
+        };
+        super::kernels::as_type(answer, query.returns.data_type()).map_err(external)
     }
 }
 
@@ -565,6 +606,10 @@ impl Hash for SingleRow {
 }
 
 impl SingleRow {
+    pub fn is(udf: &ScalarUDF) -> bool {
+        udf.inner().downcast_ref::<SingleRow>().is_some()
+    }
+
     pub fn call(rows: Expr, returns: FieldRef) -> Expr {
         let function = SingleRow {
             returns,

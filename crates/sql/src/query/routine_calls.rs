@@ -397,6 +397,7 @@ impl Binder<'_> {
         }
         self.saw_volatility(routine.volatility);
         let is_constant = routine.volatility != Volatility::Volatile
+            && !self.changes_settings
             && arguments
                 .iter()
                 .all(|it| without_rows(&it.expr).is_some_and(|it| !it.is_volatile()));

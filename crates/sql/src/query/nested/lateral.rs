@@ -1,7 +1,7 @@
 //! Joins whose one side runs for each row of the other: LATERAL queries, and outer joins with subqueries in their conditions.
 
 use super::finding::{contains_subquery, names_any, subquery_in};
-use super::projected::nested;
+use super::projected::{When, nested};
 use super::{seen_from_inside, settle_filter, settle_plan, settle_projection};
 use crate::arrow_bridge::{list_of, sql_type_of};
 use crate::query::errors::external;
@@ -36,7 +36,7 @@ pub(in crate::query) fn rows_beside(
     let returns = DataType::Struct(lists.iter().cloned().collect());
     let returns = Arc::new(Field::new("rows", returns, false));
     let (plan, schema) = (Arc::new(settled), left.schema());
-    let call = nested(&plan, Shape::Rows, returns, schema, None);
+    let call = nested(&plan, Shape::Rows, returns, schema, When::Before(None));
     let rows = "rows beside".to_string();
     let shown = left.schema().columns().into_iter().map(Expr::Column);
     let mut all: Vec<Expr> = shown.clone().collect();

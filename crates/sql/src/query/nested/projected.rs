@@ -8,6 +8,7 @@ use crate::query::expressions::binary_expr;
 use crate::query::functions::FunctionUdf;
 use crate::query::nested_function::{NestedQuery, Shape, SingleRow, Slot};
 use crate::query::quantified::subquery_of;
+use crate::query::subquery_calls::{Site, SubqueryCall};
 use datafusion::arrow::datatypes::{Field, FieldRef};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result as DfResult};
@@ -21,39 +22,46 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use types::SqlType;
 
+/// When a subquery runs that DataFusion does not join.
+pub(super) enum When {
+    /// Before the expression around it, for each row or for those where the condition is true.
+    Before(Option<Expr>),
+    /// When that expression comes to it. Such a one is never joined.
+    InTurn(Site),
+}
+
 /// What stands for a subquery in a projection; `None` if it may stay.
-///
-/// One that runs for each row does so only where `wanted`, if given, is true.
 pub(super) fn in_projection(
     expr: &Expr,
     node: &LogicalPlan,
     input: &DFSchema,
-    wanted: Option<Expr>,
+    when: When,
 ) -> DfResult<Option<Expr>> {
+    let may_join = matches!(when, When::Before(_));
     Ok(Some(match expr {
         Expr::ScalarSubquery(subquery) => {
-            if scalar_runs(expr, node) {
+            if may_join && scalar_runs(expr, node) {
                 return Ok(None);
             }
             let Some(returns) = first_field(&subquery.subquery) else {
                 return Ok(None);
             };
-            if let Some(joined) = rows_as_array(&subquery.subquery, node, &returns)? {
+            if may_join && let Some(joined) = rows_as_array(&subquery.subquery, node, &returns)? {
                 return Ok(Some(joined));
             }
-            nested(&subquery.subquery, Shape::Value, returns, input, wanted)
+            nested(&subquery.subquery, Shape::Value, returns, input, when)
         }
         Expr::Exists(exists) => {
             let plan = exists.subquery.subquery.as_ref();
-            let counted = counted(plan, node)?;
-            let found = match counted {
+            let counted = may_join.then(|| counted(plan, node)).transpose()?;
+            let found = match counted.flatten() {
                 Some(counted) => counted,
                 None => {
                     let one = LogicalPlanBuilder::from(plan.clone())
                         .limit(0, Some(1))?
                         .build()?;
                     let returns = Arc::new(field("exists", &SqlType::Bool, false));
-                    nested(&Arc::new(one), Shape::Exists, returns, input, wanted)
+                    nested(&Arc::new(one), Shape::Exists, returns, input, when)
                 }
             };
             match exists.negated {
@@ -64,7 +72,7 @@ pub(super) fn in_projection(
         Expr::InSubquery(within) => {
             let value = within.expr.as_ref().clone();
             let rows = &within.subquery;
-            let any = with_rows(value, Operator::Eq, false, rows, input, wanted)?;
+            let any = with_rows(value, Operator::Eq, false, rows, input, when)?;
             match (any, within.negated) {
                 (None, _) => return Ok(None),
                 (Some(any), true) => Expr::Not(Box::new(any)),
@@ -75,7 +83,7 @@ pub(super) fn in_projection(
             let value = comparison.expr.as_ref().clone();
             let all = matches!(comparison.quantifier, SetQuantifier::All);
             let rows = &comparison.subquery;
-            match with_rows(value, comparison.op, all, rows, input, wanted)? {
+            match with_rows(value, comparison.op, all, rows, input, when)? {
                 Some(holds) => holds,
                 None => return Ok(None),
             }
@@ -130,7 +138,7 @@ fn with_rows(
     all: bool,
     subquery: &Subquery,
     input: &DFSchema,
-    wanted: Option<Expr>,
+    when: When,
 ) -> DfResult<Option<Expr>> {
     let Some(element) = first_field(&subquery.subquery) else {
         return Ok(None);
@@ -141,19 +149,19 @@ fn with_rows(
     };
     let list = SqlType::Array(Box::new(sql_type_of(&element)));
     let returns = Arc::new(Field::new("rows", list_of(&sql_type_of(&element)), false));
-    let rows = nested(&subquery.subquery, Shape::Array, returns, input, wanted);
+    let rows = nested(&subquery.subquery, Shape::Array, returns, input, when);
     let function = array_comparison(operator, all);
     let call = FunctionUdf::new(Arc::new(function), vec![value_type, list], SqlType::Bool);
     Ok(Some(call.call(vec![value, rows])))
 }
 
-/// The call of a query that runs for each row of `input`, or only where `wanted` is true.
+/// The call of a query that runs for the rows of `input`.
 pub(super) fn nested(
     plan: &Arc<LogicalPlan>,
     shape: Shape,
     returns: FieldRef,
     input: &DFSchema,
-    wanted: Option<Expr>,
+    when: When,
 ) -> Expr {
     let mut slots = Vec::new();
     let mut arguments = Vec::new();
@@ -181,9 +189,13 @@ pub(super) fn nested(
         })
     });
     debug_assert!(walked.is_ok(), "the walk itself cannot fail");
-    if let Some(wanted) = wanted {
+    if let When::Before(Some(wanted)) = &when {
         slots.push(Slot::Wanted);
-        arguments.push(wanted);
+        arguments.push(wanted.clone());
     }
-    NestedQuery::call(plan.clone(), slots, arguments, shape, returns)
+    let query = NestedQuery::new(plan.clone(), slots, shape, returns);
+    match when {
+        When::Before(_) => query.call(arguments),
+        When::InTurn(site) => SubqueryCall::call(query, arguments, site),
+    }
 }
