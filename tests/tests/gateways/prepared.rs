@@ -56,7 +56,7 @@ async fn a_kept_statement_is_refused_while_its_columns_differ_from_what_was_told
         .await;
     assert_eq!(ask(&mut b).await.expect("a row"), ["7"]);
     let (parameters, _) = b.session.describe_statement("s").await.expect("it is kept");
-    assert_eq!(parameters, [SqlType::Int4]);
+    assert_eq!(parameters, [SqlType::Int4.oid()]);
     b.ok("DEALLOCATE ALL").await;
     let error = ask(&mut b).await.expect_err("it is gone");
     assert_eq!(error.fields.routine, Some("FetchPreparedStatement"));

@@ -7,7 +7,7 @@
 use crate::wire::limits::KEPT_BUFFER_BYTES;
 use sql::response::{CopyFormat, Notice, ResultColumn, TransactionStatus};
 use types::encoding::Encoding;
-use types::{Error, SqlState, SqlType};
+use types::{Error, SqlState};
 
 /// How grave an ErrorResponse is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -240,11 +240,11 @@ impl Output {
         self.end();
     }
 
-    pub fn parameter_description(&mut self, types: &[SqlType]) {
+    pub fn parameter_description(&mut self, types: &[u32]) {
         self.begin(b't');
         self.put_i16(types.len() as i16);
-        for sql_type in types {
-            self.put_i32(sql_type.oid() as i32);
+        for oid in types {
+            self.put_i32(*oid as i32);
         }
         self.end();
     }

@@ -17,6 +17,7 @@
 mod change;
 mod constraint_modes;
 mod describe;
+pub(crate) mod domain_parameters;
 pub mod exclusion;
 mod fields;
 mod identity;

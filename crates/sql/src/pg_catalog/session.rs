@@ -8,8 +8,7 @@ use types::{Datum, Result, Row, SqlType};
 pub fn pg_prepared_statements(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_prepared_statements")?;
     for statement in ctx.effects.prepared_statements() {
-        let types = statement.parameter_types.iter();
-        let types = types.map(|sql_type| oid(sql_type.oid())).collect();
+        let types = statement.parameter_types.iter().copied().map(oid).collect();
         out.push(&[
             ("name", text(&statement.name)),
             ("statement", text(&statement.text)),

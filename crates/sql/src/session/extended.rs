@@ -8,6 +8,7 @@ use super::traces::{Commented, Origin};
 use super::{KeptStatement, Session, run};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::FIRST_USER_OBJECT_ID;
+use crate::dml::domain_parameters::domain_parameters;
 use crate::plan_cache::PlanKey;
 use crate::query::object_names::follow_definitions;
 use crate::response::{Response, ResultColumn, RowCursor, RowSet, RowSource, RowsTag};
@@ -59,7 +60,7 @@ impl Session {
             syntax::text::located(error, sql)
         })?;
         self.trace_text(&prepared.text);
-        self.insert_statement(name, sql, prepared, Some(origin));
+        self.insert_statement(name, sql, prepared, types, Some(origin));
         Ok(())
     }
 
@@ -69,19 +70,23 @@ impl Session {
         name: &str,
         text: &str,
         prepared: Arc<Prepared>,
+        types: &[u32],
         origin: Option<Origin>,
     ) {
+        let types = types.iter().copied().enumerate();
+        let user_types: Vec<_> = types.filter(|it| it.1 >= FIRST_USER_OBJECT_ID).collect();
         let listed = (!name.is_empty()).then(|| {
             self.shared.statements.add(ListedStatement {
                 name: name.to_string(),
                 text: text.into(),
-                parameter_types: prepared.parameter_types.clone(),
+                parameter_types: self.parameter_oids(&prepared, &user_types),
                 from_sql: origin.is_none(),
                 prepared_at: self.instance.env.clock.wall_micros(),
             })
         });
         let kept = KeptStatement {
             prepared,
+            user_types,
             origin: origin.unwrap_or_default(),
             _listed: listed,
         };
@@ -185,7 +190,7 @@ impl Session {
                 format!("prepared statement \"{name}\" already exists"),
             ));
         }
-        self.insert_statement(name, text, prepared, None);
+        self.insert_statement(name, text, prepared, &[], None);
         Ok(())
     }
 
@@ -214,14 +219,40 @@ impl Session {
         Ok(current)
     }
 
-    /// Parameter types and, if it returns rows, columns.
+    /// The types of a statement's parameters as clients are told them, domains among them.
+    fn parameter_oids(&self, prepared: &Prepared, user_types: &[(usize, u32)]) -> Vec<u32> {
+        let mut oids = Vec::from_iter(prepared.parameter_types.iter().map(SqlType::oid));
+        let (catalog, path) = (prepared.catalog(), &self.expr_settings.search_path);
+        let mut inferred = match &prepared.statement {
+            Statement::Change(it) => domain_parameters(it, catalog, self.database_oid, path),
+            _ => Vec::new(),
+        };
+        inferred.retain(|(place, _)| prepared.declared.get(*place).is_none_or(Option::is_none));
+        for (place, domain) in inferred.iter().chain(user_types) {
+            // The statement may have decided for another type before, as in `$1::int`.
+            let base = catalog.sql_type(*domain, -1).map(|base| base.oid());
+            if let Some(oid) = oids.get_mut(*place).filter(|oid| Some(**oid) == base) {
+                *oid = *domain;
+            }
+        }
+        oids
+    }
+
+    /// The object ids of its parameters' types and, if it returns rows, columns.
     #[allow(clippy::type_complexity)]
     pub async fn describe_statement(
         &mut self,
         name: &str,
-    ) -> Result<(Vec<SqlType>, Option<Arc<[ResultColumn]>>)> {
+    ) -> Result<(Vec<u32>, Option<Arc<[ResultColumn]>>)> {
         let prepared = self.statement_for_message(name).await?;
-        Ok((prepared.parameter_types.clone(), prepared.columns.clone()))
+        let user_types = self
+            .statements
+            .get(name)
+            .map_or(&[][..], |it| &it.user_types);
+        Ok((
+            self.parameter_oids(&prepared, user_types),
+            prepared.columns.clone(),
+        ))
     }
 
     /// The columns of a portal, or of a cursor of DECLARE, if it returns rows; and the result formats

@@ -5,7 +5,6 @@
 
 use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
-use types::SqlType;
 
 /// A line of `pg_prepared_statements`.
 #[derive(Debug)]
@@ -13,7 +12,8 @@ pub struct ListedStatement {
     pub name: String,
     /// As the client sent it.
     pub text: Arc<str>,
-    pub parameter_types: Vec<SqlType>,
+    /// Object ids in `pg_type`.
+    pub parameter_types: Vec<u32>,
     /// By PREPARE, not by a message of the protocol.
     pub from_sql: bool,
     /// Unix microseconds.

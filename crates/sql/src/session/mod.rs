@@ -324,6 +324,8 @@ impl Drop for Session {
 /// A prepared statement of a session.
 struct KeptStatement {
     prepared: Arc<Prepared>,
+    /// The places of parameters that the client has declared with a user's type, which may be a domain, and that type.
+    user_types: Vec<(usize, u32)>,
     origin: traces::Origin,
     /// Its line in `pg_prepared_statements`; the unnamed one has none.
     _listed: Option<Arc<ListedStatement>>,
