@@ -7,8 +7,8 @@ use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
 use crate::catalog::store::{self, NameKind};
 use sqlparser::ast::{
-    DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, SequenceOptions,
-    UnaryOperator, Value, ValueWithSpan,
+    DataType, DollarQuotedString, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
+    ObjectName, SequenceOptions, UnaryOperator, Value, ValueWithSpan,
 };
 use std::ops::ControlFlow;
 use types::{Error, Result, SqlState, SqlType};
@@ -351,7 +351,10 @@ fn constant_text(argument: &mut Expr) -> Option<&mut String> {
     };
     match literal {
         Expr::Value(ValueWithSpan {
-            value: Value::SingleQuotedString(text),
+            value:
+                Value::SingleQuotedString(text)
+                | Value::EscapedStringLiteral(text)
+                | Value::DollarQuotedString(DollarQuotedString { value: text, .. }),
             ..
         }) => Some(text),
         _ => None,

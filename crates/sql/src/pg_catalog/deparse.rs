@@ -5,6 +5,7 @@ use crate::catalog::Catalog;
 use crate::catalog::descriptor::*;
 use crate::context::ExprSettings;
 use crate::ddl::quote_ident;
+use crate::query::literals::string_value;
 use sqlparser::ast::{Expr, Value};
 use types::SqlType;
 
@@ -26,7 +27,7 @@ pub fn default_text(
 ) -> String {
     match crate::ddl::parse_expression(text) {
         Ok(Expr::Value(value)) => match &value.value {
-            Value::SingleQuotedString(text) | Value::EscapedStringLiteral(text) => {
+            string if let Some(text) = string_value(string) => {
                 expression_text::shown_constant(text, &sql_type.without_typmod())
             }
             Value::Boolean(flag) => flag.to_string(),

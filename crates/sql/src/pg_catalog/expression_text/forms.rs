@@ -62,8 +62,8 @@ impl Writer<'_> {
                     Ok(_) => Part::constant(digits, &SqlType::Int8),
                     Err(_) => simple(digits.clone(), SqlType::Numeric(None)),
                 },
-                Value::SingleQuotedString(text) | Value::EscapedStringLiteral(text) => Part {
-                    text: text.clone(),
+                string if let Some(text) = crate::query::literals::string_value(string) => Part {
+                    text: text.to_owned(),
                     kind: Kind::Simple,
                     sql_type: None,
                     undecided: true,
