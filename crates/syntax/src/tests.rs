@@ -253,7 +253,7 @@ fn clauses_that_the_tree_lacks_are_told_once() {
             "COMPRESSION of a column",
         ),
         (
-            "CREATE TABLE t (a text COLLATE pg_catalog.\"C\")",
+            "CREATE DOMAIN d text COLLATE pg_catalog.\"C\"",
             "COLLATE \"C\"",
         ),
         (

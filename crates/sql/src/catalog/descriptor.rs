@@ -212,6 +212,8 @@ pub struct Column {
     /// The domain that it was declared with; `sql_type` is then the base type.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<DomainUse>,
+    #[serde(default, skip_serializing_if = "Written::is_plain")]
+    pub written: Written,
     pub not_null: bool,
     /// SQL text of the DEFAULT expression.
     pub default: Option<String>,
@@ -230,6 +232,21 @@ pub struct Column {
     /// The sequence that SERIAL or IDENTITY made for it.
     pub owned_sequence: Option<ObjectId>,
     pub comment: Option<String>,
+}
+
+/// What was written with a column's type and changes nothing about its values. Catalogs show it, for programs that compare schemas.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Written {
+    /// Of an array, if more than one: `int[][]`.
+    pub dimensions: Option<usize>,
+    /// A built-in collation that orders bytes, as the default does: "C".
+    pub collation: Option<ObjectId>,
+}
+
+impl Written {
+    fn is_plain(&self) -> bool {
+        *self == Written::default()
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -639,6 +656,7 @@ impl Column {
             name: name.into(),
             sql_type,
             domain: None,
+            written: Written::default(),
             not_null: false,
             default: None,
             identity: None,

@@ -161,6 +161,7 @@ async fn set_data_type(
     let column = &mut changed.columns[position];
     column.sql_type = sql_type.clone();
     column.domain = d.domain(data_type).await?;
+    column.written = super::create_table::written(d, data_type, collation.as_ref())?;
     if let Some(text) = &column.default {
         let value = parse_expression(text)?;
         let probe = column.clone();

@@ -79,15 +79,28 @@ pub(super) fn of_column(
     sql_type: SqlType,
     options: &[ColumnOptionDef],
 ) -> Result<SqlType> {
+    match among(options)? {
+        Some(name) => resolve(d, name)?.applied_to(&sql_type),
+        None => Ok(sql_type),
+    }
+}
+
+/// The name behind a column's COLLATE.
+pub(super) fn among(options: &[ColumnOptionDef]) -> Result<Option<&ObjectName>> {
     let mut named = options.iter().filter_map(|it| match &it.option {
         ColumnOption::Collation(name) => Some(name),
         _ => None,
     });
     match (named.next(), named.next()) {
-        (None, _) => Ok(sql_type),
-        (Some(name), None) => resolve(d, name)?.applied_to(&sql_type),
+        (name, None) => Ok(name),
         _ => Err(Error::syntax("multiple COLLATE clauses not allowed")),
     }
+}
+
+/// Its object id, unless it is the default or the column's type keeps it.
+pub(super) fn only_written(d: &DdlContext<'_>, name: &ObjectName) -> Result<Option<ObjectId>> {
+    let own = resolve(d, name)?;
+    Ok(Some(own.oid).filter(|oid| *oid != DEFAULT_COLLATION && matches!(own.order(), Ok(None))))
 }
 
 async fn create(

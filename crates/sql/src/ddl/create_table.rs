@@ -429,6 +429,22 @@ fn storable(column: &str, sql_type: SqlType) -> Result<SqlType> {
     Ok(sql_type)
 }
 
+pub(super) fn written(
+    d: &DdlContext<'_>,
+    data_type: &ast::DataType,
+    collation: Option<&ast::ObjectName>,
+) -> Result<Written> {
+    let levels = std::iter::successors(Some(data_type), |outer| match outer {
+        ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(inner, _)) => Some(&**inner),
+        _ => None,
+    });
+    let collation = collation.map(|name| super::collation::only_written(d, name));
+    Ok(Written {
+        dimensions: Some(levels.count() - 1).filter(|dimensions| *dimensions > 1),
+        collation: collation.transpose()?.flatten(),
+    })
+}
+
 /// Reads a column definition with everything but its default ([`settle_defaults`]) and its constraints, which are returned.
 pub(super) async fn define_column(
     d: &mut DdlContext<'_>,
@@ -443,7 +459,11 @@ pub(super) async fn define_column(
         None => column_type(d, &name, &definition.data_type).await?,
     };
     let sql_type = super::collation::of_column(d, sql_type, &definition.options)?;
-    let column = Column::new(name.clone(), sql_type.clone());
+    let collation = super::collation::among(&definition.options)?;
+    let column = Column {
+        written: written(d, &definition.data_type, collation)?,
+        ..Column::new(name.clone(), sql_type.clone())
+    };
     let position = match inheritance::redefine(d, table, &name) {
         Some(position) => {
             table.columns[position] = column;

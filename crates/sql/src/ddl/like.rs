@@ -156,7 +156,13 @@ fn column_text(d: &DdlContext<'_>, column: &Column, including: Including) -> Res
     let mut text = format!(
         "{} {declared}{}",
         quote_ident(&column.name),
-        collate(&column.sql_type)
+        collate(
+            column
+                .sql_type
+                .collation()
+                .map(|it| it.oid)
+                .or(column.written.collation)
+        )
     );
     if column.not_null {
         text.push_str(" NOT NULL");
@@ -187,10 +193,8 @@ fn column_text(d: &DdlContext<'_>, column: &Column, including: Including) -> Res
     Ok(text)
 }
 
-fn collate(sql_type: &types::SqlType) -> String {
-    let named = sql_type
-        .collation()
-        .map(|it| crate::query::type_names::kept_name("collation", it.oid));
+fn collate(collation: Option<u32>) -> String {
+    let named = collation.map(|oid| crate::query::type_names::kept_name("collation", oid));
     named.map_or_else(String::new, |name| format!(" COLLATE {name}"))
 }
 

@@ -104,6 +104,9 @@ pub fn pg_attribute(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ("attinhcount", int4(parents)),
             ];
             more.extend(declared_type(column));
+            let written = column.written;
+            more.extend(written.dimensions.map(|it| ("attndims", int4(it))));
+            more.extend(written.collation.map(|it| ("attcollation", oid(it))));
             add(
                 table.oid,
                 position + 1,

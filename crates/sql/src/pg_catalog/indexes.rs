@@ -104,9 +104,11 @@ pub fn pg_index(ctx: &StatementContext) -> Result<Vec<Row>> {
             let mut options = Vec::new();
             let mut expressions = Vec::new();
             for column in &view.columns {
+                let mut written = None;
                 let sql_type = match &column.key {
                     IndexKey::Column(position) => {
                         keys.push((position + 1) as i16);
+                        written = table.columns[*position].written.collation;
                         table.columns[*position].sql_type.clone()
                     }
                     IndexKey::Expression(text, sql_type) => {
@@ -116,7 +118,8 @@ pub fn pg_index(ctx: &StatementContext) -> Result<Vec<Row>> {
                     }
                 };
                 classes.push(view.class(classes.len(), &sql_type.uncollated()));
-                collations.push(crate::catalog::collations::collation_oid(&sql_type));
+                let collation = crate::catalog::collations::collation_oid(&sql_type);
+                collations.push(written.unwrap_or(collation));
                 options.push(i16::from(column.descending) | (i16::from(column.nulls_first) << 1));
             }
             let key_columns = keys.len();

@@ -105,18 +105,7 @@ pub(crate) fn type_facts(ctx: &StatementContext, sql_type: &SqlType) -> Vec<(&'s
         let digits = digits.unwrap_or(types::time_precision::MOST_DIGITS);
         ("datetime_precision", number(i32::from(digits)))
     };
-    let mut facts = Vec::new();
-    if let Some(own) = sql_type.collation().and_then(|it| {
-        ctx.catalog
-            .collation(super::relations::database(ctx), it.oid)
-    }) {
-        facts.push(("collation_catalog", catalog_name(ctx)));
-        facts.push((
-            "collation_schema",
-            text(&schema_name(&ctx.catalog, own.schema)),
-        ));
-        facts.push(("collation_name", text(&own.name)));
-    }
+    let mut facts = collation_facts(ctx, sql_type.collation().map(|it| it.oid));
     let sql_type = &sql_type.uncollated();
     let named = ctx.catalog.listed_type(&ctx.settings, sql_type.oid());
     let shown = match sql_type {
@@ -159,6 +148,9 @@ pub(crate) fn type_facts(ctx: &StatementContext, sql_type: &SqlType) -> Vec<(&'s
             own.modifier
                 .map(|bits| ("character_maximum_length", number(bits as i32))),
         ),
+        SqlType::Packed(own) if types::packed::timetz::TIMETZ.is(sql_type) => {
+            facts.push(precision(own.modifier.map(|digits| digits as u8)))
+        }
         SqlType::Date => facts.push(("datetime_precision", number(0))),
         SqlType::Time(digits) | SqlType::Timestamp(digits) | SqlType::TimestampTz(digits) => {
             facts.push(precision(*digits))
@@ -175,6 +167,21 @@ pub(crate) fn type_facts(ctx: &StatementContext, sql_type: &SqlType) -> Vec<(&'s
         _ => {}
     }
     facts
+}
+
+fn collation_facts(ctx: &StatementContext, oid: Option<u32>) -> Vec<(&'static str, Datum)> {
+    let database = super::relations::database(ctx);
+    let Some(own) = oid.and_then(|oid| ctx.catalog.collation(database, oid)) else {
+        return Vec::new();
+    };
+    vec![
+        ("collation_catalog", catalog_name(ctx)),
+        (
+            "collation_schema",
+            text(&schema_name(&ctx.catalog, own.schema)),
+        ),
+        ("collation_name", text(&own.name)),
+    ]
 }
 
 fn binary_number(bits: i32, scale: Option<i32>) -> Vec<(&'static str, Datum)> {
@@ -225,6 +232,7 @@ pub fn columns(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ("is_updatable", yes_no(true)),
             ];
             more.extend(super::domains::column_facts(ctx, column));
+            more.extend(collation_facts(ctx, column.written.collation));
             let shown = default_shown(ctx, table, column);
             if column.generated.is_some() {
                 more.push(("is_generated", text("ALWAYS")));
@@ -261,11 +269,13 @@ pub fn columns(ctx: &StatementContext) -> Result<Vec<Row>> {
     }
     for view in shown_views(ctx) {
         let schema = schema_name(&ctx.catalog, view.schema);
+        let updatable = updatable_columns(&ctx.catalog, view);
         for (at, (name, sql_type)) in view.columns.iter().enumerate() {
             let column = view.column(at);
             let mut more = Vec::from_iter(super::domains::column_facts(ctx, &column));
             let default = super::attributes::default_shown(ctx, &Default::default(), &column);
             more.push(("column_default", optional_text(default.as_deref())));
+            more.push(("is_updatable", yes_no(updatable.get(at) == Some(&true))));
             add(&schema, &view.name, at + 1, name, sql_type, more)?;
         }
     }

@@ -258,7 +258,7 @@ impl Parser<'_> {
             self.eat(K::Data);
             self.next();
             let data_type = self.data_type()?;
-            let collation = self.declared_collation()?;
+            let collation = self.column_collation()?;
             let using = self.eat(K::Using).then(|| self.expression()).transpose()?;
             AlterColumnOperation::SetDataType {
                 data_type,

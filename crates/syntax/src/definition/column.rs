@@ -79,7 +79,7 @@ impl Parser<'_> {
         if self.eat(K::Constraint) {
             name = Some(self.column_id()?);
         }
-        let option = if let Some(collation) = self.declared_collation()? {
+        let option = if let Some(collation) = self.column_collation()? {
             ColumnOption::Collation(collation)
         } else if self.eat_all(&[K::Not, K::Null]) {
             self.after_not_null(name.as_ref())?;

@@ -15,6 +15,11 @@ impl Parser<'_> {
         let name = self.any_name()?;
         self.eat(K::As);
         let value = self.column_named(Ident::new("value"))?;
+        for option in &value.options {
+            if let sqlparser::ast::ColumnOption::Collation(name) = &option.option {
+                self.leave_out_byte_order(name);
+            }
+        }
         Ok(define_extra(ExtraStatement::CreateDomain { name, value }))
     }
 

@@ -89,12 +89,19 @@ impl Parser<'_> {
         }
     }
 
-    /// The COLLATE of a column, attribute, domain or key, if it comes next.
+    /// The COLLATE of a column, if it comes next.
+    pub(super) fn column_collation(&mut self) -> Result<Option<ObjectName>> {
+        self.eat(K::Collate).then(|| self.any_name()).transpose()
+    }
+
+    /// That of an attribute, domain or key. They do not keep one that orders bytes.
     pub(super) fn declared_collation(&mut self) -> Result<Option<ObjectName>> {
-        if !self.eat(K::Collate) {
-            return Ok(None);
-        }
-        let name = self.any_name()?;
+        let name = self.column_collation()?;
+        name.iter().for_each(|name| self.leave_out_byte_order(name));
+        Ok(name)
+    }
+
+    pub(super) fn leave_out_byte_order(&mut self, name: &ObjectName) {
         let parts = Vec::from_iter(name.0.iter().filter_map(|it| it.as_ident()).map(folded));
         if let Some((own, schema)) = parts.split_last()
             && schema.iter().all(|it| it == "pg_catalog")
@@ -102,6 +109,5 @@ impl Parser<'_> {
         {
             self.leave_out(format!("COLLATE \"{own}\""), Unkept::ByteOrder);
         }
-        Ok(Some(name))
     }
 }

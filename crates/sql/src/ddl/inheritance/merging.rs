@@ -29,6 +29,7 @@ pub(in crate::ddl) async fn begin(
             }
             let bare = Column {
                 domain: column.domain,
+                written: column.written,
                 ..Column::new(name, column.sql_type.clone())
             };
             let position = push_column(table, bare)?;
