@@ -7,6 +7,7 @@ use sql::instance::{Instance, InstanceOptions};
 use sqllogictest::{AsyncDB, DBOutput};
 
 const SEEDS: u64 = 400;
+const PATIENCE: std::time::Duration = std::time::Duration::from_secs(120);
 
 /// The same columns with a primary key, with indexes, without either, and with a unique key.
 const TABLES: &str = "
@@ -106,10 +107,9 @@ impl Generator {
 }
 
 async fn rows(client: &mut Client, executor: &str, sql: &str) -> Result<Vec<String>, String> {
-    match client
-        .run(&format!("SET phantom.executor = '{executor}'; {sql}"))
-        .await
-    {
+    let sql = format!("SET phantom.executor = '{executor}'; {sql}");
+    let answer = tokio::time::timeout(PATIENCE, client.run(&sql)).await;
+    match answer.unwrap_or_else(|_| panic!("it hangs: {sql}")) {
         Ok(DBOutput::Rows { rows, .. }) => {
             let mut rows: Vec<String> = rows.iter().map(|row| row.join(" ")).collect();
             rows.sort();

@@ -34,3 +34,4 @@ mod spread;
 mod stage;
 mod two_phase;
 mod upserts;
+mod with_queries;

@@ -290,21 +290,13 @@ impl ArcWake for Readers {
 }
 
 impl Shared {
-    fn start(&self, context: &Arc<TaskContext>) -> DfResult<()> {
-        let mut rows = self.rows.lock();
-        if !rows.started {
-            rows.started = true;
-            rows.source = Some(execute_stream(self.plan.clone(), context.clone())?);
-            let consumer = MemoryConsumer::new(format!("rows of {}", self.name));
-            rows.memory = Some(consumer.register(context.memory_pool()));
-        }
-        Ok(())
-    }
-
-    /// The batch at `place`; `None` behind the last one.
+    /// The batch at `place`; `None` behind the last one. The first call starts the query.
+    ///
+    /// Nothing else may lock the rows: a reader that finds them in use is woken only from here.
     fn poll_batch(
         &self,
         place: usize,
+        task: &Arc<TaskContext>,
         context: &mut Context<'_>,
     ) -> Poll<Option<DfResult<RecordBatch>>> {
         let mut rows = match self.rows.try_lock() {
@@ -319,6 +311,7 @@ impl Shared {
                 }
             }
         };
+        rows.start(self, task);
         let polled = rows.poll_batch(place, &self.schema, &self.readers, context);
         drop(rows);
         if self.readers.turned_away.swap(false, Ordering::SeqCst) {
@@ -329,6 +322,18 @@ impl Shared {
 }
 
 impl Rows {
+    fn start(&mut self, query: &Shared, task: &Arc<TaskContext>) {
+        if std::mem::replace(&mut self.started, true) {
+            return;
+        }
+        match execute_stream(query.plan.clone(), task.clone()) {
+            Ok(source) => self.source = Some(source),
+            Err(error) => self.failed = Some(Arc::new(error)),
+        }
+        let consumer = MemoryConsumer::new(format!("rows of {}", query.name));
+        self.memory = Some(consumer.register(task.memory_pool()));
+    }
+
     fn poll_batch(
         &mut self,
         place: usize,
@@ -437,9 +442,8 @@ impl ExecutionPlan for ReadExec {
     fn execute(
         &self,
         _partition: usize,
-        context: Arc<TaskContext>,
+        task: Arc<TaskContext>,
     ) -> DfResult<SendableRecordBatchStream> {
-        self.shared.start(&context)?;
         let (shared, wanted) = (self.shared.clone(), self.wanted.clone());
         let mut place = 0;
         let mut over = false;
@@ -447,7 +451,7 @@ impl ExecutionPlan for ReadExec {
             if over {
                 return Poll::Ready(None);
             }
-            let batch = ready!(shared.poll_batch(place, context));
+            let batch = ready!(shared.poll_batch(place, &task, context));
             place += 1;
             over = !matches!(batch, Some(Ok(_)));
             let project = |batch: DfResult<RecordBatch>| -> DfResult<RecordBatch> {
