@@ -24,9 +24,12 @@ use crate::access::{Privileges, policy};
 use crate::catalog::descriptor::Table;
 use crate::query::Runtime;
 use crate::query::binder::unnested;
+use crate::query::in_order::runs_before;
 use crate::query::names::fold;
 use crate::query::permission::Mark;
 use crate::query::planner::{AnalyzedQuery, Planner};
+use datafusion::common::tree_node::TreeNode;
+use datafusion::logical_expr::Expr as DfExpr;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{self, Expr, MergeAction, MergeClauseKind, SelectItem};
 use std::collections::BTreeSet;
@@ -161,11 +164,13 @@ pub(super) fn plan(
         std::ops::ControlFlow::<()>::Continue(())
     });
     let query = planner.query(&query, declared)?;
+    // Subqueries that run for each row only count as volatile so that they are not moved.
+    let is_volatile = |part: &DfExpr| Ok(part.is_volatile_node() && !runs_before(part));
     if query
         .plan
         .expressions()
         .get(identity.columns().end)
-        .is_some_and(|choice| choice.is_volatile())
+        .is_some_and(|choice| choice.exists(is_volatile).unwrap_or(true))
     {
         return Err(Error::unsupported(
             "a volatile condition in a WHEN clause of MERGE",

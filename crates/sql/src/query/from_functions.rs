@@ -60,9 +60,8 @@ impl Binder<'_> {
             }
         }
         let uses_left = values.iter().any(|(_, value)| {
-            let used = value.expr.column_refs();
             left.as_ref()
-                .is_some_and(|l| used.iter().any(|c| l.plan.schema().has_column(c)))
+                .is_some_and(|l| super::nested::names_any(&value.expr, l.plan.schema()))
         });
         let shown = alias.map_or_else(|| name.to_string(), |a| fold(&a.name));
         let qualifier = self.qualifier(&shown);

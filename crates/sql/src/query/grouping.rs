@@ -230,7 +230,7 @@ impl Binder<'_> {
             groups.extend(determined);
         }
         let plain = plain_keys(&groups);
-        let (plan, own) = self.keys_with_parameters(plan, &groups, &plain)?;
+        let (plan, own) = self.keys_as_columns(plan, &groups, &plain)?;
         let mut map: Vec<(Expr, Expr)> = plain
             .into_iter()
             .map(|g| {
@@ -271,9 +271,9 @@ impl Binder<'_> {
         Ok((plan, map))
     }
 
-    /// DataFusion loses the names of a grouping set's keys when it fills parameters in. So keys that have any become columns
-    /// first. Returns the plan that has those, and each such key with its column.
-    fn keys_with_parameters(
+    /// DataFusion loses the names of a grouping set's keys when parameters, subqueries or calls that wait are replaced in them. So
+    /// keys that have any become columns first. Returns the plan that has those, and each such key with its column.
+    fn keys_as_columns(
         &mut self,
         plan: LogicalPlan,
         groups: &[Expr],
@@ -284,11 +284,14 @@ impl Binder<'_> {
             return Ok((plan, own));
         }
         let mut exprs = Vec::from_iter(plan.schema().columns().into_iter().map(Expr::Column));
-        let is_given =
-            |it: &Expr| matches!(it, Expr::Placeholder(_) | Expr::OuterReferenceColumn(..));
+        let is_replaced = |it: &Expr| {
+            matches!(it, Expr::Placeholder(_) | Expr::OuterReferenceColumn(..))
+                || subquery_in(it).is_some()
+                || super::in_order::has_waiting_call(it)
+        };
         for key in keys {
             let is_new = own.iter().all(|(known, _)| known != key);
-            if is_new && !collect(std::iter::once(key), is_given).is_empty() {
+            if is_new && !collect(std::iter::once(key), is_replaced).is_empty() {
                 let (_, field) = key.to_field(plan.schema()).map_err(from_datafusion)?;
                 let name = self.qualifier("group#");
                 let value = by_itself(key.clone(), &crate::arrow_bridge::sql_type_of(&field));

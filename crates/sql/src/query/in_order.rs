@@ -139,6 +139,7 @@ pub(super) async fn physical_plan(
         Ok(context) => super::limit::with_constant_counts(plan, context)?,
         Err(_) => plan,
     };
+    let plan = super::array_keys::as_columns(plan)?;
     if !is_needed(&plan) {
         return state.create_physical_plan(&plan).await;
     }
@@ -250,7 +251,7 @@ fn taking_turns(items: &[Expr]) -> Vec<bool> {
 }
 
 /// Whether it is a subquery that runs before the row's expression, and so is no part of that.
-fn runs_before(expr: &Expr) -> bool {
+pub(crate) fn runs_before(expr: &Expr) -> bool {
     match expr {
         Expr::ScalarFunction(call) if SubqueryCall::of(&call.func).is_some() => false,
         Expr::ScalarFunction(call) => super::runs_a_query(&call.func) || SingleRow::is(&call.func),

@@ -38,6 +38,7 @@ pub(crate) mod aggregates;
 pub(crate) mod apart;
 pub(crate) mod array_expressions;
 pub(crate) mod array_forms;
+mod array_keys;
 pub(crate) mod barrier;
 pub(crate) mod binder;
 pub(crate) mod bounded;

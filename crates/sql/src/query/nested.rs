@@ -16,7 +16,7 @@ mod joinable;
 mod lateral;
 mod projected;
 
-pub(super) use finding::{check_depth, subquery_in};
+pub(super) use finding::{check_depth, names_any, subquery_in};
 pub(crate) use finding::{contains_subquery, free_references, runs_for_each_row};
 pub(super) use joinable::joins_laterally;
 pub(crate) use lateral::lateral_join_of;
@@ -41,6 +41,9 @@ use lateral::settle_outer_join;
 use projected::{When, in_projection};
 use std::sync::Arc;
 use types::Result;
+
+/// The column of a subquery that is made here. Joined under its aggregate's own name, it would clash with a `count(*)` outside.
+const AGGREGATE: &str = "aggregate#";
 
 /// The plan with only subqueries that DataFusion can run.
 pub(crate) fn settle(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -155,7 +158,7 @@ fn aggregates_alone(subquery: Subquery) -> DfResult<Expr> {
     expr.transform_up(|e| {
         Ok(match e {
             Expr::Column(_) => {
-                let one = Projection::try_new(vec![e], aggregate.clone())?;
+                let one = Projection::try_new(vec![e.alias(AGGREGATE)], aggregate.clone())?;
                 let one = subquery_of(LogicalPlan::Projection(one));
                 Transformed::yes(Expr::ScalarSubquery(one))
             }

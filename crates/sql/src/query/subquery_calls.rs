@@ -50,6 +50,11 @@ fn acts_or_observes(function: &ScalarFunction) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Site(usize);
 
+impl Site {
+    /// Of a subquery that does not act, so that one run may serve all that are written the same.
+    pub const ANY: Site = Site(0);
+}
+
 /// What a select list does, as far as its subqueries can tell.
 pub(super) struct SelectList {
     /// By a call, also in a subquery.

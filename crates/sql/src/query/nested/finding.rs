@@ -55,7 +55,7 @@ pub(super) fn has_subqueries(plan: &LogicalPlan) -> bool {
 }
 
 /// Whether an expression, or a subquery in it, names a column of `schema`.
-pub(super) fn names_any(expr: &Expr, schema: &DFSchema) -> bool {
+pub(in crate::query) fn names_any(expr: &Expr, schema: &DFSchema) -> bool {
     expr.exists(|e| {
         Ok(match e {
             Expr::Column(column) => schema.has_column(column),

@@ -6,6 +6,7 @@ use crate::arrow_bridge::{field, list_of, sql_type_of};
 use crate::query::comparisons::array_comparison;
 use crate::query::expressions::binary_expr;
 use crate::query::functions::FunctionUdf;
+use crate::query::in_order::has_waiting_call;
 use crate::query::nested_function::{NestedQuery, Shape, SingleRow, Slot};
 use crate::query::quantified::subquery_of;
 use crate::query::subquery_calls::{Site, SubqueryCall};
@@ -123,9 +124,9 @@ fn counted(plan: &LogicalPlan, node: &LogicalPlan) -> DfResult<Option<Expr>> {
         builder = builder.limit(0, Some(1))?;
     }
     let count = AggregateFunction::new_udf(count_udaf(), vec![one], false, None, Vec::new(), None);
-    let plan = builder
-        .aggregate(Vec::<Expr>::new(), vec![Expr::AggregateFunction(count)])?
-        .build()?;
+    let counted = builder.aggregate(Vec::<Expr>::new(), vec![Expr::AggregateFunction(count)])?;
+    let count = Expr::Column(counted.schema().columns().swap_remove(0));
+    let plan = counted.project([count.alias(super::AGGREGATE)])?.build()?;
     let count = Expr::ScalarSubquery(subquery_of(plan));
     let zero = Expr::Literal(ScalarValue::Int64(Some(0)), None);
     Ok(scalar_runs(&count, node).then(|| binary_expr(count, Operator::Gt, zero)))
@@ -189,6 +190,11 @@ pub(super) fn nested(
         })
     });
     debug_assert!(walked.is_ok(), "the walk itself cannot fail");
+    let when = match when {
+        // Such a condition cannot be computed ahead of its expression.
+        When::Before(Some(wanted)) if has_waiting_call(&wanted) => When::InTurn(Site::ANY),
+        other => other,
+    };
     if let When::Before(Some(wanted)) = &when {
         slots.push(Slot::Wanted);
         arguments.push(wanted.clone());
