@@ -16,6 +16,8 @@ async fn world() -> World {
         ALTER TABLE t ADD COLUMN later int DEFAULT 5;
         CREATE FUNCTION is_odd(n int) RETURNS bool LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN n % 2 = 1; END'";
     world.client.ok(tables).await;
+    // Else the first query starts it in the background, and its pages and calls would count as a query's.
+    world.client.ok("ANALYZE t").await;
     world.split("t", 100).await;
     world
 }
