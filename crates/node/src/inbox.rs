@@ -299,6 +299,33 @@ impl Inbox {
         Poll::Pending
     }
 
+    /// The next work, if all of it is messages and prepares for wanted shards. `None`: something else has come, and stays here.
+    pub(crate) fn poll_siblings(
+        &self,
+        context: &mut Context<'_>,
+        is_wanted: impl Fn(ShardId) -> bool,
+    ) -> Poll<Option<Work>> {
+        let mut state = self.state.lock();
+        let rest = &state.rest;
+        let is_prepare = |it: &Proposal| matches!(it.command, Command::Prepare(_));
+        let mut proposals = state.proposals.iter();
+        let is_all_wanted = rest.tombstones.is_empty()
+            && rest.liveness.is_empty()
+            && rest.requests.is_empty()
+            && rest.messages.iter().all(|(_, it)| is_wanted(it.shard))
+            && (state.is_deferred || proposals.all(|it| is_prepare(it) && is_wanted(it.shard)));
+        if !is_all_wanted || state.closing || state.failure.is_some() {
+            return Poll::Ready(None);
+        }
+        let work = state.take_work();
+        if !work.is_empty() {
+            return Poll::Ready(Some(work));
+        }
+        state.loop_waits = true;
+        self.waker.register(context.waker());
+        Poll::Pending
+    }
+
     /// The next work, perhaps none, without waiting.
     pub(crate) fn take_work(&self) -> Work {
         self.state.lock().take_work()

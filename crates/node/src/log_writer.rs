@@ -14,7 +14,7 @@
 //! While a turn syncs, further commits and messages queue up; the next turn takes all of them (*group
 //! commit*). One commit alone waits for one sync and nothing else. The applied batch is not synced by itself:
 //! the engine keeps the order of batches over a crash, and what is lost of it is replayed from the log. A shard's only replica
-//! applies during the sync: `overlap`.
+//! applies during the sync: `overlap`. The prepares of one transaction share a sync: `siblings`.
 //!
 //! # Failure
 //! - The disk is full before the log entries are written: those commits are refused (53100), as if they
@@ -49,6 +49,7 @@ mod parts;
 mod replaced;
 mod requests;
 mod show;
+mod siblings;
 mod survey;
 mod timers;
 mod traced;
@@ -70,7 +71,7 @@ use bytes::Bytes;
 use consensus::{Group, GroupId, GroupOptions, LogStore, Position, ReplicaId, wire};
 use membership::liveness::{self, Liveness};
 use replaced::{Readers, makes_room, say_what_is_replaced};
-use shard::{Command, Metrics, Proposal, Replica, provisional};
+use shard::{Command, Metrics, Prepare, Proposal, Replica, provisional};
 use sharding::ShardId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -155,6 +156,8 @@ pub struct LogWriter {
     refused_turns: u32,
     traced: traced::Traced,
     open_sync: Option<overlap::OpenSync>,
+    unsynced: Option<writing::Unsynced>,
+    siblings: siblings::Siblings,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -231,6 +234,8 @@ impl LogWriter {
             refused_turns: 0,
             traced: Default::default(),
             open_sync: None,
+            unsynced: None,
+            siblings: Default::default(),
         };
         for record in ReplicaRecord::load_all(&*writer.engine)? {
             let shard = record.descriptor.id;
@@ -318,11 +323,15 @@ impl LogWriter {
     pub fn turn(&mut self, work: Work) -> Outcome {
         let mut outcome = Outcome::default();
         self.write(work, &mut outcome);
+        if self.awaits_siblings() {
+            self.write_more(None, &mut outcome);
+        }
         self.apply(&mut outcome);
         outcome
     }
 
-    /// The first half of a turn: what is proposed is written and synced, or refused.
+    /// The first half of a turn: what is proposed is written and synced, or refused. It is not over while the loop
+    /// [`LogWriter::awaits_siblings`].
     fn write(&mut self, work: Work, outcome: &mut Outcome) {
         if self.is_behind() {
             // Left by an earlier turn, on a full disk.
@@ -363,8 +372,14 @@ impl LogWriter {
         self.look_at_drafts();
         let proposals = self.pace(work.proposals);
         self.traced.end_lost(&self.members);
+        self.write_proposals(proposals, true, outcome);
+    }
+
+    /// `may_wait`: the sync may be left for later, if siblings are to come.
+    fn write_proposals(&mut self, proposals: Vec<Proposal>, may_wait: bool, outcome: &mut Outcome) {
         self.propose(proposals);
-        if let Err(error) = self.write_effects() {
+        if let Err(error) = self.write_effects(may_wait) {
+            self.unsynced = None;
             outcome.failure = Some(error);
         }
         // Now, for the apply may take a good part of what a heartbeat has brought.
@@ -444,12 +459,18 @@ impl LogWriter {
             }
             let entries = message.get_entries().iter();
             self.brings_rows |= entries.map(|entry| entry.data.len()).sum::<usize>() > FEW_BYTES;
+            // Only the last: the others are of a follower that catches up.
+            let last = message.get_entries().last();
+            let prepare = last.and_then(|entry| Prepare::peek(&entry.data));
             let committed = member.group.committed();
             member.group.step(message);
             if member.group.is_leader() && member.group.committed() > committed {
                 self.prompt.decided(from);
             }
             self.touched.insert(shard);
+            if let Some((name, spans)) = prepare {
+                self.note_prepare(shard, name, &spans);
+            }
         }
     }
 
@@ -492,6 +513,9 @@ impl LogWriter {
             {
                 member.replica.read_lease_lost();
                 continue;
+            }
+            if let Command::Prepare(prepare) = &proposal.command {
+                self.note_prepare(proposal.shard, prepare.name, &prepare.shards);
             }
             let commands = by_shard.entry(proposal.shard).or_default();
             if proposal.span.is_on() {

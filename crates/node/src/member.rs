@@ -285,6 +285,11 @@ impl Member {
         resigns && std::mem::replace(&mut self.resigned, term) != term
     }
 
+    pub(crate) fn has_vote_on(&self, store: StoreId) -> bool {
+        let mut voters = self.group.membership().voters.iter();
+        voters.any(|id| self.home(*id) == Some(store))
+    }
+
     pub(crate) fn is_alone(&self) -> bool {
         let membership = self.group.membership();
         !membership.is_joint() && membership.voters == [self.record.id]

@@ -3,6 +3,7 @@
 use crate::replica::{Closed, Replica, Shared};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
+use sharding::shard_map::FIRST_SHARD;
 use sharding::{ShardDescriptor, ShardId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -75,6 +76,15 @@ impl Replicas {
         let replicas = self.replicas.read();
         let holds = |replica: &&Arc<Replica>| replica.holds_key(first) && replica.holds_key(last);
         replicas.values().find(holds).cloned()
+    }
+
+    /// The replica that holds this key, without a look at all others.
+    pub fn at(&self, key: &Bytes) -> Option<Arc<Replica>> {
+        let starts = self.starts.read();
+        let shard = starts.range::<Bytes, _>(..=key).next_back();
+        let shard = shard.map_or(FIRST_SHARD, |(_, shard)| *shard);
+        drop(starts);
+        self.get(shard).filter(|replica| replica.holds_key(key))
     }
 
     /// The shards that follow `shard` without a gap, as far as there are replicas of them here, at most `most`.

@@ -22,6 +22,7 @@ pub struct Plan {
 struct State {
     plan: Plan,
     operations: u64,
+    syncs: u64,
     crashed: bool,
     full: bool,
     /// The next write or sync takes so long.
@@ -58,6 +59,10 @@ impl FaultyEngine {
     /// The process is dead; whatever it does from now on has no effect and must not be believed.
     pub fn crashed(&self) -> bool {
         self.state.lock().crashed
+    }
+
+    pub fn syncs(&self) -> u64 {
+        self.state.lock().syncs
     }
 
     /// The process is dead from now on.
@@ -112,6 +117,7 @@ impl FaultyEngine {
         }
         let mut stall_nanos = std::mem::take(&mut state.stall_nanos);
         if !write {
+            state.syncs += 1;
             stall_nanos = stall_nanos.max(std::mem::take(&mut state.stall_sync_nanos));
         }
         if stall_nanos > 0

@@ -96,6 +96,9 @@ enum Turned {
 async fn turn(writer: &mut LogWriter, work: Work, registry: &Registry) -> Turned {
     let mut outcome = Outcome::default();
     writer.write(work, &mut outcome);
+    if writer.awaits_siblings() {
+        await_siblings(writer, registry, &mut outcome).await;
+    }
     writer.show();
     breathe().await;
     writer.apply(&mut outcome);
@@ -108,6 +111,24 @@ async fn turn(writer: &mut LogWriter, work: Work, registry: &Registry) -> Turned
         }
         (None, true) => Turned::Blocked,
         (None, false) => Turned::Done,
+    }
+}
+
+/// Ends the first half of a turn whose sync waits: see [`super::siblings`].
+async fn await_siblings(writer: &mut LogWriter, registry: &Registry, outcome: &mut Outcome) {
+    let mut over = writer.env.clock.sleep(super::siblings::MOST_WAIT);
+    while writer.awaits_siblings() {
+        // Borrowed as a whole, for the writer is not `Sync`.
+        let (waiting, over) = (&mut *writer, &mut over);
+        let more = poll_fn(move |context| {
+            let is_wanted = |shard| waiting.can_share_sync(shard);
+            match registry.inbox.poll_siblings(context, is_wanted) {
+                Poll::Pending => over.as_mut().poll(context).map(|()| None),
+                more => more,
+            }
+        });
+        let more = more.await;
+        writer.write_more(more, outcome);
     }
 }
 

@@ -5,6 +5,7 @@ use crate::liveness_record;
 use crate::outbox::Sender;
 use crate::replica_record::Presence;
 use consensus::{ReplicaId, wire};
+use membership::liveness;
 use shard::seconds;
 use sharding::ShardId;
 use std::sync::Arc;
@@ -18,28 +19,48 @@ enum WriteError {
     Failed(Error),
 }
 
+/// What is written, and counts after the next sync.
+#[derive(Default)]
+pub(super) struct Unsynced {
+    groups: Vec<ShardId>,
+    support: liveness::Effects,
+    must_sync: bool,
+    bytes: u64,
+    /// It has records of the store, beside those of its groups.
+    has_records: bool,
+}
+
 impl LogWriter {
-    /// Carries out what the groups ask for until they are silent.
-    pub(super) fn write_effects(&mut self) -> Result<()> {
+    /// Carries out what the groups ask for until they are silent, or their sync waits for siblings.
+    pub(super) fn write_effects(&mut self, may_wait: bool) -> Result<()> {
         let refused_before = std::mem::take(&mut self.refused_turns);
         loop {
-            match self.write_round() {
-                Ok(true) if self.open_sync.is_none() => {}
-                Ok(_) => break,
+            let refusal = match self.write_batch() {
+                Ok(()) => None,
                 Err(WriteError::Failed(error)) => return Err(error),
-                Err(WriteError::Refused(error)) => {
-                    self.refused_turns = refused_before.saturating_add(1);
-                    self.start_anew(&error.into())?;
-                    break;
-                }
+                Err(WriteError::Refused(error)) => Some(error),
+            };
+            let lacks_siblings = |it: &Unsynced| it.must_sync && self.lacks_siblings(&it.groups);
+            if may_wait && refusal.is_none() && self.unsynced.as_ref().is_some_and(lacks_siblings) {
+                break;
+            }
+            // Also before a new start: that takes all that is written for durable.
+            let is_silent = !self.sync_written()?;
+            if let Some(error) = refusal {
+                self.refused_turns = refused_before.saturating_add(1);
+                self.start_anew(&error.into())?;
+                break;
+            }
+            if is_silent || self.open_sync.is_some() {
+                break;
             }
         }
         self.flush();
         Ok(())
     }
 
-    /// One batch and its sync. `false`: there was nothing to write or send.
-    fn write_round(&mut self) -> std::result::Result<bool, WriteError> {
+    /// Writes what the groups have, and posts what needs no sync.
+    fn write_batch(&mut self) -> std::result::Result<(), WriteError> {
         let readers_until = self.read_leases_end();
         let mut batch = WriteBatch::default();
         let mut must_sync = false;
@@ -49,7 +70,7 @@ impl LogWriter {
             let Some(member) = self.members.get_mut(shard) else {
                 continue;
             };
-            if !member.group.has_effects() {
+            if member.group.has_pending() || !member.group.has_effects() {
                 continue;
             }
             // Before any entry after it is acknowledged.
@@ -86,7 +107,7 @@ impl LogWriter {
         let met = lives.put(support.record.is_some(), &mut batch);
         must_sync |= met;
         if busy.is_empty() && support.record.is_none() && support.messages.is_empty() && !met {
-            return Ok(false);
+            return Ok(());
         }
         let bytes = batch.bytes();
         if !batch.is_empty() {
@@ -107,23 +128,38 @@ impl LogWriter {
         for (shard, messages) in early {
             self.post(shard, messages);
         }
-        if must_sync {
+        let unsynced = self.unsynced.get_or_insert_default();
+        unsynced.groups.append(&mut busy);
+        unsynced.must_sync |= must_sync;
+        unsynced.bytes += bytes;
+        unsynced.has_records |= met || support.record.is_some();
+        unsynced.support.messages.extend(support.messages);
+        if support.record.is_some() {
+            unsynced.support.record = support.record;
+        }
+        Ok(())
+    }
+
+    /// Syncs what is written, and lets it count. `false`: there was nothing.
+    fn sync_written(&mut self) -> Result<bool> {
+        self.siblings.clear();
+        let Some(unsynced) = self.unsynced.take() else {
+            return Ok(false);
+        };
+        if unsynced.must_sync {
             // Followers write at the same time.
             self.flush();
-            let has_only_entries = support.record.is_none() && !met;
-            self.sync(has_only_entries.then_some(bytes))
-                .map_err(WriteError::Failed)?;
+            self.sync((!unsynced.has_records).then_some(unsynced.bytes))?;
         }
-        if let Some(record) = support.record {
-            lives.asks(record.requested);
+        if let Some(record) = unsynced.support.record {
+            self.registry.lives.asks(record.requested);
             self.liveness.persisted(record);
         }
-        support
-            .messages
-            .into_iter()
-            .for_each(|message| self.outbox.liveness(message));
-        for shard in busy {
-            self.after_sync(shard).map_err(WriteError::Failed)?;
+        for message in unsynced.support.messages {
+            self.outbox.liveness(message);
+        }
+        for shard in unsynced.groups {
+            self.after_sync(shard)?;
         }
         Ok(true)
     }
@@ -168,7 +204,8 @@ impl LogWriter {
             let unheard = member.group.matched(ReplicaId(message.to)) == Some(0);
             let can_wait = !unheard
                 && wire::brings_entries(&message)
-                && member.can_do_without(to, &self.prompt);
+                && member.can_do_without(to, &self.prompt)
+                && !self.siblings.is_awaited_at(shard, to);
             full |= if can_wait {
                 self.outbox.later(to, shard, message, now)
             } else {

@@ -2,6 +2,7 @@
 
 use super::commit::{put_writes, read_writes, room};
 use super::{CommitName, HOLD, OUTCOME, PART, PREPARE, RESOLVE};
+use crate::prepared::Shards;
 use bytes::Bytes;
 use std::sync::Arc;
 use txn::LockMode;
@@ -121,6 +122,17 @@ impl Resolve {
 }
 
 impl Prepare {
+    /// Name and shards of an encoded command that is a prepare. Its checksum is not verified: good for hints only.
+    pub fn peek(command: &Bytes) -> Option<(CommitName, Shards)> {
+        if command.first() != Some(&PREPARE) {
+            return None;
+        }
+        let mut reader = Reader::new(command.slice(1..));
+        let name = CommitName::read(&mut reader)?;
+        reader.u64()?;
+        Some((name, read_shards(&mut reader)?))
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(room(&self.writes) + 64);
         out.push(PREPARE);

@@ -44,8 +44,22 @@ async fn rounds(gateway: &Gateway, shards: &[u8]) -> Result<u64> {
     Ok((took + MILLI) / (2 * LATENCY_NANOS))
 }
 
-/// Three nodes that are well, and far from each other.
+/// Gives each key a shard, and the leases time to spread.
+async fn split(gateway: &Gateway) -> Result<()> {
+    for shard in 1..SHARDS {
+        let at = key(shard).into();
+        gateway.store.split_at(at, "the test asks for it").await?;
+    }
+    gateway.env.clock.sleep(Duration::from_secs(5)).await;
+    Ok(())
+}
+
 fn distant_nodes() -> World {
+    nodes_apart(LATENCY_NANOS)
+}
+
+/// Three nodes that are well.
+fn nodes_apart(latency_nanos: u64) -> World {
     let options = Options {
         faults: Some(Vec::new()),
         ..Options::default()
@@ -59,7 +73,7 @@ fn distant_nodes() -> World {
     assert_eq!(world.run_until_done(10 * SECOND, all_serve), Ok(true));
     for from in world.nodes() {
         for to in world.nodes().filter(|to| *to != from) {
-            let latency = LATENCY_NANOS..LATENCY_NANOS + 1;
+            let latency = latency_nanos..latency_nanos + 1;
             world.network.slow_down(from, to, latency);
         }
     }
@@ -70,11 +84,7 @@ fn distant_nodes() -> World {
 fn a_commit_takes_one_round_over_however_many_shards_and_none_without_writes() {
     let mut world = distant_nodes();
     let took = world.carry_out(NodeId(1), async |gateway| -> Result<[u64; 4]> {
-        for shard in 1..SHARDS {
-            let at = key(shard).into();
-            gateway.store.split_at(at, "the test asks for it").await?;
-        }
-        gateway.env.clock.sleep(Duration::from_secs(5)).await;
+        split(&gateway).await?;
         let all: Vec<u8> = (0..SHARDS).collect();
         let router = gateway.store.router();
         let leases = gateway.store.leases();
@@ -95,6 +105,30 @@ fn a_commit_takes_one_round_over_however_many_shards_and_none_without_writes() {
         ])
     });
     assert_eq!(took, [0, 1, 1, 2]);
+}
+
+#[test]
+fn the_prepares_of_a_commit_share_one_sync_at_each_node() {
+    const COMMITS: usize = 9;
+    let mut world = nodes_apart(MILLI / 5);
+    let engine = |node| Arc::clone(&world.host(node).running.as_ref().expect("it runs").engine);
+    let engines = [1, 2, 3].map(NodeId).map(engine);
+    let mut counts = world.carry_out(NodeId(1), async move |gateway| {
+        split(&gateway).await?;
+        let (all, mut counts) = (Vec::from_iter(0..SHARDS), Vec::new());
+        let syncs = || engines.iter().map(|engine| engine.syncs()).sum::<u64>();
+        for _ in 0..COMMITS {
+            // Until the last outcome is everywhere.
+            gateway.env.clock.sleep(Duration::from_millis(45)).await;
+            let before = syncs();
+            commit(&gateway, &all).await?;
+            counts.push(syncs() - before);
+        }
+        Ok(counts)
+    });
+    // Some meet the syncs of heartbeats.
+    counts.sort_unstable();
+    assert_eq!(counts[COMMITS / 2], 3, "{counts:?}");
 }
 
 /// How many rows the last of these statements gives.
