@@ -31,6 +31,24 @@ async fn copy(client: &mut Client, ids: impl IntoIterator<Item = i64>) {
     end_copy(client, copy).await;
 }
 
+/// The state and the context of the error of a COPY whose lines come in pieces that are read ahead.
+async fn refusal(client: &mut Client, lines: &[String]) -> (String, Option<String>) {
+    let _copy = begin_copy(client).await;
+    let data = bytes::Bytes::from(lines.concat());
+    let session = &mut client.session;
+    let sending = async {
+        for piece in data.chunks(70_001) {
+            session.copy_in_data(data.slice_ref(piece)).await?;
+        }
+        session.copy_in_done().await
+    };
+    let error = sending.await.expect_err("a line is wrong");
+    (
+        error.state.as_str().to_owned(),
+        error.fields.context.clone(),
+    )
+}
+
 async fn empty_table(id_type: &str) -> (World, Client, Client) {
     let world = World::new().await;
     let (mut one, other) = world.clients().await;
@@ -177,5 +195,24 @@ async fn a_cursor_does_not_take_a_row_of_the_next_load_for_its_own() {
     let delete = "DELETE FROM t WHERE CURRENT OF c";
     assert_eq!(other.ok(delete).await, ["DELETE 0"]);
     other.ok("COMMIT").await;
+    world.end().await;
+}
+
+#[tokio::test]
+async fn lines_that_are_read_ahead_fail_in_their_order() {
+    let (world, mut one, _) = empty_table("int CHECK (id > 0)").await;
+    let mut lines = Vec::from_iter((1..=20_000).map(|id| format!("a name\t{id}\n")));
+    // Longer than several pieces.
+    lines[3] = format!("{}\t4\n", "long".repeat(100_000));
+    lines[19_999] = "last\tnone".to_owned();
+    let place = "COPY t, line 20000, column id: \"none\"".to_owned();
+    let expected = ("22P02".to_owned(), Some(place));
+    assert_eq!(refusal(&mut one, &lines).await, expected);
+    lines[19_990] = "refused\t0\n".to_owned();
+    assert_eq!(refusal(&mut one, &lines).await.0, "23514");
+    assert_eq!(one.ok("SELECT count(*) FROM t").await, ["0"]);
+    copy(&mut one, 1..=30_000).await;
+    let sums = one.ok("SELECT count(*), sum(id) FROM t").await;
+    assert_eq!(sums, ["30000|450015000"]);
     world.end().await;
 }

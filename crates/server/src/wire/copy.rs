@@ -10,8 +10,8 @@ use crate::wire::frontend::{self, FrontendMessage};
 use crate::wire::limits::COPY_BATCH_BYTES;
 use crate::wire::stream::Transport;
 use bytes::{Bytes, BytesMut};
-use futures::StreamExt;
 use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt};
 use sql::response::{CopyFormat, CopyPiece};
 use sql::session::limits::TimeLimit;
 use std::pin::pin;
@@ -38,7 +38,7 @@ impl<S: Transport> Conversation<'_, S> {
                             return Err(Failure::Statement(canceled));
                         }
                     }
-                } else {
+                } else if !matches!(self.io.fill().now_or_never(), Some(Ok(true))) {
                     // More is read while this is written: perhaps all that the client has to send.
                     self.copy_batch(batch.split().freeze(), &mut limit).await?;
                 }

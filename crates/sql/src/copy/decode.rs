@@ -68,6 +68,16 @@ pub struct Decoder {
     started: bool,
     /// Records given so far, the header included: the line number of errors.
     line: u64,
+    open: OpenRecord,
+}
+
+/// How far the end of a record has been looked for, so that one that comes in many pieces is searched once. Bytes from its start.
+#[derive(Default)]
+struct OpenRecord {
+    /// Of its last line, and whether that begins between quotes.
+    line_start: usize,
+    in_quotes: bool,
+    searched: usize,
 }
 
 impl Decoder {
@@ -80,6 +90,7 @@ impl Decoder {
             finished: false,
             started: false,
             line: 0,
+            open: OpenRecord::default(),
         }
     }
 
@@ -101,6 +112,10 @@ impl Decoder {
     /// One-based line of the record given last.
     pub fn line(&self) -> u64 {
         self.line
+    }
+
+    pub fn unread_bytes(&self) -> usize {
+        self.buffer.len() - self.at
     }
 
     /// `false` when no whole record is here (yet).
@@ -141,13 +156,19 @@ impl Decoder {
     }
 
     /// Where the record that starts at `at` ends, and where the next one starts.
-    fn record_end(&self) -> Result<Option<(usize, usize)>> {
+    fn record_end(&mut self) -> Result<Option<(usize, usize)>> {
         let csv = self.options.kind == CopyKind::Csv;
-        let mut from = self.at;
-        let mut in_quotes = false;
+        let open = std::mem::take(&mut self.open);
+        let (mut from, mut in_quotes) = (self.at + open.line_start, open.in_quotes);
         loop {
-            let Some(offset) = memchr(b'\n', &self.buffer[from..]) else {
+            let unsearched = from.max(self.at + open.searched);
+            let Some(offset) = memchr(b'\n', &self.buffer[unsearched..]) else {
                 if !self.ended {
+                    self.open = OpenRecord {
+                        line_start: from - self.at,
+                        in_quotes,
+                        searched: self.unread_bytes(),
+                    };
                     return Ok(None);
                 }
                 if csv && in_quotes != odd_quotes(&self.buffer[from..], &self.options) {
@@ -155,7 +176,7 @@ impl Decoder {
                 }
                 return Ok(Some((self.buffer.len(), self.buffer.len())));
             };
-            let newline = from + offset;
+            let newline = unsearched + offset;
             let part = &self.buffer[from..newline];
             let goes_on = if csv {
                 in_quotes ^= odd_quotes(part, &self.options);

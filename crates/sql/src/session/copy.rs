@@ -2,6 +2,7 @@
 
 use super::Session;
 use super::copy_encoding::Incoming;
+use super::copy_reader::{Reading, RowReader, Step, place};
 use super::prepared::Prepared;
 use crate::access::Privileges;
 use crate::access::policy::{Command, Rows};
@@ -9,7 +10,6 @@ use crate::arrow_bridge::datum_at;
 use crate::catalog::Relation;
 use crate::catalog::descriptor::{ObjectId, Table};
 use crate::context::StatementContext;
-use crate::copy::decode::{Decoder, Fields};
 use crate::copy::encode::Encoder;
 use crate::dml::TableWriter;
 use crate::query::{KeptRows, LargeValues};
@@ -29,29 +29,17 @@ const COPY_OUT_BYTES: usize = 64 << 10;
 /// Rows that are written in one go: enough that the set-up of a batch costs nothing.
 const COPY_BATCH_ROWS: usize = 1024;
 
-/// Of a field that an error shows, as in PostgreSQL.
-const SHOWN_FIELD_BYTES: usize = 100;
-
 /// COPY … FROM STDIN between its messages.
 pub(super) struct CopyIn {
     table: Arc<Table>,
-    decoder: Decoder,
-    fields: Fields,
-    kind: CopyKind,
-    /// Converts the data, if it is not UTF-8.
-    incoming: Option<Incoming>,
-    format: Arc<FormatContext>,
-    /// Position and type of each column that the data has, in its order.
+    /// `None` only while the session has the reader in hand.
+    reading: Option<Reading>,
+    /// Position of each column that the data has, in its order.
     columns: Vec<usize>,
-    types: Vec<SqlType>,
     /// Rows read and not yet written.
     pending: Vec<Row>,
     /// Of the first of them.
     pending_line: u64,
-    /// How NULL is written, which may stand between quotes in a column of FORCE_NULL.
-    null: String,
-    force_null: Vec<bool>,
-    force_not_null: Vec<bool>,
     writer: TableWriter,
     ctx: StatementContext,
     rows: u64,
@@ -116,20 +104,8 @@ impl Session {
             )
             .hint("Use INSERT statements instead."));
         }
-        let forced = |option: &str, names: &[String]| -> Result<Vec<bool>> {
-            let mut forced = vec![false; places.len()];
-            for name in names {
-                let place = named_column(&table, name)?;
-                let Some(at) = places.iter().position(|it| *it == place) else {
-                    let message = format!("{option} column \"{name}\" not referenced by COPY");
-                    return Err(Error::new(SqlState::INVALID_COLUMN_REFERENCE, message));
-                };
-                forced[at] = true;
-            }
-            Ok(forced)
-        };
-        let force_null = forced("FORCE_NULL", &copy.options.force_null)?;
-        let force_not_null = forced("FORCE_NOT_NULL", &copy.options.force_not_null)?;
+        let (incoming, format) = (encoding.map(Incoming::new), self.format_context());
+        let reader = RowReader::new(&table, &places, &copy.options, incoming, Arc::clone(format))?;
         let ctx = self.statement_context(false)?;
         let writer = self.table_writer(&table, copy.condition.as_deref())?;
         let format = CopyFormat {
@@ -137,21 +113,10 @@ impl Session {
             columns: places.len() as u16,
         };
         self.copy = Some(CopyIn {
-            decoder: Decoder::new(copy.options.clone()),
-            fields: Fields::default(),
-            kind: copy.options.kind,
-            incoming: encoding.map(Incoming::new),
-            format: Arc::clone(self.format_context()),
-            types: places
-                .iter()
-                .map(|place| table.columns[*place].sql_type.clone())
-                .collect(),
+            reading: Some(reader.resting(Step::default())),
             columns: places,
             pending: Vec::new(),
             pending_line: 0,
-            null: copy.options.null.clone(),
-            force_null,
-            force_not_null,
             writer,
             ctx,
             rows: 0,
@@ -200,10 +165,9 @@ impl Session {
     /// CopyData. After an error the COPY is over: what the client still sends of it means nothing.
     pub async fn copy_in_data(&mut self, data: Bytes) -> Result<()> {
         let mut copy = self.copy.take().ok_or_else(no_copy)?;
-        let written = match feed(&mut copy, &data) {
-            Ok(()) => (copy.trace().during(Box::pin(self.write_records(&mut copy)))).await,
-            Err(error) => Err(error),
-        };
+        let trace = copy.trace();
+        let written = Box::pin(self.write_data(&mut copy, Some(data)));
+        let written = trace.during(written).await;
         match &written {
             Ok(()) => self.copy = Some(copy),
             Err(_) => {
@@ -227,10 +191,7 @@ impl Session {
     }
 
     async fn write_rest(&mut self, copy: &mut CopyIn) -> Result<()> {
-        let rest = copy.incoming.as_mut().map(Incoming::end).transpose()?;
-        copy.decoder.feed(&rest.unwrap_or_default());
-        copy.decoder.end();
-        self.write_records(copy).await?;
+        self.write_data(copy, None).await?;
         self.write_pending(copy).await?;
         let mut limit = self.time_limit();
         let mut serving = self.serving(&mut copy.ctx)?;
@@ -248,10 +209,32 @@ impl Session {
         )
     }
 
-    async fn write_records(&mut self, copy: &mut CopyIn) -> Result<()> {
-        while let Some(row) = copy.next_row()? {
+    /// `None`: no more data comes. Otherwise the last step may still be read when this returns.
+    async fn write_data(&mut self, copy: &mut CopyIn, data: Option<Bytes>) -> Result<()> {
+        let may_leave_step = data.is_some();
+        let (mut reader, mut step) = copy.reading.take().ok_or_else(no_copy)?.await;
+        let fed = reader.feed(data);
+        step.error = step.error.or(fed.err());
+        loop {
+            let is_last = may_leave_step && reader.reads_rest_ahead();
+            let reading = reader.read(&copy.ctx);
+            self.write_step(copy, step).await?;
+            if is_last {
+                copy.reading = Some(reading);
+                return Ok(());
+            }
+            (reader, step) = reading.await;
+            if step.rows.is_empty() && step.error.is_none() {
+                copy.reading = Some(reader.resting(step));
+                return Ok(());
+            }
+        }
+    }
+
+    async fn write_step(&mut self, copy: &mut CopyIn, step: Step) -> Result<()> {
+        for (line, row) in (step.line..).zip(step.rows) {
             if copy.pending.is_empty() {
-                copy.pending_line = copy.decoder.line();
+                copy.pending_line = line;
             }
             copy.pending.push(row);
             copy.ctx.pace().await?;
@@ -259,7 +242,10 @@ impl Session {
                 self.write_pending(copy).await?;
             }
         }
-        Ok(())
+        if step.error.is_some() && !copy.pending.is_empty() {
+            self.write_pending(copy).await?;
+        }
+        step.error.map_or(Ok(()), Err)
     }
 
     async fn write_pending(&mut self, copy: &mut CopyIn) -> Result<()> {
@@ -272,7 +258,7 @@ impl Session {
         let result = limit.run(serving.server.run(insert)).await;
         drop(serving);
         let result = result.map_err(|error| match copy.writer.row_in_turn {
-            Some(number) => error.context(copy.place(copy.pending_line + number as u64)),
+            Some(number) => error.context(place(&copy.table, copy.pending_line + number as u64)),
             None => error,
         })?;
         copy.rows += result.affected;
@@ -441,84 +427,6 @@ impl CopyIn {
             running.outcome = written.as_ref().map(|()| self.rows).map_err(|it| it.state);
         }
     }
-
-    /// The next record's values, in the order of the data's columns. `None`: no whole record is here.
-    fn next_row(&mut self) -> Result<Option<Row>> {
-        let line = self.decoder.line() + 1;
-        let found = self.decoder.next_record(&mut self.fields);
-        let line = line.max(self.decoder.line());
-        if !found.map_err(|error| error.context(self.place(line)))? {
-            return Ok(None);
-        }
-        if self.columns.is_empty() && self.fields.len() == 1 {
-            return Ok(Some(Vec::new()));
-        }
-        let bad_format = |message: String| {
-            Error::new(SqlState::BAD_COPY_FILE_FORMAT, message).context(self.place(line))
-        };
-        if self.fields.len() > self.columns.len() {
-            return Err(bad_format("extra data after last expected column".into()));
-        }
-        let mut row = Vec::with_capacity(self.columns.len());
-        for index in 0..self.fields.len() {
-            let value = self.value(index);
-            row.push(value.map_err(|error| error.context(self.place_of_field(line, index)))?);
-        }
-        if let Some(place) = self.columns.get(row.len()) {
-            let column = &self.table.columns[*place].name;
-            return Err(bad_format(format!("missing data for column \"{column}\"")));
-        }
-        Ok(Some(row))
-    }
-
-    #[inline]
-    fn value(&self, index: usize) -> Result<Datum> {
-        let sql_type = &self.types[index];
-        if self.kind == CopyKind::Binary {
-            let bytes = self.fields.get(index);
-            return bytes.map_or(Ok(Datum::Null), |it| Datum::parse_binary(it, sql_type));
-        }
-        match self.text(index)? {
-            Some(text) => Datum::parse_text(text, sql_type, &self.format),
-            None => Ok(Datum::Null),
-        }
-    }
-
-    /// `None`: NULL.
-    #[inline]
-    fn text(&self, index: usize) -> Result<Option<&str>> {
-        Ok(match self.fields.text(index)? {
-            None if self.force_not_null[index] => Some(&self.null),
-            Some(text) if self.force_null[index] && text == self.null => None,
-            text => text,
-        })
-    }
-
-    /// For the context of an error. Loaders such as pgloader read it, to leave that line out.
-    fn place(&self, line: u64) -> String {
-        format!("COPY {}, line {line}", self.table.name)
-    }
-
-    fn place_of_field(&self, line: u64, index: usize) -> String {
-        let column = &self.table.columns[self.columns[index]].name;
-        let place = format!("{}, column {column}", self.place(line));
-        match self.text(index) {
-            Ok(Some(text)) if self.kind != CopyKind::Binary => {
-                let shown = &text[..text.floor_char_boundary(SHOWN_FIELD_BYTES)];
-                let rest = if shown.len() < text.len() { "..." } else { "" };
-                format!("{place}: \"{shown}{rest}\"")
-            }
-            _ => place,
-        }
-    }
-}
-
-fn feed(copy: &mut CopyIn, data: &Bytes) -> Result<()> {
-    match &mut copy.incoming {
-        Some(incoming) => copy.decoder.feed(&incoming.take(data)?),
-        None => copy.decoder.feed(data),
-    }
-    Ok(())
 }
 
 fn no_copy() -> Error {
@@ -554,7 +462,7 @@ fn copy_columns(table: &Table, names: &[String]) -> Result<Vec<usize>> {
     Ok(places)
 }
 
-fn named_column(table: &Table, name: &str) -> Result<usize> {
+pub(super) fn named_column(table: &Table, name: &str) -> Result<usize> {
     table.column_position(name).ok_or_else(|| {
         let table = &table.name;
         let message = format!("column \"{name}\" of relation \"{table}\" does not exist");

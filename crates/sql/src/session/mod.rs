@@ -24,6 +24,7 @@ mod clusters;
 mod constraints;
 mod copy;
 mod copy_encoding;
+mod copy_reader;
 mod cursors;
 mod defining;
 mod explain;

@@ -25,6 +25,10 @@ enum IntegerRefusal {
 }
 
 fn parse_integer(text: &str) -> Result<i64, IntegerRefusal> {
+    // Nearly all are plain decimal digits.
+    if let Ok(value) = text.parse() {
+        return Ok(value);
+    }
     let trimmed = text.trim_matches(is_sql_space).as_bytes();
     let (negative, digits) = match trimmed {
         [b'-', rest @ ..] => (true, rest),
