@@ -284,6 +284,13 @@ impl Instance {
                 format!("database \"{name}\" does not exist"),
             )
         })?;
+        if !database.allows_connections() {
+            let message = format!("database \"{name}\" is not currently accepting connections");
+            return Err(Error::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                message,
+            ));
+        }
         let mut settings = Settings::new(self.max_connections);
         for (name, value) in &self.settings {
             settings.assign(name, value, false)?;

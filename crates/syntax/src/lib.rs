@@ -62,7 +62,7 @@ pub use definition::unkept::unkept_clauses;
 pub use definition::{AlterSequence, ExtraStatement, LikeClause, RoleChange, TypeChange};
 pub use definition::{AttributeChange, ColumnChange, DomainChange, TableChange};
 pub use definition::{CheckClause, ExclusionClause, two_lists};
-pub use definition::{PartitionBound, PartitionBy};
+pub use definition::{DatabaseOptions, PartitionBound, PartitionBy};
 pub use expression::{FrameExclusion, SYMMETRIC, prefixed, readable, words, words_of};
 pub use expression::{function_of, is_variadic};
 pub use names::{folded, place_of};

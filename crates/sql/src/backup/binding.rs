@@ -268,7 +268,7 @@ pub(super) fn not_empty(database: &str) -> Error {
 }
 
 /// As CREATE DATABASE has left it, but for temporary objects.
-fn is_empty(catalog: &Catalog, database: &Database) -> bool {
+pub(crate) fn is_empty(catalog: &Catalog, database: &Database) -> bool {
     let mut schemas = catalog.schemas(database.oid);
     let has_nothing =
         |it: &Schema| it.name == "public" && catalog.is_empty_schema(it.database, it.oid);
@@ -456,7 +456,7 @@ fn rename(descriptors: &mut [Descriptor], new: &str) {
     }
 }
 
-fn move_rows(table: &mut Table, data_id: u32, first_row_id: i64) {
+pub(super) fn move_rows(table: &mut Table, data_id: u32, first_row_id: i64) {
     for index in &mut table.indexes {
         if let IndexKind::Vector(vector) = &mut index.kind
             && vector.trained_on.0 == table.data_id
@@ -488,7 +488,7 @@ fn merged(found: &Role, restored: &Role) -> Role {
 }
 
 /// Each name that a descriptor takes, as its row's key, with the object that has it and the error if another one does.
-pub(super) fn claims(descriptor: &Descriptor) -> Vec<(Vec<u8>, ObjectId, Error)> {
+pub(crate) fn claims(descriptor: &Descriptor) -> Vec<(Vec<u8>, ObjectId, Error)> {
     let (oid, taken) = (descriptor_oid(descriptor), store::name_taken);
     let names = match descriptor {
         Descriptor::Role(it) => vec![(oid, taken(NameKind::Role, &it.name))],

@@ -387,7 +387,7 @@ fn is_known(descriptor: &Descriptor, here: &Catalog) -> bool {
     }
 }
 
-fn write_rules(binding: &Binding, here: &Catalog, txn: &mut Transaction) -> Result<()> {
+pub(super) fn write_rules(binding: &Binding, here: &Catalog, txn: &mut Transaction) -> Result<()> {
     let mut catalog = here.clone();
     let all = binding.descriptors.iter();
     for database in all.filter(|it| matches!(it, Descriptor::Database(_))) {

@@ -85,7 +85,7 @@ pub struct Role {
     pub comment: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Default, Serialize, Deserialize)]
 pub struct Database {
     pub oid: ObjectId,
     pub name: String,
@@ -93,7 +93,7 @@ pub struct Database {
     #[serde(default)]
     pub grants: Grants,
     pub comment: Option<String>,
-    /// Templates are shown but not connected to.
+    /// IS_TEMPLATE: all roles that make databases may copy it, and it cannot be dropped.
     #[serde(default)]
     pub template: bool,
     #[serde(default)]
@@ -112,6 +112,14 @@ pub struct Database {
     /// Sessions at each node.
     #[serde(default)]
     pub connection_limit: Option<i32>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub refuses_connections: bool,
+}
+
+impl Database {
+    pub fn allows_connections(&self) -> bool {
+        !self.refuses_connections && self.oid != super::store::TEMPLATE0_OID
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

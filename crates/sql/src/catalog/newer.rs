@@ -24,6 +24,9 @@ impl Descriptor {
             Descriptor::Database(database) if !database.lesser.is_empty() => {
                 Some("an operator, cast, event trigger, statistics object or text search object")
             }
+            Descriptor::Database(database) if database.refuses_connections => {
+                Some("ALLOW_CONNECTIONS false")
+            }
             Descriptor::Routine(routine) if routine.returns == pseudo::EVENT_TRIGGER => {
                 Some("the type event_trigger")
             }

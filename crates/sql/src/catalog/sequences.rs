@@ -102,6 +102,11 @@ impl Position {
     }
 }
 
+/// The state row of a sequence that stands as [`Sequences::state`] says.
+pub(crate) fn state_row((last, called): (i64, bool)) -> Vec<u8> {
+    Position { last, called }.encode()
+}
+
 fn exhausted(sequence: &Sequence) -> Error {
     let (bound, value) = if sequence.increment > 0 {
         ("maximum", sequence.max)

@@ -61,8 +61,8 @@ const PAGE_BYTES: usize = 1 << 20;
 /// Object id of the owner of built-in objects.
 pub const BOOTSTRAP_ROLE_OID: ObjectId = 10;
 const POSTGRES_ROLE_OID: ObjectId = 9;
-const TEMPLATE1_OID: ObjectId = 1;
-const TEMPLATE0_OID: ObjectId = 4;
+pub const TEMPLATE1_OID: ObjectId = 1;
+pub const TEMPLATE0_OID: ObjectId = 4;
 const POSTGRES_DATABASE_OID: ObjectId = 5;
 const DEFAULT_DATABASE_OID: ObjectId = 6;
 /// Object id of `public` in the default database.
@@ -416,6 +416,7 @@ fn built_in() -> Vec<Descriptor> {
             replication_factor: None,
             regions: Default::default(),
             connection_limit: None,
+            refuses_connections: false,
         })
     };
     let public = |oid, database| {

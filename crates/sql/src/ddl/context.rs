@@ -126,6 +126,11 @@ impl DdlContext<'_> {
             self.put_rule(table)?;
         }
         let descriptor = self.with_access(descriptor)?;
+        self.put_unchecked(descriptor)
+    }
+
+    /// The same for the copy of a descriptor that was checked and completed when it was made.
+    pub(super) fn put_unchecked(&mut self, descriptor: Descriptor) -> Result<()> {
         store::write(self.txn, &descriptor)?;
         let oid = descriptor_oid(&descriptor);
         if let Some(before) = self.catalog.table(oid) {

@@ -130,14 +130,22 @@ async fn run(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Result<Strin
         ExtraStatement::CreateDatabase {
             name,
             owner,
-            connection_limit,
+            template,
+            options,
         } => {
-            let limit = super::role::connection_limit(*connection_limit)?;
             let owner = owner
                 .as_ref()
                 .map(|owner| d.require_role(&ident(owner)))
                 .transpose()?;
-            namespace::make_database(d, ident(name), owner, limit).await?;
+            let template = template.as_ref().map(ident);
+            Box::pin(super::database::create(
+                d,
+                ident(name),
+                owner,
+                template,
+                options,
+            ))
+            .await?;
             "CREATE DATABASE"
         }
         ExtraStatement::AlterDatabase {
@@ -150,12 +158,9 @@ async fn run(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Result<Strin
             alter_database(d, &ident(name), rename, owner, options).await?;
             "ALTER DATABASE"
         }
-        ExtraStatement::LimitDatabase {
-            name,
-            connection_limit,
-        } => {
+        ExtraStatement::AlterDatabaseOptions { name, options } => {
             let mut database = own_database(d, &ident(name)).await?;
-            database.connection_limit = super::role::connection_limit(*connection_limit)?;
+            super::database::set_options(d, &mut database, options)?;
             d.put(Descriptor::Database(database))?;
             "ALTER DATABASE"
         }

@@ -42,6 +42,7 @@ pub(crate) mod concurrent;
 mod constraints;
 mod context;
 mod create_table;
+mod database;
 mod definition_types;
 mod domain;
 mod drop;
@@ -141,11 +142,6 @@ async fn run(statement: &Statement, d: &mut DdlContext<'_>) -> Result<String> {
             ..
         } => namespace::create_schema(d, schema_name, *if_not_exists).await?,
         Statement::AlterSchema(alter) => namespace::alter_schema(d, alter).await?,
-        Statement::CreateDatabase {
-            db_name,
-            if_not_exists,
-            ..
-        } => namespace::create_database(d, db_name, *if_not_exists).await?,
         Statement::CreateSequence {
             temporary,
             if_not_exists,

@@ -1,9 +1,8 @@
-//! Schemas and databases.
+//! Schemas, and DROP DATABASE.
 
 use super::context::{DdlContext, is_built_in_schema, schema_missing};
 use super::names::simple_name;
-use crate::access::roles::DATABASE_OWNER;
-use crate::access::{Grants, Privileges};
+use crate::access::Privileges;
 use crate::catalog::descriptor::*;
 use crate::catalog::store::{self, NameKind};
 use sqlparser::ast::{self, AlterSchemaOperation, Owner, SchemaName};
@@ -118,73 +117,6 @@ pub(super) async fn alter_schema(
     }
     d.put(Descriptor::Schema(changed))?;
     Ok("ALTER SCHEMA")
-}
-
-pub(super) async fn create_database(
-    d: &mut DdlContext<'_>,
-    name: &ast::ObjectName,
-    if_not_exists: bool,
-) -> Result<&'static str> {
-    let name = simple_name(name)?;
-    if d.name_is_taken(NameKind::Database, 0, &name).await? {
-        let taken = store::name_taken(NameKind::Database, &name);
-        if !if_not_exists {
-            return Err(taken);
-        }
-        d.notice_of(taken.state, format!("{}, skipping", taken.message));
-        return Ok("CREATE DATABASE");
-    }
-    make_database(d, name, None, None).await?;
-    Ok("CREATE DATABASE")
-}
-
-/// Makes a database with its `public` schema.
-pub(super) async fn make_database(
-    d: &mut DdlContext<'_>,
-    name: String,
-    owner: Option<ObjectId>,
-    connection_limit: Option<i32>,
-) -> Result<()> {
-    let may = d
-        .catalog
-        .role(d.owner())
-        .is_some_and(|role| role.superuser || role.create_database);
-    if !may {
-        return Err(Error::new(
-            SqlState::INSUFFICIENT_PRIVILEGE,
-            "permission denied to create database",
-        ));
-    }
-    let owner = owner.unwrap_or_else(|| d.owner());
-    d.rights().must_become(owner)?;
-    let oid = d.ids.object_id().await?;
-    d.claim_name(NameKind::Database, 0, &name, oid).await?;
-    d.put(Descriptor::Database(Database {
-        oid,
-        name,
-        owner,
-        grants: Default::default(),
-        comment: None,
-        template: false,
-        extensions: Default::default(),
-        collations: Vec::new(),
-        lesser: Vec::new(),
-        publications: Vec::new(),
-        replication_factor: None,
-        regions: Default::default(),
-        connection_limit,
-    }))?;
-    let schema = d.ids.object_id().await?;
-    d.claim_name(NameKind::Schema, oid, "public", schema)
-        .await?;
-    d.put(Descriptor::Schema(Schema {
-        oid: schema,
-        database: oid,
-        name: "public".into(),
-        owner: DATABASE_OWNER,
-        grants: Grants::of_public_schema(DATABASE_OWNER, Privileges::USAGE),
-        comment: Some("standard public schema".into()),
-    }))
 }
 
 async fn refuse_with_prepared(d: &mut DdlContext<'_>, oid: ObjectId, name: &str) -> Result<()> {

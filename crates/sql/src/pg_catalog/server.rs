@@ -51,7 +51,7 @@ pub fn pg_database(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("encoding", Datum::Int4(UTF8)),
             ("datlocprovider", character('c')),
             ("datistemplate", bool(database.template)),
-            ("datallowconn", bool(!database.template)),
+            ("datallowconn", bool(database.allows_connections())),
             (
                 "datconnlimit",
                 Datum::Int4(database.connection_limit.unwrap_or(-1)),

@@ -78,6 +78,7 @@ impl World {
             replication_factor: None,
             regions: Default::default(),
             connection_limit: None,
+            refuses_connections: false,
         }));
         catalog.put(Descriptor::Schema(Schema {
             oid: PUBLIC,

@@ -104,13 +104,12 @@ pub enum ExtraStatement {
     CreateDatabase {
         name: Ident,
         owner: Option<Ident>,
-        /// -1: none.
-        connection_limit: i64,
+        template: Option<Ident>,
+        options: DatabaseOptions,
     },
-    /// ALTER DATABASE with CONNECTION LIMIT.
-    LimitDatabase {
+    AlterDatabaseOptions {
         name: Ident,
-        connection_limit: i64,
+        options: DatabaseOptions,
     },
     AlterDatabase {
         name: Ident,
@@ -194,6 +193,15 @@ pub struct AlterSequence {
     pub owner: Option<Ident>,
     pub rename: Option<Ident>,
     pub schema: Option<Ident>,
+}
+
+/// Those of CREATE DATABASE that ALTER DATABASE takes, too. `None`: not said.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct DatabaseOptions {
+    /// -1: no limit.
+    pub connection_limit: Option<i64>,
+    pub is_template: Option<bool>,
+    pub allows_connections: Option<bool>,
 }
 
 /// Attributes of a role that a statement sets; what it does not say stays.

@@ -37,7 +37,8 @@ mod view;
 pub use constraint::{CheckClause, two_lists};
 pub use exclusion::ExclusionClause;
 pub use extra::{
-    AlterSequence, AttributeChange, DomainChange, ExtraStatement, RoleChange, TypeChange,
+    AlterSequence, AttributeChange, DatabaseOptions, DomainChange, ExtraStatement, RoleChange,
+    TypeChange,
 };
 pub use partition::{PartitionBound, PartitionBy};
 pub use table::LikeClause;

@@ -2,7 +2,7 @@
 
 use super::access::{AccessStatement, MemberChange, SettingChange};
 use super::unkept::Unkept;
-use super::{ExtraStatement, RoleChange, define, define_extra};
+use super::{DatabaseOptions, ExtraStatement, RoleChange, define, define_extra};
 use crate::SetValue;
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
@@ -173,18 +173,15 @@ impl Parser<'_> {
     pub(super) fn create_database(&mut self) -> Result<Statement> {
         let name = self.column_id()?;
         self.eat(K::With);
-        let (mut owner, mut connection_limit) = (None, -1);
+        let (mut owner, mut template, mut options) = (None, None, DatabaseOptions::default());
         while !self.at_end() && !self.at(Symbol::Semicolon) {
             let first = self.peek();
-            let option = folded(&self.label()?);
-            if option == "connection" {
-                self.expect(K::Limit)?;
-            }
-            self.eat(Symbol::Equal);
+            let Some(option) = self.database_option(&mut options)? else {
+                continue;
+            };
             match option.as_str() {
                 _ if self.eat(K::Default) => {}
                 "owner" => owner = Some(self.option_name()?),
-                "connection" | "connection_limit" => connection_limit = self.integer()?,
                 "encoding" => {
                     let encoding = self.option_name()?.value;
                     let known = ["utf8", "utf-8", "default", "unicode"];
@@ -192,15 +189,7 @@ impl Parser<'_> {
                         return Err(Error::unsupported(format!("encoding {encoding}")));
                     }
                 }
-                "template" => {
-                    let template = self.option_name()?.value.to_ascii_lowercase();
-                    if !["template0", "template1", "default"].contains(&template.as_str()) {
-                        return Err(
-                            Error::unsupported("CREATE DATABASE as a copy of another one")
-                                .hint("Make an empty database, and restore a dump into it."),
-                        );
-                    }
-                }
+                "template" => template = Some(self.option_name()?),
                 "tablespace" if self.option_name()?.value != "pg_default" => {
                     return Err(Error::unsupported("TABLESPACE"));
                 }
@@ -216,17 +205,9 @@ impl Parser<'_> {
                         );
                     }
                 }
-                "allow_connections" | "is_template" | "oid" => {
-                    let value = self.option_name()?.value.to_ascii_lowercase();
-                    if !matches!(
-                        (option.as_str(), value.as_str()),
-                        ("allow_connections", "true") | ("is_template", "false")
-                    ) {
-                        self.leave_out(
-                            format!("{} of a database", option.to_uppercase()),
-                            Unkept::DatabaseOption,
-                        );
-                    }
+                "oid" => {
+                    self.option_name()?;
+                    self.leave_out("OID of a database".to_owned(), Unkept::DatabaseId);
                 }
                 _ => {
                     let message = format!("option \"{option}\" not recognized");
@@ -237,8 +218,53 @@ impl Parser<'_> {
         Ok(define_extra(ExtraStatement::CreateDatabase {
             name,
             owner,
-            connection_limit,
+            template,
+            options,
         }))
+    }
+
+    /// Takes one of the [`DatabaseOptions`]. Of another option it returns the name, and leaves the value.
+    fn database_option(&mut self, options: &mut DatabaseOptions) -> Result<Option<String>> {
+        let option = folded(&self.label()?);
+        if option == "connection" {
+            self.expect(K::Limit)?;
+        }
+        self.eat(Symbol::Equal);
+        let flag = match option.as_str() {
+            "connection" | "connection_limit" => {
+                let limit = if self.eat(K::Default) {
+                    -1
+                } else {
+                    self.integer()?
+                };
+                options.connection_limit = Some(limit);
+                return Ok(None);
+            }
+            "is_template" => &mut options.is_template,
+            "allow_connections" => &mut options.allows_connections,
+            _ => return Ok(Some(option)),
+        };
+        let value = self.peek();
+        *flag = match self.option_name()?.value.to_ascii_lowercase().as_str() {
+            "true" | "on" | "1" => Some(true),
+            "false" | "off" | "0" => Some(false),
+            "default" => None,
+            _ => return Err(self.refuse(value, format!("{option} requires a Boolean value"))),
+        };
+        Ok(None)
+    }
+
+    /// After ALTER DATABASE and its name.
+    fn database_options(&mut self) -> Result<DatabaseOptions> {
+        let mut options = DatabaseOptions::default();
+        self.eat(K::With);
+        while !self.at_end() && !self.at(Symbol::Semicolon) {
+            let first = self.peek();
+            if let Some(option) = self.database_option(&mut options)? {
+                return Err(self.refuse(first, format!("option \"{option}\" not recognized")));
+            }
+        }
+        Ok(options)
     }
 
     /// An option's value as a name: a word, a literal or a number.
@@ -281,24 +307,18 @@ impl Parser<'_> {
             options = self.in_parens(|p| Ok((p.parameter_name()?, "default".to_owned())))?;
         } else if self.at_any(&[K::Set, K::Reset]) && !self.is(1, K::Tablespace) {
             return self.stored_setting(None, Some(name), "ALTER DATABASE");
-        } else if self.eat_all(&[K::Connection, K::Limit])
-            || self.eat_all(&[K::With, K::Connection, K::Limit])
-        {
-            self.eat(Symbol::Equal);
-            let connection_limit = self.integer()?;
-            if self.is_name(0, LABELS) {
-                return Err(Error::unsupported(
-                    "ALTER DATABASE with options of CREATE DATABASE",
-                ));
-            }
-            return Ok(define_extra(ExtraStatement::LimitDatabase {
-                name,
-                connection_limit,
-            }));
-        } else {
+        } else if self.at(K::Set) {
+            return Err(Error::unsupported("TABLESPACE"));
+        } else if self.at(K::Refresh) {
             return Err(Error::unsupported(
-                "ALTER DATABASE with options of CREATE DATABASE",
+                "REFRESH COLLATION VERSION of a database",
             ));
+        } else {
+            let options = self.database_options()?;
+            return Ok(define_extra(ExtraStatement::AlterDatabaseOptions {
+                name,
+                options,
+            }));
         }
         Ok(define_extra(ExtraStatement::AlterDatabase {
             name,

@@ -17,7 +17,7 @@ pub(crate) enum Unkept {
     Unlogged,
     NotNullName,
     ByteOrder,
-    DatabaseOption,
+    DatabaseId,
     Aggregation,
     Multirange,
     BaseType,
@@ -38,9 +38,7 @@ impl Unkept {
             Unkept::ByteOrder => {
                 "Text is ordered by its bytes unless its column has the collation of a language."
             }
-            Unkept::DatabaseOption => {
-                "A database gets its own object id, allows connections and is no template."
-            }
+            Unkept::DatabaseId => "A database gets its own object id.",
             Unkept::Aggregation => "The rows of a group are folded one after the other.",
             Unkept::Multirange => "A range type of one's own has no multirange type.",
             Unkept::Detach => "A partition is detached at once, and gets no CHECK for its bounds.",

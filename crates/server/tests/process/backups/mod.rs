@@ -2,6 +2,7 @@
 
 mod faults;
 mod retention;
+mod templates;
 
 use crate::node::{DEADLINE, Node, program, state};
 use std::path::Path;

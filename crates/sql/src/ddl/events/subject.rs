@@ -138,7 +138,7 @@ fn of_extra(statement: &ExtraStatement) -> Option<Subject> {
         E::CreateRole { .. }
         | E::AlterRole { .. }
         | E::CreateDatabase { .. }
-        | E::LimitDatabase { .. }
+        | E::AlterDatabaseOptions { .. }
         | E::AlterDatabase { .. } => return None,
     })
 }
