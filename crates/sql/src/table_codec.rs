@@ -39,7 +39,7 @@ use std::sync::Arc;
 use txn::kv::{Key, Span};
 use types::packed::Value;
 use types::packed::xid::Xid;
-use types::row::{RowLayout, RowView, put_writer};
+use types::row::{MAX_ROW_BYTES, RowLayout, RowView, put_writer};
 use types::{Datum, Error, FormatContext, Result, Row, SqlType, key};
 
 /// Room for a key of a few columns, in bytes.
@@ -412,9 +412,13 @@ impl TableCodec {
     pub fn put_row(&self, row: &[Datum], writer: Xid, out: &mut Vec<u8>) -> Result<()> {
         // Behind the stored columns there may be `xmin`.
         let stored = &row[..row.len().min(self.layout.len())];
+        let start = out.len();
         self.layout.encode(stored, out)?;
         put_writer(writer, out);
-        Ok(())
+        match out.len() - start {
+            ..=MAX_ROW_BYTES => Ok(()),
+            bytes => Err(types::row::too_big(bytes)),
+        }
     }
 
     /// Gives a row that is being written its `xmin`, if the table shows that.

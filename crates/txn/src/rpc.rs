@@ -18,9 +18,8 @@ pub mod wire;
 pub use remote::RemoteShards;
 pub use service::{EXPEL_AFTER, Service};
 
-/// Longest request in bytes, below what the network takes as one body (32 MiB). Commits travel in parts, so
-/// only a single row can be longer.
-pub const REQUEST_BYTES: usize = 24 << 20;
+/// Longest request in bytes. Commits travel in parts, so it has at most one long row beside some MiB of others.
+pub const REQUEST_BYTES: usize = types::row::MAX_ROW_BYTES + (8 << 20);
 
 /// Longest answer in bytes: what a scan's page is kept to. A single row that is larger is sent all the same.
 pub const ANSWER_BYTES: usize = 8 << 20;

@@ -384,7 +384,12 @@ impl Transaction {
 
     /// Buffers a write. The key must be covered by a lock of this transaction (see the module).
     pub fn put(&mut self, key: impl Into<Key>, value: impl Into<Value>) -> Result<()> {
-        self.write(key.into(), Some(value.into()))
+        let value = value.into();
+        // It could not be sent to the shard's other replicas, whose logs would end before it.
+        if value.len() > types::row::MAX_ROW_BYTES {
+            return Err(types::row::too_big(value.len()));
+        }
+        self.write(key.into(), Some(value))
     }
 
     /// Buffers a deletion. As [`Transaction::put`].

@@ -31,6 +31,9 @@ const WIDE_OFFSETS: u8 = 0x80;
 const HEADER_LEN: usize = 3;
 /// The most columns a table may have, as in PostgreSQL.
 pub const MAX_COLUMNS: usize = 1600;
+/// The longest stored row. A row is one entry of a log, one block of the storage engine and one message between nodes: a much
+/// longer one would hold a store up until its leases end.
+pub const MAX_ROW_BYTES: usize = 64 << 20;
 
 /// Precision up to which a numeric's mantissa is stored in 8 bytes.
 const NUMERIC_8_PRECISION: u16 = 18;
@@ -39,6 +42,14 @@ const NUMERIC_16_PRECISION: u16 = 38;
 /// The mantissas that stand for NaN: no value of the precision reaches them.
 const NAN_8: i64 = i64::MIN;
 const NAN_16: i128 = i128::MIN;
+
+/// 54000 for a row of more than [`MAX_ROW_BYTES`].
+#[cold]
+pub fn too_big(bytes: usize) -> Error {
+    let message = format!("row is too big: size {bytes}, maximum size {MAX_ROW_BYTES}");
+    Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+        .hint("Store such a value as a large object (lo_from_bytea), or in several rows.")
+}
 
 /// How a column is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Longest body of a message, a request or an answer, in bytes: a chunk of a snapshot is some MiB.
-pub const MAX_BODY_BYTES: usize = 32 << 20;
+/// Longest body of a message, a request or an answer, in bytes: a page of changes that ends with the longest row, before and after.
+pub const MAX_BODY_BYTES: usize = 2 * types::row::MAX_ROW_BYTES + (16 << 20);
 
 /// Bodies longer than this many bytes travel in pieces, so that a small one waits for a piece and not
 /// for megabytes. At 1 Gbit/s a piece takes half a millisecond.
@@ -60,8 +60,7 @@ pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// What a transport may keep and how long it waits. Tests make them small.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Bytes of bodies that may wait for one peer: two snapshot chunks of the longest kind, or a second
-    /// of a fast network.
+    /// Bytes of bodies that may wait for one peer: the longest one, and a part of a second of a fast network beside it.
     pub queue_bytes: usize,
     /// Messages and requests that may wait for one peer.
     pub queue_items: usize,
@@ -105,7 +104,7 @@ impl Limits {
 impl Default for Limits {
     fn default() -> Self {
         Limits {
-            queue_bytes: 2 * MAX_BODY_BYTES,
+            queue_bytes: MAX_BODY_BYTES + (16 << 20),
             queue_items: 64 << 10,
             pending_calls: MAX_SERVED_CALLS,
             handshake: Duration::from_secs(3),

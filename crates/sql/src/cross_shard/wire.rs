@@ -28,7 +28,7 @@ use txn::kv::Span;
 use types::datetime_parse::DateOrder;
 use types::text::{DateStyle, IntervalStyle, Style};
 
-/// The longest request or answer: the transport takes 32 MiB.
+/// The longest request or answer. A slice with a longer one is read by the gateway.
 const MAX_BODY_BYTES: usize = 24 << 20;
 /// Nodes run slices for gateways of their own version only: functions and the states of aggregates may change.
 const VERSION: &str = env!("CARGO_PKG_VERSION");

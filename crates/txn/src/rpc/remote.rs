@@ -185,7 +185,7 @@ fn too_large(bytes: usize) -> Error {
     .detail(format!(
         "It has {bytes} bytes, the limit is {REQUEST_BYTES} bytes."
     ))
-    .hint("Write smaller rows, or connect to the node that holds the shard's lease.")
+    .hint("Connect to the node that holds the shard's lease.")
 }
 
 /// A place in a lock's queue at the other end, left when dropped before there was an answer.

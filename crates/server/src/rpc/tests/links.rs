@@ -80,7 +80,10 @@ async fn a_call_that_cannot_be_answered_fails() {
     );
     let why = unsent(one.call(3, "anybody").await);
     assert!(why.contains("not known"), "{why}");
-    let why = unsent(one.call(2, vec![0; (32 << 20) + 1]).await);
+    let why = unsent(
+        one.call(2, vec![0; crate::rpc::limits::MAX_BODY_BYTES + 1])
+            .await,
+    );
     assert!(why.contains("is the most"), "{why}");
     drop(two);
 }
