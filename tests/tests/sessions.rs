@@ -233,3 +233,42 @@ async fn a_database_is_dropped_while_its_temporary_objects_are() {
     }
     world.end().await;
 }
+
+#[tokio::test]
+async fn a_prepared_fetch_is_described_by_the_cursor_of_the_moment() {
+    let world = crate::gateways::World::new().await;
+    let mut client = world.client(0).await;
+    let parsed = client.session.parse("f", "FETCH ALL IN c", &[]).await;
+    parsed.expect("a cursor need not exist yet");
+    for (items, count) in [("1", 1), ("'a', 'b'", 2)] {
+        client
+            .ok(&format!("BEGIN; DECLARE c CURSOR FOR SELECT {items}"))
+            .await;
+        let session = &mut client.session;
+        session
+            .bind("", "f", &[], &[], &[])
+            .await
+            .expect("a portal");
+        let (columns, _) = session.describe_portal("").expect("the portal");
+        assert_eq!(columns.map(<[_]>::len), Some(count));
+        client.ok("COMMIT").await;
+    }
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_row_that_no_other_node_could_be_sent_is_refused() {
+    let world = crate::gateways::World::new().await;
+    let mut client = world.client(0).await;
+    client
+        .ok("CREATE TABLE t (a text); INSERT INTO t VALUES ('')")
+        .await;
+    let value = format!("repeat('12345678', {})", types::row::MAX_ROW_BYTES / 8);
+    for sql in [
+        format!("INSERT INTO t VALUES ({value})"),
+        format!("UPDATE t SET a = {value}"),
+    ] {
+        assert_eq!(client.fails(&sql).await, "54000");
+    }
+    world.end().await;
+}

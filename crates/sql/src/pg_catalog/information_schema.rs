@@ -11,8 +11,9 @@ use super::value::{int4, optional_text, text};
 use super::with_types;
 use crate::catalog::descriptor::*;
 use crate::context::StatementContext;
-use crate::dml::updatable::updatable_columns;
+use crate::dml::updatable::{has_instead_trigger, is_replaced, updatable_columns};
 use std::sync::Arc;
+use types::routine::Event;
 use types::{Datum, Result, Row, SqlType};
 
 pub(super) const SCHEMA: &str = "information_schema";
@@ -84,7 +85,8 @@ pub fn tables(ctx: &StatementContext) -> Result<Vec<Row>> {
             &schema_name(&ctx.catalog, view.schema),
             &view.name,
             true,
-            updatable_columns(&ctx.catalog, view).contains(&true),
+            updatable_columns(&ctx.catalog, view).contains(&true)
+                || is_replaced(view, Event::Insert, false),
         )?;
     }
     for definition in definitions() {
@@ -549,7 +551,9 @@ pub fn check_constraints(ctx: &StatementContext) -> Result<Vec<Row>> {
 pub fn views(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "views")?;
     for view in shown_views(ctx) {
-        let is_updatable = updatable_columns(&ctx.catalog, view).contains(&true);
+        let is_simple = updatable_columns(&ctx.catalog, view).contains(&true);
+        let takes = |event| is_simple || is_replaced(view, event, false);
+        let by_trigger = |event| yes_no(has_instead_trigger(view, event));
         out.push(&[
             ("table_catalog", catalog_name(ctx)),
             (
@@ -568,11 +572,14 @@ pub fn views(ctx: &StatementContext) -> Result<Vec<Row>> {
                 "check_option",
                 text(view.check_option().as_deref().unwrap_or("NONE")),
             ),
-            ("is_updatable", yes_no(is_updatable)),
-            ("is_insertable_into", yes_no(is_updatable)),
-            ("is_trigger_updatable", yes_no(false)),
-            ("is_trigger_deletable", yes_no(false)),
-            ("is_trigger_insertable_into", yes_no(false)),
+            (
+                "is_updatable",
+                yes_no(takes(Event::Update) && takes(Event::Delete)),
+            ),
+            ("is_insertable_into", yes_no(takes(Event::Insert))),
+            ("is_trigger_updatable", by_trigger(Event::Update)),
+            ("is_trigger_deletable", by_trigger(Event::Delete)),
+            ("is_trigger_insertable_into", by_trigger(Event::Insert)),
         ])?;
     }
     Ok(out.rows)

@@ -53,10 +53,15 @@ pub(super) fn pg_rewrite(ctx: &StatementContext) -> Result<Vec<Row>> {
             ),
             ("is_instead", bool(rule.is_instead)),
             ("ev_qual", text(rule.when.as_deref().unwrap_or("<>"))),
-            ("ev_action", text(&rule.body.join("; "))),
+            ("ev_action", text(&action_tree(event))),
         ])?;
     }
     Ok(out.rows)
+}
+
+/// Tools read `ev_action` as a tree, and fail at SQL text. `pg_get_ruledef` has what a rule does.
+fn action_tree(event: char) -> String {
+    format!("({{QUERY :commandType {event} :targetList <> :onConflict <>}})")
 }
 
 /// Of PostgreSQL's tree of a view's query, the part that tools read: where its columns come from. PostgREST finds the keys of views so.

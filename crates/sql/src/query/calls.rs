@@ -188,12 +188,6 @@ impl Binder<'_> {
             let oid = super::binder::literal(&Datum::Oid(domain.type_oid()), &SqlType::Regtype)?;
             return Ok(Typed::new(oid, SqlType::Regtype));
         }
-        self.has_effects |= matches!(call.name.as_str(), "set_config" | "pg_notify");
-        self.changes_settings |= call.name == "set_config";
-        let arguments = match self.advisory(&call.name, arguments)? {
-            Ok(locking) => return Ok(locking),
-            Err(arguments) => arguments,
-        };
         if let Some(action) = Action::named(&call.schema, &call.name) {
             return self.action(action, arguments);
         }
@@ -202,6 +196,12 @@ impl Binder<'_> {
 
     /// Forms that look like functions and have rules of their own, then ordinary functions.
     pub(super) fn special_or_call(&mut self, name: &str, arguments: Vec<Typed>) -> Result<Typed> {
+        self.has_effects |= matches!(name, "set_config" | "pg_notify");
+        self.changes_settings |= name == "set_config";
+        let arguments = match self.advisory(name, arguments)? {
+            Ok(locking) => return Ok(locking),
+            Err(arguments) => arguments,
+        };
         match name {
             "pg_sleep" if arguments.len() == 1 => {
                 self.saw_volatility(crate::functions::Volatility::Volatile);

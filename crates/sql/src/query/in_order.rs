@@ -42,6 +42,13 @@ pub(crate) fn has_waiting_call(expr: &Expr) -> bool {
     has_call(expr, ScalarFunction::waits)
 }
 
+/// Whether it has a call that DataFusion itself waits for, such as an advisory lock or `pg_sleep`. VALUES cannot run one.
+pub(super) fn has_async_call(expr: &Expr) -> bool {
+    let is_async =
+        |it: &Expr| matches!(it, Expr::ScalarFunction(call) if call.func.as_async().is_some());
+    expr.exists(|it| Ok(is_async(it))).unwrap_or(true)
+}
+
 pub(super) fn has_volatile_call(expr: &Expr) -> bool {
     has_call(expr, |it| it.volatility == Volatility::Volatile)
 }

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::{Error, Result, SqlState, SqlType};
 
 /// A sort key: an output column, or an expression of its own.
+#[derive(Clone)]
 pub(super) enum SortKey {
     Output(usize),
     Extra(Typed),

@@ -2,13 +2,14 @@
 //!
 //! Each clause has a module of its own; [`Binder::query`] leads through them.
 
-use super::binder::{Binder, Bound};
+use super::binder::{Binder, Bound, unnested};
 use super::errors::from_datafusion;
 use super::expressions::Site;
 use super::grouping::check_grouped;
 use super::ordering::SortKey;
 use super::row_order;
 use super::scope::{Scope, Typed};
+use super::select_list::Item;
 use super::subexpressions::{collect, named_columns, replace};
 use datafusion::common::Column;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
@@ -106,7 +107,7 @@ impl Binder<'_> {
         let mut group_by = select.group_by.clone();
         if let ast::GroupByExpr::Expressions(exprs, _) = &mut group_by {
             for expr in exprs {
-                if let Some(position) = as_position(expr, select) {
+                if let Some(position) = as_position(expr, select, &items) {
                     *expr = position;
                 }
             }
@@ -127,7 +128,7 @@ impl Binder<'_> {
         };
         let mut keys = Vec::new();
         for item in order {
-            let position = as_position(&item.expr, select);
+            let position = as_position(&item.expr, select, &items);
             keys.push(self.sort_key(
                 position.as_ref().unwrap_or(&item.expr),
                 &items,
@@ -139,7 +140,13 @@ impl Binder<'_> {
             Some(ast::Distinct::On(exprs)) => {
                 let mut on = Vec::new();
                 for expr in exprs {
-                    let position = as_position(expr, select);
+                    // For the same reason as in `as_position`.
+                    let sorted = order.iter().position(|it| is_same_subquery(expr, &it.expr));
+                    if let Some(at) = sorted {
+                        on.push(keys[at].clone());
+                        continue;
+                    }
+                    let position = as_position(expr, select, &items);
                     on.push(self.sort_key(
                         position.as_ref().unwrap_or(expr),
                         &items,
@@ -317,22 +324,21 @@ fn is_innermost_set(expr: &Expr) -> bool {
 
 /// The position in the select list of an expression with a subquery that is written there too. Bound twice, it would not be
 /// equal to itself, since each relation of a statement gets a name of its own.
-fn as_position(expr: &ast::Expr, select: &ast::Select) -> Option<ast::Expr> {
-    use super::binder::unnested;
-    if !crate::ddl::has_subquery(expr) {
-        return None;
-    }
-    let mut items = select.projection.iter().map_while(|item| match item {
-        ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } => {
-            Some(expr)
-        }
-        _ => None,
-    });
-    let at = items.position(|item| unnested(item) == unnested(expr))?;
+fn as_position(expr: &ast::Expr, select: &ast::Select, items: &[Item]) -> Option<ast::Expr> {
+    let is_same = |at: usize| match &select.projection[at] {
+        ast::SelectItem::UnnamedExpr(other)
+        | ast::SelectItem::ExprWithAlias { expr: other, .. } => is_same_subquery(expr, other),
+        _ => false,
+    };
+    let at = (items.iter()).position(|item| item.written_at.is_some_and(is_same))?;
     Some(ast::Expr::value(ast::Value::Number(
         (at + 1).to_string(),
         false,
     )))
+}
+
+fn is_same_subquery(expr: &ast::Expr, other: &ast::Expr) -> bool {
+    unnested(expr) == unnested(other) && crate::ddl::has_subquery(expr)
 }
 
 /// Parses one query, for text that the catalog holds.

@@ -274,7 +274,9 @@ fn compared(operator: Operator, left: Bound, right: Bound) -> Result<LogicalPlan
 
 /// The rows of a VALUES list.
 fn rows_plan(rows: Vec<Vec<Expr>>, columns: &[OutputColumn]) -> DfResult<LogicalPlan> {
-    if !rows.iter().flatten().any(super::nested::contains_subquery) {
+    let needs_step =
+        |it| super::nested::contains_subquery(it) || super::in_order::has_async_call(it);
+    if !rows.iter().flatten().any(needs_step) {
         // What a value tells about its type must be the same in all rows.
         let nothing = DFSchema::empty();
         let telling = |expr: &Expr| expr.metadata(&nothing).ok();
@@ -294,7 +296,7 @@ fn rows_plan(rows: Vec<Vec<Expr>>, columns: &[OutputColumn]) -> DfResult<Logical
         });
         return LogicalPlanBuilder::values(rows.collect())?.build();
     }
-    // Subqueries need a step that can run them: a projection for each row, and the rows in order.
+    // Subqueries and such calls need a step that can run them: a projection for each row, and the rows in order.
     let number = Column::new_unqualified("row#");
     let mut parts = Vec::with_capacity(rows.len());
     for (index, row) in rows.into_iter().enumerate() {

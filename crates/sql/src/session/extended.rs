@@ -251,15 +251,27 @@ impl Session {
             .map_or(&[][..], |it| &it.user_types);
         Ok((
             self.parameter_oids(&prepared, user_types),
-            prepared.columns.clone(),
+            self.described(&prepared).cloned(),
         ))
+    }
+
+    /// Those of FETCH are its cursor's, which may have been declared, or declared anew, since it was parsed.
+    fn described<'a>(&'a self, prepared: &'a Prepared) -> Option<&'a Arc<[ResultColumn]>> {
+        match &prepared.statement {
+            Statement::Fetch(fetch) if !fetch.moves_only => match self.cursors.get(&fetch.cursor) {
+                Some(cursor) => Some(cursor.columns()),
+                None => self.portals.get(&fetch.cursor)?.prepared.columns.as_ref(),
+            },
+            _ => prepared.columns.as_ref(),
+        }
     }
 
     /// The columns of a portal, or of a cursor of DECLARE, if it returns rows; and the result formats
     /// as Bind gave them: none, one for all, or one a column.
     pub fn describe_portal(&self, name: &str) -> Result<(Option<&[ResultColumn]>, &[i16])> {
         if let Some(portal) = self.portals.get(name) {
-            return Ok((portal.prepared.columns.as_deref(), &portal.formats));
+            let columns = self.described(&portal.prepared);
+            return Ok((columns.map(|it| &it[..]), &portal.formats));
         }
         match self.cursors.get(name) {
             Some(cursor) => Ok((Some(cursor.columns().as_ref()), &[])),

@@ -23,8 +23,21 @@ use flat::Flat;
 pub(super) use flat::not_updatable;
 pub(crate) use flat::updatable_columns;
 use sqlparser::ast::{self, Expr, Ident, SelectItem};
-use types::routine::Event;
+use types::routine::{Event, Timing};
 use types::{Error, Result, SqlState, SqlType};
+
+/// Whether a trigger of the view carries out this kind of change.
+pub(crate) fn has_instead_trigger(view: &View, event: Event) -> bool {
+    let mut triggers = view.triggers.iter();
+    triggers.any(|it| it.timing == Timing::InsteadOf && it.events.contains(&event))
+}
+
+/// Whether all changes of this kind are done by one of its rules, or `with_triggers` by a trigger.
+pub(crate) fn is_replaced(view: &View, event: Event, with_triggers: bool) -> bool {
+    let mut rules = view.rules.iter();
+    rules.any(|it| it.event == event && it.replaces())
+        || with_triggers && has_instead_trigger(view, event)
+}
 
 /// What the table is called in the rewritten statement.
 pub(super) const BASE: &str = "\u{1}base";

@@ -2,8 +2,13 @@
 
 use super::session::search_path;
 use super::*;
+use crate::dml::updatable;
 use crate::pg_catalog::extension_names::Qualifier;
 use crate::pg_catalog::{expression_text, with_types};
+use types::routine::Event;
+
+/// Of `pg_relation_is_updatable`.
+const EVENT_BITS: [(Event, i32); 3] = [(Event::Update, 4), (Event::Insert, 8), (Event::Delete, 16)];
 
 fn type_name(ctx: &StatementContext, oid: u32, modifier: Option<i32>) -> String {
     let own = (ctx.catalog).modified_type_name(&ctx.settings, oid, modifier.unwrap_or(-1));
@@ -89,8 +94,11 @@ pub(super) fn definitions(to: &mut Register<'_>) {
         &[Regclass, Bool],
         Int4,
         |ctx, args| {
-            let any = writable_columns(ctx, oid_at(args, 0)?).contains(&true);
-            Ok(Datum::Int4(if any { UPDATABLE_EVENTS } else { 0 }))
+            let (relation, with_triggers) = (oid_at(args, 0)?, args[1] == Datum::Bool(true));
+            let any = writable_columns(ctx, relation).contains(&true);
+            let takes = |event| any || is_replaced(ctx, relation, event, with_triggers);
+            let taken = EVENT_BITS.into_iter().filter(|(event, _)| takes(*event));
+            Ok(Datum::Int4(taken.map(|(_, bit)| bit).sum()))
         },
     );
     to.add(
@@ -98,10 +106,13 @@ pub(super) fn definitions(to: &mut Register<'_>) {
         &[Regclass, Int2, Bool],
         Bool,
         |ctx, args| {
-            let (columns, number) = (writable_columns(ctx, oid_at(args, 0)?), int4_at(args, 1)?);
-            Ok(Datum::Bool(
-                (1..).zip(columns).any(|column| column == (number, true)),
-            ))
+            let (relation, number) = (oid_at(args, 0)?, int4_at(args, 1)?);
+            let replaces = |event| is_replaced(ctx, relation, event, args[2] == Datum::Bool(true));
+            let all = replaces(Event::Update) && replaces(Event::Delete);
+            let mut columns = (1..).zip(writable_columns(ctx, relation));
+            Ok(Datum::Bool(columns.any(|(at, is_writable)| {
+                at == number && (is_writable || all)
+            })))
         },
     );
     to.immutable("quote_ident", &[Text], Text, |_, args| {
@@ -243,10 +254,15 @@ fn serial_sequence(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
     )))
 }
 
+fn is_replaced(ctx: &StatementContext, relation: u32, event: Event, with_triggers: bool) -> bool {
+    let view = ctx.catalog.view(relation);
+    view.is_some_and(|view| updatable::is_replaced(view, event, with_triggers))
+}
+
 fn writable_columns(ctx: &StatementContext, relation: u32) -> Vec<bool> {
     match ctx.catalog.relation(relation) {
         Some(Relation::Table(table)) => vec![table.materialized.is_none(); table.columns.len()],
-        Some(Relation::View(view)) => crate::dml::updatable::updatable_columns(&ctx.catalog, &view),
+        Some(Relation::View(view)) => updatable::updatable_columns(&ctx.catalog, &view),
         _ => Vec::new(),
     }
 }

@@ -36,9 +36,6 @@ pub const VERSION_TEXT: &str = concat!(
     ", 64-bit"
 );
 
-/// Attributes of a relation that can be written to by UPDATE, INSERT and DELETE, as bits.
-const UPDATABLE_EVENTS: i32 = (1 << 2) | (1 << 3) | (1 << 4);
-
 use SqlType::{Bool, Int2, Int4, Int8, Name, Oid, Regclass, Text};
 
 /// Puts the functions into the registry. Those that another module has already are left alone, so this
