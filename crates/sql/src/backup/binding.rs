@@ -46,6 +46,20 @@ impl Reserved {
     pub fn data_id(self, place: usize, table: &Table) -> u32 {
         (self.data + place as u32) | (table.data_id & FIRST_SEPARATE_TABLE_ID)
     }
+
+    /// Gives one of the selection's tables its new data id.
+    pub fn move_rows(self, selection: &Selection, table: &mut Table) {
+        let place = (selection.tables).partition_point(|it| it.data_id < table.data_id);
+        let data_id = self.data_id(place, table);
+        for index in &mut table.indexes {
+            if let IndexKind::Vector(vector) = &mut index.kind
+                && vector.trained_on.0 == table.data_id
+            {
+                vector.trained_on.0 = data_id;
+            }
+        }
+        table.data_id = data_id;
+    }
 }
 
 impl Binding {
@@ -82,8 +96,8 @@ impl Binding {
         let roles = selection.roles.iter().cloned().map(Descriptor::Role);
         for mut descriptor in descriptors.into_iter().chain(roles) {
             if let Descriptor::Table(table) = &mut descriptor {
-                let place = (selection.tables).partition_point(|it| it.data_id < table.data_id);
-                move_rows(table, reserved.data_id(place, table), first_row_id);
+                reserved.move_rows(selection, table);
+                table.first_row_id = first_row_id;
             }
             descriptor = renumbered(&descriptor, &mut |id| binding.id(id))?;
             if let Descriptor::Role(role) = &mut descriptor
@@ -454,17 +468,6 @@ fn rename(descriptors: &mut [Descriptor], new: &str) {
             _ => {}
         }
     }
-}
-
-pub(super) fn move_rows(table: &mut Table, data_id: u32, first_row_id: i64) {
-    for index in &mut table.indexes {
-        if let IndexKind::Vector(vector) = &mut index.kind
-            && vector.trained_on.0 == table.data_id
-        {
-            vector.trained_on.0 = data_id;
-        }
-    }
-    (table.data_id, table.first_row_id) = (data_id, first_row_id);
 }
 
 /// A role of this cluster with what the backup adds to it. Whoever restores can still log in afterwards.

@@ -3,7 +3,7 @@
 //! All is written in the statement's transaction, so a copy that fails or is cancelled leaves nothing. No session knows the new data ids
 //! before the commit, so rows need no locks.
 
-use super::binding::{Binding, Reserved, move_rows};
+use super::binding::{Binding, Reserved};
 use super::format::Record;
 use super::places::Places;
 use super::renumbering::renumbered;
@@ -54,8 +54,7 @@ pub(crate) async fn copy_database(
     for mut descriptor in selection.descriptors.iter().cloned().chain(of_roles) {
         ctx.pause().await?;
         if let Descriptor::Table(table) = &mut descriptor {
-            let place = (selection.tables).partition_point(|it| it.data_id < table.data_id);
-            move_rows(table, reserved.data_id(place, table), table.first_row_id);
+            reserved.move_rows(&selection, table);
         }
         match renumbered(&descriptor, &mut |id| binding.id(id))? {
             Descriptor::Role(role) if role.default_acls.is_empty() => {}

@@ -3,7 +3,7 @@
 use super::context::DdlContext;
 use super::namespace::database_missing;
 use crate::access::roles::DATABASE_OWNER;
-use crate::access::{Grants, Privileges};
+use crate::access::{Grants, Privileges, denied};
 use crate::backup;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::*;
@@ -154,8 +154,4 @@ async fn copy(d: &mut DdlContext<'_>, made: Database, template: &Database) -> Re
         d.put(Descriptor::Role(changed))?;
     }
     Ok(())
-}
-
-fn denied(message: impl Into<String>) -> Error {
-    Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
 }
