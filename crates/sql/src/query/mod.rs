@@ -143,7 +143,7 @@ mod vector_kernel;
 pub mod virtual_table;
 mod window_frames;
 pub(crate) mod windows;
-mod with;
+pub(crate) mod with;
 mod xml;
 
 pub use casts::CastUdf;

@@ -73,7 +73,7 @@ impl Binder<'_> {
                 _ => match around {
                     Some(query) => readers(query, &name) > readers(&cte.query, &name) + 1,
                     // Parts that each ran it might get different rows.
-                    None => volatile || has_changes && chooses_rows(&bound.plan),
+                    None => volatile || has_changes && depends_on_order(&bound.plan),
                 },
             };
             let bound = match once && !is_part && self.acts.is_none() {
@@ -334,7 +334,7 @@ fn readers(query: &ast::Query, table: &str) -> usize {
 }
 
 /// Whether its rows may depend on the order in which they are read.
-fn chooses_rows(plan: &LogicalPlan) -> bool {
+pub(crate) fn depends_on_order(plan: &LogicalPlan) -> bool {
     let mut chooses = false;
     let walked = plan.apply_with_subqueries(|node| {
         chooses |= matches!(

@@ -11,10 +11,12 @@
 //! ```
 
 use super::choice::{Executor, Purpose, Request, RowPlans, Verdict};
+use super::tables::Common;
 use crate::arrow_bridge::{arrow_type, sql_type_of};
 use crate::explain::PlanNode;
 use crate::query::errors::from_datafusion;
 use crate::query::in_order::has_waiting_call;
+use crate::query::with::depends_on_order;
 use crate::query::{AnalyzedQuery, KeptRows, barrier, in_memory, nested};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
@@ -76,16 +78,22 @@ impl Request<'_> {
 
 impl Replacement<'_> {
     /// A refused query with rows in the place of subplans. `None`: of none.
-    fn below<'s>(
+    async fn below(&mut self, query: &RowPlans, depth: usize) -> Result<Option<LogicalPlan>> {
+        if query.refusal.get().is_none() && !query.calls_routines.load(Ordering::Relaxed)
+            || self.request.ctx.settings.executor == Executor::DataFusion
+        {
+            return Ok(None);
+        }
+        self.of_inputs(query, depth).await
+    }
+
+    fn of_inputs<'s>(
         &'s mut self,
         query: &'s RowPlans,
         depth: usize,
     ) -> BoxFuture<'s, Result<Option<LogicalPlan>>> {
         Box::pin(async move {
-            if depth == 0
-                || query.refusal.get().is_none() && !query.calls_routines.load(Ordering::Relaxed)
-                || self.request.ctx.settings.executor == Executor::DataFusion
-            {
+            if depth == 0 {
                 return Ok(None);
             }
             let Subplans { step, inputs } =
@@ -111,7 +119,23 @@ impl Replacement<'_> {
         })
     }
 
+    /// Whether a WITH query would run for this input and again for the rest, with other rows each time.
+    fn splits_readers(&self, input: &RowPlans) -> bool {
+        let all = &self.request.query.row_plans.tables().common;
+        let own = &input.tables().common;
+        let is_split = |it: &Common| {
+            let whole = all.iter().find(|whole| whole.name == it.name);
+            whole.is_none_or(|whole| whole.readers > it.readers)
+        };
+        // One that is split also runs those again that it reads.
+        let may_differ = |it: &Common| has_calls(&it.query) || depends_on_order(&it.query);
+        own.iter().any(is_split) && own.iter().any(may_differ)
+    }
+
     async fn replace(&mut self, input: &RowPlans, depth: usize) -> Result<Option<LogicalPlan>> {
+        if self.splits_readers(input) {
+            return self.of_inputs(input, depth).await;
+        }
         let (kept, answer) = match Box::pin(input.decide(self.request)).await? {
             Verdict::Ran(kept, answer) => (kept, Some(answer)),
             Verdict::Chosen(kept) => (kept, None),

@@ -16,8 +16,14 @@ pub struct Tables {
     pub has_recursion: bool,
     /// How often they are named.
     pub scans: usize,
-    /// The names of the WITH queries that were looked into.
-    seen: Vec<String>,
+    pub common: Vec<Common>,
+}
+
+/// A WITH query that runs once for all its readers.
+pub struct Common {
+    pub name: String,
+    pub query: LogicalPlan,
+    pub readers: usize,
 }
 
 impl Tables {
@@ -57,10 +63,17 @@ impl Tables {
             if !self.catalogs.iter().any(|it| Arc::ptr_eq(it, table)) {
                 self.catalogs.push(Arc::clone(table));
             }
-        } else if let Some(query) = common_rows::query_of(&scan.source)
-            && !self.seen.contains(&scan.table_name.to_string())
-        {
-            self.seen.push(scan.table_name.to_string());
+        } else if let Some(query) = common_rows::query_of(&scan.source) {
+            let name = scan.table_name.to_string();
+            if let Some(known) = self.common.iter_mut().find(|it| it.name == name) {
+                known.readers += 1;
+                return;
+            }
+            self.common.push(Common {
+                name,
+                query: query.clone(),
+                readers: 1,
+            });
             self.add(query);
         }
     }
