@@ -6,10 +6,11 @@ mod running;
 
 pub(super) use assignments::{each_assignment, each_value, refuse_update};
 
+use super::PreparedSet;
 use super::identity::RowIdentity;
 use super::insert::assignment_cast;
 use super::part_rows::EachRow;
-use super::prepared::{Assigned, PreparedSet, assigned};
+use super::prepared::{Assigned, assigned};
 use super::returning::{Returning, select};
 use super::row_values::RowValues;
 use super::{DmlPlan, Work, adopt, part_rows, target_factor, target_table};
@@ -349,14 +350,14 @@ pub(super) fn plan_one(
         mode,
     });
     Ok(DmlPlan::new(
+        planner,
         command,
         declared.clone(),
-        set,
-        target,
+        (set, target),
         work,
         returned,
         tables,
-    )
+    )?
     .guarded(guard))
 }
 

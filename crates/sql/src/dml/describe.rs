@@ -13,16 +13,8 @@ impl DmlPlan {
     /// The keys that are locked in KeyShare while rows are written: those of the target and, if rows that
     /// others refer to may change, of the tables that refer to it.
     pub fn lock_keys(&self) -> impl Iterator<Item = &[u8]> {
-        let adds_only = matches!(&self.work, Work::Insert(insert) if !insert.updates())
-            || self.has_regions() && self.keeps_referenced();
-        let target = self.target.table.oid;
         let tables = self.set.tables();
         tables
-            .filter(move |prepared| {
-                !adds_only
-                    || prepared.table.oid == target
-                    || self.target.routing.is_some() && prepared.table.partition.is_some()
-            })
             .map(|prepared| &prepared.lock_key[..])
             .chain(self.rules.iter().flat_map(|it| it.lock_keys()))
     }
@@ -30,15 +22,6 @@ impl DmlPlan {
     /// Its target has rows of its own, which lie in regions.
     fn has_regions(&self) -> bool {
         self.target.table.locality.is_some() && self.target.routing.is_none()
-    }
-
-    /// It deletes no rows, and changes nothing that others refer to.
-    fn keeps_referenced(&self) -> bool {
-        self.events().iter().all(|(event, columns)| match event {
-            Event::Insert => true,
-            Event::Update => !self.target.may_change_referenced(columns),
-            _ => false,
-        })
     }
 
     /// The way to the rows that it changes, and how it locks them first.
@@ -147,22 +130,7 @@ impl DmlPlan {
 
     /// What it does to its target, each with the columns that it sets.
     pub(super) fn events(&self) -> Vec<(Event, Vec<usize>)> {
-        match &self.work {
-            Work::Insert(insert) => [(Event::Insert, Vec::new())]
-                .into_iter()
-                .chain(insert.updated().map(|it| (Event::Update, it)))
-                .collect(),
-            Work::Change(change) if self.command == "UPDATE" => {
-                vec![(Event::Update, change.updated())]
-            }
-            Work::Merge(merge) => merge
-                .actions
-                .iter()
-                .flatten()
-                .flat_map(DmlPlan::events)
-                .collect(),
-            Work::Change(_) => vec![(Event::Delete, Vec::new())],
-        }
+        self.work.events(self.command)
     }
 
     /// Rows are found without DataFusion.
@@ -210,5 +178,27 @@ impl DmlPlan {
             plan.label += "  (direct)";
         }
         plan
+    }
+}
+
+impl Work {
+    /// See [`DmlPlan::events`].
+    pub(super) fn events(&self, command: &str) -> Vec<(Event, Vec<usize>)> {
+        match self {
+            Work::Insert(insert) => [(Event::Insert, Vec::new())]
+                .into_iter()
+                .chain(insert.updated().map(|it| (Event::Update, it)))
+                .collect(),
+            Work::Change(change) if command == "UPDATE" => {
+                vec![(Event::Update, change.updated())]
+            }
+            Work::Merge(merge) => merge
+                .actions
+                .iter()
+                .flatten()
+                .flat_map(DmlPlan::events)
+                .collect(),
+            Work::Change(_) => vec![(Event::Delete, Vec::new())],
+        }
     }
 }

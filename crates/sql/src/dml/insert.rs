@@ -5,8 +5,9 @@ mod series;
 mod upsert;
 mod xmax;
 
+use super::PreparedSet;
 use super::images::Changed;
-use super::prepared::{Assigned, Prepared, PreparedSet, assigned, remaining_cast, type_mismatch};
+use super::prepared::{Assigned, Prepared, assigned, remaining_cast, type_mismatch};
 use super::returning::Returning;
 use super::writer::Writer;
 use super::{
@@ -251,14 +252,14 @@ pub fn plan(
     }
     let work = Work::Insert(insert);
     Ok(DmlPlan::new(
+        planner,
         "INSERT",
         declared.clone(),
-        set,
-        target,
+        (set, target),
         work,
         returned,
         tables,
-    )
+    )?
     .guarded(guard))
 }
 

@@ -9,13 +9,13 @@
 
 mod returning;
 
+use super::PreparedSet;
 use super::identity::RowIdentity;
 use super::images::Changed;
 use super::insert::Rows;
 use super::join_search::JoinSearch;
 use super::permission::Guard;
 use super::permission::target_item;
-use super::prepared::PreparedSet;
 use super::returning::select;
 use super::updatable::{BASE, columns, quoted};
 use super::writer::Writer;
@@ -228,15 +228,15 @@ pub(super) fn plan(
         own,
         action_column: returned.as_ref().and_then(|it| it.action_column),
     }));
-    Ok(DmlPlan::new(
+    DmlPlan::new(
+        planner,
         "MERGE",
         declared.clone(),
-        set,
-        target,
+        (set, target),
         work,
         returned.map(|it| it.returning),
         tables,
-    ))
+    )
 }
 
 impl Join<'_> {

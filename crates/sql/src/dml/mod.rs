@@ -31,6 +31,7 @@ mod part_rows;
 mod partitions;
 pub(crate) mod permission;
 pub mod prepared;
+mod prepared_set;
 mod qualified;
 mod returning;
 pub(crate) mod routing;
@@ -59,7 +60,8 @@ use crate::query::{KeptRows, Runtime};
 use crate::response::ResultColumn;
 pub use constraint_modes::ConstraintModes;
 use images::Changed;
-use prepared::{Prepared, PreparedSet};
+use prepared::Prepared;
+pub use prepared_set::PreparedSet;
 use returning::Returning;
 pub(crate) use returning::select;
 pub use row_locks::{TracedQuery, TracedRows};
@@ -391,14 +393,15 @@ impl DmlPlan {
     }
 
     fn new(
+        planner: &Planner<'_>,
         command: &'static str,
         declared: Vec<Option<SqlType>>,
-        set: PreparedSet,
-        target: Arc<Prepared>,
+        (mut set, target): (PreparedSet, Arc<Prepared>),
         work: Work,
         returned: Option<Returning>,
         mut tables: Vec<(ObjectId, u64)>,
-    ) -> DmlPlan {
+    ) -> Result<DmlPlan> {
+        set.follow(planner, work.events(command))?;
         let known: std::collections::BTreeSet<_> = tables.iter().map(|(oid, _)| *oid).collect();
         tables.extend(set.versions().filter(|(oid, _)| !known.contains(oid)));
         let mut plan = DmlPlan {
@@ -417,7 +420,7 @@ impl DmlPlan {
             rules: None,
         };
         plan.pruned = partitions::Pruned::of(&plan);
-        plan
+        Ok(plan)
     }
 
     fn guarded(mut self, guard: Option<permission::Guard>) -> DmlPlan {

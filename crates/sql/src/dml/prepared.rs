@@ -179,7 +179,7 @@ pub struct Prepared {
     /// The states of its rows, if it is replicated between clusters.
     pub(crate) states: Option<Box<States>>,
     pub triggers: Vec<PreparedTrigger>,
-    /// Of a partitioned table, and see [`PreparedSet::with_target`].
+    /// Of a partitioned table, and see [`super::PreparedSet::with_target`].
     pub routing: Option<Routing>,
     /// The rows that it takes as a partition.
     pub place: Place,
@@ -187,78 +187,6 @@ pub struct Prepared {
     pub is_view: bool,
     /// Generated columns, checks or indexes call routines that need the session.
     pub waits: bool,
-}
-
-/// The tables that one statement may write: its target and those its foreign keys' actions reach.
-#[derive(Default)]
-pub struct PreparedSet {
-    tables: BTreeMap<ObjectId, Arc<Prepared>>,
-    /// One of them has a locality.
-    pub has_regions: bool,
-}
-
-impl PreparedSet {
-    /// Prepares `table` and, through ON DELETE and ON UPDATE actions, all that changes of it change.
-    pub fn new(planner: &Planner<'_>, table: &Arc<Table>) -> Result<PreparedSet> {
-        PreparedSet::of_all(planner, vec![table.clone()])
-    }
-
-    /// The same for an UPDATE, a DELETE or a MERGE, with its target. Unless that is `only` the table, those that inherit from it
-    /// are changed too. The set then has the table as one that stores rows, and the target is the way to them all.
-    pub fn with_target(
-        planner: &Planner<'_>,
-        table: &Arc<Table>,
-        only: bool,
-    ) -> Result<(PreparedSet, Arc<Prepared>)> {
-        if only || !table.is_inherited() {
-            let set = PreparedSet::new(planner, table)?;
-            let target = Arc::clone(set.get(table.oid)?);
-            return Ok((set, target));
-        }
-        let target = Prepared {
-            routing: Some(Routing::below(planner, table)?),
-            ..Prepared::new(planner, table)?
-        };
-        let set = PreparedSet::of_all(planner, planner.catalog.with_descendants(table))?;
-        Ok((set, Arc::new(target)))
-    }
-
-    /// The same for several tables.
-    pub fn of_all(planner: &Planner<'_>, mut todo: Vec<Arc<Table>>) -> Result<PreparedSet> {
-        let mut set = PreparedSet::default();
-        // A foreign key may lead back to the target.
-        let has_xmin = todo.iter().any(|table| table.has_xmin());
-        while let Some(table) = todo.pop() {
-            if set.tables.contains_key(&table.oid) {
-                continue;
-            }
-            let table = table.with_xmin(has_xmin || planner.catalog.triggers_read_xmin(&table));
-            let prepared = Prepared::new(planner, &table)?;
-            todo.extend(prepared.incoming.iter().map(|key| key.child.clone()));
-            let leaves = prepared.routing.iter().flat_map(Routing::leaves);
-            todo.extend(leaves.map(|leaf| leaf.table.clone()));
-            set.has_regions |= table.locality.is_some();
-            set.tables.insert(table.oid, Arc::new(prepared));
-        }
-        Ok(set)
-    }
-
-    pub fn get(&self, table: ObjectId) -> Result<&Arc<Prepared>> {
-        self.tables
-            .get(&table)
-            .ok_or_else(|| Error::internal(format!("table {table} was not prepared")))
-    }
-
-    pub fn tables(&self) -> impl Iterator<Item = &Prepared> {
-        self.tables.values().map(AsRef::as_ref)
-    }
-
-    /// Object ids and versions, for plans to notice changes.
-    pub fn versions(&self) -> impl Iterator<Item = (ObjectId, u64)> + '_ {
-        self.tables
-            .values()
-            .map(|prepared| (prepared.table.oid, prepared.table.version))
-    }
 }
 
 /// An expression from the catalog's text.
@@ -688,17 +616,6 @@ impl Prepared {
             .then(|| self.codec.row_prefix_of(row));
         let entry = self.index_entry(index, row, prefix.as_ref().map_or(&[], |it| it), ctx)?;
         Ok(entry.filter(|entry| entry.unique).map(|entry| entry.key))
-    }
-
-    /// Whether new values in these columns may change what other rows refer to.
-    pub fn may_change_referenced(&self, changed: &[usize]) -> bool {
-        let mut referenced = self
-            .incoming
-            .iter()
-            .flat_map(|it| &it.key.referenced_columns);
-        !self.triggers.is_empty()
-            || referenced
-                .any(|at| changed.contains(at) || self.table.columns[*at].generated.is_some())
     }
 
     /// How strongly a row is locked whose columns at `changed` get new values.

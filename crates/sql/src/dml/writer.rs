@@ -32,8 +32,9 @@ pub use partitions::is_partition_changed;
 use regions::Origin;
 pub use settling::Unfinished;
 
+use super::PreparedSet;
 use super::permission::Guard;
-use super::prepared::{Prepared, PreparedSet};
+use super::prepared::Prepared;
 use crate::access::policy::Rows;
 use crate::catalog::descriptor::{ObjectId, ReferentialAction, Table};
 use crate::catalog::store::span_of;

@@ -6,7 +6,7 @@ use super::states::{States, key_class};
 use super::{functions, stored};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
-use crate::dml::prepared::PreparedSet;
+use crate::dml::PreparedSet;
 use crate::instance::Instance;
 use crate::session::Session;
 use bytes::Bytes;

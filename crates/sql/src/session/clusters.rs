@@ -6,7 +6,7 @@ use crate::catalog::Catalog;
 use crate::catalog::descriptor::{ObjectId, Table};
 use crate::ddl::DdlContext;
 use crate::dml::ConstraintModes;
-use crate::dml::prepared::PreparedSet;
+use crate::dml::PreparedSet;
 use crate::pg_catalog::value::text;
 use crate::replicated::calls::{self, NewStream};
 use crate::replicated::{Applier, End, Window, settling};
@@ -70,7 +70,7 @@ impl Session {
         catalog: &Arc<Catalog>,
         tables: Vec<Arc<Table>>,
     ) -> Result<PreparedSet> {
-        PreparedSet::of_all(&self.analyser().planner(catalog), tables)
+        PreparedSet::for_any_change(&self.analyser().planner(catalog), &tables)
     }
 
     /// [`calls::enlist`] as a transaction of a session without a client.

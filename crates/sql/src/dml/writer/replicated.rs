@@ -3,7 +3,8 @@
 
 use super::{Writer, values_at};
 use crate::context::StatementContext;
-use crate::dml::prepared::{Incoming, Prepared, PreparedSet};
+use crate::dml::PreparedSet;
+use crate::dml::prepared::{Incoming, Prepared};
 use replication::Life;
 use txn::Transaction;
 use txn::kv::Key;
