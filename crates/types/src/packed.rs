@@ -17,6 +17,7 @@ pub mod bits;
 pub mod citext;
 pub mod collated;
 pub mod cstring;
+pub mod cube;
 pub mod geometry;
 pub mod hstore;
 pub mod inet;
@@ -44,6 +45,8 @@ pub static KINDS: &[&Kind] = &[
     &bits::VARBIT,
     &citext::CITEXT,
     &cstring::CSTRING,
+    &cube::CUBE,
+    &cube::EARTH,
     &geometry::BOX,
     &geometry::CIRCLE,
     &geometry::LINE,
@@ -388,6 +391,8 @@ mod tests {
             "bit" | "varbit" => &["", "0", "00", "011111111", "1"],
             "citext" => &["a", "B", "c"],
             "cstring" => &["", "a"],
+            "cube" => &["()", "(-1),(2)", "(0.5)", "(1, 2),(3, 0)", "(1, 2)"],
+            "earth" => &["(0, 0, 6378168)", "(6378168, 0, 0)"],
             "xid" => &["2", "4294967295"],
             "hstore" => &["", r#""a"=>"1", "bb"=>NULL"#],
             "cidr" => &["10.0.0.0/8", "10.0.0.0/16", "::/0"],

@@ -30,7 +30,7 @@ pub struct Extensions {
 }
 
 impl Extension {
-    /// The types that it brings, as if they had descriptors. All have its object id, and one has its name.
+    /// The types that it brings, as if they had descriptors. All have its object id.
     pub fn types(&self) -> impl Iterator<Item = Arc<NamedType>> {
         self.kinds().map(|kind| {
             Arc::new(NamedType {
@@ -169,6 +169,8 @@ const OPERATOR_CLASSES: &[(&str, &str, &str)] = &[
     ("citext", "btree", "citext_ops"),
     ("citext", "btree", "citext_pattern_ops"),
     ("citext", "hash", "citext_ops"),
+    ("cube", "btree", "cube_ops"),
+    ("cube", "gist", "gist_cube_ops"),
     ("hstore", "btree", "btree_hstore_ops"),
     ("hstore", "hash", "hash_hstore_ops"),
     ("hstore", "gin", "gin_hstore_ops"),

@@ -4,6 +4,7 @@ use super::descriptor::Descriptor;
 use super::polymorphic::{Shape, shape_of};
 use super::routines::pseudo;
 use types::SqlType;
+use types::packed::cube::CUBE;
 use types::packed::lquery::LQUERY;
 use types::packed::xml::XML;
 
@@ -23,6 +24,11 @@ impl Descriptor {
             Descriptor::View(view) if !view.rules.is_empty() => Some("a rule"),
             Descriptor::Database(database) if !database.lesser.is_empty() => {
                 Some("an operator, cast, event trigger, statistics object or text search object")
+            }
+            Descriptor::Database(database)
+                if (database.extensions.installed.iter()).any(|it| it.name == CUBE.name) =>
+            {
+                Some("the extension cube")
             }
             Descriptor::Database(database) if database.refuses_connections => {
                 Some("ALLOW_CONNECTIONS false")

@@ -49,16 +49,34 @@ pub(super) async fn create(
         change(d, |all| all.plpgsql_dropped = false).await?;
         return Ok("CREATE EXTENSION");
     }
+    let is_missing = |it: &&str| d.catalog.extension_by_name(d.database, it).is_none();
+    if let Some(required) = available.required().filter(is_missing) {
+        if !create.cascade {
+            let message = format!("required extension \"{required}\" is not installed");
+            return Err(Error::new(SqlState::UNDEFINED_OBJECT, message)
+                .hint("Use CREATE EXTENSION ... CASCADE to install required extensions too."));
+        }
+        d.notice(format!("installing required extension \"{required}\""));
+        install(d, Available::named(required)?, create.schema.as_ref()).await?;
+    }
+    install(d, available, create.schema.as_ref()).await?;
+    Ok("CREATE EXTENSION")
+}
+
+async fn install(
+    d: &mut DdlContext<'_>,
+    available: &Available,
+    schema: Option<&Ident>,
+) -> Result<()> {
     let extension = Extension {
         oid: d.ids.object_id().await?,
         database: d.database,
-        schema: schema_for(d, &name, create.schema.as_ref()).await?,
-        name,
+        schema: schema_for(d, available.name, schema).await?,
+        name: available.name.into(),
         owner: d.owner(),
         comment: Some(available.comment.into()),
     };
-    change(d, |all| all.installed.push(extension)).await?;
-    Ok("CREATE EXTENSION")
+    change(d, |all| all.installed.push(extension)).await
 }
 
 /// `SET SCHEMA`, or without a schema `UPDATE`.
@@ -122,33 +140,54 @@ pub(super) async fn comment(
 }
 
 pub(super) async fn drop(d: &mut DdlContext<'_>, drop: &DropExtension) -> Result<&'static str> {
-    for name in drop.names.iter().map(ident) {
-        let at = match lock(d, &name).await {
+    let cascade = drop.cascade_or_restrict == Some(ReferentialAction::Cascade);
+    let mut names = Vec::from_iter(drop.names.iter().map(ident));
+    // Those that require another go before it.
+    names.sort_by_key(|name| required_by(name).is_none());
+    for name in names {
+        match lock(d, &name).await {
             Err(missing) if drop.if_exists && missing.state == SqlState::UNDEFINED_OBJECT => {
                 d.notice(format!("{}, skipping", missing.message));
                 continue;
             }
             found => found?,
         };
-        let (mut plan, mut dependents) = (Plan::default(), OfTypes::default());
-        match at {
-            Some(at) => {
-                dependents.add_extension(d, &d.catalog.extensions(d.database)[at], &mut plan)?
-            }
-            None => {
-                d.must_own(store::BOOTSTRAP_ROLE_OID, "extension", &name)?;
-                plan.add_routines(d, "language plpgsql", |own| {
-                    own.language == Language::Plpgsql && own.aggregate.is_none()
-                });
-                change(d, |all| all.plpgsql_dropped = true).await?;
-            }
+        let mut installed = d.catalog.extensions(d.database).iter();
+        let other = installed.find(|it| required_by(&it.name) == Some(&name));
+        if let Some(other) = other.map(|it| it.name.clone()) {
+            let mut plan = Plan::default();
+            let depended = format!("extension {name}");
+            plan.add_dependent(format!("extension {other}"), &depended);
+            plan.execute(d, &depended, cascade).await?;
+            drop_one(d, &other, cascade).await?;
         }
-        let cascade = drop.cascade_or_restrict == Some(ReferentialAction::Cascade);
-        plan.execute(d, &format!("extension {name}"), cascade)
-            .await?;
-        dependents.drop(d).await?;
+        drop_one(d, &name, cascade).await?;
     }
     Ok("DROP EXTENSION")
+}
+
+fn required_by(name: &str) -> Option<&'static str> {
+    Available::named(name).ok()?.required()
+}
+
+async fn drop_one(d: &mut DdlContext<'_>, name: &str, cascade: bool) -> Result<()> {
+    let at = lock(d, name).await?;
+    let (mut plan, mut dependents) = (Plan::default(), OfTypes::default());
+    match at {
+        Some(at) => {
+            dependents.add_extension(d, &d.catalog.extensions(d.database)[at], &mut plan)?
+        }
+        None => {
+            d.must_own(store::BOOTSTRAP_ROLE_OID, "extension", name)?;
+            plan.add_routines(d, "language plpgsql", |own| {
+                own.language == Language::Plpgsql && own.aggregate.is_none()
+            });
+            change(d, |all| all.plpgsql_dropped = true).await?;
+        }
+    }
+    plan.execute(d, &format!("extension {name}"), cascade)
+        .await?;
+    dependents.drop(d).await
 }
 
 /// Changes the list of the current database.

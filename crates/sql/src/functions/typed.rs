@@ -62,6 +62,8 @@ plain!(Texts, define::texts, text_array);
 plain!(Bytes, define::bytea, Datum::Bytea);
 plain!(packed::bits::Bits, unpack, pack);
 plain!(packed::citext::Citext, unpack, pack);
+plain!(packed::cube::Cube, unpack, pack);
+plain!(packed::cube::Earth, unpack, pack);
 plain!(packed::geometry::Circle, unpack, pack);
 plain!(packed::geometry::Line, unpack, pack);
 plain!(packed::geometry::Path, unpack, pack);

@@ -113,6 +113,10 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
     };
     for own in ctx.catalog.extensions(database(ctx)) {
         add((PG_EXTENSION, own.oid), (PG_NAMESPACE, own.schema), 'n')?;
+        let required = Available::named(&own.name)?.required();
+        if let Some(it) = required.and_then(|it| ctx.catalog.extension_by_name(own.database, it)) {
+            add((PG_EXTENSION, own.oid), (PG_EXTENSION, it.oid), 'n')?;
+        }
         for named in own.types() {
             add(
                 (PG_TYPE, named.sql_type.oid()),

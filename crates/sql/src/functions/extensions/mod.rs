@@ -10,6 +10,8 @@ use types::{Error, Result, SqlState};
 mod ciphers;
 mod citext;
 mod crypto;
+mod cube;
+mod earth;
 mod fuzzy;
 mod hstore;
 mod intarray;
@@ -72,6 +74,20 @@ pub const AVAILABLE: &[Available] = &[
         comment: "data type for case-insensitive character strings",
         refused: "",
         register: citext::register,
+    },
+    Available {
+        name: "cube",
+        version: "1.5",
+        comment: "data type for multidimensional cubes",
+        refused: "cube_cmp cube_eq cube_ge cube_gt cube_le cube_lt cube_ne",
+        register: cube::register,
+    },
+    Available {
+        name: "earthdistance",
+        version: "1.2",
+        comment: "calculate great-circle distances on the surface of the Earth",
+        refused: "",
+        register: earth::register,
     },
     Available {
         name: "fuzzystrmatch",
@@ -210,8 +226,13 @@ impl Available {
         }
     }
 
+    /// The extension that must be installed before it.
+    pub fn required(&self) -> Option<&'static str> {
+        (self.name == "earthdistance").then_some("cube")
+    }
+
     pub fn has_operators(&self) -> bool {
-        matches!(self.name, "intarray" | "pg_trgm")
+        matches!(self.name, "earthdistance" | "intarray" | "pg_trgm")
             || types::packed::Kind::by_name(self.name).is_some()
     }
 

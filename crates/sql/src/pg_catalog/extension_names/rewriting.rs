@@ -327,10 +327,10 @@ impl Rewriter<'_> {
         let SqlType::Packed(own) = sql_type else {
             return None;
         };
-        self.extensions
-            .iter()
-            .copied()
-            .find(|it| own.kind().extension == Some(&it.name[..]))
+        // `earth` has the operators of `cube`.
+        let name = Available::named(own.kind().extension?).ok()?;
+        let name = name.required().unwrap_or(name.name);
+        self.extensions.iter().copied().find(|it| it.name == name)
     }
 
     fn schema_of(&self, extension: &Extension) -> Option<String> {
