@@ -624,7 +624,9 @@ impl Known<'_> {
                 };
                 (alias.unwrap_or(own), table, view)
             }
-            ast::TableFactor::Derived { .. } => (String::new(), None, true),
+            ast::TableFactor::Derived { subquery, .. } => {
+                (String::new(), None, self.has_rows(subquery)?)
+            }
             _ => (String::new(), None, false),
         };
         found.push(Named {
@@ -635,6 +637,20 @@ impl Known<'_> {
             nullable,
         });
         Ok(())
+    }
+
+    /// Whether a lock on a subquery may reach stored rows: not if it is of functions, VALUES and WITH queries.
+    fn has_rows(&self, subquery: &ast::Query) -> Result<bool> {
+        let mut from = match subquery.body.as_ref() {
+            ast::SetExpr::Values(_) => return Ok(false),
+            ast::SetExpr::Select(select) => select.from.clone(),
+            _ => return Ok(true),
+        };
+        let mut found = Vec::new();
+        for item in &mut from {
+            self.item(item, false, &mut found)?;
+        }
+        Ok(found.iter().any(|it| it.has_rows || it.table.is_some()))
     }
 
     /// `None` for what is not in the catalog: WITH queries and the system's tables.

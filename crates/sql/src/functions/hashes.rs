@@ -17,8 +17,8 @@ pub(super) fn register(registry: &mut Registry) {
         Ok(Datum::Int4(low as i32))
     });
     d.strict("hashtextextended(text, int8) int8", |_, args| {
-        let (high, low) = hash(text(args, 0)?.as_bytes(), int8(args, 1)? as u64);
-        Ok(Datum::Int8(joined(high, low)))
+        let seed = int8(args, 1)? as u64;
+        Ok(Datum::Int8(hash_64(text(args, 0)?.as_bytes(), seed)))
     });
     for (plain, extended) in [
         ("hashint2(int2) int4", "hashint2extended(int2, int8) int8"),
@@ -33,6 +33,52 @@ pub(super) fn register(registry: &mut Registry) {
             Ok(Datum::Int8(joined(high, low)))
         });
     }
+    for (plain, extended) in [
+        (
+            "hashfloat4(float4) int4",
+            "hashfloat4extended(float4, int8) int8",
+        ),
+        (
+            "hashfloat8(float8) int4",
+            "hashfloat8extended(float8, int8) int8",
+        ),
+        (
+            "hashbytea(bytea) int4",
+            "hashbyteaextended(bytea, int8) int8",
+        ),
+        (
+            "uuid_hash(uuid) int4",
+            "uuid_hash_extended(uuid, int8) int8",
+        ),
+    ] {
+        d.strict(plain, |_, args| {
+            Ok(Datum::Int4(hash_value(args, 0)? as i32))
+        });
+        d.strict(extended, |_, args| {
+            Ok(Datum::Int8(hash_value(args, int8(args, 1)? as u64)?))
+        });
+    }
+}
+
+/// Of the first argument, by its bytes. Floating-point numbers of both widths that are equal have one hash.
+fn hash_value(args: &[Datum], seed: u64) -> Result<i64> {
+    let number = match args.first() {
+        Some(Datum::Float4(number)) => f64::from(*number),
+        Some(Datum::Float8(number)) => *number,
+        Some(Datum::Bytea(bytes)) => return Ok(hash_64(bytes, seed)),
+        Some(Datum::Uuid(uuid)) => return Ok(hash_64(uuid.as_ref(), seed)),
+        _ => return Err(wrong(args, 0)),
+    };
+    Ok(match number {
+        0.0 => seed as i64,
+        _ if number.is_nan() => hash_64(&f64::NAN.to_le_bytes(), seed),
+        _ => hash_64(&number.to_le_bytes(), seed),
+    })
+}
+
+fn hash_64(bytes: &[u8], seed: u64) -> i64 {
+    let (high, low) = hash(bytes, seed);
+    joined(high, low)
 }
 
 /// The first argument, of any width.

@@ -429,7 +429,16 @@ impl Binder<'_> {
             }
             E::Collate { expr, collation } => self.collate(expr, collation, site),
             E::Tuple(items) => self.row(&items.iter().collect::<Vec<_>>(), None, site),
-            E::QualifiedWildcard(name, _) => self.whole_row(super::records::starred(name, site)?),
+            E::QualifiedWildcard(name, _) => {
+                let scalar = match &super::names::object_name(name)[..] {
+                    [relation] => site.scope.scalar_row(relation),
+                    _ => None,
+                };
+                match scalar {
+                    Some(found) => Ok(found.value),
+                    None => self.whole_row(super::records::starred(name, site)?),
+                }
+            }
             other => Err(Error::unsupported(format!("the expression {other}"))),
         }
     }

@@ -44,6 +44,8 @@ pub struct Surrounding<'a> {
     /// The values of its parameters, for the few places where a plan needs them; empty until they are known. `None`: it will not
     /// be planned again with them. See [`crate::routines::PlannedCalls::needs_values`].
     pub values: Option<&'a [types::Datum]>,
+    /// In which expressions are computed whose values a plan needs. It reads no rows.
+    pub context: Option<&'a crate::context::StatementContext>,
     /// See [`super::Planner::for_definitions`].
     pub is_definition: bool,
     /// Its tables have the column `xmin`: see [`crate::catalog::xmin`].

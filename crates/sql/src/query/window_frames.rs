@@ -1,10 +1,13 @@
 //! The frames of windows.
 //!
-//! In a plan a frame's offsets are constants. Where one is a parameter, as SQLAlchemy sends them, the statement is described with
+//! In a plan a frame's offsets are constants, so they are computed here. Where one has a parameter, as SQLAlchemy sends them, the statement is described with
 //! a stand-in and planned again for each execution ([`crate::routines::PlannedCalls::needs_values`]).
 
 use super::binder::Binder;
 use super::expressions::Site;
+use crate::direct::{Input, Scalar};
+use crate::functions::Volatility;
+use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Expr, WindowFrame, WindowFrameBound, WindowFrameUnits};
 use datafusion::scalar::ScalarValue;
 use sqlparser::ast;
@@ -65,7 +68,10 @@ impl Binder<'_> {
                 "RANGE with an offset over type {key}"
             )));
         }
+        let around = std::mem::replace(&mut self.volatility, Volatility::Immutable);
         let mut typed = self.expr(offset, site)?;
+        let is_immutable = self.volatility == Volatility::Immutable;
+        self.saw_volatility(around);
         if typed.is_unknown() {
             let distance = match key {
                 SqlType::Float4 => SqlType::Float8,
@@ -83,9 +89,10 @@ impl Binder<'_> {
                 typed = inner;
             }
         }
-        let value = match &typed.expr {
-            Expr::Placeholder(parameter) => self.value_of_parameter(&parameter.id)?,
-            _ => Some(super::binder::constant(&typed).ok_or_else(unsupported)?),
+        let value = match super::binder::constant(&typed) {
+            Some(value) => Some(value),
+            None if is_immutable => self.computed(&typed.expr)?,
+            None => return Err(unsupported()),
         };
         match (value, &typed.ty) {
             (Some(Datum::Null), _) => Err(Error::new(
@@ -103,15 +110,22 @@ impl Binder<'_> {
         }
     }
 
-    /// `None`: it is not known yet, and the statement will be planned again.
-    fn value_of_parameter(&self, name: &str) -> Result<Option<Datum>> {
+    /// `None`: its parameters are not known yet, and the statement will be planned again.
+    fn computed(&self, offset: &Expr) -> Result<Option<Datum>> {
         let surrounding = &self.planner.surrounding;
-        let (values, calls) =
-            (surrounding.values.zip(surrounding.calls)).ok_or_else(unsupported)?;
-        let number = name.trim_start_matches('$').parse::<usize>().ok();
-        let value = number.and_then(|number| values.get(number.checked_sub(1)?));
-        calls.lock().needs_values |= value.is_none();
-        Ok(value.cloned())
+        let input = Input {
+            schema: &DFSchema::empty(),
+            places: None,
+        };
+        let scalar = Scalar::compile(offset, &input).filter(|it| !it.waits());
+        let (scalar, context) = scalar.zip(surrounding.context).ok_or_else(unsupported)?;
+        let values = surrounding.values.unwrap_or_default();
+        if !scalar.any(&mut |it| matches!(it, Scalar::Parameter(at) if *at >= values.len())) {
+            return scalar.eval(&[], values, context).map(Some);
+        }
+        let calls = surrounding.values.and(surrounding.calls);
+        calls.ok_or_else(unsupported)?.lock().needs_values = true;
+        Ok(None)
     }
 }
 
@@ -119,7 +133,7 @@ impl Binder<'_> {
 fn offset_value(text: Option<String>, units: WindowFrameUnits) -> Result<ScalarValue> {
     let negative = || {
         let message = "frame starting offset must not be negative";
-        Error::new(SqlState::INVALID_PARAMETER_VALUE, message)
+        Error::new(SqlState(*b"22013"), message)
     };
     Ok(match (units, text) {
         (_, Some(text)) if text.split(' ').any(|part| part.starts_with('-')) => {

@@ -209,6 +209,7 @@ impl Session {
     ) -> Result<Prepared> {
         let _span = types::trace::Span::child("plan");
         self.refresh_settings();
+        let context = self.context_without_rows();
         let catalog = self.catalog();
         self.check_temporary()?;
         let (variables, calls) = (self.routines.variables.clone(), Default::default());
@@ -221,6 +222,7 @@ impl Session {
             surrounding: Surrounding {
                 variables: variables.as_deref(),
                 calls: Some(&calls),
+                context: Some(&context),
                 values: variables.is_none().then_some(values),
                 ..Surrounding::default()
             },
