@@ -611,6 +611,51 @@ async fn schemas_roles_and_databases() {
 }
 
 #[tokio::test]
+async fn a_lookup_in_a_catalog_finds_what_a_scan_does() {
+    let mut w = World::new().await;
+    w.ok(
+        "create schema other; create type mood as enum ('sad'); create type pair as (a int, b mood); \
+         create domain positive as int constraint same check (value > 0); create type span as range (subtype = text); \
+         create table t (id bigserial primary key, a text default 'x' unique, p positive, constraint same check (id > 0)); \
+         create table other.t (id int generated always as identity, t_id bigint constraint same references public.t); \
+         create table _t (n int default 1) partition by range (n); create table part partition of _t default; \
+         create index on _t (n); create index by_lower on t (lower(a)) include (p); create view v as select id from t; \
+         alter view v alter id set default 7; create policy mine on t using (true); \
+         comment on table t is 'a'; comment on column t.a is 'b'; comment on index by_lower is 'c'; \
+         comment on index t_pkey is 'd'; comment on constraint same on other.t is 'e'; comment on view v is 'f'; \
+         comment on type pair is 'g'; comment on column pair.a is 'h'; comment on policy mine on t is 'i'; \
+         comment on constraint same on domain positive is 'j'; comment on constraint t_a_key on t is 'k'",
+    )
+    .await;
+    let context = w.context(w.shared.current()).await;
+    let mut lookups = 0;
+    for table in crate::pg_catalog::virtual_tables().iter() {
+        for column in (0..table.columns.len()).filter(|column| table.is_key(*column)) {
+            let all = table.all_rows(&context).unwrap();
+            let mut values = Vec::from_iter(all.iter().map(|row| &row[column]));
+            values.dedup();
+            for value in values {
+                let found = table.rows_with(column, std::slice::from_ref(value), &context);
+                let Some(mut found) = found.unwrap() else {
+                    assert_eq!(*value, Datum::Oid(0));
+                    continue;
+                };
+                assert!(
+                    found.len() < all.len().max(20),
+                    "{} is made whole",
+                    table.name
+                );
+                found.retain(|row| row[column] == *value);
+                let scanned = all.iter().filter(|row| row[column] == *value);
+                assert!(found.iter().eq(scanned), "{} by {value:?}", table.name);
+                lookups += 1;
+            }
+        }
+    }
+    assert!(lookups > 1000);
+}
+
+#[tokio::test]
 async fn virtual_tables_show_what_there_is() {
     let mut w = World::new().await;
     w.ok(
@@ -620,7 +665,9 @@ async fn virtual_tables_show_what_there_is() {
     .await;
     let context = w.context(w.shared.current()).await;
     for table in crate::pg_catalog::virtual_tables().iter() {
-        let rows = (table.rows)(&context).unwrap_or_else(|error| panic!("{}: {error}", table.name));
+        let rows = table
+            .all_rows(&context)
+            .unwrap_or_else(|error| panic!("{}: {error}", table.name));
         for row in rows {
             assert_eq!(row.len(), table.columns.len(), "{}", table.name);
         }
@@ -634,7 +681,7 @@ async fn virtual_tables_show_what_there_is() {
             .position(|(n, _)| *n == name)
             .unwrap()
     };
-    let rows = (columns.rows)(&context).unwrap();
+    let rows = columns.all_rows(&context).unwrap();
     let of_t: Vec<_> = rows
         .iter()
         .filter(|row| row[place("table_name")] == Datum::Text("t".into()))

@@ -1,8 +1,8 @@
 //! Columns: pg_attribute and pg_attrdef.
 
-use super::definitions::{RowBuilder, definitions};
+use super::definitions::RowBuilder;
 use super::indexes::indexes;
-use super::relations::database;
+use super::keyed::Listing;
 use super::value::{bool, character, int2, int4, oid, text};
 use super::{deparse, expression_text, with_types};
 use crate::catalog::descriptor::*;
@@ -51,9 +51,8 @@ fn declared_type(column: &Column) -> Vec<(&'static str, Datum)> {
     }
 }
 
-pub fn pg_attribute(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn pg_attribute(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_attribute")?;
-    let database = database(ctx);
     let mut add = |relation: ObjectId,
                    number: usize,
                    name: &str,
@@ -74,7 +73,7 @@ pub fn pg_attribute(ctx: &StatementContext) -> Result<Vec<Row>> {
         all.extend_from_slice(more);
         out.push(&all)
     };
-    for table in ctx.catalog.tables(database) {
+    for table in ctx.tables() {
         for (position, column) in table.columns.iter().enumerate() {
             let identity = match column.identity {
                 Some(Identity::Always) => "a",
@@ -135,14 +134,14 @@ pub fn pg_attribute(ctx: &StatementContext) -> Result<Vec<Row>> {
             }
         }
     }
-    for view in ctx.catalog.plain_views(database) {
+    for view in ctx.plain_views() {
         for (at, (name, sql_type)) in view.columns.iter().enumerate() {
             let mut more = declared_type(&view.column(at));
             more.push(("atthasdef", bool(view.defaults.contains_key(&at))));
             add(view.oid, at + 1, name, sql_type, &more)?;
         }
     }
-    for named in ctx.catalog.named_types(database) {
+    for named in ctx.named_types() {
         let class = named.class_oid().unwrap_or(0);
         for (column, number) in named.attributes.iter().zip(1..) {
             add(
@@ -154,7 +153,7 @@ pub fn pg_attribute(ctx: &StatementContext) -> Result<Vec<Row>> {
             )?;
         }
     }
-    for sequence in ctx.catalog.sequences(database) {
+    for sequence in ctx.sequences() {
         let columns = [
             ("last_value", SqlType::Int8),
             ("log_cnt", SqlType::Int8),
@@ -165,7 +164,7 @@ pub fn pg_attribute(ctx: &StatementContext) -> Result<Vec<Row>> {
             add(sequence.oid, at + 1, name, sql_type, &more)?;
         }
     }
-    for definition in definitions() {
+    for definition in ctx.definitions() {
         for (at, column) in definition.columns.iter().enumerate() {
             let more = [("attnotnull", bool(column.not_null))];
             add(definition.oid, at + 1, column.name, &column.sql_type, &more)?;
@@ -194,17 +193,12 @@ pub fn default_shown(ctx: &StatementContext, table: &Table, column: &Column) -> 
     Some(with_types(ctx, &shown))
 }
 
-pub fn pg_attrdef(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn pg_attrdef(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_attrdef")?;
-    let views = ctx.catalog.plain_views(database(ctx));
+    let views = ctx.plain_views().into_iter();
     let views = views.filter(|it| !it.defaults.is_empty());
     let views = Vec::from_iter(views.map(|it| it.as_target()));
-    for table in ctx
-        .catalog
-        .tables(database(ctx))
-        .map(|it| &**it)
-        .chain(&views)
-    {
+    for table in ctx.tables().into_iter().map(|it| &**it).chain(&views) {
         for (position, column) in table.live_columns() {
             if let Some(shown) = default_shown(ctx, table, column) {
                 out.push(&[

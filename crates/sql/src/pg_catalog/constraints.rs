@@ -2,12 +2,11 @@
 
 use super::definitions::RowBuilder;
 use super::expression_text;
-use super::relations::database;
+use super::keyed::Listing;
 use super::value::{bool, character, int2_array, oid, text};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::*;
 use crate::catalog::inheritance::Part;
-use crate::context::StatementContext;
 use types::{Datum, Result, Row};
 
 fn action_code(action: ReferentialAction) -> Datum {
@@ -55,10 +54,10 @@ pub fn referenced_index(catalog: &Catalog, key: &ForeignKey) -> ObjectId {
     found.map_or(0, |index| index.oid)
 }
 
-pub fn pg_constraint(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn pg_constraint(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_constraint")?;
     super::domains::constraints(ctx, &mut out)?;
-    for table in ctx.catalog.tables(database(ctx)) {
+    for table in ctx.tables() {
         let mut add = |constraint: ObjectId,
                        name: &str,
                        kind: char,

@@ -199,7 +199,6 @@ pub type RowsFunction = fn(&StatementContext) -> Result<Vec<Row>>;
 
 fixed_tables! {
     pg_am pg_cast pg_language pg_opclass pg_operator pg_opfamily pg_proc pg_range pg_tablespace
-    pg_type
 }
 
 fn no_rows(_: &StatementContext) -> Result<Vec<Row>> {

@@ -2,6 +2,7 @@
 
 use super::attributes::default_oid;
 use super::definitions::RowBuilder;
+use super::keyed::Listing;
 use super::relations::*;
 use super::rules::{PG_REWRITE, rule_oid};
 use super::value::{character, int4, oid, text};
@@ -9,11 +10,11 @@ use crate::catalog::descriptor::*;
 use crate::context::StatementContext;
 use types::{Result, Row};
 
-pub fn pg_description(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn pg_description(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_description")?;
     let database = database(ctx);
     let mut add = |object: ObjectId, class: u32, sub: usize, comment: &Option<String>| {
-        let Some(comment) = comment else {
+        let Some(comment) = comment.as_ref().filter(|_| ctx.has(object)) else {
             return Ok(());
         };
         out.push(&[
@@ -24,10 +25,12 @@ pub fn pg_description(ctx: &StatementContext) -> Result<Vec<Row>> {
         ])
     };
     for table in ctx.catalog.tables(database) {
-        add(table.oid, PG_CLASS, 0, &table.comment)?;
         for policy in &table.row_security.policies {
             add(policy.oid, super::policies::PG_POLICY, 0, &policy.comment)?;
         }
+    }
+    for table in ctx.tables() {
+        add(table.oid, PG_CLASS, 0, &table.comment)?;
         for (position, column) in table.live_columns() {
             add(table.oid, PG_CLASS, position + 1, &column.comment)?;
         }

@@ -2,11 +2,10 @@
 
 use super::definitions::RowBuilder;
 use super::expression_text;
+use super::keyed::Listing;
 use super::operator_classes;
-use super::relations::database;
 use super::value::{bool, int2, int2_vector, oid, oid_vector, text};
 use crate::catalog::descriptor::*;
-use crate::context::StatementContext;
 use types::{Datum, Result, Row, SqlType};
 
 /// An index as catalogs see it, the primary key's like any other.
@@ -94,9 +93,9 @@ pub(super) fn operator_class(sql_type: &SqlType) -> u32 {
     }
 }
 
-pub fn pg_index(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn pg_index(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_index")?;
-    for table in ctx.catalog.tables(database(ctx)) {
+    for table in ctx.tables() {
         for view in indexes(table) {
             let mut keys = Vec::new();
             let mut classes = Vec::new();

@@ -2,9 +2,10 @@
 
 use super::attributes::default_shown;
 use super::constraints::referenced_index;
-use super::definitions::{RowBuilder, definitions};
+use super::definitions::RowBuilder;
 use super::expression_text;
 use super::indexes::indexes;
+use super::keyed::Listing;
 use super::relations::is_of_other_session;
 use super::relations::{database, role_name, schema_name};
 use super::value::{int4, optional_text, text};
@@ -50,7 +51,7 @@ pub fn schemata(ctx: &StatementContext) -> Result<Vec<Row>> {
     Ok(out.rows)
 }
 
-pub fn tables(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn tables(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "tables")?;
     let mut add = |schema: &str, name: &str, view: bool, insertable: bool| {
         out.push(&[
@@ -89,7 +90,7 @@ pub fn tables(ctx: &StatementContext) -> Result<Vec<Row>> {
                 || is_replaced(view, Event::Insert, false),
         )?;
     }
-    for definition in definitions() {
+    for definition in ctx.definitions() {
         add(
             definition.schema,
             definition.name,
@@ -197,7 +198,7 @@ fn binary_number(bits: i32, scale: Option<i32>) -> Vec<(&'static str, Datum)> {
     facts
 }
 
-pub fn columns(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn columns(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "columns")?;
     let mut add = |schema: &str,
                    table: &str,
@@ -281,7 +282,7 @@ pub fn columns(ctx: &StatementContext) -> Result<Vec<Row>> {
             add(&schema, &view.name, at + 1, name, sql_type, more)?;
         }
     }
-    for definition in definitions() {
+    for definition in ctx.definitions() {
         for (at, column) in definition.columns.iter().enumerate() {
             let more = vec![("is_nullable", yes_no(!column.not_null))];
             add(
@@ -352,7 +353,7 @@ fn constraints(table: &Table) -> Vec<Constraint<'_>> {
     out
 }
 
-pub fn table_constraints(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn table_constraints(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "table_constraints")?;
     for table in shown_tables(ctx) {
         let schema = text(&schema_name(&ctx.catalog, table.schema));
@@ -380,7 +381,7 @@ pub fn table_constraints(ctx: &StatementContext) -> Result<Vec<Row>> {
     Ok(out.rows)
 }
 
-pub fn key_column_usage(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn key_column_usage(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "key_column_usage")?;
     for table in shown_tables(ctx) {
         let schema = text(&schema_name(&ctx.catalog, table.schema));
@@ -426,7 +427,7 @@ fn used_columns(
     Some((table.clone(), constraint.columns.clone()))
 }
 
-pub fn constraint_column_usage(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn constraint_column_usage(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "constraint_column_usage")?;
     for table in shown_tables(ctx) {
         for constraint in constraints(table) {
@@ -457,7 +458,7 @@ pub fn constraint_column_usage(ctx: &StatementContext) -> Result<Vec<Row>> {
 
 pub fn constraint_table_usage(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "constraint_table_usage")?;
-    for table in shown_tables(ctx) {
+    for table in shown_tables(&Listing::all(ctx)) {
         for constraint in constraints(table) {
             let Some((used, _)) = used_columns(ctx, table, &constraint) else {
                 continue;
@@ -491,7 +492,7 @@ fn action(action: ReferentialAction) -> Datum {
     })
 }
 
-pub fn referential_constraints(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn referential_constraints(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "referential_constraints")?;
     for table in shown_tables(ctx) {
         let schema = text(&schema_name(&ctx.catalog, table.schema));
@@ -525,7 +526,7 @@ pub fn referential_constraints(ctx: &StatementContext) -> Result<Vec<Row>> {
 
 pub fn check_constraints(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "check_constraints")?;
-    for table in shown_tables(ctx) {
+    for table in shown_tables(&Listing::all(ctx)) {
         let schema = text(&schema_name(&ctx.catalog, table.schema));
         for check in &table.checks {
             out.push(&[
@@ -550,7 +551,7 @@ pub fn check_constraints(ctx: &StatementContext) -> Result<Vec<Row>> {
 
 pub fn views(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "views")?;
-    for view in shown_views(ctx) {
+    for view in shown_views(&Listing::all(ctx)) {
         let is_simple = updatable_columns(&ctx.catalog, view).contains(&true);
         let takes = |event| is_simple || is_replaced(view, event, false);
         let by_trigger = |event| yes_no(has_instead_trigger(view, event));
@@ -622,14 +623,14 @@ pub fn sequences(ctx: &StatementContext) -> Result<Vec<Row>> {
 }
 
 /// The standard knows neither materialized views nor the temporary objects of other sessions.
-pub(super) fn shown_tables(ctx: &StatementContext) -> impl Iterator<Item = &std::sync::Arc<Table>> {
-    ctx.catalog
-        .plain_tables(database(ctx))
+pub(super) fn shown_tables<'a>(ctx: &Listing<'a>) -> Vec<&'a Arc<Table>> {
+    ctx.plain_tables()
         .filter(|table| !is_of_other_session(ctx, table.schema))
+        .collect()
 }
 
-pub(super) fn shown_views(ctx: &StatementContext) -> impl Iterator<Item = &std::sync::Arc<View>> {
-    ctx.catalog
-        .plain_views(database(ctx))
-        .filter(|view| !is_of_other_session(ctx, view.schema))
+pub(super) fn shown_views<'a>(ctx: &Listing<'a>) -> Vec<&'a Arc<View>> {
+    let mut views = ctx.plain_views();
+    views.retain(|view| !is_of_other_session(ctx, view.schema));
+    views
 }

@@ -16,6 +16,7 @@ pub(crate) mod function_names;
 pub(crate) mod grants;
 pub mod indexes;
 pub(crate) mod information_schema;
+mod keyed;
 pub mod keywords;
 pub(crate) mod lesser;
 pub mod names;
@@ -63,6 +64,25 @@ pub struct VirtualTable {
     pub rows: fn(&StatementContext) -> Result<Vec<Row>>,
 }
 
+impl VirtualTable {
+    /// All its rows, as far as the catalog and the session have them.
+    pub fn all_rows(&self, ctx: &StatementContext) -> Result<Vec<Row>> {
+        match self.keyed() {
+            Some(keyed) => keyed.all_rows(ctx),
+            None => (self.rows)(ctx),
+        }
+    }
+
+    /// Whether its rows can be made for single objects.
+    pub fn has_keys(&self) -> bool {
+        self.keyed().is_some()
+    }
+
+    fn keyed(&self) -> Option<&'static keyed::Keyed> {
+        keyed::Keyed::named(self.name).filter(|_| self.schema != "phantom")
+    }
+}
+
 /// The virtual tables by schema and name.
 #[derive(Default)]
 pub struct VirtualTables {
@@ -108,12 +128,9 @@ pub fn virtual_tables() -> Arc<VirtualTables> {
     .clone()
 }
 
-/// The relations whose rows come from the catalog, the session or the instance.
+/// The relations whose rows come from the catalog, the session or the instance. More are in [`keyed`].
 const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
-    ("pg_catalog", "pg_class", relations::pg_class),
-    ("pg_catalog", "pg_attribute", attributes::pg_attribute),
     ("pg_catalog", "pg_am", extensions::pg_am),
-    ("pg_catalog", "pg_type", user_types::pg_type),
     ("pg_catalog", "pg_inherits", partitions::pg_inherits),
     (
         "pg_catalog",
@@ -128,11 +145,7 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ("information_schema", "routines", routines::routines),
     ("information_schema", "parameters", routines::parameters),
     ("information_schema", "triggers", routines::triggers),
-    ("pg_catalog", "pg_attrdef", attributes::pg_attrdef),
-    ("pg_catalog", "pg_index", indexes::pg_index),
-    ("pg_catalog", "pg_constraint", constraints::pg_constraint),
     ("pg_catalog", "pg_sequence", relations::pg_sequence),
-    ("pg_catalog", "pg_description", dependencies::pg_description),
     ("pg_catalog", "pg_depend", dependencies::pg_depend),
     ("pg_catalog", "pg_rewrite", rules::pg_rewrite),
     ("pg_catalog", "pg_rules", rules::pg_rules),
@@ -248,8 +261,6 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
         session::pg_prepared_statements,
     ),
     ("pg_catalog", "pg_cursors", session::pg_cursors),
-    ("pg_catalog", "pg_tables", server::pg_tables),
-    ("pg_catalog", "pg_indexes", server::pg_indexes),
     ("pg_catalog", "pg_views", server::pg_views),
     ("pg_catalog", "pg_matviews", relations::pg_matviews),
     ("pg_catalog", "pg_sequences", server::pg_sequences),
@@ -269,32 +280,10 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
         "schemata",
         information_schema::schemata,
     ),
-    ("information_schema", "tables", information_schema::tables),
-    ("information_schema", "columns", information_schema::columns),
-    (
-        "information_schema",
-        "table_constraints",
-        information_schema::table_constraints,
-    ),
-    (
-        "information_schema",
-        "key_column_usage",
-        information_schema::key_column_usage,
-    ),
-    (
-        "information_schema",
-        "constraint_column_usage",
-        information_schema::constraint_column_usage,
-    ),
     (
         "information_schema",
         "constraint_table_usage",
         information_schema::constraint_table_usage,
-    ),
-    (
-        "information_schema",
-        "referential_constraints",
-        information_schema::referential_constraints,
     ),
     (
         "information_schema",

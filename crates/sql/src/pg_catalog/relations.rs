@@ -1,7 +1,8 @@
 //! Catalogs of relations and what belongs to them: pg_class, pg_attribute, pg_index, pg_constraint …
 
-use super::definitions::{RowBuilder, definitions};
+use super::definitions::RowBuilder;
 use super::indexes::indexes;
+use super::keyed::Listing;
 use super::value::{bool, character, int2, oid, text};
 use crate::catalog::descriptor::*;
 use crate::catalog::row_types::row_type_oid;
@@ -35,9 +36,8 @@ pub(super) fn schema_oid(name: &str) -> ObjectId {
     }
 }
 
-pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn pg_class(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_class")?;
-    let database = database(ctx);
     let mut add = |values: &[(&str, Datum)]| -> Result<()> {
         let mut all = vec![
             ("reltuples", Datum::Float4(-1.0)),
@@ -48,7 +48,7 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
         all.extend_from_slice(values);
         out.push(&all)
     };
-    for table in ctx.catalog.tables(database) {
+    for table in ctx.tables() {
         add(&[
             ("oid", oid(table.oid)),
             ("reltype", oid(row_type_oid(table.oid))),
@@ -149,7 +149,7 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
             ])?;
         }
     }
-    for view in ctx.catalog.plain_views(database) {
+    for view in ctx.plain_views() {
         add(&[
             ("oid", oid(view.oid)),
             ("reltype", oid(row_type_oid(view.oid))),
@@ -164,7 +164,7 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("relhastriggers", bool(!view.triggers.is_empty())),
         ])?;
     }
-    for sequence in ctx.catalog.sequences(database) {
+    for sequence in ctx.sequences() {
         // That of a serial or identity column is as its table is.
         let unlogged = sequence.owned_by.is_some_and(|(table, at)| {
             let table = ctx.catalog.table(table).filter(|it| it.unlogged);
@@ -184,7 +184,7 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("relnatts", int2(3)),
         ])?;
     }
-    for named in ctx.catalog.named_types(database) {
+    for named in ctx.named_types() {
         if let Some(class) = named.class_oid() {
             add(&[
                 ("oid", oid(class)),
@@ -197,7 +197,7 @@ pub fn pg_class(ctx: &StatementContext) -> Result<Vec<Row>> {
             ])?;
         }
     }
-    for definition in definitions() {
+    for definition in ctx.definitions() {
         add(&[
             ("oid", oid(definition.oid)),
             ("reltype", oid(row_type_oid(definition.oid))),

@@ -1,9 +1,10 @@
 //! Catalogs of what is not a relation: schemas, databases, roles, settings, sessions; and the
 //! readable views over the catalogs (pg_tables, pg_indexes, pg_sequences …).
 
-use super::definitions::{RowBuilder, definitions};
+use super::definitions::RowBuilder;
 use super::deparse;
 use super::indexes::indexes;
+use super::keyed::Listing;
 use super::relations::{PG_AUTHID, PG_DATABASE, database, role_name, schema_name};
 use super::value::{array, bool, character, oid, optional_text, text};
 use super::with_types;
@@ -145,9 +146,9 @@ pub fn pg_settings(ctx: &StatementContext) -> Result<Vec<Row>> {
     Ok(out.rows)
 }
 
-pub fn pg_tables(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn pg_tables(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_tables")?;
-    for table in ctx.catalog.plain_tables(database(ctx)) {
+    for table in ctx.plain_tables() {
         out.push(&[
             ("schemaname", text(&schema_name(&ctx.catalog, table.schema))),
             ("tablename", text(&table.name)),
@@ -161,7 +162,7 @@ pub fn pg_tables(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("rowsecurity", bool(table.row_security.enabled)),
         ])?;
     }
-    for definition in definitions().iter().filter(|found| found.kind == 'r') {
+    for definition in ctx.definitions().filter(|found| found.kind == 'r') {
         out.push(&[
             ("schemaname", text(definition.schema)),
             ("tablename", text(definition.name)),
@@ -175,9 +176,9 @@ pub fn pg_tables(ctx: &StatementContext) -> Result<Vec<Row>> {
     Ok(out.rows)
 }
 
-pub fn pg_indexes(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn pg_indexes(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_indexes")?;
-    for table in ctx.catalog.tables(database(ctx)) {
+    for table in ctx.tables() {
         for index in indexes(table) {
             let definition = deparse::index_definition(
                 &ctx.catalog,

@@ -3,6 +3,7 @@
 use super::belonging::columns_read;
 use super::definitions::RowBuilder;
 use super::information_schema::{SCHEMA, shown_tables, shown_views};
+use super::keyed::Listing;
 use super::relations::schema_name;
 use super::value::text;
 use crate::catalog::descriptor::ObjectId;
@@ -23,7 +24,7 @@ type Values = Vec<(&'static str, Datum)>;
 
 pub(super) fn view_tables(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "view_table_usage")?;
-    for view in shown_views(ctx) {
+    for view in shown_views(&Listing::all(ctx)) {
         let relations = BTreeSet::from_iter(view.depends_on.iter().copied());
         for mut values in relations.into_iter().filter_map(|it| used(ctx, it)) {
             values.extend(named(ctx, VIEW, view.schema, &view.name));
@@ -35,7 +36,7 @@ pub(super) fn view_tables(ctx: &StatementContext) -> Result<Vec<Row>> {
 
 pub(super) fn view_columns(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "view_column_usage")?;
-    for view in shown_views(ctx) {
+    for view in shown_views(&Listing::all(ctx)) {
         for &(relation, position) in &view.used_columns {
             let mut columns = ctx.catalog.column_names(relation).into_iter();
             if let Some((_, column)) = columns.find(|(at, _)| *at == position)
@@ -52,7 +53,7 @@ pub(super) fn view_columns(ctx: &StatementContext) -> Result<Vec<Row>> {
 
 pub(super) fn trigger_columns(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "triggered_update_columns")?;
-    for table in shown_tables(ctx) {
+    for table in shown_tables(&Listing::all(ctx)) {
         for trigger in &table.triggers {
             for at in &trigger.columns {
                 let mut values = named(ctx, TRIGGER, table.schema, &trigger.name);
@@ -67,7 +68,7 @@ pub(super) fn trigger_columns(ctx: &StatementContext) -> Result<Vec<Row>> {
 
 pub(super) fn generated_columns(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "column_column_usage")?;
-    for table in shown_tables(ctx) {
+    for table in shown_tables(&Listing::all(ctx)) {
         for (_, column) in table.live_columns() {
             for at in column
                 .generated

@@ -1,12 +1,14 @@
 //! Types: pg_type, which has those that users made after the built-in ones, and pg_enum.
 
 use super::definitions::{self, RowBuilder};
+use super::keyed::Listing;
 use super::relations::{PG_CLASS, PG_TYPE};
 use super::relations::{database, schema_oid};
 use super::value::{bool, character, int4, oid, text};
 use crate::catalog::descriptor::NamedType;
 use crate::catalog::row_types::{relation_of_rows, row_type_oid};
 use crate::context::StatementContext;
+use std::sync::OnceLock;
 use types::{Datum, Result, Row, SqlType};
 
 /// Object ids of the functions that read, write, receive and send the values of each kind of type.
@@ -18,22 +20,24 @@ const RANGE_FUNCTIONS: [u32; 4] = [3834, 3835, 3836, 3837];
 const ARRAY_TYPANALYZE: u32 = 3816;
 const ARRAY_SUBSCRIPT_HANDLER: u32 = 6179;
 
-pub fn pg_type(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn pg_type(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_type")?;
-    out.rows = definitions::pg_type(ctx)?;
-    row_types_of_catalogs(&mut out)?;
+    let built_in = built_in_types()?.filter(|(id, ..)| ctx.has(*id));
+    out.rows = built_in.map(|(.., row)| row.clone()).collect();
+    row_types_of_catalogs(ctx, &mut out)?;
     let (catalog, database) = (&ctx.catalog, database(ctx));
-    let relations = catalog
-        .tables(database)
+    let relations = ctx
+        .tables()
+        .into_iter()
         .map(|table| table.oid)
-        .chain(catalog.plain_views(database).map(|view| view.oid));
+        .chain(ctx.plain_views().into_iter().map(|view| view.oid));
     let row_types = relations.filter_map(|oid| catalog.relation(oid)?.named_type());
     let of_extensions = catalog
         .extensions(database)
         .iter()
         .flat_map(|own| own.types());
-    for named in catalog
-        .named_types(database)
+    for named in ctx
+        .named_types()
         .cloned()
         .chain(row_types)
         .chain(of_extensions)
@@ -74,10 +78,22 @@ pub fn pg_type(ctx: &StatementContext) -> Result<Vec<Row>> {
     Ok(out.rows)
 }
 
+/// The object id, name and row of each.
+pub(super) fn built_in_types() -> Result<impl Iterator<Item = (u32, &'static str, &'static Row)>> {
+    static ROWS: OnceLock<Result<Vec<Row>>> = OnceLock::new();
+    let rows =
+        ROWS.get_or_init(|| definitions::read_rows("pg_type", include_str!("data/pg_type.tsv")));
+    let rows = rows.as_ref().map_err(Clone::clone)?;
+    Ok(rows.iter().filter_map(|row| match &row[..] {
+        [Datum::Oid(id), Datum::Text(name), ..] => Some((*id, &**name, row)),
+        _ => None,
+    }))
+}
+
 /// Nothing can be declared with them, but tools expect every relation's `reltype` here.
-fn row_types_of_catalogs(out: &mut RowBuilder) -> Result<()> {
+fn row_types_of_catalogs(ctx: &Listing<'_>, out: &mut RowBuilder) -> Result<()> {
     let [input, output, receive, send] = RECORD_FUNCTIONS.map(oid);
-    for relation in definitions::definitions() {
+    for relation in ctx.definitions() {
         out.push(&[
             ("oid", oid(row_type_oid(relation.oid))),
             ("typname", text(relation.name)),

@@ -3,6 +3,9 @@
 //! Tools ask about one table after the other. To make all of `pg_attribute` for each of their queries would take time in
 //! proportion to the square of the number of tables. So the last rows of each catalog stay, for as long as the same role with
 //! the same search path asks about the same definitions.
+//!
+//! After a definition they are *outdated*. The row executor then still takes its estimates from them, and has the rows that it
+//! looks up made one object at a time (`pg_catalog::keyed`), until that has cost as much as to make all.
 
 use crate::arrow_bridge::datum_at;
 use crate::catalog::Catalog;
@@ -15,8 +18,9 @@ use parking_lot::Mutex;
 use rustc_hash::FxHashSet;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
-use types::Datum;
+use types::{Datum, Row};
 
 /// Those that tools read often, and that show nothing but definitions.
 const KEPT: &[&str] = &[
@@ -44,6 +48,10 @@ const MAX_BYTES: usize = 64 << 20;
 
 /// `pg_class` has the row counts of statistics, which other nodes may change.
 const WITH_ROW_COUNTS: &str = "pg_class";
+const ROW_COUNT: &str = "reltuples";
+
+/// So many rows may be made singly however few all were: an empty database does not stay so.
+const MIN_MADE_SINGLY: usize = 1000;
 
 /// The rows of a virtual table, with hash indexes that are made when they are first used.
 pub(crate) struct CatalogRows {
@@ -52,6 +60,15 @@ pub(crate) struct CatalogRows {
     indexes: Vec<OnceLock<HashIndex>>,
     /// Of the columns that were read: a datum is copied much faster than it is made. None unless the rows are kept.
     datums: Vec<OnceLock<Vec<Datum>>>,
+    /// Lookups and their rows, since these are outdated.
+    made_singly: AtomicUsize,
+}
+
+/// A virtual table as the row executor reads it.
+pub(crate) struct CatalogSource {
+    pub rows: Arc<CatalogRows>,
+    /// They are good only for estimates.
+    pub is_outdated: bool,
 }
 
 impl std::fmt::Debug for CatalogRows {
@@ -69,6 +86,7 @@ impl CatalogRows {
         CatalogRows {
             indexes: vec![OnceLock::new(); batch.num_columns()],
             datums: vec![OnceLock::new(); kept_columns],
+            made_singly: AtomicUsize::new(0),
             table,
             batch,
         }
@@ -111,6 +129,26 @@ impl CatalogRows {
         })
     }
 
+    /// In place of outdated rows: at least those that now have one of the values in the column, good for the columns that are
+    /// `read`. `None`: all must be made.
+    pub fn made_anew(
+        &self,
+        (column, values): (usize, &[Datum]),
+        mut read: impl Iterator<Item = usize>,
+        ctx: &StatementContext,
+    ) -> types::Result<Option<Vec<Row>>> {
+        if self.made_singly.load(Relaxed) + values.len()
+            > self.batch.num_rows().max(MIN_MADE_SINGLY)
+            || read.any(|column| self.table.columns[column].0 == ROW_COUNT)
+        {
+            return Ok(None);
+        }
+        let rows = self.table.rows_with(column, values, ctx)?;
+        let count = rows.as_ref().map_or(0, Vec::len);
+        self.made_singly.fetch_add(values.len() + count, Relaxed);
+        Ok(rows)
+    }
+
     /// The rows whose column has the hash of this value.
     pub fn like(&self, column: usize, value: &Datum) -> &[u32] {
         self.index(column)
@@ -138,7 +176,8 @@ impl CatalogCache {
         table.schema == "information_schema" || KEPT.contains(&table.name)
     }
 
-    pub fn get(&self, table: &VirtualTable, ctx: &StatementContext) -> Option<Arc<CatalogRows>> {
+    /// The rows that were last made of it.
+    pub fn last(&self, table: &VirtualTable, ctx: &StatementContext) -> Option<CatalogSource> {
         let entries = self.entries.lock();
         let entry = entries.get(&table.oid)?;
         let (then, now) = (&entry.settings, &ctx.settings);
@@ -148,19 +187,25 @@ impl CatalogCache {
             && (table.name != WITH_ROW_COUNTS
                 || now.statement_micros - then.statement_micros < crate::statistics::RELOAD_MICROS)
             && then.search_path == now.search_path;
-        is_same.then(|| entry.rows.clone())
+        Some(CatalogSource {
+            rows: Arc::clone(&entry.rows),
+            is_outdated: !is_same,
+        })
     }
 
     pub fn forget_row_counts(&self) {
-        self.entries
-            .lock()
-            .retain(|_, entry| entry.rows.table.name != WITH_ROW_COUNTS);
+        for entry in self.entries.lock().values_mut() {
+            if entry.rows.table.name == WITH_ROW_COUNTS {
+                entry.catalog = Weak::new();
+            }
+        }
     }
 
     pub fn put(&self, table: &VirtualTable, ctx: &StatementContext, rows: Arc<CatalogRows>) {
         let mut entries = self.entries.lock();
         entries.retain(|oid, entry| {
-            *oid != table.oid && entry.catalog.as_ptr() == Arc::as_ptr(&ctx.catalog)
+            let is_current = entry.catalog.as_ptr() == Arc::as_ptr(&ctx.catalog);
+            *oid != table.oid && (is_current || entry.rows.table.has_keys())
         });
         let all = entries.values().map(|entry| &entry.rows).chain([&rows]);
         if all

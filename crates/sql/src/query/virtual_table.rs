@@ -1,6 +1,6 @@
 //! Virtual tables inside plans: rows computed when the plan runs, filters left to DataFusion.
 
-use super::catalog_cache::{CatalogCache, CatalogRows};
+use super::catalog_cache::{CatalogCache, CatalogRows, CatalogSource};
 use super::columns::ColumnCache;
 use super::errors::external;
 use super::statement::Statement;
@@ -105,7 +105,7 @@ impl VirtualData {
                 Some(rows) => rows,
                 None => crate::pg_catalog::activity::rows_of(&self.table, context)
                     .await
-                    .unwrap_or_else(|| (self.table.rows)(context)),
+                    .unwrap_or_else(|| self.table.all_rows(context)),
             },
         };
         let rows =
@@ -130,13 +130,13 @@ impl VirtualData {
 }
 
 /// All rows and columns of a virtual table.
-pub(crate) async fn rows(
+async fn rows(
     table: &Arc<VirtualTable>,
     ctx: &StatementContext,
     cache: &ColumnCache,
 ) -> types::Result<Arc<CatalogRows>> {
-    if let Some(kept) = cache.catalogs.get(table, ctx) {
-        return Ok(kept);
+    if let Some(kept) = cache.catalogs.last(table, ctx).filter(|it| !it.is_outdated) {
+        return Ok(kept.rows);
     }
     ctx.pause().await?;
     let (data, all) = (
@@ -151,6 +151,23 @@ pub(crate) async fn rows(
         cache.catalogs.put(table, ctx, Arc::clone(&rows));
     }
     Ok(rows)
+}
+
+/// A virtual table for the row executor. With `takes_outdated`, rows that can be made for single objects are not all made again.
+pub(crate) async fn source(
+    table: &Arc<VirtualTable>,
+    ctx: &StatementContext,
+    cache: &ColumnCache,
+    takes_outdated: bool,
+) -> types::Result<CatalogSource> {
+    let last = cache.catalogs.last(table, ctx);
+    match last.filter(|it| !it.is_outdated || takes_outdated && table.has_keys()) {
+        Some(last) => Ok(last),
+        None => Ok(CatalogSource {
+            rows: rows(table, ctx, cache).await?,
+            is_outdated: false,
+        }),
+    }
 }
 
 /// The virtual table behind a scan's source, if it is one.

@@ -256,17 +256,6 @@ impl RowPlans {
         {
             return Ok(Verdict::GivenUp);
         }
-        let mut catalogs = Vec::new();
-        for table in &self.tables().catalogs {
-            catalogs.push(Box::pin(virtual_table::rows(table, ctx, runtime.columns())).await?);
-        }
-        let given = Given {
-            ctx,
-            params,
-            catalogs: &catalogs,
-            rows: request.rows,
-            is_measured: request.purpose == Purpose::Measure,
-        };
         let mut known = self.kept.read().clone();
         if let Some(kept) = &known
             && !kept.is_recent(ctx, runtime)
@@ -276,6 +265,18 @@ impl RowPlans {
         }
         let mut reads = Reads::knowing(request.known);
         for is_second in [false, true] {
+            let mut catalogs = Vec::new();
+            for table in &self.tables().catalogs {
+                let source = virtual_table::source(table, ctx, runtime.columns(), !is_second);
+                catalogs.push(Box::pin(source).await?);
+            }
+            let given = Given {
+                ctx,
+                params,
+                catalogs: &catalogs,
+                rows: request.rows,
+                is_measured: request.purpose == Purpose::Measure,
+            };
             let kept = match known
                 .take()
                 .filter(|kept| params.is_empty() || kept.is_cheaper(ctx))
@@ -316,7 +317,7 @@ impl RowPlans {
                     return Ok(Verdict::Ran(kept, answer));
                 }
                 Err(Stop::Failed(error)) => return Err(error),
-                Err(Stop::TooMuchWork) => {}
+                Err(Stop::TooMuchWork | Stop::Outdated) => {}
                 Err(_) => break,
             }
         }

@@ -19,6 +19,8 @@ pub const PASS: f64 = 0.05;
 pub const SEARCH_TEST: f64 = 1.0;
 /// A call of a routine that only computes.
 pub const ROUTINE: f64 = 2.0;
+/// Making a row of a system catalog.
+pub const CATALOG_ROW: f64 = 3.0;
 /// DataFusion: planning for each step of a query, and reading a row that is likely to be in the column cache.
 pub const BATCH_STEP: f64 = 200.0;
 pub const BATCH_ROW: f64 = 0.03;

@@ -6,7 +6,7 @@ use super::{cost, optimize::Demand};
 use crate::context::StatementContext;
 use crate::direct::Scalar;
 use crate::direct::implication::{Assumption, Judge};
-use crate::query::catalog_cache::CatalogRows;
+use crate::query::catalog_cache::{CatalogRows, CatalogSource};
 use crate::statistics::TableStatistics;
 use datafusion::common::DFSchemaRef;
 use datafusion::logical_expr::LogicalPlan;
@@ -61,7 +61,7 @@ pub struct Planner<'a> {
     pub params: &'a [Datum],
     /// By data id.
     pub statistics: &'a [(u32, Arc<TableStatistics>)],
-    pub catalogs: &'a [Arc<CatalogRows>],
+    pub catalogs: &'a [CatalogSource],
     pub made: Made,
 }
 

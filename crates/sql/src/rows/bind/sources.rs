@@ -69,11 +69,11 @@ impl Planner<'_> {
             let number = self
                 .catalogs
                 .iter()
-                .position(|it| Arc::ptr_eq(&it.table, table))
+                .position(|it| Arc::ptr_eq(&it.rows.table, table))
                 .ok_or(UNKNOWN)?;
             for slot in &columns {
                 self.made.origins[*slot] =
-                    Origin::Catalog(Arc::clone(&self.catalogs[number]), slot - first);
+                    Origin::Catalog(Arc::clone(&self.catalogs[number].rows), slot - first);
             }
             Kind::Catalog(number)
         } else {

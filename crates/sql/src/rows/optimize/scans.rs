@@ -305,14 +305,16 @@ impl Planner<'_> {
         .each(cost::ENTRY + fetch)
     }
 
-    /// Any column of a catalog can be looked up by its hash.
+    /// Any column of a catalog can be looked up by its hash. Unless that is a key, outdated rows must first be made again.
     pub(super) fn catalog_scan(
         &mut self,
         table: usize,
         relation: &Relation,
         conditions: &[Arc<Value>],
     ) -> Node {
-        let (catalog, first) = (&self.catalogs[table], relation.slots.start);
+        let (catalog, first) = (&self.catalogs[table].rows, relation.slots.start);
+        let is_outdated = self.catalogs[table].is_outdated;
+        let is_singly = |column: usize| is_outdated && catalog.table.is_key(column);
         let all = catalog.batch.num_rows().max(1) as f64;
         let probes = conditions.iter().filter_map(|it| {
             let (slot, values) = match it.sides(&relation.slots) {
@@ -328,7 +330,20 @@ impl Planner<'_> {
             let share = self.selectivity(std::slice::from_ref(it), relation, all);
             Some((share, (slot - first, values)))
         });
-        let (found, probe) = probes.min_by(|a, b| a.0.total_cmp(&b.0)).unzip();
+        let (found, probe) = probes
+            .min_by(|(a, (of_a, _)), (b, (of_b, _))| {
+                (is_singly(*of_b).cmp(&is_singly(*of_a))).then(a.total_cmp(b))
+            })
+            .unzip();
+        let to_renew = if is_outdated {
+            all * cost::CATALOG_ROW
+        } else {
+            0.0
+        };
+        let (once, each) = match &probe {
+            Some((column, _)) if is_singly(*column) => (0.0, cost::CATALOG_ROW),
+            _ => (to_renew, cost::KEEP),
+        };
         let (found, share) = (
             found.unwrap_or(1.0),
             self.selectivity(conditions, relation, all),
@@ -336,7 +351,7 @@ impl Planner<'_> {
         // DataFusion calls the functions of catalogs row by row too.
         self.made
             .batch_rows
-            .insert(first, all * cost::SEEK / cost::BATCH_ROW);
+            .insert(first, (all * cost::SEEK + to_renew) / cost::BATCH_ROW);
         let keys = match &probe {
             Some((_, List::Values(values))) => values.len() as f64,
             Some((_, List::Array(array))) => self.elements(array),
@@ -344,10 +359,11 @@ impl Planner<'_> {
         };
         let estimate = Estimate {
             rows: all * found,
+            once,
             start: keys * cost::PASS,
-            ..Estimate::default()
+            rest: 0.0,
         }
-        .each(cost::KEEP);
+        .each(each);
         filter(
             Node::new(
                 Operator::Catalog {

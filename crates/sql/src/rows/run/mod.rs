@@ -25,7 +25,7 @@ use crate::direct::{Scalar, copy, limits};
 use crate::explain::Measured;
 use crate::monitor::Use;
 use crate::query::KeptRows;
-use crate::query::catalog_cache::CatalogRows;
+use crate::query::catalog_cache::CatalogSource;
 pub use kept::{HashIndex, hash_of};
 use kept::{Rows, Table};
 use reads::Reads;
@@ -33,7 +33,6 @@ use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 use std::cell::Cell;
 use std::rc::Rc;
-use std::sync::Arc;
 use types::{Datum, Error, Row, SqlType};
 
 /// Of all that an execution keeps at a time, if DataFusion can run the query: that gives rows as it makes them, and sorts on disk.
@@ -49,6 +48,8 @@ pub enum Stop {
     Waiting,
     TooMuchWork,
     TooMuchMemory,
+    /// It needs all rows of a system catalog, and was given outdated ones.
+    Outdated,
     Failed(Error),
 }
 
@@ -80,7 +81,7 @@ pub struct Answer {
 pub struct Given<'e> {
     pub ctx: &'e StatementContext,
     pub params: &'e [Datum],
-    pub catalogs: &'e [Arc<CatalogRows>],
+    pub catalogs: &'e [CatalogSource],
     /// It ends after so many.
     pub rows: usize,
     pub is_measured: bool,
@@ -100,7 +101,7 @@ enum State {
 pub struct Execution<'e> {
     ctx: &'e StatementContext,
     types: &'e [SqlType],
-    catalogs: &'e [Arc<CatalogRows>],
+    catalogs: &'e [CatalogSource],
     reads: &'e mut Reads,
     slots: Row,
     states: Vec<State>,

@@ -1,7 +1,7 @@
 //! Rows that come from no stored table.
 
 use super::kept::{Rows, Table};
-use super::{Consumer, Execution, Flow};
+use super::{Consumer, Execution, Flow, Stop};
 use crate::direct::Scalar;
 use crate::direct::access::List;
 use crate::query::series::{self, Series};
@@ -98,7 +98,11 @@ impl<'e> Execution<'e> {
         probe: Option<&(usize, List)>,
         consumer: Consumer<'_, 'e>,
     ) -> Flow {
-        let catalog = &self.catalogs[table];
+        if self.catalogs[table].is_outdated {
+            let probe = probe.ok_or(Stop::Outdated)?;
+            return self.outdated_catalog(node, table, first, probe, consumer);
+        }
+        let catalog = &self.catalogs[table].rows;
         let mut several = Vec::new();
         let found = match probe {
             None => None,
@@ -124,6 +128,31 @@ impl<'e> Execution<'e> {
                 catalog.read(slot - first, row, &mut self.slots[*slot]);
             }
             self.spend(cost::KEEP)?;
+            consumer(self)?;
+        }
+        Ok(())
+    }
+
+    /// The rows that a probe may find are made for it.
+    fn outdated_catalog(
+        &mut self,
+        node: &Node,
+        table: usize,
+        first: Slot,
+        (column, list): &(usize, List),
+        consumer: Consumer<'_, 'e>,
+    ) -> Flow {
+        let values = match list {
+            List::Values(values) if values.len() == 1 => vec![self.eval(&values[0])?],
+            list => list.eval(&self.slots, self.ctx)?,
+        };
+        let (catalog, read) = (&self.catalogs[table].rows, node.slots.iter());
+        let rows = catalog.made_anew((*column, &values), read.map(|it| it - first), self.ctx)?;
+        for row in rows.ok_or(Stop::Outdated)? {
+            for slot in &node.slots {
+                self.slots[*slot] = row[slot - first].clone();
+            }
+            self.spend(cost::CATALOG_ROW)?;
             consumer(self)?;
         }
         Ok(())
