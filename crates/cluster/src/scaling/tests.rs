@@ -114,6 +114,15 @@ fn a_threshold_follows_the_load_up_at_once_and_down_node_by_node() {
 }
 
 #[test]
+fn no_node_goes_if_that_brings_the_others_to_the_threshold() {
+    let mut world = World::new(5, &[&BUSY.replace("60", "81")]);
+    world.run(100, 400);
+    assert_eq!(world.size, 5);
+    world.run(100, 370);
+    assert_eq!(world.size, 4);
+}
+
+#[test]
 fn a_spike_changes_nothing_and_the_maximum_is_told_once() {
     let mut world = World::new(6, &[BUSY]);
     world.run(30, 500);

@@ -9,6 +9,9 @@ use std::time::Duration;
 /// Samples of one window. A longer window takes them farther apart.
 const WINDOW_SAMPLES: i64 = 600;
 
+/// A node goes only if the others then stay this far below `above`. Else noise or rounding would bring it back at once.
+const HEADROOM: f64 = 0.05;
+
 /// See the module.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Threshold {
@@ -67,13 +70,13 @@ impl Threshold {
                 metric.show(limit)
             )
         };
-        let enough = (value * size as f64 / self.above).ceil() as usize;
+        let enough = |limit: f64| (value * size as f64 / limit).ceil() as usize;
         if value > self.above {
-            let nodes = if metric.is_divided() { enough } else { 0 };
-            return Wish::new(nodes.max(size + 1), was("above", self.above));
+            let nodes = metric.is_divided().then(|| enough(self.above));
+            return Wish::new(nodes.unwrap_or(0).max(size + 1), was("above", self.above));
         }
         match self.below {
-            Some(below) if value < below && enough < size => {
+            Some(below) if value < below && enough(self.above * (1.0 - HEADROOM)) < size => {
                 Wish::new(size - 1, was("below", below))
             }
             _ => Wish::new(size, was("not above", self.above)),
