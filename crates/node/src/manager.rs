@@ -187,6 +187,7 @@ pub(crate) struct Parts {
 impl Manager {
     pub(crate) fn new(parts: Parts) -> Self {
         let clock = Arc::clone(&parts.env.clock);
+        parts.gateway.set_cluster_version(parts.version);
         Manager {
             mover: Mover::new(Arc::clone(&parts.registry), clock, parts.identity.store),
             time: Arc::clone(&parts.shards.time),

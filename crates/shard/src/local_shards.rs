@@ -272,7 +272,7 @@ impl LocalShards {
         right: ShardId,
     ) -> std::result::Result<(), Failure> {
         let replica = self.replica(shard)?;
-        // A commit that is on its way with writes on both sides would be refused.
+        // A commit that is on its way with writes on both sides would take more rounds, and a large one would fail.
         let _lull = Lull::begin(Arc::clone(&replica), &*self.clock, Lull::BRIEF).await;
         let begun = replica.begin_split(at, right, || self.time.now());
         let applied = begun.map_err(|failure| match failure {

@@ -69,9 +69,10 @@ pub use search::PATIENCE;
 use sharding::{Route, Router, ShardDescriptor, ShardMap};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use types::env::Env;
-use types::{MaybeReady, Result, StoreId, Timestamp};
+use types::{MaybeReady, Release, Result, StoreId, Timestamp};
 
 /// See the module. One per node.
 pub struct Gateway {
@@ -155,6 +156,12 @@ impl Gateway {
     pub fn read_map_from(&self, source: MapSource) {
         // A second one is refused, as said.
         let _ = self.shared.map_source.set(source);
+    }
+
+    /// Until it is told, all nodes count as running this program's release.
+    pub fn set_cluster_version(&self, version: Release) {
+        let is_old = version < Release::V0_2;
+        self.shared.may_meet_0_1.store(is_old, Ordering::Relaxed);
     }
 
     /// These stores are in other regions than this one: their leases are not asked for what a nearer replica can answer.

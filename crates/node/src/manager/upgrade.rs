@@ -56,6 +56,7 @@ impl Manager {
             self.shards.engine.write(batch)?;
             self.shards.engine.sync()?;
             self.version.send_replace(version);
+            self.gateway.set_cluster_version(version);
         }
         Ok(version)
     }

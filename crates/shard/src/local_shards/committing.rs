@@ -88,7 +88,7 @@ impl LocalShards {
                 }
                 Ok(Submitted::Wait(again, same)) => (wait, request) = (again, same),
                 // The gateway sends it once more, under the same locks, or releases them.
-                Err(failure @ Failure::Refused(Refusal::Late)) => {
+                Err(failure @ Failure::Refused(Refusal::Late | Refusal::Mismatch { .. })) => {
                     locks.leave();
                     return Err(failure);
                 }

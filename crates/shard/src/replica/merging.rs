@@ -43,6 +43,7 @@
 use super::errors::{lease_moved, shutting_down};
 use super::{Replica, Request, State};
 use crate::command::{Absorb, Command, Outcome};
+use crate::prepared::touches;
 use crate::store_loop::Proposal;
 use consensus::Position;
 use futures::channel::oneshot;
@@ -337,7 +338,7 @@ impl Replica {
         };
         let descriptor = self.descriptor.read();
         let shares = participants.spans.iter();
-        shares.filter(|(at, _)| descriptor.holds(at)).count() > 1
+        shares.filter(|ends| touches(ends, &descriptor)).count() > 1
     }
 }
 

@@ -51,6 +51,8 @@ pub(super) struct Shared {
     pub(super) unresolved_parts: AtomicU64,
     /// A connection was made since the last roll call.
     pub(super) has_met: AtomicBool,
+    /// A node may run release 0.1, which releases the locks of a commit that it refuses for its keys.
+    pub(super) may_meet_0_1: AtomicBool,
     pub(super) node: Arc<NodeClock>,
     pub(super) env: Env,
     /// How long a shard may go without a lease holder before calls fail.
@@ -118,6 +120,7 @@ impl Shared {
             unresolved_parts: AtomicU64::new(0),
             debts: Debts::default(),
             has_met: AtomicBool::new(false),
+            may_meet_0_1: AtomicBool::new(false),
             node,
             env,
             patience,

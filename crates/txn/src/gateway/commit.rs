@@ -10,6 +10,9 @@
 //! timestamp above that moment; if it would be, the shards are asked again. Whoever is granted a conflicting lock later has
 //! seen a later time, and so has every shard that it reads or writes: it finds this commit, or keeps it from being made.
 //!
+//! # Splits
+//! Locks go along with a split, so a commit that is refused for its keys is planned again by the newer map, under the same locks.
+//!
 //! # Unknown outcomes
 //! If the connection to the lease holder breaks after the request may have arrived, the shard is asked what became of the commit,
 //! wherever its lease is by then ([`Shared::recall`]). **Guarantee:** if it cannot tell, the answer is 40003, and nothing is tried
@@ -33,13 +36,11 @@ use sharding::{Route, Router, ShardDescriptor, ShardId};
 use smallvec::SmallVec;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use types::env::{BoxFuture, Spawn};
 use types::trace::carried;
 use types::{Error, MaybeReady, Result, SqlState, StoreId, Timestamp};
-
-/// A commit of more writes is not kept for another attempt: that would take as much memory again.
-const KEPT_WRITES: usize = 4096;
 
 /// Locks are gone without the transaction's doing.
 pub(super) fn locks_lost(detail: impl Into<String>) -> Error {
@@ -99,14 +100,13 @@ impl Shared {
         // The locks go with the commit.
         self.touched.take(txn);
         let lease = plan.locked.map(|(_, lease)| lease);
-        // With locks a refusal is final, without it another store is asked.
-        let kept = lease.is_none().then(|| request.copy());
+        let kept = request.copy();
         match self.local.commit(shard, self.store, request, lease) {
             MaybeReady::Ready(Some(Ok(committed))) => MaybeReady::ready(Ok(committed)),
             MaybeReady::Ready(Some(Err(Failure::Failed(error)))) => MaybeReady::ready(Err(error)),
             answer => {
                 let asked = Asked::new(self.store, &plan.route);
-                let end = Arc::clone(self).follow(txn, asked, answer, kept);
+                let end = Arc::clone(self).follow(asked, answer, kept, touches);
                 MaybeReady::pending(ToTheEnd {
                     commit: Some(Box::pin(end)),
                     spawn: Arc::clone(&self.env.spawn),
@@ -118,23 +118,43 @@ impl Shared {
     /// A commit of this store's own, to its end.
     async fn follow(
         self: Arc<Self>,
-        txn: TxnId,
         asked: Asked,
         answer: Answer<Committed>,
-        kept: Option<CommitRequest>,
+        request: CommitRequest,
+        touches: Touches,
     ) -> Result<Committed> {
         let failure = match answer.await {
             Ok(committed) => return Ok(committed),
             Err(failure) => failure,
         };
+        if self.learns_of_split(&failure, &asked) {
+            self.touched.put_back(request.txn, touches.clone());
+            return self.commit_as_task(request, touches).await;
+        }
         if let Failure::Refused(_) = failure {
-            self.local.unlock_all(txn);
+            self.local.unlock_all(request.txn);
             self.learn_from(failure.clone(), &asked, &mut Search::new(self.patience))?;
-            if let Some(request) = kept {
+            // Without locks another store may be asked.
+            if touches.iter().all(|touch| touch.lease.is_none()) {
                 return self.commit_as_task(request, Touches::new()).await;
             }
         }
         Err(final_error(failure, asked.shard.id))
+    }
+
+    /// Whether a shard has refused keys that were its own, and the map now has other borders there.
+    pub(super) fn learns_of_split(&self, failure: &Failure, asked: &Asked) -> bool {
+        let Failure::Refused(Refusal::Mismatch { newer }) = failure else {
+            return false;
+        };
+        self.learn(newer);
+        let router = self.router.load();
+        let now = router.route(&asked.shard.start).shard;
+        self.follows_splits() && now.id == asked.shard.id && now.generation > asked.shard.generation
+    }
+
+    pub(super) fn follows_splits(&self) -> bool {
+        !self.may_meet_0_1.load(Ordering::Relaxed)
     }
 
     fn commit_as_task(
@@ -174,16 +194,10 @@ impl Shared {
         touches: &Touches,
     ) -> (Result<Committed>, Option<StoreId>) {
         let mut search = Search::new(self.patience);
-        let mut request = Some(request);
         loop {
-            let attempt = match self.attempt(&mut request, touches, &mut search).await {
+            let attempt = match self.attempt(&request, touches, &mut search).await {
                 Ok(Some(attempt)) => attempt,
-                Ok(None) => match request {
-                    Some(request) => {
-                        return (self.commit_over_shards(request, touches).await, None);
-                    }
-                    None => return (Err(tried_twice()), None),
-                },
+                Ok(None) => return (self.commit_over_shards(request, touches).await, None),
                 Err(error) => return (Err(error), None),
             };
             let store = attempt.asked.store;
@@ -207,7 +221,8 @@ impl Shared {
                     return (known.unwrap_or_else(unknown), Some(store));
                 }
                 // Nothing was done, and the others promise it once more.
-                Err(Failure::Refused(Refusal::Late)) if request.is_some() => {}
+                Err(Failure::Refused(Refusal::Late)) => {}
+                Err(failure) if self.learns_of_split(&failure, &attempt.asked) => {}
                 Err(failure) if attempt.lease.is_some() => {
                     return (Err(final_error(failure, attempt.asked.shard.id)), None);
                 }
@@ -247,18 +262,14 @@ impl Shared {
         }
     }
 
-    /// What to send where next, with locks and reads in other shards promised. Takes the request if there is only one
-    /// attempt, else a copy. `None`: it writes several shards.
+    /// What to send where next, with locks and reads in other shards promised. `None`: it writes several shards.
     async fn attempt(
         self: &Arc<Self>,
-        kept: &mut Option<CommitRequest>,
+        request: &CommitRequest,
         touches: &Touches,
         search: &mut Search,
     ) -> Result<Option<Attempt>> {
         loop {
-            let Some(request) = kept.as_ref() else {
-                return Err(tried_twice());
-            };
             let txn = request.txn;
             let key = request.writes.first().map(|(key, _)| key.clone());
             let (mut asked, locked, elsewhere, reads) = {
@@ -284,24 +295,18 @@ impl Shared {
             let promised = self.promise_reads(txn, request.read_at, reads);
             let (promised, confirmed) = futures::join!(promised, self.confirm(txn, &elsewhere));
             let not_after = promised?.min(confirmed?);
-            let may_be_late = not_after < Timestamp::MAX && request.writes.len() <= KEPT_WRITES;
-            let request = match locked {
-                Some(_) if !may_be_late => kept.take(),
-                _ => kept.as_ref().map(CommitRequest::copy),
-            };
-            if let Some(mut request) = request {
-                request.not_after = not_after;
-                if reads_promised {
-                    request.reads_promised = true;
-                    let shard = &asked.shard;
-                    request.read_spans.retain(|span| lies_in(span, shard));
-                }
-                return Ok(Some(Attempt {
-                    asked,
-                    request,
-                    lease: locked.map(|(_, lease)| lease),
-                }));
+            let mut request = request.copy();
+            request.not_after = not_after;
+            if reads_promised {
+                request.reads_promised = true;
+                let shard = &asked.shard;
+                request.read_spans.retain(|span| lies_in(span, shard));
             }
+            return Ok(Some(Attempt {
+                asked,
+                request,
+                lease: locked.map(|(_, lease)| lease),
+            }));
         }
     }
 
@@ -458,10 +463,6 @@ impl Plan<'_> {
 fn lies_in(span: &Span, shard: &ShardDescriptor) -> bool {
     let ends_inside = shard.end.as_ref().is_none_or(|end| span.end <= *end);
     span.start >= shard.start && ends_inside
-}
-
-fn tried_twice() -> Error {
-    Error::internal("a commit under locks was tried twice")
 }
 
 pub(super) fn lease_moved() -> Failure {

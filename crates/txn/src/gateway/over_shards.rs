@@ -26,6 +26,10 @@
 //!
 //! **The next snapshot sees it.** A shard that gave a lower timestamp is told the real one before the client is.
 //!
+//! **A share that meets a split** is prepared piece by piece, from its last keys to its first, each at no lower a timestamp than
+//! the one before. Shares are asked for by their first keys, so that answer stands for all pieces. No merge puts two answers into
+//! one: a shard with an open transaction is not taken in, and one that has keys of two shares refuses both.
+//!
 //! # Who waits
 //! Only who wants its keys. While one shard is slow, the others commit other transactions as ever. Before a transaction is
 //! older than the shards' patience its gateway says that it is still there ([`KEEP_ALIVE`]).
@@ -57,6 +61,14 @@ struct Share {
     staged: Vec<Staged>,
     /// Where its locks in the shard are, if it has any.
     locked: Option<(StoreId, LeaseId)>,
+}
+
+/// A share that is in the logs of its shards.
+struct Prepared {
+    /// Of the shard that has its first key.
+    answer: Committed,
+    /// Of the timestamps that its pieces were given.
+    lowest: Timestamp,
 }
 
 impl Shared {
@@ -96,7 +108,7 @@ impl Shared {
                 reads_promised,
                 participants: Some(participants.clone()),
             };
-            self.prepare(request, share.first, share.locked)
+            self.prepare(request, share.locked)
         });
         let prepared = {
             let prepares = pin!(join_all(prepares));
@@ -129,7 +141,7 @@ impl Shared {
         txn: TxnId,
         spans: &Arc<[(Key, Key)]>,
         writes_catalog: bool,
-        prepared: Vec<Result<Committed>>,
+        prepared: Vec<Result<Prepared>>,
     ) -> Result<Committed> {
         let mut committed = Committed {
             at: Timestamp::ZERO,
@@ -141,8 +153,11 @@ impl Shared {
         let mut given = Vec::with_capacity(prepared.len());
         for answer in prepared {
             match answer {
-                Ok(one) => {
-                    given.push(one.at);
+                Ok(Prepared {
+                    answer: one,
+                    lowest,
+                }) => {
+                    given.push(lowest);
                     committed.at = committed.at.max(one.at);
                     if one.catalog_before > Timestamp::ZERO {
                         catalog = Some(one);
@@ -204,55 +219,50 @@ impl Shared {
         }
     }
 
-    /// One shard's share: once if it has locks there, else wherever the lease is.
+    /// One shard's share: where its locks are if it has any, else wherever the lease is. See the module for one that meets a split.
     async fn prepare(
         self: &Arc<Self>,
-        request: CommitRequest,
-        first: Key,
+        mut request: CommitRequest,
         locked: Option<(StoreId, LeaseId)>,
-    ) -> Result<Committed> {
-        let mut search = Search::new(self.patience);
-        let last = request.ends().map(|(_, last)| last.clone());
-        let mut request = Some(request);
+    ) -> Result<Prepared> {
+        let (mut search, mut lowest) = (Search::new(self.patience), Timestamp::MAX);
         loop {
+            let (first, last) = request.ends().expect("a share has keys");
             let asked = match locked {
-                Some((store, _)) => Asked::new(store, &self.router.load().route(&first)),
-                None => self.find(&Target::At(first.clone()), &mut search).await?,
+                Some((store, _)) => Asked::new(store, &self.router.load().route(last)),
+                None => self.find(&Target::At(last.clone()), &mut search).await?,
             };
-            let lease = locked.map(|(_, lease)| lease);
-            // With locks there is only one attempt.
-            let attempt = match locked {
-                Some(_) => request.take(),
-                None => request.as_ref().map(CommitRequest::copy),
-            };
-            let Some(attempt) = attempt else {
-                return Err(Error::internal("a share of a commit was tried twice"));
-            };
-            let server = self.server(asked.store);
-            let answer = server.commit(asked.shard.id, self.store, attempt, lease);
-            let failure = match answer.await {
-                Ok(prepared) => {
-                    self.router.load().believe(asked.shard.id, asked.store);
-                    return Ok(prepared);
-                }
-                Err(failure) => failure,
-            };
-            let is_final = locked.is_some()
-                || matches!(
-                    failure,
-                    Failure::Unreachable(true) | Failure::Refused(Refusal::Late)
-                );
-            if is_final {
-                return Err(final_error(failure, asked.shard.id));
-            }
-            self.learn_from(failure, &asked, &mut search)?;
-            let holds_all = {
-                let router = self.router.load();
-                let shard = router.route(&first).shard;
-                last.as_ref().is_none_or(|last| shard.holds(last))
-            };
-            if !holds_all {
+            let may_be_cut = request.staged.is_empty() && self.follows_splits();
+            if !asked.shard.holds(first) && !may_be_cut {
                 return Err(locks_lost("A shard was split."));
+            }
+            let before = (request.writes).partition_point(|(key, _)| *key < asked.shard.start);
+            let mut piece = request.copy();
+            piece.writes.drain(..before);
+            let (server, lease) = (self.server(asked.store), locked.map(|(_, lease)| lease));
+            match server
+                .commit(asked.shard.id, self.store, piece, lease)
+                .await
+            {
+                Ok(answer) => {
+                    self.router.load().believe(asked.shard.id, asked.store);
+                    lowest = lowest.min(answer.at);
+                    if before == 0 {
+                        return Ok(Prepared { answer, lowest });
+                    }
+                    request.writes.truncate(before);
+                    if let Some(participants) = &mut request.participants {
+                        participants.begun = participants.begun.max(answer.at);
+                    }
+                }
+                Err(failure) if self.learns_of_split(&failure, &asked) => {}
+                Err(failure @ (Failure::Unreachable(true) | Failure::Refused(Refusal::Late))) => {
+                    return Err(final_error(failure, asked.shard.id));
+                }
+                Err(failure) if locked.is_some() => {
+                    return Err(final_error(failure, asked.shard.id));
+                }
+                Err(failure) => self.learn_from(failure, &asked, &mut search)?,
             }
         }
     }

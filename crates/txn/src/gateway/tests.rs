@@ -269,9 +269,8 @@ fn locks_go_along_with_a_split_under_the_same_lease_only() {
     client.lock(T1, "x", LockMode::Update).expect("granted");
     cluster.split("m", 2);
     // The gateway does not know, and neither does the store that it asks.
-    let error = client.commit(write(T1, &["x"])).expect_err("moved");
-    assert_eq!(error.state, SqlState::SERIALIZATION_FAILURE);
-    assert_eq!(client.get("x"), None);
+    client.commit(write(T1, &["x"])).expect("it learns of it");
+    assert!(client.get("x").is_some());
 
     client.lock(T2, "x", LockMode::Update).expect("granted");
     cluster.split("t", 3);
@@ -384,6 +383,66 @@ fn writes_in_several_shards_are_committed_at_one_timestamp() {
     }
     cluster.world.settle();
     assert_eq!(cluster.locked(), 0);
+}
+
+#[test]
+fn a_commit_with_writes_on_both_sides_of_a_new_border_goes_through() {
+    let (in_one_shard, in_two) = (&["q", "s", "x"][..], &["a", "q", "s", "x"][..]);
+    for (store, keys) in [
+        (1, in_one_shard),
+        (3, in_one_shard),
+        (1, in_two),
+        (3, in_two),
+    ] {
+        let cluster = three_shards();
+        let client = Client::at(&cluster, store);
+        for key in keys {
+            client.lock(T1, key, LockMode::Update).expect("granted");
+        }
+        cluster.split("r", 4);
+        cluster.split("t", 5);
+        let committed = client.commit(write(T1, keys)).expect("the locks stand");
+        cluster.world.settle();
+        for key in keys {
+            let version = client.wait(client.gateway.get(key.as_bytes(), Timestamp::MAX));
+            assert_eq!(version.expect("held").expect("written").1, committed.at);
+        }
+        assert_eq!(cluster.locked(), 0);
+    }
+}
+
+#[test]
+fn beside_the_previous_release_a_commit_does_not_count_on_its_locks_after_a_split() {
+    let cluster = three_shards();
+    let client = Client::at(&cluster, 1);
+    client.gateway.set_cluster_version(types::Release::V0_1);
+    for key in ["q", "x"] {
+        client.lock(T1, key, LockMode::Update).expect("granted");
+    }
+    cluster.split("r", 4);
+    let error = client.commit(write(T1, &["q", "x"])).expect_err("split");
+    assert_eq!(error.state, SqlState::SERIALIZATION_FAILURE);
+    cluster.world.settle();
+    assert_eq!(cluster.locked(), 0);
+}
+
+#[test]
+fn a_piece_of_a_share_that_is_refused_takes_the_others_with_it() {
+    for moved in [3, 4] {
+        let cluster = three_shards();
+        let client = Client::at(&cluster, 1);
+        let keys = ["a", "q", "x"];
+        for key in keys {
+            client.lock(T1, key, LockMode::Update).expect("granted");
+        }
+        cluster.split("r", 4);
+        cluster.move_lease(moved, Some(2));
+        let error = client.commit(write(T1, &keys)).expect_err("a lock is gone");
+        assert_eq!(error.state, SqlState::SERIALIZATION_FAILURE);
+        cluster.world.settle();
+        assert_eq!(keys.map(|key| client.get(key)), [None, None, None]);
+        assert_eq!(cluster.locked(), 0);
+    }
 }
 
 #[test]

@@ -116,6 +116,11 @@ impl Touched {
         self.part(txn).lock().remove(&txn).unwrap_or_default()
     }
 
+    /// It has not ended after all.
+    pub(super) fn put_back(&self, txn: TxnId, touches: Touches) {
+        self.part(txn).lock().insert(txn, touches);
+    }
+
     /// All transactions with touches, by store.
     pub(super) fn live(&self) -> BTreeMap<StoreId, Vec<TxnId>> {
         let mut live: BTreeMap<StoreId, Vec<TxnId>> = BTreeMap::new();

@@ -58,7 +58,7 @@ impl State {
         }
     }
 
-    /// Once all shares are there, the transaction is committed.
+    /// Once the first keys of all shares are there, the transaction is committed.
     pub(super) fn prepare(
         &mut self,
         me: StoreId,
@@ -75,7 +75,7 @@ impl State {
         prepared.at = prepared.at.max(at);
         let first = request.writes[0].0.clone();
         prepared.shares.insert(first, request.writes.clone());
-        if prepared.shares.len() == all.spans.len() {
+        if (all.spans.iter()).all(|(first, _)| prepared.shares.contains_key(first)) {
             let prepared = self.prepared.remove(&request.txn).expect("it is there");
             for (key, value) in prepared.shares.into_values().flatten() {
                 let versions = self.data.entry(key).or_default();
