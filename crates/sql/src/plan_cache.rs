@@ -4,11 +4,11 @@ use crate::access::Authority;
 use crate::context::ExprSettings;
 use crate::session::prepared::Prepared;
 use parking_lot::RwLock;
-use rustc_hash::{FxBuildHasher, FxHashMap};
+use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 use sha2::{Digest, Sha256};
 use std::hash::BuildHasher;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Plans kept. An application has some hundreds of
 /// statements. When full, the cache starts anew rather than keep track of uses on every hit.
@@ -30,11 +30,18 @@ pub struct PlanKey<'a> {
 
 pub struct PlanCache {
     limit_bytes: usize,
-    /// What the plans take at most. Changed under their lock.
-    bytes: AtomicUsize,
-    plans: RwLock<FxHashMap<u64, Entry>>,
+    kept: RwLock<Kept>,
     hasher: FxBuildHasher,
     made: AtomicU64,
+}
+
+#[derive(Default)]
+struct Kept {
+    plans: FxHashMap<u64, Entry>,
+    /// The addresses of the catalogs that plans were made with. An outdated plan keeps its catalog alive.
+    catalogs: FxHashSet<usize>,
+    /// What both take at most.
+    bytes: usize,
 }
 
 struct Entry {
@@ -47,8 +54,7 @@ impl PlanCache {
     pub fn new(limit_bytes: usize) -> Self {
         PlanCache {
             limit_bytes,
-            bytes: AtomicUsize::new(0),
-            plans: RwLock::default(),
+            kept: RwLock::default(),
             hasher: FxBuildHasher,
             made: AtomicU64::new(0),
         }
@@ -82,8 +88,8 @@ impl PlanCache {
         if key.text.len() > MAX_TEXT_BYTES {
             return None;
         }
-        let plans = self.plans.read();
-        let entry = plans.get(&self.hash(key))?;
+        let kept = self.kept.read();
+        let entry = kept.plans.get(&self.hash(key))?;
         // Two keys may share a hash: then the later one has replaced the earlier.
         let same = entry.space == key.space && *entry.text == *key.text;
         same.then(|| Arc::clone(&entry.plan))
@@ -94,19 +100,22 @@ impl PlanCache {
             return;
         }
         self.made.fetch_add(1, Ordering::Relaxed);
-        let mut plans = self.plans.write();
-        if plans.len() >= MAX_PLANS || self.bytes.load(Ordering::Relaxed) >= self.limit_bytes {
-            types::long_work::discard(std::mem::take(&mut *plans));
-            self.bytes.store(0, Ordering::Relaxed);
+        let mut kept = self.kept.write();
+        if kept.plans.len() >= MAX_PLANS || kept.bytes >= self.limit_bytes {
+            types::long_work::discard(std::mem::take(&mut *kept));
+        }
+        // The first one stands for the current catalog, which is there without plans, too.
+        let catalog = plan.catalog();
+        if kept.catalogs.insert(std::ptr::from_ref(catalog).addr()) && kept.catalogs.len() > 1 {
+            kept.bytes += catalog.copy_bytes();
         }
         let entry = Entry {
             space: key.space,
             text: key.text.into(),
             plan,
         };
-        if plans.insert(self.hash(key), entry).is_none() {
-            self.bytes
-                .fetch_add(key.text.len() * BYTES_PER_TEXT_BYTE, Ordering::Relaxed);
+        if kept.plans.insert(self.hash(key), entry).is_none() {
+            kept.bytes += key.text.len() * BYTES_PER_TEXT_BYTE;
         }
     }
 

@@ -45,8 +45,9 @@ pub(crate) fn round(micros: i64, digits: u8) -> i64 {
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Stored {
-    Bare(Bare),
+    // The frequent one first: each attempt that fails words an error, and planning reads types all the time.
     Other(#[serde(with = "SqlType")] SqlType),
+    Bare(Bare),
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]

@@ -110,6 +110,14 @@ impl Catalog {
         self.newest
     }
 
+    /// About what a copy takes beside the descriptors, which copies share.
+    pub fn copy_bytes(&self) -> usize {
+        const BYTES_PER_OBJECT: usize = 32;
+        let relations = self.tables.len() + self.views.len() + self.sequences.len();
+        let parts = self.index_tables.len() + self.constraint_tables.len();
+        (relations + parts + self.types.len() + self.referencing.len()) * BYTES_PER_OBJECT
+    }
+
     /// Something in here was committed at the timestamp.
     pub fn note_commit(&mut self, at: Timestamp) {
         self.newest = self.newest.max(at);

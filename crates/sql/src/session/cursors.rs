@@ -70,7 +70,7 @@ impl Session {
         let Some(columns) = prepared.columns.clone().filter(|_| !hold) else {
             return Ok(None);
         };
-        let Some(traced) = self.trace(query, &prepared.declared)? else {
+        let Some(traced) = self.trace(query, &prepared.declared, params)? else {
             return Ok(None);
         };
         self.ensure_active();

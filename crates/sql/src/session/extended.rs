@@ -9,7 +9,6 @@ use super::{KeptStatement, Session, run};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::FIRST_USER_OBJECT_ID;
 use crate::dml::domain_parameters::domain_parameters;
-use crate::plan_cache::PlanKey;
 use crate::query::object_names::follow_definitions;
 use crate::response::{Response, ResultColumn, RowCursor, RowSet, RowSource, RowsTag};
 use bytes::Bytes;
@@ -107,10 +106,9 @@ impl Session {
             .transpose()?;
         let sql = escaped.as_deref().unwrap_or(sql);
         let commented = escaped.as_deref().map_or(commented, Commented::of);
-        let shared = shared_text(commented, types).filter(|_| !self.sees_own_catalog());
-        let space = self.plan_space;
+        let shared = shared_text(commented, types);
         if let Some(text) = shared.as_deref()
-            && let Some(plan) = self.instance.plans.get(PlanKey { space, text })
+            && let Some(plan) = self.kept_plan(text)
         {
             // The client may ask for its columns next.
             if run::is_planned(&plan.statement) {
@@ -142,11 +140,7 @@ impl Session {
             && (types.is_empty() || run::is_planned(&prepared.statement))
             && is_statement(commented.bare, text)
         {
-            let key = PlanKey {
-                space: self.plan_space,
-                text: shared,
-            };
-            self.instance.plans.put(key, Arc::clone(&prepared));
+            self.keep_plan(shared, &prepared);
         }
         Ok(prepared)
     }

@@ -128,7 +128,8 @@ impl Session {
         }
     }
 
-    fn working_catalog(&self) -> Option<&Arc<Catalog>> {
+    /// The transaction's own copy, if it has changed the catalog.
+    pub(super) fn working_catalog(&self) -> Option<&Arc<Catalog>> {
         let active = self.active.as_ref()?;
         active.working.as_ref().map(|working| &working.catalog)
     }

@@ -6,7 +6,7 @@ use crate::catalog::descriptor::ObjectId;
 use crate::direct::{DirectQuery, compile_query};
 use crate::dml::with::WithPlan;
 use crate::dml::{self, DmlPlan};
-use crate::plan_cache::MAX_TEXT_BYTES;
+use crate::plan_cache::{MAX_TEXT_BYTES, PlanKey};
 use crate::pruning::Pruning;
 use crate::query::KeptRows;
 use crate::query::returned::Surrounding;
@@ -374,12 +374,13 @@ impl Session {
         &mut self,
         query: &ast::Query,
         declared: &[Option<SqlType>],
+        values: &[Datum],
     ) -> Result<Option<dml::TracedQuery>> {
         if self.needs_reads_noted() {
             // What is read must be known before the transaction goes on.
             return Ok(None);
         }
-        let catalog = self.catalog();
+        let (context, catalog) = (self.context_without_rows(), self.catalog());
         let (variables, calls) = (self.routines.variables.clone(), Default::default());
         let planner = Planner {
             catalog: &catalog,
@@ -390,6 +391,8 @@ impl Session {
             surrounding: Surrounding {
                 variables: variables.as_deref(),
                 calls: Some(&calls),
+                context: Some(&context),
+                values: variables.is_none().then_some(values),
                 ..Surrounding::default()
             },
         };
@@ -398,6 +401,25 @@ impl Session {
             return Ok(None);
         }
         dml::TracedQuery::for_cursor(&planner, query, &analyzed)
+    }
+
+    /// From the plan cache. It may be outdated.
+    pub(super) fn kept_plan(&self, text: &str) -> Option<Arc<Prepared>> {
+        self.instance.plans.get(self.plan_key(text))
+    }
+
+    pub(super) fn keep_plan(&self, text: &str, plan: &Arc<Prepared>) {
+        (self.instance.plans).put(self.plan_key(text), Arc::clone(plan));
+    }
+
+    /// A transaction that has changed the catalog keeps its plans apart, so that they do not replace those of other sessions.
+    /// The address tells its copy from all others, because the plans keep the copy alive.
+    fn plan_key<'t>(&self, text: &'t str) -> PlanKey<'t> {
+        let own = self.working_catalog().map(|it| Arc::as_ptr(it).addr());
+        PlanKey {
+            space: self.plan_space ^ own.unwrap_or(0) as u64,
+            text,
+        }
     }
 
     /// Whether the plan still means the same.

@@ -9,7 +9,6 @@ use super::{Identity, Session, run};
 use crate::access::Authority;
 use crate::cancel::CancelToken;
 use crate::instance::Instance;
-use crate::plan_cache::PlanKey;
 use crate::query::KeptRows;
 use crate::response::{Response, RowCursor};
 use crate::routines::Callee;
@@ -271,11 +270,7 @@ impl Session {
         self.refresh_settings();
         // The text of a client, whose parameters have other types, holds no zero byte.
         let marked = format!("\0{text}");
-        let key = PlanKey {
-            space: self.plan_space,
-            text: &marked,
-        };
-        if let Some(plan) = self.instance.plans.get(key)
+        if let Some(plan) = self.kept_plan(&marked)
             && run::is_planned(&plan.statement)
             && self.is_current(&plan)
         {
@@ -284,9 +279,7 @@ impl Session {
         let (statement, declared) = (step_statement(text)?, PARAMETERS.map(Some).into());
         let plan = Arc::new(Box::pin(self.plan_newest(text.into(), statement, declared)).await?);
         check_parameters(&plan)?;
-        if !self.sees_own_catalog() {
-            self.instance.plans.put(key, Arc::clone(&plan));
-        }
+        self.keep_plan(&marked, &plan);
         Ok(plan)
     }
 

@@ -5,7 +5,6 @@ use super::Session;
 use super::prepared::Prepared;
 use super::retry::Place;
 use super::traces::Commented;
-use crate::plan_cache::PlanKey;
 use crate::query::casts::is_read_by_the_clock;
 use crate::query::object_names::follow_definitions;
 use crate::response::Response;
@@ -196,18 +195,10 @@ impl Session {
         Ok(prepared)
     }
 
-    /// Plans a statement without parameters, and keeps the plan if others can use it.
+    /// Plans a statement without parameters, and keeps the plan.
     async fn plan_cached(&mut self, text: &str) -> Result<Arc<Prepared>> {
-        let private = self.sees_own_catalog();
-        let prepared = self.plan_text(text.into()).await?;
-        let prepared = Arc::new(prepared);
-        if !private {
-            let key = PlanKey {
-                space: self.plan_space,
-                text,
-            };
-            self.instance.plans.put(key, Arc::clone(&prepared));
-        }
+        let prepared = Arc::new(self.plan_text(text.into()).await?);
+        self.keep_plan(text, &prepared);
         Ok(prepared)
     }
 
@@ -218,11 +209,10 @@ impl Session {
         exact: &str,
         shape: &mut Option<Arc<Prepared>>,
     ) -> Result<Option<Step>> {
-        if self.sees_own_catalog() || exact.is_empty() {
+        if exact.is_empty() {
             return Ok(None);
         }
-        let space = self.plan_space;
-        if let Some(plan) = self.instance.plans.get(PlanKey { space, text: exact }) {
+        if let Some(plan) = self.kept_plan(exact) {
             let plan = self.cached(exact, plan).await?;
             return Ok(Some(Step::Ready(plan, Vec::new())));
         }
@@ -232,11 +222,7 @@ impl Session {
         if normalised.literals.is_empty() {
             return Ok(None);
         }
-        let key = PlanKey {
-            space,
-            text: &normalised.key,
-        };
-        let plan = match self.instance.plans.get(key) {
+        let plan = match self.kept_plan(&normalised.key) {
             Some(plan) => self.cached(&normalised.key, plan).await?,
             None => match self.plan_normalised(&normalised)? {
                 Some(plan) => plan,
@@ -270,11 +256,7 @@ impl Session {
             return Ok(plan);
         }
         let plan = self.current(plan).await?;
-        let key = PlanKey {
-            space: self.plan_space,
-            text,
-        };
-        self.instance.plans.put(key, Arc::clone(&plan));
+        self.keep_plan(text, &plan);
         Ok(plan)
     }
 
@@ -289,11 +271,7 @@ impl Session {
             return Ok(None);
         };
         let prepared = Arc::new(prepared);
-        let key = PlanKey {
-            space: self.plan_space,
-            text: &normalised.key,
-        };
-        self.instance.plans.put(key, Arc::clone(&prepared));
+        self.keep_plan(&normalised.key, &prepared);
         Ok(Some(prepared))
     }
 
@@ -319,13 +297,6 @@ impl Session {
             });
         }
         Ok(params)
-    }
-
-    /// Inside of a transaction that has changed the catalog, plans are nobody else's.
-    pub(super) fn sees_own_catalog(&self) -> bool {
-        self.active
-            .as_ref()
-            .is_some_and(|active| active.working.is_some())
     }
 }
 

@@ -478,6 +478,29 @@ async fn a_statement_is_planned_once_for_each_catalog() {
 }
 
 #[tokio::test]
+async fn a_transaction_that_defines_keeps_its_plans_apart() {
+    let node = Node::new().await;
+    let (mut definer, mut other) = (node.session().await, node.session().await);
+    let made = || node.server.instance.plans.made();
+    let select = [query("SELECT * FROM apart WHERE id = 1")];
+    let table = "CREATE TABLE apart (id int PRIMARY KEY); INSERT INTO apart VALUES (1)";
+    other.ask(&[query(table)]).await;
+    let narrow = other.ask(&select).await;
+    definer.ask(&[query("BEGIN; CREATE SEQUENCE s")]).await;
+    definer.ask(&select).await;
+    let before = made();
+    assert_eq!(definer.ask(&select).await[1], "D 1");
+    assert_eq!(other.ask(&select).await, narrow);
+    assert_eq!(made(), before);
+
+    let widen = "SAVEPOINT a; ALTER TABLE apart ADD b int DEFAULT 2";
+    definer.ask(&[query(widen)]).await;
+    assert_ne!(definer.ask(&select).await[1], "D 1");
+    definer.ask(&[query("ROLLBACK TO a")]).await;
+    assert_eq!(definer.ask(&select).await[1], "D 1");
+}
+
+#[tokio::test]
 async fn rows_are_shown_by_what_their_implicit_transaction_has_set_locally() {
     let node = Node::new().await;
     let mut client = node.session().await;

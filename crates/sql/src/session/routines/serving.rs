@@ -134,7 +134,7 @@ impl Session {
         });
         let result = result.await?;
         drop(serving);
-        if self.sees_own_catalog() {
+        if self.working_catalog().is_some() {
             self.require_same_layout(prepared.written_tables(), &ctx)?;
         }
         Ok(result)
