@@ -508,6 +508,10 @@ async fn add_foreign_key(
             )));
         }
     }
+    let (on_delete, on_update) = (action(key.on_delete), action(key.on_update));
+    if (positions.iter()).any(|at| table.columns[*at].generated.is_some()) {
+        refuse_actions_that_set(on_delete, on_update)?;
+    }
     let (deferrable, initially_deferred) = deferral(key.characteristics.as_ref());
     table.foreign_keys.push(ForeignKey {
         oid: d.ids.object_id().await?,
@@ -515,9 +519,9 @@ async fn add_foreign_key(
         columns: positions,
         referenced_table: referenced.oid,
         referenced_columns,
-        on_delete: action(key.on_delete),
+        on_delete,
         set_on_delete,
-        on_update: action(key.on_update),
+        on_update,
         deferrable,
         initially_deferred,
         match_full: key.match_kind == Some(ConstraintReferenceMatchKind::Full),
@@ -639,6 +643,22 @@ fn action(given: Option<ast::ReferentialAction>) -> ReferentialAction {
         Some(ast::ReferentialAction::SetNull) => ReferentialAction::SetNull,
         Some(ast::ReferentialAction::SetDefault) => ReferentialAction::SetDefault,
     }
+}
+
+/// Of a foreign key with a generated column, which only its expression can set.
+fn refuse_actions_that_set(
+    on_delete: ReferentialAction,
+    on_update: ReferentialAction,
+) -> Result<()> {
+    use ReferentialAction::{Cascade, SetDefault, SetNull};
+    let event = match (on_update, on_delete) {
+        (Cascade | SetNull | SetDefault, _) => "UPDATE",
+        (_, SetNull | SetDefault) => "DELETE",
+        _ => return Ok(()),
+    };
+    Err(Error::syntax(format!(
+        "invalid ON {event} action for foreign key constraint containing generated column"
+    )))
 }
 
 /// Reads back an expression that a descriptor keeps as text.
