@@ -8,6 +8,7 @@ use super::rename;
 use crate::catalog::descriptor::*;
 use crate::catalog::extensions::Extension;
 use crate::catalog::store::NameKind;
+use crate::functions::extensions::Available;
 use crate::query::type_names::mentions;
 use sqlparser::ast::ObjectName;
 use std::collections::BTreeSet;
@@ -225,6 +226,16 @@ impl OfTypes {
         extension: &Extension,
         plan: &mut Plan,
     ) -> Result<()> {
+        if self.types.contains(&extension.oid) {
+            return Ok(());
+        }
+        for other in d.catalog.extensions(d.database) {
+            if Available::named(&other.name)?.required() == Some(&extension.name) {
+                let what = format!("extension {}", extension.name);
+                plan.add_dependent(format!("extension {}", other.name), &what);
+                self.add_extension(d, other, plan)?;
+            }
+        }
         for (relation, name, it) in d.catalog.triggers(d.database) {
             let goes = plan.tables.contains(&relation) || plan.views.contains(&relation);
             if it.function == extension.oid && !goes {

@@ -158,6 +158,7 @@ fn family(
         ("gist", 'A') if name == "_int4" && has("intarray") => {
             ("gist__int_ops".into(), &["=", "&&"])
         }
+        ("gist", _) if name == "cube" => ("gist_cube_ops".into(), &["=", "&&"]),
         ("gist", _) if name == "ltree" => ("gist_ltree_ops".into(), &["="]),
         ("gist", 'A' | 'C' | 'P') => return None,
         ("gist", _) if matches!(name.as_str(), "json" | "jsonb" | "hstore") => return None,

@@ -11,7 +11,7 @@ use crate::catalog::routines::Language;
 use crate::catalog::store::{self, NameKind};
 use crate::functions::extensions::{Available, PLPGSQL};
 use sqlparser::ast::{CreateExtension, DropExtension, Ident, ReferentialAction};
-use types::packed::Kind;
+use types::packed::KINDS;
 use types::{Error, Result, SqlState};
 
 pub(super) async fn create(
@@ -140,54 +140,36 @@ pub(super) async fn comment(
 }
 
 pub(super) async fn drop(d: &mut DdlContext<'_>, drop: &DropExtension) -> Result<&'static str> {
-    let cascade = drop.cascade_or_restrict == Some(ReferentialAction::Cascade);
     let mut names = Vec::from_iter(drop.names.iter().map(ident));
     // Those that require another go before it.
-    names.sort_by_key(|name| required_by(name).is_none());
+    names.sort_by_key(|name| !Available::named(name).is_ok_and(|it| it.required().is_some()));
     for name in names {
-        match lock(d, &name).await {
+        let at = match lock(d, &name).await {
             Err(missing) if drop.if_exists && missing.state == SqlState::UNDEFINED_OBJECT => {
                 d.notice(format!("{}, skipping", missing.message));
                 continue;
             }
             found => found?,
         };
-        let mut installed = d.catalog.extensions(d.database).iter();
-        let other = installed.find(|it| required_by(&it.name) == Some(&name));
-        if let Some(other) = other.map(|it| it.name.clone()) {
-            let mut plan = Plan::default();
-            let depended = format!("extension {name}");
-            plan.add_dependent(format!("extension {other}"), &depended);
-            plan.execute(d, &depended, cascade).await?;
-            drop_one(d, &other, cascade).await?;
+        let (mut plan, mut dependents) = (Plan::default(), OfTypes::default());
+        match at {
+            Some(at) => {
+                dependents.add_extension(d, &d.catalog.extensions(d.database)[at], &mut plan)?
+            }
+            None => {
+                d.must_own(store::BOOTSTRAP_ROLE_OID, "extension", &name)?;
+                plan.add_routines(d, "language plpgsql", |own| {
+                    own.language == Language::Plpgsql && own.aggregate.is_none()
+                });
+                change(d, |all| all.plpgsql_dropped = true).await?;
+            }
         }
-        drop_one(d, &name, cascade).await?;
+        let cascade = drop.cascade_or_restrict == Some(ReferentialAction::Cascade);
+        plan.execute(d, &format!("extension {name}"), cascade)
+            .await?;
+        dependents.drop(d).await?;
     }
     Ok("DROP EXTENSION")
-}
-
-fn required_by(name: &str) -> Option<&'static str> {
-    Available::named(name).ok()?.required()
-}
-
-async fn drop_one(d: &mut DdlContext<'_>, name: &str, cascade: bool) -> Result<()> {
-    let at = lock(d, name).await?;
-    let (mut plan, mut dependents) = (Plan::default(), OfTypes::default());
-    match at {
-        Some(at) => {
-            dependents.add_extension(d, &d.catalog.extensions(d.database)[at], &mut plan)?
-        }
-        None => {
-            d.must_own(store::BOOTSTRAP_ROLE_OID, "extension", name)?;
-            plan.add_routines(d, "language plpgsql", |own| {
-                own.language == Language::Plpgsql && own.aggregate.is_none()
-            });
-            change(d, |all| all.plpgsql_dropped = true).await?;
-        }
-    }
-    plan.execute(d, &format!("extension {name}"), cascade)
-        .await?;
-    dependents.drop(d).await
 }
 
 /// Changes the list of the current database.
@@ -216,7 +198,7 @@ async fn lock(d: &mut DdlContext<'_>, name: &str) -> Result<Option<usize>> {
     Ok(Some(at))
 }
 
-/// The schema that an extension goes to, which must not have a type of the name of its own.
+/// The schema that an extension goes to, which must not have a type with the name of one of its own.
 async fn schema_for(
     d: &mut DdlContext<'_>,
     name: &str,
@@ -226,8 +208,10 @@ async fn schema_for(
         Some("pg_catalog") => return Ok(PG_CATALOG_OID),
         schema => d.creation_schema(schema).await?.oid,
     };
-    if Kind::by_name(name).is_some() && d.name_is_taken(NameKind::Type, schema, name).await? {
-        return Err(store::name_taken(NameKind::Type, name));
+    for kind in KINDS.iter().filter(|it| it.extension == Some(name)) {
+        if d.name_is_taken(NameKind::Type, schema, kind.name).await? {
+            return Err(store::name_taken(NameKind::Type, kind.name));
+        }
     }
     Ok(schema)
 }

@@ -203,16 +203,18 @@ impl CatalogCache {
 
     pub fn put(&self, table: &VirtualTable, ctx: &StatementContext, rows: Arc<CatalogRows>) {
         let mut entries = self.entries.lock();
-        entries.retain(|oid, entry| {
-            let is_current = entry.catalog.as_ptr() == Arc::as_ptr(&ctx.catalog);
-            *oid != table.oid && (is_current || entry.rows.table.has_keys())
-        });
-        let all = entries.values().map(|entry| &entry.rows).chain([&rows]);
-        if all
-            .map(|rows| rows.batch.get_array_memory_size())
-            .sum::<usize>()
-            <= MAX_BYTES
-        {
+        let is_current = |entry: &Entry| entry.catalog.as_ptr() == Arc::as_ptr(&ctx.catalog);
+        let fits = |entries: &BTreeMap<u32, Entry>| {
+            let all = entries.values().map(|entry| &entry.rows).chain([&rows]);
+            let bytes = all.map(|rows| rows.batch.get_array_memory_size());
+            bytes.sum::<usize>() <= MAX_BYTES
+        };
+        entries.remove(&table.oid);
+        entries.retain(|_, entry| is_current(entry) || entry.rows.table.has_keys());
+        if !fits(&entries) {
+            entries.retain(|_, entry| is_current(entry));
+        }
+        if fits(&entries) {
             entries.insert(
                 table.oid,
                 Entry {

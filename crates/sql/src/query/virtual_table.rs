@@ -71,9 +71,10 @@ impl TableProvider for VirtualData {
         let cache =
             Statement::columns(state.config_options()).filter(|_| CatalogCache::keeps(&self.table));
         let batch = match cache {
-            Some(cache) => rows(&self.table, context, cache)
+            Some(cache) => current(&self.table, context, cache)
                 .await
                 .map_err(external)?
+                .rows
                 .batch
                 .project(wanted)?,
             None => self.batch(context, wanted).await?,
@@ -129,14 +130,27 @@ impl VirtualData {
     }
 }
 
-/// All rows and columns of a virtual table.
-async fn rows(
+/// A virtual table for the row executor: outdated rows will do if those of single objects can be made.
+pub(crate) async fn source(
     table: &Arc<VirtualTable>,
     ctx: &StatementContext,
     cache: &ColumnCache,
-) -> types::Result<Arc<CatalogRows>> {
-    if let Some(kept) = cache.catalogs.last(table, ctx).filter(|it| !it.is_outdated) {
-        return Ok(kept.rows);
+) -> types::Result<CatalogSource> {
+    match cache.catalogs.last(table, ctx) {
+        Some(last) if table.has_keys() => Ok(last),
+        _ => current(table, ctx, cache).await,
+    }
+}
+
+/// All rows and columns of a virtual table.
+pub(crate) async fn current(
+    table: &Arc<VirtualTable>,
+    ctx: &StatementContext,
+    cache: &ColumnCache,
+) -> types::Result<CatalogSource> {
+    let last = cache.catalogs.last(table, ctx);
+    if let Some(kept) = last.filter(|it| !it.is_outdated) {
+        return Ok(kept);
     }
     ctx.pause().await?;
     let (data, all) = (
@@ -150,24 +164,8 @@ async fn rows(
     if CatalogCache::keeps(table) {
         cache.catalogs.put(table, ctx, Arc::clone(&rows));
     }
-    Ok(rows)
-}
-
-/// A virtual table for the row executor. With `takes_outdated`, rows that can be made for single objects are not all made again.
-pub(crate) async fn source(
-    table: &Arc<VirtualTable>,
-    ctx: &StatementContext,
-    cache: &ColumnCache,
-    takes_outdated: bool,
-) -> types::Result<CatalogSource> {
-    let last = cache.catalogs.last(table, ctx);
-    match last.filter(|it| !it.is_outdated || takes_outdated && table.has_keys()) {
-        Some(last) => Ok(last),
-        None => Ok(CatalogSource {
-            rows: rows(table, ctx, cache).await?,
-            is_outdated: false,
-        }),
-    }
+    let is_outdated = false;
+    Ok(CatalogSource { rows, is_outdated })
 }
 
 /// The virtual table behind a scan's source, if it is one.

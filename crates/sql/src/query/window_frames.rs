@@ -73,7 +73,7 @@ impl Binder<'_> {
         let is_immutable = self.volatility == Volatility::Immutable;
         self.saw_volatility(around);
         if typed.is_unknown() {
-            let distance = match key {
+            let distance = match &key {
                 SqlType::Float4 => SqlType::Float8,
                 number if number.is_numeric() => number.without_typmod(),
                 _ => SqlType::Interval(None),
@@ -89,6 +89,15 @@ impl Binder<'_> {
                 typed = inner;
             }
         }
+        if typed.ty.is_numeric() && !typed.ty.is_integer() && key.is_integer() {
+            if measured.is_some() {
+                let (key, offset) = (key.bare_name(), typed.ty.bare_name());
+                return Err(Error::unsupported(format!(
+                    "RANGE over type {key} with an offset of type {offset}"
+                )));
+            }
+            typed = self.coerce(typed, &SqlType::Int8, true)?;
+        }
         let value = match super::binder::constant(&typed) {
             Some(value) => Some(value),
             None if is_immutable => self.computed(&typed.expr)?,
@@ -99,13 +108,21 @@ impl Binder<'_> {
                 SqlState::NULL_VALUE_NOT_ALLOWED,
                 "frame offset must not be null",
             )),
+            (Some(Datum::Interval(it)), _) if it.comparable_micros() < 0 => Err(negative()),
             (Some(Datum::Interval(it)), _) => Ok(format!(
                 "{} months {} days {} microseconds",
                 it.months, it.days, it.micros
             )),
             (None, SqlType::Interval(_)) => Ok("1 day".to_owned()),
             (_, other) if !other.is_numeric() => Err(unsupported()),
-            (Some(number), ty) => Ok(number.to_text(ty, &Default::default())),
+            (Some(number), ty) => match number.to_text(ty, &Default::default()) {
+                text if text.starts_with('-') => Err(negative()),
+                // DataFusion tells windows apart by their text, and then takes equal frames for one.
+                text if text.contains('.') && !text.contains('e') => {
+                    Ok(text.trim_end_matches('0').trim_end_matches('.').to_owned())
+                }
+                text => Ok(text),
+            },
             (None, _) => Ok("1".to_owned()),
         }
     }
@@ -131,14 +148,7 @@ impl Binder<'_> {
 
 /// `None`: UNBOUNDED.
 fn offset_value(text: Option<String>, units: WindowFrameUnits) -> Result<ScalarValue> {
-    let negative = || {
-        let message = "frame starting offset must not be negative";
-        Error::new(SqlState(*b"22013"), message)
-    };
     Ok(match (units, text) {
-        (_, Some(text)) if text.split(' ').any(|part| part.starts_with('-')) => {
-            return Err(negative());
-        }
         // DataFusion reads a RANGE offset as the ordering column's type later.
         (WindowFrameUnits::Range, text) => ScalarValue::Utf8(text),
         (_, text) => {
@@ -146,6 +156,13 @@ fn offset_value(text: Option<String>, units: WindowFrameUnits) -> Result<ScalarV
             ScalarValue::UInt64(rows.transpose()?)
         }
     })
+}
+
+fn negative() -> Error {
+    Error::new(
+        SqlState(*b"22013"),
+        "frame starting offset must not be negative",
+    )
 }
 
 fn unsupported() -> Error {

@@ -71,7 +71,10 @@ impl Binder<'_> {
                 Some(ast::CteAsMaterialized::Materialized) => true,
                 Some(ast::CteAsMaterialized::NotMaterialized) if !volatile && !recursive => false,
                 _ => match around {
-                    Some(query) => readers(query, &name) > readers(&cte.query, &name) + 1,
+                    Some(query) => {
+                        readers(query, &name) > readers(&cte.query, &name) + 1
+                            || volatile && (parent.is_some() || has_repeated_parts(query))
+                    }
                     // Parts that each ran it might get different rows.
                     None => volatile || has_changes && depends_on_order(&bound.plan),
                 },
@@ -331,6 +334,34 @@ fn readers(query: &ast::Query, table: &str) -> usize {
         std::ops::ControlFlow::<()>::Continue(())
     });
     found
+}
+
+/// Whether something in FROM may run more than once.
+fn has_repeated_parts(query: &ast::Query) -> bool {
+    use std::ops::ControlFlow::{self, Break, Continue};
+    struct Finder;
+    impl ast::Visitor for Finder {
+        type Break = ();
+
+        fn pre_visit_query(&mut self, query: &ast::Query) -> ControlFlow<()> {
+            let inlined = Some(ast::CteAsMaterialized::NotMaterialized);
+            let repeats = |with: &ast::With| {
+                with.recursive || with.cte_tables.iter().any(|it| it.materialized == inlined)
+            };
+            match query.with.as_ref().is_some_and(repeats) {
+                true => Break(()),
+                false => Continue(()),
+            }
+        }
+
+        fn pre_visit_table_factor(&mut self, factor: &ast::TableFactor) -> ControlFlow<()> {
+            match factor {
+                ast::TableFactor::Derived { lateral: true, .. } => Break(()),
+                _ => Continue(()),
+            }
+        }
+    }
+    syntax::walk::visit(query, &mut Finder).is_break()
 }
 
 /// Whether its rows may depend on the order in which they are read.

@@ -264,12 +264,13 @@ impl RowPlans {
             known = None;
         }
         let mut reads = Reads::knowing(request.known);
-        for is_second in [false, true] {
-            let mut catalogs = Vec::new();
-            for table in &self.tables().catalogs {
-                let source = virtual_table::source(table, ctx, runtime.columns(), !is_second);
-                catalogs.push(Box::pin(source).await?);
-            }
+        let mut catalogs = Vec::new();
+        for table in &self.tables().catalogs {
+            catalogs.push(Box::pin(virtual_table::source(table, ctx, runtime.columns())).await?);
+        }
+        let mut is_second = false;
+        // Each turn but the last makes a catalog current, or is the first to take too long.
+        loop {
             let given = Given {
                 ctx,
                 params,
@@ -317,7 +318,12 @@ impl RowPlans {
                     return Ok(Verdict::Ran(kept, answer));
                 }
                 Err(Stop::Failed(error)) => return Err(error),
-                Err(Stop::TooMuchWork | Stop::Outdated) => {}
+                Err(Stop::TooMuchWork) if !is_second => is_second = true,
+                Err(Stop::Outdated(number)) => {
+                    let table = &self.tables().catalogs[number];
+                    let current = virtual_table::current(table, ctx, runtime.columns());
+                    catalogs[number] = Box::pin(current).await?;
+                }
                 Err(_) => break,
             }
         }

@@ -11,12 +11,10 @@
 //! ```
 
 use super::choice::{Executor, Purpose, Request, RowPlans, Verdict};
-use super::tables::Common;
 use crate::arrow_bridge::{arrow_type, sql_type_of};
 use crate::explain::PlanNode;
 use crate::query::errors::from_datafusion;
 use crate::query::in_order::has_waiting_call;
-use crate::query::with::depends_on_order;
 use crate::query::{AnalyzedQuery, KeptRows, barrier, in_memory, nested};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
@@ -122,14 +120,11 @@ impl Replacement<'_> {
     /// Whether a WITH query would run for this input and again for the rest, with other rows each time.
     fn splits_readers(&self, input: &RowPlans) -> bool {
         let all = &self.request.query.row_plans.tables().common;
-        let own = &input.tables().common;
-        let is_split = |it: &Common| {
-            let whole = all.iter().find(|whole| whole.name == it.name);
-            whole.is_none_or(|whole| whole.readers > it.readers)
-        };
-        // One that is split also runs those again that it reads.
-        let may_differ = |it: &Common| has_calls(&it.query) || depends_on_order(&it.query);
-        own.iter().any(is_split) && own.iter().any(may_differ)
+        let mut differing = input.tables().common.iter().filter(|it| it.may_differ);
+        differing.any(|own| {
+            let whole = all.iter().find(|it| it.name == own.name);
+            whole.is_none_or(|whole| whole.readers > own.readers)
+        })
     }
 
     async fn replace(&mut self, input: &RowPlans, depth: usize) -> Result<Option<LogicalPlan>> {
@@ -199,7 +194,7 @@ fn is_call(expr: &Expr) -> bool {
     expr.is_volatile() || has_waiting_call(expr)
 }
 
-fn has_calls(plan: &LogicalPlan) -> bool {
+pub(super) fn has_calls(plan: &LogicalPlan) -> bool {
     let stop_if = |found| {
         Ok(if found {
             TreeNodeRecursion::Stop

@@ -1,7 +1,9 @@
 //! The tables that a bound query reads.
 
+use super::subplans::has_calls;
 use crate::catalog::descriptor::Table;
 use crate::pg_catalog::VirtualTable;
+use crate::query::with::depends_on_order;
 use crate::query::{common_rows, nested, partitions, table_of, virtual_table};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{LogicalPlan, TableScan};
@@ -22,8 +24,9 @@ pub struct Tables {
 /// A WITH query that runs once for all its readers.
 pub struct Common {
     pub name: String,
-    pub query: LogicalPlan,
     pub readers: usize,
+    /// Another run may give other rows.
+    pub may_differ: bool,
 }
 
 impl Tables {
@@ -64,17 +67,27 @@ impl Tables {
                 self.catalogs.push(Arc::clone(table));
             }
         } else if let Some(query) = common_rows::query_of(&scan.source) {
-            let name = scan.table_name.to_string();
-            if let Some(known) = self.common.iter_mut().find(|it| it.name == name) {
-                known.readers += 1;
-                return;
-            }
-            self.common.push(Common {
-                name,
-                query: query.clone(),
-                readers: 1,
-            });
-            self.add(query);
+            self.add_common(scan.table_name.to_string(), query);
         }
+    }
+
+    fn add_common(&mut self, name: String, query: &LogicalPlan) {
+        if let Some(known) = self.common.iter_mut().find(|it| it.name == name) {
+            known.readers += 1;
+            return;
+        }
+        let before = self.readers_of_differing();
+        self.add(query);
+        let reads_one = self.readers_of_differing() > before;
+        self.common.push(Common {
+            name,
+            readers: 1,
+            may_differ: reads_one || has_calls(query) || depends_on_order(query),
+        });
+    }
+
+    fn readers_of_differing(&self) -> usize {
+        let differing = self.common.iter().filter(|it| it.may_differ);
+        differing.map(|it| it.readers).sum()
     }
 }

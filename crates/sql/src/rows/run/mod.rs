@@ -48,8 +48,8 @@ pub enum Stop {
     Waiting,
     TooMuchWork,
     TooMuchMemory,
-    /// It needs all rows of a system catalog, and was given outdated ones.
-    Outdated,
+    /// It needs all rows of the system catalog with this number, and was given outdated ones.
+    Outdated(usize),
     Failed(Error),
 }
 

@@ -99,7 +99,7 @@ impl<'e> Execution<'e> {
         consumer: Consumer<'_, 'e>,
     ) -> Flow {
         if self.catalogs[table].is_outdated {
-            let probe = probe.ok_or(Stop::Outdated)?;
+            let probe = probe.ok_or(Stop::Outdated(table))?;
             return self.outdated_catalog(node, table, first, probe, consumer);
         }
         let catalog = &self.catalogs[table].rows;
@@ -148,7 +148,7 @@ impl<'e> Execution<'e> {
         };
         let (catalog, read) = (&self.catalogs[table].rows, node.slots.iter());
         let rows = catalog.made_anew((*column, &values), read.map(|it| it - first), self.ctx)?;
-        for row in rows.ok_or(Stop::Outdated)? {
+        for row in rows.ok_or(Stop::Outdated(table))? {
             for slot in &node.slots {
                 self.slots[*slot] = row[slot - first].clone();
             }
