@@ -129,7 +129,7 @@ pub(crate) struct Manager {
     transport: Arc<dyn Transport>,
     env: Env,
     time: Arc<NodeClock>,
-    mover: Mover,
+    pub(crate) mover: Mover,
     /// Addresses at which other nodes were, or may be.
     targets: Mutex<Vec<String>>,
     /// The cluster knows this node's addresses.

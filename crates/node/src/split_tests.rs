@@ -17,11 +17,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use storage::SimDisk;
-use txn::kv::{Isolation, LockMode, ReadScope, Span, WaitPolicy};
-use txn::shard_server::{Failure, Refusal};
+use txn::kv::{CommitRequest, Isolation, LockMode, ReadScope, Span, WaitPolicy};
+use txn::shard_server::{Failure, Refusal, ShardServer};
 use txn::{Coordinator, Limits};
 use types::key::{FIRST_SEPARATE_TABLE_ID, FIRST_USER_TABLE_ID, table_prefix};
-use types::{Result, SqlState, StoreId};
+use types::{Result, SqlState, StoreId, Timestamp};
 
 pub(crate) fn open(disk: &SimDisk) -> (Arc<Store>, Coordinator) {
     let store =
@@ -195,6 +195,44 @@ async fn locks_go_along_and_whoever_waits_for_one_gets_it() {
     waiter.await.expect("no panic").expect("it was its turn");
     assert_eq!(get(&c, "x").await, Ok(Some("2".to_owned())));
     assert_eq!(store.lock_counts(), (0, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_that_has_not_heard_of_a_split_cannot_commit_without_its_locks() {
+    let cluster = Cluster::start(3).await;
+    cluster.until_settled().await;
+    let leads = |node: &&crate::cluster_tests::Node| node.store.lease_count() > 0;
+    let node = cluster.nodes.iter().find(leads).expect("a lease holder");
+    let (shards, own) = (&node.store.shards, node.store.identity().store);
+    let mut holder = node.coordinator.begin(Isolation::ReadCommitted, false);
+    let statement = holder.begin_statement(ReadScope::All).await;
+    statement.expect("a statement");
+    let (txn, mode) = (holder.id(), LockMode::Update);
+    holder.lock(b"x", mode, FOREVER).await.expect("the lock");
+    let granted = shards.lock(ShardId(1), own, txn, b"c", mode, FOREVER).await;
+    let lease = granted.expect("another, to the left").lease;
+
+    let right = split(&node.store, "m").await;
+    let stores = cluster.nodes.iter().map(|node| node.store.identity().store);
+    let to = stores.filter(|store| *store != own).min().expect("others");
+    let began = Instant::now();
+    while (node.store.manager().mover.transfer_lease(right, to).await).is_err() {
+        assert!(began.elapsed() < DEADLINE, "the lease stays");
+    }
+
+    let request = CommitRequest {
+        txn,
+        read_at: Timestamp::ZERO,
+        read_spans: Vec::new(),
+        writes: vec![(Bytes::from_static(b"c"), Some(Bytes::from_static(b"1")))],
+        staged: Vec::new(),
+        not_after: Timestamp::MAX,
+        reads_promised: false,
+        participants: None,
+    };
+    let answer = shards.commit(ShardId(1), own, request, Some(lease)).await;
+    answer.expect_err("the lock of x is gone");
+    assert_eq!(get(&node.coordinator, "c").await, Ok(None));
 }
 
 /// Counters over the whole span, raised by clients of all these gateways until told to stop. They try again what they

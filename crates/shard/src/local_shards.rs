@@ -11,6 +11,7 @@ mod history;
 mod holding;
 mod large;
 mod nearby;
+mod split_locks;
 
 pub use nearby::Peers;
 

@@ -2,6 +2,7 @@
 //! over.
 
 use super::LocalShards;
+use super::split_locks::SplitLocks;
 use crate::lock_manager::LockManager;
 use crate::replica::{Replica, Reply, Request, Submit, unknown_outcome};
 use futures::future::{Either, FutureExt, select};
@@ -104,6 +105,12 @@ impl LocalShards {
         mut request: Request,
         locked_under: Option<LeaseId>,
     ) -> std::result::Result<std::result::Result<Submitted, Request>, Failure> {
+        if let Some(lease) = locked_under {
+            match self.confirm_split_locks(replica, request.txn, lease)? {
+                SplitLocks::Until(until) => request.not_after = request.not_after.min(until),
+                SplitLocks::Wait(wait) => return Ok(Ok(Submitted::Wait(wait, request))),
+            }
+        }
         let mut checked = request.read_at;
         for _ in 0..VALIDATION_ATTEMPTS {
             let now = self.clock.monotonic_nanos();

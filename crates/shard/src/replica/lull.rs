@@ -108,6 +108,16 @@ impl Replica {
         noted.extend(holders.map(|txn| (txn, Arc::clone(whole))));
     }
 
+    /// What this shard was before each split that the transaction has outlived.
+    pub(crate) fn split_under(&self, txn: TxnId) -> Vec<Arc<ShardDescriptor>> {
+        let noted = self.shared.split_holders.lock();
+        let own = noted.iter().filter(|(holder, _)| *holder == txn);
+        let mut wholes: Vec<_> = own.map(|(_, whole)| Arc::clone(whole)).collect();
+        drop(noted);
+        wholes.retain(|whole| whole.holds(&self.descriptor().start));
+        wholes
+    }
+
     fn holders_within(&self, shard: &ShardDescriptor) -> Vec<TxnId> {
         let mut holders = (self.shared.locks).holders(&shard.start, shard.end.as_deref());
         holders.retain(|holder| !self.is_hold(*holder));

@@ -33,7 +33,7 @@
 //! that granted it: the right group's first lease has the same term and the same epoch as the left lease under which
 //! it was split, and no other replica can have held one before. So the same `LeaseId` says that the same store has
 //! guarded these keys all the time. If another store leads the right shard, the lease is another one, and the
-//! commit is refused (40001).
+//! commit is refused (40001), also one that writes only the other part (`local_shards/split_locks.rs`).
 
 use super::errors::shutting_down;
 use super::{Replica, Request, State};

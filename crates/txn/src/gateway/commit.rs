@@ -42,6 +42,9 @@ use types::env::{BoxFuture, Spawn};
 use types::trace::carried;
 use types::{Error, MaybeReady, Result, SqlState, StoreId, Timestamp};
 
+/// How often a commit is sent again that came after the promises had ended. Over a slow link a large one always would.
+const LATE_ATTEMPTS: usize = 32;
+
 /// Locks are gone without the transaction's doing.
 pub(super) fn locks_lost(detail: impl Into<String>) -> Error {
     Error::new(
@@ -127,7 +130,7 @@ impl Shared {
             Ok(committed) => return Ok(committed),
             Err(failure) => failure,
         };
-        if self.learns_of_split(&failure, &asked) {
+        if failure == Failure::Refused(Refusal::Late) || self.learns_of_split(&failure, &asked) {
             self.touched.put_back(request.txn, touches.clone());
             return self.commit_as_task(request, touches).await;
         }
@@ -193,7 +196,7 @@ impl Shared {
         request: CommitRequest,
         touches: &Touches,
     ) -> (Result<Committed>, Option<StoreId>) {
-        let mut search = Search::new(self.patience);
+        let (mut search, mut late) = (Search::new(self.patience), 0);
         loop {
             let attempt = match self.attempt(&request, touches, &mut search).await {
                 Ok(Some(attempt)) => attempt,
@@ -221,7 +224,10 @@ impl Shared {
                     return (known.unwrap_or_else(unknown), Some(store));
                 }
                 // Nothing was done, and the others promise it once more.
-                Err(Failure::Refused(Refusal::Late)) => {}
+                Err(Failure::Refused(Refusal::Late)) if late < LATE_ATTEMPTS => late += 1,
+                Err(failure @ Failure::Refused(Refusal::Late)) => {
+                    return (Err(final_error(failure, attempt.asked.shard.id)), None);
+                }
                 Err(failure) if self.learns_of_split(&failure, &attempt.asked) => {}
                 Err(failure) if attempt.lease.is_some() => {
                     return (Err(final_error(failure, attempt.asked.shard.id)), None);
