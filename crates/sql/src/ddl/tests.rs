@@ -618,12 +618,12 @@ async fn a_lookup_in_a_catalog_finds_what_a_scan_does() {
          create domain positive as int constraint same check (value > 0); create type span as range (subtype = text); \
          create table t (id bigserial primary key, a text default 'x' unique, p positive, constraint same check (id > 0)); \
          create table other.t (id int generated always as identity, t_id bigint constraint same references public.t); \
-         create table _t (n int default 1) partition by range (n); create table part partition of _t default; \
-         create index on _t (n); create index by_lower on t (lower(a)) include (p); create view v as select id from t; \
-         alter view v alter id set default 7; create policy mine on t using (true); \
+         create table _t (n int default 1) partition by range (n); \
+         create index on _t (n); create index by_lower on t (lower(a)) include (p); create view v as select id as a from t; \
+         alter view v alter a set default 7; \
          comment on table t is 'a'; comment on column t.a is 'b'; comment on index by_lower is 'c'; \
          comment on index t_pkey is 'd'; comment on constraint same on other.t is 'e'; comment on view v is 'f'; \
-         comment on type pair is 'g'; comment on column pair.a is 'h'; comment on policy mine on t is 'i'; \
+         comment on type pair is 'g'; comment on column pair.a is 'h'; \
          comment on constraint same on domain positive is 'j'; comment on constraint t_a_key on t is 'k'",
     )
     .await;

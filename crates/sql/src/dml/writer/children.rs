@@ -1,6 +1,6 @@
 //! A foreign key as the row that is referred to sees it: what becomes of its children when it goes or gets another key.
 
-use super::{Writer, found, regions, values_at};
+use super::{Writer, found, regions, same_values, values_at};
 use crate::access::Actor;
 use crate::catalog::descriptor::ReferentialAction;
 use crate::context::StatementContext;
@@ -222,7 +222,12 @@ impl Writer<'_> {
                 .before_row(child, Some((&key, &old)), Some(&mut new))
                 .await?
             {
-                self.update(child, &key, &old, new).await?;
+                // A trigger has kept the old key. PostgreSQL checks it again only in rows of this transaction.
+                let is_checked = same_values(&old, &new, set) && self.txn.has_written(&key)?;
+                let (at, new) = self.update(child, &key, &old, new).await?;
+                if is_checked && action != ReferentialAction::SetDefault {
+                    self.queue_children(child, None, &new, &at);
+                }
             }
         }
         Ok(is_gone)
