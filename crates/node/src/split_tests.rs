@@ -199,20 +199,35 @@ async fn locks_go_along_and_whoever_waits_for_one_gets_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gateway_that_has_not_heard_of_a_split_cannot_commit_without_its_locks() {
+    commit_without_the_lock_of_the_right_part(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_that_is_waited_for_during_a_split_is_confirmed_too() {
+    commit_without_the_lock_of_the_right_part(true).await;
+}
+
+/// A transaction asks for "x" before the split at "m", and writes "c" after the right part's lease has moved.
+async fn commit_without_the_lock_of_the_right_part(has_to_wait: bool) {
     let cluster = Cluster::start(3).await;
     cluster.until_settled().await;
     let leads = |node: &&crate::cluster_tests::Node| node.store.lease_count() > 0;
     let node = cluster.nodes.iter().find(leads).expect("a lease holder");
     let (shards, own) = (&node.store.shards, node.store.identity().store);
-    let mut holder = node.coordinator.begin(Isolation::ReadCommitted, false);
-    let statement = holder.begin_statement(ReadScope::All).await;
+    let mode = LockMode::Update;
+    let mut earlier = node.coordinator.begin(Isolation::ReadCommitted, false);
+    let statement = earlier.begin_statement(ReadScope::All).await;
     statement.expect("a statement");
-    let (txn, mode) = (holder.id(), LockMode::Update);
-    holder.lock(b"x", mode, FOREVER).await.expect("the lock");
-    let granted = shards.lock(ShardId(1), own, txn, b"c", mode, FOREVER).await;
-    let lease = granted.expect("another, to the left").lease;
+    if has_to_wait {
+        earlier.lock(b"x", mode, FOREVER).await.expect("the lock");
+    }
+    let holder = node.coordinator.begin(Isolation::ReadCommitted, false);
+    let txn = holder.id();
+    let asked = shards.lock(ShardId(1), own, txn, b"x", mode, FOREVER);
 
     let right = split(&node.store, "m").await;
+    drop(earlier);
+    let lease = asked.await.expect("the lock").lease;
     let stores = cluster.nodes.iter().map(|node| node.store.identity().store);
     let to = stores.filter(|store| *store != own).min().expect("others");
     let began = Instant::now();

@@ -641,10 +641,12 @@ impl ShardServer for LocalShards {
         policy: WaitPolicy,
     ) -> Answer<Granted> {
         let replica = ready!(self.replica(shard));
-        ready!(self.check_key(&replica, key));
+        let descriptor = replica.descriptor();
+        ready!(self.if_held(&replica, descriptor.holds(key), ()));
         let lease = ready!(self.lease_for_locks(&replica, txn));
         replica.load.locked(key);
         let locked = self.locks.lock(txn, key, mode, policy);
+        replica.note_if_split(txn, &descriptor);
         let is_settled = || {
             matches!(locked, MaybeReady::Ready(_))
                 && replica.await_outcome(key, None, Timestamp::MAX).is_none()
@@ -668,13 +670,13 @@ impl ShardServer for LocalShards {
         keys: &Arc<[Key]>,
     ) -> Answer<Granted> {
         let replica = ready!(self.replica(shard));
-        if let (Some(first), Some(last)) = (keys.first(), keys.last()) {
-            ready!(self.check_key(&replica, first));
-            ready!(self.check_key(&replica, last));
-        }
+        let descriptor = replica.descriptor();
+        let mut ends = keys.first().into_iter().chain(keys.last());
+        ready!(self.if_held(&replica, ends.all(|key| descriptor.holds(key)), ()));
         let lease = ready!(self.lease_for_locks(&replica, txn));
         // Locks first: whoever wrote one of the keys has released it after that was applied.
         let locked = ready!(self.locks.lock_fresh(txn, keys).map_err(Failure::from));
+        replica.note_if_split(txn, &descriptor);
         let undecided = || {
             let (first, last) = (keys.first()?, keys.last()?);
             let end = [&last[..], b"\0"].concat();

@@ -246,6 +246,17 @@ impl LockManager {
         self.state.lock().table.holders(start, end)
     }
 
+    /// The [`LockTable::holders`] and the [`LockTable::waiters`] of one moment. Some may be named twice.
+    pub fn holders_and_waiters(&self, start: &[u8], end: Option<&[u8]>) -> Vec<TxnId> {
+        let table = &self.state.lock().table;
+        [table.holders(start, end), table.waiters(start, end)].concat()
+    }
+
+    /// See [`LockTable::holds_any`].
+    pub fn holds_any(&self, txn: TxnId, start: &[u8], end: Option<&[u8]>) -> bool {
+        self.state.lock().table.holds_any(txn, start, end)
+    }
+
     /// See [`LockTable::is_newcomer`].
     pub fn is_newcomer(&self, txn: TxnId, start: &[u8], end: Option<&[u8]>) -> bool {
         self.state.lock().table.is_newcomer(txn, start, end)

@@ -17,6 +17,7 @@ mod lull;
 mod merging;
 mod reading;
 mod scanning;
+mod split_holders;
 mod splitting;
 mod staging;
 #[cfg(test)]
@@ -103,7 +104,7 @@ pub struct Shared {
     /// Tables whose rows are gone.
     pub cleared: Cleared,
     noting: NotingShards,
-    split_holders: Mutex<lull::SplitHolders>,
+    split_holders: Mutex<split_holders::SplitHolders>,
     pub meters: Arc<Meters>,
     /// By how much clocks may differ, in milliseconds.
     pub offset_millis: u64,
@@ -277,6 +278,18 @@ pub enum Submit {
     Promised(Request),
     /// Not all of its keys are this shard's.
     Elsewhere(Request),
+    /// The shard was each of these before a split that the transaction has outlived. Its locks in the other parts must be confirmed,
+    /// then submit again.
+    Split(Vec<Arc<ShardDescriptor>>, Request),
+}
+
+/// What was done for a commit before it is submitted.
+#[derive(Clone, Copy)]
+pub struct Checked {
+    /// Up to here the disk has no commit in what it has read.
+    pub reads: Timestamp,
+    /// For how many splits its locks in the other parts are confirmed.
+    pub splits: usize,
 }
 
 impl Request {
@@ -487,7 +500,7 @@ impl Replica {
         &self,
         mut request: Request,
         locked_under: Option<LeaseId>,
-        checked: Timestamp,
+        checked: Checked,
         now: impl FnOnce() -> Timestamp,
         now_nanos: u64,
     ) -> Result<Submit, Failure> {
@@ -519,6 +532,12 @@ impl Replica {
         if locked_under.is_some_and(|under| !lease.keeps_locks_of(under)) {
             return Err(lease_moved().into());
         }
+        if locked_under.is_some() {
+            let wholes = self.split_under(request.txn);
+            if wholes.len() > checked.splits {
+                return Ok(Submit::Split(wholes, request));
+            }
+        }
         if let Body::Staged(staged) = &request.body {
             state.check_staged(request.txn, staged)?;
         }
@@ -531,10 +550,10 @@ impl Replica {
                 self.shared.metrics.validation_failures.increment(1);
                 return Err(Other::Prepared.error(&key).into());
             }
-            if state.sequencer.remembers_since() > checked {
+            if state.sequencer.remembers_since() > checked.reads {
                 return Ok(Submit::AskDisk(state.sequencer.safe_timestamp(), request));
             }
-            let conflict = state.sequencer.conflict(&request.read_spans, checked);
+            let conflict = state.sequencer.conflict(&request.read_spans, checked.reads);
             if let Some((at, key)) = conflict {
                 self.shared.metrics.validation_failures.increment(1);
                 return Err(Other::committed(at, request.read_at).error(&key).into());

@@ -442,12 +442,24 @@ impl LockTable {
         holders
     }
 
+    /// The transactions that wait for a key from `start` to below `end`, but for advisory locks. Ascending.
+    pub fn waiters(&self, start: &[u8], end: Option<&[u8]>) -> Vec<TxnId> {
+        let is_inside = |key: &[u8]| start <= key && end.is_none_or(|end| key < end);
+        let mut waiters: Vec<TxnId> = (self.waits.values())
+            .filter(|(txn, key)| !advisory::is_name_of_locks(*txn) && is_inside(key))
+            .map(|(txn, _)| *txn)
+            .collect();
+        waiters.sort_unstable();
+        waiters
+    }
+
     /// Whether a lock from `start` to below `end` would make it one more of the [`LockTable::holders`].
     pub fn is_newcomer(&self, txn: TxnId, start: &[u8], end: Option<&[u8]>) -> bool {
         !advisory::is_name_of_locks(txn) && !self.holds_any(txn, start, end)
     }
 
-    fn holds_any(&self, txn: TxnId, start: &[u8], end: Option<&[u8]>) -> bool {
+    /// Whether it holds a key from `start` to below `end`.
+    pub fn holds_any(&self, txn: TxnId, start: &[u8], end: Option<&[u8]>) -> bool {
         let is_inside = |key: &[u8]| start <= key && end.is_none_or(|end| key < end);
         let batched = self.batched.iter().filter(|batched| batched.txn == txn);
         let mut batches = batched.flat_map(|batched| batched.keys.runs().flatten());

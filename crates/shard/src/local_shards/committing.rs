@@ -4,7 +4,7 @@
 use super::LocalShards;
 use super::split_locks::SplitLocks;
 use crate::lock_manager::LockManager;
-use crate::replica::{Replica, Reply, Request, Submit, unknown_outcome};
+use crate::replica::{Checked, Replica, Reply, Request, Submit, unknown_outcome};
 use futures::future::{Either, FutureExt, select};
 use sharding::ShardId;
 use std::sync::Arc;
@@ -105,13 +105,10 @@ impl LocalShards {
         mut request: Request,
         locked_under: Option<LeaseId>,
     ) -> std::result::Result<std::result::Result<Submitted, Request>, Failure> {
-        if let Some(lease) = locked_under {
-            match self.confirm_split_locks(replica, request.txn, lease)? {
-                SplitLocks::Until(until) => request.not_after = request.not_after.min(until),
-                SplitLocks::Wait(wait) => return Ok(Ok(Submitted::Wait(wait, request))),
-            }
-        }
-        let mut checked = request.read_at;
+        let mut checked = Checked {
+            reads: request.read_at,
+            splits: 0,
+        };
         for _ in 0..VALIDATION_ATTEMPTS {
             let now = self.clock.monotonic_nanos();
             let receipts = request.receipts.clone();
@@ -145,7 +142,17 @@ impl LocalShards {
                 Submit::AskDisk(upto, same) => {
                     request = same;
                     self.check_unchanged(replica, &request.read_spans, request.read_at)?;
-                    checked = upto;
+                    checked.reads = upto;
+                }
+                Submit::Split(wholes, same) => {
+                    request = same;
+                    match self.confirm_split_locks(replica, &wholes, request.txn, locked_under)? {
+                        SplitLocks::Until(until) => {
+                            request.not_after = request.not_after.min(until)
+                        }
+                        SplitLocks::Wait(wait) => return Ok(Ok(Submitted::Wait(wait, request))),
+                    }
+                    checked.splits = wholes.len();
                 }
             }
         }

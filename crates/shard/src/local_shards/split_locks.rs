@@ -6,6 +6,7 @@
 use super::{LATE_PAUSE, LocalShards};
 use crate::replica::{Replica, lease_moved};
 use futures::FutureExt;
+use sharding::ShardDescriptor;
 use std::sync::Arc;
 use txn::kv::TxnId;
 use txn::shard_server::{ConfirmRequest, LeaseId};
@@ -20,15 +21,16 @@ pub(super) enum SplitLocks {
 }
 
 impl LocalShards {
-    /// Of a transaction that commits in `written`. 40001 if a part in which it has locks is no longer under this lease.
+    /// Of a transaction that commits in `written`, a part of each of `wholes`. 40001 if a part in which it has locks is no longer under this lease.
     pub(super) fn confirm_split_locks(
         &self,
         written: &Replica,
+        wholes: &[Arc<ShardDescriptor>],
         txn: TxnId,
-        lease: LeaseId,
+        locked_under: Option<LeaseId>,
     ) -> Result<SplitLocks> {
         let mut until = Timestamp::MAX;
-        for part in self.other_locked_parts(written, txn)? {
+        for part in self.other_locked_parts(written, wholes, txn)? {
             if let Some(begun) = part.await_lease() {
                 return Ok(SplitLocks::Wait(Box::pin(begun.map(drop))));
             }
@@ -37,7 +39,7 @@ impl LocalShards {
             }
             let request = ConfirmRequest {
                 txn,
-                locked_under: Some(lease),
+                locked_under,
                 ..ConfirmRequest::default()
             };
             // Without reads the disk is not asked, so the answer is there.
@@ -47,18 +49,23 @@ impl LocalShards {
         Ok(SplitLocks::Until(until))
     }
 
-    fn other_locked_parts(&self, written: &Replica, txn: TxnId) -> Result<Vec<Arc<Replica>>> {
+    fn other_locked_parts(
+        &self,
+        written: &Replica,
+        wholes: &[Arc<ShardDescriptor>],
+        txn: TxnId,
+    ) -> Result<Vec<Arc<Replica>>> {
         let mut parts = Vec::new();
-        for whole in written.split_under(txn) {
+        for whole in wholes {
             let end = whole.end.as_deref();
             let mut next = Some(whole.start.clone());
             while let Some(start) = next.filter(|start| whole.holds(start)) {
-                if self.locks.is_newcomer(txn, &start, end) {
+                if !self.locks.holds_any(txn, &start, end) {
                     break;
                 }
                 let part = self.replicas.at(&start).ok_or_else(lease_moved)?;
                 next = part.descriptor().end.clone();
-                let is_locked = !self.locks.is_newcomer(txn, &start, next.as_deref());
+                let is_locked = self.locks.holds_any(txn, &start, next.as_deref());
                 if is_locked && !std::ptr::eq(&*part, written) {
                     parts.push(part);
                 }

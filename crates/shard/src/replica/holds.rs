@@ -159,10 +159,10 @@ impl Replica {
     }
 
     /// Whether a holder in the lock table is one of this replica's holds, which lose nothing with the lease.
-    pub(super) fn is_hold(&self, holder: TxnId) -> bool {
+    pub(super) fn is_hold(&self, state: &State, holder: TxnId) -> bool {
         // Done twice, it gives the name back.
         let name = self.holder_of(CommitName(holder.0));
-        self.state.lock().holds.has(CommitName(name.0))
+        state.holds.has(CommitName(name.0))
     }
 
     /// The name of this shard's part in the lock table. It differs in the random bits that tell gateways apart.

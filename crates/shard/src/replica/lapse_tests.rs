@@ -75,7 +75,11 @@ pub(super) fn commit_key(replica: &Replica, key: &[u8], at: u64) -> Result<Submi
         receipts: None,
         participants: None,
     };
-    replica.submit(request, Some(HELD), millis(1000), || millis(at), 0)
+    let checked = super::Checked {
+        reads: millis(1000),
+        splits: 0,
+    };
+    replica.submit(request, Some(HELD), checked, || millis(at), 0)
 }
 
 #[test]

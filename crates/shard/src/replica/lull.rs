@@ -8,10 +8,9 @@
 //! search for deadlocks sees that. So a lull is given up when the holders do not change, and ends by itself after [`LONGEST`].
 //!
 //! A gateway knows only between which keys a transaction has locks, and after a split asks all shards between them whether the
-//! lease is still the same. So who had locks in a shard that was split counts as a holder in both parts ([`SplitHolders`]).
+//! lease is still the same. So who had locks in a shard that was split counts as a holder in both parts (`split_holders.rs`).
 
 use super::Replica;
-use sharding::ShardDescriptor;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -24,9 +23,6 @@ const LONGEST: Duration = Duration::from_secs(1);
 const FOR_THE_CHANGE: Duration = Duration::from_millis(200);
 /// Between two looks at the holders.
 const POLL: Duration = Duration::from_millis(10);
-
-/// Transactions of this store that have outlived a split, each with what the shard was before.
-pub(super) type SplitHolders = Vec<(TxnId, Arc<ShardDescriptor>)>;
 
 /// Keeps newcomers out of a shard until it is dropped. See the module.
 pub struct Lull {
@@ -93,44 +89,12 @@ impl Replica {
 
     /// The transactions that would fail if the lease moved now. Ascending.
     pub fn lock_holders(&self) -> Vec<TxnId> {
-        let mut holders = self.holders_within(&self.descriptor());
+        let shard = self.descriptor();
+        let mut holders = (self.shared.locks).holders(&shard.start, shard.end.as_deref());
+        holders.retain(|holder| !self.is_hold(&self.state.lock(), *holder));
         holders.extend(self.split_holders());
         holders.sort_unstable();
         holders.dedup();
         holders
-    }
-
-    /// The shard was `whole` until just now.
-    pub(super) fn note_split(&self, whole: &Arc<ShardDescriptor>) {
-        let holders = self.holders_within(whole).into_iter();
-        let mut noted = self.shared.split_holders.lock();
-        noted.retain(|(txn, _)| self.shared.locks.is_known(*txn));
-        noted.extend(holders.map(|txn| (txn, Arc::clone(whole))));
-    }
-
-    /// What this shard was before each split that the transaction has outlived.
-    pub(crate) fn split_under(&self, txn: TxnId) -> Vec<Arc<ShardDescriptor>> {
-        let noted = self.shared.split_holders.lock();
-        let own = noted.iter().filter(|(holder, _)| *holder == txn);
-        let mut wholes: Vec<_> = own.map(|(_, whole)| Arc::clone(whole)).collect();
-        drop(noted);
-        wholes.retain(|whole| whole.holds(&self.descriptor().start));
-        wholes
-    }
-
-    fn holders_within(&self, shard: &ShardDescriptor) -> Vec<TxnId> {
-        let mut holders = (self.shared.locks).holders(&shard.start, shard.end.as_deref());
-        holders.retain(|holder| !self.is_hold(*holder));
-        holders
-    }
-
-    fn split_holders(&self) -> Vec<TxnId> {
-        let own = self.descriptor();
-        let mut noted = self.shared.split_holders.lock();
-        noted.retain(|(txn, _)| self.shared.locks.is_known(*txn));
-        let overlapping = noted
-            .iter()
-            .filter(|(_, whole)| whole.holds(&own.start) || own.holds(&whole.start));
-        overlapping.map(|(txn, _)| *txn).collect()
     }
 }

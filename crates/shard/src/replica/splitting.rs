@@ -33,7 +33,7 @@
 //! that granted it: the right group's first lease has the same term and the same epoch as the left lease under which
 //! it was split, and no other replica can have held one before. So the same `LeaseId` says that the same store has
 //! guarded these keys all the time. If another store leads the right shard, the lease is another one, and the
-//! commit is refused (40001), also one that writes only the other part (`local_shards/split_locks.rs`).
+//! commit is refused (40001), also one that writes only the other part (`split_holders.rs`).
 
 use super::errors::shutting_down;
 use super::{Replica, Request, State};
@@ -130,15 +130,19 @@ impl Replica {
 
     /// A split is applied: this is the left shard from now on. The right one must be there already.
     pub fn split_done(&self, left: ShardDescriptor) {
-        // While it still knows the holds of both parts.
-        self.note_split(&self.descriptor());
         let mut state = self.state.lock();
         state
             .prepared
             .staged
             .retain(|_, parts| parts.retain(|staged| left.holds(&staged.part.first)));
+        let left = Arc::new(left);
+        let whole = std::mem::replace(&mut *self.descriptor.write(), Arc::clone(&left));
+        let (start, end) = (&whole.start, whole.end.as_deref());
+        let mut holders = self.shared.locks.holders_and_waiters(start, end);
+        // While it still knows the holds of both parts.
+        holders.retain(|holder| !self.is_hold(&state, *holder));
+        self.note_split(holders, &whole);
         self.narrow_holds(&mut state, &left);
-        *self.descriptor.write() = Arc::new(left);
         if let Some(splitting) = state.split.take() {
             let _ = splitting.reply.send(Ok(()));
         }

@@ -30,7 +30,11 @@ fn prepared_at(replica: &Replica, now: u64) -> Timestamp {
         }),
     };
     replica.shared.time.observe(millis(now));
-    let submitted = replica.submit(request, None, millis(1000), || millis(now), 0);
+    let checked = super::Checked {
+        reads: millis(1000),
+        splits: 0,
+    };
+    let submitted = replica.submit(request, None, checked, || millis(now), 0);
     assert!(matches!(submitted, Ok(Submit::Queued(..))));
     match replica.state.lock().prepared.known(CommitName(1)) {
         Known::Open { at, .. } => at,
