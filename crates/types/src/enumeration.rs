@@ -9,6 +9,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, OnceLock};
 
+/// No type has this label and no client can send it. [`EnumType::value`] refuses it with the type's object id as the error's `data_type`,
+/// which tells of which enum type a constant in an expression is.
+pub const PROBE: &str = "\0";
+
 /// Between the positions of labels that were made one after another: 44 times another one fits before the same
 /// label, and 500,000 behind all others.
 const GAP: i64 = 1 << 44;
@@ -137,13 +141,15 @@ impl EnumType {
         self.index_of(label)
             .map(|index| self.at(index))
             .ok_or_else(|| {
-                Error::new(
+                let mut error = Error::new(
                     SqlState::INVALID_TEXT_REPRESENTATION,
                     format!(
                         "invalid input value for enum {}: \"{label}\"",
                         self.quoted_name()
                     ),
-                )
+                );
+                error.fields.data_type = (label == PROBE).then(|| self.oid().to_string());
+                error
             })
     }
 

@@ -1,9 +1,10 @@
 //! Types that users made, in the expressions and queries that definitions keep as text.
 //!
 //! They are given their object ids there ([`crate::query::type_names`]), so that ALTER TYPE and another search path
-//! leave the texts alone. Only a label's new name has to be put into them ([`with_label`]).
+//! leave the texts alone. Only a label's new name has to be put into them ([`Relabel`]).
 
 use super::DdlContext;
+use crate::catalog::descriptor::ObjectId;
 use crate::query::names::object_name;
 use crate::query::type_names::{kept_name, sql_type};
 use sqlparser::ast::{
@@ -13,8 +14,9 @@ use sqlparser::ast::{
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 use syntax::{ColumnChange, TableChange};
+use types::enumeration::PROBE;
 use types::packed::regconfig::REGCONFIG;
-use types::{Error, Result, SqlState, SqlType};
+use types::{Datum, FormatContext, Result, SqlType};
 
 /// A statement whose expressions may be kept, with its types bound; `None` if there is nothing to bind.
 pub(super) fn bound(d: &DdlContext<'_>, statement: &Statement) -> Option<Statement> {
@@ -218,49 +220,66 @@ impl Binder<'_, '_> {
     }
 }
 
-/// Stands for a label while the analyser is asked what a constant is. No label has a NUL.
-const PROBE: &str = "\0";
-
-/// A definition's expression or query in which a label has a new name. Which of its string constants are values of
-/// the enum type the analyser tells: it refuses one that is no label.
-pub(super) fn with_label<T: VisitMut + Clone>(
-    definition: &T,
-    old: &str,
-    new: &str,
-    analyse: impl Fn(&T) -> Result<()>,
-) -> Option<T> {
-    let mut renamed = None;
-    for number in 0.. {
-        let mut probe = definition.clone();
-        if !replace(&mut probe, number, old, PROBE) {
-            break;
-        }
-        let is_label = |error: &Error| {
-            error.state == SqlState::INVALID_TEXT_REPRESENTATION
-                && error.message.starts_with("invalid input value for enum")
-                && error.message.contains(PROBE)
-        };
-        if analyse(&probe).is_err_and(|error| is_label(&error)) {
-            renamed.get_or_insert_with(Vec::new).push(number);
-        }
-    }
-    let mut changed = definition.clone();
-    // From the last on, for each one that is replaced counts no more.
-    for number in renamed?.into_iter().rev() {
-        replace(&mut changed, number, old, new);
-    }
-    Some(changed)
+/// A new name for a label of an enum type.
+#[derive(Clone, Copy)]
+pub(super) struct Relabel<'a> {
+    pub of: ObjectId,
+    pub old: &'a str,
+    pub new: &'a str,
 }
 
-/// Replaces the nth of the string constants that are `old`; false if there are not so many.
+impl Relabel<'_> {
+    /// A definition's expression or query with the new name. Which of its string constants are values of the type, or arrays of
+    /// them, the analyser tells: it refuses one that has [`PROBE`].
+    pub fn within<T: VisitMut + Clone>(
+        self,
+        definition: &T,
+        analyse: impl Fn(&T) -> Result<()>,
+    ) -> Option<T> {
+        let mut renamed = None;
+        for number in 0.. {
+            let mut probe = definition.clone();
+            if !replace(&mut probe, number, self.old, PROBE) {
+                break;
+            }
+            if analyse(&probe)
+                .is_err_and(|error| error.fields.data_type == Some(self.of.to_string()))
+            {
+                renamed.get_or_insert_with(Vec::new).push(number);
+            }
+        }
+        let mut changed = definition.clone();
+        // From the last on, for each one that is replaced counts no more.
+        for number in renamed?.into_iter().rev() {
+            replace(&mut changed, number, self.old, self.new);
+        }
+        Some(changed)
+    }
+
+    /// The same for the text of an expression.
+    pub fn in_text(self, text: &mut String, analyse: impl Fn(&Expr) -> Result<()>) -> Result<()> {
+        if let Some(renamed) = self.within(&super::parse_expression(text)?, analyse) {
+            *text = renamed.to_string();
+        }
+        Ok(())
+    }
+
+    /// Whether SQL text could have the label. Quotes and backslashes are written otherwise there.
+    pub fn may_be_in(self, text: &str) -> bool {
+        (self.old.split(['\'', '"', '\\'])).all(|part| text.contains(part))
+    }
+}
+
+/// Replaces `old` in the nth of the string constants that have it; false if there are not so many.
 fn replace<T: VisitMut>(definition: &mut T, nth: usize, old: &str, new: &str) -> bool {
     let mut seen = 0;
     syntax::walk::expressions_mut(definition, |part| {
         if let Expr::Value(value) = part
-            && crate::query::literals::string_value(&value.value) == Some(old)
+            && let Some(text) = crate::query::literals::string_value(&value.value)
+            && let Some(text) = replaced(text, old, new)
         {
             if seen == nth {
-                value.value = syntax::string_constant(new.to_string());
+                value.value = syntax::string_constant(text);
                 return ControlFlow::Break(());
             }
             seen += 1;
@@ -268,4 +287,18 @@ fn replace<T: VisitMut>(definition: &mut T, nth: usize, old: &str, new: &str) ->
         ControlFlow::Continue(())
     })
     .is_break()
+}
+
+/// `None`: the text is neither `old` nor an array with that element.
+fn replaced(text: &str, old: &str, new: &str) -> Option<String> {
+    if text == old {
+        return Some(new.into());
+    }
+    let (texts, format) = (SqlType::array_of(SqlType::Text), FormatContext::default());
+    let Datum::Array(array) = Datum::parse_text(text, &texts, &format).ok()? else {
+        return None;
+    };
+    let (old, new) = (Datum::Text(old.into()), Datum::Text(new.into()));
+    let renamed = || Datum::Array(array.replace(&old, &new).into()).to_text(&texts, &format);
+    array.elements.contains(&old).then(renamed)
 }

@@ -3,9 +3,8 @@
 //! A change locks the tables that hold values of the domain. A new constraint is checked on their rows within the transaction.
 
 use super::composite::{check_size, lock_columns_of, part};
-use super::constraints::parse_expression;
 use super::create_table::default_text;
-use super::definition_types::{bound_expression, with_label};
+use super::definition_types::{Relabel, bound_expression};
 use super::names::{ident, make_object_name};
 use super::rows::Rows;
 use super::{DdlContext, named_type, time_literals};
@@ -202,12 +201,8 @@ fn of_stored_value(error: Error, table: &Table, at: usize) -> Error {
 }
 
 /// Puts the new name of an enum's label into the defaults and checks of domains, before the enum itself changes.
-pub(super) async fn rename_label(
-    d: &mut DdlContext<'_>,
-    of: ObjectId,
-    old: &str,
-    new: &str,
-) -> Result<()> {
+pub(super) async fn rename_label(d: &mut DdlContext<'_>, label: Relabel<'_>) -> Result<()> {
+    let of = label.of;
     let (before, mut changed) = (Arc::clone(d.catalog), Vec::new());
     for named in before.named_types(d.database) {
         let uses = |domain: &Domain| {
@@ -226,17 +221,11 @@ pub(super) async fn rename_label(
         } = Draft::of(&*d.lock_type(named.oid).await?)?;
         if let Some(text) = &mut domain.default {
             let analyse = |value: &Expr| default_text(d, &column_of(&named), value).map(|_| ());
-            if let Some(renamed) = with_label(&parse_expression(text)?, old, new, analyse) {
-                *text = renamed.to_string();
-            }
+            label.in_text(text, analyse)?;
         }
         for check in &mut domain.checks {
             let analyse = |condition: &Expr| analyse_check(d, &named, condition);
-            if let Some(renamed) =
-                with_label(&parse_expression(&check.expression)?, old, new, analyse)
-            {
-                check.expression = renamed.to_string();
-            }
+            label.in_text(&mut check.expression, analyse)?;
         }
         named.domain = Some(domain);
         changed.push(named);

@@ -4,15 +4,16 @@
 //! rows hold the labels' positions, which stay. A label's new name is also put where definitions and a table's shards
 //! have the old one as text.
 
-use super::constraints::parse_expression;
 use super::context::{DdlContext, type_missing};
-use super::definition_types::with_label;
+use super::definition_types::Relabel;
 use super::names::{ident, object_name};
 use crate::catalog::descriptor::*;
 use crate::catalog::named_types::renew;
+use crate::catalog::routines::Trigger;
 use crate::catalog::sharding::Sharding;
 use crate::catalog::store::{self, NameKind};
 use crate::catalog::{Catalog, Relation};
+use crate::dml::triggers::PreparedTrigger;
 use crate::query::select::parse_query;
 use sqlparser::ast::{ObjectName, Owner, UserDefinedTypeRepresentation};
 use std::sync::Arc;
@@ -204,16 +205,19 @@ async fn rename_label(
     new: &str,
 ) -> Result<&'static str> {
     let oid = named.oid;
+    let label = Relabel { of: oid, old, new };
     let tables = d.catalog.tables(named.database);
-    let tables = tables.filter(|table| has_text(table, old)).map(|t| t.oid);
+    let tables = tables.filter(|table| has_text(table, label)).map(|t| t.oid);
     let tables: Vec<ObjectId> = tables.collect();
     let views = d.catalog.views(named.database);
-    let views = views.filter(|view| view.query.contains(old)).map(|v| v.oid);
+    let views = views
+        .filter(|view| label.may_be_in(&view.query))
+        .map(|v| v.oid);
     let views: Vec<ObjectId> = views.collect();
     let (mut changed_tables, mut changed_views) = (Vec::new(), Vec::new());
     for table in tables {
         if let Some(table) = d.lock_definition(table).await? {
-            let changed = relabel_table(d, &table, &named.sql_type, old, new)?;
+            let changed = relabel_table(d, &table, &named.sql_type, label)?;
             if changed != *table {
                 changed_tables.push(changed);
             }
@@ -223,14 +227,14 @@ async fn rename_label(
         let view = d.lock_view(view).await?;
         let before = Arc::clone(d.catalog);
         let analyse = |query: &_| d.analyser.query(&before, query).map(drop);
-        if let Some(query) = with_label(&parse_query(&view.query)?, old, new, analyse) {
+        if let Some(query) = label.within(&parse_query(&view.query)?, analyse) {
             let mut changed = (*view).clone();
             changed.query = query.to_string();
             changed.version += 1;
             changed_views.push(changed);
         }
     }
-    super::domain::rename_label(d, oid, old, new).await?;
+    super::domain::rename_label(d, label).await?;
     d.put(Descriptor::Type(named))?;
     for mut table in changed_tables {
         // Its checks are to read the new name.
@@ -248,7 +252,7 @@ async fn rename_label(
 }
 
 /// Whether any of the table's texts could have the label.
-fn has_text(table: &Table, label: &str) -> bool {
+fn has_text(table: &Table, label: Relabel<'_>) -> bool {
     let columns = table.columns.iter().flat_map(|column| {
         let texts = [&column.default, &column.generated, &column.missing];
         texts.into_iter().flatten()
@@ -260,8 +264,12 @@ fn has_text(table: &Table, label: &str) -> bool {
     });
     let predicates = table.indexes.iter().filter_map(|i| i.predicate.as_ref());
     let checks = table.checks.iter().map(|check| &check.expression);
-    let mut all = columns.chain(keys).chain(predicates).chain(checks);
-    !table.sharding.is_default() || all.any(|text| text.contains(label))
+    let policies = table.row_security.policies.iter();
+    let policies = policies.flat_map(|it| it.using.iter().chain(&it.check));
+    let triggers = table.triggers.iter().filter_map(|it| it.when.as_ref());
+    let conditions = predicates.chain(checks).chain(policies).chain(triggers);
+    let mut all = columns.chain(keys).chain(conditions);
+    !table.sharding.is_default() || all.any(|text| label.may_be_in(text))
 }
 
 /// The table's definition with the label's new name where it stands as text. `renamed` is the type after the change.
@@ -269,18 +277,14 @@ fn relabel_table(
     d: &DdlContext<'_>,
     table: &Arc<Table>,
     renamed: &SqlType,
-    old: &str,
-    new: &str,
+    label: Relabel<'_>,
 ) -> Result<Table> {
     let catalog: &Arc<Catalog> = d.catalog;
     let mut changed = (**table).clone();
     let relabel = |text: &mut String, of: Option<&Arc<Table>>, target: Option<&SqlType>| {
-        let analyse = |expr: &_| d.analyser.expression(catalog, of, expr, target).map(drop);
-        let renamed = with_label(&parse_expression(text)?, old, new, analyse);
-        if let Some(renamed) = renamed {
-            *text = renamed.to_string();
-        }
-        Ok::<(), Error>(())
+        label.in_text(text, |expr| {
+            d.analyser.expression(catalog, of, expr, target).map(drop)
+        })
     };
     // Values as text, in the columns' own types.
     let format = FormatContext::default();
@@ -326,6 +330,26 @@ fn relabel_table(
             }
         }
     }
+    for policy in &mut changed.row_security.policies {
+        for text in policy.using.iter_mut().chain(&mut policy.check) {
+            label.in_text(text, |it| {
+                d.analyser.columns_read(catalog, table, it, true).map(drop)
+            })?;
+        }
+    }
+    for (trigger, before) in changed.triggers.iter_mut().zip(&table.triggers) {
+        if let Some(text) = &mut trigger.when {
+            label.in_text(text, |when| {
+                let probe = Trigger {
+                    when: Some(when.to_string()),
+                    ..before.clone()
+                };
+                let planner = d.analyser.planner_for(catalog)?;
+                PreparedTrigger::new(&planner, table.oid, &table.row_type(), &probe).map(drop)
+            })?;
+        }
+    }
+    let old = label.old;
     match &mut changed.sharding {
         Sharding::Range { split_at } => {
             let first = table

@@ -35,6 +35,7 @@ pub(crate) async fn follow_changes(d: &mut DdlContext<'_>) -> Result<()> {
     }
     // Which types, functions and schemas a policy names is not kept.
     let concerns_all = changed.iter().any(|oid| before.relation(*oid).is_none());
+    let changes_types = changed.iter().any(|oid| before.named_type(*oid).is_some());
     let tables: Vec<Arc<Table>> = before
         .tables(d.database)
         .filter(|it| !it.row_security.policies.is_empty())
@@ -50,6 +51,10 @@ pub(crate) async fn follow_changes(d: &mut DdlContext<'_>) -> Result<()> {
                     .iter()
                     .any(|oid| *oid == old.oid || policy.depends_on.contains(oid))
             {
+                continue;
+            }
+            // A label's new name is in it already.
+            if changes_types && !old.row_security.policies.contains(policy) {
                 continue;
             }
             let followed = Change {
