@@ -17,6 +17,8 @@ pub struct PlanNode {
     pub label: String,
     /// What JSON has beside the kind, such as `Relation Name`.
     pub properties: Vec<(&'static str, String)>,
+    /// The names of its columns, where they are told.
+    pub output: Vec<String>,
     pub estimated: Option<Estimated>,
     pub measured: Option<Measured>,
     /// Lines below its own.
@@ -71,6 +73,34 @@ impl PlanNode {
         self.label += &format!(" on {table}");
         self.properties.push(("Relation Name", table.into()));
         self
+    }
+
+    /// The plan of a whole query with the names of its columns, and for each whether an outer join may make it NULL.
+    ///
+    /// sqlx types a column as optional if it is in the output of the inner side of a topmost outer join. Steps do not know
+    /// the names of their columns, so one step above the plan stands for all outer joins.
+    pub fn with_output(mut self, columns: impl Iterator<Item = (String, bool)>) -> PlanNode {
+        let mut inner = PlanNode::new("Nullable Columns");
+        for (number, (mut name, is_null_extended)) in (1..).zip(columns) {
+            if self.output.contains(&name) {
+                name += &format!(" ({number})");
+            }
+            inner.output.extend(is_null_extended.then(|| name.clone()));
+            self.output.push(name);
+        }
+        if inner.output.is_empty() {
+            return self;
+        }
+        inner
+            .properties
+            .push(("Parent Relationship", "Inner".into()));
+        PlanNode {
+            properties: vec![("Join Type", "Left".into())],
+            output: std::mem::take(&mut self.output),
+            estimated: self.estimated,
+            inputs: vec![self, inner],
+            ..PlanNode::new("Result")
+        }
     }
 
     /// Names the partitions that an execution with these parameters looks into.
@@ -144,6 +174,9 @@ impl PlanNode {
                 ("Actual Rows", it.loop_rows().into()),
                 ("Actual Loops", it.loops.into()),
             ]);
+        }
+        if !self.output.is_empty() {
+            fields.push(("Output", self.output.clone().into()));
         }
         if !self.notes.is_empty() {
             fields.push(("Lines", self.notes.clone().into()));

@@ -76,7 +76,6 @@ impl SqlType {
             "bit" if modifiers.is_empty() => return BIT.declared(&[1]),
             "\"bit\"" => return BIT.declared(modifiers),
             "xid8"
-            | "cid"
             | "tid"
             | "event_trigger"
             | "aclitem"

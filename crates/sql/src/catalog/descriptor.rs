@@ -206,7 +206,7 @@ pub struct Table {
     pub partition: Option<Partition>,
     #[serde(default, skip_serializing_if = "Inheritance::is_empty")]
     pub inheritance: Inheritance,
-    /// Comments on constraints and on the primary key's index, by object id.
+    /// Comments on constraints, on the primary key's index and on the type of its rows, by object id.
     #[serde(default)]
     pub part_comments: BTreeMap<ObjectId, String>,
     #[serde(default)]

@@ -106,10 +106,8 @@ impl Catalog {
         method: &str,
         class: &str,
     ) -> Option<&Extension> {
-        let (name, ..) = OPERATOR_CLASSES
-            .iter()
-            .find(|it| (it.1, it.2) == (method, class))?;
-        self.extension_by_name(database, name)
+        let found = extension_classes().find(|it| (it.method, it.name) == (method, class))?;
+        self.extension_by_name(database, found.extension)
     }
 
     /// The installed extension that has a type of this name.
@@ -164,30 +162,56 @@ impl Catalog {
     }
 }
 
-/// Operator classes that extensions bring: the extension, the access method, the class.
-const OPERATOR_CLASSES: &[(&str, &str, &str)] = &[
-    ("citext", "btree", "citext_ops"),
-    ("citext", "btree", "citext_pattern_ops"),
-    ("citext", "hash", "citext_ops"),
-    ("cube", "btree", "cube_ops"),
-    ("cube", "gist", "gist_cube_ops"),
-    ("hstore", "btree", "btree_hstore_ops"),
-    ("hstore", "hash", "hash_hstore_ops"),
-    ("hstore", "gin", "gin_hstore_ops"),
-    ("hstore", "gist", "gist_hstore_ops"),
-    ("intarray", "gin", "gin__int_ops"),
-    ("intarray", "gist", "gist__int_ops"),
-    ("intarray", "gist", "gist__intbig_ops"),
-    ("ltree", "btree", "ltree_ops"),
-    ("ltree", "gist", "gist_ltree_ops"),
-    ("ltree", "gist", "gist__ltree_ops"),
-    ("pg_trgm", "gin", "gin_trgm_ops"),
-    ("pg_trgm", "gist", "gist_trgm_ops"),
-    ("vector", "btree", "vector_ops"),
-    ("vector", "hnsw", "vector_cosine_ops"),
-    ("vector", "hnsw", "vector_ip_ops"),
-    ("vector", "hnsw", "vector_l2_ops"),
-    ("vector", "ivfflat", "vector_cosine_ops"),
-    ("vector", "ivfflat", "vector_ip_ops"),
-    ("vector", "ivfflat", "vector_l2_ops"),
+/// An operator class that an extension brings.
+pub struct ExtensionClass {
+    pub oid: ObjectId,
+    pub extension: &'static str,
+    pub method: &'static str,
+    pub name: &'static str,
+    /// The object id of the type that it takes.
+    pub input: ObjectId,
+    pub is_default: bool,
+}
+
+/// Those of all extensions.
+pub fn extension_classes() -> impl Iterator<Item = ExtensionClass> {
+    let numbered = (FIRST_CLASS_OID..).zip(OPERATOR_CLASSES);
+    numbered.map(
+        |(oid, &(extension, method, name, input, is_default))| ExtensionClass {
+            oid,
+            extension,
+            method,
+            name,
+            input,
+            is_default,
+        },
+    )
+}
+
+const FIRST_CLASS_OID: ObjectId = 16_200;
+const OPERATOR_CLASSES: &[(&str, &str, &str, ObjectId, bool)] = &[
+    ("citext", "btree", "citext_ops", 16000, true),
+    ("citext", "btree", "citext_pattern_ops", 16000, false),
+    ("citext", "hash", "citext_ops", 16000, true),
+    ("cube", "btree", "cube_ops", 16010, true),
+    ("cube", "gist", "gist_cube_ops", 16010, true),
+    ("hstore", "btree", "btree_hstore_ops", 16002, true),
+    ("hstore", "hash", "hash_hstore_ops", 16002, true),
+    ("hstore", "gin", "gin_hstore_ops", 16002, true),
+    ("hstore", "gist", "gist_hstore_ops", 16002, true),
+    ("intarray", "gin", "gin__int_ops", 1007, false),
+    ("intarray", "gist", "gist__int_ops", 1007, true),
+    ("intarray", "gist", "gist__intbig_ops", 1007, false),
+    ("ltree", "btree", "ltree_ops", 16004, true),
+    ("ltree", "gist", "gist_ltree_ops", 16004, true),
+    ("ltree", "gist", "gist__ltree_ops", 16005, true),
+    ("pg_trgm", "gin", "gin_trgm_ops", 25, false),
+    ("pg_trgm", "gist", "gist_trgm_ops", 25, false),
+    ("vector", "btree", "vector_ops", 16006, true),
+    ("vector", "hnsw", "vector_cosine_ops", 16006, false),
+    ("vector", "hnsw", "vector_ip_ops", 16006, false),
+    ("vector", "hnsw", "vector_l2_ops", 16006, false),
+    ("vector", "ivfflat", "vector_cosine_ops", 16006, false),
+    ("vector", "ivfflat", "vector_ip_ops", 16006, false),
+    ("vector", "ivfflat", "vector_l2_ops", 16006, true),
 ];

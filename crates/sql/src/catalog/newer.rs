@@ -6,6 +6,7 @@ use super::routines::pseudo;
 use types::SqlType;
 use types::packed::cube::CUBE;
 use types::packed::lquery::LQUERY;
+use types::packed::xid::CID;
 use types::packed::xml::XML;
 
 const ROWS: &str = "a table's row type within another type";
@@ -72,6 +73,7 @@ fn newer_type(sql_type: &SqlType) -> Option<&'static str> {
             modifier.fields().map(|_| "an interval type with fields")
         }
         own if own.as_made_range().is_some() => Some("a range type"),
+        own if CID.is(own) => Some("the type cid"),
         own if LQUERY.is(own) => Some("the type lquery"),
         own => (*own == XML.sql_type()).then_some("the type xml"),
     }

@@ -6,6 +6,7 @@ use super::names::{no_column, object_name, simple_name};
 use super::{built_in, named_type};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
+use crate::catalog::row_types::{relation_of_rows, row_type_oid};
 use sqlparser::ast::{CommentObject, ObjectName};
 use std::collections::BTreeMap;
 use types::{Error, Result};
@@ -94,6 +95,12 @@ pub(super) async fn comment_on(
             d.put(Descriptor::Role(changed))?;
         }
         CommentObject::Type | CommentObject::Domain => {
+            if let (CommentObject::Type, Some(table)) = (kind, table_of_type(d, name)?) {
+                let mut changed = (*d.lock_table(d.owned(table)?).await?).clone();
+                set(&mut changed.part_comments, row_type_oid(table), comment);
+                d.put_table(changed)?;
+                return Ok("COMMENT");
+            }
             let named =
                 named_type::require(d, name).map_err(|error| match built_in::is_type(d, name) {
                     true => Error::unsupported(format!("COMMENT ON TYPE {name}")).detail(
@@ -111,6 +118,17 @@ pub(super) async fn comment_on(
         other => return Err(Error::unsupported(format!("COMMENT ON {other}"))),
     }
     Ok("COMMENT")
+}
+
+/// The table whose rows have the type of this name.
+fn table_of_type(d: &DdlContext<'_>, name: &ObjectName) -> Result<Option<ObjectId>> {
+    let ((schema, name), path) = (object_name(d, name)?, &d.statement.settings.search_path);
+    let found = d
+        .catalog
+        .resolve_type(d.database, path, schema.as_deref(), &name);
+    let relation =
+        found.and_then(|it| relation_of_rows(&it.sql_type).filter(|_| it.domain.is_none()));
+    Ok(relation.filter(|oid| d.catalog.table(*oid).is_some()))
 }
 
 fn set<K: Ord>(comments: &mut BTreeMap<K, String>, of: K, comment: Option<String>) {

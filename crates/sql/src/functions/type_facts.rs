@@ -41,6 +41,9 @@ pub(super) fn register(registry: &mut Registry) {
     d.strict("_pg_datetime_precision(oid, int4) int4", |ctx, args| {
         fact(ctx, args, "datetime_precision")
     });
+    d.strict("_pg_interval_type(oid, int4) text", |ctx, args| {
+        fact(ctx, args, "interval_type")
+    });
 }
 
 /// Of rows of `pg_attribute` and `pg_type`: a field of the first, or for a domain one of the second.

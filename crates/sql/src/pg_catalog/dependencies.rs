@@ -41,6 +41,7 @@ pub fn pg_description(ctx: &Listing<'_>) -> Result<Vec<Row>> {
             let key = table.primary_key.as_ref().map(|key| key.oid);
             let class = match key == Some(*part) {
                 true => PG_CLASS,
+                false if *part == crate::catalog::row_types::row_type_oid(table.oid) => PG_TYPE,
                 false => PG_CONSTRAINT,
             };
             add(*part, class, 0, &Some(comment.clone()))?;

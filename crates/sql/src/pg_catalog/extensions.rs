@@ -4,7 +4,7 @@ use super::definitions::RowBuilder;
 use super::relations::{PG_NAMESPACE, PG_TYPE, database};
 use super::value::{bool, character, oid, optional_text, text};
 use crate::catalog::descriptor::PG_CATALOG_OID;
-use crate::catalog::extensions::Extension;
+use crate::catalog::extensions::{Extension, extension_classes};
 use crate::catalog::store::BOOTSTRAP_ROLE_OID;
 use crate::context::StatementContext;
 use crate::functions::extensions::{AVAILABLE, Available, PLPGSQL};
@@ -12,6 +12,7 @@ use types::{Result, Row};
 
 /// The catalog's own object id.
 pub const PG_EXTENSION: u32 = 3079;
+const PG_OPCLASS: u32 = 2616;
 const PLPGSQL_OID: u32 = 13562;
 
 /// Those of the session's database, after the one that every database begins with.
@@ -58,6 +59,27 @@ pub fn pg_am(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ("amname", text(name)),
                 ("amhandler", oid(0)),
                 ("amtype", character('i')),
+            ])?;
+        }
+    }
+    Ok(out.rows)
+}
+
+/// The same for operator classes. Those of extensions have no family.
+pub fn pg_opclass(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_opclass")?;
+    out.rows = super::definitions::pg_opclass(ctx)?;
+    for own in installed(ctx) {
+        for class in extension_classes().filter(|it| it.extension == own.name) {
+            let method = super::operator_classes::method_oid(class.method);
+            out.push(&[
+                ("oid", oid(class.oid)),
+                ("opcmethod", oid(method.unwrap_or(0))),
+                ("opcname", text(class.name)),
+                ("opcnamespace", oid(own.schema)),
+                ("opcowner", oid(own.owner)),
+                ("opcintype", oid(class.input)),
+                ("opcdefault", bool(class.is_default)),
             ])?;
         }
     }
@@ -116,6 +138,9 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
         let required = Available::named(&own.name)?.required();
         if let Some(it) = required.and_then(|it| ctx.catalog.extension_by_name(own.database, it)) {
             add((PG_EXTENSION, own.oid), (PG_EXTENSION, it.oid), 'n')?;
+        }
+        for class in extension_classes().filter(|it| it.extension == own.name) {
+            add((PG_OPCLASS, class.oid), (PG_EXTENSION, own.oid), 'e')?;
         }
         for named in own.types() {
             add(

@@ -197,7 +197,50 @@ pub fn name_of(oid: u32) -> Option<&'static str> {
         .iter()
         .find(|function| function.oid == oid)
         .map(|function| function.name);
-    listed.or_else(|| Some(UNLISTED.iter().find(|it| it.oid == oid)?.name))
+    let of_type = || {
+        let at = oid.checked_sub(FIRST_OF_EXTENSION_TYPES)? as usize;
+        Some(EXTENSION_TYPES.get(at / 4)?.1[at % 4])
+    };
+    listed
+        .or_else(of_type)
+        .or_else(|| Some(UNLISTED.iter().find(|it| it.oid == oid)?.name))
+}
+
+/// The types of extensions, with the functions that read, write, receive and send their values. Only their names exist.
+const EXTENSION_TYPES: [(&str, [&str; 4]); 7] = [
+    (
+        "citext",
+        ["citextin", "citextout", "citextrecv", "citextsend"],
+    ),
+    ("cube", ["cube_in", "cube_out", "cube_recv", "cube_send"]),
+    ("earth", ["cube_in", "cube_out", "cube_recv", "cube_send"]),
+    (
+        "hstore",
+        ["hstore_in", "hstore_out", "hstore_recv", "hstore_send"],
+    ),
+    (
+        "lquery",
+        ["lquery_in", "lquery_out", "lquery_recv", "lquery_send"],
+    ),
+    (
+        "ltree",
+        ["ltree_in", "ltree_out", "ltree_recv", "ltree_send"],
+    ),
+    (
+        "vector",
+        ["vector_in", "vector_out", "vector_recv", "vector_send"],
+    ),
+];
+const FIRST_OF_EXTENSION_TYPES: u32 = 16_240;
+
+/// The object ids of those functions; zeros for another type.
+pub(super) fn of_extension_type(sql_type: &SqlType) -> [u32; 4] {
+    let at = EXTENSION_TYPES
+        .iter()
+        .position(|(name, _)| *name == sql_type.internal_name());
+    at.map_or([0; 4], |at| {
+        [0, 1, 2, 3].map(|which| FIRST_OF_EXTENSION_TYPES + 4 * at as u32 + which)
+    })
 }
 
 /// What `pg_get_function_arguments` and `pg_get_function_result` say of one.

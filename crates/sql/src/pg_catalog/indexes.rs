@@ -6,6 +6,7 @@ use super::keyed::Listing;
 use super::operator_classes;
 use super::value::{bool, int2, int2_vector, oid, oid_vector, text};
 use crate::catalog::descriptor::*;
+use crate::catalog::extensions::{ExtensionClass, extension_classes};
 use types::{Datum, Result, Row, SqlType};
 
 /// An index as catalogs see it, the primary key's like any other.
@@ -27,9 +28,19 @@ impl IndexView<'_> {
     }
 
     fn class(&self, at: usize, sql_type: &SqlType) -> u32 {
-        let given = self.index.and_then(|index| {
-            operator_classes::by_name(self.method(), index.as_written().tuning.classes.get(&at)?)
-        });
+        let name = self
+            .index
+            .and_then(|it| it.as_written().tuning.classes.get(&at).cloned());
+        let method = operator_classes::method_name(self.method());
+        let mut of_extensions = extension_classes().filter(|it| Some(it.method) == method);
+        let fits = |class: &ExtensionClass| match &name {
+            Some(name) => class.name == name,
+            None => class.is_default && class.input == sql_type.oid(),
+        };
+        if let Some(class) = of_extensions.find(fits) {
+            return class.oid;
+        }
+        let given = name.and_then(|name| operator_classes::by_name(self.method(), &name));
         let class = given.or_else(|| operator_classes::default_for(self.method(), sql_type));
         class.map_or_else(|| operator_class(sql_type), |class| class.oid)
     }

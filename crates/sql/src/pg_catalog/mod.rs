@@ -131,6 +131,7 @@ pub fn virtual_tables() -> Arc<VirtualTables> {
 /// The relations whose rows come from the catalog, the session or the instance. More are in [`keyed`].
 const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ("pg_catalog", "pg_am", extensions::pg_am),
+    ("pg_catalog", "pg_opclass", extensions::pg_opclass),
     ("pg_catalog", "pg_inherits", partitions::pg_inherits),
     (
         "pg_catalog",

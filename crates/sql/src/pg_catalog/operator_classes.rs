@@ -53,6 +53,11 @@ pub fn method_oid(name: &str) -> Option<u32> {
         .map(|(_, oid)| *oid)
 }
 
+pub fn method_name(oid: u32) -> Option<&'static str> {
+    let mut all = METHODS.iter().chain(&VECTOR_METHODS);
+    all.find(|(_, own)| *own == oid).map(|(name, _)| *name)
+}
+
 pub fn by_name(method: u32, name: &str) -> Option<&'static OperatorClass> {
     CLASSES
         .iter()

@@ -15,8 +15,12 @@ use types::{Datum, Result, Row, SqlType};
 const ENUM_FUNCTIONS: [u32; 4] = [3506, 3507, 3532, 3533];
 const ARRAY_FUNCTIONS: [u32; 4] = [750, 751, 2400, 2401];
 const RECORD_FUNCTIONS: [u32; 4] = [2290, 2291, 2402, 2403];
-const DOMAIN_FUNCTIONS: [u32; 4] = [2597, 0, 2598, 0];
 const RANGE_FUNCTIONS: [u32; 4] = [3834, 3835, 3836, 3837];
+/// A domain's values are written and sent as those of its base type.
+const DOMAIN_IN: u32 = 2597;
+const DOMAIN_RECV: u32 = 2598;
+/// Where `pg_type` has the first of the four.
+const TYPINPUT: usize = 15;
 const ARRAY_TYPANALYZE: u32 = 3816;
 const ARRAY_SUBSCRIPT_HANDLER: u32 = 6179;
 
@@ -43,12 +47,11 @@ pub fn pg_type(ctx: &Listing<'_>) -> Result<Vec<Row>> {
         .chain(of_extensions)
     {
         let (own, array) = named.type_oids();
-        let (kind, functions) = match &named.sql_type {
-            _ if named.domain.is_some() => ('d', DOMAIN_FUNCTIONS),
-            SqlType::Enum(_) => ('e', ENUM_FUNCTIONS),
-            SqlType::Composite(_) => ('c', RECORD_FUNCTIONS),
-            range if range.as_made_range().is_some() => ('r', RANGE_FUNCTIONS),
-            _ => ('b', [0; 4]),
+        let (kind, functions) = match kind_and_functions(&named.sql_type)? {
+            (_, [_, output, _, send]) if named.domain.is_some() => {
+                ('d', [DOMAIN_IN, output, DOMAIN_RECV, send])
+            }
+            own => own,
         };
         let mut row = type_row(&named, &named.sql_type, functions);
         row.extend([
@@ -76,6 +79,26 @@ pub fn pg_type(ctx: &Listing<'_>) -> Result<Vec<Row>> {
         out.push(&row)?;
     }
     Ok(out.rows)
+}
+
+/// A type's `typtype` and its four functions. Postgrex chooses how to decode a value by their names.
+fn kind_and_functions(sql_type: &SqlType) -> Result<(char, [u32; 4])> {
+    Ok(match sql_type {
+        SqlType::Enum(_) => ('e', ENUM_FUNCTIONS),
+        SqlType::Composite(_) => ('c', RECORD_FUNCTIONS),
+        SqlType::Array(_) => ('b', ARRAY_FUNCTIONS),
+        range if range.as_made_range().is_some() => ('r', RANGE_FUNCTIONS),
+        base => match built_in_types()?.find(|(oid, ..)| *oid == base.oid()) {
+            Some((.., row)) => {
+                let function = |at: usize| match row[TYPINPUT + at] {
+                    Datum::Oid(oid) => oid,
+                    _ => 0,
+                };
+                ('b', std::array::from_fn(function))
+            }
+            None => ('b', super::function_names::of_extension_type(base)),
+        },
+    })
 }
 
 /// The object id, name and row of each.

@@ -13,7 +13,7 @@ use types::Result;
 /// Who runs a query.
 pub enum Choice {
     Rows {
-        plan: PlanNode,
+        plan: Box<PlanNode>,
         costs: Costs,
         /// How often it has waited for other nodes, if it ran.
         exchanges: usize,
@@ -74,7 +74,7 @@ impl Request<'_> {
             batches: plan.batch_work,
         };
         let chosen = |plan: &Plan, answer: Option<&Answer>| Choice::Rows {
-            plan: tree(plan, &plans.tables().catalogs, answer),
+            plan: Box::new(tree(plan, &plans.tables().catalogs, answer)),
             costs: costs(plan),
             exchanges: answer.map_or(0, |it| it.exchanges),
         };

@@ -6,7 +6,7 @@ use super::utility::{rows, text_column, text_columns};
 use crate::direct::DirectQuery;
 use crate::direct::rivals::Wanted;
 use crate::explain::{Explanation, Measured, PlanNode};
-use crate::query::AnalyzedQuery;
+use crate::query::{AnalyzedQuery, is_null_extended};
 use crate::response::{Response, ResultColumn, RowsTag};
 use crate::rows::Choice;
 use datafusion::physical_plan::displayable;
@@ -55,6 +55,13 @@ impl Session {
         let own = prepared.parameter_types.len();
         if options.analyze {
             Box::pin(self.measure(prepared, &params, options, &mut explanation)).await?;
+        } else if let (Plan::Query { analyzed, .. }, true, ExplainFormat::Json) =
+            (&prepared.plan, options.verbose, options.format)
+        {
+            let columns = analyzed.columns.iter().enumerate();
+            let columns =
+                columns.map(|(at, it)| (it.name.clone(), is_null_extended(&analyzed.plan, at)));
+            explanation.plan = explanation.plan.with_output(columns);
         }
         let ctx = self.context_without_rows();
         explanation.plan.name_leaves(&params[..own], &ctx);
@@ -158,7 +165,7 @@ impl Session {
                     None,
                 ))
             }
-            (Choice::Rows { plan, .. }, _) => Ok((plan, Some(format!("rows ({why})")))),
+            (Choice::Rows { plan, .. }, _) => Ok((*plan, Some(format!("rows ({why})")))),
             _ => {
                 let (rest, inputs) = request.explain_subplans(false).await?;
                 let query = rest.as_ref().unwrap_or(query);
@@ -209,7 +216,7 @@ impl Session {
                         ("Exchanges", exchanges.to_string()),
                     ];
                     *explanation = Explanation {
-                        plan,
+                        plan: *plan,
                         facts,
                         nanos: Some(clock.monotonic_nanos() - started),
                     };

@@ -13,6 +13,12 @@ pub static XID: Kind = Kind {
     ..Kind::of::<Xid>("xid", 28, 1011, 'U')
 };
 
+/// `cid`, the number of a statement within its transaction. No system column has it here; its values are written as those of `xid`.
+pub static CID: Kind = Kind {
+    len: 4,
+    ..Kind::of::<Cid>("cid", 29, 1012, 'U')
+};
+
 /// It tells transactions apart, and says nothing of their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Xid(pub u32);
@@ -41,7 +47,7 @@ impl Value for Xid {
             }
             _ => Err(Error::new(
                 SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
-                format!("value \"{text}\" is out of range for type xid"),
+                format!("value \"{text}\" is out of range for type {}", kind.name),
             )),
         }
     }
@@ -57,6 +63,30 @@ impl Value for Xid {
 
     fn encode(&self) -> Vec<u8> {
         self.0.to_be_bytes().to_vec()
+    }
+}
+
+struct Cid(Xid);
+
+impl Value for Cid {
+    fn kind(&self) -> &'static Kind {
+        &CID
+    }
+
+    fn parse(text: &str, kind: &'static Kind, format: &FormatContext) -> Result<Self> {
+        Xid::parse(text, kind, format).map(Cid)
+    }
+
+    fn show(&self, format: &FormatContext) -> String {
+        self.0.show(format)
+    }
+
+    fn decode(bytes: &mut Reader<'_>, kind: &'static Kind) -> Result<Self> {
+        Xid::decode(bytes, kind).map(Cid)
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        self.0.encode()
     }
 }
 

@@ -154,7 +154,12 @@ fn comment_of(ctx: &StatementContext, oid: u32, class: u32) -> Datum {
                 .or_else(|| Some(&catalog.domain_check(oid)?.0.domain.as_ref()?.check_comments));
             comments.and_then(|comments| comments.get(&oid).map(String::as_str))
         }
-        PG_TYPE => catalog.named_type(oid).and_then(|t| t.comment.as_deref()),
+        PG_TYPE => match catalog.named_type(oid) {
+            Some(named) => named.comment.as_deref(),
+            None => (oid.checked_sub(crate::catalog::row_types::DERIVED_ID_STEP))
+                .and_then(|table| catalog.table(table)?.part_comments.get(&oid))
+                .map(String::as_str),
+        },
         _ if catalog.routine(oid).is_some() => {
             catalog.routine(oid).and_then(|it| it.comment.as_deref())
         }

@@ -1,24 +1,20 @@
-//! What indexes can do (PostgreSQL manual, section 9.26.4). All are B-trees; NULL where a question makes no sense.
+//! What indexes can do (PostgreSQL manual, section 9.26.4). Single indexes answer as B-trees; NULL where a question makes no sense.
 
 use super::*;
 use crate::pg_catalog::indexes::indexes;
-
-const BTREE: u32 = 403;
-const HASH: u32 = 405;
+use crate::pg_catalog::operator_classes::method_name;
 
 pub(super) fn properties(to: &mut Register<'_>) {
     to.add("pg_indexam_has_property", &[Oid, Text], Bool, |_, args| {
         let property = text_at(args, 1)?.to_ascii_lowercase();
-        let known = match property.as_str() {
-            "can_order" | "can_unique" | "can_multi_col" | "can_include" => Some(false),
-            "can_exclude" => Some(true),
-            _ => None,
+        let having: &[&str] = match property.as_str() {
+            "can_order" | "can_unique" => &["btree"],
+            "can_multi_col" => &["btree", "gist", "gin", "brin"],
+            "can_exclude" => &["btree", "hash", "gist", "spgist", "hnsw", "ivfflat"],
+            "can_include" => &["btree", "gist", "spgist"],
+            _ => return Ok(Datum::Null),
         };
-        let found = match oid_at(args, 0)? {
-            BTREE => known.map(|_| true),
-            HASH => known,
-            _ => None,
-        };
+        let found = method_name(oid_at(args, 0)?).map(|method| having.contains(&method));
         Ok(found.map_or(Datum::Null, Datum::Bool))
     });
     to.add(

@@ -29,6 +29,10 @@ pub(super) fn register(d: &mut Definitions<'_>) {
         typed!(|a: Hstore| text_array(a.pairs().flat_map(|(key, value)| [Some(key), value]))),
     );
     d.strict(
+        "hstore_to_matrix(hstore) text[]",
+        typed!(|a: Hstore| matrix(&a)?),
+    );
+    d.strict(
         "hstore_to_jsonb(hstore) jsonb",
         typed!(|a: Hstore| a.to_jsonb()),
     );
@@ -41,6 +45,17 @@ pub(super) fn register(d: &mut Definitions<'_>) {
         SqlType::array_of(SqlType::Composite(pair_type())),
         typed!(|a: Hstore| each(&a)),
     );
+}
+
+/// A row of key and value for each pair.
+fn matrix(pairs: &Hstore) -> Result<Datum> {
+    let text = |it: Option<&str>| it.map_or(Datum::Null, |it| Datum::Text(it.into()));
+    let row = |(key, value): (&String, &Option<String>)| {
+        Array::from_elements(SqlType::Text, vec![text(Some(key)), text(value.as_deref())])
+    };
+    let rows: Vec<Array> = pairs.0.iter().map(row).collect();
+    let matrix = Array::nest(SqlType::Text, &Vec::from_iter(&rows))?;
+    Ok(Datum::Array(matrix.into()))
 }
 
 fn making(d: &mut Definitions<'_>) {

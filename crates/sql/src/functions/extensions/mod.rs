@@ -100,7 +100,7 @@ pub const AVAILABLE: &[Available] = &[
         name: "hstore",
         version: "1.8",
         comment: "data type for storing sets of (key, value) pairs",
-        refused: "hstore_to_matrix hstore_to_json_loose hstore_to_jsonb_loose",
+        refused: "hstore_to_json_loose hstore_to_jsonb_loose",
         register: hstore::register,
     },
     Available {
