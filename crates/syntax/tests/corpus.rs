@@ -139,8 +139,6 @@ fn trees_are_those_of_sqlparser() {
 
 /// What cannot be written by the tree's own means; none of it is kept as text.
 const NOT_WRITTEN: &[(&str, &str)] = &[
-    ("FOR NO KEY UPDATE", "stands as a name in FOR UPDATE"),
-    ("FOR UPDATE OF f, g", "the same"),
     (
         "int UNIQUE NULLS NOT DISTINCT",
         "is printed for a table's constraint only",

@@ -2,9 +2,9 @@
 //!
 //! `UPDATE jobs … WHERE id = (SELECT id FROM jobs … LIMIT 1 FOR UPDATE SKIP LOCKED)` is planned as
 //! `WITH part AS (SELECT id FROM jobs … LIMIT 1 FOR UPDATE SKIP LOCKED) UPDATE jobs … WHERE id = (SELECT * FROM part)`:
-//! the rows are locked once, whatever the way on which the rest finds its own.
+//! the rows are locked once, whatever the way on which the rest finds its own. If one of them refers to the query around it, all become calls.
 
-use crate::query::names;
+use crate::query::{locking_calls, names};
 use sqlparser::ast::{self, VisitorMut};
 use std::ops::ControlFlow;
 use syntax::MARK;
@@ -34,6 +34,53 @@ pub fn hoisted(query: &ast::Query) -> Result<Option<ast::Query>> {
     with.cte_tables = tables;
     whole.with = Some(with);
     Ok(Some(whole))
+}
+
+/// The same statement with [calls](locking_calls) in the place of the queries that [`hoisted`] makes parts of.
+pub fn with_calls(query: &ast::Query) -> Result<ast::Query> {
+    /// Replaces the outermost of them.
+    struct Calls {
+        /// How many queries are open, and how many of them within one that locks rows.
+        depth: usize,
+        within: usize,
+    }
+    impl VisitorMut for Calls {
+        type Break = types::Error;
+        fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<types::Error> {
+            self.depth += 1;
+            self.within +=
+                usize::from(self.within > 0 || self.depth > 1 && !query.locks.is_empty());
+            ControlFlow::Continue(())
+        }
+        fn post_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<types::Error> {
+            if self.within == 1 {
+                match locking_calls::as_call(query) {
+                    Ok(call) => *query = call,
+                    Err(error) => return ControlFlow::Break(error),
+                }
+            }
+            (self.depth, self.within) = (self.depth - 1, self.within.saturating_sub(1));
+            ControlFlow::Continue(())
+        }
+    }
+    let replace = |query: &mut ast::Query| {
+        let walked = syntax::walk::visit_mut(
+            query,
+            &mut Calls {
+                depth: 0,
+                within: 0,
+            },
+        );
+        walked.break_value().map_or(Ok(()), Err)
+    };
+    let mut whole = query.clone();
+    let mut with = whole.with.take();
+    for cte in with.iter_mut().flat_map(|with| &mut with.cte_tables) {
+        replace(&mut cte.query)?;
+    }
+    replace(&mut whole)?;
+    whole.with = with;
+    Ok(whole)
 }
 
 /// The same statement without locking clauses inside.
@@ -158,6 +205,24 @@ impl Hoist {
             reached.push(cte.clone());
         }
         self.levels.push(reached);
+        if let ast::SetExpr::Insert(ast::Statement::Insert(insert)) = query.body.as_mut()
+            && let Some(source) = insert.source.as_mut().filter(|it| !it.locks.is_empty())
+        {
+            let items = untyped_outside(source);
+            self.take(source, &[])?;
+            if let (Some(items), ast::SetExpr::Select(shown), Some(part)) =
+                (items, source.body.as_mut(), self.found.last_mut())
+            {
+                let names = (0..items.len()).map(column_name);
+                part.alias.columns = names
+                    .map(|name| ast::TableAliasColumnDef {
+                        name,
+                        data_type: None,
+                    })
+                    .collect();
+                shown.projection = items;
+            }
+        }
         Ok(())
     }
 }
@@ -178,8 +243,41 @@ impl VisitorMut for Hoist {
     }
 }
 
+/// Literals and parameters in the query of an INSERT take the types of their columns, which a part does not know. Returns the select
+/// list that has them beside the other columns of `query`. `None`: it has none, or a star.
+fn untyped_outside(query: &mut ast::Query) -> Option<Vec<ast::SelectItem>> {
+    let ast::SetExpr::Select(select) = query.body.as_mut() else {
+        return None;
+    };
+    let (mut inside, mut outside) = (select.projection.clone(), Vec::new());
+    let mut has_untyped = false;
+    for (number, item) in inside.iter_mut().enumerate() {
+        let (ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. }) =
+            item
+        else {
+            return None;
+        };
+        let shown = if matches!(expr, ast::Expr::Value(_)) {
+            has_untyped = true;
+            std::mem::replace(expr, ast::Expr::value(ast::Value::Null))
+        } else {
+            ast::Expr::Identifier(column_name(number))
+        };
+        outside.push(ast::SelectItem::UnnamedExpr(shown));
+    }
+    has_untyped.then(|| {
+        select.projection = inside;
+        outside
+    })
+}
+
+/// Of a column of such a part.
+fn column_name(number: usize) -> ast::Ident {
+    ast::Ident::with_quote('"', format!("{MARK}column {number}"))
+}
+
 /// Whether a query names a relation without its schema.
-fn mentions(query: &ast::Query, name: &str) -> bool {
+pub(crate) fn mentions(query: &ast::Query, name: &str) -> bool {
     let found = syntax::walk::relations(query, |relation| {
         match names::object_name(relation).as_slice() {
             [own] if own == name => ControlFlow::Break(()),

@@ -1,7 +1,7 @@
 //! Queries that lock rows: FOR UPDATE and its kin.
 //!
 //! A query of one table is run by the direct executor. Any other is traced: it runs without its LIMIT, and shows beside
-//! its own columns which rows of which tables each of its rows is made of. These are locked one after the other, in the
+//! its own columns which rows of which tables each of its rows is made of (`sources`). These are locked one after the other, in the
 //! order of the result, until there are enough; so rows beyond LIMIT, and those behind a row that is skipped, stay free.
 //! The row executor is asked for little more than LIMIT wants, and again for more if need be.
 //! Cursors do the same with every query that can be traced, as they are read.
@@ -9,28 +9,27 @@
 //! A row that was changed after the snapshot is judged again, as READ COMMITTED wants it: see `changed`.
 
 mod changed;
+mod sources;
+
+pub(crate) use sources::show_sources;
 
 use super::adopt;
-use super::identity::RowIdentity;
 use super::insert::Rows;
 use super::locked_parts::locks_inside;
 use super::returning::select;
-use crate::access::policy::Command;
-use crate::catalog::Relation;
-use crate::catalog::descriptor::{ObjectId, Table};
+use crate::catalog::descriptor::ObjectId;
 use crate::context::StatementContext;
 use crate::direct::{DirectQuery, Input, Scalar, compile_query, limits};
+use crate::query::Runtime;
 use crate::query::coerce::CastContext;
-use crate::query::permission::Mark;
 use crate::query::planner::{AnalyzedQuery, LockStrength, LockWait, Planner};
-use crate::query::{Runtime, names};
 use crate::response::{ResultColumn, RowSource};
 use crate::rows::Outcome;
-use crate::table_codec::TableCodec;
 use changed::Groups;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::LogicalPlan;
+use sources::Source;
 use sqlparser::ast;
 use std::borrow::Cow;
 use std::collections::{BTreeSet, VecDeque};
@@ -69,14 +68,6 @@ pub struct TracedQuery {
     is_of_tables: bool,
     skip: Option<Count>,
     fetch: Option<Count>,
-}
-
-/// A stored table that the query reads.
-struct Source {
-    table: ObjectId,
-    identity: RowIdentity,
-    /// How its rows are locked, if they are.
-    lock: Option<(LockMode, LockWait)>,
 }
 
 impl RowLocks {
@@ -130,7 +121,7 @@ impl RowLocks {
                 rows.ok_or_else(|| Error::internal("a query that locks rows gave up"))
             }
             Way::Traced(traced) => {
-                let mut rows = traced.open(ctx, runtime, params, false).await?;
+                let mut rows = traced.open(ctx, runtime, params, Some(txn)).await?;
                 let mut all = Vec::new();
                 while let Some(mut row) = rows.next(txn, runtime).await? {
                     row.truncate(traced.width);
@@ -179,76 +170,32 @@ impl TracedQuery {
         analyzed: &AnalyzedQuery,
         declared: &mut Vec<Option<SqlType>>,
     ) -> Result<TracedQuery> {
-        let locking = &analyzed.locking;
         let mut query = query.clone();
         let (skip, fetch) = take_limit(planner, &mut query, declared)?;
-        let locks_all = locking.iter().any(|lock| lock.tables.is_none());
         query.locks.clear();
-        let with = query.with.clone();
-        let ast::SetExpr::Select(select) = query.body.as_mut() else {
-            return Err(Error::unsupported("FOR UPDATE in this kind of query"));
-        };
-        let mut found = Vec::new();
-        let known = Known {
-            planner,
-            with: with.as_ref(),
-        };
-        for item in &mut select.from {
-            known.item(item, false, &mut found)?;
-        }
-        let mut sources = Vec::new();
-        let has_only_tables = found.iter().all(|item| item.table.is_some());
-        for item in found {
-            let Some(table) = item.table else {
-                if locks_all && item.has_rows {
-                    return Err(Error::unsupported(
-                        "FOR UPDATE of a view or subquery beside other tables",
-                    )
-                    .hint("Name the tables to lock: FOR UPDATE OF table."));
-                }
-                continue;
-            };
-            let names = |tables: &Vec<String>| tables.contains(&item.alias);
-            let wanted = locking
-                .iter()
-                .filter(|l| l.tables.as_ref().is_none_or(names));
-            let lock = wanted
-                .map(|lock| (lock_mode(lock.strength), lock.wait))
-                .max_by_key(|(mode, _)| *mode);
-            if lock.is_some() && item.nullable {
-                return Err(Error::new(
-                    SqlState::FEATURE_NOT_SUPPORTED,
-                    "FOR UPDATE cannot be applied to the nullable side of an outer join",
-                ));
-            }
-            if lock.is_some() {
-                Mark::Policies(Command::Update).put_on(item.factor);
-            }
-            let oid = table.oid;
-            let codec = Arc::new(TableCodec::new(table)?);
-            let items = &mut select.projection;
-            let identity = RowIdentity::show(&codec, &item.alias, item.factor, items);
-            sources.push(Source {
-                table: oid,
-                identity,
-                lock,
-            });
-        }
-        let query = planner.query(&query, declared)?;
+        let mut sources = sources::trace(planner, &mut query, &analyzed.locking)?;
+        let mut query = planner
+            .query(&query, declared)
+            .map_err(|error| match error.state {
+                // The query itself was right, so an identity was added to one with aggregates.
+                SqlState::GROUPING_ERROR => crate::query::not_with_aggregates(),
+                _ => error,
+            })?;
         // Items before may be stars: what was added stands at the end.
-        let added: usize = sources.iter().map(|s| s.identity.columns().len()).sum();
-        let mut first = query.columns.len() - added;
-        for source in &mut sources {
+        let mut first = query.columns.len() - sources.width();
+        for source in &mut sources.all {
             first = source.identity.begin_at(first);
         }
+        query.takes_turns |=
+            fetch.is_some() && crate::query::in_order::has_acting_filter(&query.plan);
         let has_sets = query
             .plan
             .exists(|step| Ok(matches!(step, LogicalPlan::Unnest(_))));
         Ok(TracedQuery {
-            is_of_tables: has_only_tables && matches!(has_sets, Ok(false)),
+            is_of_tables: sources.is_complete && matches!(has_sets, Ok(false)),
             query,
             width: analyzed.columns.len(),
-            sources,
+            sources: sources.all,
             skip,
             fetch,
         })
@@ -261,14 +208,16 @@ impl TracedQuery {
         source.identity.key(row)
     }
 
-    /// `later`: the rows are read by statements after this one, too.
+    /// `txn`: `None` if the rows are read by statements after this one, too. Otherwise routines may write, unless they would be called
+    /// for rows beyond LIMIT.
     pub async fn open(
         self: &Arc<Self>,
         ctx: &StatementContext,
         runtime: &Runtime,
         params: &[Datum],
-        later: bool,
+        txn: Option<&mut Transaction>,
     ) -> Result<TracedRows> {
+        let later = txn.is_none();
         let skip = Count::scalar(self.skip.as_ref(), params, ctx, runtime).await?;
         let fetch = Count::scalar(self.fetch.as_ref(), params, ctx, runtime).await?;
         let (skip, left) = limits(skip.as_deref(), fetch.as_deref(), params, ctx)?;
@@ -288,6 +237,13 @@ impl TracedQuery {
             skip,
             left,
         };
+        if let Some(txn) = txn.filter(|_| self.query.has_effects && ctx.queue.is_some())
+            && (left.is_none() || !crate::query::in_order::has_own_effects(&self.query.plan))
+        {
+            rows.seen = None;
+            rows.found = Box::pin(Rows::of(&self.query, params, ctx, txn, runtime)).await?;
+            return Ok(rows);
+        }
         rows.start(
             runtime,
             wanted.map(|rows| rows.saturating_add(skip).saturating_add(SPARE_ROWS)),
@@ -548,135 +504,5 @@ impl Count {
                 value.map(|value| Cow::Owned(Scalar::Constant(value)))
             }
         })
-    }
-}
-
-/// A FROM item that has a name.
-struct Named<'q> {
-    factor: &'q mut ast::TableFactor,
-    alias: String,
-    /// `None`: it is no stored table.
-    table: Option<Arc<Table>>,
-    /// Then it may have rows of stored tables all the same.
-    has_rows: bool,
-    /// An outer join may find no row of it.
-    nullable: bool,
-}
-
-/// What the names of a FROM clause may mean.
-struct Known<'a> {
-    planner: &'a Planner<'a>,
-    with: Option<&'a ast::With>,
-}
-
-impl Known<'_> {
-    fn item<'q>(
-        &self,
-        item: &'q mut ast::TableWithJoins,
-        nullable: bool,
-        found: &mut Vec<Named<'q>>,
-    ) -> Result<()> {
-        use ast::JoinOperator as J;
-        let first = found.len();
-        self.factor(&mut item.relation, nullable, found)?;
-        for join in &mut item.joins {
-            let (left, right) = match join.join_operator {
-                J::Left(_) | J::LeftOuter(_) => (false, true),
-                J::Right(_) | J::RightOuter(_) => (true, false),
-                J::FullOuter(_) => (true, true),
-                _ => (false, false),
-            };
-            if left {
-                found[first..].iter_mut().for_each(|n| n.nullable = true);
-            }
-            self.factor(&mut join.relation, nullable || right, found)?;
-        }
-        Ok(())
-    }
-
-    fn factor<'q>(
-        &self,
-        factor: &'q mut ast::TableFactor,
-        nullable: bool,
-        found: &mut Vec<Named<'q>>,
-    ) -> Result<()> {
-        if let ast::TableFactor::NestedJoin {
-            table_with_joins, ..
-        } = factor
-        {
-            return self.item(table_with_joins, nullable, found);
-        }
-        let (alias, table, has_rows) = match &*factor {
-            ast::TableFactor::Table {
-                name,
-                alias,
-                args: None,
-                ..
-            } => {
-                let path = names::object_name(name);
-                let own = path.last().cloned().unwrap_or_default();
-                let alias = alias.as_ref().map(|alias| names::fold(&alias.name));
-                let relation = self.relation(&path);
-                let view = matches!(relation, Some(Relation::View(_)));
-                let table = match relation {
-                    Some(Relation::Table(table)) => Some(table),
-                    _ => None,
-                };
-                (alias.unwrap_or(own), table, view)
-            }
-            ast::TableFactor::Derived { subquery, .. } => {
-                (String::new(), None, self.has_rows(subquery)?)
-            }
-            _ => (String::new(), None, false),
-        };
-        found.push(Named {
-            factor,
-            alias,
-            table,
-            has_rows,
-            nullable,
-        });
-        Ok(())
-    }
-
-    /// Whether a lock on a subquery may reach stored rows: not if it is of functions, VALUES and WITH queries.
-    fn has_rows(&self, subquery: &ast::Query) -> Result<bool> {
-        let mut from = match subquery.body.as_ref() {
-            ast::SetExpr::Values(_) => return Ok(false),
-            ast::SetExpr::Select(select) => select.from.clone(),
-            _ => return Ok(true),
-        };
-        let mut found = Vec::new();
-        for item in &mut from {
-            self.item(item, false, &mut found)?;
-        }
-        Ok(found.iter().any(|it| it.has_rows || it.table.is_some()))
-    }
-
-    /// `None` for what is not in the catalog: WITH queries and the system's tables.
-    fn relation(&self, path: &[String]) -> Option<Relation> {
-        let planner = self.planner;
-        let (schema, name) = match path {
-            [name] => (None, name),
-            [schema, name] | [_, schema, name] => (Some(schema.as_str()), name),
-            _ => return None,
-        };
-        if schema.is_none() {
-            let around = planner.surrounding.with;
-            let mut queries = self.with.iter().copied().chain(around);
-            let is_query = |with: &ast::With| {
-                let mut tables = with.cte_tables.iter();
-                tables.any(|cte| names::fold(&cte.alias.name) == *name)
-            };
-            if queries.any(is_query) || planner.virtual_tables.lookup("pg_catalog", name).is_some()
-            {
-                return None;
-            }
-        }
-        let path = &planner.settings.search_path;
-        planner
-            .rights()
-            .relation(planner.database, path, schema, name)
-            .ok()
     }
 }

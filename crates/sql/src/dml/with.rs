@@ -99,9 +99,7 @@ fn plan_hoisted(
         Err(error) if lost.contains(&error.state) => {
             // Either a name is wrong, or a part has names of the query around it.
             plan_parts(planner, &locked_parts::without_locks(query), declared)?;
-            Err(Error::unsupported(
-                "FOR UPDATE in a subquery that refers to the query around it",
-            ))
+            plan_parts(planner, &locked_parts::with_calls(query)?, declared)
         }
         planned => planned,
     }

@@ -27,15 +27,19 @@ const BATCHES_AHEAD: usize = 1;
 pub(super) struct Rows(mpsc::Sender<Result<RowChunk>>);
 
 impl Rows {
-    /// Waits until the session has taken all that was given.
-    pub async fn taken(&self) {
-        let _ = self.0.reserve().await;
+    /// Waits until the session asks for more than was given. It takes an empty chunk only then.
+    pub async fn wanted(&self) -> Result<()> {
+        self.give(RowChunk::Rows(Vec::new())).await?;
+        self.0.reserve().await.map(drop).map_err(|_| gone())
     }
 
     pub async fn give(&self, chunk: RowChunk) -> Result<()> {
-        let gone = || Error::internal("the session wants no more rows");
         self.0.send(Ok(chunk)).await.map_err(|_| gone())
     }
+}
+
+fn gone() -> Error {
+    Error::internal("the session wants no more rows")
 }
 
 /// The rows of a query that runs apart.

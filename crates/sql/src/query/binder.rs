@@ -104,6 +104,8 @@ pub(crate) struct Binder<'p> {
     pub moved_out: Vec<MovedOut>,
     /// The collations other than the default of the operands of the expressions that are being bound.
     pub operands: Vec<super::collations::Derived>,
+    /// While a subquery that locks rows is bound for a call.
+    pub(super) names_met: Option<super::locking_calls::NamesMet>,
     depth: usize,
 }
 
@@ -145,6 +147,7 @@ impl<'p> Binder<'p> {
             acts: None,
             moved_out: Vec::new(),
             operands: Vec::new(),
+            names_met: None,
             depth: 0,
         }
     }

@@ -71,6 +71,11 @@ impl Binder<'_> {
         let typed =
             self.deeper(|binder| binder.deriving(expr, |binder| binder.expr_at_level(expr, site)))?;
         self.permission.uses_as(expr, &typed.expr)?;
+        if let Some(met) = &mut self.names_met
+            && super::permission::last_name(expr).is_some()
+        {
+            met.push((expr.clone(), typed.expr.clone()));
+        }
         if let Some(types) = self.planner.surrounding.expression_types {
             types.note(expr, &typed.ty);
         }

@@ -10,6 +10,7 @@ use super::scope::{Scope, Typed, Visible};
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, LogicalPlanBuilder, Operator};
 use sqlparser::ast;
+use std::ops::ControlFlow;
 use types::{Error, Result, SqlState};
 
 /// A FROM item: its plan and the names it brings, with no enclosing scope.
@@ -26,37 +27,87 @@ pub(super) struct Left<'l> {
     pub scope: &'l Scope<'l>,
 }
 
+/// The items of a FROM clause, side by side.
+struct Items {
+    plan: Option<LogicalPlan>,
+    /// The names of each, in the order written.
+    scopes: Vec<Scope<'static>>,
+    /// Which are calls that have effects.
+    acts: Vec<bool>,
+}
+
 impl Binder<'_> {
     pub fn from<'s>(
         &mut self,
         items: &[ast::TableWithJoins],
         parent: Option<&'s Scope<'s>>,
     ) -> Result<(LogicalPlan, Scope<'s>)> {
-        let mut current: Option<(LogicalPlan, Scope<'static>)> = None;
-        for item in items {
-            current = Some(match current {
+        let mut order: Vec<usize> = (0..items.len()).collect();
+        let mut all = self.side_by_side(items, &order, parent)?;
+        // A function that has effects is called for the rows of the items that it names, and not again for those of other functions in between.
+        for (at, item) in items.iter().enumerate().filter(|(at, _)| all.acts[*at]) {
+            let stays_before = |other: &usize| {
+                let is_named = names_any(item, &all.scopes[*other])
+                    || names_any(&items[*other], &all.scopes[at]);
+                is_named || all.acts[*other] || !is_call(&items[*other])
+            };
+            let last = order[..at].iter().rposition(stays_before);
+            order[last.map_or(at, |last| last + 1)..=at].rotate_right(1);
+        }
+        if !order.is_sorted() {
+            // An argument such as `t.*` may name one of them all the same.
+            all = self.side_by_side(items, &order, parent).unwrap_or(all);
+        }
+        let mut scope = Scope::nested_in(parent);
+        for own in all.scopes {
+            scope.append(own)?;
+        }
+        let no_table = || {
+            LogicalPlanBuilder::empty(true)
+                .build()
+                .map_err(from_datafusion)
+        };
+        Ok((all.plan.map_or_else(no_table, Ok)?, scope))
+    }
+
+    fn side_by_side(
+        &mut self,
+        items: &[ast::TableWithJoins],
+        order: &[usize],
+        parent: Option<&Scope<'_>>,
+    ) -> Result<Items> {
+        let mut all = Items {
+            plan: None,
+            scopes: vec![Scope::default(); items.len()],
+            acts: vec![false; items.len()],
+        };
+        for (number, at) in order.iter().enumerate() {
+            let item = &items[*at];
+            let (plan, scope) = match all.plan.take() {
                 None => self.item_alone(item, parent)?,
-                Some(left) if looks_left(item) => self.item_beside(left, item, parent)?,
-                Some((plan, mut scope)) => {
+                Some(plan) if looks_left(item) => {
+                    let mut before = Scope::default();
+                    for other in &order[..number] {
+                        before.append(all.scopes[*other].clone())?;
+                    }
+                    let had_effects = std::mem::take(&mut self.has_effects);
+                    let own = self.item_beside(plan, &before, item, parent);
+                    all.acts[*at] = self.has_effects && is_call(item);
+                    self.has_effects |= had_effects;
+                    own?
+                }
+                Some(plan) => {
                     let own = self.item_alone(item, parent)?;
-                    scope.append(own.1)?;
                     let plan = LogicalPlanBuilder::from(plan)
                         .cross_join(own.0)
                         .and_then(|b| b.build())
                         .map_err(from_datafusion)?;
-                    (plan, scope)
+                    (plan, own.1)
                 }
-            });
+            };
+            (all.plan, all.scopes[*at]) = (Some(plan), scope);
         }
-        Ok(match current {
-            Some((plan, scope)) => (plan, enclosed(scope, parent)),
-            None => {
-                let plan = LogicalPlanBuilder::empty(true)
-                    .build()
-                    .map_err(from_datafusion)?;
-                (plan, Scope::nested_in(parent))
-            }
-        })
+        Ok(all)
     }
 
     /// An item and what it is joined with, by themselves.
@@ -77,11 +128,11 @@ impl Binder<'_> {
     /// each is of a row of those others.
     fn item_beside(
         &mut self,
-        left: (LogicalPlan, Scope<'static>),
+        plan: LogicalPlan,
+        before: &Scope<'static>,
         item: &ast::TableWithJoins,
         parent: Option<&Scope<'_>>,
     ) -> Result<(LogicalPlan, Scope<'static>)> {
-        let (plan, mut before) = left;
         let first = {
             let scope = enclosed(before.clone(), parent);
             let left = Left {
@@ -103,10 +154,9 @@ impl Binder<'_> {
         };
         let mut own = (beside, first.names);
         for join in &item.joins {
-            own = self.join(own, &before, join, parent)?;
+            own = self.join(own, before, join, parent)?;
         }
-        before.append(own.1)?;
-        Ok((own.0, before))
+        Ok(own)
     }
 
     /// `before` are names of earlier items whose columns `left` has too: a lateral item sees them, the
@@ -421,15 +471,13 @@ impl Binder<'_> {
                     (Some(left), true) => Some(left.scope),
                     _ => None,
                 };
-                let bound = match outer {
-                    Some(scope) => self.deeper(|binder| binder.query(subquery, Some(scope)))?,
-                    None => self.deeper(|binder| binder.query(subquery, parent))?,
-                };
+                let name = alias.as_ref().map(|alias| fold(&alias.name));
+                let bound = self.within_item(name.as_deref(), |binder| match outer {
+                    Some(scope) => binder.deeper(|binder| binder.query(subquery, Some(scope))),
+                    None => binder.deeper(|binder| binder.query(subquery, parent)),
+                })?;
                 let bound = self.settle_unknowns(bound)?;
-                let name = match alias {
-                    Some(alias) => fold(&alias.name),
-                    None => self.qualifier("unnamed subquery"),
-                };
+                let name = name.unwrap_or_else(|| self.qualifier("unnamed subquery"));
                 self.derived(bound, &name, alias.as_ref(), *lateral)
             }
             ast::TableFactor::NestedJoin {
@@ -492,6 +540,29 @@ fn is_lateral(factor: &ast::TableFactor) -> bool {
         ast::TableFactor::Table { args, .. } => args.is_some(),
         _ => false,
     }
+}
+
+/// Whether an item is a function, joined with nothing.
+fn is_call(item: &ast::TableWithJoins) -> bool {
+    let is_subquery = matches!(item.relation, ast::TableFactor::Derived { .. });
+    item.joins.is_empty() && is_lateral(&item.relation) && !is_subquery
+}
+
+/// Whether an item has a name that may mean something in the scope.
+fn names_any(item: &ast::TableWithJoins, scope: &Scope<'_>) -> bool {
+    let is_known = |name: &ast::Ident| {
+        let name = fold(name);
+        scope.relations.iter().any(|it| it.alias == name)
+            || scope.visible.iter().any(|it| it.name == name)
+    };
+    let found = syntax::walk::expressions(item, |expr| match expr {
+        ast::Expr::Identifier(name) if is_known(name) => ControlFlow::Break(()),
+        ast::Expr::CompoundIdentifier(path) if path[..path.len() - 1].iter().any(is_known) => {
+            ControlFlow::Break(())
+        }
+        _ => ControlFlow::Continue(()),
+    });
+    found.is_break()
 }
 
 fn is_on_true(constraint: &ast::JoinConstraint) -> bool {

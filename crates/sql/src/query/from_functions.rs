@@ -210,6 +210,9 @@ impl Binder<'_> {
         if let Some(table) = syntax::xml_table::XmlTable::of(function, arguments) {
             return Ok((vec![(None, self.xml_table(&table, site)?)], true));
         }
+        if let Some(query) = super::locking_calls::subquery_of(function, arguments) {
+            return Ok((self.locking_call(query, site)?, true));
+        }
         if let Some(found) = self.routine_in_from(function, arguments, alias, site)? {
             return Ok(found);
         }

@@ -123,7 +123,7 @@ impl Binder<'_> {
                 let only = syntax::is_only(name) || marks.contains(&Mark::Only);
                 self.stored_table(&table, schema, alias, keyed, only)
             }
-            CatalogRelation::View(view) => self.view(&view, alias),
+            CatalogRelation::View(view) => self.view(&view, alias, marks),
             CatalogRelation::Sequence(sequence) => self.sequence(&sequence, schema, alias),
             CatalogRelation::Index(..) => Err(Error::new(
                 SqlState::WRONG_OBJECT_TYPE,
@@ -320,15 +320,26 @@ impl Binder<'_> {
         })
     }
 
-    fn view(&mut self, view: &Arc<View>, alias: Option<&ast::TableAlias>) -> Result<Factor> {
+    fn view(
+        &mut self,
+        view: &Arc<View>,
+        alias: Option<&ast::TableAlias>,
+        marks: &[Mark],
+    ) -> Result<Factor> {
         self.depends_on(view.oid, view.version);
-        let query = parse_query(&view.query)?;
+        let mut query = parse_query(&view.query)?;
+        if marks.contains(&Mark::Sources) {
+            crate::dml::show_sources(self.planner, &mut query)?;
+        }
+        let shown = alias.map_or_else(|| view.name.clone(), |a| fold(&a.name));
         // The view's text was written where none of this statement's WITH queries is known.
         let hidden = std::mem::take(&mut self.common_tables);
         let outer = self.in_view.replace(Arc::clone(view));
         let shows_xmin = std::mem::replace(&mut self.shows_xmin, mentions_xmin(&view.query));
         let bound = self.as_view(view, |binder| {
-            binder.deeper(|binder| binder.query(&query, None))
+            binder.within_item(Some(&shown), |binder| {
+                binder.deeper(|binder| binder.query(&query, None))
+            })
         });
         self.shows_xmin = shows_xmin;
         self.in_view = outer;
@@ -340,11 +351,15 @@ impl Binder<'_> {
         }
         let declared: Vec<String> = view.columns.iter().map(|(name, _)| name.clone()).collect();
         rename(&mut bound.columns, &declared, &view.name)?;
-        bound.columns.truncate(self.known_columns(view.oid));
-        let shown = alias.map_or_else(|| view.name.clone(), |a| fold(&a.name));
         let mut factor = self.derived(bound, &shown, alias, false)?;
+        let newer = self.known_columns(view.oid).min(declared.len())..declared.len();
+        // One that is found by qualified names only has none.
+        if !factor.names.visible.is_empty() {
+            factor.names.visible.drain(newer.clone());
+        }
         let schema = self.planner.catalog.schema(view.schema);
         for relation in &mut factor.names.relations {
+            relation.columns.drain(newer.clone());
             relation.row.view = Some(Arc::clone(view));
             relation.schema = schema.filter(|_| alias.is_none()).map(|it| it.name.clone());
         }

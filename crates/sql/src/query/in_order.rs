@@ -108,6 +108,24 @@ pub(crate) fn has_effects(plan: &LogicalPlan) -> bool {
     })
 }
 
+/// Whether a query calls volatile routines for its own rows, and not only within the subqueries and WITH queries in its FROM clause.
+pub(crate) fn has_own_effects(plan: &LogicalPlan) -> bool {
+    let mut left = vec![plan];
+    while let Some(node) = left.pop() {
+        if node
+            .expressions()
+            .iter()
+            .any(|it| has_call(it, is_volatile_routine))
+        {
+            return true;
+        }
+        if !matches!(node, LogicalPlan::SubqueryAlias(_)) {
+            left.extend(node.inputs());
+        }
+    }
+    false
+}
+
 /// Whether a plan has calls that may give another value each time.
 pub(super) fn is_volatile(plan: &LogicalPlan) -> bool {
     plan_has_call(plan, |it| {
@@ -119,21 +137,42 @@ pub(super) fn is_volatile_routine(function: &ScalarFunction) -> bool {
     function.callee.is_some() && function.waits() && function.volatility == Volatility::Volatile
 }
 
+pub(crate) fn calls_volatile_routine(plan: &LogicalPlan) -> bool {
+    plan_has_call(plan, is_volatile_routine)
+}
+
 /// Whether a query calls volatile routines, and can do so for one row at a time. The parts of a union run by themselves.
 pub(crate) fn can_take_turns(plan: &LogicalPlan) -> bool {
-    plan_has_call(plan, is_volatile_routine)
+    calls_volatile_routine(plan)
         && !plan
             .exists(|node| Ok(matches!(node, LogicalPlan::Union(_))))
             .unwrap_or(true)
 }
 
-/// Whether LIMIT may end a query before a condition with a volatile routine has seen all rows.
-pub(super) fn may_end_early(plan: &LogicalPlan) -> bool {
+/// Whether it matters for which rows a condition is evaluated: it calls a volatile routine, or takes an advisory lock.
+pub(super) fn is_acting(condition: &Expr) -> bool {
+    has_call(condition, is_volatile_routine) || has_async_call(condition)
+}
+
+/// Whether a query has such a condition, outside of the subqueries in its expressions.
+pub(crate) fn has_acting_filter(plan: &LogicalPlan) -> bool {
     let is_filter = |node: &LogicalPlan| {
-        Ok(matches!(node, LogicalPlan::Filter(it) if has_call(&it.predicate, is_volatile_routine)))
+        Ok(matches!(node, LogicalPlan::Filter(it) if is_acting(&it.predicate)))
     };
-    plan.exists(|node| Ok(matches!(node, LogicalPlan::Limit(_)) && node.exists(is_filter)?))
-        .unwrap_or(false)
+    plan.exists(is_filter).unwrap_or(false)
+}
+
+/// Whether LIMIT may end a query, or one within it, before such a condition has seen all rows.
+pub(super) fn may_end_early(plan: &LogicalPlan) -> bool {
+    let walked = plan.apply_with_subqueries(|node| {
+        Ok(
+            match matches!(node, LogicalPlan::Limit(_)) && has_acting_filter(node) {
+                true => TreeNodeRecursion::Stop,
+                false => TreeNodeRecursion::Continue,
+            },
+        )
+    });
+    matches!(walked, Ok(TreeNodeRecursion::Stop))
 }
 
 /// The physical plan, with such calls where they are waited for.
@@ -231,7 +270,8 @@ pub(super) fn all_columns_needed(input: Arc<LogicalPlan>) -> DfResult<LogicalPla
         .schema()
         .columns()
         .into_iter()
-        .map(|it| Expr::Column(it).is_null())
+        // Of a column that is never NULL the answer would be known without it.
+        .map(|it| super::maybe_null::maybe_null(Expr::Column(it)).is_null())
         .collect::<Vec<_>>();
     let condition = FunctionUdf::new(
         Arc::new(function),

@@ -19,16 +19,7 @@ impl Binder<'_> {
         if locks.is_empty() {
             return Ok(());
         }
-        let grouped = !matches!(&select.group_by,
-            ast::GroupByExpr::Expressions(e, _) if e.is_empty())
-            || select.having.is_some();
-        if grouped || select.distinct.is_some() {
-            let what = if grouped { "GROUP BY" } else { "DISTINCT" };
-            return Err(Error::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                format!("FOR UPDATE is not allowed with {what} clause"),
-            ));
-        }
+        check_lockable(select)?;
         for lock in locks {
             let of = lock.of.as_ref().map(object_name).unwrap_or_default();
             let (strength, names) = match marked_lock(&of) {
@@ -61,18 +52,33 @@ impl Binder<'_> {
     }
 }
 
-/// An error if OF names no table.
+/// 0A000 if a query's clauses make one row of several.
+pub(crate) fn check_lockable(select: &ast::Select) -> Result<()> {
+    let grouped = !matches!(&select.group_by,
+            ast::GroupByExpr::Expressions(e, _) if e.is_empty())
+        || select.having.is_some();
+    if grouped || select.distinct.is_some() {
+        let what = if grouped { "GROUP BY" } else { "DISTINCT" };
+        return Err(Error::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("FOR UPDATE is not allowed with {what} clause"),
+        ));
+    }
+    Ok(())
+}
+
+pub(crate) fn not_with_aggregates() -> Error {
+    let message = "FOR UPDATE is not allowed with aggregate functions";
+    Error::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+}
+
+/// An error if OF names no FROM item.
 fn check_locked(scope: &Scope<'_>, name: &str) -> Result<()> {
-    let relation = scope.find_relation(None, name).ok_or_else(|| {
+    let found = scope.find_relation(None, name).map(drop);
+    found.ok_or_else(|| {
         Error::new(
             SqlState::UNDEFINED_TABLE,
             format!("relation \"{name}\" in FOR UPDATE clause not found in FROM clause"),
         )
-    })?;
-    match relation.source.as_ref() {
-        Some(_) => Ok(()),
-        None => Err(Error::unsupported(
-            "FOR UPDATE of something that is not a table",
-        )),
-    }
+    })
 }

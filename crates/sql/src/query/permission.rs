@@ -32,6 +32,8 @@ use types::{Error, Result, SqlState, SqlType};
 pub(crate) enum Mark {
     /// See [`ROW_KEY`].
     Keys,
+    /// A view that shows which rows of tables its rows are made of (`dml/row_locks/sources.rs`).
+    Sources,
     /// The table that is changed. Its privileges are checked by `dml::permission`, and only marked policies apply.
     Target,
     Policies(Command),
@@ -48,7 +50,8 @@ pub(crate) enum Mark {
 /// What stands before the role of [`Mark::As`].
 const AS: &str = "\u{1}as ";
 
-const MARKS: [(Mark, &str); 7] = [
+const MARKS: [(Mark, &str); 8] = [
+    (Mark::Sources, "\u{1}sources"),
     (Mark::Checked, "\u{1}checked"),
     (Mark::Only, "\u{1}only"),
     (Mark::Keys, ROW_KEY),
@@ -315,6 +318,22 @@ impl<'p> Binder<'p> {
         let bound = bind(self);
         self.permission.noted.truncate(noted);
         self.permission.places.truncate(places);
+        bound
+    }
+
+    /// Binds the subquery or view that is called `alias`. A lock on it is one on all of its own FROM items.
+    pub(super) fn within_item<T>(
+        &mut self,
+        alias: Option<&str>,
+        bind: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let outer = self.permission.locked.take();
+        let is_locked = |names: &&Vec<String>| {
+            names.is_empty() || names.iter().any(|it| Some(it.as_str()) == alias)
+        };
+        self.permission.locked = outer.as_ref().filter(is_locked).map(|_| Vec::new());
+        let bound = bind(self);
+        self.permission.locked = outer;
         bound
     }
 

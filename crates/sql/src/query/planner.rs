@@ -133,11 +133,12 @@ pub enum LockStrength {
     Update,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Of several clauses for one table, the greatest counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LockWait {
     Block,
-    NoWait,
     SkipLocked,
+    NoWait,
 }
 
 impl<'a> Planner<'a> {

@@ -66,7 +66,7 @@ pub(super) fn numbered_unless_limited(
         below = input;
     }
     match below {
-        LogicalPlan::Limit(_) => Ok(None),
+        LogicalPlan::Limit(Limit { fetch: Some(_), .. }) => Ok(None),
         _ => numbered(plan, name),
     }
 }
@@ -82,6 +82,14 @@ pub(super) fn kept(plan: LogicalPlan, name: &str) -> Result<LogicalPlan> {
         .and_then(|b| b.project(shown))
         .and_then(|b| b.build())
         .map_err(from_datafusion)
+}
+
+/// The same below a condition that acts, which would otherwise be put below the sort and see all rows.
+pub(super) fn kept_below_condition(plan: LogicalPlan, name: &str) -> Result<LogicalPlan> {
+    match numbered_unless_limited(&plan, name)? {
+        Some(_) => kept(plan, name).map(super::barrier::barrier),
+        None => Ok(plan),
+    }
 }
 
 fn carried(plan: &LogicalPlan, name: &str) -> DfResult<Option<(LogicalPlan, Column)>> {

@@ -305,7 +305,11 @@ impl Runtime {
         let context = Arc::new(context);
         let mut state = self.query_state(&context, query, params, &common_rows);
         if query.takes_turns {
-            *state.config_mut() = state.config().clone().with_batch_size(1);
+            *state.config_mut() = state
+                .config()
+                .clone()
+                .with_batch_size(1)
+                .with_target_partitions(1);
         }
         let mut plan = self.physical_plan(query, params, &state).await?;
         if query.takes_turns {
@@ -323,7 +327,7 @@ impl Runtime {
             let batch = batch.map_err(from_datafusion)?;
             rows.give(RowChunk::Batch(batch)).await?;
             if query.takes_turns {
-                rows.taken().await;
+                rows.wanted().await?;
             }
         }
         Ok(())

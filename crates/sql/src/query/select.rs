@@ -89,6 +89,9 @@ impl Binder<'_> {
         self.permission.locked = locked;
         if let Some(condition) = &select.selection {
             let filter = self.condition(condition, &Site::plain(&scope, "WHERE"), "WHERE")?;
+            if self.has_effects && super::in_order::is_acting(&filter) {
+                plan = row_order::kept_below_condition(plan, &self.qualifier("row#"))?;
+            }
             plan = LogicalPlanBuilder::from(plan)
                 .filter(filter)
                 .and_then(|b| b.build())
@@ -189,10 +192,7 @@ impl Binder<'_> {
             matches!(e, Expr::AggregateFunction(_))
         });
         if !locks.is_empty() && !aggregates.is_empty() {
-            return Err(Error::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "FOR UPDATE is not allowed with aggregate functions",
-            ));
+            return Err(super::not_with_aggregates());
         }
         if !groups.is_empty() || !aggregates.is_empty() || having.is_some() {
             let mut checked = all.clone();

@@ -1,4 +1,4 @@
-//! Calls of routines for one row at a time ([`super::AnalyzedQuery::takes_turns`]).
+//! Calls of routines and advisory locks for one row at a time ([`super::AnalyzedQuery::takes_turns`]).
 //!
 //! A batch size of one keeps DataFusion from collecting rows, but its steps pass larger batches on as they come. So they are cut
 //! below each step that makes calls.

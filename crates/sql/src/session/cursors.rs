@@ -77,7 +77,7 @@ impl Session {
         self.begin_statement().await?;
         let ctx = self.statement_context(true)?;
         let runtime = &self.instance.runtime;
-        let rows = Arc::new(traced).open(&ctx, runtime, params, true).await?;
+        let rows = Arc::new(traced).open(&ctx, runtime, params, None).await?;
         Ok(Some(Source::Traced(columns, Box::new(rows))))
     }
 

@@ -43,7 +43,7 @@ impl Parser<'_> {
             };
             let mut tables = Vec::new();
             if self.eat(K::Of) {
-                tables = self.list(Self::locked_table)?;
+                tables = self.list(Self::locked_tables)?.concat();
             }
             let nonblock = if self.eat(K::Nowait) {
                 Some(NonBlock::Nowait)
@@ -52,7 +52,8 @@ impl Parser<'_> {
             } else {
                 None
             };
-            if !matches!(strength, UPDATE | SHARE) || tables.len() > 1 {
+            let is_marked = tables.first().is_some_and(|it| it.value.starts_with(MARK));
+            if !is_marked && (!matches!(strength, UPDATE | SHARE) || tables.len() > 1) {
                 tables.insert(0, Ident::with_quote('"', strength));
             }
             locks.push(LockClause {
@@ -67,13 +68,17 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn locked_table(&mut self) -> Result<Ident> {
+    /// One table, or a strength and its tables as the tree prints them.
+    fn locked_tables(&mut self) -> Result<Vec<Ident>> {
         let first = self.peek();
-        let name = self.column_id()?;
+        let mut names = vec![self.column_id()?];
+        while names[0].value.starts_with(MARK) && self.eat(Symbol::Dot) {
+            names.push(self.column_id()?);
+        }
         if self.at(Symbol::Dot) {
             let message = "FOR UPDATE must specify unqualified relation names";
             return Err(self.refuse(first, message));
         }
-        Ok(name)
+        Ok(names)
     }
 }

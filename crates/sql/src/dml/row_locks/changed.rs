@@ -11,7 +11,7 @@ use crate::query::Runtime;
 use std::collections::{BTreeMap, VecDeque};
 use txn::Transaction;
 use txn::kv::{Key, LockMode, ReadScope};
-use types::{Datum, Result, Row};
+use types::{Datum, Error, Result, Row, SqlState};
 
 /// Groups of which more rows may come, by the keys of their locked rows.
 #[derive(Default)]
@@ -118,14 +118,24 @@ impl Run {
             let values = columns.map(|column| (column, &row[column]));
             self.query.query.with_values(values)?
         };
-        let set = Box::pin(runtime.execute(&query, &self.params, ctx)).await?;
-        let mut found = Rows::new(set.rows, &query);
+        let set = Box::pin(runtime.execute(&query, &self.params, ctx)).await;
+        let mut found = Rows::new(set.map_err(not_repeatable)?.rows, &query);
         let mut rows = VecDeque::new();
-        while let Some(row) = found.next().await? {
+        while let Some(row) = found.next().await.map_err(not_repeatable)? {
             rows.push_back(row);
         }
         Ok(rows)
     }
+}
+
+/// Routines that write or lock must not do so a second time, and are refused here. The whole statement has to run again.
+fn not_repeatable(error: Error) -> Error {
+    if error.state != SqlState::READ_ONLY_SQL_TRANSACTION {
+        return error;
+    }
+    let message = "could not serialize access due to concurrent update";
+    Error::new(SqlState::SERIALIZATION_FAILURE, message)
+        .hint("The transaction might succeed if retried.")
 }
 
 fn is_locked(source: &Source) -> bool {
