@@ -206,9 +206,9 @@ pub fn plan(
             None => {
                 declare_selected(query, &table, (&columns, explicit), declared);
                 let mut analyzed = planner.query(query, declared)?;
-                analyzed.takes_turns = crate::query::in_order::can_take_turns(&analyzed.plan)
-                    || analyzed.takes_turns
-                        && !crate::query::in_order::calls_volatile_routine(&analyzed.plan);
+                if crate::query::in_order::calls_volatile_routine(&analyzed.plan) {
+                    analyzed.takes_turns = crate::query::in_order::can_take_turns(&analyzed.plan);
+                }
                 check_width(&mut columns, analyzed.columns.len(), explicit, &target)?;
                 let to = Destination {
                     table: &table,

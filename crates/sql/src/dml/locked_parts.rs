@@ -193,6 +193,25 @@ impl Hoist {
         Ok(())
     }
 
+    /// The same for the query of an INSERT, whose literals stay in place.
+    fn take_inserted(&mut self, source: &mut ast::Query) -> Result<()> {
+        let items = untyped_outside(source);
+        self.take(source, &[])?;
+        if let (Some(items), ast::SetExpr::Select(shown), Some(part)) =
+            (items, source.body.as_mut(), self.found.last_mut())
+        {
+            let names = (0..items.len()).map(column_name);
+            part.alias.columns = names
+                .map(|name| ast::TableAliasColumnDef {
+                    name,
+                    data_type: None,
+                })
+                .collect();
+            shown.projection = items;
+        }
+        Ok(())
+    }
+
     fn look(&mut self, query: &mut ast::Query) -> Result<()> {
         if !std::mem::take(&mut self.enters) && !query.locks.is_empty() {
             self.take(query, &[])?;
@@ -208,20 +227,7 @@ impl Hoist {
         if let ast::SetExpr::Insert(ast::Statement::Insert(insert)) = query.body.as_mut()
             && let Some(source) = insert.source.as_mut().filter(|it| !it.locks.is_empty())
         {
-            let items = untyped_outside(source);
-            self.take(source, &[])?;
-            if let (Some(items), ast::SetExpr::Select(shown), Some(part)) =
-                (items, source.body.as_mut(), self.found.last_mut())
-            {
-                let names = (0..items.len()).map(column_name);
-                part.alias.columns = names
-                    .map(|name| ast::TableAliasColumnDef {
-                        name,
-                        data_type: None,
-                    })
-                    .collect();
-                shown.projection = items;
-            }
+            self.take_inserted(source)?;
         }
         Ok(())
     }
@@ -273,7 +279,7 @@ fn untyped_outside(query: &mut ast::Query) -> Option<Vec<ast::SelectItem>> {
 
 /// Of a column of such a part.
 fn column_name(number: usize) -> ast::Ident {
-    ast::Ident::with_quote('"', format!("{MARK}column {number}"))
+    super::updatable::quoted(&format!("{MARK}column {number}"))
 }
 
 /// Whether a query names a relation without its schema.

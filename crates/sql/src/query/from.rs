@@ -3,6 +3,7 @@
 use super::binder::Binder;
 use super::errors::from_datafusion;
 use super::expressions::Site;
+use super::from_order;
 
 use super::names::{fold, object_name};
 use super::permission::Mark;
@@ -10,7 +11,6 @@ use super::scope::{Scope, Typed, Visible};
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, LogicalPlanBuilder, Operator};
 use sqlparser::ast;
-use std::ops::ControlFlow;
 use types::{Error, Result, SqlState};
 
 /// A FROM item: its plan and the names it brings, with no enclosing scope.
@@ -42,18 +42,8 @@ impl Binder<'_> {
         items: &[ast::TableWithJoins],
         parent: Option<&'s Scope<'s>>,
     ) -> Result<(LogicalPlan, Scope<'s>)> {
-        let mut order: Vec<usize> = (0..items.len()).collect();
-        let mut all = self.side_by_side(items, &order, parent)?;
-        // A function that has effects is called for the rows of the items that it names, and not again for those of other functions in between.
-        for (at, item) in items.iter().enumerate().filter(|(at, _)| all.acts[*at]) {
-            let stays_before = |other: &usize| {
-                let is_named = names_any(item, &all.scopes[*other])
-                    || names_any(&items[*other], &all.scopes[at]);
-                is_named || all.acts[*other] || !is_call(&items[*other])
-            };
-            let last = order[..at].iter().rposition(stays_before);
-            order[last.map_or(at, |last| last + 1)..=at].rotate_right(1);
-        }
+        let mut all = self.side_by_side(items, &Vec::from_iter(0..items.len()), parent)?;
+        let order = from_order::with_calls_first(items, &all.scopes, &all.acts);
         if !order.is_sorted() {
             // An argument such as `t.*` may name one of them all the same.
             all = self.side_by_side(items, &order, parent).unwrap_or(all);
@@ -92,7 +82,7 @@ impl Binder<'_> {
                     }
                     let had_effects = std::mem::take(&mut self.has_effects);
                     let own = self.item_beside(plan, &before, item, parent);
-                    all.acts[*at] = self.has_effects && is_call(item);
+                    all.acts[*at] = self.has_effects && from_order::is_call(item);
                     self.has_effects |= had_effects;
                     own?
                 }
@@ -533,36 +523,13 @@ fn looks_left(item: &ast::TableWithJoins) -> bool {
     lateral && !item.joins.iter().any(whole)
 }
 
-fn is_lateral(factor: &ast::TableFactor) -> bool {
+pub(super) fn is_lateral(factor: &ast::TableFactor) -> bool {
     match factor {
         ast::TableFactor::Derived { lateral, .. } => *lateral,
         ast::TableFactor::Function { .. } | ast::TableFactor::UNNEST { .. } => true,
         ast::TableFactor::Table { args, .. } => args.is_some(),
         _ => false,
     }
-}
-
-/// Whether an item is a function, joined with nothing.
-fn is_call(item: &ast::TableWithJoins) -> bool {
-    let is_subquery = matches!(item.relation, ast::TableFactor::Derived { .. });
-    item.joins.is_empty() && is_lateral(&item.relation) && !is_subquery
-}
-
-/// Whether an item has a name that may mean something in the scope.
-fn names_any(item: &ast::TableWithJoins, scope: &Scope<'_>) -> bool {
-    let is_known = |name: &ast::Ident| {
-        let name = fold(name);
-        scope.relations.iter().any(|it| it.alias == name)
-            || scope.visible.iter().any(|it| it.name == name)
-    };
-    let found = syntax::walk::expressions(item, |expr| match expr {
-        ast::Expr::Identifier(name) if is_known(name) => ControlFlow::Break(()),
-        ast::Expr::CompoundIdentifier(path) if path[..path.len() - 1].iter().any(is_known) => {
-            ControlFlow::Break(())
-        }
-        _ => ControlFlow::Continue(()),
-    });
-    found.is_break()
 }
 
 fn is_on_true(constraint: &ast::JoinConstraint) -> bool {

@@ -141,12 +141,11 @@ pub(crate) fn calls_volatile_routine(plan: &LogicalPlan) -> bool {
     plan_has_call(plan, is_volatile_routine)
 }
 
-/// Whether a query calls volatile routines, and can do so for one row at a time. The parts of a union run by themselves.
+/// Whether a query can make its calls for one row at a time. The parts of a union run by themselves.
 pub(crate) fn can_take_turns(plan: &LogicalPlan) -> bool {
-    calls_volatile_routine(plan)
-        && !plan
-            .exists(|node| Ok(matches!(node, LogicalPlan::Union(_))))
-            .unwrap_or(true)
+    !plan
+        .exists(|node| Ok(matches!(node, LogicalPlan::Union(_))))
+        .unwrap_or(true)
 }
 
 /// Whether it matters for which rows a condition is evaluated: it calls a volatile routine, or takes an advisory lock.

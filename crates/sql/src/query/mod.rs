@@ -67,6 +67,7 @@ pub(crate) mod facts;
 pub(crate) mod frame_exclusion;
 mod from;
 mod from_functions;
+mod from_order;
 mod from_tables;
 pub mod functions;
 mod grouping;

@@ -9,6 +9,7 @@ use crate::access::policy::Command;
 use crate::catalog::Relation;
 use crate::catalog::descriptor::{ObjectId, Table, View};
 use crate::dml::identity::RowIdentity;
+use crate::dml::updatable::quoted;
 use crate::query::permission::Mark;
 use crate::query::planner::{LockWait, Locking, Planner};
 use crate::query::select::parse_query;
@@ -335,10 +336,6 @@ fn own_names(with: &ast::With) -> impl Iterator<Item = String> {
 /// Of a subquery's hidden column.
 fn column_name(at: usize) -> String {
     format!("{MARK}source {at}")
-}
-
-fn quoted(name: &str) -> ast::Ident {
-    ast::Ident::with_quote('"', name)
 }
 
 fn not_allowed(why: &str) -> Error {
