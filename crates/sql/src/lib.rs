@@ -43,6 +43,7 @@ pub mod streams;
 pub mod table_codec;
 pub mod vectors;
 pub mod waiting;
+mod walk;
 
 #[cfg(test)]
 mod test_effects;

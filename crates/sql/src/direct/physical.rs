@@ -5,11 +5,12 @@ use crate::context::StatementContext;
 use crate::query::errors::from_datafusion;
 use crate::query::in_order::has_waiting_call;
 use crate::query::statement::Statement;
+use crate::walk::Walk;
 use datafusion::arrow::array::{ArrayRef, RecordBatchOptions};
 use datafusion::arrow::datatypes::Schema;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, DataFusionError, ScalarValue};
 use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
@@ -130,7 +131,7 @@ impl PhysicalScalar {
 
 /// The expression with literals in the place of its parameters.
 fn with_parameters(expr: Expr, params: &[Datum]) -> Result<Expr> {
-    let replaced = expr.transform(|node| {
+    let replaced = expr.transform_up(|node| {
         let Expr::Placeholder(placeholder) = &node else {
             return Ok(Transformed::no(node));
         };

@@ -28,7 +28,7 @@ use crate::query::in_order::runs_before;
 use crate::query::names::fold;
 use crate::query::permission::Mark;
 use crate::query::planner::{AnalyzedQuery, Planner};
-use datafusion::common::tree_node::TreeNode;
+use crate::walk::Walk;
 use datafusion::logical_expr::Expr as DfExpr;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{self, Expr, MergeAction, MergeClauseKind, SelectItem};

@@ -11,10 +11,11 @@ use super::scope::Typed;
 use super::statement::Statement;
 use crate::arrow_bridge::{array_from_datums, arrow_type, datum_at, field};
 use crate::cluster::actions::Action;
+use crate::walk::{Walk, WalkPlan};
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::Result as DfResult;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::async_udf::{AsyncScalarUDF, AsyncScalarUDFImpl};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, LogicalPlan, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDFImpl,
@@ -64,9 +65,9 @@ impl Binder<'_> {
 /// Refuses a plan in which calls stand elsewhere than in the select list of a query of one row.
 pub(super) fn check_places(plan: &LogicalPlan, acts: &Action) -> Result<()> {
     let mut elsewhere = false;
-    plan.apply_with_subqueries(|node| {
+    plan.apply_throughout(|node| {
         let is_root = std::ptr::eq(node, plan);
-        node.apply_expressions(|expr| {
+        node.apply_to_expressions(|expr| {
             elsewhere |= match is_root && is_one_row(node) {
                 true => !is_plain(expr)?,
                 false => has_call(expr)?,

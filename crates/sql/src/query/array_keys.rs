@@ -3,7 +3,8 @@
 //! DataFusion 55 sorts by such a key, and then refuses its own plan as not sorted by it. It has no such doubt about a column,
 //! so these keys are computed in a projection below.
 
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use crate::walk::{Walk, WalkPlan};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, Result as DfResult};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Projection};
@@ -12,7 +13,7 @@ use std::sync::Arc;
 /// The plan with columns in the place of such keys.
 pub(super) fn as_columns(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let mut names = 0;
-    let changed = plan.transform_up_with_subqueries(|node| match node {
+    let changed = plan.transform_up_throughout(|node| match node {
         LogicalPlan::Window(_) | LogicalPlan::Aggregate(_) => in_step(node, &mut names),
         other => Ok(Transformed::no(other)),
     });

@@ -9,7 +9,7 @@ use super::overload::undefined_function;
 use super::scope::Typed;
 use crate::cluster::actions::Action;
 use crate::functions::{ArgType, ReturnType, ScalarFunction};
-use datafusion::common::tree_node::TreeNode;
+use crate::walk::Walk;
 use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
 use sqlparser::ast;

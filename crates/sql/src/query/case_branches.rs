@@ -5,7 +5,8 @@
 
 use super::expressions::binary_expr;
 use super::nested::{contains_subquery, subquery_in};
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use crate::walk::Walk;
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::{Expr, Operator};
 use datafusion::scalar::ScalarValue;

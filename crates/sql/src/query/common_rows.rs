@@ -16,6 +16,7 @@ use super::nested::{free_references, settle};
 use super::runtime::bind_parameters;
 use super::statement::Statement;
 use crate::arrow_bridge::field;
+use crate::walk::WalkPlan;
 use async_trait::async_trait;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
@@ -136,7 +137,7 @@ pub(super) fn table(qualifier: String, bound: Bound, outermost: Option<&str>) ->
 fn reads_working_table(plan: &LogicalPlan) -> bool {
     let mut read = Vec::new();
     let mut own = Vec::new();
-    let walked = plan.apply_with_subqueries(|node| {
+    let walked = plan.apply_throughout(|node| {
         match node {
             LogicalPlan::RecursiveQuery(query) => own.push(query.name.clone()),
             LogicalPlan::TableScan(scan) if is_working_table(scan) => {

@@ -9,8 +9,8 @@ use super::equality::is_keyed_expr;
 use super::functions::FunctionUdf;
 use super::key_function::is_keyed_field;
 use super::nested::free_references;
+use crate::walk::Walk;
 use datafusion::common::DFSchema;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
     Aggregate, BinaryExpr, Distinct, Expr, JoinType, LogicalPlan, Operator,

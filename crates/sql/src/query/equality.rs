@@ -16,10 +16,11 @@
 use super::casts::CastUdf;
 use super::functions::FunctionUdf;
 use super::key_function::{is_keyed, is_keyed_field, sort_key};
+use crate::walk::{Walk, WalkPlan};
 use datafusion::arrow::array::{Array, AsArray};
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, DFSchemaRef, Result};
 use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::functions_aggregate::grouping::grouping_udaf;
@@ -52,7 +53,7 @@ pub(crate) struct SqlEquality;
 
 impl AnalyzerRule for SqlEquality {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        plan.transform_up_with_subqueries(|node| step(node).map(Transformed::yes))
+        plan.transform_up_throughout(|node| step(node).map(Transformed::yes))
             .map(|done| done.data)
     }
 
@@ -98,7 +99,7 @@ fn input_schema(plan: &LogicalPlan) -> DFSchema {
 /// A step with comparisons in its expressions.
 fn expressions(plan: LogicalPlan, schema: &DFSchema) -> Result<LogicalPlan> {
     let names = NamePreserver::new(&plan);
-    plan.map_expressions(|expr| {
+    plan.transform_expressions(|expr| {
         let name = names.save(&expr);
         Ok(compared(expr, schema)?.update_data(|expr| name.restore(expr)))
     })

@@ -7,6 +7,7 @@
 
 use super::scan::ScanExec;
 use crate::cross_shard::SpreadExec;
+use crate::walk::Walk;
 use datafusion::arrow::array::{Array, ArrowPrimitiveType, AsArray};
 use datafusion::arrow::compute::{max, min};
 use datafusion::arrow::datatypes::{
@@ -14,7 +15,7 @@ use datafusion::arrow::datatypes::{
 };
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::stats::Precision;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{ColumnStatistics, Result, ScalarValue};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::join_selection::JoinSelection;

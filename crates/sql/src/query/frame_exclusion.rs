@@ -4,10 +4,11 @@
 //! hole out, and computes the original function over what is left. As in PostgreSQL, an aggregate begins anew for each row.
 
 use super::errors::{external, from_datafusion};
+use crate::walk::Walk;
 use datafusion::arrow::array::{ArrayRef, AsArray};
 use datafusion::arrow::compute::{filter, partition};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Int64Type, Schema};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result as DfResult, ScalarValue};
 use datafusion::logical_expr::expr::WindowFunction;
 use datafusion::logical_expr::function::{PartitionEvaluatorArgs, WindowUDFFieldArgs};

@@ -21,7 +21,8 @@ use super::scope::Typed;
 use super::statement::Statement;
 use super::subquery_calls::{self, Subqueries, SubqueryCall};
 use crate::functions::{ScalarFunction, Volatility};
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use crate::walk::{Walk, WalkPlan};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{Column, Result as DfResult, ScalarValue};
 use datafusion::execution::SessionState;
 use datafusion::functions_window::expr_fn::row_number;
@@ -163,7 +164,7 @@ pub(crate) fn has_acting_filter(plan: &LogicalPlan) -> bool {
 
 /// Whether LIMIT may end a query, or one within it, before such a condition has seen all rows.
 pub(super) fn may_end_early(plan: &LogicalPlan) -> bool {
-    let walked = plan.apply_with_subqueries(|node| {
+    let walked = plan.apply_throughout(|node| {
         Ok(
             match matches!(node, LogicalPlan::Limit(_)) && has_acting_filter(node) {
                 true => TreeNodeRecursion::Stop,
@@ -209,8 +210,8 @@ fn plan_has_call(plan: &LogicalPlan, test: fn(&ScalarFunction) -> bool) -> bool 
 /// The site ([`crate::waiting`]) of the first call that passes the test, also in subqueries.
 pub(super) fn site_of_call(plan: &LogicalPlan, test: fn(&ScalarFunction) -> bool) -> Option<usize> {
     let mut site = None;
-    let walked = plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expr| {
+    let walked = plan.apply_throughout(|node| {
+        node.apply_to_expressions(|expr| {
             site = call_in(expr, test);
             Ok(match site {
                 Some(_) => TreeNodeRecursion::Stop,
@@ -227,7 +228,7 @@ fn place(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let mut names = 0;
     // The subqueries that a LIMIT reaches. A condition would keep it out.
     let mut limited = Vec::new();
-    let plan = plan.transform_down_with_subqueries(|node| match node {
+    let plan = plan.transform_down_throughout(|node| match node {
         LogicalPlan::Limit(_) => {
             let mut below = node.inputs()[0];
             while let LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) = below {
@@ -248,7 +249,7 @@ fn place(plan: LogicalPlan) -> DfResult<LogicalPlan> {
         other => Ok(Transformed::no(other)),
     });
     plan.data().and_then(|plan| {
-        let placed = plan.transform_up_with_subqueries(|node| {
+        let placed = plan.transform_up_throughout(|node| {
             if !node.expressions().iter().any(has_waiting_call) {
                 return Ok(Transformed::no(node));
             }

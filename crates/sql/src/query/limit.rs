@@ -11,8 +11,9 @@ use super::routine_calls::without_rows;
 use super::scope::Scope;
 use crate::context::StatementContext;
 use crate::functions::{ArgType, ReturnType, ScalarFunction, Volatility};
+use crate::walk::{Walk, WalkPlan};
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{Column, Result as DfResult, ScalarValue};
 use datafusion::functions_window::expr_fn::{rank, row_number};
 use datafusion::logical_expr::{Expr, ExprFunctionExt, LogicalPlan, LogicalPlanBuilder, cast, lit};
@@ -119,10 +120,10 @@ pub(super) fn with_constant_counts(
         _ => Ok(Transformed::no(count)),
     };
     let in_node = |node: LogicalPlan| match node {
-        LogicalPlan::Limit(_) => node.map_expressions(constant),
+        LogicalPlan::Limit(_) => node.transform_expressions(constant),
         _ => Ok(Transformed::no(node)),
     };
-    plan.transform_up_with_subqueries(in_node).data()
+    plan.transform_up_throughout(in_node).data()
 }
 
 fn negative_row_count(clause: &str) -> Error {

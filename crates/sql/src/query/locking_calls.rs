@@ -18,7 +18,7 @@ use super::set_functions::SetColumns;
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::routines::{Language, Parameter, Routine};
 use crate::routines::{Callee, Evaluation};
-use datafusion::common::tree_node::TreeNode;
+use crate::walk::Walk;
 use datafusion::logical_expr::Expr;
 use sqlparser::ast;
 use std::ops::ControlFlow;

@@ -27,7 +27,8 @@ use super::errors::from_datafusion;
 use super::expressions::binary_expr;
 use super::quantified::subquery_of;
 use super::subquery_calls::SelectList;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use crate::walk::{Walk, WalkPlan};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ExprSchema, Result as DfResult};
 use datafusion::logical_expr::expr::Exists;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -48,7 +49,7 @@ const AGGREGATE: &str = "aggregate#";
 /// The plan with only subqueries that DataFusion can run.
 pub(crate) fn settle(plan: LogicalPlan) -> Result<LogicalPlan> {
     let mut any = false;
-    plan.apply_with_subqueries(|node| {
+    plan.apply_throughout(|node| {
         any |= has_subquery(node);
         Ok(match any {
             true => TreeNodeRecursion::Stop,
@@ -100,7 +101,7 @@ fn settle_node(node: LogicalPlan, names: &mut usize) -> DfResult<LogicalPlan> {
 /// Settles the subqueries' own plans.
 fn settle_inner(node: LogicalPlan, names: &mut usize) -> DfResult<LogicalPlan> {
     let preserver = NamePreserver::new(&node);
-    node.map_expressions(|expr| {
+    node.transform_expressions(|expr| {
         let name = preserver.save(&expr);
         let settled = expr.transform_up(|e| {
             let mut settled = |subquery: Subquery| -> DfResult<Subquery> {
@@ -285,7 +286,7 @@ fn not_in_as_not_exists(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<E
 
 /// The expression as a subquery of its row has it.
 fn seen_from_inside(expr: Expr, schema: &DFSchema) -> DfResult<Expr> {
-    expr.transform(|e| {
+    expr.transform_up(|e| {
         Ok(match e {
             Expr::Column(column) if schema.has_column(&column) => {
                 let field = schema.field_from_column(&column)?.clone();

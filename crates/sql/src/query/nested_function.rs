@@ -15,6 +15,7 @@ use super::subquery_calls::SubqueryCall;
 use crate::arrow_bridge::{array_from_datums, datum_from_scalar, field, sql_type_of};
 use crate::context::StatementContext;
 use crate::direct::{DirectQuery, compile_repeated};
+use crate::walk::{Walk, WalkPlan};
 use async_trait::async_trait;
 use datafusion::arrow::array::{
     Array, ArrayRef, BooleanArray, ListArray, RecordBatch, StructArray, new_empty_array,
@@ -25,7 +26,7 @@ use datafusion::arrow::compute::{concat, take};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatchOptions;
 use datafusion::common::config::{ConfigEntry, ConfigExtension, ConfigOptions, ExtensionOptions};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DataFusionError, Result as DfResult};
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::execution::{SessionState, SessionStateBuilder};
@@ -494,9 +495,9 @@ fn fill(plan: LogicalPlan, slots: &[Slot], values: &[Expr]) -> DfResult<LogicalP
         let position = slots.iter().position(|s| s == slot)?;
         values.get(position).cloned()
     };
-    plan.transform_up_with_subqueries(|node| {
+    plan.transform_up_throughout(|node| {
         let names = NamePreserver::new(&node);
-        node.map_expressions(|expr| {
+        node.transform_expressions(|expr| {
             let name = names.save(&expr);
             let filled = expr.transform_up(|e| fill_expr(e, &value_of))?;
             Ok(filled.update_data(|e| name.restore(e)))

@@ -5,6 +5,7 @@
 //! an aggregate without groups it leaves out the rows that are counted, not the row that counts them. So
 //! [`KeepOneRow`] puts `LIMIT 1`, which changes nothing there and lets no condition through, between the two.
 
+use crate::walk::WalkPlan;
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
@@ -19,7 +20,7 @@ pub(crate) struct KeepOneRow;
 
 impl AnalyzerRule for KeepOneRow {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        plan.transform_up_with_subqueries(|node| match node {
+        plan.transform_up_throughout(|node| match node {
             LogicalPlan::Filter(filter) if names_no_column(&filter) => {
                 let input = Arc::new(guarded(filter.input.as_ref())?);
                 let filter = Filter::try_new(filter.predicate, input)?;

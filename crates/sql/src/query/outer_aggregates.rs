@@ -9,7 +9,8 @@ use super::errors::from_datafusion;
 use super::nested::{free_references, subquery_in};
 use super::scope::{Scope, Typed};
 use super::subexpressions::mentions_column;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use crate::walk::Walk;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::Expr;
 use std::sync::Arc;
@@ -35,7 +36,7 @@ impl Binder<'_> {
                 "aggregate functions are not allowed in this place of their own query",
             ));
         }
-        let value = aggregate.expr.transform(|e| {
+        let value = aggregate.expr.transform_up(|e| {
             Ok(match e {
                 Expr::OuterReferenceColumn(_, column) if owner.has(&column) => {
                     Transformed::yes(Expr::Column(column))

@@ -10,11 +10,12 @@ use crate::catalog::descriptor::Table;
 use crate::direct::derived::Definitions;
 use crate::direct::{Input, Scalar};
 use crate::pruning::{Family, Pruning};
+use crate::walk::Walk;
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::metadata::FieldMetadata;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, Result as DfResult, TableReference};
 use datafusion::datasource::{DefaultTableSource, provider_as_source};
 use datafusion::logical_expr::{

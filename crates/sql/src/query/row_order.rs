@@ -5,8 +5,9 @@
 //! sorted, and aggregates whose result shows an order are told to go by that number.
 
 use super::errors::from_datafusion;
+use crate::walk::Walk;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result as DfResult};
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::{

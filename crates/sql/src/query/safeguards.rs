@@ -10,8 +10,9 @@
 //! Besides, a filter computes a term with calls only for the rows that the terms before it leave open, as in `a <> 0 AND 10 / a > 1`.
 
 use super::one_input::{OneInput, Passing};
+use crate::walk::Walk;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{JoinType, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::Operator;

@@ -427,8 +427,9 @@ fn at_depth(visible: &Visible, depth: usize) -> Visible {
 
 /// The same value seen from a subquery.
 fn outer_reference(expr: Expr, ty: &SqlType) -> Expr {
-    use datafusion::common::tree_node::{Transformed, TreeNode};
-    let changed = expr.clone().transform(|e| {
+    use crate::walk::Walk;
+    use datafusion::common::tree_node::Transformed;
+    let changed = expr.clone().transform_up(|e| {
         Ok(match e {
             Expr::Column(column) => {
                 let field = Arc::new(crate::arrow_bridge::field(&column.name, ty, true));

@@ -7,8 +7,9 @@
 
 use super::expressions::{balanced, binary_expr};
 use super::predicates::operators_of_in;
+use crate::walk::{Walk, WalkPlan};
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::expr::Alias;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
@@ -45,7 +46,7 @@ impl OptimizerRule for SeparateLists {
             let name = names.save(&expr);
             Ok(with_aliases(expr, is_filter, &mut aliases)?.update_data(|it| name.restore(it)))
         };
-        let separated = plan.map_expressions(|expr| match expr {
+        let separated = plan.transform_expressions(|expr| match expr {
             Expr::GroupingSet(_) => expr.map_children(&mut separate),
             _ => separate(expr),
         })?;
@@ -53,7 +54,7 @@ impl OptimizerRule for SeparateLists {
         if aliases == 0 {
             return Ok(simplified);
         }
-        simplified.map_data(|plan| Ok(plan.map_expressions(without_aliases)?.data))
+        simplified.map_data(|plan| Ok(plan.transform_expressions(without_aliases)?.data))
     }
 }
 

@@ -4,8 +4,9 @@
 //! below each step that makes calls.
 
 use super::one_input::{OneInput, Passing};
+use crate::walk::Walk;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::async_func::AsyncFuncExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;

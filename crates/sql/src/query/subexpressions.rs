@@ -1,8 +1,9 @@
 //! Finding and replacing subexpressions of bound expressions.
 
 use super::errors::from_datafusion;
+use crate::walk::Walk;
 use datafusion::common::Column;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;
 use std::collections::BTreeSet;
 use types::{Error, Result, SqlState};

@@ -17,9 +17,9 @@ use super::nested::{free_references, subquery_in};
 use super::nested_function::{NestedQuery, Runs};
 use crate::arrow_bridge::{array_from_datums, datum_at, sql_type_of};
 use crate::functions::{ScalarFunction, Volatility};
+use crate::walk::Walk;
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{DFSchema, Result as DfResult, ScalarValue};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, LogicalPlan, ReturnFieldArgs, ScalarFunctionArgs,

@@ -5,9 +5,10 @@
 //! puts an [`InTurn`] step where their rows meet. Within a part, a large table is still read side by side.
 
 use super::one_input::{OneInput, Passing};
+use crate::walk::Walk;
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::{EquivalenceProperties, Partitioning};

@@ -10,6 +10,7 @@ use super::scope::Scope;
 use super::set_operations::unequal_columns;
 use super::traversal::{Added, Term};
 use crate::functions::Volatility;
+use crate::walk::WalkPlan;
 use datafusion::common::Column;
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -367,7 +368,7 @@ fn has_repeated_parts(query: &ast::Query) -> bool {
 /// Whether its rows may depend on the order in which they are read.
 pub(crate) fn depends_on_order(plan: &LogicalPlan) -> bool {
     let mut chooses = false;
-    let walked = plan.apply_with_subqueries(|node| {
+    let walked = plan.apply_throughout(|node| {
         chooses |= matches!(
             node,
             LogicalPlan::Limit(_) | LogicalPlan::Window(_) | LogicalPlan::Distinct(Distinct::On(_))

@@ -16,7 +16,8 @@ use crate::explain::PlanNode;
 use crate::query::errors::from_datafusion;
 use crate::query::in_order::has_waiting_call;
 use crate::query::{AnalyzedQuery, KeptRows, barrier, in_memory, nested};
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use crate::walk::{Walk, WalkPlan};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan};
 use futures::future::BoxFuture;
@@ -203,7 +204,7 @@ pub(super) fn has_calls(plan: &LogicalPlan) -> bool {
         })
     };
     let walked =
-        plan.apply_with_subqueries(|node| node.apply_expressions(|expr| stop_if(is_call(expr))));
+        plan.apply_throughout(|node| node.apply_to_expressions(|expr| stop_if(is_call(expr))));
     !matches!(walked, Ok(TreeNodeRecursion::Continue))
 }
 

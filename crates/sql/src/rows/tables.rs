@@ -5,6 +5,7 @@ use crate::catalog::descriptor::Table;
 use crate::pg_catalog::VirtualTable;
 use crate::query::with::depends_on_order;
 use crate::query::{common_rows, nested, partitions, table_of, virtual_table};
+use crate::walk::WalkPlan;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{LogicalPlan, TableScan};
 use std::sync::Arc;
@@ -37,7 +38,7 @@ impl Tables {
     }
 
     fn add(&mut self, plan: &LogicalPlan) {
-        let walked = plan.apply_with_subqueries(|node| {
+        let walked = plan.apply_throughout(|node| {
             self.has_recursion |= matches!(node, LogicalPlan::RecursiveQuery(_));
             if let Some((_, query, _)) = nested::lateral_join_of(node) {
                 self.add(query);

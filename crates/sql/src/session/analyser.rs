@@ -12,8 +12,9 @@ use crate::query::returned::Surrounding;
 use crate::query::routine_calls::volatility;
 use crate::query::{CastContext, Planner};
 use crate::response::ResultColumn;
+use crate::walk::{Walk, WalkPlan};
 use datafusion::common::DFSchema;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::Expr;
 use sqlparser::ast;
 use std::sync::Arc;
@@ -114,13 +115,13 @@ impl Analyser for SessionAnalyser {
     ) -> Result<Vec<Option<usize>>> {
         let mut places = Vec::new();
         let plan = self.planner(catalog).query(query, &[])?.plan;
-        let walked = plan.apply_with_subqueries(|node| {
+        let walked = plan.apply_throughout(|node| {
             let inputs: Vec<_> = node
                 .inputs()
                 .iter()
                 .flat_map(|input| input.schema().columns())
                 .collect();
-            node.apply_expressions(|expr| {
+            node.apply_to_expressions(|expr| {
                 expr.apply(|part| {
                     match part {
                         Expr::Column(column) => {

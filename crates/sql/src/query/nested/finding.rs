@@ -2,7 +2,8 @@
 
 use crate::query::errors::external;
 use crate::query::nested_function::NestedQuery;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use crate::walk::{Walk, WalkPlan};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, DFSchema, Result as DfResult};
 use datafusion::logical_expr::{Expr, LogicalPlan, Subquery};
 use std::collections::BTreeSet;
@@ -15,9 +16,9 @@ const MAX_DEPTH: usize = 13;
 pub(crate) fn free_references(plan: &LogicalPlan) -> Vec<Expr> {
     let mut own: BTreeSet<Column> = BTreeSet::new();
     let mut found: Vec<Expr> = Vec::new();
-    let walked = plan.apply_with_subqueries(|node| {
+    let walked = plan.apply_throughout(|node| {
         own.extend(node.schema().columns());
-        node.apply_expressions(|expr| {
+        node.apply_to_expressions(|expr| {
             expr.apply(|e| {
                 if matches!(e, Expr::OuterReferenceColumn(..)) && !found.contains(e) {
                     found.push(e.clone());
@@ -82,7 +83,7 @@ pub(in crate::query) fn check_depth(
         ));
     }
     plan.apply(|node| {
-        node.apply_expressions(|expr| {
+        node.apply_to_expressions(|expr| {
             expr.apply(|e| {
                 subquery_in(e).map_or(Ok(TreeNodeRecursion::Continue), |it| {
                     check_depth(&it.subquery, depth + 1)
@@ -96,8 +97,8 @@ pub(in crate::query) fn check_depth(
 pub(crate) fn runs_for_each_row(plan: &LogicalPlan) -> bool {
     let is_nested =
         |expr: &Expr| Ok(matches!(expr, Expr::ScalarFunction(call) if NestedQuery::is(&call.func)));
-    let walked = plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expr| {
+    let walked = plan.apply_throughout(|node| {
+        node.apply_to_expressions(|expr| {
             Ok(if expr.exists(is_nested)? {
                 TreeNodeRecursion::Stop
             } else {

@@ -3,7 +3,8 @@
 use super::finding::{free_references, has_subqueries, subquery_in};
 use crate::query::decorrelation::{Use, is_sound};
 use crate::query::expressions::binary_expr;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use crate::walk::{Walk, WalkPlan};
+use datafusion::common::tree_node::{self, TreeNodeRecursion};
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, check_subquery_expr};
 use datafusion::optimizer::decorrelate::PullUpCorrelatedExpr;
 
@@ -85,7 +86,7 @@ fn pulls_up(plan: &LogicalPlan, predicate: Option<Expr>, scalar: bool) -> bool {
     // A subquery further in that reaches out beyond this one stays where it is.
     let mut reaches_out = false;
     let walked = plan.apply(|node| {
-        node.apply_expressions(|expr| {
+        node.apply_to_expressions(|expr| {
             expr.apply(|e| {
                 if let Some(inner) = subquery_in(e) {
                     let free = free_references(plan);
@@ -104,5 +105,5 @@ fn pulls_up(plan: &LogicalPlan, predicate: Option<Expr>, scalar: bool) -> bool {
         .with_exists_sub_query(!scalar && predicate.is_none())
         .with_in_predicate_opt(predicate)
         .with_need_handle_count_bug(scalar);
-    plan.clone().rewrite(&mut pull).is_ok() && pull.can_pull_up
+    tree_node::TreeNode::rewrite(plan.clone(), &mut pull).is_ok() && pull.can_pull_up
 }

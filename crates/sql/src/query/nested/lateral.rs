@@ -7,8 +7,9 @@ use crate::arrow_bridge::{list_of, sql_type_of};
 use crate::query::errors::external;
 use crate::query::maybe_null::unnested;
 use crate::query::nested_function::{ListOf, Shape};
+use crate::walk::Walk;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, Result as DfResult};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{

@@ -10,8 +10,9 @@ use crate::query::in_order::has_waiting_call;
 use crate::query::nested_function::{NestedQuery, Shape, SingleRow, Slot};
 use crate::query::quantified::subquery_of;
 use crate::query::subquery_calls::{Site, SubqueryCall};
+use crate::walk::{Walk, WalkPlan};
 use datafusion::arrow::datatypes::{Field, FieldRef};
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DFSchema, Result as DfResult};
 use datafusion::functions_aggregate::count::count_udaf;
 use datafusion::logical_expr::expr::{AggregateFunction, SetQuantifier};
@@ -176,8 +177,8 @@ pub(super) fn nested(
         }
     }
     let mut parameters = BTreeSet::new();
-    let walked = plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expr| {
+    let walked = plan.apply_throughout(|node| {
+        node.apply_to_expressions(|expr| {
             expr.apply(|e| {
                 if let Expr::Placeholder(parameter) = e
                     && parameters.insert(parameter.id.clone())
