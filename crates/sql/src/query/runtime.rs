@@ -23,6 +23,7 @@ use datafusion::common::ParamValues;
 use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::{SessionState, SessionStateBuilder, TaskContext};
+use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::Analyzer;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
@@ -87,7 +88,8 @@ impl Runtime {
         let template = SessionStateBuilder::new()
             .with_config(config)
             .with_runtime_env(environment.clone())
-            .with_default_features()
+            // Plans bring their functions along. This is the only one that DataFusion looks up by name, for DISTINCT ON.
+            .with_aggregate_functions(vec![first_value_udaf()])
             .with_analyzer_rules(rules)
             .with_optimizer_rules(super::join_order::optimizer_rules())
             .with_physical_optimizer_rules(physical)
