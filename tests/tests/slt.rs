@@ -2,6 +2,7 @@
 //! once with the rows of every table, and each of its indexes, in a shard of their own, and once with next to no memory for writes.
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use sql::instance::{Instance, InstanceOptions, StartupParams};
 use sql::response::{Response, ResultColumn};
 use sql::session::Session;
@@ -9,6 +10,8 @@ use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, Runner};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use types::{Datum, Error, Row, key};
+
+type Answer = Result<DBOutput<DefaultColumnType>, Error>;
 
 pub struct Client {
     session: Session,
@@ -25,27 +28,7 @@ impl Client {
         Ok(Client { session })
     }
 
-    fn show(&self, columns: &[ResultColumn], row: &Row) -> Vec<String> {
-        let context = self.session.format_context();
-        let cells = row.iter().zip(columns);
-        cells
-            .map(|(datum, column)| match datum {
-                Datum::Null => "NULL".to_string(),
-                value => match value.to_text(&column.sql_type, context) {
-                    text if text.is_empty() => "(empty)".to_string(),
-                    text => text,
-                },
-            })
-            .collect()
-    }
-}
-
-#[async_trait::async_trait]
-impl AsyncDB for Client {
-    type Error = Error;
-    type ColumnType = DefaultColumnType;
-
-    async fn run(&mut self, sql: &str) -> Result<DBOutput<DefaultColumnType>, Error> {
+    async fn answer(&mut self, sql: &str) -> Answer {
         let mut query = self.session.simple(sql);
         let mut output = DBOutput::StatementComplete(0);
         while let Some(response) = self.session.next_simple(&mut query).await {
@@ -74,7 +57,36 @@ impl AsyncDB for Client {
         Ok(output)
     }
 
-    async fn shutdown(&mut self) {}
+    fn show(&self, columns: &[ResultColumn], row: &Row) -> Vec<String> {
+        let context = self.session.format_context();
+        let cells = row.iter().zip(columns);
+        cells
+            .map(|(datum, column)| match datum {
+                Datum::Null => "NULL".to_string(),
+                value => match value.to_text(&column.sql_type, context) {
+                    text if text.is_empty() => "(empty)".to_string(),
+                    text => text,
+                },
+            })
+            .collect()
+    }
+}
+
+impl AsyncDB for Client {
+    type Error = Error;
+    type ColumnType = DefaultColumnType;
+
+    // Written out, for the reason in `sql::query::async_methods`.
+    fn run<'c: 'all, 's: 'all, 'all>(&'c mut self, sql: &'s str) -> BoxFuture<'all, Answer> {
+        fn boxed<'a>(client: &'a mut Client, sql: &'a str) -> BoxFuture<'a, Answer> {
+            Box::pin(client.answer(sql))
+        }
+        boxed(self, sql)
+    }
+
+    fn shutdown<'c: 'all, 'all>(&'c mut self) -> BoxFuture<'all, ()> {
+        Box::pin(async {})
+    }
 
     fn error_sql_state(error: &Error) -> Option<String> {
         Some(error.state.as_str().to_string())

@@ -4,6 +4,7 @@
 //! early. So a call is bound only where none of that can happen: in the select list of a query that is nothing
 //! but one row.
 
+use super::async_methods::invoke_by;
 use super::binder::Binder;
 use super::errors::{external, from_datafusion};
 use super::overload::{choose, undefined_function};
@@ -12,7 +13,6 @@ use super::statement::Statement;
 use crate::arrow_bridge::{array_from_datums, arrow_type, datum_at, field};
 use crate::cluster::actions::Action;
 use crate::walk::{Walk, WalkPlan};
-use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::Result as DfResult;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -168,9 +168,8 @@ impl ScalarUDFImpl for ActionUdf {
     }
 }
 
-#[async_trait]
-impl AsyncScalarUDFImpl for ActionUdf {
-    async fn invoke_async_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
+impl ActionUdf {
+    async fn invoke(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
         let context = Arc::clone(Statement::of(&args.config_options)?);
         let rows = args.number_rows;
         let arrays = args.args.into_iter().map(|value| value.into_array(rows));
@@ -190,4 +189,8 @@ impl AsyncScalarUDFImpl for ActionUdf {
         let shown = array_from_datums(results.iter(), &self.returns).map_err(external)?;
         Ok(ColumnarValue::Array(shown))
     }
+}
+
+impl AsyncScalarUDFImpl for ActionUdf {
+    invoke_by!(ActionUdf::invoke);
 }

@@ -1,5 +1,6 @@
 //! `pg_advisory_lock` and its kin: functions that wait for locks ([`txn::AdvisoryLocks`]).
 
+use super::async_methods::invoke_by;
 use super::binder::Binder;
 use super::errors::external;
 use super::functions::broken;
@@ -10,7 +11,6 @@ use crate::arrow_bridge::{array_from_datums, arrow_type, datum_at, field};
 use crate::context::StatementContext;
 use crate::functions::Volatility as OwnVolatility;
 use crate::table_codec::advisory_lock_key;
-use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::Result as DfResult;
 use datafusion::logical_expr::async_udf::{AsyncScalarUDF, AsyncScalarUDFImpl};
@@ -110,6 +110,26 @@ impl Call {
             false => Datum::void(),
         })
     }
+
+    async fn invoke(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
+        let context = Arc::clone(Statement::of(&args.config_options)?);
+        let rows = args.number_rows;
+        let arrays = args.args.into_iter().map(|value| value.into_array(rows));
+        let arrays = arrays.collect::<DfResult<Vec<_>>>()?;
+        if arrays.len() > 2 {
+            return Err(broken("an advisory lock has at most two numbers"));
+        }
+        let mut results = Vec::with_capacity(rows);
+        for row in 0..rows {
+            let values = arrays
+                .iter()
+                .map(|array| datum_at(array, row, &self.argument_type));
+            let values = values.collect::<Result<Vec<_>>>().map_err(external)?;
+            results.push(self.run(&context, &values).await.map_err(external)?);
+        }
+        let shown = array_from_datums(results.iter(), &self.returns()).map_err(external)?;
+        Ok(ColumnarValue::Array(shown))
+    }
 }
 
 impl Binder<'_> {
@@ -180,25 +200,6 @@ impl ScalarUDFImpl for Call {
     }
 }
 
-#[async_trait]
 impl AsyncScalarUDFImpl for Call {
-    async fn invoke_async_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        let context = Arc::clone(Statement::of(&args.config_options)?);
-        let rows = args.number_rows;
-        let arrays = args.args.into_iter().map(|value| value.into_array(rows));
-        let arrays = arrays.collect::<DfResult<Vec<_>>>()?;
-        if arrays.len() > 2 {
-            return Err(broken("an advisory lock has at most two numbers"));
-        }
-        let mut results = Vec::with_capacity(rows);
-        for row in 0..rows {
-            let values = arrays
-                .iter()
-                .map(|array| datum_at(array, row, &self.argument_type));
-            let values = values.collect::<Result<Vec<_>>>().map_err(external)?;
-            results.push(self.run(&context, &values).await.map_err(external)?);
-        }
-        let shown = array_from_datums(results.iter(), &self.returns()).map_err(external)?;
-        Ok(ColumnarValue::Array(shown))
-    }
+    invoke_by!(Call::invoke);
 }

@@ -8,6 +8,7 @@
 //! The parts of a statement that changes rows ([`crate::dml::with`]) are planned one by one, each with
 //! the WITH queries before it: there a query is known by its name.
 
+use super::async_methods::scan_by;
 use super::binder::{Bound, OutputColumn};
 use super::errors::{external, from_datafusion};
 use super::in_order;
@@ -17,7 +18,6 @@ use super::runtime::bind_parameters;
 use super::statement::Statement;
 use crate::arrow_bridge::field;
 use crate::walk::WalkPlan;
-use async_trait::async_trait;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
@@ -206,19 +206,8 @@ impl QueryRows {
             None => shared,
         })
     }
-}
 
-#[async_trait]
-impl TableProvider for QueryRows {
-    fn schema(&self) -> SchemaRef {
-        self.schema.clone()
-    }
-
-    fn table_type(&self) -> TableType {
-        TableType::Temporary
-    }
-
-    async fn scan(
+    async fn plan_scan(
         &self,
         state: &dyn Session,
         projection: Option<&Vec<usize>>,
@@ -244,6 +233,18 @@ impl TableProvider for QueryRows {
             properties: Arc::new(properties),
         }))
     }
+}
+
+impl TableProvider for QueryRows {
+    fn schema(&self) -> SchemaRef {
+        self.schema.clone()
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Temporary
+    }
+
+    scan_by!(QueryRows::plan_scan);
 }
 
 /// A running query and the rows that it has given.

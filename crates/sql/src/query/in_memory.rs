@@ -1,10 +1,10 @@
 //! Rows that the statement has already, as a table inside a plan.
 
+use super::async_methods::scan_by;
 use super::errors::external;
 use super::memory::KeptRows;
 use super::statement::Statement;
 use crate::arrow_bridge::{array_from_datums, sql_type_of};
-use async_trait::async_trait;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
@@ -79,19 +79,8 @@ impl InMemory {
             schema: Arc::new(Schema::new(fields)),
         }
     }
-}
 
-#[async_trait]
-impl TableProvider for InMemory {
-    fn schema(&self) -> SchemaRef {
-        self.schema.clone()
-    }
-
-    fn table_type(&self) -> TableType {
-        TableType::Temporary
-    }
-
-    async fn scan(
+    async fn plan_scan(
         &self,
         state: &dyn Session,
         projection: Option<&Vec<usize>>,
@@ -127,4 +116,16 @@ impl TableProvider for InMemory {
             None,
         )?)
     }
+}
+
+impl TableProvider for InMemory {
+    fn schema(&self) -> SchemaRef {
+        self.schema.clone()
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Temporary
+    }
+
+    scan_by!(InMemory::plan_scan);
 }

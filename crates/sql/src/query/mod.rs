@@ -39,6 +39,7 @@ pub(crate) mod apart;
 pub(crate) mod array_expressions;
 pub(crate) mod array_forms;
 mod array_keys;
+mod async_methods;
 pub(crate) mod barrier;
 pub(crate) mod binder;
 pub(crate) mod bounded;

@@ -5,6 +5,7 @@
 //! by the direct executor if the query reads one table, else with a DataFusion plan for each, which takes
 //! milliseconds. Slow next to a join, so [`super::nested`] makes one only where DataFusion knows no join.
 
+use super::async_methods::invoke_by;
 use super::binder::placeholder;
 use super::catalog_lookup::CatalogLookup;
 use super::errors::external;
@@ -16,7 +17,6 @@ use crate::arrow_bridge::{array_from_datums, datum_from_scalar, field, sql_type_
 use crate::context::StatementContext;
 use crate::direct::{DirectQuery, compile_repeated};
 use crate::walk::{Walk, WalkPlan};
-use async_trait::async_trait;
 use datafusion::arrow::array::{
     Array, ArrayRef, BooleanArray, ListArray, RecordBatch, StructArray, new_empty_array,
     new_null_array,
@@ -192,6 +192,45 @@ impl NestedQuery {
             }
         })
     }
+
+    async fn invoke(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
+        let rows = args.number_rows;
+        let arguments = args
+            .args
+            .into_iter()
+            .map(|value| value.into_array(rows))
+            .collect::<DfResult<Vec<_>>>()?;
+        let mut runs = Runs::new(self, &args.arg_fields, &args.config_options).await?;
+        let mut known: FxHashMap<Vec<ScalarValue>, u64> = FxHashMap::default();
+        let mut results: Vec<ArrayRef> = Vec::new();
+        let is_volatile = self.is_correlated() && in_order::is_volatile(&self.plan);
+        let mut indices = Vec::with_capacity(rows);
+        for row in 0..rows {
+            let values = arguments
+                .iter()
+                .map(|array| ScalarValue::try_from_array(array, row))
+                .collect::<DfResult<Vec<_>>>()?;
+            if let Some(index) = known.get(&values) {
+                indices.push(*index);
+                continue;
+            }
+            let index = results.len() as u64;
+            results.push(runs.answer(self, &values).await?);
+            if !is_volatile {
+                known.insert(values, index);
+            }
+            indices.push(index);
+        }
+        if results.is_empty() {
+            return Ok(ColumnarValue::Array(new_empty_array(
+                self.returns.data_type(),
+            )));
+        }
+        let results: Vec<&dyn Array> = results.iter().map(AsRef::as_ref).collect();
+        let results = concat(&results)?;
+        let indices = datafusion::arrow::array::UInt64Array::from(indices);
+        Ok(ColumnarValue::Array(take(&results, &indices, None)?))
+    }
 }
 
 impl NestedQuery {
@@ -320,46 +359,8 @@ impl ScalarUDFImpl for NestedQuery {
     }
 }
 
-#[async_trait]
 impl AsyncScalarUDFImpl for NestedQuery {
-    async fn invoke_async_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        let rows = args.number_rows;
-        let arguments = args
-            .args
-            .into_iter()
-            .map(|value| value.into_array(rows))
-            .collect::<DfResult<Vec<_>>>()?;
-        let mut runs = Runs::new(self, &args.arg_fields, &args.config_options).await?;
-        let mut known: FxHashMap<Vec<ScalarValue>, u64> = FxHashMap::default();
-        let mut results: Vec<ArrayRef> = Vec::new();
-        let is_volatile = self.is_correlated() && in_order::is_volatile(&self.plan);
-        let mut indices = Vec::with_capacity(rows);
-        for row in 0..rows {
-            let values = arguments
-                .iter()
-                .map(|array| ScalarValue::try_from_array(array, row))
-                .collect::<DfResult<Vec<_>>>()?;
-            if let Some(index) = known.get(&values) {
-                indices.push(*index);
-                continue;
-            }
-            let index = results.len() as u64;
-            results.push(runs.answer(self, &values).await?);
-            if !is_volatile {
-                known.insert(values, index);
-            }
-            indices.push(index);
-        }
-        if results.is_empty() {
-            return Ok(ColumnarValue::Array(new_empty_array(
-                self.returns.data_type(),
-            )));
-        }
-        let results: Vec<&dyn Array> = results.iter().map(AsRef::as_ref).collect();
-        let results = concat(&results)?;
-        let indices = datafusion::arrow::array::UInt64Array::from(indices);
-        Ok(ColumnarValue::Array(take(&results, &indices, None)?))
-    }
+    invoke_by!(NestedQuery::invoke);
 }
 
 /// What the runs of a nested query within one statement share.

@@ -1,5 +1,6 @@
 //! The rows of a table with children in plans: a scan for each family of its leaves ([`crate::pruning`]).
 
+use super::async_methods::scan_by;
 use super::binder::Binder;
 use super::errors::from_datafusion;
 use super::key_function::{keyed_argument, value_of_key};
@@ -11,7 +12,6 @@ use crate::direct::derived::Definitions;
 use crate::direct::{Input, Scalar};
 use crate::pruning::{Family, Pruning};
 use crate::walk::Walk;
-use async_trait::async_trait;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::metadata::FieldMetadata;
@@ -165,6 +165,31 @@ impl FamilyData {
         columns.insert(place, (Arc::new(oid), LEAF.into()));
         Ok(Arc::new(ProjectionExec::try_new(columns, rows)?))
     }
+
+    async fn plan_scan(
+        &self,
+        state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> DfResult<Arc<dyn ExecutionPlan>> {
+        let context = Statement::of(state.config_options())?;
+        let all: Vec<usize> = (0..self.schema.fields().len()).collect();
+        let wanted = projection.unwrap_or(&all);
+        let pruning = self.pruning(filters)?;
+        let mut scans = Vec::new();
+        for leaf in pruning.select(&[], context).leaves() {
+            scans.push(self.scan_leaf(Arc::clone(leaf), state, wanted, filters, limit));
+        }
+        let scans = futures::stream::iter(scans).buffered(LEAVES_AT_ONCE);
+        let scans: Vec<Arc<dyn ExecutionPlan>> = scans.try_collect().await?;
+        match scans.is_empty() {
+            true => Ok(Arc::new(EmptyExec::new(Arc::new(
+                self.schema.project(wanted)?,
+            )))),
+            false => UnionExec::try_new(scans),
+        }
+    }
 }
 
 /// A part of a filter as the binder made it, before it got the keys of `equality`. Columns lose their relation's name.
@@ -204,7 +229,6 @@ fn as_bound(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
     Transformed::yes(expr)
 }
 
-#[async_trait]
 impl TableProvider for FamilyData {
     fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)
@@ -228,28 +252,5 @@ impl TableProvider for FamilyData {
         filters.iter().map(support).collect()
     }
 
-    async fn scan(
-        &self,
-        state: &dyn Session,
-        projection: Option<&Vec<usize>>,
-        filters: &[Expr],
-        limit: Option<usize>,
-    ) -> DfResult<Arc<dyn ExecutionPlan>> {
-        let context = Statement::of(state.config_options())?;
-        let all: Vec<usize> = (0..self.schema.fields().len()).collect();
-        let wanted = projection.unwrap_or(&all);
-        let pruning = self.pruning(filters)?;
-        let mut scans = Vec::new();
-        for leaf in pruning.select(&[], context).leaves() {
-            scans.push(self.scan_leaf(Arc::clone(leaf), state, wanted, filters, limit));
-        }
-        let scans = futures::stream::iter(scans).buffered(LEAVES_AT_ONCE);
-        let scans: Vec<Arc<dyn ExecutionPlan>> = scans.try_collect().await?;
-        match scans.is_empty() {
-            true => Ok(Arc::new(EmptyExec::new(Arc::new(
-                self.schema.project(wanted)?,
-            )))),
-            false => UnionExec::try_new(scans),
-        }
-    }
+    scan_by!(FamilyData::plan_scan);
 }

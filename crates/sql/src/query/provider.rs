@@ -5,6 +5,7 @@
 //! written) get the value that the descriptor says. Pages may be in memory already ([`super::columns`]).
 
 use super::access::{SpanFacts, key_condition, probe, spans_of};
+use super::async_methods::scan_by;
 use super::columns::{ColumnCache, Found};
 use super::errors::external;
 use super::scan::{GROWN_PAGE_ROWS, Keeper, PAGE_ROWS, Scan, ScanExec, Segment};
@@ -16,7 +17,6 @@ use crate::cross_shard::{self, Placement, Quota};
 use crate::direct::derived::Definitions;
 use crate::monitor::Use;
 use crate::table_codec::TableCodec;
-use async_trait::async_trait;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
@@ -230,6 +230,33 @@ impl TableData {
         }
         (parts, statistics, keeper)
     }
+
+    async fn plan_scan(
+        &self,
+        state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let context = Statement::of(state.config_options())?;
+        let all: Vec<usize> = (0..self.schema.fields().len()).collect();
+        let codec = self.codec()?;
+        let read = Read {
+            context,
+            cache: Statement::columns(state.config_options()),
+            projection: projection.unwrap_or(&all),
+            spans: &spans_of(codec, filters),
+            bounded: filters.iter().any(|f| key_condition(codec, f).is_some()),
+            limit,
+            partitions: state.config().target_partitions(),
+            quota: None,
+        };
+        context.note_use(&self.table, Use::primary(&self.table, read.bounded), 1);
+        match cross_shard::place(self, &read).await? {
+            Placement::Spread(spread) => Ok(Arc::new(spread)),
+            Placement::Gateway(probed) => Ok(Arc::new(self.scan_here(read, &probed).await?)),
+        }
+    }
 }
 
 /// How a scan makes segments of what the cache has found.
@@ -297,7 +324,6 @@ impl SegmentPlan<'_> {
     }
 }
 
-#[async_trait]
 impl TableProvider for TableData {
     fn schema(&self) -> SchemaRef {
         self.schema.clone()
@@ -321,30 +347,5 @@ impl TableProvider for TableData {
             .collect())
     }
 
-    async fn scan(
-        &self,
-        state: &dyn Session,
-        projection: Option<&Vec<usize>>,
-        filters: &[Expr],
-        limit: Option<usize>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let context = Statement::of(state.config_options())?;
-        let all: Vec<usize> = (0..self.schema.fields().len()).collect();
-        let codec = self.codec()?;
-        let read = Read {
-            context,
-            cache: Statement::columns(state.config_options()),
-            projection: projection.unwrap_or(&all),
-            spans: &spans_of(codec, filters),
-            bounded: filters.iter().any(|f| key_condition(codec, f).is_some()),
-            limit,
-            partitions: state.config().target_partitions(),
-            quota: None,
-        };
-        context.note_use(&self.table, Use::primary(&self.table, read.bounded), 1);
-        match cross_shard::place(self, &read).await? {
-            Placement::Spread(spread) => Ok(Arc::new(spread)),
-            Placement::Gateway(probed) => Ok(Arc::new(self.scan_here(read, &probed).await?)),
-        }
-    }
+    scan_by!(TableData::plan_scan);
 }

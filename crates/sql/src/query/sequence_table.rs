@@ -1,10 +1,10 @@
 //! `SELECT … FROM sequence`: its one row, as pg_dump and people ask for it.
 
+use super::async_methods::scan_by;
 use super::errors::external;
 use super::statement::Statement;
 use crate::arrow_bridge::{array_from_datums, field};
 use crate::catalog::descriptor::{ObjectId, Sequence};
-use async_trait::async_trait;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
@@ -36,19 +36,8 @@ impl SequenceRow {
             schema: Arc::new(Schema::new(fields.to_vec())),
         }
     }
-}
 
-#[async_trait]
-impl TableProvider for SequenceRow {
-    fn schema(&self) -> SchemaRef {
-        self.schema.clone()
-    }
-
-    fn table_type(&self) -> TableType {
-        TableType::Base
-    }
-
-    async fn scan(
+    async fn plan_scan(
         &self,
         state: &dyn Session,
         projection: Option<&Vec<usize>>,
@@ -72,4 +61,16 @@ impl TableProvider for SequenceRow {
         let plan = MemorySourceConfig::try_new_exec(&[vec![batch]], schema, projection.cloned())?;
         Ok(plan)
     }
+}
+
+impl TableProvider for SequenceRow {
+    fn schema(&self) -> SchemaRef {
+        self.schema.clone()
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    scan_by!(SequenceRow::plan_scan);
 }

@@ -1,10 +1,10 @@
 //! `pg_sleep`: a function that waits.
 
+use super::async_methods::invoke_by;
 use super::errors::external;
 use super::functions::broken;
 use super::statement::Statement;
 use crate::arrow_bridge::{datum_at, field, scalar_value};
-use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::Result as DfResult;
 use datafusion::logical_expr::async_udf::{AsyncScalarUDF, AsyncScalarUDFImpl};
@@ -53,9 +53,8 @@ impl ScalarUDFImpl for Sleep {
     }
 }
 
-#[async_trait]
-impl AsyncScalarUDFImpl for Sleep {
-    async fn invoke_async_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
+impl Sleep {
+    async fn invoke(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
         let context = Statement::of(&args.config_options)?;
         let rows = args.number_rows;
         let [seconds]: [ColumnarValue; 1] = args
@@ -79,4 +78,8 @@ impl AsyncScalarUDFImpl for Sleep {
         let void = scalar_value(&Datum::void(), &SqlType::Void).map_err(external)?;
         void.to_array_of_size(rows).map(ColumnarValue::Array)
     }
+}
+
+impl AsyncScalarUDFImpl for Sleep {
+    invoke_by!(Sleep::invoke);
 }

@@ -1,5 +1,6 @@
 //! Virtual tables inside plans: rows computed when the plan runs, filters left to DataFusion.
 
+use super::async_methods::scan_by;
 use super::catalog_cache::{CatalogCache, CatalogRows, CatalogSource};
 use super::columns::ColumnCache;
 use super::errors::external;
@@ -9,7 +10,6 @@ use crate::cluster::View;
 use crate::context::StatementContext;
 use crate::jobs;
 use crate::pg_catalog::VirtualTable;
-use async_trait::async_trait;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
@@ -46,19 +46,8 @@ impl VirtualData {
             schema: Arc::new(Schema::new(fields)),
         }
     }
-}
 
-#[async_trait]
-impl TableProvider for VirtualData {
-    fn schema(&self) -> SchemaRef {
-        self.schema.clone()
-    }
-
-    fn table_type(&self) -> TableType {
-        TableType::View
-    }
-
-    async fn scan(
+    async fn plan_scan(
         &self,
         state: &dyn Session,
         projection: Option<&Vec<usize>>,
@@ -83,6 +72,18 @@ impl TableProvider for VirtualData {
         let plan = MemorySourceConfig::try_new_exec(&[vec![batch]], schema, None)?;
         Ok(plan)
     }
+}
+
+impl TableProvider for VirtualData {
+    fn schema(&self) -> SchemaRef {
+        self.schema.clone()
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::View
+    }
+
+    scan_by!(VirtualData::plan_scan);
 }
 
 impl VirtualData {

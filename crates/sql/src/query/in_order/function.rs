@@ -3,11 +3,11 @@
 use crate::arrow_bridge::{BatchRows, array_from_datums, field, sql_type_of};
 use crate::context::StatementContext;
 use crate::direct::{Input, Scalar};
+use crate::query::async_methods::invoke_by;
 use crate::query::errors::external;
 use crate::query::statement::Statement;
 use crate::query::subquery_calls::{Running, Subqueries};
 use crate::waiting::settled;
-use async_trait::async_trait;
 use datafusion::arrow::array::{ArrayRef, StructArray};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields};
 use datafusion::common::{Column, DFSchema, Result as DfResult};
@@ -98,6 +98,54 @@ impl InOrder {
         let call = Arc::new(AsyncScalarUDF::new(function).into_scalar_udf()).call(arguments);
         Ok((call, fields))
     }
+
+    async fn invoke(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
+        let subqueries = Running::new(&self.subqueries, &args.config_options);
+        let context = Statement::of(&args.config_options)?.with_subqueries(subqueries);
+        let rows = args.number_rows;
+        let arguments = args.args.into_iter().map(|value| value.into_array(rows));
+        let arguments = arguments.collect::<DfResult<Vec<_>>>()?;
+        let mut results: Vec<Vec<Datum>> = Vec::new();
+        results.resize_with(self.scalars.len(), || Vec::with_capacity(rows));
+        let mut source = BatchRows::new(&arguments, &self.argument_types, rows);
+        let mut row = Vec::new();
+        let is_repeatable = self.scalars.iter().all(Scalar::is_repeatable);
+        let mut misses = 0;
+        for number in 0..rows {
+            context.pace().await.map_err(external)?;
+            source.read_into(&mut row).map_err(external)?;
+            let mut evaluate = |ctx: &StatementContext| -> Result<()> {
+                for (column, scalar) in results.iter_mut().zip(&self.scalars) {
+                    column.truncate(number);
+                    column.push(scalar.eval(&row, &[], ctx)?);
+                }
+                Ok(())
+            };
+            // A row whose calls are all tried needs no notes of them.
+            if is_repeatable && misses <= MISSES_OF_TRIALS {
+                match context.try_all(|| evaluate(&context)) {
+                    Some(()) => continue,
+                    None => misses += 1,
+                }
+            }
+            context.expect_rows(rows - number);
+            settled(&context, evaluate).await.map_err(external)?;
+        }
+        let columns = results.iter().zip(&self.result_types);
+        let columns = columns.map(|(values, ty)| array_from_datums(values.iter(), ty));
+        let columns: Vec<ArrayRef> = columns.collect::<Result<_>>().map_err(external)?;
+        let DataType::Struct(fields) = self.returns.data_type() else {
+            return Err(crate::query::functions::broken(
+                "values in order that are no struct",
+            ));
+        };
+        let columns = columns.into_iter().zip(fields.iter());
+        let columns = columns
+            .map(|(column, field)| crate::query::kernels::as_type(column, field.data_type()));
+        let columns = columns.collect::<Result<_>>().map_err(external)?;
+        let all = StructArray::try_new_with_length(fields.clone(), columns, None, rows)?;
+        Ok(ColumnarValue::Array(Arc::new(all)))
+    }
 }
 
 impl fmt::Debug for InOrder {
@@ -147,53 +195,6 @@ impl ScalarUDFImpl for InOrder {
 /// Rows of a batch that are tried in vain before the rest is not.
 const MISSES_OF_TRIALS: usize = 8;
 
-#[async_trait]
 impl AsyncScalarUDFImpl for InOrder {
-    async fn invoke_async_with_args(&self, args: ScalarFunctionArgs) -> DfResult<ColumnarValue> {
-        let subqueries = Running::new(&self.subqueries, &args.config_options);
-        let context = Statement::of(&args.config_options)?.with_subqueries(subqueries);
-        let rows = args.number_rows;
-        let arguments = args.args.into_iter().map(|value| value.into_array(rows));
-        let arguments = arguments.collect::<DfResult<Vec<_>>>()?;
-        let mut results: Vec<Vec<Datum>> = Vec::new();
-        results.resize_with(self.scalars.len(), || Vec::with_capacity(rows));
-        let mut source = BatchRows::new(&arguments, &self.argument_types, rows);
-        let mut row = Vec::new();
-        let is_repeatable = self.scalars.iter().all(Scalar::is_repeatable);
-        let mut misses = 0;
-        for number in 0..rows {
-            context.pace().await.map_err(external)?;
-            source.read_into(&mut row).map_err(external)?;
-            let mut evaluate = |ctx: &StatementContext| -> Result<()> {
-                for (column, scalar) in results.iter_mut().zip(&self.scalars) {
-                    column.truncate(number);
-                    column.push(scalar.eval(&row, &[], ctx)?);
-                }
-                Ok(())
-            };
-            // A row whose calls are all tried needs no notes of them.
-            if is_repeatable && misses <= MISSES_OF_TRIALS {
-                match context.try_all(|| evaluate(&context)) {
-                    Some(()) => continue,
-                    None => misses += 1,
-                }
-            }
-            context.expect_rows(rows - number);
-            settled(&context, evaluate).await.map_err(external)?;
-        }
-        let columns = results.iter().zip(&self.result_types);
-        let columns = columns.map(|(values, ty)| array_from_datums(values.iter(), ty));
-        let columns: Vec<ArrayRef> = columns.collect::<Result<_>>().map_err(external)?;
-        let DataType::Struct(fields) = self.returns.data_type() else {
-            return Err(crate::query::functions::broken(
-                "values in order that are no struct",
-            ));
-        };
-        let columns = columns.into_iter().zip(fields.iter());
-        let columns = columns
-            .map(|(column, field)| crate::query::kernels::as_type(column, field.data_type()));
-        let columns = columns.collect::<Result<_>>().map_err(external)?;
-        let all = StructArray::try_new_with_length(fields.clone(), columns, None, rows)?;
-        Ok(ColumnarValue::Array(Arc::new(all)))
-    }
+    invoke_by!(InOrder::invoke);
 }
