@@ -8,6 +8,7 @@ use super::wire::Values;
 use crate::functions::{Registry, ScalarFunction, Volatility, needs_gateway};
 use crate::query::{CastUdf, FunctionUdf, key_function};
 use datafusion::arrow::array::{RecordBatch, new_empty_array, new_null_array};
+use datafusion::arrow::compute::concat;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::metadata::FieldMetadata;
@@ -193,8 +194,10 @@ impl<'a> Encoder<'a> {
 /// The values of a list of constants.
 fn constants(list: &[Expr]) -> Option<Values> {
     let values = list.iter().map(|item| item.downcast_ref::<Literal>());
-    let values = values.map(|literal| Some(literal?.value().clone()));
-    let array = ScalarValue::iter_to_array(values.collect::<Option<Vec<_>>>()?);
+    let values = values.map(|literal| literal?.value().to_array().ok());
+    let values = values.collect::<Option<Vec<_>>>()?;
+    // `ScalarValue::iter_to_array` is generic: it would be compiled here again, with all of Arrow's kinds of arrays.
+    let array = concat(&Vec::from_iter(values.iter().map(AsRef::as_ref)));
     array.ok().map(Values::of)
 }
 

@@ -16,6 +16,7 @@ use crate::query::{KeptRows, LargeValues};
 use crate::response::{CopyFormat, CopyPiece, Response, RowChunk, RowSet, RowSource};
 use crate::table_codec::{Access, TableCodec};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use sqlparser::ast;
 use std::sync::Arc;
@@ -163,31 +164,39 @@ impl Session {
     }
 
     /// CopyData. After an error the COPY is over: what the client still sends of it means nothing.
-    pub async fn copy_in_data(&mut self, data: Bytes) -> Result<()> {
-        let mut copy = self.copy.take().ok_or_else(no_copy)?;
-        let trace = copy.trace();
-        let written = Box::pin(self.write_data(&mut copy, Some(data)));
-        let written = trace.during(written).await;
-        match &written {
-            Ok(()) => self.copy = Some(copy),
-            Err(_) => {
-                copy.end(&written);
-                self.fail();
+    // In a box as `Session::dispatch` is.
+    #[inline(never)]
+    pub fn copy_in_data(&mut self, data: Bytes) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let mut copy = self.copy.take().ok_or_else(no_copy)?;
+            let trace = copy.trace();
+            let written = Box::pin(self.write_data(&mut copy, Some(data)));
+            let written = trace.during(written).await;
+            match &written {
+                Ok(()) => self.copy = Some(copy),
+                Err(_) => {
+                    copy.end(&written);
+                    self.fail();
+                }
             }
-        }
-        written
+            written
+        })
     }
 
     /// CopyDone: the tag.
-    pub async fn copy_in_done(&mut self) -> Result<String> {
-        let mut copy = self.copy.take().ok_or_else(no_copy)?;
-        let written = (copy.trace().during(Box::pin(self.write_rest(&mut copy)))).await;
-        copy.end(&written);
-        if written.is_err() {
-            self.fail();
-        }
-        self.instance.note_changes(&copy.table, copy.rows);
-        written.map(|()| format!("COPY {}", copy.rows))
+    // In a box as `Session::dispatch` is.
+    #[inline(never)]
+    pub fn copy_in_done(&mut self) -> BoxFuture<'_, Result<String>> {
+        Box::pin(async move {
+            let mut copy = self.copy.take().ok_or_else(no_copy)?;
+            let written = (copy.trace().during(Box::pin(self.write_rest(&mut copy)))).await;
+            copy.end(&written);
+            if written.is_err() {
+                self.fail();
+            }
+            self.instance.note_changes(&copy.table, copy.rows);
+            written.map(|()| format!("COPY {}", copy.rows))
+        })
     }
 
     async fn write_rest(&mut self, copy: &mut CopyIn) -> Result<()> {
