@@ -17,17 +17,24 @@ use std::sync::Arc;
 
 /// The subquery of one column, NULL when it has no row.
 pub(crate) fn may_be_empty(subquery: Subquery) -> types::Result<Subquery> {
+    match always_has_a_row(&subquery.subquery) {
+        true => Ok(subquery),
+        false => nullable(subquery).map_err(from_datafusion),
+    }
+}
+
+/// The subquery of one column, which may be NULL.
+pub(super) fn nullable(subquery: Subquery) -> DfResult<Subquery> {
     let plan = subquery.subquery.as_ref();
     let (qualifier, field) = plan.schema().qualified_field(0);
-    if field.is_nullable() || always_has_a_row(plan) {
+    if field.is_nullable() {
         return Ok(subquery);
     }
     let value = maybe_null(Expr::Column((qualifier, field).into()));
     let value = value.alias_qualified(qualifier.cloned(), field.name());
     let plan = LogicalPlanBuilder::from(plan.clone())
         .project([value])
-        .and_then(LogicalPlanBuilder::build)
-        .map_err(from_datafusion)?;
+        .and_then(LogicalPlanBuilder::build)?;
     Ok(subquery_of(plan))
 }
 
@@ -61,6 +68,11 @@ pub(super) fn maybe_null(value: Expr) -> Expr {
     ScalarUDF::new_from_impl(MaybeNull::default()).call(vec![value])
 }
 
+/// The same, as something that cannot be computed without a column.
+pub(super) fn depending_on(column: Column, value: Expr) -> Expr {
+    ScalarUDF::new_from_impl(MaybeNull::default()).call(vec![value, Expr::Column(column)])
+}
+
 fn always_has_a_row(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Projection(projection) => always_has_a_row(&projection.input),
@@ -79,7 +91,7 @@ struct MaybeNull {
 impl Default for MaybeNull {
     fn default() -> Self {
         MaybeNull {
-            signature: Signature::any(1, Volatility::Immutable),
+            signature: Signature::variadic_any(Volatility::Immutable),
         }
     }
 }

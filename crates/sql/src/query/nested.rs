@@ -230,7 +230,8 @@ fn settle_filter(mut filter: Filter, names: &mut usize) -> DfResult<LogicalPlan>
                     .unwrap_or(false)
         });
     let mut plan = filter.input;
-    if let Some(plain) = conjunction(plain) {
+    let plain = plain.into_iter().map(|it| heeding_null(it, &schema));
+    if let Some(plain) = conjunction(plain.collect::<DfResult<Vec<_>>>()?) {
         plan = Arc::new(LogicalPlan::Filter(Filter::try_new(plain, plan)?));
     }
     match conjunction(nested) {
@@ -284,8 +285,24 @@ fn not_in_as_not_exists(expr: Expr, schema: &DFSchema) -> DfResult<Transformed<E
     })))
 }
 
+/// DataFusion's join for NOT IN heeds NULL only if its left side names a column, and some column in it may be NULL. But a computed
+/// value may be simplified to a constant, and may be NULL although its columns never are.
+fn heeding_null(mut condition: Expr, schema: &DFSchema) -> DfResult<Expr> {
+    if let Expr::InSubquery(within) = &mut condition
+        && within.negated
+        && !matches!(*within.expr, Expr::Column(_))
+        && let Some(column) = within.expr.column_refs().into_iter().min().cloned()
+    {
+        if within.expr.nullable(schema)? {
+            within.subquery = super::maybe_null::nullable(within.subquery.clone())?;
+        }
+        *within.expr = super::maybe_null::depending_on(column, std::mem::take(&mut *within.expr));
+    }
+    Ok(condition)
+}
+
 /// The expression as a subquery of its row has it.
-fn seen_from_inside(expr: Expr, schema: &DFSchema) -> DfResult<Expr> {
+pub(super) fn seen_from_inside(expr: Expr, schema: &DFSchema) -> DfResult<Expr> {
     expr.transform_up(|e| {
         Ok(match e {
             Expr::Column(column) if schema.has_column(&column) => {

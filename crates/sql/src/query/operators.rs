@@ -284,7 +284,8 @@ impl<'p> Binder<'p> {
         use ast::UnaryOperator as U;
         let symbol = match op {
             U::Not => {
-                let value = self.condition(expr, site, "NOT")?;
+                let value = self.expr(expr, site)?;
+                let value = self.boolean(value, "NOT")?;
                 return Ok(Typed::new(Expr::Not(Box::new(value)), SqlType::Bool));
             }
             U::Minus => {

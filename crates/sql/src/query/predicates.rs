@@ -59,7 +59,8 @@ impl Binder<'_> {
         site: &Site<'_>,
         test: fn(Box<Expr>) -> Expr,
     ) -> Result<Typed> {
-        let value = self.condition(inner, site, "IS")?;
+        let value = self.expr(inner, site)?;
+        let value = self.boolean(value, "IS")?;
         Ok(Typed::new(test(Box::new(value)), SqlType::Bool))
     }
 
