@@ -3,6 +3,7 @@
 use super::binder::{Binder, Bound};
 use super::errors::from_datafusion;
 use super::from::Factor;
+use super::in_order::{all_columns_needed, selects_async_call};
 use super::names::{fold, object_name};
 use super::output_columns::rename;
 use super::output_columns::unqualified;
@@ -375,10 +376,13 @@ impl Binder<'_> {
     ) -> Result<Factor> {
         let qualifier = self.qualifier(shown);
         let reference = TableReference::bare(qualifier.clone());
-        let plan = unqualified(bound.plan, &bound.columns)?;
-
-        let plan = with_effects_kept(plan, &bound.columns)?;
-
+        let mut plan = unqualified(bound.plan, &bound.columns)?;
+        // A column of type void is there for what its calls do.
+        if bound.columns.iter().any(|it| it.ty == SqlType::Void)
+            || self.has_effects && selects_async_call(&plan)
+        {
+            plan = all_columns_needed(Arc::new(plan)).map_err(from_datafusion)?;
+        }
         let outer_ref_columns = super::nested::free_references(&plan);
 
         let plan = if lateral && !outer_ref_columns.is_empty() {
@@ -451,28 +455,4 @@ pub(super) fn column_aliases(
         ));
     }
     Ok(aliases)
-}
-
-/// A column of type void is there for what its calls do. A condition that always holds reads it, so that it is computed even
-/// if the query around has no use for it.
-fn with_effects_kept(
-    mut plan: LogicalPlan,
-    columns: &[super::binder::OutputColumn],
-) -> Result<LogicalPlan> {
-    for column in columns.iter().filter(|column| column.ty == SqlType::Void) {
-        let mut first = super::comparisons::first_argument();
-        first.volatility = crate::functions::Volatility::Volatile;
-        let first = super::FunctionUdf::new(
-            Arc::new(first),
-            vec![SqlType::Bool, SqlType::Void],
-            SqlType::Bool,
-        );
-        let value = Expr::Column(Column::new_unqualified(&column.internal));
-        let holds = first.call(vec![datafusion::logical_expr::lit(true), value]);
-        plan = LogicalPlanBuilder::from(plan)
-            .filter(holds)
-            .and_then(|b| b.build())
-            .map_err(from_datafusion)?;
-    }
-    Ok(plan)
 }

@@ -50,6 +50,15 @@ pub(super) fn has_async_call(expr: &Expr) -> bool {
     expr.exists(|it| Ok(is_async(it))).unwrap_or(true)
 }
 
+/// Whether a query has one in its own select list.
+pub(super) fn selects_async_call(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Projection(it) if it.expr.iter().any(has_async_call) => true,
+        LogicalPlan::SubqueryAlias(_) | LogicalPlan::Join(_) => false,
+        other => other.inputs().into_iter().any(selects_async_call),
+    }
+}
+
 pub(super) fn has_volatile_call(expr: &Expr) -> bool {
     has_call(expr, |it| it.volatility == Volatility::Volatile)
 }
@@ -154,10 +163,12 @@ pub(super) fn is_acting(condition: &Expr) -> bool {
     has_call(condition, is_volatile_routine) || has_async_call(condition)
 }
 
-/// Whether a query has such a condition, outside of the subqueries in its expressions.
+/// Whether a query has such a condition, or one above a select list that takes locks, outside of the subqueries in its expressions.
 pub(crate) fn has_acting_filter(plan: &LogicalPlan) -> bool {
     let is_filter = |node: &LogicalPlan| {
-        Ok(matches!(node, LogicalPlan::Filter(it) if is_acting(&it.predicate)))
+        Ok(
+            matches!(node, LogicalPlan::Filter(it) if is_acting(&it.predicate) || selects_async_call(&it.input)),
+        )
     };
     plan.exists(is_filter).unwrap_or(false)
 }
