@@ -9,6 +9,8 @@ use super::key_function::float_order;
 use super::overload::undefined_function;
 use super::scope::Typed;
 use super::windows::Window;
+use crate::walk::Walk;
+use datafusion::common::tree_node::Transformed;
 use datafusion::functions_aggregate as df;
 use datafusion::logical_expr::expr::{
     AggregateFunction, Sort, WindowFunction, WindowFunctionParams,
@@ -32,6 +34,12 @@ pub(crate) fn is_aggregate(name: &str) -> bool {
     AGGREGATES.contains(&name) || crate::functions::aggregates::is_own(name)
 }
 
+/// GROUPING is none: it does not compute its arguments.
+pub(super) fn is_volatile_aggregate(expr: &Expr) -> bool {
+    matches!(expr, Expr::AggregateFunction(call) if call.func.name() != "grouping")
+        && expr.is_volatile()
+}
+
 impl Binder<'_> {
     pub fn aggregate_call(
         &mut self,
@@ -51,13 +59,31 @@ impl Binder<'_> {
         if !site.aggregates && (site.scope.parent.is_none() || site.clause == "aggregate") {
             return Err(misplaced());
         }
-        let aggregate = self.aggregate_in(function, call, site, &Form::Plain)?;
+        let mut aggregate = self.aggregate_in(function, call, site, &Form::Plain)?;
+        aggregate.expr = self.told_apart(aggregate.expr)?;
         // One of an outer query is a constant here.
         if !site.aggregates && super::outer_aggregates::owner(&aggregate.expr, site.scope).is_none()
         {
             return Err(misplaced());
         }
         self.at_its_level(aggregate, site.scope)
+    }
+
+    /// Equal aggregates are computed once. So a volatile one gets a name of its own for its argument.
+    fn told_apart(&mut self, expr: Expr) -> Result<Expr> {
+        let named = expr.transform_up(|mut part| {
+            if is_volatile_aggregate(&part)
+                && let Expr::AggregateFunction(call) = &mut part
+                && let Some(first) = call.params.args.first_mut()
+            {
+                *first = std::mem::take(first).alias(self.qualifier("volatile#"));
+                return Ok(Transformed::yes(part));
+            }
+            Ok(Transformed::no(part))
+        });
+        named
+            .map(|it| it.data)
+            .map_err(super::errors::from_datafusion)
     }
 
     pub fn aggregate_in(

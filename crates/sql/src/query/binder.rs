@@ -106,6 +106,7 @@ pub(crate) struct Binder<'p> {
     pub operands: Vec<super::collations::Derived>,
     /// While a subquery that locks rows is bound for a call.
     pub(super) names_met: Option<super::locking_calls::NamesMet>,
+    pub(super) witnesses: super::presence::Witnesses,
     depth: usize,
 }
 
@@ -148,6 +149,7 @@ impl<'p> Binder<'p> {
             moved_out: Vec::new(),
             operands: Vec::new(),
             names_met: None,
+            witnesses: Default::default(),
             depth: 0,
         }
     }

@@ -66,7 +66,8 @@ impl Binder<'_> {
         if let ast::Expr::BinaryOp { op, .. } = expr
             && matches!(op, ast::BinaryOperator::And | ast::BinaryOperator::Or)
         {
-            return self.logical_chain(expr, op, site);
+            let chain = self.logical_chain(expr, op, site)?;
+            return Ok(site.scope.keys.value_of(expr, chain));
         }
         let typed =
             self.deeper(|binder| binder.deriving(expr, |binder| binder.expr_at_level(expr, site)))?;
@@ -79,7 +80,7 @@ impl Binder<'_> {
         if let Some(types) = self.planner.surrounding.expression_types {
             types.note(expr, &typed.ty);
         }
-        Ok(typed)
+        Ok(site.scope.keys.value_of(expr, typed))
     }
 
     /// An expression whose unknown type, if any, is settled as text.
@@ -88,7 +89,7 @@ impl Binder<'_> {
         self.settle(typed)
     }
 
-    /// A condition; 42804 if it is not boolean.
+    /// A condition, which may be false where SQL says NULL; 42804 if it is not boolean.
     pub fn condition(&mut self, expr: &ast::Expr, site: &Site<'_>, what: &str) -> Result<Expr> {
         if let ast::Expr::InSubquery {
             expr: row,
@@ -191,6 +192,9 @@ impl Binder<'_> {
         if let Some(key) = self.ctid(expr, site.scope)? {
             return Ok(key);
         }
+        if super::system_columns::is_column(expr, super::TABLE_OID) {
+            self.witnesses.ask_tables(site.scope);
+        }
         if let Some(over_array) = self.with_subquery_as_array(expr, site)? {
             return Ok(over_array);
         }
@@ -271,6 +275,16 @@ impl Binder<'_> {
                 subquery,
                 negated,
             } => self.in_subquery(expr, subquery, *negated, site),
+            E::Exists {
+                subquery,
+                negated: true,
+            } if site.scope.keys.has_exists(subquery) => {
+                let key = E::Exists {
+                    subquery: subquery.clone(),
+                    negated: false,
+                };
+                self.unary(&ast::UnaryOperator::Not, &key, site)
+            }
             E::Exists { subquery, negated } => {
                 let subquery = self.subquery(subquery, site)?.0;
                 if super::one_row::has_one_row(&subquery.subquery) {

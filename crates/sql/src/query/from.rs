@@ -168,8 +168,8 @@ impl Binder<'_> {
             _ => return Err(Error::syntax("syntax error in the join")),
         };
         let cross = matches!(join.join_operator, J::CrossJoin(_));
-        let (left_plan, left_names) = left;
-        let right = {
+        let (mut left_plan, mut left_names) = left;
+        let mut right = {
             let mut seen = before.clone();
             seen.append(left_names.clone())?;
             let scope = enclosed(seen, parent);
@@ -178,11 +178,18 @@ impl Binder<'_> {
                 scope: &scope,
             });
             let right = self.factor(&join.relation, parent, lateral, kind)?;
-            match kind == JoinType::Left && right.absorbed_left && !is_on_true(constraint) {
+            let needs_query = !is_on_true(constraint) || self.witnesses.are_given_in(&right.names);
+            match kind == JoinType::Left && right.absorbed_left && needs_query {
                 true => self.as_lateral_query(&join.relation, &right.names, &scope)?,
                 false => right,
             }
         };
+        if matches!(kind, JoinType::Right | JoinType::Full) {
+            left_plan = self.nullable_side(left_plan, &mut left_names)?;
+        }
+        if matches!(kind, JoinType::Left | JoinType::Full) {
+            right.plan = self.nullable_side(right.plan, &mut right.names)?;
+        }
         let right = match needs_rows(&right.plan) {
             Some(_) if kind == JoinType::Left => right,
             Some(_) if kind == JoinType::Inner => lateral_rows(&left_plan, right, false)?,
@@ -190,14 +197,6 @@ impl Binder<'_> {
         };
         let mut names = left_names.clone();
         names.append(right.names.clone())?;
-        for (at, relation) in names.relations.iter_mut().enumerate() {
-            let kept = if at < left_names.relations.len() {
-                JoinType::Left
-            } else {
-                JoinType::Right
-            };
-            relation.row.nullable |= kind != JoinType::Inner && kind != kept;
-        }
         let (conditions, names) = match constraint {
             ast::JoinConstraint::None if cross => (Vec::new(), names),
             ast::JoinConstraint::None => {
@@ -293,7 +292,7 @@ impl Binder<'_> {
         let bound = self.settle_unknowns(bound)?;
         let mut factor = self.derived(bound, &own.alias, None, true)?;
         for relation in &mut factor.names.relations {
-            relation.scalar = own.scalar;
+            (relation.scalar, relation.row) = (own.scalar, own.row.clone());
         }
         Ok(factor)
     }
@@ -505,7 +504,7 @@ fn enclosed<'a>(names: Scope<'static>, parent: Option<&'a Scope<'a>>) -> Scope<'
         relations: names.relations,
         visible: names.visible,
         parent,
-        aggregates: false,
+        ..Scope::default()
     }
 }
 

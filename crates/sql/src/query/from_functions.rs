@@ -286,7 +286,20 @@ impl Binder<'_> {
         arguments: &mut Vec<Typed>,
         alias: Option<&ast::TableAlias>,
     ) -> Result<Option<SetColumns>> {
-        if !super::set_functions::is_record_function(name) || arguments.len() != 1 {
+        let is_untyped = match &arguments[..] {
+            [_] => super::set_functions::is_record_function(name),
+            [base, _] if base.ty == SqlType::Record => {
+                matches!(
+                    name,
+                    "json_populate_record"
+                        | "jsonb_populate_record"
+                        | "json_populate_recordset"
+                        | "jsonb_populate_recordset"
+                ) && super::binder::constant(base) == Some(Datum::Null)
+            }
+            _ => false,
+        };
+        if !is_untyped {
             return Ok(None);
         }
         let definitions = alias.map_or(&[][..], |alias| alias.columns.as_slice());
@@ -305,7 +318,7 @@ impl Binder<'_> {
         let base = Typed::new(super::binder::literal(&Datum::Null, &ty)?, ty);
         Ok(Some(vec![(
             None,
-            self.populate(name, vec![base, arguments.remove(0)])?,
+            self.populate(name, vec![base, arguments.remove(arguments.len() - 1)])?,
         )]))
     }
 

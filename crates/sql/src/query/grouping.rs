@@ -6,7 +6,7 @@ use super::errors::from_datafusion;
 use super::expressions::Site;
 use super::functions::FunctionUdf;
 use super::names::fold;
-use super::nested::{free_references, subquery_in};
+use super::nested::{free_references, seen_from_inside, subquery_in};
 use super::ordering::ordinal;
 use super::scope::{Relation, Scope};
 use super::select_list::Item;
@@ -14,7 +14,7 @@ use super::subexpressions::{collect, named_columns, replace};
 use crate::functions::{ArgType, ReturnType, ScalarFunction, Volatility};
 use crate::walk::Walk;
 use datafusion::common::Column;
-use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::functions_aggregate::count::count_udaf;
 use datafusion::logical_expr::{Expr, ExprSchemable, GroupingSet, LogicalPlan, LogicalPlanBuilder};
 use datafusion::scalar::ScalarValue;
@@ -377,6 +377,45 @@ fn check_grouping_calls(aggregates: &[Expr], groups: &[(Expr, Expr)]) -> Result<
         }
     }
     Ok(())
+}
+
+/// An expression over the rows of `grouped`, by the map of [`Binder::aggregate_plan`].
+pub(super) fn above_groups(
+    expr: Expr,
+    map: &[(Expr, Expr)],
+    grouped: &LogicalPlan,
+) -> Result<Expr> {
+    let as_own = |part: Expr| {
+        Ok(match part {
+            Expr::OuterReferenceColumn(_, column) => Transformed::yes(Expr::Column(column)),
+            other => Transformed::no(other),
+        })
+    };
+    let as_key = |part: Expr| -> datafusion::common::Result<Transformed<Expr>> {
+        let own = part.clone().transform_up(as_own)?;
+        let found = map
+            .iter()
+            .find(|(key, _)| own.transformed && *key == own.data);
+        Ok(match found {
+            Some((_, column)) => {
+                Transformed::yes(seen_from_inside(column.clone(), grouped.schema())?)
+            }
+            None => Transformed::no(part),
+        })
+    };
+    let changed = replace(expr, map)?.transform_up(|mut part| {
+        // A row before IN, ANY or ALL has gone into its subquery, as a condition above the select list (`Binder::row_matches`).
+        if let Expr::Exists(exists) = &mut part
+            && let LogicalPlan::Filter(filter) = &*exists.subquery.subquery
+        {
+            let mut filter = filter.clone();
+            filter.predicate = filter.predicate.transform_down(as_key)?.data;
+            exists.subquery = super::quantified::subquery_of(LogicalPlan::Filter(filter));
+            return Ok(Transformed::yes(part));
+        }
+        Ok(Transformed::no(part))
+    });
+    changed.data().map_err(from_datafusion)
 }
 
 /// After grouping only grouped columns are left; 42803 names the first other one.

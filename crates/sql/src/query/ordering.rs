@@ -7,9 +7,12 @@ use super::expressions::Site;
 use super::names::fold;
 use super::scope::Typed;
 use super::select_list::Item;
+use crate::walk::Walk;
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Column;
+use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::expr::Sort;
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::{Expr, ExprFunctionExt, LogicalPlan, LogicalPlanBuilder, cast, lit};
 use sqlparser::ast;
 use std::collections::{BTreeMap, BTreeSet};
 use types::{Error, Result, SqlState, SqlType};
@@ -57,6 +60,48 @@ impl Binder<'_> {
             return Ok(SortKey::Output(index));
         }
         Ok(SortKey::Extra(typed))
+    }
+
+    /// The rows that DISTINCT ON leaves, if it comes before the sets in the select list are taken apart. In PostgreSQL it does where
+    /// there is an ORDER BY, and no key of either has a set.
+    pub(super) fn distinct_before_sets(
+        &mut self,
+        plan: &LogicalPlan,
+        items: &[Item],
+        keys: &[SortKey],
+        order: &[ast::OrderByExpr],
+        on: &[SortKey],
+    ) -> Result<Option<LogicalPlan>> {
+        let value = |key: &SortKey| match key {
+            SortKey::Output(index) => items[*index].value.clone(),
+            SortKey::Extra(typed) => typed.clone(),
+        };
+        let is_set = |it: &Expr| Ok(matches!(it, Expr::Unnest(_)));
+        let has_set = |it: &Typed| it.expr.exists(is_set).unwrap_or(true);
+        if on.is_empty()
+            || keys.is_empty()
+            || !items.iter().any(|it| has_set(&it.value))
+            || keys.iter().chain(on).any(|key| has_set(&value(key)))
+        {
+            return Ok(None);
+        }
+        let sorts = keys
+            .iter()
+            .zip(order)
+            .map(|(key, item)| sort(value(key), &item.options));
+        let mut sorts: Vec<Sort> = sorts.collect::<Result<_>>()?;
+        let on = in_sort_order(on.iter().map(|key| value(key).expr).collect(), &mut sorts)?;
+        let name = self.qualifier("row#");
+        let is_first = cast(
+            Expr::Column(Column::new_unqualified(&name)),
+            DataType::Int64,
+        )
+        .eq(lit(1_i64));
+        let number = row_number().partition_by(on).order_by(sorts).build();
+        let numbered =
+            number.and_then(|it| LogicalPlanBuilder::from(plan.clone()).window([it.alias(name)]));
+        let first = numbered.and_then(|it| it.filter(is_first)?.build());
+        first.map(Some).map_err(from_datafusion)
     }
 
     /// Projection, DISTINCT and ORDER BY.

@@ -144,9 +144,17 @@ pub enum LockWait {
 impl<'a> Planner<'a> {
     /// Analyses a query. `declared` are the parameter types the client gave; `None` is to be inferred.
     pub fn query(&self, query: &ast::Query, declared: &[Option<SqlType>]) -> Result<AnalyzedQuery> {
-        let mut binder = Binder::new(self, declared.to_vec());
-        binder.show_system_columns(query);
-        let bound = binder.surrounded(|binder| binder.query(query, None))?;
+        let bind = |witnesses| {
+            let mut binder = Binder::new(self, declared.to_vec());
+            binder.witnesses.given = witnesses;
+            binder.show_system_columns(query);
+            let bound = binder.surrounded(|binder| binder.query(query, None));
+            bound.map(|bound| (binder, bound))
+        };
+        let (mut binder, mut bound) = bind(Default::default())?;
+        if !binder.witnesses.missed.is_empty() {
+            (binder, bound) = bind(std::mem::take(&mut binder.witnesses.missed))?;
+        }
         let untyped = (0..bound.columns.len())
             .filter(|at| bound.columns[*at].ty == SqlType::Unknown)
             .collect();

@@ -6,7 +6,7 @@
 use super::binder::{Binder, literal, unnested};
 use super::expressions::{Site, balanced};
 use super::functions::FunctionUdf;
-use super::literals::text_literal;
+use super::literals::{string_value, text_literal};
 use super::names::object_name;
 use super::overload::undefined_function;
 use super::predicates::row_items;
@@ -14,7 +14,7 @@ use super::scope::{Relation, Typed};
 use datafusion::logical_expr::Operator;
 use sqlparser::ast;
 use std::sync::Arc;
-use types::{CastContext, CompositeType, Datum, Error, Result, SqlState, SqlType};
+use types::{CastContext, CompositeType, Datum, Error, FormatContext, Result, SqlState, SqlType};
 
 /// Most fields of a record, as in PostgreSQL.
 const MAX_FIELDS: usize = 1664;
@@ -54,6 +54,7 @@ impl Binder<'_> {
 
     /// Before an expression is bound that will be converted to `to`: parameters that are fields of its `ROW(…)`, also within
     /// `ARRAY[…]` and other rows, get the types of those fields. Bound by itself, a row would make texts of them.
+    /// Labels of enums there are checked now, which is also how RENAME VALUE finds them.
     pub(super) fn expect_fields(&mut self, expr: &ast::Expr, to: &SqlType) -> Result<()> {
         if !matches!(to.without_array(), SqlType::Composite(_)) {
             return Ok(());
@@ -67,6 +68,10 @@ impl Binder<'_> {
                         if self.undeclared(&parameter).is_some() {
                             self.coerce(parameter, &to, false)?;
                         }
+                    } else if let Some(text) = string_value(&value.value)
+                        && matches!(to.without_array(), SqlType::Enum(_))
+                    {
+                        Datum::parse_text(text, &to, &FormatContext::default())?;
                     }
                 }
                 (ast::Expr::Array(array), SqlType::Array(element)) => {
@@ -130,7 +135,9 @@ impl Binder<'_> {
             None => relation.row.view.as_ref().map(|view| view.row_type()),
         };
         let named = named.or_else(|| relation.row.returned.clone());
-        let function = if relation.row.nullable {
+        self.witnesses.ask(&relation);
+        let witness = relation.witness().cloned();
+        let function = if relation.row.nullable && witness.is_none() {
             "record or null"
         } else {
             "record of"
@@ -138,11 +145,12 @@ impl Binder<'_> {
         let fields = fields_of(relation);
         // A view does not see the columns that a table got later.
         let named = named.filter(|named| named.fields().len() == fields.len());
-        self.record(
-            function,
-            &named.unwrap_or_else(|| anonymous(&fields)),
-            fields,
-        )
+        let row_type = named.unwrap_or_else(|| anonymous(&fields));
+        let mut row = self.record(function, &row_type, fields)?;
+        if let Some(witness) = &witness {
+            row.expr = super::presence::if_present(witness, row.expr);
+        }
+        Ok(row)
     }
 
     /// `(record).name`

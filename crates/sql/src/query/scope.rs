@@ -5,7 +5,6 @@
 
 use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::Expr;
-use datafusion::logical_expr::expr::Case;
 use std::sync::Arc;
 use types::{Datum, Error, Result, SqlState, SqlType};
 
@@ -101,6 +100,8 @@ pub(crate) struct WholeRow {
     pub returned: Option<types::CompositeType>,
     /// An outer join may find no row.
     pub nullable: bool,
+    /// No column tells whether it has: see [`super::presence`].
+    pub lacks_witness: bool,
     /// See [`QUALIFIED`].
     pub is_qualified: bool,
 }
@@ -114,6 +115,8 @@ pub(crate) struct Scope<'p> {
     pub parent: Option<&'p Scope<'p>>,
     /// Subqueries may leave aggregates to this query now: they stand in its select list or after it.
     pub aggregates: bool,
+    /// There are none before its select list is bound.
+    pub keys: super::written_keys::WrittenKeys,
 }
 
 impl<'p> Scope<'p> {
@@ -347,7 +350,7 @@ pub(crate) const TABLE_OID: &str = "tableoid";
 
 /// `tableoid` of a table or a system catalog: the one object id, but NULL where an outer join found no row,
 /// which a column that is never NULL tells. The first one of a catalog is such a column; a table without any
-/// has no `tableoid` where its row may be missing.
+/// gets a witness ([`super::presence`]), but not as `old` or `new`.
 fn table_oid(relation: &Relation) -> Option<Visible> {
     let first = relation.columns.first()?;
     if let (Some(table), Expr::Column(column)) = (&relation.source, &first.value.expr)
@@ -378,16 +381,9 @@ fn table_oid(relation: &Relation) -> Option<Visible> {
         None => return None,
     };
     let oid = super::binder::literal(&Datum::Oid(table), &SqlType::Oid).ok()?;
-    let value = match never_null {
-        Some(column) => {
-            let there = Expr::IsNotNull(Box::new(column.value.expr.clone()));
-            Expr::Case(Case::new(
-                None,
-                vec![(Box::new(there), Box::new(oid))],
-                None,
-            ))
-        }
-        None if relation.row.nullable => return None,
+    let value = match never_null.or(relation.witness()) {
+        Some(column) => super::presence::if_present(column, oid),
+        None if relation.row.is_qualified => return None,
         None => oid,
     };
     Some(Visible {

@@ -2,15 +2,15 @@
 //!
 //! Each clause has a module of its own; [`Binder::query`] leads through them.
 
-use super::binder::{Binder, Bound, unnested};
+use super::binder::{Binder, Bound};
 use super::errors::from_datafusion;
 use super::expressions::Site;
-use super::grouping::check_grouped;
+use super::grouping::{above_groups, check_grouped};
 use super::ordering::SortKey;
 use super::row_order;
 use super::scope::{Scope, Typed};
-use super::select_list::Item;
 use super::subexpressions::{collect, named_columns, replace};
+use super::written_keys::WrittenKeys;
 use datafusion::common::Column;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use sqlparser::ast;
@@ -98,6 +98,7 @@ impl Binder<'_> {
                 .map_err(from_datafusion)?;
         }
         scope.aggregates = true;
+        scope.keys = WrittenKeys::of(select, order);
         let scope = scope;
         let mut items = self.items(&select.projection, &scope)?;
         let full = Site {
@@ -107,15 +108,7 @@ impl Binder<'_> {
             windows: true,
             sets: true,
         };
-        let mut group_by = select.group_by.clone();
-        if let ast::GroupByExpr::Expressions(exprs, _) = &mut group_by {
-            for expr in exprs {
-                if let Some(position) = as_position(expr, select, &items) {
-                    *expr = position;
-                }
-            }
-        }
-        let (mut groups, mut plan) = self.groups(&group_by, &mut items, &scope, plan)?;
+        let (mut groups, mut plan) = self.groups(&select.group_by, &mut items, &scope, plan)?;
         let mut having = match &select.having {
             Some(having) => Some(self.condition(
                 having,
@@ -131,36 +124,14 @@ impl Binder<'_> {
         };
         let mut keys = Vec::new();
         for item in order {
-            let position = as_position(&item.expr, select, &items);
-            keys.push(self.sort_key(
-                position.as_ref().unwrap_or(&item.expr),
-                &items,
-                &full,
-                "ORDER BY",
-            )?);
+            keys.push(self.sort_key(&item.expr, &items, &full, "ORDER BY")?);
         }
-        let distinct_on = match &select.distinct {
-            Some(ast::Distinct::On(exprs)) => {
-                let mut on = Vec::new();
-                for expr in exprs {
-                    // For the same reason as in `as_position`.
-                    let sorted = order.iter().position(|it| is_same_subquery(expr, &it.expr));
-                    if let Some(at) = sorted {
-                        on.push(keys[at].clone());
-                        continue;
-                    }
-                    let position = as_position(expr, select, &items);
-                    on.push(self.sort_key(
-                        position.as_ref().unwrap_or(expr),
-                        &items,
-                        &full,
-                        "DISTINCT ON",
-                    )?);
-                }
-                on
+        let mut distinct_on = Vec::new();
+        if let Some(ast::Distinct::On(exprs)) = &select.distinct {
+            for expr in exprs {
+                distinct_on.push(self.sort_key(expr, &items, &full, "DISTINCT ON")?);
             }
-            _ => Vec::new(),
-        };
+        }
         let distinct = matches!(select.distinct, Some(ast::Distinct::Distinct));
 
         // Everything from here on works on the same list of expressions.
@@ -200,7 +171,7 @@ impl Binder<'_> {
             let (grouped, map) = self.aggregate_plan(plan, groups, aggregates, &checked, &scope)?;
             plan = grouped;
             for expr in all.iter_mut().chain(having.iter_mut()) {
-                *expr = replace(expr.clone(), &map)?;
+                *expr = above_groups(expr.clone(), &map, &plan)?;
                 check_grouped(expr, &plan, &scope)?;
             }
             let values = all.split_off(all.len() - moved_out.len());
@@ -248,14 +219,6 @@ impl Binder<'_> {
                 *expr = replace(expr.clone(), &map)?;
             }
         }
-        // Sets that are arguments of others come first.
-        loop {
-            let sets = collect(all.iter(), is_innermost_set);
-            if sets.is_empty() {
-                break;
-            }
-            plan = self.unnest(plan, &sets, all.iter_mut())?;
-        }
         // Back to where they came from.
         let mut rest = all.into_iter();
         for item in &mut items {
@@ -274,9 +237,27 @@ impl Binder<'_> {
                 })
                 .collect()
         };
-        let keys = refill(keys);
-        let distinct_on = refill(distinct_on);
-
+        let (mut keys, mut distinct_on) = (refill(keys), refill(distinct_on));
+        if let Some(first) = self.distinct_before_sets(&plan, &items, &keys, order, &distinct_on)? {
+            plan = first;
+            distinct_on.clear();
+        }
+        let extra = keys
+            .iter_mut()
+            .chain(&mut distinct_on)
+            .filter_map(|key| match key {
+                SortKey::Extra(typed) => Some(&mut typed.expr),
+                SortKey::Output(_) => None,
+            });
+        let mut all = Vec::from_iter(items.iter_mut().map(|it| &mut it.value.expr).chain(extra));
+        // Sets that are arguments of others come first.
+        loop {
+            let sets = collect(all.iter().map(|it| &**it), is_innermost_set);
+            if sets.is_empty() {
+                break;
+            }
+            plan = self.unnest(plan, &sets, all.iter_mut().map(|it| &mut **it))?;
+        }
         self.lock_clauses(locks, &scope, select)?;
         self.output(plan, items, keys, order, distinct, distinct_on)
     }
@@ -320,25 +301,6 @@ impl Binder<'_> {
 fn is_innermost_set(expr: &Expr) -> bool {
     let is_set = |it: &Expr| matches!(it, Expr::Unnest(_));
     matches!(expr, Expr::Unnest(set) if collect(std::iter::once(&*set.expr), is_set).is_empty())
-}
-
-/// The position in the select list of an expression with a subquery that is written there too. Bound twice, it would not be
-/// equal to itself, since each relation of a statement gets a name of its own.
-fn as_position(expr: &ast::Expr, select: &ast::Select, items: &[Item]) -> Option<ast::Expr> {
-    let is_same = |at: usize| match &select.projection[at] {
-        ast::SelectItem::UnnamedExpr(other)
-        | ast::SelectItem::ExprWithAlias { expr: other, .. } => is_same_subquery(expr, other),
-        _ => false,
-    };
-    let at = (items.iter()).position(|item| item.written_at.is_some_and(is_same))?;
-    Some(ast::Expr::value(ast::Value::Number(
-        (at + 1).to_string(),
-        false,
-    )))
-}
-
-fn is_same_subquery(expr: &ast::Expr, other: &ast::Expr) -> bool {
-    unnested(expr) == unnested(other) && crate::ddl::has_subquery(expr)
 }
 
 /// Parses one query, for text that the catalog holds.

@@ -19,8 +19,6 @@ pub(super) struct Item {
     pub table: u32,
     pub attribute: i16,
     pub declared_modifier: bool,
-    /// Where its expression stands in the select list as that is written. `None`: it comes of a `*`.
-    pub written_at: Option<usize>,
 }
 
 impl Binder<'_> {
@@ -37,7 +35,7 @@ impl Binder<'_> {
             sets: true,
         };
         let mut items = Vec::new();
-        for (at, item) in projection.iter().enumerate() {
+        for item in projection {
             match item {
                 ast::SelectItem::UnnamedExpr(expr) => {
                     if let Some(fields) = self.expansion(expr, &site)? {
@@ -47,15 +45,14 @@ impl Binder<'_> {
                             table: 0,
                             attribute: 0,
                             declared_modifier: true,
-                            written_at: None,
                         }));
                         continue;
                     }
                     let name = output_name(expr);
-                    items.push(self.item(expr, name, at, &site)?);
+                    items.push(self.item(expr, name, &site)?);
                 }
                 ast::SelectItem::ExprWithAlias { expr, alias } => {
-                    items.push(self.item(expr, fold(alias), at, &site)?);
+                    items.push(self.item(expr, fold(alias), &site)?);
                 }
                 ast::SelectItem::Wildcard(options) => {
                     refuse_wildcard_options(options)?;
@@ -89,7 +86,7 @@ impl Binder<'_> {
         Ok(items)
     }
 
-    fn item(&mut self, expr: &ast::Expr, name: String, at: usize, site: &Site<'_>) -> Result<Item> {
+    fn item(&mut self, expr: &ast::Expr, name: String, site: &Site<'_>) -> Result<Item> {
         let value = self.expr(expr, site)?;
         // A plain column brings its origin along.
         let origin = match &value.expr {
@@ -117,7 +114,6 @@ impl Binder<'_> {
             table,
             attribute,
             declared_modifier,
-            written_at: Some(at),
         })
     }
 }
@@ -129,7 +125,6 @@ fn item_of(visible: &super::scope::Visible) -> Item {
         table: visible.table,
         attribute: visible.attribute,
         declared_modifier: visible.declared_modifier,
-        written_at: None,
     }
 }
 

@@ -112,6 +112,16 @@ impl Binder<'_> {
             ));
         }
         let (arguments, produces, returns) = self.window_types(&call.name, arguments)?;
+        // DataFusion takes a distance of NULL for 1.
+        let is_null = |it: &Expr| matches!(it, Expr::Literal(value, _) if value.is_null());
+        let is_by_row = matches!(call.name.as_str(), "lag" | "lead")
+            && arguments
+                .get(1)
+                .is_some_and(|it| is_computed_by_row(it) || is_null(it));
+        let udwf = match is_by_row {
+            true => super::shift::by_row(call.name == "lead"),
+            false => udwf,
+        };
         let null_treatment = match function.null_treatment {
             Some(ast::NullTreatment::IgnoreNulls) => Some(NullTreatment::IgnoreNulls),
             _ => None,
@@ -132,10 +142,11 @@ impl Binder<'_> {
         };
         let expr = match arguments.as_slice() {
             // `lead(x, 1, y)`, where y differs from row to row: there is no such row where it has no constant.
-            [value, offset, default] if default.any_column_refs() => {
+            [value, offset, default] if is_by_row || is_computed_by_row(default) => {
                 let there = call(vec![lit(true), offset.clone()]);
                 let found = call(vec![value.clone(), offset.clone()]);
-                let missing = (Box::new(there.is_null()), Box::new(default.clone()));
+                let is_missing = there.is_null().and(offset.clone().is_not_null());
+                let missing = (Box::new(is_missing), Box::new(default.clone()));
                 Expr::Case(Case::new(None, vec![missing], Some(Box::new(found))))
             }
             _ => call(arguments),
@@ -173,7 +184,12 @@ impl Binder<'_> {
             ("ntile", 1) => {
                 let mut bound = Vec::new();
                 for argument in arguments {
-                    bound.push(self.constant_count(argument, name)?);
+                    if argument.expr.any_column_refs() {
+                        return Err(Error::unsupported(
+                            "ntile with a number that differs from row to row",
+                        ));
+                    }
+                    bound.push(self.count_argument(argument)?);
                 }
                 (bound, Some(DataType::UInt64), SqlType::Int4)
             }
@@ -195,7 +211,7 @@ impl Binder<'_> {
                 let ty = value.ty.clone();
                 let mut bound = vec![value.expr];
                 if let Some(offset) = offset {
-                    bound.push(self.constant_count(offset, name)?);
+                    bound.push(self.count_argument(offset)?);
                 }
                 if let Some(default) = default {
                     let default = self.coerce(default, &ty, false)?;
@@ -207,19 +223,13 @@ impl Binder<'_> {
         })
     }
 
-    /// A number of rows or groups, which must be the same for all rows.
-    fn constant_count(&mut self, count: Typed, function: &str) -> Result<Expr> {
+    /// A number of rows or groups.
+    fn count_argument(&mut self, count: Typed) -> Result<Expr> {
         let count = match count.is_unknown() {
             true => self.coerce(count, &SqlType::Int4, false)?,
             false => count,
         };
-        let count = self.coerce(count, &SqlType::Int8, false)?;
-        if count.expr.any_column_refs() {
-            return Err(Error::unsupported(format!(
-                "{function} with a number that differs from row to row"
-            )));
-        }
-        Ok(count.expr)
+        Ok(self.coerce(count, &SqlType::Int8, false)?.expr)
     }
 
     /// `nth_value` with a number that the row decides: the element of an array of the frame's values.
@@ -308,6 +318,13 @@ impl Binder<'_> {
             format!("window \"{name}\" does not exist"),
         ))
     }
+}
+
+/// Whether DataFusion will not have a constant for it.
+fn is_computed_by_row(argument: &Expr) -> bool {
+    argument.any_column_refs()
+        || argument.is_volatile()
+        || super::nested::contains_subquery(argument)
 }
 
 fn window_udf(name: &str) -> Option<Arc<WindowUDF>> {
