@@ -240,6 +240,18 @@ impl Catalog {
         std::iter::successors(Some(table), |it| self.table(it.partition.as_ref()?.parent))
     }
 
+    /// The table for which a part of this one was written: itself, or the one above it that has the original.
+    pub fn declaring<'c>(&'c self, table: &'c Arc<Table>, part: ObjectId) -> &'c Arc<Table> {
+        match self
+            .with_ancestors(table)
+            .nth(1)
+            .zip(table.original_of(part))
+        {
+            Some((parent, original)) => self.declaring(parent, original),
+            None => table,
+        }
+    }
+
     /// A partition's parent and its bound there.
     pub fn bound_of(&self, table: &Table) -> Option<(&Arc<Table>, &Bound)> {
         let parent = self.table(table.partition.as_ref()?.parent)?;

@@ -139,6 +139,8 @@ impl Outgoing {
 pub struct Incoming {
     pub key: ForeignKey,
     pub child: Arc<Table>,
+    /// The child, or the partitioned table from which that has the key. SET DEFAULT takes its defaults.
+    pub declaring: Arc<Table>,
     parent: Arc<Table>,
     /// Its parameters are those of `Link::in_child`.
     pub path: AccessPath,
@@ -686,6 +688,7 @@ fn incoming_keys(planner: &Planner<'_>, table: &Arc<Table>) -> Result<Vec<Incomi
                         ..key.clone()
                     },
                     child: child.clone(),
+                    declaring: Arc::clone(catalog.declaring(child, key.oid)),
                     parent: Arc::clone(table),
                     path,
                 });

@@ -141,6 +141,11 @@ impl PreparedSet {
             for (number, incoming) in parent.incoming.iter().enumerate() {
                 if change.sets_off(incoming, &parent) && followed.insert((table, number, deletes)) {
                     self.add(planner, &incoming.child)?;
+                    if [incoming.key.on_delete, incoming.key.on_update]
+                        .contains(&ReferentialAction::SetDefault)
+                    {
+                        self.add(planner, &incoming.declaring)?;
+                    }
                     todo.extend(
                         change
                             .of_children(incoming)

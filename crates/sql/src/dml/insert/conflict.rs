@@ -3,6 +3,7 @@
 use super::assignment_cast;
 use crate::access::policy::Rows;
 use crate::catalog::descriptor::{Index, IndexKey, Table};
+use crate::context::StatementContext;
 use crate::direct::{Input, Scalar, convert};
 use crate::dml::change;
 use crate::dml::prepared::{Assigned, Prepared, assigned, parse_expression};
@@ -336,7 +337,7 @@ fn infer_clause(
         }
     }
     let indexes = table.indexes.iter().enumerate();
-    for (number, index) in indexes.filter(|(_, index)| index.unique && index.valid) {
+    for (number, index) in indexes.filter(|(_, index)| is_unique(index) && index.valid) {
         let mut own = Vec::new();
         for column in &index.columns {
             own.push(match &column.key {
@@ -427,7 +428,7 @@ fn infer(table: &Table, wanted: &BTreeSet<usize>) -> Result<Vec<Option<usize>>> 
         });
         let columns: Option<BTreeSet<usize>> = columns.collect();
         let is_whole = index.predicate.is_none() && index.valid;
-        if index.unique && is_whole && columns.as_ref() == Some(wanted) {
+        if is_unique(index) && is_whole && columns.as_ref() == Some(wanted) {
             found.push(Some(number));
         }
     }
@@ -435,7 +436,12 @@ fn infer(table: &Table, wanted: &BTreeSet<usize>) -> Result<Vec<Option<usize>>> 
 }
 
 fn is_arbiter(index: &Index) -> bool {
-    index.unique || index.exclusion().is_some()
+    is_unique(index) || index.exclusion().is_some()
+}
+
+/// A deferrable one is found too, and refused when a row comes to it.
+fn is_unique(index: &Index) -> bool {
+    index.unique || index.deferred_unique.is_some()
 }
 
 fn named_constraint(table: &Table, name: &str) -> Result<Option<usize>> {
@@ -525,6 +531,12 @@ async fn find_by(
     let ctx = writer.ctx;
     let before = writer.txn.locks_asked();
     for arbiter in arbiters {
+        if arbiter.is_some_and(|at| target.table.indexes[at].deferral().is_some()) {
+            return Err(Error::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters",
+            ));
+        }
         if let Some(index) = arbiter.filter(|at| target.indexes[*at].excluder.is_some())
             && let Some(key) = Box::pin(writer.excluding_row(target, index, row)).await?
         {
@@ -657,9 +669,28 @@ pub(super) async fn act(
     {
         return Ok(None);
     }
+    check_stays(&plan.target, key, &new, ctx)?;
     if let Some(parts) = &ctx.parts {
         parts.write(key);
     }
     let (key, new) = writer.update(&plan.target, key, &old, new).await?;
     Ok(Some((key, old, new)))
+}
+
+/// 0A000 if the row with this key would leave its partition: in another one, nobody has looked for a conflict.
+fn check_stays(target: &Prepared, key: &Key, new: &Row, ctx: &StatementContext) -> Result<()> {
+    let mut stays = target.place.takes(new, ctx)?;
+    if let Some(routing) = &target.routing {
+        let own = routing.holder(key)?.table.oid;
+        stays &= routing.route(new, ctx)?.is_ok_and(|it| it.table.oid == own);
+    }
+    if stays {
+        return Ok(());
+    }
+    let error = Error::new(
+        SqlState::FEATURE_NOT_SUPPORTED,
+        "invalid ON UPDATE specification",
+    );
+    Err(error
+        .detail("The result tuple would appear in a different partition than the original tuple."))
 }

@@ -213,7 +213,9 @@ impl Writer<'_> {
                         key_types::cascaded(parent[at].clone(), &own.sql_type, &other.sql_type)?
                     }
                     (ReferentialAction::SetDefault, _) => {
-                        child.default_value(*position, self.ctx).await?
+                        let declaring = self.set.get(incoming.declaring.oid)?;
+                        let at = declaring.table.position_of(&child.table, *position);
+                        declaring.default_value(at, self.ctx).await?
                     }
                     _ => Datum::Null,
                 };

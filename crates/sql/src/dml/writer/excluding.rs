@@ -63,12 +63,6 @@ impl Writer<'_> {
         let (Some(excluder), Some(values)) = (&prepared.indexes[index].excluder, values) else {
             return Ok(None);
         };
-        if excluder.is_deferrable() {
-            return Err(Error::new(
-                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters",
-            ));
-        }
         self.lock_group(excluder, &values).await?;
         let Some(view) = self.view_of_group(excluder, &values).await? else {
             return Ok(None);
