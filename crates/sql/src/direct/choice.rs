@@ -1,13 +1,14 @@
 //! Which conditions of a WHERE clause a key order answers, and how well ([`Merit`]).
 
 use super::access::{KeyBound, List, Locator, OrderColumn};
+use super::implication::{FALSE, TRUE};
 use super::scalar::{Scalar, Truth};
 use super::sets::alternatives;
 use crate::functions::comparison::Comparison;
 use crate::query::casts::CastUdf;
 use crate::query::comparisons::BESIDE_CHAR;
 use crate::table_codec::{Access, TableCodec};
-use types::SqlType;
+use types::{Datum, SqlType};
 
 /// In terms, the expression that is an index's nth column stands as the column with this number and n more. No row is as wide.
 pub(super) const FIRST_EXPRESSION: usize = 1 << 30;
@@ -249,8 +250,37 @@ pub(super) fn is_bound_value(scalar: &Scalar) -> bool {
     scalar.is_row_independent() && !scalar.is_volatile()
 }
 
-/// `column comparison value`, whichever way round it was written.
+/// If the term holds just where a boolean has one value: that boolean, and the value.
+pub(super) fn truth_test(term: &Scalar) -> Option<(&Scalar, bool)> {
+    match term {
+        Scalar::Column(_) => Some((term, true)),
+        Scalar::Not(operand) => Some((&**operand, false)),
+        Scalar::Is {
+            truth: truth @ (Truth::True | Truth::False),
+            negated: false,
+            operand,
+        } => Some((&**operand, *truth == Truth::True)),
+        Scalar::Compare {
+            comparison: comparison @ (Comparison::Eq | Comparison::NotEq),
+            left,
+            right,
+            ..
+        } => match (&**left, &**right) {
+            (operand, Scalar::Constant(Datum::Bool(value)))
+            | (Scalar::Constant(Datum::Bool(value)), operand) => {
+                Some((operand, *value == (*comparison == Comparison::Eq)))
+            }
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// `column comparison value`, however it was written.
 fn comparison_on(term: &Scalar) -> Option<(usize, Comparison, &Scalar)> {
+    if let Some((Scalar::Column(column), value)) = truth_test(term) {
+        return Some((*column, Comparison::Eq, if value { &TRUE } else { &FALSE }));
+    }
     let Scalar::Compare {
         comparison,
         left,

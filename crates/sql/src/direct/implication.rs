@@ -50,8 +50,8 @@ struct Fact<'s> {
     blank_padded: bool,
 }
 
-static TRUE: Scalar = Scalar::Constant(Datum::Bool(true));
-static FALSE: Scalar = Scalar::Constant(Datum::Bool(false));
+pub(super) static TRUE: Scalar = Scalar::Constant(Datum::Bool(true));
+pub(super) static FALSE: Scalar = Scalar::Constant(Datum::Bool(false));
 
 impl Assumption {
     /// Whether the answer is the same for these parameters.

@@ -7,9 +7,10 @@
 //! | a `timestamp` or `date` beside a later kind of time: `created_at < now()` | a bound of its own type |
 //! | a `char(n)` equal to a `varchar`, as JDBC binds strings | equal as a `char(n)` |
 //! | `starts_with(a, x)` | `a LIKE` a pattern |
+//! | `(a = 1) = true`, `(a = 1) IS TRUE`, `NOT (a <> 1 OR …)` | `a = 1` |
 
 use super::access::conjuncts;
-use super::choice::plain_column;
+use super::choice::{plain_column, truth_test};
 use super::implication::is_written_alike;
 use super::scalar::{LikeKind, Scalar};
 use crate::context::StatementContext;
@@ -25,6 +26,13 @@ const NEAR_DAYS: i64 = 2;
 
 /// `is_fixed`: whether a value is known before the rows are read.
 pub fn terms(term: &Scalar, is_fixed: &dyn Fn(&Scalar) -> bool) -> Vec<Scalar> {
+    if let Some(plain) = without_test(term).filter(|it| !it.is_volatile() && !it.waits()) {
+        let of_part = |part: &Scalar| match terms(part, is_fixed) {
+            further if further.is_empty() => vec![part.clone()],
+            further => further,
+        };
+        return conjuncts(&plain).iter().flat_map(of_part).collect();
+    }
     match term {
         Scalar::Or(alternatives) => {
             let Some(bound) = of_alternatives(alternatives, is_fixed) else {
@@ -81,6 +89,33 @@ pub fn terms(term: &Scalar, is_fixed: &dyn Fn(&Scalar) -> bool) -> Vec<Scalar> {
         },
         _ => Vec::new(),
     }
+}
+
+/// A condition that holds in the same rows, if the term only asks whether another one is true, or false.
+fn without_test(term: &Scalar) -> Option<Scalar> {
+    match truth_test(term)? {
+        // An index takes it as it is.
+        (Scalar::Column(_), _) => None,
+        (operand, true) => Some(operand.clone()),
+        (operand, false) => opposite(operand),
+    }
+}
+
+/// `NOT condition`, if that can be said without a NOT in front.
+fn opposite(condition: &Scalar) -> Option<Scalar> {
+    let negate = |it: &Scalar| opposite(it).unwrap_or_else(|| Scalar::Not(Box::new(it.clone())));
+    let mut other = condition.clone();
+    match &mut other {
+        Scalar::Not(operand) => return Some((**operand).clone()),
+        Scalar::And(all) => return Some(Scalar::Or(all.iter().map(negate).collect())),
+        Scalar::Or(any) => return Some(Scalar::And(any.iter().map(negate).collect())),
+        Scalar::Compare { comparison, .. } => *comparison = comparison.negated(),
+        Scalar::Is { negated, .. }
+        | Scalar::InList { negated, .. }
+        | Scalar::Like { negated, .. } => *negated = !*negated,
+        _ => return None,
+    }
+    Some(other)
 }
 
 /// If all of them begin with the same operand.

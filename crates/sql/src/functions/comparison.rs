@@ -32,6 +32,18 @@ impl Comparison {
         }
     }
 
+    /// The one that holds where this one does not.
+    pub fn negated(self) -> Comparison {
+        match self {
+            Comparison::Eq => Comparison::NotEq,
+            Comparison::NotEq => Comparison::Eq,
+            Comparison::Lt => Comparison::GtEq,
+            Comparison::LtEq => Comparison::Gt,
+            Comparison::Gt => Comparison::LtEq,
+            Comparison::GtEq => Comparison::Lt,
+        }
+    }
+
     /// The same comparison with its sides exchanged.
     pub fn flipped(self) -> Comparison {
         match self {
