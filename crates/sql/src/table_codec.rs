@@ -30,7 +30,7 @@ use crate::catalog::descriptor::{Index, IndexColumn, IndexKey, ObjectId, PRIMARY
 use buckets::{Buckets, Prefix};
 use bytes::Bytes;
 pub use entries::Entries;
-pub use lock_names::{Locked, index_of_key, key_values, lock_name, may_read_keys};
+pub use lock_names::{Locked, index_of_key, key_values, lock_name, may_read_keys, row_lock_error};
 pub use regional_locks::{LockOut, writer_lock_key};
 pub use regions::Places;
 use smallvec::{SmallVec, smallvec};

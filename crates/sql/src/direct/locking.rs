@@ -10,6 +10,7 @@ use super::steps::{SortKey, Step, sort_tagged};
 use crate::context::StatementContext;
 use crate::query::KeptRows;
 use crate::query::planner::LockWait;
+use crate::table_codec::row_lock_error;
 use crate::waiting::settled;
 use std::collections::BTreeSet;
 use txn::kv::{Key, WaitPolicy};
@@ -220,7 +221,8 @@ impl Locking<'_> {
             LockWait::NoWait => WaitPolicy::NoWait,
             LockWait::SkipLocked => WaitPolicy::SkipLocked,
         };
-        let value = match self.transaction.lock_row(key, lock.mode, policy).await? {
+        let locked = self.transaction.lock_row(key, lock.mode, policy).await;
+        let value = match locked.map_err(|it| row_lock_error(it, policy, &ctx.catalog, key))? {
             LockedRow::Skipped | LockedRow::Unchanged(None) => return Ok(None),
             LockedRow::Unchanged(Some(value)) => value,
             LockedRow::Changed(Some(value)) if matches(path, &value, params, ctx)? => value,

@@ -25,6 +25,7 @@ use crate::query::coerce::CastContext;
 use crate::query::planner::{AnalyzedQuery, LockStrength, LockWait, Planner};
 use crate::response::{ResultColumn, RowSource};
 use crate::rows::Outcome;
+use crate::table_codec::row_lock_error;
 use crate::walk::Walk;
 use changed::Groups;
 use datafusion::common::DFSchema;
@@ -383,7 +384,8 @@ impl Run {
                 LockWait::NoWait => WaitPolicy::NoWait,
                 LockWait::SkipLocked => WaitPolicy::SkipLocked,
             };
-            match txn.lock_seen_row(&key, mode, policy, ctx.view.at).await? {
+            let found = txn.lock_seen_row(&key, mode, policy, ctx.view.at).await;
+            match found.map_err(|it| row_lock_error(it, policy, &ctx.catalog, &key))? {
                 // The query does not see what later statements have written.
                 LockedRow::Unchanged(Some(_)) if self.later && txn.has_written(&key)? => {
                     locked = locked.max(Locked::Written);

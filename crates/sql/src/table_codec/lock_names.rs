@@ -2,8 +2,10 @@
 
 use super::ADVISORY_LOCK_INDEX_ID;
 use crate::access::{Privileges, Rights};
+use crate::catalog::Catalog;
 use crate::catalog::descriptor::{PRIMARY_INDEX_ID, Table};
-use types::{FormatContext, key};
+use txn::kv::WaitPolicy;
+use types::{Error, FormatContext, SqlState, key};
 
 /// What a key stands for that is only there to be locked.
 pub enum Locked {
@@ -48,12 +50,7 @@ pub fn lock_name(rights: &Rights<'_>, key: &[u8]) -> Option<String> {
             }
         });
     }
-    let (data_id, ..) = key::split_index_prefix(key)?;
-    let mut databases = catalog.databases();
-    let table = databases.find_map(|database| {
-        let mut tables = catalog.tables(database.oid);
-        tables.find(|table| table.data_id == data_id)
-    })?;
+    let table = table_of_key(catalog, key)?;
     let (index, rest) = index_of_key(key)?;
     if index == PRIMARY_INDEX_ID {
         return Some(match key_values(table, rest) {
@@ -70,6 +67,27 @@ pub fn lock_name(rights: &Rights<'_>, key: &[u8]) -> Option<String> {
         "an entry of index \"{}\" of table \"{}\"",
         index.name, table.name
     ))
+}
+
+/// The error of a request for a row's lock. That of NOWAIT gets the name of the table, which no shard knows.
+pub fn row_lock_error(error: Error, policy: WaitPolicy, catalog: &Catalog, key: &[u8]) -> Error {
+    if matches!(policy, WaitPolicy::NoWait)
+        && error.state == SqlState::LOCK_NOT_AVAILABLE
+        && let Some(table) = table_of_key(catalog, key)
+    {
+        let message = format!(
+            "could not obtain lock on row in relation \"{}\"",
+            table.name
+        );
+        return Error::new(error.state, message);
+    }
+    error
+}
+
+fn table_of_key<'c>(catalog: &'c Catalog, key: &[u8]) -> Option<&'c Table> {
+    let (data_id, ..) = key::split_index_prefix(key)?;
+    let mut tables = catalog.databases().flat_map(|it| catalog.tables(it.oid));
+    tables.find(|it| it.data_id == data_id).map(|it| &**it)
 }
 
 /// The index that a table's key is of, also in a bucket, and the columns of the key.
@@ -107,7 +125,6 @@ pub fn key_values<'t>(table: &'t Table, mut rest: &[u8]) -> Option<Vec<(&'t str,
 mod tests {
     use super::super::{advisory_lock_key, table_lock_key};
     use super::*;
-    use crate::catalog::Catalog;
     use types::Datum;
 
     #[test]
