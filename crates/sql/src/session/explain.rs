@@ -33,16 +33,12 @@ impl Session {
         declared: Vec<Option<SqlType>>,
         params: &[Datum],
     ) -> Result<Response> {
-        if options.analyze && matches!(statement, Statement::CreateTableAs { .. }) {
-            let error = types::Error::unsupported("EXPLAIN ANALYZE of CREATE TABLE AS");
-            return Err(error.hint("Use EXPLAIN ANALYZE on its query."));
-        }
         let (prepared, mut params) = match statement {
             Statement::Execute { name, arguments } => self.with_arguments(name, arguments).await?,
             other => {
                 let inner = other.explained().expect("it is no EXECUTE");
                 (
-                    Arc::new(self.plan("".into(), inner, declared)?),
+                    Arc::new(self.plan("".into(), inner, declared.clone())?),
                     params.to_vec(),
                 )
             }
@@ -54,7 +50,13 @@ impl Session {
         let mut explanation = Box::pin(self.planned(&prepared, &params, options)).await?;
         let own = prepared.parameter_types.len();
         if options.analyze {
-            Box::pin(self.measure(prepared, &params, options, &mut explanation)).await?;
+            let whole = match statement {
+                Statement::CreateTableAs { .. } => {
+                    Arc::new(self.plan("".into(), statement.clone(), declared)?)
+                }
+                _ => prepared,
+            };
+            Box::pin(self.measure(whole, &params, options, &mut explanation)).await?;
         } else if let (Plan::Query { analyzed, .. }, true, ExplainFormat::Json) =
             (&prepared.plan, options.verbose, options.format)
         {
@@ -234,10 +236,7 @@ impl Session {
                 return self.note_reads(&ctx);
             }
         }
-        let response = match &prepared.plan {
-            Plan::Query { .. } => Box::pin(self.run_query(prepared, params)).await?,
-            _ => Box::pin(self.run_change(prepared, params)).await?,
-        };
+        let response = self.dispatch(prepared, params).await?;
         let mut rows = 0;
         match response {
             Response::Rows { set, .. } => rows = set.count().await? as u64,
