@@ -9,7 +9,7 @@ use crate::query::names::object_name;
 use crate::query::type_names::{kept_name, sql_type};
 use sqlparser::ast::{
     ArrayElemTypeDef, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments,
-    Ident, ObjectName, ObjectNamePart, Statement, TableFactor, VisitMut, VisitorMut,
+    Ident, ObjectName, ObjectNamePart, Statement, TableFactor, TypedString, VisitMut, VisitorMut,
 };
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -274,7 +274,7 @@ impl Relabel<'_> {
 fn replace<T: VisitMut>(definition: &mut T, nth: usize, old: &str, new: &str) -> bool {
     let mut seen = 0;
     syntax::walk::expressions_mut(definition, |part| {
-        if let Expr::Value(value) = part
+        if let Expr::Value(value) | Expr::TypedString(TypedString { value, .. }) = part
             && let Some(text) = crate::query::literals::string_value(&value.value)
             && let Some(text) = replaced(text, old, new)
         {
