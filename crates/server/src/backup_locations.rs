@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
-use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::local::LocalFileSystem;
 use object_store::path::{Path, PathPart};
 use object_store::{ObjectStore, ObjectStoreExt};
@@ -63,17 +63,20 @@ impl Locations for ObjectStores {
                     let unknown = |_| invalid("Its query has a setting that is not known.".into());
                     builder = builder.with_config(key.map_err(unknown)?, value);
                 }
-                let store = builder.build();
-                Box::new(store.map_err(|error| invalid(hidden(&error, &secrets)))?)
+                builder
             }};
         }
+        let refused = |error| invalid(hidden(&error, &secrets));
         let store: Box<dyn ObjectStore> = match url.scheme() {
             "file" if url.host().is_none() && settings.is_empty() => {
                 Box::new(LocalFileSystem::new().with_fsync(true))
             }
-            "s3" => cloud!(AmazonS3Builder),
-            "gs" => cloud!(GoogleCloudStorageBuilder),
-            "az" => cloud!(MicrosoftAzureBuilder),
+            "s3" => Box::new(cloud!(AmazonS3Builder).build().map_err(refused)?),
+            "gs" => {
+                let builder = with_unsigned_writes(cloud!(GoogleCloudStorageBuilder));
+                Box::new(builder.build().map_err(refused)?)
+            }
+            "az" => Box::new(cloud!(MicrosoftAzureBuilder).build().map_err(refused)?),
             _ => return Err(forms()),
         };
         let root = Path::from_url_path(url.path()).map_err(|error| invalid(error.to_string()))?;
@@ -148,6 +151,15 @@ impl Location for Opened {
     }
 }
 
+/// Lets `skip_signature=true` hold for writes, for which object_store 0.14.2 would still ask for the machine's token
+/// (`findings/object-store-gcs-signs-writes.sh`).
+fn with_unsigned_writes(builder: GoogleCloudStorageBuilder) -> GoogleCloudStorageBuilder {
+    match builder.get_config_value(&GoogleConfigKey::SkipSignature) {
+        Some(skips) if skips.eq_ignore_ascii_case("true") => builder.with_bearer_token(""),
+        _ => builder,
+    }
+}
+
 fn url_without_query(text: &str) -> &str {
     text.split('?').next().unwrap_or(text).trim_end_matches('/')
 }
@@ -163,4 +175,20 @@ fn hidden(error: &object_store::Error, secrets: &[String]) -> String {
         _ => word,
     });
     Vec::from_iter(words).join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unsigned_bucket_does_without_the_machines_token() {
+        let token = |skips: &str| {
+            let builder =
+                GoogleCloudStorageBuilder::new().with_config(GoogleConfigKey::SkipSignature, skips);
+            with_unsigned_writes(builder).get_config_value(&GoogleConfigKey::BearerToken)
+        };
+        assert_eq!(token("true").as_deref(), Some(""));
+        assert_eq!(token("false"), None);
+    }
 }
