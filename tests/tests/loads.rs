@@ -216,3 +216,30 @@ async fn lines_that_are_read_ahead_fail_in_their_order() {
     assert_eq!(sums, ["30000|450015000"]);
     world.end().await;
 }
+
+#[tokio::test]
+async fn a_first_line_is_loaded_skipped_or_compared_as_header_says() {
+    let (world, mut client, _) = empty_table("text").await;
+    for (header, data, expected) in [
+        ("'False'", "a,1\nb,2\n", "COPY 2"),
+        ("'TRUE'", "id,name\ra,1\rb,2\r", "COPY 2"),
+        ("match", "name,\"id\"\na,1\n", "COPY 1"),
+        ("match", "id,name\n1,a\n", "22P04"),
+        ("match", "name\na,1\n", "22P04"),
+        ("no", "a,1\n", "42601"),
+    ] {
+        let text = format!("COPY t FROM STDIN (FORMAT csv, HEADER {header})");
+        let session = &mut client.session;
+        let mut copy = session.simple(&text);
+        let loading = async {
+            session.next_simple(&mut copy).await.expect("a statement")?;
+            session.copy_in_data(data.into()).await?;
+            let tag = session.copy_in_done().await?;
+            assert!(session.next_simple(&mut copy).await.is_none());
+            Ok::<_, types::Error>(tag)
+        };
+        let outcome = loading.await.unwrap_or_else(|it| it.state.as_str().into());
+        assert_eq!(outcome, expected, "{text}: {data}");
+    }
+    world.end().await;
+}

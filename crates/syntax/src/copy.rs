@@ -4,6 +4,7 @@ use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, TokenKind};
 use crate::names::{LABELS, folded};
 use crate::parser::Parser;
+use crate::session::boolean_option;
 use sqlparser::ast;
 use types::encoding::Encoding;
 use types::{Error, Result, SqlState};
@@ -42,12 +43,22 @@ pub enum CopyKind {
     Binary,
 }
 
+/// Whether the first line has the names of the columns.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CopyHeader {
+    #[default]
+    Absent,
+    Present,
+    /// They must be those of the copied columns, in their order.
+    Match,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopyOptions {
     pub kind: CopyKind,
     pub delimiter: u8,
     pub null: String,
-    pub header: bool,
+    pub header: CopyHeader,
     pub quote: u8,
     pub escape: u8,
     pub force_quote: Vec<String>,
@@ -114,6 +125,10 @@ impl Parser<'_> {
         if self.at(K::Where) && direction == CopyDirection::Out {
             return Err(self.refuse(self.peek(), "WHERE clause not allowed with COPY TO"));
         }
+        if given.header == CopyHeader::Match && direction == CopyDirection::Out {
+            let message = "cannot use \"match\" with HEADER in COPY TO";
+            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
         let condition = match self.eat(K::Where) {
             true => Some(Box::new(self.expression()?)),
             false => None,
@@ -143,7 +158,7 @@ impl Parser<'_> {
             "freeze" => drop(self.flag()?),
             "delimiter" => given.delimiter = Some(self.string()?),
             "null" => given.null = Some(self.string()?),
-            "header" => given.header = self.flag()?,
+            "header" => given.header = self.header()?,
             "quote" => given.quote = Some(self.string()?),
             "escape" => given.escape = Some(self.string()?),
             "force_quote" if self.eat(Symbol::Star) => given.force_quote_all = true,
@@ -171,7 +186,7 @@ impl Parser<'_> {
             given.kind = Some(CopyKind::Binary);
         } else if self.eat(K::Freeze) {
         } else if self.eat(K::Header) {
-            given.header = true;
+            given.header = CopyHeader::Present;
         } else if self.eat(K::Delimiter) {
             self.eat(K::As);
             given.delimiter = Some(self.string()?);
@@ -220,15 +235,23 @@ impl Parser<'_> {
         })
     }
 
-    /// A boolean, or MATCH, which is one for HEADER.
-    fn flag(&mut self) -> Result<bool> {
+    fn header(&mut self) -> Result<CopyHeader> {
+        match self.flag()?.as_str() {
+            "match" => Ok(CopyHeader::Match),
+            value if boolean_option("header", value)? => Ok(CopyHeader::Present),
+            _ => Ok(CopyHeader::Absent),
+        }
+    }
+
+    /// The value of an option that is true without one, in lower case.
+    fn flag(&mut self) -> Result<String> {
         if self.at(TokenKind::Integer) {
-            return Ok(self.integer()? != 0);
+            return Ok(self.integer()?.to_string());
         }
         if !self.at_string() && !self.is_name(0, LABELS) {
-            return Ok(true);
+            return Ok("true".into());
         }
-        Ok(!matches!(self.word_or_string()?.as_str(), "off" | "false"))
+        Ok(self.word_or_string()?.to_ascii_lowercase())
     }
 }
 
@@ -237,7 +260,7 @@ struct Given {
     kind: Option<CopyKind>,
     delimiter: Option<String>,
     null: Option<String>,
-    header: bool,
+    header: CopyHeader,
     quote: Option<String>,
     escape: Option<String>,
     force_quote: Vec<String>,
@@ -259,6 +282,10 @@ impl Given {
             return Err(Error::syntax(
                 "cannot specify DELIMITER or NULL in BINARY mode",
             ));
+        }
+        if kind == CopyKind::Binary && self.header != CopyHeader::Absent {
+            let message = "cannot specify HEADER in BINARY mode";
+            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         if !csv && (self.quote.is_some() || self.escape.is_some()) {
             return Err(Error::unsupported(

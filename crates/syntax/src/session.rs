@@ -400,7 +400,7 @@ impl Parser<'_> {
         if self.at(Symbol::LeftParen) && !self.begins_explained_query() {
             for (option, value) in self.utility_options()? {
                 let value = value.as_deref();
-                let on = !matches!(value, Some("off" | "false" | "0"));
+                let on = || value.map_or(Ok(true), |it| boolean_option(&option, it));
                 match option.as_str() {
                     "format" => match value {
                         Some("text") => options.format = crate::ExplainFormat::Text,
@@ -418,12 +418,12 @@ impl Parser<'_> {
                             ));
                         }
                     },
-                    "analyze" => options.analyze = on,
-                    "verbose" => options.verbose = on,
-                    "costs" => options.costs = on,
-                    "timing" => options.timing = on,
-                    "summary" => options.summary = on,
-                    "generic_plan" if on => {
+                    "analyze" => options.analyze = on()?,
+                    "verbose" => options.verbose = on()?,
+                    "costs" => options.costs = on()?,
+                    "timing" => options.timing = on()?,
+                    "summary" => options.summary = on()?,
+                    "generic_plan" if on()? => {
                         return Err(Error::unsupported("EXPLAIN (GENERIC_PLAN)"));
                     }
                     "buffers" | "settings" | "wal" | "memory" | "generic_plan" | "serialize" => {}
@@ -631,5 +631,14 @@ fn quoted_if_needed(name: &str) -> String {
     match plain {
         true => name.to_string(),
         false => format!("\"{}\"", name.replace('"', "\"\"")),
+    }
+}
+
+/// The value of a statement's option. Unlike a setting, it is never `yes` or `no` (42601).
+pub(crate) fn boolean_option(name: &str, value: &str) -> Result<bool> {
+    match value.to_ascii_lowercase().as_str() {
+        "true" | "on" | "1" => Ok(true),
+        "false" | "off" | "0" => Ok(false),
+        _ => Err(Error::syntax(format!("{name} requires a Boolean value"))),
     }
 }

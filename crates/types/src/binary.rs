@@ -5,6 +5,7 @@
 
 use crate::array::{Array, ArrayDim, ArrayDims, MAX_DIMENSIONS};
 use crate::datetime::*;
+use crate::encoding::utf8_text;
 use crate::numeric::{MAX_SCALE, big_pow10};
 use crate::text::{fit_char, fit_internal_char, fit_name, fit_varchar};
 use crate::{Datum, Error, Interval, Numeric, Result, SqlState, SqlType, json};
@@ -66,7 +67,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) fn text(&mut self, len: usize) -> Result<&'a str> {
-        utf8(self.take(len)?)
+        utf8_text(self.take(len)?)
     }
 
     /// Text before a NUL.
@@ -76,7 +77,7 @@ impl<'a> Reader<'a> {
             .iter()
             .position(|byte| *byte == 0)
             .ok_or_else(insufficient)?;
-        utf8(&self.take(len + 1)?[..len])
+        utf8_text(&self.take(len + 1)?[..len])
     }
 
     fn finish(self, sql_type: &SqlType) -> Result<()> {
@@ -88,30 +89,6 @@ impl<'a> Reader<'a> {
             )))
         }
     }
-}
-
-fn utf8(bytes: &[u8]) -> Result<&str> {
-    let text = std::str::from_utf8(bytes).map_err(|e| {
-        let bad: Vec<String> = bytes[e.valid_up_to()..]
-            .iter()
-            .take(e.error_len().unwrap_or(1))
-            .map(|b| format!("0x{b:02x}"))
-            .collect();
-        Error::new(
-            SqlState::CHARACTER_NOT_IN_REPERTOIRE,
-            format!(
-                "invalid byte sequence for encoding \"UTF8\": {}",
-                bad.join(" ")
-            ),
-        )
-    })?;
-    if text.contains('\0') {
-        return Err(Error::new(
-            SqlState::CHARACTER_NOT_IN_REPERTOIRE,
-            "invalid byte sequence for encoding \"UTF8\": 0x00",
-        ));
-    }
-    Ok(text)
 }
 
 impl Datum {
@@ -132,19 +109,19 @@ impl Datum {
                     None => value,
                 })
             }
-            SqlType::Text | SqlType::Unknown => return Ok(Datum::Text(utf8(bytes)?.into())),
+            SqlType::Text | SqlType::Unknown => return Ok(Datum::Text(utf8_text(bytes)?.into())),
             SqlType::Varchar(limit) => {
                 return Ok(Datum::Text(
-                    fit_varchar(utf8(bytes)?, *limit, false)?.into(),
+                    fit_varchar(utf8_text(bytes)?, *limit, false)?.into(),
                 ));
             }
             SqlType::Char(limit) => {
-                return Ok(Datum::Text(fit_char(utf8(bytes)?, *limit, false)?));
+                return Ok(Datum::Text(fit_char(utf8_text(bytes)?, *limit, false)?));
             }
-            SqlType::Name => return Ok(Datum::Text(fit_name(utf8(bytes)?).into())),
+            SqlType::Name => return Ok(Datum::Text(fit_name(utf8_text(bytes)?).into())),
             SqlType::InternalChar => {
                 let byte = r.fixed::<1>()?;
-                let text = if byte == [0] { "" } else { utf8(&byte)? };
+                let text = if byte == [0] { "" } else { utf8_text(&byte)? };
                 let datum = Datum::Text(fit_internal_char(text).into());
                 r.finish(sql_type)?;
                 return Ok(datum);
@@ -173,9 +150,9 @@ impl Datum {
                 Datum::Interval(Interval::new(r.i32()?, days, micros))
             }
             SqlType::Uuid => Datum::Uuid(r.fixed()?),
-            SqlType::Enum(own) => return Ok(Datum::Enum(own.value(utf8(bytes)?)?)),
+            SqlType::Enum(own) => return Ok(Datum::Enum(own.value(utf8_text(bytes)?)?)),
             SqlType::Json => {
-                let text = utf8(bytes)?;
+                let text = utf8_text(bytes)?;
                 json::validate(text)?;
                 return Ok(Datum::Json(text.into()));
             }
@@ -186,7 +163,7 @@ impl Datum {
                         "unsupported jsonb version number {version}"
                     )));
                 }
-                return Ok(Datum::Jsonb(json::parse(utf8(r.0)?)?));
+                return Ok(Datum::Jsonb(json::parse(utf8_text(r.0)?)?));
             }
             SqlType::Packed(own) => own.receive(&mut r)?,
             SqlType::Composite(own) => read_record(&mut r, own)?,

@@ -8,6 +8,19 @@
 use crate::{Error, Result, SqlState};
 use std::borrow::Cow;
 
+/// Bytes from outside as a text. 22021 if they are not UTF-8 or have a zero byte, at which clients would end the text.
+pub fn utf8_text(bytes: &[u8]) -> Result<&str> {
+    match str::from_utf8(bytes) {
+        Ok(_) if bytes.contains(&0) => Err(invalid_bytes("UTF8", &[0], Some(1))),
+        Ok(text) => Ok(text),
+        Err(error) => Err(invalid_bytes(
+            "UTF8",
+            &bytes[error.valid_up_to()..],
+            error.error_len(),
+        )),
+    }
+}
+
 /// An encoding that a client may speak. There is one of each, to be referred to.
 #[derive(Debug)]
 pub struct Encoding {

@@ -149,13 +149,8 @@ async fn converse(mut session: Session, script: &Script, limit: Duration) -> Ans
 
 impl Answer {
     async fn gather(&mut self, session: &mut Session, sql: &str) -> Result<()> {
-        if sql.contains('\0') {
-            // No client of the SQL port can send one, and none could be shown a text with one.
-            return Err(Error::new(
-                SqlState::CHARACTER_NOT_IN_REPERTOIRE,
-                "invalid byte sequence for encoding \"UTF8\": 0x00",
-            ));
-        }
+        // Unlike a message at the SQL port, JSON can have a zero byte.
+        types::encoding::utf8_text(sql.as_bytes())?;
         if sql.len() >= LONG_MESSAGE_BYTES {
             compute::make_way().await;
         }

@@ -3,9 +3,10 @@
 //! [`Decoder::feed`] takes what the client sends; [`Decoder::next_record`] gives a record as soon as
 //! all of it is there. Fields share one buffer that is reused, so a record costs no allocation.
 
-use memchr::{memchr, memchr_iter};
+use memchr::{memchr, memchr_iter, memchr2};
 use std::iter::once;
-use syntax::{CopyKind, CopyOptions};
+use syntax::{CopyHeader, CopyKind, CopyOptions};
+use types::encoding::utf8_text;
 use types::{Error, Result, SqlState};
 
 /// Longest record accepted, in bytes, as PostgreSQL's 1 GB limit on a line buffer would be too much
@@ -37,17 +38,9 @@ impl Fields {
         Some(&self.bytes[start..end])
     }
 
-    /// The field as text: 22021 if it is not UTF-8.
+    /// The field as text: 22021 if it is not UTF-8, or has a zero byte.
     pub fn text(&self, index: usize) -> Result<Option<&str>> {
-        match self.get(index) {
-            None => Ok(None),
-            Some(bytes) => std::str::from_utf8(bytes).map(Some).map_err(|_| {
-                Error::new(
-                    SqlState::CHARACTER_NOT_IN_REPERTOIRE,
-                    "invalid byte sequence for encoding \"UTF8\"",
-                )
-            }),
-        }
+        self.get(index).map(utf8_text).transpose()
     }
 
     fn clear(&mut self) {
@@ -68,6 +61,8 @@ pub struct Decoder {
     started: bool,
     /// Records given so far, the header included: the line number of errors.
     line: u64,
+    /// What has ended the first record, and must end all: LF, CR or both.
+    line_end: Option<&'static [u8]>,
     open: OpenRecord,
 }
 
@@ -90,6 +85,7 @@ impl Decoder {
             finished: false,
             started: false,
             line: 0,
+            line_end: None,
             open: OpenRecord::default(),
         }
     }
@@ -118,7 +114,7 @@ impl Decoder {
         self.buffer.len() - self.at
     }
 
-    /// `false` when no whole record is here (yet).
+    /// `false` when no whole record is here (yet). A header is given only if it is to be matched.
     pub fn next_record(&mut self, fields: &mut Fields) -> Result<bool> {
         loop {
             fields.clear();
@@ -140,7 +136,7 @@ impl Decoder {
             let record = self.at..end;
             self.at = next;
             self.line += 1;
-            if self.line == 1 && self.options.header {
+            if self.line == 1 && self.options.header == CopyHeader::Present {
                 continue;
             }
             if &self.buffer[record.clone()] == b"\\." {
@@ -160,18 +156,20 @@ impl Decoder {
         let csv = self.options.kind == CopyKind::Csv;
         let open = std::mem::take(&mut self.open);
         let (mut from, mut in_quotes) = (self.at + open.line_start, open.in_quotes);
+        // A last CR may be half of a line's end.
+        let whole = self.buffer.len() - usize::from(!self.ended && self.buffer.ends_with(b"\r"));
         loop {
             let unsearched = from.max(self.at + open.searched);
-            let Some(offset) = memchr(b'\n', &self.buffer[unsearched..]) else {
+            let Some(offset) = memchr2(b'\n', b'\r', &self.buffer[unsearched..whole]) else {
                 if !self.ended {
                     self.open = OpenRecord {
                         line_start: from - self.at,
                         in_quotes,
-                        searched: self.unread_bytes(),
+                        searched: whole - self.at,
                     };
                     return Ok(None);
                 }
-                if csv && in_quotes != odd_quotes(&self.buffer[from..], &self.options) {
+                if csv && ends_in_quotes(&self.buffer[from..], in_quotes, &self.options) {
                     return Err(bad_format("unterminated CSV quoted field"));
                 }
                 return Ok(Some((self.buffer.len(), self.buffer.len())));
@@ -179,21 +177,35 @@ impl Decoder {
             let newline = unsearched + offset;
             let part = &self.buffer[from..newline];
             let goes_on = if csv {
-                in_quotes ^= odd_quotes(part, &self.options);
+                in_quotes = ends_in_quotes(part, in_quotes, &self.options);
                 in_quotes
             } else {
                 part.iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1
             };
             if !goes_on {
-                let end = if newline > self.at && self.buffer[newline - 1] == b'\r' {
-                    newline - 1
-                } else {
-                    newline
-                };
-                return Ok(Some((end, newline + 1)));
+                return Ok(Some((newline, self.pass_line_end(newline)?)));
             }
             from = newline + 1;
         }
+    }
+
+    /// Where the line end that starts at `at` is over. 22P04 if it is not that of the first record: then it was meant as data.
+    fn pass_line_end(&mut self, at: usize) -> Result<usize> {
+        let (found, name, escape): (&[u8], _, _) = match self.buffer[at..] {
+            [b'\r', b'\n', ..] => (b"\r\n", "carriage return", r"\r"),
+            [b'\r', ..] => (b"\r", "carriage return", r"\r"),
+            _ => (b"\n", "newline", r"\n"),
+        };
+        if *self.line_end.get_or_insert(found) == found {
+            return Ok(at + found.len());
+        }
+        self.line += 1;
+        Err(match self.options.kind {
+            CopyKind::Csv => bad_format(&format!("unquoted {name} found in data"))
+                .hint(format!("Use quoted CSV field to represent {name}.")),
+            _ => bad_format(&format!("literal {name} found in data"))
+                .hint(format!("Use \"{escape}\" to represent {name}.")),
+        })
     }
 
     fn next_binary(&mut self, fields: &mut Fields) -> Result<bool> {
@@ -266,19 +278,18 @@ fn bad_format(message: &str) -> Error {
     Error::new(SqlState::BAD_COPY_FILE_FORMAT, message)
 }
 
-/// Whether the part turns "inside quotes" around. With an escape other than the quote, an escaped
+/// Whether a line of CSV ends between quotes. With an escape other than the quote, an escaped
 /// quote does not count; a doubled quote counts twice.
-fn odd_quotes(part: &[u8], options: &CopyOptions) -> bool {
-    let mut odd = false;
+fn ends_in_quotes(part: &[u8], mut in_quotes: bool, options: &CopyOptions) -> bool {
     let mut bytes = part.iter();
     while let Some(&byte) = bytes.next() {
-        if byte == options.escape && options.escape != options.quote && odd {
+        if byte == options.escape && options.escape != options.quote && in_quotes {
             bytes.next();
         } else if byte == options.quote {
-            odd = !odd;
+            in_quotes = !in_quotes;
         }
     }
-    odd
+    in_quotes
 }
 
 fn split_text(record: &[u8], options: &CopyOptions, fields: &mut Fields) -> Result<()> {
@@ -463,7 +474,7 @@ mod tests {
 
     #[test]
     fn text_escapes_nulls_and_end_marker() {
-        let data = b"1\ta\\tb\t\\N\r\n2\t\\x41\\101\\\\\t\n\\.\nignored";
+        let data = b"1\ta\\tb\t\\N\n2\t\\x41\\101\\\\\t\n\\.\nignored";
         let found = records("COPY t FROM STDIN", data);
         assert_eq!(
             found,
@@ -485,6 +496,48 @@ mod tests {
         let data = b"h1,h2\n\"a,\"\"b\"\"\nc\",\n\"\",x";
         let found = records("COPY t FROM STDIN CSV HEADER", data);
         assert_eq!(found, [some(&["a,\"b\"\nc", "NULL"]), some(&["", "x"])]);
+    }
+
+    #[test]
+    fn an_escape_holds_in_all_lines_of_a_quoted_field() {
+        let data = b"\"a\n5\\\" disk\",c:\\,\"x\"\n1,2,3\n";
+        let found = records(r"COPY t FROM STDIN CSV ESCAPE '\'", data);
+        assert_eq!(
+            found,
+            [some(&["a\n5\" disk", "c:\\", "x"]), some(&["1", "2", "3"])]
+        );
+    }
+
+    #[test]
+    fn a_zero_byte_is_no_text_however_it_is_written() {
+        let (mut decoder, mut fields) = (decoder("COPY t FROM STDIN"), Fields::default());
+        decoder.feed(b"a\0b\t\\000\t\\x00\n");
+        assert!(decoder.next_record(&mut fields).unwrap());
+        for field in 0..3 {
+            let error = fields.text(field).unwrap_err();
+            assert_eq!(error.state, SqlState::CHARACTER_NOT_IN_REPERTOIRE);
+        }
+    }
+
+    #[test]
+    fn all_records_end_as_the_first_one_does() {
+        let sql = "COPY t FROM STDIN CSV HEADER";
+        for end in ["\n", "\r\n", "\r"] {
+            let data = format!("h{end}\"a\r\n\"{end}b{end}");
+            assert_eq!(
+                records(sql, data.as_bytes()),
+                [some(&["a\r\n"]), some(&["b"])]
+            );
+        }
+        for mixed in ["h\na\rb\n", "h\r\na\nb\r\n", "h\ra\n"] {
+            let mut decoder = decoder(sql);
+            decoder.feed(mixed.as_bytes());
+            let error = decoder.next_record(&mut Fields::default()).unwrap_err();
+            assert_eq!(
+                (error.state, decoder.line()),
+                (SqlState::BAD_COPY_FILE_FORMAT, 2)
+            );
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! COPY … TO STDOUT: rows to bytes.
 
-use syntax::{CopyKind, CopyOptions};
+use syntax::{CopyHeader, CopyKind, CopyOptions};
 use types::text::FormatContext;
 use types::{Datum, Result, SqlType};
 
@@ -36,7 +36,7 @@ impl Encoder {
     pub fn start(&mut self, out: &mut Vec<u8>) {
         if self.options.kind == CopyKind::Binary {
             out.extend_from_slice(BINARY_HEADER);
-        } else if self.options.header {
+        } else if self.options.header == CopyHeader::Present {
             for index in 0..self.names.len() {
                 self.field.clear();
                 self.field.extend_from_slice(self.names[index].as_bytes());

@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig};
 use base64::engine::{DecodePaddingMode, general_purpose::STANDARD};
 use sha2::Digest;
+use types::encoding::utf8_text;
 use types::{Datum, Error, Result, SqlState};
 
 /// Characters of a line of `encode(…, 'base64')`.
@@ -98,7 +99,7 @@ fn encodings(d: &mut Definitions<'_>) {
     });
     d.strict("convert_from(bytea, name) text", |_, args| {
         utf8_only(text(args, 1)?)?;
-        text_datum(utf8(&bytea(args, 0)?)?)
+        text_datum(utf8_text(&bytea(args, 0)?)?)
     });
     d.strict("convert_to(text, name) bytea", |_, args| {
         utf8_only(text(args, 1)?)?;
@@ -116,28 +117,6 @@ fn utf8_only(encoding: &str) -> Result<()> {
     } else {
         Err(Error::unsupported(format!("encoding \"{encoding}\"")))
     }
-}
-
-fn utf8(bytes: &[u8]) -> Result<&str> {
-    std::str::from_utf8(bytes)
-        .ok()
-        .filter(|text| !text.contains('\0'))
-        .ok_or_else(|| {
-            let at = std::str::from_utf8(bytes)
-                .map_or_else(|e| e.valid_up_to(), |t| t.find('\0').unwrap_or(0));
-            let shown: Vec<String> = bytes[at..]
-                .iter()
-                .take(1)
-                .map(|b| format!("0x{b:02x}"))
-                .collect();
-            Error::new(
-                SqlState::CHARACTER_NOT_IN_REPERTOIRE,
-                format!(
-                    "invalid byte sequence for encoding \"UTF8\": {}",
-                    shown.join(" ")
-                ),
-            )
-        })
 }
 
 fn unknown_encoding(format: &str) -> Error {
@@ -226,7 +205,9 @@ fn lengths_and_parts(d: &mut Definitions<'_>) {
     });
     d.strict("length(bytea, name) int4", |_, args| {
         utf8_only(text(args, 1)?)?;
-        Ok(Datum::Int4(utf8(&bytea(args, 0)?)?.chars().count() as i32))
+        Ok(Datum::Int4(
+            utf8_text(&bytea(args, 0)?)?.chars().count() as i32
+        ))
     });
     for name in ["substr(bytea, int4) bytea", "substring(bytea, int4) bytea"] {
         d.strict(name, |_, args| {

@@ -26,7 +26,7 @@ impl Incoming {
     pub fn take(&mut self, data: &[u8]) -> Result<Bytes> {
         let whole = data
             .iter()
-            .rposition(|b| *b == b'\n')
+            .rposition(|b| matches!(b, b'\n' | b'\r'))
             .map_or(0, |end| end + 1);
         if whole == 0 {
             self.started.extend_from_slice(data);

@@ -9,7 +9,7 @@ use crate::context::StatementContext;
 use crate::copy::decode::{Decoder, Fields};
 use bytes::Bytes;
 use std::sync::Arc;
-use syntax::{CopyKind, CopyOptions};
+use syntax::{CopyHeader, CopyKind, CopyOptions};
 use types::env::{BoxFuture, computed};
 use types::text::FormatContext;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
@@ -29,6 +29,7 @@ pub(super) struct RowReader {
     decoder: Decoder,
     fields: Fields,
     kind: CopyKind,
+    header: CopyHeader,
     /// Converts the data, if it is not UTF-8.
     incoming: Option<Incoming>,
     format: Arc<FormatContext>,
@@ -84,6 +85,7 @@ impl RowReader {
             decoder: Decoder::new(options.clone()),
             fields: Fields::default(),
             kind: options.kind,
+            header: options.header,
             incoming,
             format,
             columns: columns.to_vec(),
@@ -161,12 +163,18 @@ impl RowReader {
         if !found.map_err(|error| error.context(place(&self.table, line)))? {
             return Ok(None);
         }
-        if self.columns.is_empty() && self.fields.len() == 1 {
-            return Ok(Some(Vec::new()));
-        }
         let bad_format = |message: String| {
             Error::new(SqlState::BAD_COPY_FILE_FORMAT, message).context(place(&self.table, line))
         };
+        if line == 1 && self.header == CopyHeader::Match {
+            return match self.header_mismatch()? {
+                Some(message) => Err(bad_format(message)),
+                None => self.next_row(),
+            };
+        }
+        if self.columns.is_empty() && self.fields.len() == 1 {
+            return Ok(Some(Vec::new()));
+        }
         if self.fields.len() > self.columns.len() {
             return Err(bad_format("extra data after last expected column".into()));
         }
@@ -180,6 +188,29 @@ impl RowReader {
             return Err(bad_format(format!("missing data for column \"{column}\"")));
         }
         Ok(Some(row))
+    }
+
+    /// How the record differs from the names of the columns.
+    fn header_mismatch(&self) -> Result<Option<String>> {
+        let (got, expected) = (self.fields.len(), self.columns.len());
+        if got != expected {
+            return Ok(Some(format!(
+                "wrong number of fields in header line: got {got}, expected {expected}"
+            )));
+        }
+        for (index, place) in self.columns.iter().enumerate() {
+            let name = &self.table.columns[*place].name;
+            let got = match self.fields.text(index)? {
+                Some(field) if field == name => continue,
+                Some(field) => format!("\"{field}\""),
+                None => format!("null value (\"{}\")", self.null),
+            };
+            let field = index + 1;
+            return Ok(Some(format!(
+                "column name mismatch in header line field {field}: got {got}, expected \"{name}\""
+            )));
+        }
+        Ok(None)
     }
 
     #[inline]

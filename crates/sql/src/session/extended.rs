@@ -362,19 +362,7 @@ impl Session {
     }
 
     fn text_parameter(&self, bytes: &[u8], sql_type: &SqlType) -> Result<Datum> {
-        let text = std::str::from_utf8(bytes).map_err(|_| {
-            Error::new(
-                SqlState::CHARACTER_NOT_IN_REPERTOIRE,
-                "invalid byte sequence for encoding \"UTF8\"",
-            )
-        })?;
-        if text.contains('\0') {
-            return Err(Error::new(
-                SqlState::CHARACTER_NOT_IN_REPERTOIRE,
-                "invalid byte sequence for encoding \"UTF8\": 0x00",
-            ));
-        }
-        self.read_text(text, sql_type)
+        self.read_text(types::encoding::utf8_text(bytes)?, sql_type)
     }
 
     /// A text as a value of the type; names of objects are looked up.

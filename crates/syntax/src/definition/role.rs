@@ -244,12 +244,9 @@ impl Parser<'_> {
             "allow_connections" => &mut options.allows_connections,
             _ => return Ok(Some(option)),
         };
-        let value = self.peek();
         *flag = match self.option_name()?.value.to_ascii_lowercase().as_str() {
-            "true" | "on" | "1" => Some(true),
-            "false" | "off" | "0" => Some(false),
             "default" => None,
-            _ => return Err(self.refuse(value, format!("{option} requires a Boolean value"))),
+            value => Some(crate::session::boolean_option(&option, value)?),
         };
         Ok(None)
     }

@@ -54,13 +54,7 @@ pub(super) fn register(d: &mut Definitions<'_>) {
     ] {
         d.strict(signature, |_, args| match decrypted(args)? {
             (b'b', _) => Err(failed("Not text data")),
-            (_, data) => match String::from_utf8(data) {
-                Ok(text) if !text.contains('\0') => text_datum(text),
-                _ => Err(Error::new(
-                    SqlState::CHARACTER_NOT_IN_REPERTOIRE,
-                    "invalid byte sequence for encoding \"UTF8\"",
-                )),
-            },
+            (_, data) => text_datum(types::encoding::utf8_text(&data)?),
         });
     }
     for signature in [
