@@ -2,7 +2,8 @@
 
 use super::binder::{Binder, Bound, literal, unnested};
 use super::coerce::membership_type;
-use super::expressions::{Site, binary_expr, is_comparison};
+use super::expressions::{Site, balanced, binary_expr, is_comparison};
+use super::maybe_null::maybe_null;
 use super::scope::{Scope, Typed};
 use datafusion::common::Column;
 use datafusion::logical_expr::expr::{
@@ -209,9 +210,19 @@ impl Binder<'_> {
                 negated: false,
             }))
         };
+        // A comparison is NULL only where a side has a NULL. Said by an equality and by a filter, that spares a join all other pairs.
+        let (mut in_row, mut in_query) = (Vec::new(), Vec::new());
+        for (part, (_, value)) in row.iter().zip(pairs) {
+            in_row.push(self.settled_expr(part, &within)?.expr.is_null());
+            // As a constant it would be no key.
+            in_query.push(maybe_null(value.expr).is_null());
+        }
+        let [in_row, in_query] = [in_row, in_query].map(|it| balanced(it, Operator::Or));
+        let in_one_side = in_row.eq(!in_query.clone());
+        let unknown_where = |nulls: Expr| exists(nulls.and(test.clone().is_null()));
         Ok(RowMatch {
             holds: exists(test.clone())?,
-            unknown: exists(Expr::IsNull(Box::new(test)))?,
+            unknown: unknown_where(in_one_side)?.or(unknown_where(in_query)?),
         })
     }
 
