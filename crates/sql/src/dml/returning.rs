@@ -300,7 +300,11 @@ impl Returning {
         all.extend(clause.from.iter().cloned());
         all.extend(images.items(relation));
         let shown = items.iter().chain(&columns).cloned().collect();
-        let query = planner.query(&select(shown, all, None)?, declared)?;
+        let query = select(shown, all, None)?;
+        let query = match self.has_table_oid {
+            true => planner.query(&query, declared)?,
+            false => planner.query_without_witnesses(&query, declared)?,
+        };
         let LogicalPlan::Projection(projection) = &query.plan else {
             return Ok(false);
         };

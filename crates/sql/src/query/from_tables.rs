@@ -3,7 +3,7 @@
 use super::binder::{Binder, Bound};
 use super::errors::from_datafusion;
 use super::from::Factor;
-use super::in_order::{all_columns_needed, selects_async_call};
+use super::in_order::{async_items, columns_needed};
 use super::names::{fold, object_name};
 use super::output_columns::rename;
 use super::output_columns::unqualified;
@@ -377,11 +377,19 @@ impl Binder<'_> {
         let qualifier = self.qualifier(shown);
         let reference = TableReference::bare(qualifier.clone());
         let mut plan = unqualified(bound.plan, &bound.columns)?;
-        // A column of type void is there for what its calls do.
-        if bound.columns.iter().any(|it| it.ty == SqlType::Void)
-            || self.has_effects && selects_async_call(&plan)
-        {
-            plan = all_columns_needed(Arc::new(plan)).map_err(from_datafusion)?;
+        // These are there for what their calls do, as is a column of type void.
+        let calls = if self.has_effects {
+            async_items(&plan)
+        } else {
+            Vec::new()
+        };
+        let acting = bound
+            .columns
+            .iter()
+            .filter(|it| it.ty == SqlType::Void || calls.contains(&it.internal.as_str()));
+        let acting = Vec::from_iter(acting.map(|it| Column::new_unqualified(&it.internal)));
+        if !acting.is_empty() {
+            plan = columns_needed(acting, Arc::new(plan)).map_err(from_datafusion)?;
         }
         let outer_ref_columns = super::nested::free_references(&plan);
 

@@ -50,13 +50,21 @@ pub(super) fn has_async_call(expr: &Expr) -> bool {
     expr.exists(|it| Ok(is_async(it))).unwrap_or(true)
 }
 
-/// Whether a query has one in its own select list.
-pub(super) fn selects_async_call(plan: &LogicalPlan) -> bool {
-    match plan {
-        LogicalPlan::Projection(it) if it.expr.iter().any(has_async_call) => true,
-        LogicalPlan::SubqueryAlias(_) | LogicalPlan::Join(_) => false,
-        other => other.inputs().into_iter().any(selects_async_call),
+/// The names of the items that have one in a query's own select list.
+pub(super) fn async_items(plan: &LogicalPlan) -> Vec<&str> {
+    let mut names = match plan {
+        LogicalPlan::SubqueryAlias(_) | LogicalPlan::Join(_) => return Vec::new(),
+        other => Vec::from_iter(other.inputs().into_iter().flat_map(async_items)),
+    };
+    if let LogicalPlan::Projection(it) = plan {
+        let items = it.expr.iter().zip(it.schema.fields());
+        names.extend(
+            items
+                .filter(|(item, _)| has_async_call(item))
+                .map(|(_, field)| field.name().as_str()),
+        );
     }
+    names
 }
 
 pub(super) fn has_volatile_call(expr: &Expr) -> bool {
@@ -167,7 +175,7 @@ pub(super) fn is_acting(condition: &Expr) -> bool {
 pub(crate) fn has_acting_filter(plan: &LogicalPlan) -> bool {
     let is_filter = |node: &LogicalPlan| {
         Ok(
-            matches!(node, LogicalPlan::Filter(it) if is_acting(&it.predicate) || selects_async_call(&it.input)),
+            matches!(node, LogicalPlan::Filter(it) if is_acting(&it.predicate) || !async_items(&it.input).is_empty()),
         )
     };
     plan.exists(is_filter).unwrap_or(false)
@@ -272,14 +280,20 @@ fn place(plan: LogicalPlan) -> DfResult<LogicalPlan> {
 
 /// The same rows, under a condition that reads all columns. A volatile call is made even if its value is of no use.
 pub(super) fn all_columns_needed(input: Arc<LogicalPlan>) -> DfResult<LogicalPlan> {
+    columns_needed(input.schema().columns(), input)
+}
+
+/// The same for some of them.
+pub(super) fn columns_needed(
+    columns: Vec<Column>,
+    input: Arc<LogicalPlan>,
+) -> DfResult<LogicalPlan> {
     let function = ScalarFunction {
         strict: false,
         evaluate: |_, _| Ok(Datum::Bool(true)),
         ..crate::functions::signature("needed() bool", Volatility::Volatile)
     };
-    let columns = input
-        .schema()
-        .columns()
+    let columns = columns
         .into_iter()
         // Of a column that is never NULL the answer would be known without it.
         .map(|it| super::maybe_null::maybe_null(Expr::Column(it)).is_null())

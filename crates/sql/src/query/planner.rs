@@ -1,6 +1,6 @@
 //! The entry into analysis: a parsed query or expression becomes a typed DataFusion plan.
 
-use super::binder::Binder;
+use super::binder::{Binder, Bound};
 use super::coerce::CastContext;
 use super::returned::Surrounding;
 use super::scope::{HIDDEN, Scope};
@@ -18,6 +18,7 @@ use datafusion::common::DFSchema;
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan};
 use sqlparser::ast;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use types::{Datum, Result, SqlType};
 
@@ -144,17 +145,43 @@ pub enum LockWait {
 impl<'a> Planner<'a> {
     /// Analyses a query. `declared` are the parameter types the client gave; `None` is to be inferred.
     pub fn query(&self, query: &ast::Query, declared: &[Option<SqlType>]) -> Result<AnalyzedQuery> {
-        let bind = |witnesses| {
-            let mut binder = Binder::new(self, declared.to_vec());
-            binder.witnesses.given = witnesses;
-            binder.show_system_columns(query);
-            let bound = binder.surrounded(|binder| binder.query(query, None));
-            bound.map(|bound| (binder, bound))
-        };
-        let (mut binder, mut bound) = bind(Default::default())?;
+        let (mut binder, mut bound) = self.bind(query, declared, BTreeSet::new())?;
         if !binder.witnesses.missed.is_empty() {
-            (binder, bound) = bind(std::mem::take(&mut binder.witnesses.missed))?;
+            (binder, bound) = self.bind(
+                query,
+                declared,
+                std::mem::take(&mut binder.witnesses.missed),
+            )?;
         }
+        self.analyzed(binder, bound)
+    }
+
+    /// The same with expressions that read only columns which SQL can name, and no witnesses. Behind an outer join, a whole row of
+    /// NULLs then counts as missing, and `tableoid` must not be read.
+    pub(crate) fn query_without_witnesses(
+        &self,
+        query: &ast::Query,
+        declared: &[Option<SqlType>],
+    ) -> Result<AnalyzedQuery> {
+        let (binder, bound) = self.bind(query, declared, BTreeSet::new())?;
+        self.analyzed(binder, bound)
+    }
+
+    /// `witnesses`: the aliases of the relations that get one ([`super::presence`]).
+    fn bind(
+        &self,
+        query: &ast::Query,
+        declared: &[Option<SqlType>],
+        witnesses: BTreeSet<String>,
+    ) -> Result<(Binder<'_>, Bound)> {
+        let mut binder = Binder::new(self, declared.to_vec());
+        binder.witnesses.given = witnesses;
+        binder.show_system_columns(query);
+        let bound = binder.surrounded(|binder| binder.query(query, None))?;
+        Ok((binder, bound))
+    }
+
+    fn analyzed(&self, mut binder: Binder<'_>, bound: Bound) -> Result<AnalyzedQuery> {
         let untyped = (0..bound.columns.len())
             .filter(|at| bound.columns[*at].ty == SqlType::Unknown)
             .collect();

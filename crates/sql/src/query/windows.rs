@@ -112,12 +112,10 @@ impl Binder<'_> {
             ));
         }
         let (arguments, produces, returns) = self.window_types(&call.name, arguments)?;
-        // DataFusion takes a distance of NULL for 1.
-        let is_null = |it: &Expr| matches!(it, Expr::Literal(value, _) if value.is_null());
+        // DataFusion's own need a constant distance, and do not heed one that is NULL.
+        let is_number = |it: &Expr| matches!(it, Expr::Literal(value, _) if !value.is_null());
         let is_by_row = matches!(call.name.as_str(), "lag" | "lead")
-            && arguments
-                .get(1)
-                .is_some_and(|it| is_computed_by_row(it) || is_null(it));
+            && arguments.get(1).is_some_and(|it| !is_number(it));
         let udwf = match is_by_row {
             true => super::shift::by_row(call.name == "lead"),
             false => udwf,
