@@ -120,7 +120,8 @@ async fn an_index_that_was_built_beside_writers_agrees_with_its_table() {
         let world = World::new().await;
         let mut client = world.client(0).await;
         client.ok(FILL).await;
-        let expected = &["23505", "40P01", "40001"];
+        // 55000: ON CONFLICT without a key, once there is a deferrable one.
+        let expected = &["23505", "40P01", "40001", "55000"];
         let writers = Writers::start(&world, seed, expected, change);
         for sql in [
             "CREATE INDEX t_a ON t (a)",
