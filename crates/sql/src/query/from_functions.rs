@@ -54,16 +54,17 @@ impl Binder<'_> {
             None if is_rows_from => (self.rows_from(arguments, &site)?, true),
             None => self.function_columns(function, arguments, alias, &site)?,
         };
-        let keep = returns_set && left.is_some() && kind == JoinType::Left;
+        let uses_left = values.iter().any(|(_, value)| {
+            left.as_ref()
+                .is_some_and(|l| super::nested::names_any(&value.expr, l.plan.schema()))
+        });
+        // No join follows then, which would keep the rows whose set is empty.
+        let keep = returns_set && uses_left && kind == JoinType::Left;
         if keep {
             for (_, value) in &mut values {
                 *value = unless_empty(value.clone());
             }
         }
-        let uses_left = values.iter().any(|(_, value)| {
-            left.as_ref()
-                .is_some_and(|l| super::nested::names_any(&value.expr, l.plan.schema()))
-        });
         let shown = alias.map_or_else(|| name.to_string(), |a| fold(&a.name));
         let qualifier = self.qualifier(&shown);
         let internal = |n: usize| format!("{qualifier}.{n}");
