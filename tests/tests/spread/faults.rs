@@ -100,9 +100,10 @@ async fn an_open_cursor_holds_its_history_at_all_nodes_and_no_work() {
     let mut world = world().await;
     let cursor = format!("BEGIN; DECLARE c NO SCROLL CURSOR FOR {ALL_ROWS}; FETCH 1 FROM c");
     world.client.ok(&cursor).await;
-    let snapshot = world.nodes[0].coordinator.snapshots().oldest();
-    assert!(snapshot.is_some());
     let holds = |node: &Arc<sql::instance::Instance>| {
+        // Asked each time: at first, work in the background may have an older one.
+        let snapshot = world.nodes[0].coordinator.snapshots().oldest_chosen();
+        assert!(snapshot.is_some());
         node.coordinator.snapshots().oldest() == snapshot && node.slice_count() == 0
     };
     until("all hold the snapshot", || world.nodes.iter().all(holds)).await;
