@@ -13,7 +13,7 @@ use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::UInt64Type;
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
-use datafusion::functions_aggregate as df;
+
 use datafusion::logical_expr::AggregateUDF;
 use datafusion::physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
 use datafusion::physical_expr::{LexOrdering, PhysicalExpr, PhysicalSortExpr};
@@ -29,36 +29,6 @@ use types::SqlType;
 
 /// Aggregates whose state is all their rows: nothing is saved by making it elsewhere.
 const COLLECTING: [&str; 2] = ["array_agg", "string_agg"];
-
-/// DataFusion's aggregates that other nodes compute in part. Its list of all would bring those into the program that no plan has.
-const PARTIAL: &[fn() -> Arc<AggregateUDF>] = &[
-    df::average::avg_udaf,
-    df::bit_and_or_xor::bit_and_udaf,
-    df::bit_and_or_xor::bit_or_udaf,
-    df::bit_and_or_xor::bit_xor_udaf,
-    df::bool_and_or::bool_and_udaf,
-    df::bool_and_or::bool_or_udaf,
-    df::correlation::corr_udaf,
-    df::count::count_udaf,
-    df::covariance::covar_pop_udaf,
-    df::covariance::covar_samp_udaf,
-    df::first_last::first_value_udaf,
-    df::min_max::max_udaf,
-    df::min_max::min_udaf,
-    df::regr::regr_avgx_udaf,
-    df::regr::regr_avgy_udaf,
-    df::regr::regr_intercept_udaf,
-    df::regr::regr_r2_udaf,
-    df::regr::regr_slope_udaf,
-    df::regr::regr_sxx_udaf,
-    df::regr::regr_sxy_udaf,
-    df::regr::regr_syy_udaf,
-    df::stddev::stddev_pop_udaf,
-    df::stddev::stddev_udaf,
-    df::sum::sum_udaf,
-    df::variance::var_pop_udaf,
-    df::variance::var_samp_udaf,
-];
 
 /// See the module.
 #[derive(Serialize, Deserialize)]
@@ -300,9 +270,6 @@ fn find(name: &str, own: &Option<SqlType>) -> Option<Arc<AggregateUDF>> {
             let own = aggregates::resolve(name, std::slice::from_ref(argument), false);
             own.ok()?.map(|own| own.udaf)
         }
-        None => {
-            let mut all = PARTIAL.iter().map(|function| function());
-            all.find(|function| function.name() == name)
-        }
+        None => crate::query::aggregate_types::of_datafusion(name),
     }
 }

@@ -72,6 +72,36 @@ pub(crate) const AGGREGATES: [&str; 39] = [
     "mode",
 ];
 
+/// DataFusion's aggregates that plans have, but for those that keep all rows. Its own list would bring the others into the program.
+const OF_DATAFUSION: &[fn() -> Arc<AggregateUDF>] = &[
+    df::average::avg_udaf,
+    df::bit_and_or_xor::bit_and_udaf,
+    df::bit_and_or_xor::bit_or_udaf,
+    df::bit_and_or_xor::bit_xor_udaf,
+    df::bool_and_or::bool_and_udaf,
+    df::bool_and_or::bool_or_udaf,
+    df::correlation::corr_udaf,
+    df::count::count_udaf,
+    df::covariance::covar_pop_udaf,
+    df::covariance::covar_samp_udaf,
+    df::first_last::first_value_udaf,
+    df::min_max::max_udaf,
+    df::min_max::min_udaf,
+    df::regr::regr_avgx_udaf,
+    df::regr::regr_avgy_udaf,
+    df::regr::regr_intercept_udaf,
+    df::regr::regr_r2_udaf,
+    df::regr::regr_slope_udaf,
+    df::regr::regr_sxx_udaf,
+    df::regr::regr_sxy_udaf,
+    df::regr::regr_syy_udaf,
+    df::stddev::stddev_pop_udaf,
+    df::stddev::stddev_udaf,
+    df::sum::sum_udaf,
+    df::variance::var_pop_udaf,
+    df::variance::var_samp_udaf,
+];
+
 impl From<OwnAggregate> for Resolved {
     fn from(own: OwnAggregate) -> Self {
         Resolved {
@@ -84,10 +114,17 @@ impl From<OwnAggregate> for Resolved {
     }
 }
 
+/// One of [`OF_DATAFUSION`], by any of its names.
+pub(crate) fn of_datafusion(name: &str) -> Option<Arc<AggregateUDF>> {
+    let mut all = OF_DATAFUSION.iter().map(|function| function());
+    all.find(|it| it.name() == name || it.aliases().iter().any(|alias| alias == name))
+}
+
 /// Finds the aggregate of this name for these argument types.
 pub(crate) fn resolve(name: &str, types: &[SqlType], distinct: bool) -> Result<Resolved> {
     use SqlType as T;
     let missing = || undefined_function(name, types);
+    let named = |name| of_datafusion(name).ok_or_else(missing);
     let same = |udaf, ty: &SqlType| Resolved {
         udaf,
         arguments: vec![ty.clone()],
@@ -150,12 +187,11 @@ pub(crate) fn resolve(name: &str, types: &[SqlType], distinct: bool) -> Result<R
             },
             _ => return Err(missing()),
         },
-        ("avg", [T::Float4 | T::Float8]) => float(df::average::avg_udaf(), 1),
+        ("avg", [T::Float4 | T::Float8]) => float(named(name)?, 1),
         ("min" | "max", [ty]) if !ty.is_orderable() => return Err(missing()),
-        ("min", [ty]) if has_extremes(ty) => same(df::min_max::min_udaf(), &text_if_unknown(ty)),
-        ("max", [ty]) if has_extremes(ty) => same(df::min_max::max_udaf(), &text_if_unknown(ty)),
-        ("bool_and" | "every", [T::Bool]) => same(df::bool_and_or::bool_and_udaf(), &T::Bool),
-        ("bool_or", [T::Bool]) => same(df::bool_and_or::bool_or_udaf(), &T::Bool),
+        ("min" | "max", [ty]) if has_extremes(ty) => same(named(name)?, &text_if_unknown(ty)),
+        ("bool_and" | "bool_or", [T::Bool]) => same(named(name)?, &T::Bool),
+        ("every", [T::Bool]) => same(named("bool_and")?, &T::Bool),
         ("string_agg", [value, _]) if value.is_string() => Resolved {
             udaf: df::string_agg::string_agg_udaf(),
             arguments: vec![T::Text, T::Text],
@@ -173,29 +209,18 @@ pub(crate) fn resolve(name: &str, types: &[SqlType], distinct: bool) -> Result<R
                 distinct_within: false,
             }
         }
-        ("bit_and", [ty]) if ty.is_integer() => same(df::bit_and_or_xor::bit_and_udaf(), ty),
-        ("bit_or", [ty]) if ty.is_integer() => same(df::bit_and_or_xor::bit_or_udaf(), ty),
-        ("bit_xor", [ty]) if ty.is_integer() => same(df::bit_and_or_xor::bit_xor_udaf(), ty),
+        ("bit_and" | "bit_or" | "bit_xor", [ty]) if ty.is_integer() => same(named(name)?, ty),
         (_, [ty]) if ty.is_numeric() => match name {
             // Only with DISTINCT: otherwise they are our own.
-            "stddev" | "stddev_samp" => float(df::stddev::stddev_udaf(), 1),
-            "stddev_pop" => float(df::stddev::stddev_pop_udaf(), 1),
-            "variance" | "var_samp" => float(df::variance::var_samp_udaf(), 1),
-            "var_pop" => float(df::variance::var_pop_udaf(), 1),
+            "stddev" | "stddev_samp" | "stddev_pop" | "var_samp" | "var_pop" => {
+                float(named(name)?, 1)
+            }
+            "variance" => float(named("var_samp")?, 1),
             _ => return Err(missing()),
         },
         (_, [a, b]) if a.is_numeric() && b.is_numeric() => match name {
-            "corr" => float(df::correlation::corr_udaf(), 2),
-            "covar_pop" => float(df::covariance::covar_pop_udaf(), 2),
-            "covar_samp" => float(df::covariance::covar_samp_udaf(), 2),
-            "regr_avgx" => float(df::regr::regr_avgx_udaf(), 2),
-            "regr_avgy" => float(df::regr::regr_avgy_udaf(), 2),
-            "regr_intercept" => float(df::regr::regr_intercept_udaf(), 2),
-            "regr_r2" => float(df::regr::regr_r2_udaf(), 2),
-            "regr_slope" => float(df::regr::regr_slope_udaf(), 2),
-            "regr_sxx" => float(df::regr::regr_sxx_udaf(), 2),
-            "regr_sxy" => float(df::regr::regr_sxy_udaf(), 2),
-            "regr_syy" => float(df::regr::regr_syy_udaf(), 2),
+            "corr" | "covar_pop" | "covar_samp" => float(named(name)?, 2),
+            _ if name.starts_with("regr_") => float(named(name)?, 2),
             _ => return Err(missing()),
         },
         _ if matches!(
