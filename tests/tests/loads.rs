@@ -243,3 +243,71 @@ async fn a_first_line_is_loaded_skipped_or_compared_as_header_says() {
     }
     world.end().await;
 }
+
+/// The tag or the state and context of the error, and then the notices.
+async fn copied(client: &mut Client, options: &str, data: &'static str) -> Vec<String> {
+    let (sql, session) = (
+        format!("COPY o FROM STDIN ({options})"),
+        &mut client.session,
+    );
+    let mut copy = session.simple(&sql);
+    let done = async {
+        session.next_simple(&mut copy).await.unwrap()?;
+        session.copy_in_data(data.into()).await?;
+        let tag = session.copy_in_done().await?;
+        assert!(session.next_simple(&mut copy).await.is_none());
+        Ok(tag)
+    };
+    let mut said = vec![done.await.unwrap_or_else(|error: types::Error| {
+        format!(
+            "{} {}",
+            error.state.as_str(),
+            error.fields.context.as_deref().unwrap_or_default()
+        )
+    })];
+    said.extend(
+        session
+            .take_notices()
+            .iter()
+            .map(|it| it.body.message.to_string()),
+    );
+    said
+}
+
+#[tokio::test]
+async fn unfit_rows_are_skipped_and_marked_fields_take_their_defaults() {
+    let (world, mut one, _other) = empty_table("int").await;
+    one.ok("CREATE DOMAIN positive int CHECK (VALUE > 0); CREATE TABLE o (id positive PRIMARY KEY, name text DEFAULT 'none')").await;
+    let options = "FORMAT csv, DEFAULT 'D', ON_ERROR ignore, LOG_VERBOSITY verbose";
+    assert_eq!(
+        copied(&mut one, options, "x,a\n1,D\n-1,b\n2,\"D\"\n").await,
+        [
+            "COPY 2",
+            "skipping row due to data type incompatibility at line 1 for column \"id\": \"x\"",
+            "skipping row due to data type incompatibility at line 3 for column \"id\": \"-1\"",
+            "2 rows were skipped due to data type incompatibility"
+        ]
+    );
+    assert_eq!(
+        one.ok("SELECT name FROM o ORDER BY id").await,
+        ["none", "D"]
+    );
+    for (options, data, error) in [
+        (
+            "ON_ERROR ignore",
+            "3\ta\nx\ta\n1\ta\n",
+            "23505 COPY o, line 3",
+        ),
+        ("ON_ERROR ignore", "3\n", "22P04 COPY o, line 1"),
+        (
+            "ON_ERROR ignore, REJECT_LIMIT 1",
+            "x\ta\ny\ta\n",
+            "22P02 COPY o, line 2, column id: \"y\"",
+        ),
+        ("DEFAULT '\\D'", "\\D\ta\n", "22P04 COPY o, line 1"),
+        ("REJECT_LIMIT 1", "", "22023 "),
+    ] {
+        assert_eq!(copied(&mut one, options, data).await, [error]);
+    }
+    world.end().await;
+}

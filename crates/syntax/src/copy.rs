@@ -53,6 +53,15 @@ pub enum CopyHeader {
     Match,
 }
 
+/// What is said of rows that are skipped: nothing, how many they were, or also each one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CopyVerbosity {
+    Silent,
+    #[default]
+    Default,
+    Verbose,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopyOptions {
     pub kind: CopyKind,
@@ -67,6 +76,11 @@ pub struct CopyOptions {
     pub force_null: Vec<String>,
     /// Of the data; `None`: the client's.
     pub encoding: Option<&'static Encoding>,
+    /// A field that is written so stands for its column's default.
+    pub default: Option<String>,
+    /// ON_ERROR ignore: how many rows may be skipped because a field does not fit its type.
+    pub reject_limit: Option<u64>,
+    pub verbosity: CopyVerbosity,
 }
 
 impl Parser<'_> {
@@ -129,6 +143,13 @@ impl Parser<'_> {
             let message = "cannot use \"match\" with HEADER in COPY TO";
             return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
+        if direction == CopyDirection::Out && given.ignores_errors.is_some() {
+            return Err(invalid("COPY ON_ERROR cannot be used with COPY TO".into()));
+        }
+        if direction == CopyDirection::Out && given.default.is_some() {
+            let message = "COPY DEFAULT cannot be used with COPY TO";
+            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
         let condition = match self.eat(K::Where) {
             true => Some(Box::new(self.expression()?)),
             false => None,
@@ -166,10 +187,21 @@ impl Parser<'_> {
             "force_not_null" => given.force_not_null = self.copied_columns()?,
             "force_null" => given.force_null = self.copied_columns()?,
             "encoding" => given.encoding = Some(self.encoding()?),
-            "default" | "on_error" | "log_verbosity" | "reject_limit" => {
-                let name = self.token_text(first).to_ascii_uppercase();
-                return Err(Error::unsupported(format!("COPY … {name}")));
+            "default" => given.default = Some(self.word_or_string()?),
+            "on_error" => {
+                given.ignores_errors =
+                    Some(self.copy_choice("ON_ERROR", &[("stop", false), ("ignore", true)])?)
             }
+            "log_verbosity" => {
+                use CopyVerbosity::{Default, Silent, Verbose};
+                let choices = [
+                    ("silent", Silent),
+                    ("default", Default),
+                    ("verbose", Verbose),
+                ];
+                given.verbosity = self.copy_choice("LOG_VERBOSITY", &choices)?;
+            }
+            "reject_limit" => given.reject_limit = Some(self.integer()?),
             other => {
                 let message = format!("option \"{other}\" not recognized");
                 return Err(self.refuse(first, message));
@@ -215,6 +247,14 @@ impl Parser<'_> {
             return Ok(false);
         }
         Ok(true)
+    }
+
+    fn copy_choice<T: Copy>(&mut self, option: &str, choices: &[(&str, T)]) -> Result<T> {
+        let word = self.word_or_string()?;
+        let found = choices.iter().find(|it| it.0.eq_ignore_ascii_case(&word));
+        found
+            .map(|it| it.1)
+            .ok_or_else(|| invalid(format!("COPY {option} \"{word}\" not recognized")))
     }
 
     fn copied_columns(&mut self) -> Result<Vec<String>> {
@@ -268,6 +308,10 @@ struct Given {
     force_not_null: Vec<String>,
     force_null: Vec<String>,
     encoding: Option<&'static Encoding>,
+    default: Option<String>,
+    ignores_errors: Option<bool>,
+    reject_limit: Option<i64>,
+    verbosity: CopyVerbosity,
 }
 
 fn invalid(message: String) -> Error {
@@ -275,6 +319,22 @@ fn invalid(message: String) -> Error {
 }
 
 impl Given {
+    fn reject_limit(&self) -> Result<Option<u64>> {
+        match (self.ignores_errors == Some(true), self.reject_limit) {
+            (_, Some(limit @ ..=0)) => Err(invalid(format!(
+                "REJECT_LIMIT ({limit}) must be greater than zero"
+            ))),
+            (true, _) if self.kind == Some(CopyKind::Binary) => Err(Error::syntax(
+                "only ON_ERROR STOP is allowed in BINARY mode",
+            )),
+            (true, limit) => Ok(Some(limit.map_or(u64::MAX, i64::unsigned_abs))),
+            (false, Some(_)) => Err(invalid(
+                "COPY REJECT_LIMIT requires ON_ERROR to be set to IGNORE".into(),
+            )),
+            (false, None) => Ok(None),
+        }
+    }
+
     fn finish(self) -> Result<CopyOptions> {
         let kind = self.kind.unwrap_or(CopyKind::Text);
         let csv = kind == CopyKind::Csv;
@@ -310,7 +370,10 @@ impl Given {
             Some(escape) => one_byte("escape", escape)?,
             None => quote,
         };
-        Ok(CopyOptions {
+        let options = CopyOptions {
+            reject_limit: self.reject_limit()?,
+            verbosity: self.verbosity,
+            default: self.default,
             kind,
             delimiter,
             null: self
@@ -324,8 +387,35 @@ impl Given {
             force_not_null: self.force_not_null,
             force_null: self.force_null,
             encoding: self.encoding,
-        })
+        };
+        check_default(&options).map(|()| options)
     }
+}
+
+/// A field must be able to have the text of DEFAULT, and mean nothing else by it.
+fn check_default(options: &CopyOptions) -> Result<()> {
+    let Some(default) = &options.default else {
+        return Ok(());
+    };
+    let has = |byte| default.as_bytes().contains(&byte);
+    let message = match options.kind {
+        CopyKind::Binary => return Err(Error::syntax("cannot specify DEFAULT in BINARY mode")),
+        _ if has(b'\n') || has(b'\r') => {
+            let message = "COPY default representation cannot use newline or carriage return";
+            return Err(invalid(message.into()));
+        }
+        _ if has(options.delimiter) => {
+            "COPY delimiter character must not appear in the DEFAULT specification"
+        }
+        CopyKind::Csv if has(options.quote) => {
+            "CSV quote character must not appear in the DEFAULT specification"
+        }
+        _ if *default == options.null => {
+            "NULL specification and DEFAULT specification cannot be the same"
+        }
+        _ => return Ok(()),
+    };
+    Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message))
 }
 
 fn one_byte(what: &str, text: &str) -> Result<u8> {

@@ -46,7 +46,9 @@ pub mod xml_table;
 pub use change::{
     MARK, OVERRIDING_SYSTEM, OVERRIDING_USER, WITH_ELEMENT, WITH_SLICE, current_of, image_names,
 };
-pub use copy::{CopyDirection, CopyHeader, CopyKind, CopyOptions, CopySource, CopyStatement};
+pub use copy::{
+    CopyDirection, CopyHeader, CopyKind, CopyOptions, CopySource, CopyStatement, CopyVerbosity,
+};
 pub use cursor::{FetchCount, FetchStatement};
 pub use definition::access;
 pub use definition::amendment::Amendment;

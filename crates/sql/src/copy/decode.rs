@@ -19,7 +19,7 @@ const BINARY_SIGNATURE: &[u8] = b"PGCOPY\n\xff\r\n\0";
 #[derive(Default)]
 pub struct Fields {
     bytes: Vec<u8>,
-    /// Start, end, and whether the field was quoted (CSV). `None`: NULL.
+    /// Start, end, and whether the field is written as the option DEFAULT says. `None`: NULL.
     places: Vec<Option<(usize, usize, bool)>>,
 }
 
@@ -41,6 +41,11 @@ impl Fields {
     /// The field as text: 22021 if it is not UTF-8, or has a zero byte.
     pub fn text(&self, index: usize) -> Result<Option<&str>> {
         self.get(index).map(utf8_text).transpose()
+    }
+
+    /// Whether the field stands for its column's default.
+    pub fn is_default(&self, index: usize) -> bool {
+        matches!(self.places.get(index), Some(Some((_, _, true))))
     }
 
     fn clear(&mut self) {
@@ -292,6 +297,13 @@ fn ends_in_quotes(part: &[u8], mut in_quotes: bool, options: &CopyOptions) -> bo
     in_quotes
 }
 
+fn is_default(raw: &[u8], options: &CopyOptions) -> bool {
+    options
+        .default
+        .as_ref()
+        .is_some_and(|it| it.as_bytes() == raw)
+}
+
 fn split_text(record: &[u8], options: &CopyOptions, fields: &mut Fields) -> Result<()> {
     let null = options.null.as_bytes();
     let mut at = 0;
@@ -300,7 +312,11 @@ fn split_text(record: &[u8], options: &CopyOptions, fields: &mut Fields) -> Resu
         let before = fields.bytes.len();
         fields.bytes.extend_from_slice(record);
         for end in memchr_iter(options.delimiter, record).chain(once(record.len())) {
-            let place = (before + at, before + end, false);
+            let place = (
+                before + at,
+                before + end,
+                is_default(&record[at..end], options),
+            );
             fields
                 .places
                 .push((&record[at..end] != null).then_some(place));
@@ -332,7 +348,8 @@ fn split_text(record: &[u8], options: &CopyOptions, fields: &mut Fields) -> Resu
             } else {
                 fields.bytes.extend_from_slice(raw);
             }
-            fields.places.push(Some((start, fields.bytes.len(), false)));
+            let place = (start, fields.bytes.len(), is_default(raw, options));
+            fields.places.push(Some(place));
         }
         at += length + 1;
         if at > record.len() {
@@ -422,10 +439,11 @@ fn split_csv(record: &[u8], options: &CopyOptions, fields: &mut Fields) -> Resul
             return Err(bad_format("unterminated CSV quoted field"));
         }
         let end = fields.bytes.len();
+        let is_default = !quoted && is_default(&fields.bytes[start..], options);
         let is_null = !quoted && &fields.bytes[start..] == options.null.as_bytes();
         fields
             .places
-            .push((!is_null).then_some((start, end, quoted)));
+            .push((!is_null).then_some((start, end, is_default)));
         at += 1;
         if at > record.len() {
             return Ok(());

@@ -473,13 +473,15 @@ impl TableWriter {
         Ok(())
     }
 
-    /// Inserts rows that have values for the columns at `columns`; the others take their defaults.
+    /// Inserts rows that have values for the columns at `columns`; the others take their defaults. So do those in `defaults`: the
+    /// number of a row and the position of a column, in the order of the rows.
     pub async fn insert(
         &mut self,
         txn: &mut Transaction,
         ctx: &StatementContext,
         columns: &[usize],
         rows: Vec<Row>,
+        defaults: &[(usize, usize)],
     ) -> Result<DmlResult> {
         let policy = ctx.wait_policy();
         txn.lock(&self.target.lock_key, LockMode::KeyShare, policy)
@@ -492,18 +494,22 @@ impl TableWriter {
         writer.begin_event(&self.target, Event::Insert, &[]).await?;
         writer.note_defaults(&self.target, |position| !columns.contains(&position));
         let width = self.target.table.columns.len();
-        let mut rows = if columns.iter().copied().eq(0..width) {
+        let mut rows = if columns.iter().copied().eq(0..width) && defaults.is_empty() {
             rows
         } else {
             let _loan = ctx.lend(writer.txn);
             let count = rows.len();
             let mut whole = Vec::with_capacity(count);
+            let mut defaults = defaults.iter().peekable();
             for given in rows {
                 self.row_in_turn = Some(whole.len());
                 ctx.expect_rows(count - whole.len());
                 let mut row = vec![Datum::Null; width];
                 for (position, value) in columns.iter().zip(given) {
                     row[*position] = value;
+                }
+                while let Some((_, position)) = defaults.next_if(|it| it.0 == whole.len()) {
+                    row[*position] = self.target.default_value(*position, ctx).await?;
                 }
                 for position in &missing {
                     row[*position] = self.target.default_value(*position, ctx).await?;
@@ -572,10 +578,11 @@ impl TableWriter {
 
 /// Live columns that a statement does not give and that have a default.
 fn defaulted(target: &Prepared, given: &[usize]) -> Vec<usize> {
-    let has_default =
-        |position: &usize| !matches!(target.defaults[*position], prepared::ColumnDefault::Null);
     let missing = target.live.iter().filter(|p| !given.contains(p));
-    missing.filter(|p| has_default(p)).copied().collect()
+    missing
+        .filter(|p| target.has_default(**p))
+        .copied()
+        .collect()
 }
 
 /// The target as a FROM item, by its full name: a WITH query may have the same one.

@@ -517,6 +517,22 @@ impl Prepared {
         }
     }
 
+    pub fn has_default(&self, position: usize) -> bool {
+        !matches!(self.defaults[position], ColumnDefault::Null)
+    }
+
+    /// Whether a value violates its column's domain. One whose constraints need the session is not asked.
+    pub fn domain_refuses(&self, position: usize, value: &Datum, ctx: &StatementContext) -> bool {
+        let violations = [SqlState::CHECK_VIOLATION, SqlState::NOT_NULL_VIOLATION];
+        self.domains.iter().any(|(own, rules)| {
+            *own == position
+                && !rules.waits()
+                && rules
+                    .check(value, ctx)
+                    .is_err_and(|error| violations.contains(&error.state))
+        })
+    }
+
     /// The row that is stored under a key, here or in a partition.
     pub fn stored_row(&self, key: &[u8], value: &txn::kv::Value) -> Result<Row> {
         match &self.routing {

@@ -2,7 +2,8 @@
 
 use super::Session;
 use super::copy_encoding::Incoming;
-use super::copy_reader::{Reading, RowReader, Step, place};
+use super::copy_reader::{Reading, Record, RowReader, Step, place};
+use super::copy_skipped::Skipped;
 use super::prepared::Prepared;
 use crate::access::Privileges;
 use crate::access::policy::{Command, Rows};
@@ -39,8 +40,10 @@ pub(super) struct CopyIn {
     columns: Vec<usize>,
     /// Rows read and not yet written.
     pending: Vec<Row>,
-    /// Of the first of them.
-    pending_line: u64,
+    pending_lines: Vec<u64>,
+    /// See [`TableWriter::insert`].
+    pending_defaults: Vec<(usize, usize)>,
+    skipped: Skipped,
     writer: TableWriter,
     ctx: StatementContext,
     rows: u64,
@@ -117,7 +120,9 @@ impl Session {
             reading: Some(reader.resting(Step::default())),
             columns: places,
             pending: Vec::new(),
-            pending_line: 0,
+            pending_lines: Vec::new(),
+            pending_defaults: Vec::new(),
+            skipped: Skipped::new(&copy.options),
             writer,
             ctx,
             rows: 0,
@@ -202,6 +207,7 @@ impl Session {
     async fn write_rest(&mut self, copy: &mut CopyIn) -> Result<()> {
         self.write_data(copy, None).await?;
         self.write_pending(copy).await?;
+        self.notices.extend(copy.skipped.summary());
         let mut limit = self.time_limit();
         let mut serving = self.serving(&mut copy.ctx)?;
         let end = copy.writer.end(&mut serving.txn, &copy.ctx);
@@ -240,12 +246,12 @@ impl Session {
         }
     }
 
-    async fn write_step(&mut self, copy: &mut CopyIn, step: Step) -> Result<()> {
-        for (line, row) in (step.line..).zip(step.rows) {
-            if copy.pending.is_empty() {
-                copy.pending_line = line;
+    async fn write_step(&mut self, copy: &mut CopyIn, mut step: Step) -> Result<()> {
+        for (line, record) in (step.line..).zip(step.rows) {
+            if let Err(error) = self.take_record(copy, record, line) {
+                step.error = Some(error);
+                break;
             }
-            copy.pending.push(row);
             copy.ctx.pace().await?;
             if copy.pending.len() >= COPY_BATCH_ROWS {
                 self.write_pending(copy).await?;
@@ -257,17 +263,43 @@ impl Session {
         step.error.map_or(Ok(()), Err)
     }
 
+    fn take_record(&mut self, copy: &mut CopyIn, record: Record, line: u64) -> Result<()> {
+        let (format, skipped) = (self.format_context(), &mut copy.skipped);
+        match skipped.sifted(record, &copy.columns, &copy.writer, format, &copy.ctx) {
+            Record::Row(row, defaults) => {
+                let target = copy.writer.prepared();
+                if let Some(position) = defaults.iter().find(|it| !target.has_default(**it)) {
+                    let column = &copy.table.columns[*position].name;
+                    let message = "unexpected default marker in COPY data";
+                    return Err(Error::new(SqlState::BAD_COPY_FILE_FORMAT, message)
+                        .detail(format!("Column \"{column}\" has no default value."))
+                        .context(place(&copy.table, line)));
+                }
+                let number = copy.pending.len();
+                copy.pending_defaults
+                    .extend(defaults.into_iter().map(|position| (number, position)));
+                copy.pending_lines.push(line);
+                copy.pending.push(row);
+                Ok(())
+            }
+            Record::Unfit(unfit) => skipped.add(&unfit, &copy.table, line, &mut self.notices),
+        }
+    }
+
     async fn write_pending(&mut self, copy: &mut CopyIn) -> Result<()> {
         let rows = std::mem::take(&mut copy.pending);
+        let lines = std::mem::take(&mut copy.pending_lines);
+        let defaults = std::mem::take(&mut copy.pending_defaults);
         let mut limit = self.time_limit();
         let mut serving = self.serving(&mut copy.ctx)?;
-        let insert = copy
-            .writer
-            .insert(&mut serving.txn, &copy.ctx, &copy.columns, rows);
+        let insert =
+            copy.writer
+                .insert(&mut serving.txn, &copy.ctx, &copy.columns, rows, &defaults);
         let result = limit.run(serving.server.run(insert)).await;
         drop(serving);
-        let result = result.map_err(|error| match copy.writer.row_in_turn {
-            Some(number) => error.context(place(&copy.table, copy.pending_line + number as u64)),
+        let line = copy.writer.row_in_turn.and_then(|number| lines.get(number));
+        let result = result.map_err(|error| match line {
+            Some(line) => error.context(place(&copy.table, *line)),
             None => error,
         })?;
         copy.rows += result.affected;
@@ -295,7 +327,7 @@ impl Session {
             let mut serving = self.serving(&mut ctx)?;
             count += serving
                 .server
-                .run(writer.insert(&mut serving.txn, &ctx, &places, some))
+                .run(writer.insert(&mut serving.txn, &ctx, &places, some, &[]))
                 .await?
                 .affected;
         }

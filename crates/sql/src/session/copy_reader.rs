@@ -4,6 +4,7 @@
 //! A bad record is reported after all rows before it are written, so errors come in the order of the lines.
 
 use super::copy_encoding::Incoming;
+use super::copy_skipped::Unfit;
 use crate::catalog::descriptor::Table;
 use crate::context::StatementContext;
 use crate::copy::decode::{Decoder, Fields};
@@ -40,13 +41,20 @@ pub(super) struct RowReader {
     null: String,
     force_null: Vec<bool>,
     force_not_null: Vec<bool>,
+    ignores_errors: bool,
+}
+
+/// What has become of a line.
+pub(super) enum Record {
+    /// Values in the order of the data's columns, and the positions of those columns that take their defaults instead.
+    Row(Row, Vec<usize>),
+    Unfit(Unfit),
 }
 
 /// What a reader has made of some data.
 #[derive(Default)]
 pub(super) struct Step {
-    /// Values in the order of the data's columns.
-    pub rows: Vec<Row>,
+    pub rows: Vec<Record>,
     /// Of the first of them.
     pub line: u64,
     /// What is wrong with the record that follows them.
@@ -86,6 +94,7 @@ impl RowReader {
             fields: Fields::default(),
             kind: options.kind,
             header: options.header,
+            ignores_errors: options.reject_limit.is_some(),
             incoming,
             format,
             columns: columns.to_vec(),
@@ -156,7 +165,7 @@ impl RowReader {
     }
 
     /// `None`: no whole record is here.
-    fn next_row(&mut self) -> Result<Option<Row>> {
+    fn next_row(&mut self) -> Result<Option<Record>> {
         let line = self.decoder.line() + 1;
         let found = self.decoder.next_record(&mut self.fields);
         let line = line.max(self.decoder.line());
@@ -173,21 +182,43 @@ impl RowReader {
             };
         }
         if self.columns.is_empty() && self.fields.len() == 1 {
-            return Ok(Some(Vec::new()));
+            return Ok(Some(Record::Row(Vec::new(), Vec::new())));
         }
         if self.fields.len() > self.columns.len() {
             return Err(bad_format("extra data after last expected column".into()));
         }
         let mut row = Vec::with_capacity(self.columns.len());
+        let mut defaults = Vec::new();
         for index in 0..self.fields.len() {
-            let value = self.value(index);
-            row.push(value.map_err(|error| error.context(self.place_of_field(line, index)))?);
+            if self.fields.is_default(index) {
+                defaults.push(self.columns[index]);
+                row.push(Datum::Null);
+                continue;
+            }
+            match self.value(index) {
+                Ok(value) => row.push(value),
+                Err(error) => return self.unfit(error, line, index).map(Some),
+            }
         }
         if let Some(missing) = self.columns.get(row.len()) {
             let column = &self.table.columns[*missing].name;
             return Err(bad_format(format!("missing data for column \"{column}\"")));
         }
-        Ok(Some(row))
+        Ok(Some(Record::Row(row, defaults)))
+    }
+
+    /// The error of a field, unless its row is to be skipped. Bytes that are no text never are.
+    #[cold]
+    fn unfit(&self, error: Error, line: u64, index: usize) -> Result<Record> {
+        match self.text(index) {
+            Ok(text) if self.ignores_errors && error.state != SqlState::QUERY_CANCELED => {
+                Ok(Record::Unfit(Unfit {
+                    position: self.columns[index],
+                    shown: text.map(shown),
+                }))
+            }
+            _ => Err(error.context(self.place_of_field(line, index))),
+        }
     }
 
     /// How the record differs from the names of the columns.
@@ -240,14 +271,17 @@ impl RowReader {
         let column = &self.table.columns[self.columns[index]].name;
         let place = format!("{}, column {column}", place(&self.table, line));
         match self.text(index) {
-            Ok(Some(text)) if self.kind != CopyKind::Binary => {
-                let shown = &text[..text.floor_char_boundary(SHOWN_FIELD_BYTES)];
-                let rest = if shown.len() < text.len() { "..." } else { "" };
-                format!("{place}: \"{shown}{rest}\"")
-            }
+            Ok(Some(text)) if self.kind != CopyKind::Binary => format!("{place}: {}", shown(text)),
             _ => place,
         }
     }
+}
+
+/// The beginning of a field, in quotes.
+pub(super) fn shown(text: &str) -> String {
+    let shown = &text[..text.floor_char_boundary(SHOWN_FIELD_BYTES)];
+    let rest = if shown.len() < text.len() { "..." } else { "" };
+    format!("\"{shown}{rest}\"")
 }
 
 /// For the context of an error. Loaders such as pgloader read it, to leave that line out.

@@ -25,6 +25,7 @@ mod constraints;
 mod copy;
 mod copy_encoding;
 mod copy_reader;
+mod copy_skipped;
 mod cursors;
 mod defining;
 mod explain;
