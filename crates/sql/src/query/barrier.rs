@@ -74,7 +74,7 @@ impl OptimizerRule for PassHarmless {
         plan: LogicalPlan,
         config: &dyn OptimizerConfig,
     ) -> Result<Transformed<LogicalPlan>> {
-        if let Some(kept) = kept_above_groups(&plan)? {
+        if let Some(kept) = kept_above(&plan)? {
             let is_changed = kept != plan;
             return Ok(Transformed::new_transformed(kept, is_changed));
         }
@@ -87,20 +87,25 @@ impl OptimizerRule for PassHarmless {
 /// Filters over an aggregate that have terms which must stay there, with only the others ready to go down. DataFusion 55 takes a term
 /// below the aggregate if it names no aggregate, also `random() < 0.5`, and also a constant where the aggregate makes a row of
 /// no rows (`findings/datafusion-constant-below-aggregate.sh`).
-fn kept_above_groups(plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
+/// The same over a join, a set or a window, for a volatile term without columns: below a set it would keep all elements or none.
+fn kept_above(plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
     let (mut input, mut terms) = (plan, Vec::new());
     while let LogicalPlan::Filter(filter) = input {
         terms.splice(0..0, split_conjunction(&filter.predicate));
         input = &filter.input;
     }
-    let LogicalPlan::Aggregate(aggregate) = input else {
-        return Ok(None);
+    let stays: fn(&&Expr) -> bool = match input {
+        LogicalPlan::Aggregate(aggregate) => match aggregate.group_expr.first() {
+            None | Some(Expr::GroupingSet(_)) => {
+                |term| term.is_volatile() || !term.any_column_refs()
+            }
+            _ => |term| term.is_volatile(),
+        },
+        LogicalPlan::Join(_) | LogicalPlan::Unnest(_) | LogicalPlan::Window(_) => {
+            |term| term.is_volatile() && !term.any_column_refs()
+        }
+        _ => return Ok(None),
     };
-    let has_total = matches!(
-        aggregate.group_expr.first(),
-        None | Some(Expr::GroupingSet(_))
-    );
-    let stays = |term: &&Expr| term.is_volatile() || has_total && !term.any_column_refs();
     let (kept, others): (Vec<&Expr>, Vec<&Expr>) = terms.into_iter().partition(stays);
     let Some(kept) = conjunction(kept.into_iter().cloned()) else {
         return Ok(None);
