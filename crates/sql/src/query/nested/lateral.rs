@@ -13,7 +13,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecu
 use datafusion::common::{Column, DFSchema, Result as DfResult};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
-    Expr, Filter, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Projection,
+    Expr, Filter, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Projection, lit,
 };
 use std::sync::Arc;
 use types::Error;
@@ -26,6 +26,11 @@ pub(in crate::query) fn rows_beside(
     shown_as: &DFSchema,
     keep: bool,
 ) -> DfResult<LogicalPlan> {
+    if query.schema().fields().is_empty() {
+        // One array is needed to tell how many rows there are.
+        let marked = Projection::try_new(vec![lit(true)], Arc::new(query.clone()))?;
+        return rows_beside(left, &LogicalPlan::Projection(marked), shown_as, keep);
+    }
     let mut names = 0;
     let settled = settle_plan(query.clone(), &mut names)?;
     let lists: Vec<FieldRef> = settled
