@@ -10,7 +10,7 @@ use crate::direct::scalar::{Input, Scalar};
 use crate::query::partitions::LEAF;
 use crate::query::planner::{AnalyzedQuery, Planner};
 use crate::query::system_columns::names_column;
-use crate::query::{HIDDEN, Runtime, TABLE_OID, names};
+use crate::query::{HIDDEN, Runtime, TABLE_OID, WITNESS, names};
 use crate::response::ResultColumn;
 use crate::waiting::settled;
 use datafusion::arrow::datatypes::FieldRef;
@@ -159,7 +159,8 @@ impl Returning {
         if returning.add_beside(planner, &clause, &images, query_items, declared)? {
             return Ok(Some(returning));
         }
-        // Items with subqueries: of the target's columns alone, or of the others' alone.
+        // Items with subqueries: most are of the target's columns alone, or of the others' alone.
+        let before = query_items.len();
         for item in items {
             if let ast::SelectItem::Wildcard(_) = item {
                 returning.add(planner, vec![item.clone()], target, relation, declared)?;
@@ -167,14 +168,20 @@ impl Returning {
                 continue;
             }
             let tried = declared.clone();
-            match returning.add(planner, vec![item.clone()], target, relation, declared) {
-                Ok(()) => {}
-                Err(error) => {
-                    *declared = tried;
-                    returning
-                        .add_joined(planner, item, from, first, query_items, declared)
-                        .map_err(|_| error)?;
-                }
+            if returning
+                .add(planner, vec![item.clone()], target, relation, declared)
+                .is_ok()
+            {
+                continue;
+            }
+            *declared = tried;
+            if returning
+                .add_joined(planner, item, from, first, query_items, declared)
+                .is_err()
+            {
+                query_items.truncate(before);
+                return Returning::over_all(planner, &clause, &images, query_items, declared)
+                    .map(Some);
             }
         }
         Ok(Some(returning))
@@ -218,7 +225,11 @@ impl Returning {
                     });
                 }
                 let columns = &mut others.last_mut().expect("there is one").columns;
-                columns.push(TableColumn::new(&column.name, column.sql_type.clone()));
+                let mark = if column.name == WITNESS { HIDDEN } else { "" };
+                columns.push(TableColumn::new(
+                    format!("{mark}{}", column.name),
+                    column.sql_type.clone(),
+                ));
             }
         }
         query_items.extend(items);
@@ -300,11 +311,7 @@ impl Returning {
         all.extend(clause.from.iter().cloned());
         all.extend(images.items(relation));
         let shown = items.iter().chain(&columns).cloned().collect();
-        let query = select(shown, all, None)?;
-        let query = match self.has_table_oid {
-            true => planner.query(&query, declared)?,
-            false => planner.query_without_witnesses(&query, declared)?,
-        };
+        let query = planner.query(&select(shown, all, None)?, declared)?;
         let LogicalPlan::Projection(projection) = &query.plan else {
             return Ok(false);
         };
@@ -381,15 +388,10 @@ impl Returning {
         let query = planner.query(&select(vec![item.clone()], from.to_vec(), None)?, declared)?;
         adopt(declared, &query.used_types);
         match item {
-            ast::SelectItem::Wildcard(_) | ast::SelectItem::QualifiedWildcard(..) => {
+            ast::SelectItem::Wildcard(_) => {
                 // The query's own `*` would hold the target too; name the columns one by one.
-                let bare = query.columns.iter().map(|column| {
-                    ast::SelectItem::UnnamedExpr(ast::Expr::Identifier(ast::Ident::with_quote(
-                        '"',
-                        &column.name,
-                    )))
-                });
-                query_items.extend(bare);
+                let names = planner.star_of(from, declared)?;
+                query_items.extend(names.into_iter().map(ast::SelectItem::UnnamedExpr));
             }
             item => query_items.push(item.clone()),
         }

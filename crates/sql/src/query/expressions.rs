@@ -165,6 +165,11 @@ impl Binder<'_> {
 
     /// A column, a routine's variable, or a function of a row.
     fn qualified_name(&mut self, parts: &[ast::Ident], site: &Site<'_>) -> Result<Typed> {
+        if let [relation, name] = parts
+            && name.value == super::WITNESS
+        {
+            return self.named_witness(&fold(relation), site.scope);
+        }
         let column = self.compound(parts, site);
         match (self.or_variable(parts, column), parts) {
             (Err(error), [relation, name]) if error.state == SqlState::UNDEFINED_COLUMN => {

@@ -156,17 +156,6 @@ impl<'a> Planner<'a> {
         self.analyzed(binder, bound)
     }
 
-    /// The same with expressions that read only columns which SQL can name, and no witnesses. Behind an outer join, a whole row of
-    /// NULLs then counts as missing, and `tableoid` must not be read.
-    pub(crate) fn query_without_witnesses(
-        &self,
-        query: &ast::Query,
-        declared: &[Option<SqlType>],
-    ) -> Result<AnalyzedQuery> {
-        let (binder, bound) = self.bind(query, declared, BTreeSet::new())?;
-        self.analyzed(binder, bound)
-    }
-
     /// `witnesses`: the aliases of the relations that get one ([`super::presence`]).
     fn bind(
         &self,
@@ -208,7 +197,8 @@ impl<'a> Planner<'a> {
         }
         Ok(AnalyzedQuery {
             row_plans,
-            takes_turns: parts.has_effects && super::in_order::may_end_early(&plan),
+            takes_turns: parts.has_effects
+                && super::in_order::may_end_early(&plan),
             plan,
             columns,
             untyped,
@@ -238,7 +228,7 @@ impl<'a> Planner<'a> {
     }
 
     /// The columns that FROM items bring: the name of each one's relation, and its own. `with_hidden`: also those that no `*`
-    /// stands for.
+    /// stands for, and witnesses.
     pub fn columns_of(
         &self,
         from: &[ast::TableWithJoins],
@@ -253,12 +243,39 @@ impl<'a> Planner<'a> {
                 .iter()
                 .filter(|it| with_hidden || !it.hidden);
             let names = columns.map(|column| column.name.clone());
+            let witness = with_hidden && relation.row.nullable;
+            let names = names.chain(witness.then(|| super::WITNESS.into()));
             names.map(move |name| (relation.alias.clone(), name))
         });
         let all: Vec<_> = columns.collect();
         // What has one name with another cannot be named.
         let once = |column: &&(String, String)| all.iter().filter(|c| c == column).count() == 1;
         Ok(all.iter().filter(once).cloned().collect())
+    }
+
+    /// The names of the columns that `*` stands for. Each has its relation's before it, unless USING has computed it.
+    pub(crate) fn star_of(
+        &self,
+        from: &[ast::TableWithJoins],
+        declared: &[Option<SqlType>],
+    ) -> Result<Vec<ast::Expr>> {
+        let mut binder = Binder::new(self, declared.to_vec());
+        let (_, scope) = binder.surrounded(|binder| binder.from(from, None))?;
+        let quoted = |name: &str| ast::Ident::with_quote('"', name);
+        let names = scope.visible.iter().filter(|it| !it.hidden).map(|column| {
+            let owner = scope.relations.iter().find(|relation| {
+                relation
+                    .shown()
+                    .any(|it| it.value.expr == column.value.expr)
+            });
+            match owner {
+                Some(owner) => {
+                    ast::Expr::CompoundIdentifier(vec![quoted(&owner.alias), quoted(&column.name)])
+                }
+                None => ast::Expr::Identifier(quoted(&column.name)),
+            }
+        });
+        Ok(names.collect())
     }
 
     /// Analyses an expression over the columns of `schema`. With a `target` it is converted to that

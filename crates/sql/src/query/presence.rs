@@ -2,7 +2,7 @@
 //!
 //! A column that is never NULL tells. A relation without one gets a hidden column, its witness, below the join. That costs a step
 //! in the plan, and only the clauses behind FROM show whether it is needed. So they note which relations lack one, and the query is
-//! bound a second time.
+//! bound a second time. RETURNING, which gets the columns of other relations from a query, asks for a witness by its name.
 
 use super::binder::{Binder, literal};
 use super::errors::from_datafusion;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use types::{Datum, Result, SqlType};
 
 /// The name of the column. No client can write it.
-const WITNESS: &str = "\u{1}witness";
+pub(crate) const WITNESS: &str = "\u{1}witness";
 
 /// Aliases of relations.
 #[derive(Default)]
@@ -59,6 +59,18 @@ impl Relation {
 }
 
 impl Binder<'_> {
+    /// `alias.witness`. Until the second binding a constant stands for it.
+    pub(super) fn named_witness(&mut self, alias: &str, scope: &Scope<'_>) -> Result<Typed> {
+        if let Ok(witness) = scope.qualified_column(None, alias, WITNESS) {
+            return Ok(witness.value);
+        }
+        self.witnesses.missed.insert(alias.into());
+        Ok(Typed::new(
+            literal(&Datum::Bool(true), &SqlType::Bool)?,
+            SqlType::Bool,
+        ))
+    }
+
     /// The side of a join for which there may be no row.
     pub(super) fn nullable_side(
         &mut self,
@@ -68,11 +80,9 @@ impl Binder<'_> {
         for relation in names.relations.iter_mut().filter(|it| !it.row.nullable) {
             relation.row.nullable = true;
             let tells = |it: &Visible| matches!(it.value.expr.nullable(plan.schema()), Ok(false));
-            if relation.shown().any(tells) {
-                continue;
-            }
             if !self.witnesses.given.contains(&relation.alias) {
-                relation.row.lacks_witness = true;
+                let is_told = relation.shown().any(tells);
+                relation.row.lacks_witness = !is_told;
                 continue;
             }
             let value =
