@@ -47,12 +47,29 @@ const QUERIES: &[&str] = &[
     "SELECT x.a, y.b FROM @ x, [generate_series(x.b, #)|(VALUES (#), (#), (NULL))] y (b)",
     "WITH w AS (SELECT x.a, x.b FROM @ x WHERE ?x) SELECT y.a, z.b FROM w y JOIN w z ON y.b = z.a",
     "WITH RECURSIVE r AS (SELECT # a, 0 b UNION [|ALL] SELECT x.b, r.b + 1 FROM r JOIN pairs x ON x.a = r.a WHERE r.b < 3) SELECT a, b FROM r",
+    "SELECT [x|y].a, [x|y].b FROM @ x FULL JOIN @ y ON x.[a|b] = y.[a|b] [|AND ?x|AND ?y] [||WHERE ?x|WHERE ?y]",
+    "SELECT x.a, [x.b|count(*)|count(DISTINCT x.b)|grouping(x.b, x.a)|bit_xor(x.b) FILTER (WHERE ?x)] b FROM @ x [|WHERE ?x] \
+     GROUP BY [ROLLUP (x.a, x.b)|CUBE (x.a, x.b)|x.a, ROLLUP (x.b)|GROUPING SETS (x.a, x.b, ())]",
+    "SELECT x.a, [ntile(# + 1)|nth_value(x.b, # + 1)] OVER (PARTITION BY x.a ORDER BY x.b [|DESC] [|ROWS BETWEEN # PRECEDING AND # FOLLOWING]) b FROM @ x",
+    "SELECT x.a, ([mode()|percentile_disc(0.#)|10 * percentile_cont(0.5)] WITHIN GROUP (ORDER BY x.b [|DESC]))::int b FROM @ x GROUP BY x.a",
+    "SELECT x.a, x.b FROM @ x ORDER BY [1, 2|2 DESC, 1] [LIMIT|OFFSET|LIMIT # OFFSET] (SELECT [count(*)|max(y.b)] FROM keyed y WHERE ?y)",
+    "SELECT x.a, x.b FROM @ x WHERE [(x.a, x.b) NOT|NOT (x.b, x.a)] IN (SELECT y.a, y.b FROM @ y WHERE ?y)",
+];
+
+/// With volatile calls. Their values make no difference, unless one is made twice.
+const VOLATILE: &[&str] = &[
+    "SELECT x.a, y.b FROM @ x JOIN @ y ON x.a = y.b [AND|WHERE] ?x AND [random() < 1|y.a + random() >= #|clock_timestamp() >= now()]",
+    "SELECT x.a, count(DISTINCT x.r) b FROM (SELECT x.a, [random()|gen_random_uuid()] r FROM @ x) x [|LEFT|RIGHT|FULL] JOIN @ y ON x.a = y.b GROUP BY 1",
+    "WITH w AS (SELECT x.a, x.b, gen_random_uuid() r FROM @ x) SELECT y.a, z.b FROM w y JOIN w z USING (r) WHERE ?y",
+    "SELECT count(*) FROM keyed x WHERE x.a [IN|NOT IN] (SELECT y.a FROM keyed y WHERE ?y ORDER BY random() LIMIT #)",
+    "SELECT x.a, CASE WHEN random() < 0.5 THEN (SELECT max(y.b) FROM keyed y WHERE y.a = x.a) ELSE (SELECT min(y.b) FROM keyed y WHERE y.a = x.a) END b FROM @ x",
+    "SELECT count(*) FROM (SELECT * FROM keyed ORDER BY b LIMIT # OFFSET floor(random() * [#|(SELECT #)])) x",
 ];
 
 /// Steps that only DataFusion has, over subplans that the row executor runs.
 const OVER_SUBPLANS: &[&str] = &[
-    "SELECT x.a, count(y.b) b FROM @ x [|LEFT] JOIN @ y ON x.a = y.[a|b] WHERE ?x GROUP BY ROLLUP (x.a)",
-    "SELECT x.a, y.b FROM (SELECT * FROM @ x WHERE ?x) x FULL JOIN (SELECT * FROM @ y WHERE ?y) y ON x.a = y.a",
+    "SELECT x.a, count(y.b) OVER (ORDER BY x.a GROUPS 1 PRECEDING) b FROM @ x [|LEFT] JOIN @ y ON x.a = y.[a|b] WHERE ?x",
+    "SELECT x.a, y.b FROM (SELECT * FROM @ x WHERE ?x) x FULL JOIN (SELECT * FROM @ y WHERE ?y) y ON x.a = y.a AND random() < 1",
     "SELECT twice(x.a) a, y.b FROM @ x JOIN @ y ON x.b = y.a WHERE ?x AND twice(y.b) [>|<] # AND ?y",
     "SELECT x.a, twice(x.b) b FROM @ x WHERE ?x AND EXISTS (SELECT 1 FROM @ y WHERE y.a = x.b) ORDER BY 1, 2 LIMIT # + 1",
 ];
@@ -136,6 +153,11 @@ async fn also_when_the_rows_lie_in_regions() {
         );
     }
     compare(&tables, QUERIES, SEEDS / 3, "Executor: rows").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn volatile_calls_are_made_as_often_as_written() {
+    compare(TABLES, VOLATILE, SEEDS / 5, "Executor: rows").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -15,7 +15,7 @@ const ROUNDS: usize = 6;
 const ROUND: Duration = Duration::from_secs(30);
 
 /// The usual ways to take one job.
-const FORMS: [&str; 6] = [
+const FORMS: [&str; 7] = [
     "SELECT id FROM jobs WHERE state = 'new' ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED",
     "UPDATE jobs SET state = 'done' WHERE id =
        (SELECT id FROM jobs WHERE state = 'new' ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED) RETURNING id",
@@ -28,6 +28,9 @@ const FORMS: [&str; 6] = [
      DELETE FROM jobs USING next WHERE jobs.id = next.id RETURNING next.id",
     "SELECT jobs.id FROM jobs JOIN kinds ON kind = kinds.id WHERE state = 'new' AND live
      ORDER BY jobs.id LIMIT 1 FOR UPDATE OF jobs SKIP LOCKED",
+    "WITH next AS (SELECT j.id FROM kinds k, LATERAL
+       (SELECT id FROM jobs WHERE kind = k.id AND state = 'new' ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED) j LIMIT (SELECT 1))
+     UPDATE jobs SET state = 'done' WHERE id IN (SELECT id FROM next) RETURNING id",
 ];
 
 /// All workers hold a job at the same time, round after round, until there are none.

@@ -119,7 +119,7 @@ async fn a_deferrable_key_lets_nulls_pass_and_finds_twins_behind_deleted_rows() 
 async fn what_a_failed_statement_has_read_is_validated() {
     let (world, mut a, mut b) = two_tables().await;
     for failing in [
-        "SELECT 1 / (sum(n) - 1) FROM t GROUP BY ROLLUP (n)",
+        "SELECT 1 / (sum(n) - 1), corr(n, n) FROM t",
         "INSERT INTO u SELECT 1 / (min(n) - 1) FROM t",
     ] {
         a.ok(&format!("{SERIALIZABLE}; SAVEPOINT s")).await;

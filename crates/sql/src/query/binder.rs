@@ -84,6 +84,8 @@ pub(crate) struct Binder<'p> {
     pub changes_settings: bool,
     /// Some that need the session for their rows. Either makes [`super::planner::AnalyzedQuery::has_effects`].
     pub calls_routines: bool,
+    /// It has [`super::locking_calls`], which do not count for `has_effects`.
+    pub locks_by_calls: bool,
     pub locking: Vec<Locking>,
     qualifiers: BTreeSet<String>,
     pub common_tables: Vec<CommonTable>,
@@ -120,6 +122,8 @@ pub(crate) struct Parts {
     pub has_effects: bool,
     /// Some that need the session for their rows. Either makes [`super::planner::AnalyzedQuery::has_effects`].
     pub calls_routines: bool,
+    /// It has [`super::locking_calls`], which do not count for `has_effects`.
+    pub locks_by_calls: bool,
     pub locking: Vec<Locking>,
     pub acts: Option<&'static Action>,
 }
@@ -135,6 +139,7 @@ impl<'p> Binder<'p> {
             tables: Vec::new(),
             volatility: Volatility::Immutable,
             has_effects: false,
+            locks_by_calls: false,
             changes_settings: false,
             calls_routines: false,
             locking: Vec::new(),
@@ -167,6 +172,7 @@ impl<'p> Binder<'p> {
             tables: self.tables,
             volatility: self.volatility,
             has_effects: self.has_effects,
+            locks_by_calls: self.locks_by_calls,
             calls_routines: self.calls_routines,
             locking: self.locking,
             acts: self.acts,

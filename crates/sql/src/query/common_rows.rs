@@ -6,17 +6,20 @@
 //! the budget of all queries (53200 beyond it).
 //!
 //! The parts of a statement that changes rows ([`crate::dml::with`]) are planned one by one, each with
-//! the WITH queries before it: there a query is known by its name.
+//! the WITH queries before it: there a query is known by its name. The executor that needs it first runs it. DataFusion reads
+//! the rows of either; the row executor cannot wait for batches, and leaves their readers to DataFusion.
 
 use super::async_methods::scan_by;
 use super::binder::{Bound, OutputColumn};
 use super::errors::{external, from_datafusion};
 use super::in_order;
 use super::kernels::as_type;
+use super::memory::KeptRows;
 use super::nested::{free_references, settle};
 use super::runtime::bind_parameters;
 use super::statement::Statement;
 use crate::arrow_bridge::field;
+use crate::context::StatementContext;
 use crate::walk::WalkPlan;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
@@ -45,11 +48,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker, ready};
-use types::Result;
+use types::{Result, Row};
 
 /// Which WITH query it is.
 #[derive(Clone, Debug)]
-enum Key {
+pub enum Key {
     /// One of those in front of the whole statement.
     Outermost(String),
     /// One further in: the same for all that is bound from it.
@@ -69,18 +72,43 @@ impl PartialEq for Key {
 /// What the readers of one statement share. Plans only point to it: it holds plans.
 #[derive(Default)]
 pub struct CommonRows {
-    queries: Mutex<Vec<(Key, Arc<Shared>)>>,
+    queries: Mutex<Vec<(Key, Begun)>>,
+}
+
+/// A query that has had its first reader.
+#[derive(Clone)]
+pub(crate) enum Begun {
+    InBatches(Arc<Shared>),
+    Whole(Arc<Whole>),
+}
+
+/// All rows of a query that the row executor has run.
+pub(crate) struct Whole {
+    pub rows: Vec<Row>,
+    _counted: KeptRows,
+}
+
+impl Whole {
+    /// 53200 if there is no room for them.
+    pub fn new(rows: Vec<Row>, ctx: &StatementContext) -> Result<Whole> {
+        let mut memory = ctx.large_values.kept_rows();
+        memory.add(&rows)?;
+        Ok(Whole {
+            rows,
+            _counted: memory,
+        })
+    }
 }
 
 impl CommonRows {
-    fn find(&self, key: &Key) -> Option<Arc<Shared>> {
+    pub(crate) fn find(&self, key: &Key) -> Option<Begun> {
         let queries = self.queries.lock();
         let found = queries.iter().find(|(known, _)| known == key);
         found.map(|(_, shared)| shared.clone())
     }
 
     /// The query that stays under `key`: the first one.
-    fn add(&self, key: &Key, query: Arc<Shared>) -> Arc<Shared> {
+    pub(crate) fn add(&self, key: &Key, query: Begun) -> Begun {
         let mut queries = self.queries.lock();
         if let Some((_, first)) = queries.iter().find(|(known, _)| known == key) {
             return first.clone();
@@ -158,11 +186,16 @@ fn is_working_table(scan: &TableScan) -> bool {
 
 /// The WITH query behind a scan's source, as it was bound.
 pub(crate) fn query_of(source: &Arc<dyn TableSource>) -> Option<&LogicalPlan> {
+    behind(source).map(|rows| &rows.bound)
+}
+
+pub(crate) fn key_of(source: &Arc<dyn TableSource>) -> Option<Key> {
+    behind(source).map(|rows| rows.key.clone())
+}
+
+fn behind(source: &Arc<dyn TableSource>) -> Option<&QueryRows> {
     let source = source.as_ref().downcast_ref::<DefaultTableSource>()?;
-    source
-        .table_provider
-        .downcast_ref::<QueryRows>()
-        .map(|rows| &rows.bound)
+    source.table_provider.downcast_ref()
 }
 
 struct QueryRows {
@@ -181,7 +214,7 @@ impl fmt::Debug for QueryRows {
 }
 
 impl QueryRows {
-    async fn start(&self, state: &dyn Session) -> DfResult<Arc<Shared>> {
+    async fn start(&self, state: &dyn Session) -> DfResult<Begun> {
         let statement = Statement::get(state.config_options())?;
         let known = statement.common_rows();
         if let Some(shared) = known.as_ref().and_then(|known| known.find(&self.key)) {
@@ -194,13 +227,13 @@ impl QueryRows {
         let (types, values) = statement.parameters();
         let plan = bind_parameters(&self.plan, types, values).map_err(external)?;
         let plan = in_order::physical_plan(plan, state).await?;
-        let shared = Arc::new(Shared {
+        let shared = Begun::InBatches(Arc::new(Shared {
             name: self.name.clone(),
             plan,
             schema: self.schema.clone(),
             rows: Mutex::default(),
             readers: Arc::default(),
-        });
+        }));
         Ok(match known {
             Some(known) => known.add(&self.key, shared),
             None => shared,
@@ -214,7 +247,12 @@ impl QueryRows {
         _filters: &[Expr],
         _limit: Option<usize>,
     ) -> DfResult<Arc<dyn ExecutionPlan>> {
-        let shared = self.start(state).await?;
+        let shared = match self.start(state).await? {
+            Begun::InBatches(shared) => shared,
+            Begun::Whole(whole) => {
+                return super::in_memory::scan_of(&whole.rows, &self.schema, projection);
+            }
+        };
         let wanted = match projection {
             Some(wanted) => wanted.clone(),
             None => (0..self.schema.fields().len()).collect(),
@@ -248,7 +286,7 @@ impl TableProvider for QueryRows {
 }
 
 /// A running query and the rows that it has given.
-struct Shared {
+pub(crate) struct Shared {
     name: String,
     plan: Arc<dyn ExecutionPlan>,
     schema: SchemaRef,

@@ -64,10 +64,13 @@ impl Keys<'_> {
     }
 }
 
+/// The name of the function of [`by_itself`].
+pub(crate) const ITEM: &str = "item";
+
 /// The same value for all that nobody can know: where a column is NULL, its equals are not.
 fn by_itself(value: Expr, ty: &SqlType) -> Expr {
     let function = ScalarFunction {
-        name: "item",
+        name: ITEM,
         arguments: vec![ArgType::Any],
         variadic: false,
         returns: ReturnType::SameAs(0),

@@ -2,6 +2,7 @@
 
 use super::async_methods::scan_by;
 use super::errors::external;
+use super::kernels::as_type;
 use super::memory::KeptRows;
 use super::statement::Statement;
 use crate::arrow_bridge::{array_from_datums, sql_type_of};
@@ -100,22 +101,36 @@ impl InMemory {
                 &returned
             }
         };
-        let all: Vec<usize> = (0..self.schema.fields().len()).collect();
-        let wanted = projection.unwrap_or(&all);
-        let schema: SchemaRef = Arc::new(self.schema.project(wanted)?);
-        let mut arrays = Vec::with_capacity(wanted.len());
-        for (index, field) in wanted.iter().zip(schema.fields()) {
-            let values = rows.iter().map(|row| &row[*index]);
-            arrays.push(array_from_datums(values, &sql_type_of(field)).map_err(external)?);
-        }
-        let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
-        let batch = RecordBatch::try_new_with_options(schema.clone(), arrays, &options)?;
-        Ok(MemorySourceConfig::try_new_exec(
-            &[vec![batch]],
-            schema,
-            None,
-        )?)
+        scan_of(rows, &self.schema, projection)
     }
+}
+
+/// A plan that gives some columns of these rows.
+pub(super) fn scan_of(
+    rows: &[Row],
+    schema: &Schema,
+    projection: Option<&Vec<usize>>,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    let all: Vec<usize> = (0..schema.fields().len()).collect();
+    let wanted = projection.unwrap_or(&all);
+    let schema: SchemaRef = Arc::new(schema.project(wanted)?);
+    let mut arrays = Vec::with_capacity(wanted.len());
+    for (index, field) in wanted.iter().zip(schema.fields()) {
+        let values = rows.iter().map(|row| &row[*index]);
+        let array = array_from_datums(values, &sql_type_of(field));
+        arrays.push(
+            array
+                .and_then(|it| as_type(it, field.data_type()))
+                .map_err(external)?,
+        );
+    }
+    let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
+    let batch = RecordBatch::try_new_with_options(schema.clone(), arrays, &options)?;
+    Ok(MemorySourceConfig::try_new_exec(
+        &[vec![batch]],
+        schema,
+        None,
+    )?)
 }
 
 impl TableProvider for InMemory {

@@ -16,10 +16,47 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{Column, Result as DfResult, ScalarValue};
 use datafusion::functions_window::expr_fn::{rank, row_number};
-use datafusion::logical_expr::{Expr, ExprFunctionExt, LogicalPlan, LogicalPlanBuilder, cast, lit};
+use datafusion::logical_expr::{
+    Expr, ExprFunctionExt, LogicalPlan, LogicalPlanBuilder, SortExpr, cast, lit,
+};
 use sqlparser::ast;
 use std::sync::Arc;
 use types::{Datum, Error, Result, SqlState, SqlType};
+
+/// The name of the function of [`is_within`].
+const WITHIN: &str = "within limit";
+
+/// What [`numbered`] has made a plan of.
+pub(crate) struct Numbered<'a> {
+    pub input: &'a LogicalPlan,
+    pub order: &'a [SortExpr],
+    /// Of OFFSET and of LIMIT.
+    pub counts: [Option<&'a Expr>; 2],
+    pub shown: &'a [Expr],
+}
+
+/// `None` also WITH TIES, and if the numbers are shown.
+pub(crate) fn numbered_of(plan: &LogicalPlan) -> Option<Numbered<'_>> {
+    if let LogicalPlan::Projection(projection) = plan
+        && let LogicalPlan::Sort(sort) = &*projection.input
+        && let LogicalPlan::Filter(filter) = &*sort.input
+        && let (Expr::ScalarFunction(call), LogicalPlan::Window(window)) =
+            (&filter.predicate, &*filter.input)
+        && FunctionUdf::of(&call.func)?.function.name == WITHIN
+        && let [Expr::Alias(number)] = &window.window_expr[..]
+        && let Expr::WindowFunction(function) = &*number.expr
+    {
+        let mut read = projection.expr.iter().flat_map(Expr::column_refs);
+        let is_given = |it: &&Expr| !matches!(it, Expr::Literal(value, _) if value.is_null());
+        return read.all(|it| it.name != number.name).then(|| Numbered {
+            input: &window.input,
+            order: &function.params.order_by,
+            counts: [0, 1].map(|at| call.args.get(at).filter(is_given)),
+            shown: &projection.expr,
+        });
+    }
+    None
+}
 
 impl Binder<'_> {
     pub(super) fn limit(
@@ -55,13 +92,20 @@ impl Binder<'_> {
         if limit.is_none() && offset.is_none() {
             return Ok(bound);
         }
-        let skip = self.row_count(offset, "OFFSET", parent)?;
-        let fetch = self.row_count(limit, "LIMIT", parent)?;
+        let mut skip = self.row_count(offset, "OFFSET", parent, has_waiting_call)?;
+        let mut fetch = self.row_count(limit, "LIMIT", parent, has_waiting_call)?;
         if skip.is_none() && fetch.is_none() {
             return Ok(bound);
         }
         let with_ties = query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties);
         if with_ties || skip.iter().chain(&fetch).any(has_subquery) {
+            // Each row is compared with the counts.
+            if skip.as_ref().is_some_and(has_volatile_call) {
+                skip = self.row_count(offset, "OFFSET", parent, has_volatile_call)?;
+            }
+            if fetch.as_ref().is_some_and(has_volatile_call) {
+                fetch = self.row_count(limit, "LIMIT", parent, has_volatile_call)?;
+            }
             let plan = numbered(bound.plan, skip, fetch, with_ties)?;
             return Ok(Bound { plan, ..bound });
         }
@@ -72,17 +116,19 @@ impl Binder<'_> {
         Ok(Bound { plan, ..bound })
     }
 
+    /// `is_apart`: whether it must become a subquery.
     fn row_count(
         &mut self,
         expr: Option<&ast::Expr>,
         clause: &'static str,
         parent: Option<&Scope<'_>>,
+        is_apart: fn(&Expr) -> bool,
     ) -> Result<Option<Expr>> {
         let Some(expr) = expr else { return Ok(None) };
         let scope = Scope::nested_in(parent);
         let site = Site::plain(&scope, clause);
         let mut typed = self.expr(expr, &site)?;
-        if has_waiting_call(&typed.expr) {
+        if is_apart(&typed.expr) {
             // As a subquery it is evaluated once, at a place where calls can be waited for.
             let item = ast::SelectItem::UnnamedExpr(expr.clone());
             let query = crate::dml::select(vec![item], Vec::new(), None)?;
@@ -153,7 +199,7 @@ fn borders(counts: &[Datum]) -> Result<(i64, i64)> {
 /// Whether a row is wanted. `arguments`: OFFSET, LIMIT, the row's number, and the place by which it counts for LIMIT.
 fn is_within(arguments: Vec<Expr>) -> Expr {
     let function = ScalarFunction {
-        name: "within limit",
+        name: WITHIN,
         arguments: vec![ArgType::Any; 4],
         variadic: false,
         returns: ReturnType::Exact(SqlType::Bool),

@@ -6,6 +6,7 @@
 //!
 //! Rows are locked only by a statement of their own. So such a subquery becomes the body of a volatile SQL function without a name, whose
 //! parameters are what it takes from outside. It runs for each distinct outer row, and takes a snapshot as such functions do.
+//! Unlike the effects of other volatile functions, a lock may be asked for twice. So the row executor can make such calls (decision 54).
 
 use super::Planner;
 use super::binder::Binder;
@@ -37,6 +38,11 @@ pub(super) type NamesMet = Vec<(ast::Expr, Expr)>;
 /// A query that has the rows of `locking`, by a call.
 pub(crate) fn as_call(locking: &ast::Query) -> Result<ast::Query> {
     syntax::query(&format!("SELECT * FROM \"{NAME}\"(({locking}))")).map(|query| *query)
+}
+
+/// Whether it stands for such a subquery.
+pub(crate) fn is_one(callee: &Callee) -> bool {
+    callee.routine.oid == OID
 }
 
 /// The subquery of such a call.

@@ -197,7 +197,7 @@ impl<'a> Planner<'a> {
         }
         Ok(AnalyzedQuery {
             row_plans,
-            takes_turns: parts.has_effects
+            takes_turns: (parts.has_effects || parts.locks_by_calls)
                 && super::in_order::may_end_early(&plan),
             plan,
             columns,

@@ -1,8 +1,9 @@
 //! Binding of subqueries in expressions, and of IN, ANY and ALL over a subquery or an array.
 
 use super::binder::{Binder, Bound, literal, unnested};
-use super::coerce::membership_type;
+use super::coerce::{comparison_type, membership_type};
 use super::expressions::{Site, balanced, binary_expr, is_comparison};
+use super::in_order;
 use super::maybe_null::maybe_null;
 use super::scope::{Scope, Typed};
 use datafusion::common::Column;
@@ -188,12 +189,23 @@ impl Binder<'_> {
                 false => "subquery has too few columns",
             }));
         }
+        // It is read for each outer row, and up to three times. Calls that wait must stay where the plan around them sees them.
+        let draws = in_order::is_volatile(&bound.plan) && !in_order::is_needed(&bound.plan);
+        let bound = match draws && self.acts.is_none() {
+            true => super::common_rows::table(self.qualifier("compared rows"), bound, None)?,
+            false => bound,
+        };
         // The row's parts are seen from inside of the subquery.
         let inside = Scope::nested_in(Some(site.scope));
         let within = Site::plain(&inside, site.clause);
         let mut pairs = Vec::with_capacity(row.len());
         for (part, column) in row.iter().zip(&bound.columns) {
-            let part = self.expr(part, &within)?;
+            let mut part = self.expr(part, &within)?;
+            if part.is_unknown()
+                && let Some(common) = comparison_type(&part.ty, &column.ty)
+            {
+                part = self.coerce(part, &common.without_typmod(), false)?;
+            }
             let value = Expr::Column(Column::new_unqualified(&column.internal));
             let value = Typed::new(value, column.ty.clone());
             pairs.push((part, value));
@@ -212,8 +224,8 @@ impl Binder<'_> {
         };
         // A comparison is NULL only where a side has a NULL. Said by an equality and by a filter, that spares a join all other pairs.
         let (mut in_row, mut in_query) = (Vec::new(), Vec::new());
-        for (part, (_, value)) in row.iter().zip(pairs) {
-            in_row.push(self.settled_expr(part, &within)?.expr.is_null());
+        for (part, value) in pairs {
+            in_row.push(part.expr.is_null());
             // As a constant it would be no key.
             in_query.push(maybe_null(value.expr).is_null());
         }

@@ -434,7 +434,11 @@ impl Binder<'_> {
             return Ok(call_of(callee, routine.volatility, Vec::new()));
         }
         self.calls_routines = true;
-        self.has_effects |= is_recursive || routine.volatility == Volatility::Volatile;
+        if super::locking_calls::is_one(&callee) {
+            self.locks_by_calls = true;
+        } else {
+            self.has_effects |= is_recursive || routine.volatility == Volatility::Volatile;
+        }
         Ok(call)
     }
 

@@ -89,7 +89,7 @@ impl Binder<'_> {
         self.permission.locked = locked;
         if let Some(condition) = &select.selection {
             let filter = self.condition(condition, &Site::plain(&scope, "WHERE"), "WHERE")?;
-            if self.has_effects && super::in_order::is_acting(&filter) {
+            if (self.has_effects || self.locks_by_calls) && super::in_order::is_acting(&filter) {
                 plan = row_order::kept_below_condition(plan, &self.qualifier("row#"))?;
             }
             plan = LogicalPlanBuilder::from(plan)

@@ -2,7 +2,8 @@
 //!
 //! A routine that is not volatile gives the same value for the same arguments throughout a statement. So where a [trial](super::trial)
 //! does not give it, the *attempt* fails, the session makes the call, its answer is kept, and the next attempt comes further. If the
-//! query goes to DataFusion after all, that finds the answers too: no call is made twice.
+//! query goes to DataFusion after all, that finds the answers too: no call is made twice. Subqueries that lock rows
+//! (`query::locking_calls`) are called in the same way.
 
 use super::Callee;
 use crate::context::StatementContext;

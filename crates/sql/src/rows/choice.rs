@@ -6,7 +6,7 @@
 
 use super::planner::{Plan, Planned, Planner};
 use super::run::reads::Reads;
-use super::run::{Answer, Flow, Given, Stop, attempt};
+use super::run::{Answer, Draws, Flow, Given, Stop, attempt};
 use super::subplans::Subplans;
 use super::tables::Tables;
 use crate::context::StatementContext;
@@ -439,6 +439,7 @@ impl Kept {
             ctx: ctx.as_deref().unwrap_or(given.ctx),
             ..*given
         };
+        let mut draws = Draws::default();
         while reads.exchanges <= MAX_EXCHANGES {
             if is_long {
                 given.ctx.pause().await?;
@@ -447,6 +448,7 @@ impl Kept {
                 &self.plan,
                 given,
                 reads,
+                &mut draws,
                 if is_long {
                     limit
                 } else {

@@ -121,7 +121,7 @@ impl Tree<'_> {
         self.shown.push(node.id);
         let (inputs, values): (Vec<&Node>, Vec<&Value>) = match &node.operator {
             Operator::Step(Step::Compute(values), input)
-                if values.iter().all(|(_, it)| it.subqueries.is_empty()) =>
+                if values.iter().all(|(_, it)| it.queries().next().is_none()) =>
             {
                 return self.node(input);
             }
@@ -131,7 +131,7 @@ impl Tree<'_> {
             Operator::Scan(scan) => (Vec::new(), scan.bounds.iter().map(|it| &**it).collect()),
             Operator::Loop { outer, inner, .. } => (vec![outer, inner], Vec::new()),
             Operator::Union(parts, _) => (parts.iter().map(|(part, _)| part).collect(), Vec::new()),
-            Operator::Source(Source::Common(output, _)) => (vec![&output.node], Vec::new()),
+            Operator::Source(Source::Common(output, ..)) => (vec![&output.node], Vec::new()),
             Operator::Source(Source::Recursion { start, step, .. }) => {
                 (vec![&start.node, &step.node], Vec::new())
             }
@@ -147,14 +147,17 @@ impl Tree<'_> {
             measured: self.answer.map(|answer| answer.measured[node.id]),
             ..self.named(node)
         };
-        let subqueries = values.iter().flat_map(|it| &it.subqueries).map(|it| {
-            let role = if it.output.reads.is_empty() {
-                "InitPlan"
-            } else {
-                "SubPlan"
-            };
-            (&it.output.node, Some(role))
-        });
+        let subqueries = values
+            .iter()
+            .flat_map(|it| it.queries())
+            .map(|(_, output)| {
+                let role = if output.reads.is_empty() {
+                    "InitPlan"
+                } else {
+                    "SubPlan"
+                };
+                (&output.node, Some(role))
+            });
         for (input, role) in inputs.into_iter().map(|it| (it, None)).chain(subqueries) {
             if self.shown.contains(&input.id) {
                 continue;
@@ -206,6 +209,7 @@ impl Tree<'_> {
             Operator::Union(..) => "Append",
             Operator::Source(Source::Values(_, columns)) if columns.is_empty() => "Result",
             Operator::Source(Source::Values(..)) => "Values Scan",
+            Operator::Source(Source::Common(.., None)) => "Materialize",
             Operator::Source(Source::Returned(..) | Source::Common(..)) => "CTE Scan",
             Operator::Source(Source::Recursion { .. }) => "Recursive Union",
             Operator::Source(Source::Working(..)) => "WorkTable Scan",
@@ -218,7 +222,8 @@ impl Tree<'_> {
                 Step::Group { keys, .. } if keys.is_empty() => "Aggregate",
                 Step::Group {
                     sorted_by: None, ..
-                } => "HashAggregate",
+                }
+                | Step::GroupingSets(_) => "HashAggregate",
                 Step::Group { .. } => "GroupAggregate",
                 Step::Sort {
                     is_presorted: true, ..

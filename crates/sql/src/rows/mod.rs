@@ -8,11 +8,14 @@
 //! DataFusion plans for each execution and reads tables whole, but takes nanoseconds for a row. This executor plans once and
 //! follows indexes from table to table, but takes a microsecond for a row. [`RowPlans`] compares the two estimates.
 //!
-//! **Guarantee:** an execution has no effects and gives no row before it has all. So it can always begin again: when answers
+//! **Guarantee:** an execution changes nothing and gives no row before it has all. So it can always begin again: when answers
 //! of other nodes have come (`run::reads`), on another thread when it takes long, with another plan when the estimates were
 //! wrong, or in DataFusion.
 //!
-//! It does not lock rows or call what must be waited for, such as routines and sequences: [`crate::direct`] does that for one
+//! What must not happen twice is kept from one attempt to the next: volatile values (`run::draws`), and the answers of calls that the
+//! session makes for it (`routines::replay`).
+//!
+//! It does not lock rows itself, or call volatile routines and sequences: [`crate::direct`] does that for one
 //! table, and DataFusion over the rows of `subplans`. Expressions, access paths and aggregates are those of the other executors.
 
 mod bind;

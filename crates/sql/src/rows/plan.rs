@@ -5,6 +5,7 @@ use super::value::{Conditions, Slot, Value};
 use crate::direct::access::List;
 use crate::direct::{AccessPath, Scalar};
 use crate::functions::aggregates::RowAggregate;
+use crate::query::common_rows;
 use std::sync::Arc;
 
 /// A finished plan and its columns.
@@ -93,8 +94,8 @@ pub enum Source {
     Values(Arc<[Vec<Value>]>, Vec<Slot>),
     /// What an earlier part of the statement has returned.
     Returned(usize, Vec<Slot>),
-    /// A WITH query, which runs once for all its readers.
-    Common(Arc<Output>, Vec<Slot>),
+    /// A query that runs once for all its readers. Other parts of the statement know a WITH query by the key.
+    Common(Arc<Output>, Vec<Slot>, Option<common_rows::Key>),
     Recursion {
         start: Arc<Output>,
         step: Arc<Output>,
@@ -124,6 +125,7 @@ pub enum Step {
         aggregates: Arc<[Aggregate]>,
         sorted_by: Option<Slot>,
     },
+    GroupingSets(Arc<GroupingSets>),
     /// `limit`: only so many of the first rows will be taken. `is_presorted`: the input is sorted by the first key.
     Sort {
         order: Vec<Order>,
@@ -148,6 +150,8 @@ pub enum Step {
 pub struct Limit {
     pub skip: Option<Scalar>,
     pub fetch: Option<Scalar>,
+    /// What is computed for those before the first row.
+    pub inputs: Vec<(Slot, Arc<Value>)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -166,6 +170,17 @@ pub struct Aggregate {
     pub arguments: Vec<Slot>,
     pub order: Vec<Order>,
     pub is_distinct: bool,
+}
+
+/// Several groupings of the same rows.
+pub struct GroupingSets {
+    /// Of all sets: the slot in the input, and the one that shows it in the sets that have it.
+    pub keys: Vec<(Slot, Slot)>,
+    /// The places of each one's keys among those.
+    pub sets: Vec<Vec<usize>>,
+    pub aggregates: Vec<Aggregate>,
+    /// Calls of GROUPING, with the places of their arguments.
+    pub masks: Vec<(Slot, Vec<usize>)>,
 }
 
 /// One function over a window.
@@ -190,8 +205,10 @@ pub enum WindowFunction {
     CumulativeDistribution,
     /// `lag` with -1, `lead` with 1.
     Shift(i64),
+    Tile,
     First,
     Last,
+    Nth,
     Aggregate(RowAggregate),
 }
 
@@ -218,6 +235,7 @@ impl Limit {
         Limit {
             skip: None,
             fetch: Some(Scalar::Constant(1i64.into())),
+            inputs: Vec::new(),
         }
     }
 }
@@ -237,23 +255,37 @@ impl Source {
 }
 
 impl Step {
+    fn aggregates(&self) -> &[Aggregate] {
+        match self {
+            Step::Group { aggregates, .. } => aggregates,
+            Step::GroupingSets(sets) => &sets.aggregates,
+            _ => &[],
+        }
+    }
+
     /// Its expressions that may have subqueries.
     pub fn values(&self) -> Vec<&Value> {
         match self {
             Step::Filter(conditions) => conditions.iter().map(|it| &**it).collect(),
-            Step::Compute(values) | Step::Unnest { sets: values, .. } => {
+            Step::Compute(values)
+            | Step::Unnest { sets: values, .. }
+            | Step::Limit(Limit { inputs: values, .. }) => {
                 values.iter().map(|(_, it)| &**it).collect()
             }
-            Step::Group { aggregates, .. } => aggregates
+            _ => self
+                .aggregates()
                 .iter()
                 .flat_map(|it| it.inputs.iter().map(|(_, it)| &**it).chain(&it.filter))
                 .collect(),
-            _ => Vec::new(),
         }
     }
 
     pub fn collect_reads(&self, out: &mut Vec<Slot>) {
         out.extend(self.values().into_iter().flat_map(|it| &it.reads));
+        for aggregate in self.aggregates() {
+            out.extend(&aggregate.arguments);
+            out.extend(aggregate.order.iter().map(|it| it.slot));
+        }
         match self {
             Step::Filter(_) | Step::Compute(_) | Step::Unnest { .. } => {}
             Step::Limit(limit) => limit
@@ -262,20 +294,8 @@ impl Step {
                 .chain(&limit.fetch)
                 .for_each(|it| it.collect_columns(out)),
             Step::Bound { distance, .. } => out.push(*distance),
-            Step::Distinct(keys) => out.extend(keys),
-            Step::Group {
-                keys, aggregates, ..
-            } => {
-                out.extend(keys);
-                for aggregate in aggregates.iter() {
-                    out.extend(
-                        aggregate
-                            .arguments
-                            .iter()
-                            .chain(aggregate.order.iter().map(|it| &it.slot)),
-                    );
-                }
-            }
+            Step::Distinct(keys) | Step::Group { keys, .. } => out.extend(keys),
+            Step::GroupingSets(sets) => out.extend(sets.keys.iter().map(|(input, _)| input)),
             Step::Sort { order, .. } => out.extend(order.iter().map(|it| it.slot)),
             Step::Window(window) => out.extend(
                 window

@@ -81,8 +81,10 @@ pub struct Made {
     /// Steps of the bound plan, and alternatives that were looked at.
     pub steps: usize,
     pub alternatives: usize,
-    /// Calls of volatile functions.
-    pub volatile: usize,
+    /// The slots of draws, but for those in what is sure to run only once.
+    pub volatile: Vec<Slot>,
+    /// The slots of all draws that lock rows.
+    pub locking: Vec<Slot>,
     /// Rows that DataFusion would read of each table, by its first slot.
     pub batch_rows: BTreeMap<Slot, f64>,
     /// Pairs of rows that it would try in a join without an equality, by the join's first slot.

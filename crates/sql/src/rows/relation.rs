@@ -56,13 +56,18 @@ impl Join {
     pub fn of(relation: Relation) -> Join {
         match relation.kind {
             Kind::Join(join) => join,
-            _ => Join {
-                members: vec![Member {
-                    relation,
-                    optional: None,
-                }],
-                conditions: Vec::new(),
-            },
+            _ => Join::around(relation),
+        }
+    }
+
+    /// With one member, which stays whole even if it is a join.
+    pub fn around(relation: Relation) -> Join {
+        Join {
+            members: vec![Member {
+                relation,
+                optional: None,
+            }],
+            conditions: Vec::new(),
         }
     }
 }

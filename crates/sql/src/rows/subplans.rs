@@ -1,6 +1,6 @@
 //! Indexes for queries that need DataFusion.
 //!
-//! One call of a volatile routine or one ROLLUP leaves a query to DataFusion, which reads tables whole. But the joins and conditions
+//! One call of a volatile routine or of `nextval` leaves a query to DataFusion, which reads tables whole. But the joins and conditions
 //! below that step may touch few rows. So each input of a refused step is offered to the row executor, and so on downwards.
 //! DataFusion gets the rows of those that ran in their place:
 //!
@@ -203,8 +203,10 @@ pub(super) fn has_calls(plan: &LogicalPlan) -> bool {
             TreeNodeRecursion::Continue
         })
     };
-    let walked =
-        plan.apply_throughout(|node| node.apply_to_expressions(|expr| stop_if(is_call(expr))));
+    let walked = plan.apply_throughout(|node| match nested::lateral_join_of(node) {
+        Some((_, query, _)) if has_calls(query) => stop_if(true),
+        _ => node.apply_to_expressions(|expr| stop_if(is_call(expr))),
+    });
     !matches!(walked, Ok(TreeNodeRecursion::Continue))
 }
 

@@ -18,7 +18,7 @@ pub struct Value {
     pub subqueries: Vec<Subquery>,
     /// All other slots that it or its subqueries read.
     pub reads: Vec<Slot>,
-    /// Of one evaluation without subqueries, in [`super::cost`]'s unit.
+    /// Of one evaluation without its queries, in [`super::cost`]'s unit.
     pub work: f64,
     /// It is an equality whose sides have the same hash where it holds.
     pub is_hashable: bool,
@@ -29,13 +29,20 @@ pub struct Value {
 /// Conditions that all must hold, in the order in which they are tested.
 pub type Conditions = Vec<Arc<Value>>;
 
+/// A part of an expression that runs before the rest: a query, or a volatile call.
 #[derive(Clone)]
 pub struct Subquery {
     pub slot: Slot,
-    pub test: Test,
-    pub output: Arc<Output>,
+    pub asked: Asked,
     /// It runs only if each of these holds, or does not hold, as the flag says: it stands in a branch.
     pub guards: Vec<(Scalar, bool)>,
+}
+
+#[derive(Clone)]
+pub enum Asked {
+    Rows(Test, Arc<Output>),
+    /// A call: see `bind::volatile`.
+    Draw(Scalar),
 }
 
 /// What is made of a subquery's rows.
@@ -52,14 +59,41 @@ pub enum Test {
     },
 }
 
+impl Subquery {
+    /// The expression that it evaluates on the present row.
+    pub fn operand(&self) -> Option<&Scalar> {
+        match &self.asked {
+            Asked::Rows(Test::Quantified { operand, .. }, _) | Asked::Draw(operand) => {
+                Some(operand)
+            }
+            Asked::Rows(..) => None,
+        }
+    }
+
+    /// Whether it is a query for one value that reads none of these slots.
+    pub fn is_value_without(&self, slots: &Range<Slot>) -> bool {
+        matches!(self.query(), Some((Test::Single, output)) if !output.reads.iter().any(|slot| slots.contains(slot)))
+    }
+
+    pub fn query(&self) -> Option<(&Test, &Output)> {
+        match &self.asked {
+            Asked::Rows(test, output) => Some((test, output)),
+            Asked::Draw(_) => None,
+        }
+    }
+}
+
 impl Value {
     pub fn new(scalar: Scalar, subqueries: Vec<Subquery>) -> Value {
-        let (mut reads, work) = (Vec::new(), super::cost::of_expression(&scalar));
+        let (mut reads, mut work) = (Vec::new(), super::cost::of_expression(&scalar));
         scalar.collect_columns(&mut reads);
         for subquery in &subqueries {
-            reads.extend(&subquery.output.reads);
-            if let Test::Quantified { operand, .. } = &subquery.test {
+            if let Some((_, output)) = subquery.query() {
+                reads.extend(&output.reads);
+            }
+            if let Some(operand) = subquery.operand() {
                 operand.collect_columns(&mut reads);
+                work += super::cost::of_expression(operand);
             }
         }
         reads.retain(|slot| subqueries.iter().all(|it| it.slot != *slot));
@@ -88,6 +122,11 @@ impl Value {
             is_hashable: true,
             ..Value::new(scalar, Vec::new())
         })
+    }
+
+    /// Its subqueries but for the draws.
+    pub fn queries(&self) -> impl Iterator<Item = (&Test, &Output)> {
+        self.subqueries.iter().filter_map(Subquery::query)
     }
 
     pub fn reads_any(&self, slots: &Range<Slot>) -> bool {

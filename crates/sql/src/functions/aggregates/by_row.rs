@@ -22,6 +22,7 @@ enum Method {
     Count,
     Sum,
     Extreme(Ordering),
+    Bits(fn(i64, i64) -> i64),
     Fold(FoldKind),
     Collect(Kind),
 }
@@ -59,6 +60,9 @@ impl RowAggregate {
             (_, _, "avg") => Method::Fold(FoldKind::Floats(FloatResult::Mean)),
             (_, _, "min" | "bool_and") => Method::Extreme(Ordering::Less),
             (_, _, "max" | "bool_or") => Method::Extreme(Ordering::Greater),
+            (_, _, "bit_and") => Method::Bits(|a, b| a & b),
+            (_, _, "bit_or") => Method::Bits(|a, b| a | b),
+            (_, _, "bit_xor") => Method::Bits(|a, b| a ^ b),
             (_, _, "array_agg") => Method::Collect(Kind::Array),
             (_, _, "string_agg") => Method::Collect(Kind::Joined),
             _ => return None,
@@ -82,7 +86,7 @@ impl RowAggregate {
     pub fn start(&self) -> Accumulator {
         Accumulator(match self.method {
             Method::Count => State::Count(0),
-            Method::Sum | Method::Extreme(_) => State::Value(Datum::Null),
+            Method::Sum | Method::Extreme(_) | Method::Bits(_) => State::Value(Datum::Null),
             Method::Fold(kind) => State::Fold(Box::new(Fold::new(kind, false))),
             Method::Collect(_) => State::Rows(Vec::new()),
         })
@@ -101,6 +105,15 @@ impl RowAggregate {
                 if best.compare_typed(value, &self.returns) != wanted {
                     *best = value.clone();
                 }
+            }
+            (State::Value(Datum::Int2(all)), Method::Bits(with), [Datum::Int2(value)]) => {
+                *all = with((*all).into(), (*value).into()) as i16
+            }
+            (State::Value(Datum::Int4(all)), Method::Bits(with), [Datum::Int4(value)]) => {
+                *all = with((*all).into(), (*value).into()) as i32
+            }
+            (State::Value(Datum::Int8(all)), Method::Bits(with), [Datum::Int8(value)]) => {
+                *all = with(*all, *value)
             }
             (State::Value(Datum::Int8(sum)), _, [Datum::Int8(value)]) => {
                 *sum = sum.checked_add(*value).ok_or_else(bigint_out_of_range)?

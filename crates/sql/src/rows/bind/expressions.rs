@@ -1,29 +1,20 @@
 //! Expressions, and the subqueries in them.
 
+use super::volatile::is_draw;
 use super::{Bound, Computed};
 use crate::arrow_bridge::sql_type_of;
 use crate::direct::scalar::Truth;
 use crate::direct::{Scalar, comparison_of};
-use crate::functions::Volatility;
 use crate::functions::comparison::Comparison;
-use crate::query::series;
+use crate::functions::{ScalarFunction, Volatility};
+use crate::query::{FunctionUdf, grouping, series};
 use crate::rows::optimize::Demand;
 use crate::rows::planner::{Origin, Planned, Planner, Scope};
-use crate::rows::value::{Slot, Subquery, Test, Value};
+use crate::rows::value::{Asked, Slot, Subquery, Test, Value};
 use datafusion::logical_expr::expr::SetQuantifier;
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator};
 use std::sync::Arc;
 use types::SqlType;
-
-/// Volatile functions that do nothing but give a value, so that an execution may begin again.
-const WITHOUT_EFFECTS: [&str; 6] = [
-    "clock_timestamp",
-    "gen_random_uuid",
-    "random",
-    "uuid_generate_v4",
-    "uuidv4",
-    "uuidv7",
-];
 
 /// Functions that only change how Arrow holds or compares a value.
 const FOR_ARROW: [&str; 2] = ["float_order", "maybe_null"];
@@ -66,7 +57,7 @@ impl Planner<'_> {
 
     /// An expression without subqueries.
     pub(super) fn scalar(&mut self, expr: &Expr, scope: &Scope) -> Planned<Scalar> {
-        let value = self.repeatable(|planner| planner.value(expr, scope))?;
+        let value = self.value(expr, scope)?;
         value
             .subqueries
             .is_empty()
@@ -75,12 +66,9 @@ impl Planner<'_> {
     }
 
     pub(super) fn value(&mut self, expr: &Expr, scope: &Scope) -> Planned<Value> {
-        let (mut subqueries, volatile) = (Vec::new(), self.made.volatile);
+        let mut subqueries = Vec::new();
         let scalar = self.compile(expr, scope, &mut subqueries)?;
         if !subqueries.is_empty() {
-            if self.made.volatile != volatile {
-                return Err("a volatile function beside a subquery");
-            }
             guard(&scalar, &mut Vec::new(), &mut subqueries);
         }
         let is_hashable = match expr {
@@ -114,10 +102,7 @@ impl Planner<'_> {
             Scalar::Call { function, .. } if function.name == series::NAME => {
                 !std::ptr::eq(part, &scalar)
             }
-            Scalar::Call { function, .. } if function.volatility == Volatility::Volatile => {
-                self.made.volatile += 1;
-                function.waits() || !WITHOUT_EFFECTS.contains(&function.name)
-            }
+            Scalar::Call { function, .. } if function.volatility == Volatility::Volatile => true,
             Scalar::Call { function, .. } if function.waits() => {
                 self.made.calls_routines = true;
                 !(function.callee.as_ref()).is_some_and(|it| it.can_be_replayed())
@@ -156,11 +141,25 @@ impl Planner<'_> {
                 });
                 return Ok(Some(Scalar::Column(slot.ok_or(UNKNOWN)?)));
             }
-            Expr::ScalarFunction(call)
-                if FOR_ARROW.contains(&call.name())
-                    && crate::query::FunctionUdf::of(&call.func).is_none() =>
-            {
-                return self.compile(&call.args[0], scope, subqueries).map(Some);
+            Expr::ScalarFunction(call) => {
+                let is_identity = match FunctionUdf::of(&call.func).map(|it| &it.function) {
+                    Some(function) if is_draw(function) => {
+                        let arguments = call
+                            .args
+                            .iter()
+                            .map(|it| self.compile(it, scope, subqueries));
+                        let arguments = arguments.collect::<Planned<_>>()?;
+                        let draw = self.draw(function, arguments, type_of(expr, scope)?);
+                        let value = Scalar::Column(draw.slot);
+                        subqueries.push(draw);
+                        return Ok(Some(value));
+                    }
+                    Some(function) => function.callee.is_none() && function.name == grouping::ITEM,
+                    None => FOR_ARROW.contains(&call.name()),
+                };
+                return is_identity
+                    .then(|| self.compile(&call.args[0], scope, subqueries))
+                    .transpose();
             }
             Expr::ScalarSubquery(query) => (query, Test::Single, false),
             Expr::Exists(it) => (&it.subquery, Test::Exists, it.negated),
@@ -200,6 +199,30 @@ impl Planner<'_> {
         Ok(Some(result))
     }
 
+    fn draw(
+        &mut self,
+        function: &Arc<ScalarFunction>,
+        arguments: Vec<Scalar>,
+        returns: SqlType,
+    ) -> Subquery {
+        let slot = self.slot(returns, Origin::Computed);
+        self.made.volatile.push(slot);
+        if function.callee.is_some() {
+            self.made.calls_routines = true;
+            self.made.locking.push(slot);
+        }
+        let call = Scalar::Call {
+            function: Arc::clone(function),
+            integers: None,
+            arguments,
+        };
+        Subquery {
+            slot,
+            asked: Asked::Draw(call),
+            guards: Vec::new(),
+        }
+    }
+
     fn subquery(&mut self, (relation, mut columns): Bound, test: Test) -> Planned<Subquery> {
         let mut demand = Demand {
             loops: if relation.reads.is_empty() {
@@ -217,11 +240,13 @@ impl Planner<'_> {
             Test::Single => self.made.types[columns[0]].clone(),
             _ => SqlType::Bool,
         };
-        let output = Arc::new(self.output((relation, columns), demand)?);
+        let output = match relation.reads.is_empty() {
+            true => self.run_once((relation, columns), demand)?,
+            false => Arc::new(self.output((relation, columns), demand)?),
+        };
         Ok(Subquery {
             slot: self.slot(sql_type, Origin::Computed),
-            test,
-            output,
+            asked: Asked::Rows(test, output),
             guards: Vec::new(),
         })
     }
@@ -242,7 +267,7 @@ pub(super) fn part_of(whole: &Value, scalar: Scalar) -> Value {
     scalar.collect_columns(&mut read);
     for subquery in whole.subqueries.iter().rev() {
         if read.contains(&subquery.slot) {
-            if let Test::Quantified { operand, .. } = &subquery.test {
+            if let Some(operand) = subquery.operand() {
                 operand.collect_columns(&mut read);
             }
             subqueries.push(subquery.clone());
@@ -287,7 +312,7 @@ fn guard(scalar: &Scalar, guards: &mut Vec<(Scalar, bool)>, subqueries: &mut [Su
         Scalar::Column(slot) => {
             if let Some(subquery) = subqueries.iter_mut().find(|it| it.slot == *slot) {
                 subquery.guards = guards.clone();
-                if let Test::Quantified { operand, .. } = subquery.test.clone() {
+                if let Some(operand) = subquery.operand().cloned() {
                     guard(&operand, guards, subqueries);
                 }
             }

@@ -3,21 +3,23 @@
 use super::expressions::type_of;
 use super::{Bound, Computed};
 use crate::functions::aggregates::{self, RowAggregate};
-use crate::rows::plan::{Aggregate, FrameEnd, Order, Step, Window, WindowFunction};
+use crate::rows::plan::{Aggregate, FrameEnd, GroupingSets, Order, Step, Window, WindowFunction};
 use crate::rows::planner::{Origin, Planned, Planner, Scope};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{
-    self as logical, Expr, WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition,
+    self as logical, Expr, GroupingSet, WindowFrameBound, WindowFrameUnits,
+    WindowFunctionDefinition,
 };
 use std::sync::Arc;
+use types::SqlType;
 
 const AGGREGATE: &str = "an aggregate of another kind";
 const WINDOW: &str = "a window function or frame of another kind";
 
 impl Planner<'_> {
     pub(super) fn group(&mut self, group: &logical::Aggregate) -> Planned<Bound> {
-        if matches!(group.group_expr.first(), Some(Expr::GroupingSet(_))) {
-            return Err("grouping sets");
+        if let [Expr::GroupingSet(sets)] = &group.group_expr[..] {
+            return self.grouping_sets(group, sets);
         }
         let (input, scope) = self.scoped(&group.input)?;
         let (input, keys) = self.project(input, &group.group_expr, &scope)?;
@@ -42,6 +44,40 @@ impl Planner<'_> {
             ),
             columns,
         ))
+    }
+
+    fn grouping_sets(
+        &mut self,
+        group: &logical::Aggregate,
+        written: &GroupingSet,
+    ) -> Planned<Bound> {
+        let exprs: Vec<Expr> = written.distinct_expr().into_iter().cloned().collect();
+        let (input, scope) = self.scoped(&group.input)?;
+        let (input, keys) = self.project(input, &exprs, &scope)?;
+        let mut columns = self.slots_like(&keys);
+        let mut all = GroupingSets {
+            keys: keys.into_iter().zip(columns.iter().copied()).collect(),
+            sets: sets_of(written, &exprs)?,
+            aggregates: Vec::new(),
+            masks: Vec::new(),
+        };
+        // DataFusion's number of the set, which no bound plan reads.
+        columns.push(self.slot(SqlType::Int8, Origin::Computed));
+        for expr in &group.aggr_expr {
+            match expr.clone().unalias() {
+                Expr::AggregateFunction(call) if call.func.name() == "grouping" => {
+                    let slot = self.slot(SqlType::Int4, Origin::Computed);
+                    all.masks.push((slot, places(&call.params.args, &exprs)?));
+                    columns.push(slot);
+                }
+                _ => {
+                    let aggregate = self.aggregate(expr, &scope)?;
+                    columns.push(aggregate.slot);
+                    all.aggregates.push(aggregate);
+                }
+            }
+        }
+        Ok((self.over(input, Step::GroupingSets(Arc::new(all))), columns))
     }
 
     fn aggregate(&mut self, expr: &Expr, scope: &Scope) -> Planned<Aggregate> {
@@ -72,7 +108,11 @@ impl Planner<'_> {
         let mut columns = scope.1.clone();
         for expr in &windows.window_expr {
             let mut computed = Vec::new();
-            let window = self.repeatable(|planner| planner.window(expr, &scope, &mut computed))?;
+            // Functions over the same window would each draw its keys.
+            let window = match windows.window_expr.len() {
+                1 => self.window(expr, &scope, &mut computed)?,
+                _ => self.repeatable(|planner| planner.window(expr, &scope, &mut computed))?,
+            };
             columns.push(window.slot);
             relation = self.over(
                 self.over(relation, Step::Compute(computed)),
@@ -98,6 +138,8 @@ impl Planner<'_> {
             (_, "dense_rank") => WindowFunction::DenseRank,
             (_, "percent_rank") => WindowFunction::PercentRank,
             (_, "cume_dist") => WindowFunction::CumulativeDistribution,
+            (_, "ntile") => WindowFunction::Tile,
+            (_, "nth_value") => WindowFunction::Nth,
             (_, "lag") => WindowFunction::Shift(-1),
             (_, "lead") => WindowFunction::Shift(1),
             (_, "first_value") => WindowFunction::First,
@@ -128,6 +170,26 @@ impl Planner<'_> {
             slot: self.slot(returns, Origin::Computed),
         })
     }
+}
+
+/// Each set as the places of its keys among all `keys`.
+fn sets_of(written: &GroupingSet, keys: &[Expr]) -> Planned<Vec<Vec<usize>>> {
+    let count = keys.len();
+    let subset = |members: usize| {
+        (0..count)
+            .filter(|at| members >> (count - 1 - at) & 1 == 1)
+            .collect()
+    };
+    match written {
+        GroupingSet::Rollup(_) => Ok((0..=count).rev().map(|end| (0..end).collect()).collect()),
+        GroupingSet::Cube(_) => Ok((0..1 << count).rev().map(subset).collect()),
+        GroupingSet::GroupingSets(sets) => sets.iter().map(|set| places(set, keys)).collect(),
+    }
+}
+
+fn places(some: &[Expr], keys: &[Expr]) -> Planned<Vec<usize>> {
+    let place = |expr| keys.iter().position(|key| key == expr).ok_or(AGGREGATE);
+    some.iter().map(place).collect()
 }
 
 fn frame_end(bound: &WindowFrameBound, units: WindowFrameUnits) -> Planned<FrameEnd> {

@@ -5,9 +5,11 @@
 
 use super::Bound;
 use super::expressions::{hash_alike, part_of};
+use super::volatile::REPEATED;
 use crate::direct::folding::may_fold;
 use crate::direct::{Scalar, implied};
 use crate::query::nested::contains_subquery;
+use crate::rows::optimize::Demand;
 use crate::rows::plan::Step;
 use crate::rows::planner::{Planned, Planner, Scope};
 use crate::rows::relation::{Join, Kind, Member, Relation};
@@ -20,33 +22,64 @@ use types::{Datum, SqlType};
 
 impl Planner<'_> {
     pub(super) fn filter(&mut self, filter: &logical::Filter) -> Planned<Bound> {
-        let (first, volatile) = (self.next_slot(), self.made.volatile);
+        let first = self.next_slot();
         let (input, scope) = self.scoped(&filter.input)?;
-        let (mut join, may_repeat) = (Join::of(input), volatile == self.made.volatile);
-        for term in split_conjunction(&filter.predicate) {
+        let (may_repeat, is_closed) = (!self.is_volatile(&input), input.reads.is_empty());
+        let terms = split_conjunction(&filter.predicate);
+        let mut join = match terms.iter().any(|it| is_unknown_comparison(it)) {
+            true => Join::around(input),
+            false => Join::of(input),
+        };
+        let mut volatile = Vec::new();
+        for term in terms {
             match term {
                 Expr::Exists(it) if may_repeat && !it.negated => {
-                    let (rows, _) = self.inside(&it.subquery.subquery, &scope)?;
-                    self.semi_join(&mut join, rows)?;
+                    let bound = self.inside(&it.subquery.subquery, &scope)?;
+                    match self.is_volatile(&bound.0) {
+                        true => volatile.push(self.exists(bound, false)?),
+                        false => self.semi_join(&mut join, bound.0)?,
+                    }
                 }
                 Expr::InSubquery(it)
                     if may_repeat
                         && !it.negated
                         && !contains_subquery(&it.expr)
+                        && !it.expr.is_volatile()
                         && has_plain_equality(&it.subquery.subquery) =>
                 {
                     let operand = self.scalar(&it.expr, &scope)?;
-                    let (rows, columns) = self.inside(&it.subquery.subquery, &scope)?;
-                    join.conditions.push(Value::equality(columns[0], operand));
-                    join.members.push(Member {
-                        relation: self.over(rows, Step::Distinct(columns)),
-                        optional: None,
-                    });
+                    let bound = self.inside(&it.subquery.subquery, &scope)?;
+                    self.join_values(&mut join, operand, bound)?;
                 }
-                _ => join.conditions.extend(self.conditions(term, &scope)?),
+                _ => join
+                    .conditions
+                    .extend(self.conditions(Some(term), &scope, &mut volatile)?),
             }
         }
-        Ok((self.since(first, Kind::Join(join)), scope.1))
+        let rows = self.over(self.since(first, Kind::Join(join)), Step::Filter(volatile));
+        // This may be the condition of a join, whose side must not draw again for each outer row.
+        if !may_repeat && is_closed && !rows.reads.is_empty() {
+            return Err(REPEATED);
+        }
+        Ok((rows, scope.1))
+    }
+
+    /// Adds the condition that the operand is among these values.
+    fn join_values(&mut self, join: &mut Join, operand: Scalar, mut values: Bound) -> Planned<()> {
+        if self.is_volatile(&values.0) {
+            if !values.0.reads.is_empty() {
+                return Err(REPEATED);
+            }
+            let output = self.run_once(values, Demand::ALL)?;
+            values = self.reader(&output, true);
+        }
+        let (rows, columns) = values;
+        join.conditions.push(Value::equality(columns[0], operand));
+        join.members.push(Member {
+            relation: self.over(rows, Step::Distinct(columns)),
+            optional: None,
+        });
+        Ok(())
     }
 
     /// Adds the condition that there is such a row.
@@ -77,13 +110,24 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn conditions(&mut self, condition: &Expr, scope: &Scope) -> Planned<Conditions> {
+    /// The terms that the optimiser may move. The others are added to `volatile`.
+    pub(super) fn conditions(
+        &mut self,
+        condition: Option<&Expr>,
+        scope: &Scope,
+        volatile: &mut Conditions,
+    ) -> Planned<Conditions> {
         let is_fixed = |value: &Scalar| {
             !value.any(&mut |it| matches!(it, Scalar::Column(slot) if scope.1.contains(slot)))
         };
         let mut all = Vec::new();
-        for term in split_conjunction(condition) {
-            let written = self.repeatable(|planner| planner.value(term, scope))?;
+        for term in condition.into_iter().flat_map(split_conjunction) {
+            let first = self.next_slot();
+            let written = self.value(term, scope)?;
+            if self.draws_since(first) {
+                volatile.push(Arc::new(written));
+                continue;
+            }
             for mut value in self.folded(written) {
                 if value.subqueries.is_empty() {
                     let implied = implied::terms(&value.scalar, &is_fixed);
@@ -115,10 +159,28 @@ impl Planner<'_> {
         terms.into_iter().map(value).collect()
     }
 
+    /// Both sides of a join. The right one is volatile only if it reads the left one.
+    fn sides(
+        &mut self,
+        left: &LogicalPlan,
+        right: &LogicalPlan,
+    ) -> Planned<(Relation, Scope, Bound)> {
+        let (left, (schema, columns)) = self.scoped(left)?;
+        let (left, columns) = self.steady((left, columns))?;
+        let scope = (schema, columns);
+        let mut right = self.inside(right, &scope)?;
+        if !right.0.reads.iter().any(|slot| left.slots.contains(slot)) {
+            right = self.steady(right)?;
+        }
+        Ok((left, scope, right))
+    }
+
     pub(super) fn join(&mut self, join: &logical::Join) -> Planned<Bound> {
         let first = self.next_slot();
-        let (left, left_scope) = self.repeatable(|planner| planner.scoped(&join.left))?;
-        let (right, right_columns) = self.inside(&join.right, &left_scope)?;
+        let (left, left_scope, (right, right_columns)) = self.sides(&join.left, &join.right)?;
+        if join.join_type == JoinType::Full && join.on.is_empty() {
+            return self.full_join(first, join, [(left, left_scope.1), (right, right_columns)]);
+        }
         if let JoinType::LeftSemi | JoinType::LeftAnti = join.join_type {
             let right_scope = (Arc::clone(join.right.schema()), right_columns);
             let same = self.same_rows(join, &left_scope, &right_scope)?;
@@ -133,19 +195,17 @@ impl Planner<'_> {
             Arc::clone(&join.schema),
             [left_scope.1, right_columns].concat(),
         );
-        let conditions = join
-            .filter
-            .as_ref()
-            .map(|it| self.conditions(it, &scope))
-            .transpose()?
-            .unwrap_or_default();
+        let mut volatile = Vec::new();
+        let conditions = self.conditions(join.filter.as_ref(), &scope, &mut volatile)?;
         let all = match (join.join_type, &join.on[..]) {
-            (JoinType::Inner, []) => joined(left, right, conditions, false),
-            (JoinType::Left, []) => joined(left, right, conditions, true),
-            (JoinType::Right, []) => joined(right, left, conditions, true),
-            _ => return Err("a full join"),
+            (JoinType::Inner, []) => self.joined(left, right, conditions, false),
+            _ if !volatile.is_empty() => return Err(REPEATED),
+            (JoinType::Left, []) => self.joined(left, right, conditions, true),
+            (JoinType::Right, []) => self.joined(right, left, conditions, true),
+            _ => return Err("a join of another kind"),
         };
-        Ok((self.since(first, Kind::Join(all)), scope.1))
+        let all = self.since(first, Kind::Join(all));
+        Ok((self.over(all, Step::Filter(volatile)), scope.1))
     }
 
     /// The conditions of INTERSECT and EXCEPT.
@@ -185,32 +245,51 @@ impl Planner<'_> {
         is_left: bool,
     ) -> Planned<Bound> {
         let first = self.next_slot();
-        let (left, scope) = self.repeatable(|planner| planner.scoped(left))?;
-        let (right, columns) = self.inside(right, &scope)?;
+        let (left, scope, (right, columns)) = self.sides(left, right)?;
         Ok((
-            self.since(first, Kind::Join(joined(left, right, Vec::new(), is_left))),
+            self.since(
+                first,
+                Kind::Join(self.joined(left, right, Vec::new(), is_left)),
+            ),
             [scope.1, columns].concat(),
         ))
     }
-}
 
-fn joined(left: Relation, right: Relation, conditions: Conditions, is_left: bool) -> Join {
-    let mut all = Join::of(left);
-    if is_left {
-        all.members.push(Member {
-            relation: right,
-            optional: Some(conditions),
-        });
-    } else {
-        let right = Join::of(right);
-        all.members.extend(right.members);
-        all.conditions
-            .extend(right.conditions.into_iter().chain(conditions));
+    pub(super) fn joined(
+        &self,
+        left: Relation,
+        right: Relation,
+        conditions: Conditions,
+        is_left: bool,
+    ) -> Join {
+        let members = if self.is_volatile(&right) {
+            Join::around
+        } else {
+            Join::of
+        };
+        let mut all = members(left);
+        if is_left {
+            all.members.push(Member {
+                relation: right,
+                optional: Some(conditions),
+            });
+        } else {
+            let right = members(right);
+            all.members.extend(right.members);
+            all.conditions
+                .extend(right.conditions.into_iter().chain(conditions));
+        }
+        all
     }
-    all
 }
 
-fn restricted(relation: Relation, conditions: Conditions) -> (Relation, Vec<Slot>) {
+/// Whether it asks if a comparison is NULL, as NOT IN of a row does. No index helps with that, so a join below it stays whole and
+/// its rows can be kept for all outer rows.
+fn is_unknown_comparison(term: &Expr) -> bool {
+    matches!(term, Expr::IsNull(operand) if matches!(**operand, Expr::BinaryExpr(_)))
+}
+
+pub(super) fn restricted(relation: Relation, conditions: Conditions) -> (Relation, Vec<Slot>) {
     let slots = relation.slots.clone();
     let mut join = Join::of(relation);
     join.conditions.extend(conditions);

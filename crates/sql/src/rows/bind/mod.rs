@@ -4,18 +4,21 @@
 //! what it reads, and nested joins and subqueries in FROM flatten into one [`Join`].
 
 mod expressions;
+mod full_joins;
 mod groups;
 mod joins;
 mod sources;
+mod volatile;
 
 use super::plan::{Limit, Order, Step};
-use super::planner::{Planned, Planner, Scope, TOO_LARGE};
+use super::planner::{Origin, Planned, Planner, Scope, TOO_LARGE};
 use super::relation::{Join, Kind, Relation};
 use super::value::{Slot, Value};
 use crate::direct::Scalar;
-use crate::query::{barrier, nested};
+use crate::query::{barrier, limit, nested};
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, SortExpr};
 use std::sync::Arc;
+use types::SqlType;
 
 /// Bounds the depth of the stack, the time for planning, and what an execution allocates.
 const MAX_STEPS: usize = 400;
@@ -47,6 +50,12 @@ impl Planner<'_> {
         if let Some((left, right, is_left)) = nested::lateral_join_of(plan) {
             return self.lateral_join(left, right, is_left);
         }
+        if let Some(limit) = limit::numbered_of(plan) {
+            let (input, scope) = self.scoped(limit.input)?;
+            let sorted = self.sort(input, limit.order, &scope)?;
+            let limited = self.limit(sorted, limit.counts, &scope)?;
+            return self.project(limited, limit.shown, &scope);
+        }
         match plan {
             LogicalPlan::SubqueryAlias(alias) => self.relation(&alias.input),
             LogicalPlan::Subquery(lateral) => self.relation(&lateral.subquery),
@@ -72,18 +81,8 @@ impl Planner<'_> {
             }
             LogicalPlan::Limit(limit) => {
                 let (input, scope) = self.scoped(&limit.input)?;
-                let [skip, fetch] = [&limit.skip, &limit.fetch]
-                    .map(|it| it.as_ref().map(|it| self.scalar(it, &scope)).transpose());
-                Ok((
-                    self.over(
-                        input,
-                        Step::Limit(Limit {
-                            skip: skip?,
-                            fetch: fetch?,
-                        }),
-                    ),
-                    scope.1,
-                ))
+                let counts = [limit.skip.as_deref(), limit.fetch.as_deref()];
+                Ok((self.limit(input, counts, &scope)?, scope.1))
             }
             LogicalPlan::Distinct(Distinct::All(input)) => {
                 let (input, columns) = self.relation(input)?;
@@ -115,18 +114,38 @@ impl Planner<'_> {
     /// A query that may name the columns of `scope`.
     fn inside(&mut self, plan: &LogicalPlan, scope: &Scope) -> Planned<Bound> {
         self.made.scopes.push(scope.clone());
-        let bound = self.repeatable(|planner| planner.relation(plan));
+        let bound = self.relation(plan);
         self.made.scopes.pop();
         bound
     }
 
-    /// Binds what the optimiser may run more or less often than it is written.
-    fn repeatable<T>(&mut self, bind: impl FnOnce(&mut Self) -> Planned<T>) -> Planned<T> {
-        let before = self.made.volatile;
-        let bound = bind(self)?;
-        (self.made.volatile == before)
-            .then_some(bound)
-            .ok_or("a volatile function in a condition, join or subquery")
+    /// `counts`: of OFFSET and of LIMIT.
+    fn limit(
+        &mut self,
+        input: Relation,
+        counts: [Option<&Expr>; 2],
+        scope: &Scope,
+    ) -> Planned<Relation> {
+        let mut inputs = Vec::new();
+        let mut count = |expr: &Expr| -> Planned<Scalar> {
+            let value = self.value(expr, scope)?;
+            if value.subqueries.is_empty() {
+                return Ok(value.scalar);
+            }
+            let slot = self.slot(SqlType::Int8, Origin::Computed);
+            inputs.push((slot, Arc::new(value)));
+            Ok(Scalar::Column(slot))
+        };
+        let [skip, fetch] = counts.map(|it| it.map(&mut count).transpose());
+        let (skip, fetch) = (skip?, fetch?);
+        Ok(self.over(
+            input,
+            Step::Limit(Limit {
+                skip,
+                fetch,
+                inputs,
+            }),
+        ))
     }
 
     /// A relation of all slots from `first` on.
@@ -137,6 +156,7 @@ impl Planner<'_> {
     fn over(&self, input: Relation, step: Step) -> Relation {
         match step {
             Step::Compute(values) if values.is_empty() => input,
+            Step::Filter(conditions) if conditions.is_empty() => input,
             step => self.since(input.slots.start, Kind::Step(step, Box::new(input))),
         }
     }

@@ -5,7 +5,7 @@ use crate::arrow_bridge::sql_type_of;
 use crate::query::{common_rows, partitions, provider, returned, virtual_table};
 use crate::rows::cost::{self, Estimate};
 use crate::rows::optimize::Demand;
-use crate::rows::plan::{Source, Step};
+use crate::rows::plan::{Output, Source, Step};
 use crate::rows::planner::{Origin, Planned, Planner, TOO_LARGE};
 use crate::rows::relation::Kind;
 use crate::rows::value::Slot;
@@ -104,20 +104,16 @@ impl Planner<'_> {
             ));
         }
         let query = common_rows::query_of(&scan.source).ok_or(UNKNOWN)?;
-        if self.ctx.parts.is_some() {
-            return Err("a WITH query that it shares with other parts of its statement");
-        }
         if !self.made.common.contains_key(name) {
+            let around = std::mem::take(&mut self.made.scopes);
             let bound = self.relation(query)?;
-            let output = self.output(bound, Demand::ALL)?;
-            self.made.common.insert(name.into(), Arc::new(output));
+            self.made.scopes = around;
+            let output = self.run_once(bound, Demand::ALL)?;
+            self.made.common.insert(name.into(), output);
         }
-        let output = Arc::clone(&self.made.common[name]);
-        let estimate = Estimate {
-            once: output.node.estimate.total(),
-            ..in_memory(output.node.estimate.rows)
-        };
-        Ok(Kind::Source(Source::Common(output, columns), estimate))
+        let (output, key) = (&self.made.common[name], common_rows::key_of(&scan.source));
+        let source = Source::Common(Arc::clone(output), columns, key);
+        Ok(Kind::Source(source, of_kept(output)))
     }
 
     pub(super) fn values(&mut self, list: &Values) -> Planned<Bound> {
@@ -164,7 +160,7 @@ impl Planner<'_> {
         self.made.recursions.insert(query.name.clone(), first);
         let [start, step] =
             [(&query.static_term, 1.0), (&query.recursive_term, ROUNDS)].map(|(term, loops)| {
-                let bound = self.repeatable(|planner| planner.relation(term))?;
+                let bound = self.inside(term, &(Arc::new(DFSchema::empty()), Vec::new()))?;
                 self.output(
                     bound,
                     Demand {
@@ -232,7 +228,15 @@ impl Planner<'_> {
     }
 }
 
-fn in_memory(rows: f64) -> Estimate {
+/// Of reading the rows of a plan that runs once.
+pub(super) fn of_kept(output: &Output) -> Estimate {
+    Estimate {
+        once: output.node.estimate.total(),
+        ..in_memory(output.node.estimate.rows)
+    }
+}
+
+pub(super) fn in_memory(rows: f64) -> Estimate {
     Estimate {
         rows: rows.max(1.0),
         ..Estimate::default()

@@ -114,6 +114,18 @@ impl Planner<'_> {
             Scalar::Or(terms) => 1.0 - terms.iter().map(|it| 1.0 - of(it)).product::<f64>(),
             Scalar::Not(term) => 1.0 - of(term),
             Scalar::Column(slot) => self.column(*slot)?.equal_share(&Datum::Bool(true)),
+            // What NOT IN of a row looks for. A search must not count on finding it early.
+            Scalar::Is {
+                truth: Truth::Null,
+                negated: false,
+                operand,
+            } if matches!(
+                **operand,
+                Scalar::And(_) | Scalar::Or(_) | Scalar::Compare { .. }
+            ) =>
+            {
+                LEAST_SHARE
+            }
             Scalar::Is {
                 truth: Truth::Null,
                 negated,

@@ -108,7 +108,10 @@ impl Planner<'_> {
             return self.gated(relation, conditions, demand);
         }
         let repeated = super::with_stack(|| self.for_each_loop(relation, conditions, demand));
-        let may_keep = demand.loops > 1.0 && demand.order.is_empty() && relation.reads.is_empty();
+        let may_keep = demand.loops > 1.0
+            && demand.order.is_empty()
+            && relation.reads.is_empty()
+            && !self.is_volatile(relation);
         // What a serializable transaction reads beyond its need conflicts with more writes.
         let is_narrow =
             || self.ctx.view.reads.is_some() && repeated.as_ref().is_some_and(scans::is_lookup);
@@ -347,15 +350,15 @@ fn filter(node: Node, mut conditions: Conditions, share: f64) -> Node {
 
 /// With the work of an expression for each row.
 fn evaluating(mut estimate: Estimate, value: &Value) -> Estimate {
-    for subquery in &value.subqueries {
-        let inner = subquery.output.node.estimate;
-        let work = inner.until(if matches!(subquery.test, Test::Exists) {
+    for (test, output) in value.queries() {
+        let inner = output.node.estimate;
+        let work = inner.until(if matches!(test, Test::Exists) {
             1.0
         } else {
             f64::INFINITY
         });
         estimate.once += inner.once;
-        match subquery.output.reads.is_empty() {
+        match output.reads.is_empty() {
             true => estimate.once += work,
             false => estimate = estimate.each(work),
         }

@@ -273,12 +273,9 @@ impl<'a> Wanted<'a> {
         let scalar = with_slots(&self.distance.scalar, |slot| {
             find(slot).map_or(Scalar::Column(slot), |(_, value)| value.scalar.clone())
         });
-        let is_known_before = subqueries.iter().all(|it| {
-            let mut reads = it.output.reads.iter();
-            matches!(it.test, crate::rows::value::Test::Single)
-                && it.guards.is_empty()
-                && !reads.any(|slot| self.sorted.contains(slot))
-        });
+        let is_known_before = subqueries
+            .iter()
+            .all(|it| it.is_value_without(self.sorted) && it.guards.is_empty());
         let is_plain =
             !scalar.is_volatile() && !scalar.any(&mut |it| matches!(it, Scalar::Physical(_)));
         let distance = Value::new(scalar, subqueries);

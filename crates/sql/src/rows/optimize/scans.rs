@@ -11,7 +11,7 @@ use crate::rows::cost::{self, Estimate};
 use crate::rows::plan::{Node, Operator, Order, Scan, Step};
 use crate::rows::planner::Planner;
 use crate::rows::relation::{Kind, Relation};
-use crate::rows::value::{Conditions, Test, Value, with_slots};
+use crate::rows::value::{Conditions, Value, with_slots};
 use crate::table_codec::Access;
 use std::sync::Arc;
 
@@ -384,11 +384,10 @@ impl Planner<'_> {
 fn as_term(condition: &Value, table: &Relation) -> Scalar {
     let own = &table.slots;
     let is_known_before = condition.subqueries.iter().all(|it| {
-        matches!(it.test, Test::Single)
+        it.is_value_without(own)
             && !it.guards.iter().any(|(guard, _)| {
                 guard.any(&mut |part| matches!(part, Scalar::Column(slot) if own.contains(slot)))
             })
-            && !it.output.reads.iter().any(|slot| own.contains(slot))
     });
     match is_known_before && !matches!(condition.scalar, Scalar::Or(_)) {
         true => by_positions(&condition.scalar, table),

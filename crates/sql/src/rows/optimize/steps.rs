@@ -9,6 +9,9 @@ use crate::rows::relation::Relation;
 use crate::rows::value::{Slot, Value};
 use std::sync::Arc;
 
+/// Rows that a LIMIT is taken to let through if only its execution tells.
+const UNKNOWN_LIMIT: usize = 100;
+
 impl Planner<'_> {
     pub(super) fn step(
         &mut self,
@@ -24,6 +27,7 @@ impl Planner<'_> {
                 !values.iter().any(|(slot, _)| it.reads.contains(slot))
             }
             Step::Limit(_) => false,
+            Step::Filter(_) => true,
             _ => {
                 it.reads_any(own)
                     && it.only_compares(own)
@@ -52,6 +56,22 @@ impl Planner<'_> {
                         .fold(1.0, f64::max);
                     estimate = estimate.each(cost::PASS);
                 }
+                node.then(step.clone(), estimate)
+            }
+            Step::Filter(volatile) => {
+                let node = self.best(input, &below, self.before(volatile, relation, demand))?;
+                self.filtered(node, volatile.clone(), relation)
+            }
+            Step::GroupingSets(all) if demand.order.is_empty() => {
+                let node = self.best(input, &below, demand.all_rows())?;
+                let groups = all.sets.iter().map(|set| {
+                    let keys = Vec::from_iter(set.iter().map(|at| all.keys[*at].0));
+                    self.groups(&keys, node.estimate.rows, &[], own).max(1.0)
+                });
+                let taken = step.values().into_iter().fold(node.estimate, evaluating);
+                let estimate = taken
+                    .each(all.sets.len() as f64 * cost::KEEP)
+                    .blocking(groups.sum());
                 node.then(step.clone(), estimate)
             }
             Step::Limit(limit) => self.limited(limit.clone(), input, &[], demand)?,
@@ -92,30 +112,33 @@ impl Planner<'_> {
         conditions: &[Arc<Value>],
         demand: Demand<'_>,
     ) -> Option<Node> {
-        let (skip, fetch) = limits(
+        let known = limits(
             limit.skip.as_ref(),
             limit.fetch.as_ref(),
             self.params,
             self.ctx,
         )
-        .unwrap_or((0, None));
+        .ok();
+        let (skip, fetch) = known.unwrap_or((0, limit.fetch.as_ref().map(|_| UNKNOWN_LIMIT)));
         let fetch = fetch.map_or(f64::INFINITY, |rows| rows.max(1) as f64);
         let taken = Demand {
             rows: skip as f64 + fetch.min(demand.rows),
             ..demand
         };
         let mut node = self.best(input, conditions, taken)?;
-        if fetch.is_finite() && conditions.is_empty() {
+        if known.is_some() && fetch.is_finite() && conditions.is_empty() {
             let nearest = self.nearest_first(input, &limit, taken);
             node = taken.cheapest([Some(node), nearest])?;
         }
         bound_sort(&mut node, &limit);
         let all = node.estimate;
         let start = all.until(skip as f64);
+        let counts = limit.inputs.iter().map(|(_, it)| &**it);
+        let counts = counts.fold(super::joins::one_row().estimate, evaluating);
         let estimate = Estimate {
             rows: all.rows.min(fetch),
-            once: all.once,
-            start,
+            once: all.once + counts.once,
+            start: start + counts.rest,
             rest: all.until(skip as f64 + fetch) - start,
         };
         Some(node.then(Step::Limit(limit), estimate))

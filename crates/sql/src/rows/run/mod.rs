@@ -4,6 +4,7 @@
 //! [`reads`].
 
 mod cursors;
+mod draws;
 mod groups;
 mod kept;
 mod nearest;
@@ -26,6 +27,7 @@ use crate::explain::Measured;
 use crate::monitor::Use;
 use crate::query::KeptRows;
 use crate::query::catalog_cache::CatalogSource;
+pub use draws::Draws;
 pub use kept::{HashIndex, hash_of};
 use kept::{Rows, Table};
 use reads::Reads;
@@ -48,6 +50,8 @@ pub enum Stop {
     Waiting,
     TooMuchWork,
     TooMuchMemory,
+    /// It needs a WITH query that DataFusion runs for another part of the statement.
+    BegunInBatches,
     /// It needs all rows of the system catalog with this number, and was given outdated ones.
     Outdated(usize),
     Failed(Error),
@@ -103,6 +107,7 @@ pub struct Execution<'e> {
     types: &'e [SqlType],
     catalogs: &'e [CatalogSource],
     reads: &'e mut Reads,
+    draws: &'e mut Draws,
     slots: Row,
     states: Vec<State>,
     cursors: cursors::Cursors<'e>,
@@ -125,7 +130,14 @@ pub struct Execution<'e> {
 }
 
 /// The outcome means nothing if `reads` has some waiting afterwards.
-pub fn attempt(plan: &Plan, given: &Given<'_>, reads: &mut Reads, max_work: f64) -> Flow<Answer> {
+pub fn attempt(
+    plan: &Plan,
+    given: &Given<'_>,
+    reads: &mut Reads,
+    draws: &mut Draws,
+    max_work: f64,
+) -> Flow<Answer> {
+    draws.rewind();
     let mut slots = Vec::with_capacity(plan.types.len());
     slots.extend_from_slice(&given.params[..plan.parameters]);
     slots.resize_with(plan.types.len(), || Datum::Null);
@@ -134,6 +146,7 @@ pub fn attempt(plan: &Plan, given: &Given<'_>, reads: &mut Reads, max_work: f64)
         types: &plan.types,
         catalogs: given.catalogs,
         reads,
+        draws,
         slots,
         states: vec![State::Tested(0); plan.nodes],
         cursors: cursors::Cursors::new(&given.ctx.view, plan.nodes),
@@ -289,6 +302,7 @@ impl<'e> Execution<'e> {
                 aggregates,
                 sorted_by,
             } => self.group(keys, aggregates, *sorted_by, input, consumer),
+            Step::GroupingSets(sets) => self.grouping_sets(sets, input, consumer),
             Step::Sort {
                 order,
                 limit,
@@ -312,6 +326,7 @@ impl<'e> Execution<'e> {
     }
 
     fn limit(&mut self, limit: &Limit, input: &Node, consumer: Consumer<'_, 'e>) -> Flow {
+        self.compute(&limit.inputs)?;
         let (wanted, mut seen) = (self.range(limit)?, 0);
         if wanted.is_empty() {
             return Ok(());

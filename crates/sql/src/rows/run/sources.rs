@@ -4,6 +4,7 @@ use super::kept::{Rows, Table};
 use super::{Consumer, Execution, Flow, Stop};
 use crate::direct::Scalar;
 use crate::direct::access::List;
+use crate::query::common_rows::{Begun, Key, Whole};
 use crate::query::series::{self, Series};
 use crate::rows::cost;
 use crate::rows::plan::{Node, Output, Source};
@@ -41,14 +42,15 @@ impl<'e> Execution<'e> {
                     .iter()
                     .try_for_each(|row| give(self, columns, row))
             }
-            Source::Common(output, columns) => {
-                let kept = self.once(output, &mut |it, kept| {
-                    kept.rows = Rows::new(output.columns.len());
-                    it.run(&output.node, &mut |it| {
-                        it.keep(&mut kept.rows, &output.columns)
-                    })
-                })?;
-                kept.rows
+            Source::Common(output, columns, key) => {
+                if let Some(whole) = self.shared(output, key.as_ref())? {
+                    return whole
+                        .rows
+                        .iter()
+                        .try_for_each(|row| give(self, columns, row));
+                }
+                self.common(output)?
+                    .rows
                     .iter()
                     .try_for_each(|row| give(self, columns, row))
             }
@@ -61,6 +63,44 @@ impl<'e> Execution<'e> {
                 is_distinct,
                 columns,
             } => self.recursion([start, step], *is_distinct, columns, consumer),
+        }
+    }
+
+    fn common(&mut self, output: &Output) -> Flow<Rc<Table>> {
+        self.once(output, &mut |it, kept| {
+            kept.rows = Rows::new(output.columns.len());
+            it.run(&output.node, &mut |it| {
+                it.keep(&mut kept.rows, &output.columns)
+            })
+        })
+    }
+
+    /// The rows of a WITH query as all parts of the statement see them. `None`: there are no parts, or the attempt lacks reads.
+    fn shared(&mut self, output: &Output, key: Option<&Key>) -> Flow<Option<Arc<Whole>>> {
+        let all = self
+            .ctx
+            .parts
+            .as_ref()
+            .and_then(|parts| parts.common_rows());
+        let (Some(all), Some(key)) = (all, key) else {
+            return Ok(None);
+        };
+        let begun = match all.find(key) {
+            Some(begun) => begun,
+            None => {
+                let kept = self.common(output)?;
+                if self.reads.is_waiting() {
+                    return Ok(None);
+                }
+                self.results.remove(&output.node.id);
+                let rows = kept.rows.iter().map(<[Datum]>::to_vec).collect();
+                let whole = Whole::new(rows, self.ctx).map_err(|_| Stop::TooMuchMemory)?;
+                all.add(key, Begun::Whole(Arc::new(whole)))
+            }
+        };
+        match begun {
+            Begun::Whole(whole) => Ok(Some(whole)),
+            Begun::InBatches(_) => Err(Stop::BegunInBatches),
         }
     }
 

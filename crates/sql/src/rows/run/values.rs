@@ -7,7 +7,7 @@ use crate::functions::comparison::Comparison;
 use crate::query::nested_function::many_rows;
 use crate::rows::cost;
 use crate::rows::plan::{Node, Output};
-use crate::rows::value::{Slot, Subquery, Test, Value};
+use crate::rows::value::{Asked, Slot, Subquery, Test, Value};
 use std::rc::Rc;
 use std::sync::Arc;
 use types::Datum;
@@ -87,8 +87,7 @@ impl Execution<'_> {
         &mut self,
         Subquery {
             slot,
-            test,
-            output,
+            asked,
             guards,
         }: &Subquery,
     ) -> Flow {
@@ -97,20 +96,24 @@ impl Execution<'_> {
                 return Ok(());
             }
         }
-        self.slots[*slot] = match test {
-            Test::Quantified {
-                operand,
-                comparison,
-                all,
-            } => self.quantified(&self.eval(operand)?, *comparison, *all, output)?,
-            _ if output.reads.is_empty() => {
+        self.slots[*slot] = match asked {
+            Asked::Draw(call) => self.draw(*slot, call)?,
+            Asked::Rows(
+                Test::Quantified {
+                    operand,
+                    comparison,
+                    all,
+                },
+                output,
+            ) => self.quantified(&self.eval(operand)?, *comparison, *all, output)?,
+            Asked::Rows(test, output) if output.reads.is_empty() => {
                 let kept = self.once(output, &mut |it, table| {
                     it.single(test, output)
                         .map(|value| table.rows.push([&value]))
                 })?;
                 kept.rows.get(0)[0].clone()
             }
-            _ => self.single(test, output)?,
+            Asked::Rows(test, output) => self.single(test, output)?,
         };
         Ok(())
     }

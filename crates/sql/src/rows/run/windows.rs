@@ -8,7 +8,7 @@ use crate::rows::cost;
 use crate::rows::plan::{FrameEnd, Node, Window, WindowFunction};
 use crate::rows::value::Slot;
 use std::ops::Range;
-use types::{Datum, Row};
+use types::{Datum, Error, Result, Row, SqlState};
 
 /// The present row in its partition.
 struct Position<'p> {
@@ -105,6 +105,10 @@ impl<'e> Execution<'e> {
                         .and_then(|row| argument(row, 0))
                         .or_else(|| argument(at, 2))
                 }),
+            WindowFunction::Tile => positive(argument(0, 0), "ntile", SqlState(*b"22014"))?
+                .map(|tiles| Datum::Int8(tile(at, partition.len(), tiles) as i64 + 1)),
+            WindowFunction::Nth => positive(argument(at, 1), "nth_value", SqlState(*b"22016"))?
+                .and_then(|number| argument(frame.nth(number - 1)?, 0)),
             WindowFunction::First => frame.next().and_then(|row| argument(row, 0)),
             WindowFunction::Last => frame.next_back().and_then(|row| argument(row, 0)),
             WindowFunction::Aggregate(function) => {
@@ -145,5 +149,25 @@ impl Position<'_> {
         };
         let start = border(window.frame[0], self.at, self.peers.start);
         start..border(window.frame[1], self.at + 1, self.peers.end).max(start)
+    }
+}
+
+/// The number that a function is given, unless it is NULL.
+fn positive(number: Option<Datum>, function: &str, state: SqlState) -> Result<Option<usize>> {
+    match number.and_then(|it| it.as_i64()) {
+        Some(..=0) => Err(Error::new(
+            state,
+            format!("argument of {function} must be greater than zero"),
+        )),
+        number => Ok(number.map(|it| it as usize)),
+    }
+}
+
+/// The tile of the row `at`, from zero. If `rows` do not divide evenly, the first tiles have one more.
+fn tile(at: usize, rows: usize, tiles: usize) -> usize {
+    let (size, larger) = (rows / tiles, rows % tiles);
+    match at < larger * (size + 1) {
+        true => at / (size + 1),
+        false => (at - larger) / size,
     }
 }

@@ -1,0 +1,90 @@
+//! FULL JOIN: a left join, and then the right side's rows that have no partner.
+//!
+//! Each side runs once, and its rows are kept for both halves.
+
+use super::Bound;
+use super::joins::restricted;
+use crate::direct::Scalar;
+use crate::rows::optimize::Demand;
+use crate::rows::plan::{Output, Step};
+use crate::rows::planner::{Planned, Planner};
+use crate::rows::relation::{Join, Kind};
+use crate::rows::value::{Conditions, Slot, Value};
+use datafusion::logical_expr as logical;
+use std::sync::Arc;
+use types::Datum;
+
+impl Planner<'_> {
+    /// `first`: the first slot that was made for the sides.
+    pub(super) fn full_join(
+        &mut self,
+        first: Slot,
+        join: &logical::Join,
+        sides: [Bound; 2],
+    ) -> Planned<Bound> {
+        if sides.iter().any(|(side, _)| !side.reads.is_empty()) {
+            return Err("a full join whose side reads an outer row");
+        }
+        let [left, right] = sides.map(|side| self.run_once(side, Demand::ALL));
+        let sides = [left?, right?];
+        let halves = vec![
+            self.left_half(join, &sides)?,
+            self.without_partners(join, &sides)?,
+        ];
+        let columns = self.slots_like(&halves[0].1);
+        Ok((
+            self.since(first, Kind::Union(halves, columns.clone())),
+            columns,
+        ))
+    }
+
+    fn left_half(
+        &mut self,
+        join: &logical::Join,
+        [left, right]: &[Arc<Output>; 2],
+    ) -> Planned<Bound> {
+        let first = self.next_slot();
+        let (left, right) = (self.reader(left, true), self.reader(right, true));
+        let on = self.on(join, &left, &right)?;
+        let both = self.joined(left.0, right.0, on, true);
+        Ok((
+            self.since(first, Kind::Join(both)),
+            [left.1, right.1].concat(),
+        ))
+    }
+
+    fn without_partners(
+        &mut self,
+        join: &logical::Join,
+        [left, right]: &[Arc<Output>; 2],
+    ) -> Planned<Bound> {
+        let first = self.next_slot();
+        let (left, right) = (self.reader(left, false), self.reader(right, false));
+        let on = self.on(join, &left, &right)?;
+        let mut alone = Join::of(right.0);
+        alone
+            .conditions
+            .push(self.exists(restricted(left.0, on), true)?);
+        let alone = self.since(first, Kind::Join(alone));
+        let missing = self.slots_like(&left.1);
+        let null = Arc::new(Value::new(Scalar::Constant(Datum::Null), Vec::new()));
+        let nulls = missing.iter().map(|slot| (*slot, Arc::clone(&null)));
+        Ok((
+            self.over(alone, Step::Compute(nulls.collect())),
+            [missing, right.1].concat(),
+        ))
+    }
+
+    fn on(&mut self, join: &logical::Join, left: &Bound, right: &Bound) -> Planned<Conditions> {
+        // Each half has its own copy of a subquery, and they must agree.
+        if join
+            .filter
+            .as_ref()
+            .is_some_and(crate::query::nested::contains_subquery)
+        {
+            return Err("a subquery in the condition of a full join");
+        }
+        let scope = (Arc::clone(&join.schema), [&left.1[..], &right.1].concat());
+        self.repeatable(|planner| planner.conditions(join.filter.as_ref(), &scope, &mut Vec::new()))
+    }
+}

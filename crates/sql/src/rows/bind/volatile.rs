@@ -1,0 +1,114 @@
+//! Volatile calls, and rows that are made only once.
+//!
+//! A call such as `random()` is a *draw*: like a subquery it runs before its expression and leaves its value in a slot, so the rest of the
+//! expression may be looked at any number of times. A relation with a draw has other rows each time, so the optimiser must not choose
+//! how often it runs:
+//!
+//! - a condition with one is a step of its own above its join;
+//! - a side of a join that has one runs once, and its rows are kept. If it is LATERAL, it runs for each row of the whole other side;
+//! - a subquery that reads nothing from outside and a WITH query run once anyway, and are not volatile for those who read them.
+//!
+//! Other places are refused. A subquery that locks rows for each outer row ([`locking_calls`]) is a draw too.
+
+use super::Bound;
+use super::sources::{in_memory, of_kept};
+use crate::functions::{ScalarFunction, Volatility};
+use crate::query::locking_calls;
+use crate::rows::optimize::Demand;
+use crate::rows::plan::{Output, Source};
+use crate::rows::planner::{Origin, Planned, Planner};
+use crate::rows::relation::{Kind, Relation};
+use crate::rows::value::Slot;
+use std::sync::Arc;
+
+/// Volatile functions that do nothing but give a value.
+const WITHOUT_EFFECTS: [&str; 7] = [
+    "clock_timestamp",
+    "gen_random_uuid",
+    "random",
+    "random_normal",
+    "uuid_generate_v4",
+    "uuidv4",
+    "uuidv7",
+];
+
+pub(super) const REPEATED: &str =
+    "a volatile call in a place that may run more or less often than it is written";
+
+pub(super) fn is_draw(function: &ScalarFunction) -> bool {
+    match &function.callee {
+        Some(callee) => locking_calls::is_one(callee),
+        None => {
+            function.volatility == Volatility::Volatile
+                && !function.waits()
+                && WITHOUT_EFFECTS.contains(&function.name)
+        }
+    }
+}
+
+impl Planner<'_> {
+    /// Whether it may have other rows when it runs again.
+    pub fn is_volatile(&self, relation: &Relation) -> bool {
+        has_any(relation, &self.made.volatile)
+    }
+
+    /// Whether something that was bound after this slot was the next one is volatile.
+    pub(super) fn draws_since(&self, first: Slot) -> bool {
+        self.made.volatile.last().is_some_and(|slot| *slot >= first)
+    }
+
+    /// Binds what the optimiser may run more or less often than it is written.
+    pub(super) fn repeatable<T>(
+        &mut self,
+        bind: impl FnOnce(&mut Self) -> Planned<T>,
+    ) -> Planned<T> {
+        let first = self.next_slot();
+        let bound = bind(self)?;
+        (!self.draws_since(first)).then_some(bound).ok_or(REPEATED)
+    }
+
+    /// The plan of a relation that reads nothing from outside, and that the caller will run only once.
+    pub(super) fn run_once(&mut self, bound: Bound, demand: Demand<'_>) -> Planned<Arc<Output>> {
+        let own = bound.0.slots.clone();
+        let output = self.output(bound, demand)?;
+        self.made.volatile.retain(|slot| !own.contains(slot));
+        Ok(Arc::new(output))
+    }
+
+    /// The rows of such a plan in new slots. `is_first`: its work counts for this reader.
+    pub(super) fn reader(&mut self, output: &Arc<Output>, is_first: bool) -> Bound {
+        let first = self.next_slot();
+        let columns = self.slots_like(&output.columns);
+        let estimate = match is_first {
+            true => of_kept(output),
+            false => in_memory(output.node.estimate.rows),
+        };
+        let source = Source::Common(Arc::clone(output), columns.clone(), None);
+        (self.since(first, Kind::Source(source, estimate)), columns)
+    }
+
+    pub(super) fn slots_like(&mut self, slots: &[Slot]) -> Vec<Slot> {
+        let like = |slot: &Slot| self.slot(self.made.types[*slot].clone(), Origin::Computed);
+        slots.iter().map(like).collect()
+    }
+
+    /// A side of a join, with the same rows however often it runs.
+    pub(super) fn steady(&mut self, side: Bound) -> Planned<Bound> {
+        if !self.is_volatile(&side.0) {
+            return Ok(side);
+        }
+        // A subquery may have to draw anew for each outer row. And no condition reaches rows that are kept, so too many would be locked.
+        if !self.made.scopes.is_empty()
+            || !side.0.reads.is_empty()
+            || has_any(&side.0, &self.made.locking)
+        {
+            return Err(REPEATED);
+        }
+        let output = self.run_once(side, Demand::ALL)?;
+        Ok(self.reader(&output, true))
+    }
+}
+
+fn has_any(relation: &Relation, slots: &[Slot]) -> bool {
+    slots.iter().any(|slot| relation.slots.contains(slot))
+}

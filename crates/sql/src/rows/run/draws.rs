@@ -1,0 +1,60 @@
+//! The values of volatile calls, from one attempt to the next.
+//!
+//! The nth call at a place of the query has the same value in all attempts. Otherwise a lookup by `random()` would ask for another key
+//! after each exchange, and end with one that needs none.
+
+use super::{Execution, Flow};
+use crate::direct::Scalar;
+use crate::rows::value::Slot;
+use rustc_hash::FxHashMap;
+use types::{Datum, Row};
+
+/// Their values must ascend. So those are not kept that an attempt gets after a read which it has passed over.
+const OF_THE_CLOCK: [&str; 2] = ["clock_timestamp", "uuidv7"];
+
+/// Those of one plan's attempts, by their slots.
+#[derive(Default)]
+pub struct Draws(FxHashMap<Slot, Drawn>);
+
+#[derive(Default)]
+struct Drawn {
+    /// Each with its arguments.
+    values: Vec<(Row, Datum)>,
+    /// How many this attempt has taken.
+    taken: usize,
+}
+
+impl Draws {
+    pub(super) fn rewind(&mut self) {
+        self.0.values_mut().for_each(|drawn| drawn.taken = 0);
+    }
+}
+
+impl Execution<'_> {
+    pub(super) fn draw(&mut self, slot: Slot, call: &Scalar) -> Flow<Datum> {
+        let arguments: Row = match call {
+            Scalar::Call {
+                function,
+                arguments,
+                ..
+            } if !(self.reads.is_waiting() && OF_THE_CLOCK.contains(&function.name)) => arguments
+                .iter()
+                .map(|it| self.eval(it))
+                .collect::<Flow<_>>()?,
+            _ => return self.eval(call),
+        };
+        let bytes = size_of::<Row>() + arguments.iter().map(Datum::memory_size).sum::<usize>();
+        let Drawn { values, taken } = self.draws.0.entry(slot).or_default();
+        if values
+            .get(*taken)
+            .is_none_or(|(known, _)| *known != arguments)
+        {
+            values.truncate(*taken);
+            values.push((arguments, call.eval(&self.slots, &self.slots, self.ctx)?));
+        }
+        let value = values[*taken].1.clone();
+        *taken += 1;
+        self.hold(bytes + value.memory_size())?;
+        Ok(value)
+    }
+}
