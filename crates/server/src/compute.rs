@@ -24,6 +24,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::runtime::{Handle, Runtime};
 use tokio::task::JoinSet;
 use types::env::BoxFuture;
@@ -33,7 +34,12 @@ use types::env::BoxFuture;
 const THREADS_PER_CORE: usize = 16;
 
 /// How much they give way (`nice`): next to a thread of ordinary priority one of these gets a tenth of a core.
+#[cfg(target_os = "linux")]
 const NICENESS: i32 = 10;
+
+/// Time slices. The kernel's own lie between 0.7 and 3 ms, and the short one is the least that it takes.
+const LONG_SLICE: Duration = Duration::from_millis(10);
+const SHORT_SLICE: Duration = Duration::from_micros(100);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
@@ -74,7 +80,8 @@ pub fn start(stack_bytes: usize) -> std::io::Result<(Runtime, Compute)> {
         .worker_threads(cores * THREADS_PER_CORE)
         .on_thread_start(|| {
             HERE.set(Place::Compute);
-            // Linux counts niceness by thread. Without it the node works, and answers later beside long statements.
+            // Only Linux counts niceness by thread. Without it the node works, and answers later beside long statements.
+            #[cfg(target_os = "linux")]
             if let Err(error) = rustix::process::setpriority_process(None, NICENESS) {
                 tracing::debug!(%error, "a thread keeps its priority");
             }
@@ -97,26 +104,37 @@ pub fn start(stack_bytes: usize) -> std::io::Result<(Runtime, Compute)> {
 
 /// For a thread that no client waits for at once, and for those that it starts. Its share of the processor stays the same.
 pub fn let_others_interrupt() {
-    #[cfg(target_os = "linux")]
-    if let Err(error) = lengthen_slice() {
+    ask_for_slice(LONG_SLICE);
+}
+
+/// For a thread that runs for microseconds at a time while a client waits. Its share stays the same, too.
+pub fn interrupt_others() {
+    ask_for_slice(SHORT_SLICE);
+}
+
+fn ask_for_slice(slice: Duration) {
+    if let Err(error) = set_slice(slice) {
         tracing::debug!(%error, "a thread keeps its time slice");
     }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn set_slice(_slice: Duration) -> std::io::Result<()> {
+    Err(std::io::ErrorKind::Unsupported.into())
 }
 
 /// Since Linux 6.12 a thread that wakes interrupts one with a longer time slice at once (`sched_setattr(2)`). Niceness alone
 /// lets it wait for a tick or two: beside eight statements a point read's p99 was 8 ms, and is 0.4 ms so. Older kernels ignore it.
 #[cfg(target_os = "linux")]
 #[expect(unsafe_code, reason = "neither rustix nor libc wraps this call")]
-fn lengthen_slice() -> std::io::Result<()> {
-    /// The kernel's own are below 3 ms.
-    const SLICE_NANOS: u64 = 10_000_000;
+fn set_slice(slice: Duration) -> std::io::Result<()> {
     let attributes = libc::sched_attr {
         size: size_of::<libc::sched_attr>() as u32,
         sched_policy: libc::SCHED_OTHER as u32,
         sched_flags: 0,
         sched_nice: rustix::process::getpriority_process(None)?,
         sched_priority: 0,
-        sched_runtime: SLICE_NANOS,
+        sched_runtime: slice.as_nanos() as u64,
         sched_deadline: 0,
         sched_period: 0,
     };

@@ -328,6 +328,7 @@ async fn open(
     let options = FjallOptions {
         cache_bytes: config.cache_bytes,
         row_cache_bytes: config.row_cache_bytes(crate::usage::machine_memory()),
+        on_sync_thread: compute::interrupt_others,
         ..FjallOptions::default()
     };
     let (folder, replace) = (config.data.clone(), config.replace_damaged_store);

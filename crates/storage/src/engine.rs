@@ -192,7 +192,7 @@ pub trait Engine: Send + Sync + 'static {
     fn sync(&self) -> Result<()>;
 
     /// The first half of a sync: the disk may begin to write, and the caller goes on.
-    fn begin_sync(&self) -> Result<SyncPoint> {
+    fn begin_sync(&self, _meanwhile: Meanwhile) -> Result<SyncPoint> {
         Ok(SyncPoint(0))
     }
 
@@ -241,6 +241,14 @@ pub type SortedBatches = Box<dyn Iterator<Item = Result<SortedBatch>> + Send>;
 /// Sorted batches that no read sees yet. The call waits for their tables and writes them, those of `history` before those of `data`;
 /// a crash may leave only the first ones. Dropped, it leaves nothing.
 pub type Draft = Box<dyn FnOnce() -> Result<()> + Send>;
+
+/// How much work the caller does between [`Engine::begin_sync`] and its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Meanwhile {
+    /// Less than it costs to wake a thread and to be woken by it.
+    Little,
+    Much,
+}
 
 /// The last batch before [`Engine::begin_sync`].
 #[must_use]

@@ -15,7 +15,7 @@
 //! page cache) and puts it into memtables (`packing`); readers see it. [`FjallEngine::sync`] flushes the journal's
 //! buffer and then calls `fdatasync` on the journal file itself, outside of fjall's journal lock, so
 //! that writers go on while the disk works. `fdatasync` suffices: it also writes the file's size and
-//! block map where reading the data needs them; `prefill` sees to it that this is seldom.
+//! block map where reading the data needs them; `prefill` and `reopened` see to it that this is seldom.
 //!
 //! Many sorted rows pass journal and memtables by: they are written once, as tables (`run`). Threads of their own make those beside other
 //! writes: of a large commit (`drafts`), and of a replica's copy (`copied`), which is compacted slowly (`easing`).
@@ -50,10 +50,13 @@ mod options;
 mod packing;
 mod prefill;
 mod read_ahead;
+#[cfg(target_os = "linux")]
+mod reopened;
 mod row_cache;
 mod run;
 mod scratch;
 mod snapshot;
+mod syncer;
 #[cfg(test)]
 mod tests;
 
@@ -61,27 +64,26 @@ pub use options::{CACHE_DEFAULT_BYTES, FjallOptions};
 
 use crate::disk_space::DiskSpace;
 use crate::engine::{
-    Damage, Draft, Engine, Error, Ingestion, KeyRange, Keyspace, Result, Snapshot, SortedBatches,
-    SyncPoint, TableRef, WriteBatch,
+    Damage, Draft, Engine, Error, Ingestion, KeyRange, Keyspace, Meanwhile, Result, Snapshot,
+    SortedBatches, SyncPoint, TableRef, WriteBatch,
 };
 use crate::folder_lock::FolderLock;
-use crate::frontier::Frontier;
 use crate::journal_check::{self, MARK_KEY};
 use crate::leaf::{Leaf, Place};
 use bytes::Bytes;
-use folder::{create, newest_journal, open_store, wait_until_closed};
+use folder::{create, open_store, wait_until_closed};
 use opened::Opened;
 use packing::Packer;
 use parking_lot::{Mutex, RwLock};
 use prefill::Prefill;
 use row_cache::RowCache;
-use rustix::fs::{Access, AtFlags, accessat};
 use snapshot::{FjallSnapshot, NoSnapshot};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
+use syncer::{SyncThread, Syncer};
 use types::env::ScratchFile;
 
 const STORE_FOLDER: &str = "store";
@@ -115,7 +117,8 @@ pub struct FjallEngine {
     /// Number of the newest batch in the journal and the memtables.
     committed: AtomicU64,
     /// Serialises syncs.
-    syncer: Mutex<Syncer>,
+    syncer: Arc<Mutex<Syncer>>,
+    sync_thread: SyncThread,
     /// fjall takes no more writes, for lack of space.
     ended: AtomicBool,
     /// The failure after which nothing is known about the disk any more.
@@ -131,44 +134,6 @@ struct Writer {
     last_bytes: u64,
     prefill: Prefill,
     packer: Packer,
-}
-
-struct Syncer {
-    frontier: Frontier,
-    /// The folder of the journals.
-    store: File,
-    journal: u64,
-    file: File,
-}
-
-impl Syncer {
-    fn open(store: &Path, frontier: Frontier) -> Result<Syncer> {
-        let (journal, file) = newest_journal(store)?;
-        Ok(Syncer {
-            frontier,
-            store: File::open(store).map_err(|error| io(store, error))?,
-            journal,
-            file,
-        })
-    }
-
-    /// fjall may have gone on to a newer journal; it synced the older ones before. After many writes without a sync it may
-    /// have removed the next one again, and then this one before that.
-    fn follow_journal(&mut self, store: &Path) -> Result<()> {
-        let exists = |journal: u64| {
-            let name = format!("{journal}.jnl");
-            match accessat(&self.store, &name, Access::EXISTS, AtFlags::empty()) {
-                Err(rustix::io::Errno::NOENT) => Ok(false),
-                found => found
-                    .map(|()| true)
-                    .map_err(|error| io(&store.join(name), error.into())),
-            }
-        };
-        if exists(self.journal + 1)? || !exists(self.journal)? {
-            (self.journal, self.file) = newest_journal(store)?;
-        }
-        Ok(())
-    }
 }
 
 impl FjallEngine {
@@ -196,6 +161,8 @@ impl FjallEngine {
                 .map_err(|error| io(&store, error))?;
         Ok(FjallEngine {
             _read_ahead,
+            sync_thread: SyncThread::start(options.on_sync_thread)
+                .map_err(|error| io(&store, error))?,
             row_cache,
             options,
             store,
@@ -203,7 +170,7 @@ impl FjallEngine {
             space: Arc::new(space),
             writer: Mutex::default(),
             committed: AtomicU64::new(batch),
-            syncer: Mutex::new(syncer),
+            syncer: Arc::new(Mutex::new(syncer)),
             ended: AtomicBool::new(false),
             failed: Mutex::new(None),
             _lock: lock,
@@ -414,6 +381,7 @@ impl FjallEngine {
             return Ok(false);
         }
         let mut syncer = self.syncer.lock();
+        syncer.check().map_err(|error| self.fail(error))?;
         let mut slot = self.opened.write();
         let Some(opened) = slot.take() else {
             return Err(self.failure());
@@ -590,30 +558,24 @@ impl Engine for FjallEngine {
     }
 
     fn sync(&self) -> Result<()> {
-        self.end_sync(self.empty_buffer()?)
+        let SyncPoint(batch) = self.empty_buffer()?;
+        let synced = self.syncer.lock().sync(batch);
+        synced.map_err(|error| self.fail(error))
     }
 
-    fn begin_sync(&self) -> Result<SyncPoint> {
+    fn begin_sync(&self, meanwhile: Meanwhile) -> Result<SyncPoint> {
         let point = self.empty_buffer()?;
-        start_writeback(&self.syncer.lock().file);
+        match meanwhile {
+            Meanwhile::Little => self.syncer.lock().start_writeback(),
+            Meanwhile::Much => self.sync_thread.begin(&self.syncer, point.0),
+        }
         Ok(point)
     }
 
     fn end_sync(&self, SyncPoint(batch): SyncPoint) -> Result<()> {
         let mut syncer = self.syncer.lock();
         self.check_usable()?;
-        syncer
-            .follow_journal(&self.store)
-            .map_err(|error| self.fail(error))?;
-        // After a failed fsync the kernel may have dropped the pages: never try again.
-        syncer
-            .file
-            .sync_data()
-            .map_err(|error| self.fail(io(&self.store, error)))?;
-        syncer
-            .frontier
-            .advance(batch)
-            .map_err(|error| self.fail(error))
+        syncer.reach(batch).map_err(|error| self.fail(error))
     }
 
     fn work_ahead(&self) {
@@ -627,7 +589,7 @@ impl Engine for FjallEngine {
         drop(writer);
         if is_large {
             // A failure is noted, and shows at the next write.
-            let _ = self.begin_sync();
+            let _ = self.begin_sync(Meanwhile::Little);
         }
     }
 
@@ -689,18 +651,6 @@ impl Drop for FjallEngine {
         }
     }
 }
-
-/// Has the disk begin with what is not written of the file, without waiting. A failure shows at the next sync.
-#[cfg(target_os = "linux")]
-#[expect(unsafe_code, reason = "rustix does not wrap this call")]
-fn start_writeback(file: &File) {
-    use std::os::fd::AsRawFd;
-    // SAFETY: the call takes no pointers, and the file is open.
-    unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
-}
-
-#[cfg(not(target_os = "linux"))]
-fn start_writeback(_file: &File) {}
 
 /// Of keys and their values.
 fn check_sizes(lengths: impl Iterator<Item = (usize, usize)>) -> Result<()> {

@@ -293,13 +293,13 @@ impl Scan {
 
     /// Reads zeros up to the end of the file.
     fn zeros(&mut self) -> Result<Option<Batch>, Failure> {
-        let mut piece = vec![0; PIECE_BYTES];
+        let (mut piece, zeros) = (vec![0; PIECE_BYTES], vec![0; PIECE_BYTES]);
         loop {
             let read = self.reader.read(&mut piece)?;
             if read == 0 {
                 return Ok(None);
             }
-            if piece[..read].iter().any(|byte| *byte != 0) {
+            if piece[..read] != zeros[..read] {
                 return Err(Failure::Damaged("unexpected bytes after the last batch"));
             }
         }

@@ -19,8 +19,8 @@ pub mod sim_disk;
 mod sorted_batch;
 
 pub use engine::{
-    Damage, Draft, Engine, Error, Ingestion, KeyRange, Keyspace, Pairs, Result, Snapshot,
-    SortedBatches, SyncPoint, TableRef, WriteBatch,
+    Damage, Draft, Engine, Error, Ingestion, KeyRange, Keyspace, Meanwhile, Pairs, Result,
+    Snapshot, SortedBatches, SyncPoint, TableRef, WriteBatch,
 };
 pub use fjall_engine::{CACHE_DEFAULT_BYTES, FjallEngine, FjallOptions};
 pub use leaf::{Leaf, Place};

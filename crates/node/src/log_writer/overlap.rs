@@ -9,13 +9,17 @@
 //! ([`shard::Replica::durable_up_to`]). If the sync fails, both stay so.
 
 use super::LogWriter;
-use shard::Command;
+use shard::{Command, Commit};
 use sharding::ShardId;
-use storage::SyncPoint;
+use std::ops::RangeInclusive;
+use storage::{Meanwhile, SyncPoint};
 use types::Timestamp;
 
 /// Bytes of a turn's entries. More rows than that overflow the journal's buffer, and the sync would write a second time.
 const MAX_ENTRY_BYTES: u64 = 8 << 10;
+/// A single commit of so many writes takes about as long to apply as a fast disk to sync, so another thread syncs. Not for several
+/// commits: their clients need the other cores.
+const MANY_WRITES: RangeInclusive<usize> = 32..=1024;
 
 /// A sync that has begun.
 pub(super) struct OpenSync {
@@ -26,15 +30,18 @@ pub(super) struct OpenSync {
 impl LogWriter {
     /// Begins the sync of a batch of entries, if this turn has nothing but a few commits for an only replica. `false`: it has not.
     pub(super) fn begin_sync(&mut self, entry_bytes: u64) -> storage::Result<bool> {
-        let is_small = entry_bytes <= MAX_ENTRY_BYTES;
-        let Some((shard, first)) = self.lone_commits().filter(|_| is_small) else {
+        let Some((shard, first)) = self.lone_commits() else {
             return Ok(false);
         };
-        self.open_sync = Some(OpenSync {
-            shard,
-            point: self.engine.begin_sync()?,
-        });
-        self.members[&shard].replica.set_durable_up_to(first.prev());
+        let member = &self.members[&shard];
+        let meanwhile = match member.proposed.len() {
+            1 if MANY_WRITES.contains(&first.writes.len()) => Meanwhile::Much,
+            _ if entry_bytes <= MAX_ENTRY_BYTES => Meanwhile::Little,
+            _ => return Ok(false),
+        };
+        let point = self.engine.begin_sync(meanwhile)?;
+        member.replica.set_durable_up_to(first.commit_ts.prev());
+        self.open_sync = Some(OpenSync { shard, point });
         Ok(true)
     }
 
@@ -59,8 +66,8 @@ impl LogWriter {
         Ok(())
     }
 
-    /// The one shard of this turn, and the timestamp of its first commit, which is above all that it has applied.
-    fn lone_commits(&self) -> Option<(ShardId, Timestamp)> {
+    /// The one shard of this turn, and its first commit, whose timestamp is above all that it has applied.
+    fn lone_commits(&self) -> Option<(ShardId, &Commit)> {
         let shard = *self.touched.first().filter(|_| self.touched.len() == 1)?;
         let member = self.members.get(&shard)?;
         let (_, Command::Commit(first)) = member.proposed.front()? else {
@@ -73,6 +80,6 @@ impl LogWriter {
             && unapplied == member.proposed.len() as u64
             && proposed.all(|(_, command)| matches!(command, Command::Commit(_)))
             && first.commit_ts > member.commit_ts;
-        is_plain.then_some((shard, first.commit_ts))
+        is_plain.then_some((shard, first))
     }
 }

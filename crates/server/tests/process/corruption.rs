@@ -39,6 +39,10 @@ fn files_under(folder: &Path) -> Vec<PathBuf> {
 
 fn flip(file: &Path, place: f64) {
     let mut bytes = fs::read(file).expect("a file");
+    // A journal ends with zeros.
+    while bytes.ends_with(&[0; 4096]) {
+        bytes.truncate(bytes.len() - 4096);
+    }
     let at = (bytes.len() as f64 * place) as usize;
     bytes[at] ^= 0x20;
     fs::write(file, bytes).expect("a file");

@@ -6,6 +6,7 @@ use crate::engine::{Error, Keyspace, Result};
 use crate::frontier::Frontier;
 use crate::journal_check::{self, MARK_KEY};
 use std::fs::File;
+use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -87,6 +88,10 @@ pub fn open_store(store: &Path, options: &FjallOptions) -> Result<(Opened, Front
             note.durable
         )));
     }
+    #[cfg(target_os = "linux")]
+    if let Err(error) = super::reopened::lengthen(store, &newest_journal(store)?.1) {
+        tracing::debug!(%error, "the journal grows with each batch");
+    }
     Ok((opened, frontier, found))
 }
 
@@ -94,16 +99,8 @@ pub fn open_store(store: &Path, options: &FjallOptions) -> Result<(Opened, Front
 /// than the database. Waits until this process has no journal open.
 pub fn wait_until_closed(store: &Path) -> Result<()> {
     for _ in 0..CLOSE_TRIES {
-        let descriptors = std::fs::read_dir("/proc/self/fd").map_err(|error| io(store, error))?;
-        let is_open = descriptors
-            .filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok())
-            .any(|target| {
-                target.starts_with(store)
-                    && target
-                        .extension()
-                        .is_some_and(|extension| extension == "jnl")
-            });
-        if !is_open {
+        let open = open_journals(store).map_err(|error| io(store, error))?;
+        if open.is_empty() {
             return Ok(());
         }
         #[expect(
@@ -116,6 +113,18 @@ pub fn wait_until_closed(store: &Path) -> Result<()> {
         "{}: the engine does not close its journal",
         store.display()
     )))
+}
+
+/// The descriptors of the store's journals in this process.
+pub fn open_journals(store: &Path) -> std::io::Result<Vec<RawFd>> {
+    let store = store.canonicalize()?;
+    let descriptors = std::fs::read_dir("/proc/self/fd")?.flatten();
+    let of_journals = descriptors.filter_map(|entry| {
+        let target = std::fs::read_link(entry.path()).ok()?;
+        let is_journal = target.starts_with(&store) && target.extension()? == "jnl";
+        is_journal.then(|| entry.file_name().to_str()?.parse().ok())?
+    });
+    Ok(of_journals.collect())
 }
 
 pub fn newest_journal(store: &Path) -> Result<(u64, File)> {

@@ -62,6 +62,8 @@ pub struct FjallOptions {
     pub journals_bytes: u64,
     /// Background threads; the reason for their number is at the default.
     pub workers: usize,
+    /// Runs on the thread that syncs, when it starts. That thread should get a core as soon as it wakes.
+    pub on_sync_thread: fn(),
     /// Free bytes that writes leave; `None` is a sixteenth of the disk, at most 512 MiB.
     pub reserve_bytes: Option<u64>,
     /// Full size of the memtables in thousandths: tests that want many small tables lower it.
@@ -77,6 +79,7 @@ impl Default for FjallOptions {
             row_cache_bytes: CACHE_DEFAULT_BYTES,
             journals_bytes: JOURNALS_DEFAULT_BYTES,
             workers: WORKERS_DEFAULT,
+            on_sync_thread: || {},
             reserve_bytes: None,
             memtable_permille: 1000,
             free_bytes: None,

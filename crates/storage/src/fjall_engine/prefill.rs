@@ -6,9 +6,6 @@
 //!
 //! **Guarantee:** the file's contents do not change. Zeros are written only over what was just read as zeros, and the caller
 //! keeps all other writes away meanwhile. So a failure does no harm, and is not reported.
-//!
-//! A journal that fjall has recovered ends with its last batch and grows from there: it gets no zeros. So it is with the first one after
-//! each start (`findings/fjall-reopened-journal-grows.sh`).
 
 use rustix::fs::{SeekFrom, seek};
 use std::fs::{File, OpenOptions};
@@ -19,9 +16,11 @@ use std::path::Path;
 /// Written at once. The next sync takes some tenths of a millisecond longer.
 const PIECE_BYTES: usize = 256 << 10;
 /// The next piece is written when less than this is left.
-const MARGIN_BYTES: u64 = 64 << 10;
-/// Bytes of batches between two looks at the file. A larger batch is part of a load.
-const LOOK_EVERY_BYTES: u64 = 16 << 10;
+const MARGIN_BYTES: u64 = 256 << 10;
+/// Bytes of batches between two looks at the file. A look takes five system calls.
+const LOOK_EVERY_BYTES: u64 = 64 << 10;
+/// A batch of this size is part of a load.
+const LOAD_BYTES: u64 = 16 << 10;
 /// Read to tell whether the journal has come so far. If its own bytes there are all zeros, a piece comes late.
 const PROBE_BYTES: usize = 512;
 
@@ -36,7 +35,7 @@ pub struct Prefill {
 impl Prefill {
     /// Counts a batch, and says whether it is time for [`Prefill::fill`].
     pub fn is_due(&mut self, batch_bytes: u64) -> bool {
-        if batch_bytes < LOOK_EVERY_BYTES {
+        if batch_bytes < LOAD_BYTES {
             self.unseen_bytes += batch_bytes;
         }
         self.is_due_after(LOOK_EVERY_BYTES)
@@ -66,6 +65,9 @@ impl Prefill {
         let hole = seek(file, SeekFrom::Hole(self.filled_bytes))?;
         self.filled_bytes = hole;
         if hole >= MARGIN_BYTES && is_zero(file, hole - MARGIN_BYTES, &mut [0; PROBE_BYTES])? {
+            return Ok(());
+        }
+        if hole + PIECE_BYTES as u64 > file.metadata()?.len() {
             return Ok(());
         }
         let mut piece = vec![0; PIECE_BYTES];

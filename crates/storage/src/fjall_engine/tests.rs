@@ -386,17 +386,17 @@ fn tables_of_deleted_rows_are_freed_and_no_row_comes_back() {
 }
 
 #[test]
-fn syncs_follow_the_journal_also_over_one_that_came_and_went() {
+#[cfg(target_os = "linux")]
+fn a_journal_does_not_grow_after_a_restart_and_goes_on_behind_its_last_batch() {
     let folder = tempfile::tempdir().unwrap();
-    let engine = FjallEngine::open(folder.path(), small()).unwrap();
-    let mut syncer = engine.syncer.lock();
-    for (journals, newest) in [(&[0][..], 0), (&[0, 1], 1), (&[3], 3), (&[5, 6], 6)] {
-        let store = tempfile::tempdir().unwrap();
-        for journal in journals {
-            File::create(store.path().join(format!("{journal}.jnl"))).unwrap();
-        }
-        syncer.store = File::open(store.path()).unwrap();
-        syncer.follow_journal(store.path()).unwrap();
-        assert_eq!(syncer.journal, newest);
+    for life in 0..4 {
+        let engine = FjallEngine::open(folder.path(), small()).unwrap();
+        let rows = engine.snapshot().scan(Keyspace::Data, ALL, false).count();
+        assert_eq!(rows, life);
+        let length = || engine.syncer.lock().file.metadata().unwrap().len();
+        let before = length();
+        engine.write(put(&format!("key {life}"), "value")).unwrap();
+        engine.sync().unwrap();
+        assert_eq!(length(), before);
     }
 }
