@@ -121,15 +121,20 @@ impl Link {
     }
 
     pub fn send(&self, message: Bytes) {
-        self.sent(self.outbox.push_message(message));
+        self.send_by(message, Outbox::push_message);
     }
 
     pub fn send_ahead(&self, message: Bytes) {
-        self.sent(self.outbox.push_ahead(message));
+        self.send_by(message, Outbox::push_ahead);
     }
 
-    fn sent(&self, queued: Result<(), String>) {
-        if let Err(why) = queued {
+    fn send_by(&self, message: Bytes, push: fn(&Outbox, Bytes) -> Result<(), String>) {
+        // After a task the pump runs on the same thread, and writes what several tasks have queued.
+        let is_in_task = tokio::task::try_id().is_some();
+        if !is_in_task && self.outbox.write_at_once(&message, &self.meter) {
+            return;
+        }
+        if let Err(why) = push(&self.outbox, message) {
             self.meter.lost_messages.increment(1);
             tracing::trace!(peer = %self.peer, why, "a message is lost");
         }

@@ -15,6 +15,7 @@
 //! - An `outbox` holds what waits, up to a bound in bytes and in items. What does not fit is dropped (messages)
 //!   or fails (calls). All that waits when the socket is free is written at once.
 //! - A `pump` is the one task of a connection; it writes from the outbox and cuts what it reads into `frame`s.
+//!   The log-writer passes both by while the `socket` is idle.
 //! - [`RpcServer`] gives messages to the [`Peer`](types::env::Peer) in its reading task, and each call to a task of its own.
 //!
 //! # What is promised
@@ -69,6 +70,7 @@ mod presence;
 mod pump;
 mod quiet;
 mod server;
+mod socket;
 #[cfg(test)]
 mod tests;
 pub mod tls;

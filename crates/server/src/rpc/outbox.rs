@@ -6,10 +6,13 @@
 
 use crate::rpc::frame::Kind;
 use crate::rpc::limits::{Limits, MAX_BODY_BYTES, PIECE_BYTES, WRITE_BYTES, cut};
+use crate::rpc::metrics::Meter;
+use crate::rpc::socket::Socket;
 use bytes::Bytes;
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
 use std::task::Waker;
 
 /// Signs of life that may wait: one of each kind, and some that crossed.
@@ -32,6 +35,7 @@ pub struct Part {
 pub struct Outbox {
     queue: Mutex<Queue>,
     writer: AtomicWaker,
+    socket: Mutex<Weak<Mutex<Socket>>>,
     limits: Limits,
 }
 
@@ -69,6 +73,7 @@ impl Outbox {
         Outbox {
             queue: Mutex::default(),
             writer: AtomicWaker::new(),
+            socket: Mutex::default(),
             limits,
         }
     }
@@ -90,6 +95,34 @@ impl Outbox {
             .collect();
         queue.shut(why);
         unsent
+    }
+
+    /// [`Outbox::write_at_once`] uses this socket as long as its pump lives.
+    pub(super) fn share(&self, socket: &Arc<Mutex<Socket>>) {
+        *self.socket.lock() = Arc::downgrade(socket);
+    }
+
+    /// Writes a short message on this thread, if nothing waits before it. Never blocks. `false`: it has to be queued.
+    pub(super) fn write_at_once(&self, message: &Bytes, meter: &Meter) -> bool {
+        let socket = self.socket.lock().upgrade();
+        let Some(mut socket) = socket.as_deref().and_then(Mutex::try_lock) else {
+            return false;
+        };
+        if message.len() > PIECE_BYTES || !socket.is_idle() || self.is_empty() != Ok(true) {
+            return false;
+        }
+        let part = Part {
+            kind: Kind::Message,
+            more: false,
+            id: 0,
+            body: message.clone(),
+        };
+        socket.encode(&part, meter);
+        socket.write_without_waiting(meter);
+        if !socket.is_idle() {
+            self.writer.wake();
+        }
+        true
     }
 
     /// Queues a message behind the others, or says why it is lost.

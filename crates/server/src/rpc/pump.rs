@@ -2,32 +2,34 @@
 
 use crate::rpc::delay::Delay;
 use crate::rpc::frame::{Codec, Frame, Kind, MAX_FRAME_BYTES, frame_bytes};
-use crate::rpc::limits::{KEPT_BUFFER_BYTES, Limits, READ_BYTES};
+use crate::rpc::limits::{Limits, READ_BYTES};
 use crate::rpc::metrics::Meter;
 use crate::rpc::outbox::{Outbox, Part};
 use crate::rpc::pieces::Pieces;
-use bytes::{Buf, BytesMut};
-use std::pin::{Pin, pin};
+use crate::rpc::socket::Socket;
+use crate::wire::stream::Stream;
+use bytes::BytesMut;
+use parking_lot::Mutex;
+use std::pin::pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
 use tokio::time::{Interval, MissedTickBehavior, interval_at};
 
 /// A read buffer with less room than this many bytes gets a new chunk.
 const LEAST_ROOM_BYTES: usize = 4 << 10;
 
 /// What a connection runs with.
-pub struct Pump<'a, S> {
-    stream: S,
+pub struct Pump<'a> {
+    socket: Arc<Mutex<Socket>>,
     codec: Codec,
     outbox: &'a Outbox,
     meter: &'a Meter,
     /// Read, not yet decoded.
     input: BytesMut,
     pieces: Pieces,
-    /// Encoded, not yet written.
-    output: BytesMut,
     delay: Option<Delay>,
-    unflushed: bool,
     /// Others had their turn since something was queued: see [`Pump::fill`].
     waited: bool,
     batch: Vec<Part>,
@@ -40,15 +42,14 @@ struct Life {
     /// The side that asks.
     asks: bool,
     heard: bool,
-    said: bool,
     silent_ticks: u32,
     most_silent_ticks: u32,
 }
 
-impl<'a, S: AsyncRead + AsyncWrite + Unpin> Pump<'a, S> {
+impl<'a> Pump<'a> {
     /// `input` was read by the handshake already. One side of a connection `asks` for signs of life.
     pub fn new(
-        stream: S,
+        stream: Stream<TcpStream>,
         codec: Codec,
         input: BytesMut,
         outbox: &'a Outbox,
@@ -56,16 +57,19 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Pump<'a, S> {
         limits: &Limits,
         asks: bool,
     ) -> Self {
+        let socket = Arc::new(Mutex::new(Socket::new(stream, codec)));
+        let delay = Delay::new(limits.far_delay / 2);
+        if delay.is_none() {
+            outbox.share(&socket);
+        }
         Pump {
-            stream,
+            socket,
             codec,
             outbox,
             meter,
             input,
             pieces: Pieces::default(),
-            output: BytesMut::new(),
-            delay: Delay::new(limits.far_delay / 2),
-            unflushed: false,
+            delay,
             waited: false,
             batch: Vec::new(),
             life: Life::new(limits, asks),
@@ -107,47 +111,32 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Pump<'a, S> {
             }
         }
         while self.life.tick.poll_tick(cx).is_ready() {
-            self.life.tick(self.outbox)?;
+            let said = std::mem::take(&mut self.socket.lock().said);
+            self.life.tick(self.outbox, said)?;
         }
         Poll::Pending
     }
 
     /// Ready if something was written: there may be more.
     fn write(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), String>> {
-        if self.output.is_empty() {
+        let socket = Arc::clone(&self.socket);
+        // Also while it takes from the outbox: a later message must not be written in between.
+        let mut socket = socket.lock();
+        if socket.output.is_empty() {
             if !self.delay.as_ref().is_some_and(Delay::is_full) {
-                self.fill(cx)?;
+                self.fill(&mut socket, cx)?;
             }
             if let Some(delay) = &mut self.delay {
-                delay.exchange(&mut self.output, cx);
+                delay.exchange(&mut socket.output, cx);
             }
         }
-        if self.output.is_empty() {
-            if self.unflushed {
-                ready!(Pin::new(&mut self.stream).poll_flush(cx)).map_err(|e| e.to_string())?;
-                self.unflushed = false;
-            }
-            return Poll::Pending;
-        }
-        let written = ready!(Pin::new(&mut self.stream).poll_write(cx, &self.output));
-        let written = written.map_err(|error| error.to_string())?;
-        if written == 0 {
-            return Poll::Ready(Err("the peer takes no more bytes".to_string()));
-        }
-        self.output.advance(written);
-        self.meter.sent_bytes.increment(written as u64);
-        self.life.said = true;
-        self.unflushed = true;
-        if self.output.is_empty() && self.output.capacity() > KEPT_BUFFER_BYTES {
-            self.output = BytesMut::new();
-        }
-        Poll::Ready(Ok(()))
+        socket.write(cx, self.meter)
     }
 
     /// Encodes what waits. Whoever queues something wakes this task, which would run next and write that alone; so
     /// it first lets those run who are ready to: what they queue goes with the same write. Where nobody is ready that
     /// takes no time.
-    fn fill(&mut self, cx: &mut Context<'_>) -> Result<(), String> {
+    fn fill(&mut self, socket: &mut Socket, cx: &mut Context<'_>) -> Result<(), String> {
         if !self.waited {
             if !self.outbox.is_empty()? {
                 self.waited = true;
@@ -159,18 +148,9 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Pump<'a, S> {
         self.waited = false;
         self.outbox.take(&mut self.batch)?;
         let frames = self.batch.iter().map(|it| frame_bytes(&it.body));
-        self.output.reserve(frames.sum());
+        socket.output.reserve(frames.sum());
         for part in self.batch.drain(..) {
-            let Part {
-                kind,
-                more,
-                id,
-                body,
-            } = part;
-            self.codec.encode(kind, more, id, &body, &mut self.output);
-            if !more {
-                self.meter.sent(kind);
-            }
+            socket.encode(&part, self.meter);
         }
         Ok(())
     }
@@ -179,7 +159,8 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Pump<'a, S> {
         if self.input.capacity() - self.input.len() < LEAST_ROOM_BYTES {
             self.input.reserve(READ_BYTES);
         }
-        let read = pin!(self.stream.read_buf(&mut self.input));
+        let mut socket = self.socket.lock();
+        let read = pin!(socket.stream.read_buf(&mut self.input));
         match ready!(read.poll(cx)) {
             Ok(0) => Poll::Ready(Err("the peer closed the connection".to_string())),
             Ok(bytes) => {
@@ -234,22 +215,22 @@ impl Life {
             tick,
             asks,
             heard: false,
-            said: false,
             silent_ticks: 0,
             most_silent_ticks: u32::try_from(ticks).unwrap_or(u32::MAX).max(1),
         }
     }
 
-    fn tick(&mut self, outbox: &Outbox) -> Result<(), String> {
+    /// `said`: bytes were written since the last tick.
+    fn tick(&mut self, outbox: &Outbox, said: bool) -> Result<(), String> {
         self.silent_ticks = if self.heard { 0 } else { self.silent_ticks + 1 };
         if self.silent_ticks > self.most_silent_ticks {
             let seconds = self.tick.period().as_secs_f64() * f64::from(self.silent_ticks);
             return Err(format!("the peer is silent for {seconds:.1} s"));
         }
-        if self.asks && !(self.heard && self.said) {
+        if self.asks && !(self.heard && said) {
             outbox.push_control(Kind::Ping);
         }
-        (self.heard, self.said) = (false, false);
+        self.heard = false;
         Ok(())
     }
 }

@@ -40,6 +40,20 @@ async fn messages_arrive_in_order() {
     assert_eq!(one.message().await, "and back");
 }
 
+/// The runtime has only this thread, so no pump runs while the messages are sent: the socket fills, and the rest is queued.
+#[tokio::test]
+async fn messages_that_pass_the_pump_by_keep_their_order_when_the_socket_is_full() {
+    let (one, mut two) = pair(store(1), store(2)).await;
+    let message = |number: usize| Bytes::from(vec![number as u8; PIECE_BYTES - number % 7]);
+    let count = (12 << 20) / PIECE_BYTES;
+    // Or the runtime's budget would end the writes first.
+    let send_all = async { (0..count).for_each(|number| one.send(2, message(number))) };
+    tokio::task::unconstrained(send_all).await;
+    for number in 0..count {
+        assert!(two.message().await == message(number), "{number}");
+    }
+}
+
 #[tokio::test]
 async fn the_core_listens_before_its_server_has_had_a_turn() {
     let one = TestNode::start(store(1)).await;
