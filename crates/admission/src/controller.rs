@@ -221,6 +221,11 @@ impl Controller {
         Some(lack.unwrap_or(Obstacle::Processor))
     }
 
+    /// Those that run, and those that wait.
+    pub fn statements(&self) -> usize {
+        self.running.len() + self.queued.len()
+    }
+
     pub fn has_queued(&self) -> bool {
         !self.queued.is_empty()
     }

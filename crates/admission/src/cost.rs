@@ -70,6 +70,11 @@ impl Cost {
         self.was_high.load(Relaxed) && self.class() == Some(Class::Short)
     }
 
+    /// Medium, but no longer than two short statements may be.
+    pub fn is_barely_medium(&self) -> bool {
+        (SHORT_NANOS..2 * SHORT_NANOS).contains(&self.nanos.load(Relaxed))
+    }
+
     /// An execution has kept its session's thread for so long. The first one also plans, and proves little.
     pub fn note_thread_time(&self, nanos: u64) {
         let most = self.ceiling().unwrap_or(SHORT_NANOS - 1);

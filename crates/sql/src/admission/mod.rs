@@ -230,6 +230,11 @@ impl Gate {
 }
 
 impl Turn {
+    /// No other statement has a turn, or waits for one.
+    pub fn is_alone(&self) -> bool {
+        self.gate.state.lock().controller.statements() == 1
+    }
+
     /// The statement is on the thread that it is to run on.
     pub fn arrive(&self) {
         let mut state = self.gate.state.lock();

@@ -2,6 +2,7 @@
 //!
 //! A statement whose plan is known to be short passes after a look at one number, and only some of those are timed. One that is
 //! known to take longer moves to the threads for long work before it begins, so that point reads and heartbeats do not wait for it.
+//! One that is barely medium stays if it has the only turn: the move would add a fifth to its time, and a flood of such statements moves.
 //! Sessions without a client (jobs, steps of sagas) never wait and are never refused.
 
 use super::Session;
@@ -121,7 +122,9 @@ impl Session {
         let mut turn = None;
         if class != Class::Short || !limits.quotas.is_empty() {
             let entered = self.enter_gate(class, prepared).await?;
-            if known > Some(Class::Short) || (entered.has_waited && class != Class::Short) {
+            let stays = || prepared.cost.is_barely_medium() && entered.is_alone();
+            let is_long = known > Some(Class::Short) && !stays();
+            if is_long || (entered.has_waited && class != Class::Short) {
                 self.instance.env.spawn.make_way().await;
                 self.shared.was_moved.store(true, Relaxed);
             }
