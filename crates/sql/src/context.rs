@@ -344,6 +344,10 @@ pub trait SessionEffects: Send + Sync {
         rows: usize,
         calls: Option<&Arc<crate::waiting::Calls>>,
     ) -> MaybeReady<Result<i64>>;
+    /// What up to `most` repetitions of the `nextval` just before would give, as far as none would wait or fail.
+    fn further_values(&self, _most: usize) -> Vec<i64> {
+        Vec::new()
+    }
     /// Makes a value what `currval` answers and, if it was given by `nextval`, `lastval` too.
     fn remember(&self, _sequence: crate::catalog::descriptor::ObjectId, _value: i64, _given: bool) {
     }

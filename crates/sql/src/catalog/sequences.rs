@@ -157,16 +157,15 @@ struct Entry {
     writing: tokio::sync::Mutex<()>,
 }
 
-impl Entry {
+impl State {
     /// A value of the reservation, if one is left.
-    fn take(&self, sequence: &Sequence) -> Option<i64> {
-        let mut state = self.state.lock();
-        if state.left == 0 || state.definition != definition(sequence) {
+    fn take(&mut self, sequence: &Sequence) -> Option<i64> {
+        if self.left == 0 || self.definition != definition(sequence) {
             return None;
         }
-        let next = state.at?.step(sequence).ok()?;
-        state.at = Some(next);
-        state.left -= 1;
+        let next = self.at?.step(sequence).ok()?;
+        self.at = Some(next);
+        self.left -= 1;
         Some(next.last)
     }
 }
@@ -198,7 +197,7 @@ impl Sequences {
         has_regions: impl FnOnce() -> bool,
     ) -> MaybeReady<Result<i64>> {
         let entry = self.entry(sequence);
-        if let Some(value) = entry.take(sequence) {
+        if let Some(value) = entry.state.lock().take(sequence) {
             return MaybeReady::ready(Ok(value));
         }
         let key = sequence_key(sequence.oid, sequence.generation);
@@ -208,12 +207,19 @@ impl Sequences {
         MaybeReady::pending(async move {
             let _writing = entry.writing.lock().await;
             loop {
-                if let Some(value) = entry.take(&sequence) {
+                if let Some(value) = entry.state.lock().take(&sequence) {
                     return Ok(value);
                 }
                 this.reserve(&entry, &sequence, rows, is_far).await?;
             }
         })
+    }
+
+    /// Up to `most` values that are reserved already.
+    pub fn take_reserved(&self, sequence: &Sequence, most: usize) -> Vec<i64> {
+        let entry = self.entry(sequence);
+        let mut state = entry.state.lock();
+        (0..most).map_while(|_| state.take(sequence)).collect()
     }
 
     /// Sets the value; `is_called` false makes it the next one to be given.

@@ -1,6 +1,7 @@
 //! INSERT.
 
 mod conflict;
+mod serial;
 mod series;
 mod upsert;
 mod xmax;
@@ -59,6 +60,8 @@ pub struct Insert {
     columns: Vec<usize>,
     /// Positions that take their default.
     missing: Vec<usize>,
+    /// See [`Insert::serial_column`].
+    serial: Option<usize>,
     conflict: Option<Conflict>,
 }
 
@@ -247,11 +250,13 @@ pub fn plan(
         source,
         columns,
         missing,
+        serial: None,
         conflict,
     };
     if overriding != Overriding::User {
         insert.follow_table_order();
     }
+    insert.serial = insert.serial_column(&target);
     let work = Work::Insert(insert);
     Ok(DmlPlan::new(
         planner,
@@ -524,6 +529,8 @@ struct Written {
     /// Computed, and not written yet.
     waiting: Vec<Row>,
     waiting_bytes: usize,
+    /// The position for which they have no value yet: see [`serial`].
+    serial: Option<usize>,
     /// Each row is written before the next one is computed.
     is_one_by_one: bool,
     /// Of a series: the executions after this one.
@@ -546,6 +553,9 @@ impl Insert {
         }
         let mut written = Written {
             is_one_by_one,
+            serial: self
+                .serial
+                .filter(|_| !is_one_by_one && writer.events.is_empty()),
             ..Written::default()
         };
         let found = self.write_all(plan, writer, runtime, params, &mut written);
@@ -636,6 +646,9 @@ impl Insert {
     ) -> Result<()> {
         let ctx = writer.ctx;
         for position in &self.missing {
+            if written.serial == Some(*position) {
+                continue;
+            }
             let _loan = ctx.lend(writer.txn);
             row[*position] = plan.target.default_value(*position, ctx).await?;
         }
@@ -683,12 +696,16 @@ impl Insert {
         params: &[Datum],
         written: &mut Written,
     ) -> Result<()> {
-        let rows = std::mem::take(&mut written.waiting);
+        let mut rows = std::mem::take(&mut written.waiting);
         written.waiting_bytes = 0;
         if let Some(conflict) = &self.conflict {
             return Box::pin(conflict.write_all(plan, writer, runtime, rows, params, written))
                 .await;
         }
+        let drawn = match written.serial {
+            Some(position) => serial::draw(&plan.target, position, &mut rows, writer.ctx).await,
+            None => Ok(()),
+        };
         for row in writer.insert_all(&plan.target, rows).await? {
             plan.give(
                 &mut written.result,
@@ -699,7 +716,7 @@ impl Insert {
             )
             .await?;
         }
-        Ok(())
+        drawn
     }
 }
 

@@ -10,6 +10,7 @@ use crate::context::StatementContext;
 use crate::direct::access::AccessPath;
 use crate::direct::derived::Definitions;
 use crate::direct::{Input, Scalar, convert};
+use crate::functions::arithmetic::{integer_out_of_range, smallint_out_of_range};
 use crate::functions::comparison::Comparison;
 use crate::functions::session::next_value;
 use crate::query::apart::value_apart;
@@ -99,6 +100,15 @@ pub enum ColumnDefault {
     Sequence(ObjectId),
     /// The gateway's region, for the region column.
     Region(Datum),
+}
+
+/// A sequence's value in a column of an integer type.
+pub fn sequence_value(value: i64, sql_type: &SqlType) -> Result<Datum> {
+    Ok(match sql_type {
+        SqlType::Int2 => Datum::Int2(value.try_into().map_err(|_| smallint_out_of_range())?),
+        SqlType::Int4 => Datum::Int4(value.try_into().map_err(|_| integer_out_of_range())?),
+        _ => Datum::Int8(value),
+    })
 }
 
 pub struct PreparedIndex {
@@ -549,18 +559,7 @@ impl Prepared {
             ColumnDefault::Value(value) => value.value(&[], &[], ctx).await,
             ColumnDefault::Sequence(sequence) => {
                 let value = settled(ctx, |ctx| next_value(ctx, *sequence)).await?;
-                let sql_type = &self.table.columns[position].sql_type;
-                Ok(match sql_type {
-                    SqlType::Int2 => Datum::Int2(
-                        i16::try_from(value)
-                            .map_err(|_| crate::functions::arithmetic::smallint_out_of_range())?,
-                    ),
-                    SqlType::Int4 => Datum::Int4(
-                        i32::try_from(value)
-                            .map_err(|_| crate::functions::arithmetic::integer_out_of_range())?,
-                    ),
-                    _ => Datum::Int8(value),
-                })
+                sequence_value(value, &self.table.columns[position].sql_type)
             }
         }
     }

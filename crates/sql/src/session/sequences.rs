@@ -79,6 +79,27 @@ impl Effects {
         })
     }
 
+    /// See [`crate::context::SessionEffects::further_values`].
+    pub(super) fn take_further(&self, most: usize) -> Option<Vec<i64>> {
+        let oid = self.shared.sequences.lock().last?;
+        let (instance, sequence) = (self.shared.instance().ok()?, self.catalog.sequence(oid)?);
+        let is_served = self.is_served_for_all(&instance, sequence);
+        let mut known = self.shared.sequences.lock();
+        let values = if is_served {
+            let definition = (sequence.generation, sequence.version);
+            let held = known.batches.get_mut(&oid);
+            let held = held.filter(|it| it.definition == definition)?;
+            let values = Vec::from_iter((0..most).map_while(|_| held.batch.take(sequence)));
+            held.used += values.len();
+            values
+        } else {
+            instance.sequences.take_reserved(sequence, most)
+        };
+        known.current.insert(oid, *values.last()?);
+        *known.drawn.entry(oid).or_default() += values.len();
+        Some(values)
+    }
+
     /// The last value given (or to be given next, with `false`).
     pub(super) fn state_of(
         &self,

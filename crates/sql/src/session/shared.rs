@@ -135,7 +135,7 @@ impl SessionShared {
         *self.sequences.lock() = SequenceValues::default();
     }
 
-    fn instance(&self) -> Result<Arc<Instance>> {
+    pub(super) fn instance(&self) -> Result<Arc<Instance>> {
         self.instance.upgrade().ok_or_else(|| {
             Error::new(
                 SqlState::ADMIN_SHUTDOWN,
@@ -201,6 +201,10 @@ impl SessionEffects for Effects {
             Ok(self.next_value(instance, descriptor, rows, calls))
         });
         next.unwrap_or_else(|error| MaybeReady::ready(Err(error)))
+    }
+
+    fn further_values(&self, most: usize) -> Vec<i64> {
+        self.take_further(most).unwrap_or_default()
     }
 
     fn remember(&self, sequence: ObjectId, value: i64, given: bool) {
