@@ -2,7 +2,8 @@
 //!
 //! Both servers run during the whole task, but only one of them gets load at a time. Each workload
 //! alternates A B A B … for the given number of rounds; the table holds the medians and their ratio, turned
-//! so that above 1 always means that PhantomDB is better.
+//! so that above 1 always means that PhantomDB is better. A statement of the shop runs at both sizes in each round, and
+//! those that only read alternate every few milliseconds.
 
 mod backup;
 mod chart;
@@ -10,6 +11,7 @@ mod cluster;
 mod commits;
 mod copy_in;
 mod ddl;
+mod growth;
 mod pgbench;
 mod plan;
 mod replication;
@@ -94,6 +96,8 @@ pub struct Bench {
     tools: PathBuf,
     seconds: u32,
     tpch: tpch::Results,
+    /// The data that each side has, by name.
+    prepared: Vec<(&'static str, Side)>,
 }
 
 /// Measures; true if every workload ran and reached its floor.
@@ -140,80 +144,94 @@ async fn beside_postgres(args: Args) -> Result<bool> {
         tools: postgres.path().to_owned(),
         seconds: args.seconds,
         tpch: tpch::Results::default(),
+        prepared: Vec::new(),
     };
     let facts = facts(&args, &postgres, &phantom, &servers).await?;
 
     let bar = progress::bar(workloads.len() as u64 * u64::from(args.rounds) * 2, "bench");
     let mut measured = Vec::new();
-    let mut prepared = Vec::new();
-    for workload in workloads {
-        let mut result = Measured::new(&workload);
-        for side in Side::BOTH {
-            let data = workload.kind.data();
-            if !prepared.contains(&(data, side)) {
+    for group in workloads.chunk_by(|one, next| one.kind.differs_in_size(&next.kind)) {
+        let mut results: Vec<Measured> = group.iter().map(Measured::new).collect();
+        // Places in the group, and sides.
+        let mut runs = Vec::new();
+        for (at, workload) in group.iter().enumerate() {
+            for side in Side::BOTH {
                 bar.set_message(format!("preparing {} on {}", workload.name, side.name()));
-                if let Err(error) = bench.prepare(&workload.kind, servers.of(side)).await {
-                    result.broken(side, format!("{error:#}"));
-                    continue;
+                match bench.prepare(&workload.kind, side, servers.of(side)).await {
+                    Ok(()) => runs.push((at, side)),
+                    Err(error) => results[at].broken(side, format!("{error:#}")),
                 }
-                prepared.push((data, side));
             }
         }
+        bar.set_message(group[0].name.clone());
         for round in 1..=args.rounds {
+            let samples = bench.round(group, &runs, &servers).await?;
+            for (&(at, side), sample) in runs.iter().zip(samples) {
+                let (name, shown) = (&group[at].name, results[at].add(side, sample));
+                bar.suspend(|| println!("{name} round {round} {:<10} {shown}", side.name()));
+            }
             for side in Side::BOTH {
-                bar.set_message(format!("{} on {}", workload.name, side.name()));
-                if !result.is_broken(side) {
-                    if workload.kind.leaves_work() {
-                        tokio::time::sleep(REST).await;
-                    }
-                    let sample = bench.measure(&workload.kind, side, servers.of(side)).await;
-                    let shown = result.add(side, sample);
-                    bar.suspend(|| {
-                        println!(
-                            "{} round {round} {:<10} {shown}",
-                            workload.name,
-                            side.name()
-                        )
-                    });
-                }
                 servers
                     .revive(side, &postgres, &phantom, folder.path())
                     .await?;
-                bar.inc(1);
             }
+            bar.inc(2 * group.len() as u64);
         }
-        measured.push(result);
+        measured.append(&mut results);
     }
     bar.finish_and_clear();
-    let sums = check_sums(&servers, &prepared).await;
+    let sums = check_sums(&servers, &bench.prepared).await;
     publish(&measured, &bench.tpch, &facts, &sums)?;
     let differing = bench.tpch.differing();
     servers.postgres.stop().context("stopping PostgreSQL")?;
     servers.phantom.stop().context("stopping PhantomDB")?;
-    Ok(measured.iter().all(Measured::reaches_floor) && sums.is_ok() && differing.is_empty())
+    let is_fast = measured.iter().all(Measured::reaches_floor) && growth::is_kept(&measured);
+    Ok(is_fast && sums.is_ok() && differing.is_empty())
 }
 
 impl Bench {
     /// Loads what the workload reads, once for all workloads that use the same data.
-    async fn prepare(&mut self, kind: &Kind, server: &Server) -> Result<()> {
+    async fn prepare(&mut self, kind: &Kind, side: Side, server: &Server) -> Result<()> {
+        if !self.prepared.contains(&(kind.data(), side)) {
+            self.load(kind, server).await?;
+            self.prepared.push((kind.data(), side));
+        }
+        Ok(())
+    }
+
+    async fn load(&self, kind: &Kind, server: &Server) -> Result<()> {
+        if let Some((query, _)) = kind.in_shop() {
+            shop::fill(&server.dsn(), query.size.0).await?;
+            return shop::warm_up(&self.tools, &At::of(server), query.size);
+        }
         match kind {
-            Kind::Pgbench {
-                run:
-                    pgbench::Run {
-                        script: pgbench::Script::Shop(query),
-                        ..
-                    },
-                ..
-            } => {
-                shop::fill(&server.dsn(), query.size.0).await?;
-                shop::warm_up(&self.tools, &At::of(server), query.size)
-            }
             Kind::Pgbench { .. } => pgbench::prepare(&self.tools, &server.dsn()),
             Kind::Language(load) => load.prepare(server).await,
             Kind::CopyIn => copy_in::prepare(),
             Kind::Analytics => tpch::load(&self.tools, server).await,
             Kind::CreateTable | Kind::ManyTables => Ok(()),
         }
+    }
+
+    /// A sample for each of `runs`: a place in the group, and a side.
+    async fn round(
+        &mut self,
+        group: &[Workload],
+        runs: &[(usize, Side)],
+        servers: &Servers,
+    ) -> Result<Vec<Result<Sample>>> {
+        let in_turns = |&(at, side): &(usize, Side)| {
+            Some((At::of(servers.of(side)), group[at].kind.in_turns()?))
+        };
+        if let Some(runs) = runs.iter().map(in_turns).collect::<Option<Vec<_>>>() {
+            return pgbench::turns::run(&self.tools, &runs, self.seconds);
+        }
+        let mut samples = Vec::new();
+        for &(at, side) in runs {
+            tokio::time::sleep(REST).await;
+            samples.push(self.measure(&group[at].kind, side, servers.of(side)).await);
+        }
+        Ok(samples)
     }
 
     async fn measure(&mut self, kind: &Kind, side: Side, server: &Server) -> Result<Sample> {
@@ -343,6 +361,9 @@ fn publish(
     page.extend(facts.iter().map(|fact| format!("- {fact}\n")));
     page.push_str("- a ratio above 1 means that PhantomDB is better, for every kind of figure\n");
     page.push_str(&format!("\n{}\n", result::table(measured)));
+    if let Some(growth) = growth::section(measured) {
+        page.push_str(&format!("\n{growth}"));
+    }
     if let Some(cpu) = result::cpu_table(measured) {
         page.push_str(&format!("\n{cpu}\n"));
     }

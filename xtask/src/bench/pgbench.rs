@@ -1,10 +1,13 @@
 //! pgbench, the same program against both servers.
 
+pub mod turns;
+
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
+use tempfile::NamedTempFile;
 
 use crate::peer::{OUT_OF_TIME, Server, Session, cpu_seconds, describe, within};
 
@@ -26,10 +29,19 @@ pub enum Script {
     Shop(super::shop::Query),
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Mode {
     Simple,
     Prepared,
+}
+
+impl Mode {
+    fn name(self) -> &'static str {
+        match self {
+            Mode::Simple => "simple",
+            Mode::Prepared => "prepared",
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -47,16 +59,37 @@ impl Run {
             Script::TpcB => "tpc-b",
             Script::Shop(query) => &format!("{}: {},", query.size.1, query.name),
         };
-        let mode = match self.mode {
-            Mode::Simple => "simple",
-            Mode::Prepared => "prepared",
-        };
+        let mode = self.mode.name();
         let clients = if self.clients == 1 {
             "client"
         } else {
             "clients"
         };
         format!("{script} {mode}, {} {clients}", self.clients)
+    }
+
+    /// With the file that they may name. Autovacuum is the server's own affair (`-n`), and the history is kept so that the
+    /// sums can be checked at the end.
+    fn arguments(self, seconds: u32) -> Result<([String; 6], NamedTempFile)> {
+        let file = NamedTempFile::new()?;
+        let script = match self.script {
+            Script::SelectOnly => "-bselect-only",
+            Script::SimpleUpdate => "-bsimple-update",
+            Script::TpcB => "-btpcb-like",
+            Script::Shop(query) => {
+                std::fs::write(&file, query.script())?;
+                &format!("-f{}", file.path().display())
+            }
+        };
+        let arguments = [
+            "-n".to_owned(),
+            script.to_owned(),
+            format!("-M{}", self.mode.name()),
+            format!("-c{}", self.clients),
+            format!("-j{}", self.clients.min(THREADS)),
+            format!("-T{seconds}"),
+        ];
+        Ok((arguments, file))
     }
 }
 
@@ -100,47 +133,15 @@ pub fn prepare(tools: &Path, dsn: &str) -> Result<()> {
     Ok(())
 }
 
-/// Runs for some seconds. Autovacuum is the server's own affair (`-n`), and the history is kept so that the
-/// sums can be checked at the end.
+/// Runs for some seconds.
 pub fn run(tools: &Path, at: &At, run: Run, seconds: u32) -> Result<Figures> {
-    let file = tempfile::NamedTempFile::new()?;
-    let script = match run.script {
-        Script::SelectOnly => "-bselect-only",
-        Script::SimpleUpdate => "-bsimple-update",
-        Script::TpcB => "-btpcb-like",
-        Script::Shop(query) => {
-            std::fs::write(&file, query.script())?;
-            &format!("-f{}", file.path().display())
-        }
-    };
-    let mode = match run.mode {
-        Mode::Simple => "simple",
-        Mode::Prepared => "prepared",
-    };
+    let (arguments, _script) = run.arguments(seconds)?;
     let cpu_before = at.cpu_seconds()?;
-    let output = pgbench(
-        tools,
-        &at.dsn,
-        Duration::from_secs(seconds.into()) + RUN_GRACE,
-        &[
-            "-n".to_owned(),
-            script.to_owned(),
-            format!("-M{mode}"),
-            format!("-c{}", run.clients),
-            format!("-j{}", run.clients.min(THREADS)),
-            format!("-T{seconds}"),
-        ],
-    )?;
-    if let Some(failed) =
-        figure(&output, "number of failed transactions: ").filter(|failed| *failed > 0.0)
-    {
-        bail!("{failed} transactions failed");
-    }
+    let limit = Duration::from_secs(seconds.into()) + RUN_GRACE;
+    let output = pgbench(tools, &at.dsn, limit, &arguments)?;
     let cpu_seconds = at.cpu_seconds()? - cpu_before;
-    let transactions = figure(&output, "number of transactions actually processed: ")
-        .context("pgbench printed no number of transactions")?;
     Ok(Figures {
-        server_cpu_micros: cpu_seconds * 1e6 / transactions,
+        server_cpu_micros: cpu_seconds * 1e6 / transactions(&output)?,
         tps: figure(&output, "tps = ").context("pgbench printed no tps")?,
         latency_ms: figure(&output, "latency average = ").context("pgbench printed no latency")?,
     })
@@ -155,6 +156,11 @@ fn pgbench(tools: &Path, dsn: &str, limit: Duration, arguments: &[String]) -> Re
     if output.status.code() == Some(OUT_OF_TIME) {
         bail!("pgbench did not end within {limit:?}");
     }
+    checked(output)
+}
+
+/// What pgbench has printed, if it has ended well.
+fn checked(output: Output) -> Result<String> {
     if !output.status.success() {
         // The last lines say why; before them stands what pgbench was about to do.
         let said = String::from_utf8_lossy(&output.stderr);
@@ -166,6 +172,15 @@ fn pgbench(tools: &Path, dsn: &str, limit: Duration, arguments: &[String]) -> Re
         );
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// How many there were, if none has failed.
+fn transactions(output: &str) -> Result<f64> {
+    if let Some(failed) = figure(output, "number of failed transactions: ").filter(|it| *it > 0.0) {
+        bail!("{failed} transactions failed");
+    }
+    figure(output, "number of transactions actually processed: ")
+        .context("pgbench printed no number of transactions")
 }
 
 fn figure(output: &str, label: &str) -> Option<f64> {

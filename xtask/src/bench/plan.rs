@@ -1,6 +1,7 @@
 //! The workloads, with what they have to reach.
 
 use super::pgbench::{self, Mode, Run, Script};
+use super::shop::Query;
 
 /// What a figure is, and so which of two is better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,25 +47,35 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Whether a server may be busy in the background afterwards.
-    pub fn leaves_work(&self) -> bool {
-        let Kind::Pgbench { run, .. } = self else {
-            return true;
+    pub fn in_shop(&self) -> Option<(Query, Run)> {
+        let Kind::Pgbench { run, .. } = *self else {
+            return None;
         };
-        !matches!(run.script, Script::Shop(query) if !query.writes())
+        let Script::Shop(query) = run.script else {
+            return None;
+        };
+        Some((query, run))
+    }
+
+    /// Its run, if it can take turns with others: see [`pgbench::turns`].
+    pub fn in_turns(&self) -> Option<Run> {
+        let (query, run) = self.in_shop()?;
+        query.is_brief().then_some(run)
+    }
+
+    /// Whether both are the same but for the size of their data.
+    pub fn differs_in_size(&self, other: &Kind) -> bool {
+        let rest = |(query, run): (Query, Run)| (query.name, run.mode, run.clients);
+        let both = self.in_shop().zip(other.in_shop());
+        both.is_some_and(|(own, other)| rest(own) == rest(other))
     }
 
     /// The name of the data that has to be there first.
     pub fn data(&self) -> &'static str {
+        if let Some((query, _)) = self.in_shop() {
+            return query.size.1;
+        }
         match self {
-            Kind::Pgbench {
-                run:
-                    Run {
-                        script: Script::Shop(query),
-                        ..
-                    },
-                ..
-            } => query.size.1,
             Kind::Pgbench { .. } => pgbench::DATA,
             Kind::Language(load) => load.data(),
             Kind::CopyIn => "copy",
@@ -169,23 +180,15 @@ pub fn workloads() -> Vec<Workload> {
         let name = format!("language: {name}");
         other(&name, Kind::Language(load), Unit::Milliseconds, target)
     }));
-    for query in super::shop::SIZES
-        .into_iter()
-        .flat_map(super::shop::queries)
-    {
+    let [small, large] = super::shop::SIZES.map(super::shop::queries);
+    let target = Target::Ratio {
+        floor: 0.8,
+        goal: 1.5,
+    };
+    for (small, large) in small.zip(large) {
         for (mode, clients) in [(Prepared, 1), (Prepared, 8), (Simple, 1), (Simple, 8)] {
-            all.push(pgbench(
-                (
-                    Script::Shop(query),
-                    mode,
-                    clients,
-                    Target::Ratio {
-                        floor: 0.8,
-                        goal: 1.5,
-                    },
-                ),
-                false,
-            ));
+            let at_size = |query| pgbench((Script::Shop(query), mode, clients, target), false);
+            all.extend([small, large].map(at_size));
         }
     }
     all

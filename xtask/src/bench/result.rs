@@ -49,7 +49,6 @@ struct Samples {
     good: Vec<f64>,
     failures: Vec<String>,
     server_cpu_micros: Vec<f64>,
-    broken: bool,
 }
 
 /// One workload with its samples of both sides.
@@ -112,13 +111,7 @@ impl Measured {
 
     /// Notes that the workload cannot run on a side at all.
     pub fn broken(&mut self, side: Side, error: String) {
-        let samples = self.side_mut(side);
-        samples.broken = true;
-        samples.failures.push(error);
-    }
-
-    pub fn is_broken(&self, side: Side) -> bool {
-        self.side(side).broken
+        self.side_mut(side).failures.push(error);
     }
 
     /// The median, if the workload never failed on that side.

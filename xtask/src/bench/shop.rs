@@ -32,20 +32,31 @@ impl Query {
         format!(
             "\\set order random(1, {orders})\n\\set customer random(1, {})\n{}",
             orders / 10,
-            self.sql
+            in_schema(self.sql, orders)
         )
     }
 
-    pub fn writes(&self) -> bool {
+    /// Whether a server has nothing left to do for it a moment after it was sent.
+    pub fn is_brief(&self) -> bool {
+        // Prepared, this one takes PostgreSQL 15 a third of a second at the larger size.
+        !self.writes() && self.name != "page with counts"
+    }
+
+    fn writes(&self) -> bool {
         self.sql.starts_with("INSERT") || self.sql.starts_with("UPDATE")
     }
 }
 
-/// Makes a shop, in the place of any other.
+/// Each size has a schema of its own.
+fn in_schema(sql: &str, orders: u32) -> String {
+    sql.replace(" shop", &format!(" shop_{orders}"))
+}
+
+/// Makes a shop, in the place of any other of its size.
 pub async fn fill(dsn: &str, orders: u32) -> Result<()> {
     let session = connect(dsn).await?;
     let statements = include_str!("shop/schema.sql").replace(":orders", &orders.to_string());
-    for sql in statements.split_terminator(";\n") {
+    for sql in in_schema(&statements, orders).split_terminator(";\n") {
         let done = session.batch_execute(sql).await;
         done.with_context(|| sql.to_owned())?;
     }
