@@ -44,16 +44,22 @@ impl Binder<'_> {
                 other => Transformed::no(other),
             })
         });
+        let value = Typed::new(value.map_err(from_datafusion)?.data, aggregate.ty);
+        Ok(self.computed_by(owner, value))
+    }
+
+    /// How a subquery refers to a value that the query with this scope computes for each of its groups.
+    pub(super) fn computed_by(&mut self, owner: &Scope<'_>, value: Typed) -> Typed {
         let relation = TableReference::bare(self.qualifier("aggregates"));
         let column = Column::new(Some(relation), "value");
         self.moved_out.push(MovedOut {
             level: owner.level(),
-            value: value.map_err(from_datafusion)?.data,
+            value: value.expr,
             column: column.clone(),
         });
-        let field = crate::arrow_bridge::field(&column.name, &aggregate.ty, true);
+        let field = crate::arrow_bridge::field(&column.name, &value.ty, true);
         let reference = Expr::OuterReferenceColumn(Arc::new(field), column);
-        Ok(Typed::new(reference, aggregate.ty))
+        Typed::new(reference, value.ty)
     }
 
     /// What subqueries left for the query with this scope.

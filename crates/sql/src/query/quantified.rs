@@ -200,7 +200,14 @@ impl Binder<'_> {
         let within = Site::plain(&inside, site.clause);
         let mut pairs = Vec::with_capacity(row.len());
         for (part, column) in row.iter().zip(&bound.columns) {
-            let mut part = self.expr(part, &within)?;
+            let mut part = match self.expr(part, &within) {
+                // An aggregate without columns, as `count(*)`, would belong to the subquery.
+                Err(error) if error.state == SqlState::GROUPING_ERROR && site.aggregates => {
+                    let value = self.expr(part, site)?;
+                    self.computed_by(site.scope, value)
+                }
+                part => part?,
+            };
             if part.is_unknown()
                 && let Some(common) = comparison_type(&part.ty, &column.ty)
             {
