@@ -45,6 +45,7 @@ mod copied;
 mod drafts;
 mod easing;
 mod folder;
+mod memtables;
 mod opened;
 mod options;
 mod packing;
@@ -72,6 +73,7 @@ use crate::journal_check::{self, MARK_KEY};
 use crate::leaf::{Leaf, Place};
 use bytes::Bytes;
 use folder::{create, open_store, wait_until_closed};
+use memtables::Memtables;
 use opened::Opened;
 use packing::Packer;
 use parking_lot::{Mutex, RwLock};
@@ -83,7 +85,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
-use syncer::{SyncThread, Syncer};
+use syncer::{SharedSyncer, SyncThread, Syncer};
 use types::env::ScratchFile;
 
 const STORE_FOLDER: &str = "store";
@@ -117,7 +119,7 @@ pub struct FjallEngine {
     /// Number of the newest batch in the journal and the memtables.
     committed: AtomicU64,
     /// Serialises syncs.
-    syncer: Arc<Mutex<Syncer>>,
+    syncer: SharedSyncer,
     sync_thread: SyncThread,
     /// fjall takes no more writes, for lack of space.
     ended: AtomicBool,
@@ -134,6 +136,7 @@ struct Writer {
     last_bytes: u64,
     prefill: Prefill,
     packer: Packer,
+    memtables: Memtables,
 }
 
 impl FjallEngine {
@@ -170,7 +173,7 @@ impl FjallEngine {
             space: Arc::new(space),
             writer: Mutex::default(),
             committed: AtomicU64::new(batch),
-            syncer: Arc::new(Mutex::new(syncer)),
+            syncer: SharedSyncer::new(syncer),
             ended: AtomicBool::new(false),
             failed: Mutex::new(None),
             _lock: lock,
@@ -195,6 +198,9 @@ impl FjallEngine {
     pub fn flush(&self) -> Result<()> {
         self.check_usable()?;
         let opened = self.opened()?;
+        // No write may come that would free them.
+        let kept = std::mem::take(&mut self.writer.lock().memtables);
+        drop(kept);
         match opened.flush(FLUSH_LEAST_BYTES) {
             Ok(()) => Ok(()),
             Err(fjall::Error::Poisoned) => Err(self.poisoned()),
@@ -486,8 +492,10 @@ impl Engine for FjallEngine {
         writer.unchecked_bytes += bytes;
         if writer.unchecked_bytes >= self.options.backlog_check_bytes() {
             writer.unchecked_bytes = 0;
+            writer.memtables.keep_active(&*self.opened()?);
             self.wait_for_backlog()?;
         }
+        writer.memtables.free_unused();
         if writer.prefill.is_due(bytes) {
             self.prefill_journal(&mut writer.prefill);
         }

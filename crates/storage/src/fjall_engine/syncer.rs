@@ -6,12 +6,11 @@ use super::folder::newest_journal;
 use super::io;
 use crate::engine::{Error, Result};
 use crate::frontier::Frontier;
-use parking_lot::Mutex;
 use rustix::fs::{Access, AtFlags, accessat};
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// See the module.
 pub struct Syncer {
@@ -96,8 +95,26 @@ impl Syncer {
     pub fn start_writeback(&self) {}
 }
 
+/// With the standard library's lock. parking_lot's yields the processor before it sleeps, and a compaction would keep that for milliseconds.
+#[derive(Clone)]
+pub struct SharedSyncer(Arc<Mutex<Syncer>>);
+
+impl SharedSyncer {
+    pub fn new(syncer: Syncer) -> Self {
+        SharedSyncer(Arc::new(Mutex::new(syncer)))
+    }
+
+    pub fn lock(&self) -> MutexGuard<'_, Syncer> {
+        self.0.lock().expect("no sync panics")
+    }
+
+    pub fn try_lock(&self) -> Option<MutexGuard<'_, Syncer>> {
+        self.0.try_lock().ok()
+    }
+}
+
 struct Order {
-    syncer: Arc<Mutex<Syncer>>,
+    syncer: SharedSyncer,
     batch: u64,
 }
 
@@ -120,8 +137,8 @@ impl SyncThread {
     }
 
     /// Promises nothing: [`Syncer::reach`] waits for the sync, or does it if it has not begun.
-    pub fn begin(&self, syncer: &Arc<Mutex<Syncer>>, batch: u64) {
-        let syncer = Arc::clone(syncer);
+    pub fn begin(&self, syncer: &SharedSyncer, batch: u64) {
+        let syncer = syncer.clone();
         let _ = self.0.try_send(Order { syncer, batch });
     }
 }
@@ -159,7 +176,7 @@ mod tests {
     #[test]
     fn a_batch_is_durable_whichever_thread_comes_first_and_a_failure_stays() {
         let store = tempfile::tempdir().unwrap();
-        let syncer = Arc::new(Mutex::new(open(store.path())));
+        let syncer = SharedSyncer::new(open(store.path()));
         let thread = SyncThread::start(|| {}).unwrap();
         let sync = |batch| {
             thread.begin(&syncer, batch);
