@@ -4,7 +4,8 @@
 //!
 //! [`cuts`] walks over the keys in order and ends a piece when it has its share. Two things keep it from cutting:
 //!
-//! - **Requests that would cross the cut.** A commit on both sides becomes one over several shards, and a scan becomes two.
+//! - **Requests that would cross the cut.** A commit on both sides becomes one over several shards, and a scan becomes two. The work that
+//!   this adds must be small beside the shard's load, and beside what the cut lets another store take.
 //! - **Load that travels.** Each piece must have load in the older and in the newer half of the sample. Rows that are
 //!   appended, or a job that walks through a table, would leave all but one piece idle a moment later.
 //!
@@ -21,8 +22,13 @@ use types::key::{
 const LEAST_SAMPLES: usize = 24;
 /// The smallest piece, as a part of an equal share. Next to a hot key there may be no better cut.
 const LEAST_PIECE: f64 = 0.4;
-/// The most load that may cross the cuts of a shard. Crossing about doubles what a commit costs.
-const MOST_CROSSING: f64 = 0.25;
+/// The most work that all cuts of a shard may add, as a part of its load.
+const MOST_ADDED: f64 = 0.25;
+/// The same of one cut, as a part of the load on its lighter side. Otherwise a shard that cannot be halved would lose one thin slice
+/// after the other.
+const MOST_ADDED_BY_ONE: f64 = 0.5;
+/// What a commit that crosses a cut adds, in commits: each side logs a prepare and an outcome, in the place of one entry.
+const CROSSING_COMMIT: f64 = 3.0;
 /// A key is hot from this part of its shard's load on.
 const HOT_SHARE: f64 = 0.25;
 /// Of the newer writes to a growing index, this part lies above the same part of the older ones. Sessions commit in
@@ -105,16 +111,18 @@ pub fn cuts(samples: &[KeySample], shard: &ShardDescriptor, pieces: usize) -> Ve
     let mut rest = by_key.values().fold(Halves::default(), |a, b| a.plus(*b));
     let least = LEAST_PIECE * total / pieces as f64;
     let (mut found, mut piece) = (Vec::<Bytes>::new(), Halves::default());
-    let mut uncrossed = samples;
+    let (mut uncrossed, mut allowed) = (samples, MOST_ADDED * total);
     for (key, load) in by_key {
         let share = (piece.sum() + rest.sum()) / (pieces - found.len()) as f64;
         let is_due = piece.sum() + load.sum() / 2.0 >= share && found.len() + 1 < pieces;
         if is_due && piece.has_lasting(least) && rest.has_lasting(least) && is_of_a_user(key) {
-            let mut spared = uncrossed.clone();
-            spared.retain(|sample| !sample.crosses(key));
-            if total - weight(&spared) <= MOST_CROSSING * total {
+            let crossing = uncrossed.iter().filter(|sample| sample.crosses(key));
+            let added: f64 = crossing.map(|sample| sample.added_by_crossing()).sum();
+            let lighter = rest.sum().min(total - rest.sum());
+            if added <= allowed.min(MOST_ADDED_BY_ONE * lighter) {
                 found.push(key.clone());
-                (uncrossed, piece) = (spared, Halves::default());
+                uncrossed.retain(|sample| !sample.crosses(key));
+                (allowed, piece) = (allowed - added, Halves::default());
             }
         }
         (piece, rest) = (piece.plus(load), rest.minus(load));
@@ -175,6 +183,10 @@ fn growing_end(writes: &[&KeySample], total: f64) -> Option<Hotspot> {
 }
 
 impl KeySample {
+    fn added_by_crossing(&self) -> f64 {
+        self.weight as f64 * if self.is_write { CROSSING_COMMIT } else { 1.0 }
+    }
+
     fn crosses(&self, cut: &Bytes) -> bool {
         let reach = self.reach.as_ref();
         reach.is_some_and(|(first, last)| first < cut && cut <= last)
@@ -305,6 +317,29 @@ mod tests {
         assert!(cuts(&with_another_table, &shard(), 2).is_empty());
         let with_the_next_row = sample(|n| pair(n, key(500, scattered(n) + 1)));
         assert_eq!(cuts(&with_the_next_row, &shard(), 2).len(), 1);
+    }
+
+    /// Accounts are read, and commits write one of them with one of a few branches.
+    fn bank(commit_every: u32) -> Vec<KeySample> {
+        sample(|n| {
+            let (account, branch) = (scattered(n), scattered(n) / 250);
+            match n % commit_every {
+                0 => KeySample {
+                    reach: Some((key(499, 0), key(501, branch))),
+                    ..write(500, account)
+                },
+                1 => read(501, branch),
+                _ => read(500, account),
+            }
+        })
+    }
+
+    #[test]
+    fn the_reads_of_transactions_do_not_outweigh_their_commits_but_many_other_reads_do() {
+        for pieces in [2, 12] {
+            assert!(cuts(&bank(5), &shard(), pieces).is_empty());
+            assert!(!cuts(&bank(25), &shard(), pieces).is_empty());
+        }
     }
 
     proptest! {
