@@ -112,6 +112,26 @@ fn load_is_evened_by_leases_where_they_suffice() {
 }
 
 #[test]
+fn a_hot_store_gives_up_a_small_shard_although_the_large_ones_of_others_sway_by_nearly_as_much() {
+    let leases: [&[f64]; 3] = [
+        &[0.25, 0.24, 0.24, 0.19, 0.16, 0.14],
+        &[0.3; 3],
+        &[0.3, 0.3, 0.28],
+    ];
+    let mut shards = Vec::new();
+    for (holder, loads) in (0..).zip(leases) {
+        let on = [holder, holder + 1, holder + 2].map(|store| 1 + store % 3);
+        for load in loads {
+            shards.push(loaded(2 + shards.len() as u64, &on, *load, 0.0));
+        }
+    }
+    let mut view = view(stores(3), shards);
+    assert!(peak_load(&view) > 1.2);
+    run(&mut view, &Policy::default());
+    assert!(peak_load(&view) < 1.1, "{}", peak_load(&view));
+}
+
+#[test]
 fn the_parts_of_a_hotspot_leave_its_stores() {
     for (lease, replica) in [(0.05, 0.0), (0.02, 0.02), (0.0, 0.05)] {
         let hot = (2..62).map(|id| loaded(id, &[1, 2, 3], lease, replica));

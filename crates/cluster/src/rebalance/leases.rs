@@ -2,8 +2,8 @@
 //!
 //! **Load sways, and leases should not.** Two things see to it. Nothing moves for load until a store is *hot* or *cold*, far
 //! outside of the band; then the plan goes on until all are inside, so that it takes a real change to get out again. And a
-//! lease moves only if its new store then has less than the old one had, by more than chance explains. That also leaves a
-//! shard alone that would make any store hot.
+//! lease moves only between stores that differ by more than chance explains. If its new store then has more than the old one,
+//! it must still have that much less than the old one had. That also leaves a shard alone that would make any store hot.
 
 use super::census::{Kind, Row};
 use super::gauge::BAND;
@@ -162,9 +162,14 @@ impl Plan<'_> {
         let (from, load) = (row.holder(), f64::from(row.lease_load));
         let helps = |to: Slot| {
             let gain = gauge.level(from) - gauge.level_with(to, load);
+            let keeps_order = gauge.level_with(from, -load) >= gauge.level_with(to, load);
+            let difference = match keeps_order {
+                true => gauge.level(from) - gauge.level(to),
+                false => gain,
+            };
             let largest = || gauge.largest(from).max(gauge.largest(to));
             gain > BAND
-                && gain > gauge.noise(from, to).min(MOST_NOISE * largest())
+                && difference > gauge.noise(from, to).min(MOST_NOISE * largest())
                 && gauge.strain_of(from, to, load) < 0.0
         };
         self.next_holder(at, |to| load > 0.0 && helps(to))
