@@ -14,9 +14,7 @@
 use crate::shard_map::ShardDescriptor;
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use types::key::{
-    BUCKETS_INDEX_ID, FIRST_USER_TABLE_ID, INDEX_PREFIX_LEN, split_index_prefix, table_prefix,
-};
+use types::key::{BUCKETS_INDEX_ID, INDEX_PREFIX_LEN, is_user_key, split_index_prefix};
 
 /// A piece, a hot key or a growing end is judged by at least so many samples.
 const LEAST_SAMPLES: usize = 24;
@@ -101,7 +99,9 @@ impl Halves {
 
 /// Keys, in order, before which to cut the shard into at most `pieces` of about equal load. None is among the system's tables.
 pub fn cuts(samples: &[KeySample], shard: &ShardDescriptor, pieces: usize) -> Vec<Bytes> {
-    let samples = inside(samples, shard);
+    let mut samples = inside(samples, shard);
+    // Locks of tables and sequences must not make a piece of their own: the transactions of all other pieces need them.
+    samples.retain(|sample| is_user_key(&sample.key));
     let pieces = pieces.min(samples.len() / LEAST_SAMPLES);
     if pieces < 2 {
         return Vec::new();
@@ -115,7 +115,7 @@ pub fn cuts(samples: &[KeySample], shard: &ShardDescriptor, pieces: usize) -> Ve
     for (key, load) in by_key {
         let share = (piece.sum() + rest.sum()) / (pieces - found.len()) as f64;
         let is_due = piece.sum() + load.sum() / 2.0 >= share && found.len() + 1 < pieces;
-        if is_due && piece.has_lasting(least) && rest.has_lasting(least) && is_of_a_user(key) {
+        if is_due && piece.has_lasting(least) && rest.has_lasting(least) {
             let crossing = uncrossed.iter().filter(|sample| sample.crosses(key));
             let added: f64 = crossing.map(|sample| sample.added_by_crossing()).sum();
             let lighter = rest.sum().min(total - rest.sum());
@@ -136,7 +136,7 @@ pub fn hotspots(samples: &[KeySample], shard: &ShardDescriptor) -> Vec<Hotspot> 
     let total = weight(&samples);
     let mut of_key: BTreeMap<&Bytes, Vec<&KeySample>> = BTreeMap::new();
     let mut of_index: BTreeMap<&[u8], Vec<&KeySample>> = BTreeMap::new();
-    for sample in samples.into_iter().filter(|it| is_of_a_user(&it.key)) {
+    for sample in samples.into_iter().filter(|it| is_user_key(&it.key)) {
         if sample.is_write || sample.reach.is_none() {
             of_key.entry(&sample.key).or_default().push(sample);
         }
@@ -211,10 +211,6 @@ fn by_key<'s>(samples: &[&'s KeySample], total: f64) -> BTreeMap<&'s Bytes, Halv
         before += sample.weight as f64;
     }
     by_key
-}
-
-fn is_of_a_user(key: &[u8]) -> bool {
-    key >= &table_prefix(FIRST_USER_TABLE_ID)[..]
 }
 
 #[cfg(test)]
@@ -342,6 +338,18 @@ mod tests {
         }
     }
 
+    #[test]
+    fn locks_of_tables_are_not_cut_off_from_the_rows() {
+        let samples = sample(|n| {
+            if n % 2 == 0 {
+                read(1, 0)
+            } else {
+                write(500, 7)
+            }
+        });
+        assert!(cuts(&samples, &shard(), 2).is_empty());
+    }
+
     proptest! {
         #[test]
         fn cuts_are_ordered_keys_of_users_with_load_between_them(
@@ -351,7 +359,7 @@ mod tests {
             let samples: Vec<_> = rows.iter().map(|(table, row)| read(*table, *row)).collect();
             let cuts = cuts(&samples, &shard(), pieces);
             prop_assert!(cuts.len() < pieces.max(1));
-            prop_assert!(cuts.is_sorted() && cuts.iter().all(|cut| is_of_a_user(cut)));
+            prop_assert!(cuts.is_sorted() && cuts.iter().all(|cut| is_user_key(cut)));
             prop_assert!(cuts.is_empty() || sizes(&samples, &cuts).iter().all(|it| *it >= 9));
         }
     }

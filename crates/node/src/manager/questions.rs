@@ -127,10 +127,7 @@ impl Manager {
             return Vec::new();
         }
         let shard = replica.descriptor();
-        let mut samples = replica.load.samples();
-        // Locks of tables and sequences must not make a piece of their own: the transactions of all other pieces need them.
-        samples.retain(|sample| types::key::is_user_key(&sample.key));
-        let sampled = key_load::cuts(&samples, &shard, pieces);
+        let sampled = key_load::cuts(&replica.load.samples(), &shard, pieces);
         let snapshot = self.shards.engine.snapshot();
         let stored = sampled.iter().filter_map(|cut| {
             let [(_, range), _] = mvcc::span_ranges(cut, shard.end.as_deref());
