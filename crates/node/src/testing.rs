@@ -83,8 +83,15 @@ impl Spawn for RealWorld {
     }
 
     fn spawn_thread(&self, name: &'static str, task: BoxFuture<()>) {
+        // The task ends with the runtime, whose timers would panic afterwards.
+        let (alive, ended) = futures::channel::oneshot::channel::<()>();
+        self.runtime.spawn(async move {
+            let _alive = alive;
+            std::future::pending::<()>().await;
+        });
+        let task = futures::future::select(ended, task);
         let thread = std::thread::Builder::new().name(name.to_owned());
-        if let Err(error) = thread.spawn(move || futures::executor::block_on(task)) {
+        if let Err(error) = thread.spawn(move || drop(futures::executor::block_on(task))) {
             tracing::error!(%error, "no thread for {name}");
         }
     }
