@@ -48,7 +48,7 @@ impl Field {
             "year" | "years" | "y" | "yr" | "yrs" => Field::Year,
             "decade" | "decades" | "dec" | "decs" => Field::Decade,
             "century" | "centuries" | "c" | "cent" => Field::Century,
-            "millennium" | "millennia" | "mil" | "mils" => Field::Millennium,
+            "millennium" | "millenniums" | "millennia" | "mil" | "mils" => Field::Millennium,
             "isoyear" => Field::IsoYear,
             "dow" => Field::Dow,
             "isodow" => Field::IsoDow,

@@ -66,6 +66,18 @@ pub(crate) enum Piece {
         ordinal: Option<Case>,
     },
     Literal(char),
+    /// A character between double quotes.
+    Quoted(char),
+    /// `FX`: in reading, each character of the template stands for one of the text.
+    Exact,
+}
+
+impl Pattern {
+    /// As errors name it.
+    pub(crate) fn name(self) -> &'static str {
+        let found = PATTERNS.iter().find(|(_, pattern)| *pattern == self);
+        found.map_or("", |(name, _)| name)
+    }
 }
 
 /// All patterns, longer ones before their prefixes.
@@ -159,17 +171,32 @@ pub(crate) fn starts_with_ignore_case(text: &str, prefix: &str) -> bool {
         .is_some_and(|head| head.eq_ignore_ascii_case(prefix))
 }
 
+/// A word of a template is in upper or in lower case. Only names of months and days may be in both, as `Month` is.
+fn begins_with(template: &str, word: &str) -> bool {
+    let is_lower = |letters: &[u8]| !letters.iter().any(u8::is_ascii_uppercase);
+    starts_with_ignore_case(template, word) && {
+        let written = &template.as_bytes()[..word.len()];
+        let is_name = matches!(word, "MONTH" | "MON" | "DAY" | "DY");
+        written == word.as_bytes() || is_lower(&written[usize::from(is_name)..])
+    }
+}
+
 pub(crate) fn cut(template: &str) -> Vec<Piece> {
     let mut pieces = Vec::new();
     let mut rest = template;
     let mut fill = false;
     while !rest.is_empty() {
-        if starts_with_ignore_case(rest, "FM") {
+        if begins_with(rest, "FM") {
             fill = true;
             rest = &rest[2..];
             continue;
         }
-        if starts_with_ignore_case(rest, "FX") || starts_with_ignore_case(rest, "TM") {
+        if begins_with(rest, "FX") {
+            pieces.push(Piece::Exact);
+            rest = &rest[2..];
+            continue;
+        }
+        if begins_with(rest, "TM") {
             // Translated names are not padded.
             fill |= ["TMDAY", "TMMONTH"]
                 .iter()
@@ -177,10 +204,7 @@ pub(crate) fn cut(template: &str) -> Vec<Piece> {
             rest = &rest[2..];
             continue;
         }
-        if let Some((name, pattern)) = PATTERNS
-            .iter()
-            .find(|(name, _)| starts_with_ignore_case(rest, name))
-        {
+        if let Some((name, pattern)) = PATTERNS.iter().find(|(name, _)| begins_with(rest, name)) {
             let written = &rest.as_bytes()[..name.len()];
             let case = if written[0].is_ascii_lowercase() {
                 Case::Lower
@@ -219,10 +243,10 @@ pub(crate) fn cut(template: &str) -> Vec<Piece> {
                     }
                     '\\' => {
                         if let Some((_, escaped)) = chars.next() {
-                            pieces.push(Piece::Literal(escaped));
+                            pieces.push(Piece::Quoted(escaped));
                         }
                     }
-                    _ => pieces.push(Piece::Literal(c)),
+                    _ => pieces.push(Piece::Quoted(c)),
                 }
             }
             continue;
@@ -291,7 +315,7 @@ pub fn interval_to_char(value: &Interval, template: &str) -> Result<String> {
             ordinal,
         } = piece
         else {
-            if let Piece::Literal(c) = piece {
+            if let Piece::Literal(c) | Piece::Quoted(c) = piece {
                 out.push(c);
             }
             continue;
@@ -383,7 +407,8 @@ fn show(template: &str, shown: &Shown<'_>) -> String {
     let mut out = String::new();
     for piece in cut(template) {
         match piece {
-            Piece::Literal(c) => out.push(c),
+            Piece::Literal(c) | Piece::Quoted(c) => out.push(c),
+            Piece::Exact => {}
             Piece::Pattern {
                 pattern,
                 case,

@@ -3,6 +3,10 @@
 use crate::{Error, Numeric, Result, SqlState};
 use num_bigint::BigInt;
 
+mod reading;
+
+pub use reading::to_number;
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Node {
     /// A digit's place; `zero` keeps it where the number has none.
@@ -445,49 +449,6 @@ fn lay_out(t: &Template, negative: bool, whole: &str, fraction: &str) -> String 
         }
     }
     out
-}
-
-/// `to_number(text, template)`.
-pub fn to_number(text: &str, template: &str) -> Result<Numeric> {
-    let t = parse(template)?;
-    if t.exponent || t.roman.is_some() {
-        return Err(Error::unsupported("EEEE and RN in to_number"));
-    }
-    let negative = text.contains(['-', '<']);
-    let has_point = t.nodes.contains(&Node::Point);
-    let mut digits = String::new();
-    let mut rest = text.trim_start().chars().peekable();
-    // Each place of the template takes one character, so `99` reads 12 from 1234.
-    for node in &t.nodes {
-        match node {
-            Node::Digit { .. } | Node::Point => {
-                let before_number = |c: &char| matches!(c, ' ' | '+' | '-' | '<');
-                while digits.is_empty() && rest.next_if(before_number).is_some() {}
-                rest.next_if_eq(&' ');
-                match rest.next() {
-                    Some(c) if c.is_ascii_digit() => digits.push(c),
-                    Some('.') if has_point && !digits.contains('.') => digits.push('.'),
-                    _ => {}
-                }
-            }
-            Node::Group => {
-                rest.next_if_eq(&',');
-            }
-            Node::Literal(_) | Node::Currency => {
-                rest.next_if(|c| !c.is_ascii_digit());
-            }
-            Node::Sign(_) | Node::Ordinal { .. } => {}
-        }
-    }
-    if !digits.contains(|c: char| c.is_ascii_digit()) {
-        return Err(crate::text::invalid_syntax("numeric", text));
-    }
-    let value = Numeric::parse_sql(digits.trim_end_matches('.'))?;
-    let value = if negative { value.negate() } else { value };
-    match t.shift {
-        Some(places) => value.div(&Numeric::from(10i64).power(&Numeric::from(places as i64))?),
-        None => Ok(value),
-    }
 }
 
 #[cfg(test)]
