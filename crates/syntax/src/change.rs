@@ -337,7 +337,8 @@ impl Parser<'_> {
                 false => AssignmentTarget::ColumnName(p.changed_column()?),
             };
             p.expect(Symbol::Equal)?;
-            let value = match !after_insert && p.at(K::Row) && p.is(1, Symbol::LeftParen) {
+            let needs_row = !after_insert && matches!(target, AssignmentTarget::Tuple(_));
+            let value = match needs_row && p.at(K::Row) && p.is(1, Symbol::LeftParen) {
                 true => p.row_call()?,
                 false => p.expression()?,
             };

@@ -108,6 +108,8 @@ const DIFFERENT: &[(&str, &str)] = &[
         "the form is a string for the function behind it",
     ),
     ("SETS (ROLLUP", "sets within others are spelled out"),
+    ("BY DISTINCT GROUPING", "DISTINCT is the first item"),
+    ("FROM current_schema", "it is the call of a function"),
     ("ONLY ", "ONLY is a mark on the name"),
     ("LIKE ANY", "LIKE is an operator like others"),
     (

@@ -178,10 +178,16 @@ fn building(d: &mut Definitions<'_>) {
         json_of(context, &args[0])
     });
     d.strict("array_to_json(anyarray, bool) json", |context, args| {
-        if boolean(args, 1)? {
-            return Err(Error::unsupported("line feeds in array_to_json"));
-        }
-        json_of(context, &args[0])
+        let json = json_of(context, &args[0])?;
+        let Datum::Json(text) = &json else {
+            return Ok(json);
+        };
+        Ok(match types::json::written_elements(text)? {
+            Some(elements) if boolean(args, 1)? => {
+                Datum::Json(format!("[{}]", elements.join(",\n ")).into())
+            }
+            _ => json.clone(),
+        })
     });
     d.nullable("json_build_array(variadic any) json", json_build_array);
     d.nullable("json_build_object(variadic any) json", json_build_object);

@@ -147,6 +147,10 @@ pub fn index_definition(
 ) -> Option<String> {
     let schema = catalog
         .schema(table.schema)
+        .filter(|schema| {
+            let found = catalog.resolve(schema.database, path, None, &table.name);
+            !pretty || found.is_none_or(|found| found.oid() != table.oid)
+        })
         .map(|schema| format!("{}.", quote_ident(&schema.name)))
         .unwrap_or_default();
     let only = if table.partitioning.is_some() {

@@ -166,6 +166,15 @@ fn argument_type(argument: &ArgType) -> u32 {
 
 /// A built-in function by its name alone, or with the types of its arguments.
 pub fn built_in(text: &str) -> Option<u32> {
+    built_in_as_written(text).or_else(|| {
+        let (name, arguments) = text.split_at(text.find('(').unwrap_or(text.len()));
+        let (schema, name) = super::names::split_qualified(name.trim()).ok()?;
+        let is_here = schema.is_none_or(|schema| schema == "pg_catalog");
+        is_here.then(|| built_in_as_written(&format!("{name}{arguments}")))?
+    })
+}
+
+fn built_in_as_written(text: &str) -> Option<u32> {
     let (name, arguments) = parts(text)?;
     let fits = |it: &&Unlisted| {
         it.name == name && (arguments.as_ref()).is_none_or(|own| *own == it.argument_types())

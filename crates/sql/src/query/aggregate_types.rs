@@ -210,14 +210,6 @@ pub(crate) fn resolve(name: &str, types: &[SqlType], distinct: bool) -> Result<R
             }
         }
         ("bit_and" | "bit_or" | "bit_xor", [ty]) if ty.is_integer() => same(named(name)?, ty),
-        (_, [ty]) if ty.is_numeric() => match name {
-            // Only with DISTINCT: otherwise they are our own.
-            "stddev" | "stddev_samp" | "stddev_pop" | "var_samp" | "var_pop" => {
-                float(named(name)?, 1)
-            }
-            "variance" => float(named("var_samp")?, 1),
-            _ => return Err(missing()),
-        },
         (_, [a, b]) if a.is_numeric() && b.is_numeric() => match name {
             "corr" | "covar_pop" | "covar_samp" => float(named(name)?, 2),
             _ if name.starts_with("regr_") => float(named(name)?, 2),

@@ -35,7 +35,8 @@ impl Binder<'_> {
             arguments.push(self.coerce_exactly(item, &element)?);
         }
         let types = vec![element.clone(); arguments.len()];
-        let is_nested = element.is_array();
+        let is_nested = matches!(element, SqlType::Array(_));
+        let of_vectors = super::comparisons::vector_array_constructor(&element);
         let ty = match element {
             nested @ SqlType::Array(_) => nested,
             element => SqlType::Array(Box::new(element)),
@@ -53,7 +54,7 @@ impl Binder<'_> {
         }
         let function = match is_nested {
             true => super::comparisons::nested_array_constructor(),
-            false => super::comparisons::array_constructor(),
+            false => of_vectors.unwrap_or_else(super::comparisons::array_constructor),
         };
         let call = super::functions::FunctionUdf::new(Arc::new(function), types, ty.clone());
         Ok(Typed::new(call.call(arguments), ty))

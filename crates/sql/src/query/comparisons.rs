@@ -235,6 +235,22 @@ pub fn nested_array_constructor() -> ScalarFunction {
     }
 }
 
+/// `ARRAY[a, b, …]` of `oidvector` or `int2vector`, whose values are arrays and yet elements. `None` for other types.
+pub fn vector_array_constructor(element: &SqlType) -> Option<ScalarFunction> {
+    fn of(element: SqlType, values: &[Datum]) -> Result<Datum> {
+        let array = types::Array::from_elements(element, values.to_vec());
+        Ok(Datum::Array(Arc::new(array)))
+    }
+    let mut function = array_constructor();
+    match element {
+        SqlType::OidVector => function.evaluate = |_, values| of(SqlType::OidVector, values),
+        SqlType::Int2Vector => function.evaluate = |_, values| of(SqlType::Int2Vector, values),
+        _ => return None,
+    }
+    function.name = "array of vectors";
+    Some(function)
+}
+
 /// `a[i]`, `a[i][j]`: NULL outside the bounds.
 pub fn subscript() -> ScalarFunction {
     ScalarFunction {

@@ -209,11 +209,17 @@ impl Binder<'_> {
                 (vec![condition], names)
             }
             ast::JoinConstraint::Using(columns) => {
+                let (columns, alias) = syntax::using_parts(columns);
                 let mut shared = Vec::new();
                 for column in columns {
                     shared.extend(object_name(column).pop());
                 }
-                self.using(&shared, kind, &left_names, &right.names, names)?
+                let (conditions, mut names) =
+                    self.using(&shared, kind, &left_names, &right.names, names)?;
+                if let Some(alias) = alias {
+                    names.name_first_columns(fold(alias), shared.len())?;
+                }
+                (conditions, names)
             }
             ast::JoinConstraint::Natural => {
                 let mut shared = Vec::new();

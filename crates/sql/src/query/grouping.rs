@@ -144,6 +144,7 @@ impl Binder<'_> {
         if !modifiers.is_empty() {
             return Err(Error::syntax("syntax error in GROUP BY"));
         }
+        let (is_distinct, exprs) = syntax::grouping_items(exprs);
         let mut groups = Vec::new();
         for expr in exprs {
             match expr {
@@ -173,7 +174,10 @@ impl Binder<'_> {
                 unique.push(group);
             }
         }
-        Ok(unique)
+        match is_distinct {
+            true => super::distinct_sets::each_once(unique),
+            false => Ok(unique),
+        }
     }
 
     fn group_sets(

@@ -69,7 +69,7 @@ const CALLS: &[(&str, usize, Option<&str>)] = &[
         2,
         None,
     ),
-    ("bit bpchar generate_subscripts varbit varchar", 3, None),
+    ("bit bpchar varbit varchar", 3, None),
     ("generate_series overlaps", 4, None),
     ("overlay", 3, Some("bit")),
     ("overlay", 4, Some("bit")),

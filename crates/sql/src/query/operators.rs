@@ -5,6 +5,7 @@ use super::char_arrays::element_length;
 use super::coerce::{comparison_type, numeric_of, numeric_shape};
 use super::expressions::{Site, balanced, binary_expr, is_comparison};
 use super::overload::undefined_operator;
+use super::predicates::compared_row;
 use super::scope::Typed;
 use crate::functions::{ScalarFunction, operator_function};
 use datafusion::logical_expr::{Expr, Operator};
@@ -27,7 +28,7 @@ impl<'p> Binder<'p> {
         if let Some(negated) = syntax::xml::document_test(right) {
             return self.document_test(left, negated, site);
         }
-        if let (Some(operator), ast::Expr::Tuple(_)) = (is_comparison(op), unnested(left)) {
+        if let (Some(operator), Some(_)) = (is_comparison(op), compared_row(left)) {
             return self.row_or_scalar_comparison(left, operator, right, site);
         }
         if let (ast::Expr::Tuple(left), ast::BinaryOperator::Overlaps, ast::Expr::Tuple(right)) =
@@ -108,9 +109,9 @@ impl<'p> Binder<'p> {
         right: &ast::Expr,
         site: &Site<'_>,
     ) -> Result<Typed> {
-        let (left, right) = match (unnested(left), unnested(right)) {
-            (ast::Expr::Tuple(left), ast::Expr::Tuple(right)) => (left, right),
-            (ast::Expr::Tuple(left), ast::Expr::Subquery(query)) => {
+        let (left, right) = match (compared_row(left), compared_row(right), unnested(right)) {
+            (Some(left), Some(right), _) => (left, right),
+            (Some(left), _, ast::Expr::Subquery(query)) => {
                 let right = self.row_of_subquery(query, left.len(), site)?;
                 let left = left.iter().map(|part| self.expr(part, site));
                 let left = left.collect::<Result<Vec<_>>>()?;

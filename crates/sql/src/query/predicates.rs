@@ -105,7 +105,7 @@ impl Binder<'_> {
         negated: bool,
         site: &Site<'_>,
     ) -> Result<Typed> {
-        if let ast::Expr::Tuple(_) = unnested(value) {
+        if compared_row(value).is_some() {
             let (test, joint) = operators_of_in(negated);
             let mut tests = Vec::new();
             for item in list {
@@ -288,6 +288,24 @@ pub(crate) fn row_items(expr: &ast::Expr) -> Option<Vec<&ast::Expr>> {
     match expr {
         ast::Expr::Tuple(items) => Some(items.iter().collect()),
         ast::Expr::Function(call) => arguments_of(call, "row"),
+        _ => None,
+    }
+}
+
+/// The parts of a row that is compared part by part: `(a, b)` or `ROW(a)`, but not `ROW(t.*)`.
+pub(super) fn compared_row(expr: &ast::Expr) -> Option<&[ast::Expr]> {
+    use ast::Expr as E;
+    let is_star = |step: &ast::AccessExpr| matches!(step, ast::AccessExpr::Dot(E::Wildcard(_)));
+    match unnested(expr) {
+        E::Tuple(items) => Some(items),
+        E::Function(call) => match arguments_of(call, "row")?[..] {
+            [E::QualifiedWildcard(..)] => None,
+            [E::CompoundFieldAccess { access_chain, .. }] if access_chain.iter().any(is_star) => {
+                None
+            }
+            [only] => Some(std::slice::from_ref(only)),
+            _ => None,
+        },
         _ => None,
     }
 }

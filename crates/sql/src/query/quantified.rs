@@ -5,6 +5,7 @@ use super::coerce::{comparison_type, membership_type};
 use super::expressions::{Site, balanced, binary_expr, is_comparison};
 use super::in_order;
 use super::maybe_null::maybe_null;
+use super::predicates::compared_row;
 use super::scope::{Scope, Typed};
 use datafusion::common::Column;
 use datafusion::logical_expr::expr::{
@@ -43,7 +44,7 @@ impl Binder<'_> {
         negated: bool,
         site: &Site<'_>,
     ) -> Result<Typed> {
-        if let ast::Expr::Tuple(row) = unnested(value) {
+        if let Some(row) = compared_row(value) {
             return self.row_with_any(row, Operator::Eq, query, negated, site);
         }
         let value = self.expr(value, site)?;
@@ -271,7 +272,7 @@ impl Binder<'_> {
                 (Operator::NotEq, true) => return self.in_subquery(left, query, true, site),
                 _ => {}
             }
-            if let ast::Expr::Tuple(row) = unnested(left) {
+            if let Some(row) = compared_row(left) {
                 // It holds for all rows if its opposite holds for none.
                 let opposite = operator.negate().filter(|_| all);
                 return self.row_with_any(row, opposite.unwrap_or(operator), query, all, site);
@@ -360,7 +361,7 @@ impl Binder<'_> {
         all: bool,
         site: &Site<'_>,
     ) -> Result<Option<Typed>> {
-        if self.lesser.is_empty() || matches!(unnested(left), ast::Expr::Tuple(_)) {
+        if self.lesser.is_empty() || compared_row(left).is_some() {
             return Ok(None);
         }
         let symbol = super::operators::operator_symbol(op)?;

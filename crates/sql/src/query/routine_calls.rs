@@ -248,7 +248,7 @@ impl Binder<'_> {
             },
             _ => return Ok(None),
         };
-        if matches!(**left, E::Tuple(_)) {
+        if super::predicates::compared_row(left).is_some() {
             return Ok(None);
         }
         let value = self.on_trial(|binder| binder.expr(left, site))?;

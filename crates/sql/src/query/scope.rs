@@ -137,10 +137,7 @@ impl<'p> Scope<'p> {
             .iter()
             .any(|r| r.alias == relation.alias && r.schema == relation.schema)
         {
-            return Err(Error::new(
-                SqlState::DUPLICATE_ALIAS,
-                format!("table name \"{}\" specified more than once", relation.alias),
-            ));
+            return Err(named_twice(&relation.alias));
         }
         if !relation.row.is_qualified {
             self.visible.extend(relation.columns.iter().cloned());
@@ -157,14 +154,33 @@ impl<'p> Scope<'p> {
                 .iter()
                 .any(|r| r.alias == relation.alias && r.schema == relation.schema)
             {
-                return Err(Error::new(
-                    SqlState::DUPLICATE_ALIAS,
-                    format!("table name \"{}\" specified more than once", relation.alias),
-                ));
+                return Err(named_twice(&relation.alias));
             }
         }
         self.relations.extend(other.relations);
         self.visible.extend(other.visible);
+        Ok(())
+    }
+
+    /// Makes the columns that USING has merged a relation, too.
+    pub fn name_first_columns(&mut self, alias: String, count: usize) -> Result<()> {
+        if self.find_relation(None, &alias).is_some() {
+            return Err(named_twice(&alias));
+        }
+        let of_no_table = |column: &Visible| Visible {
+            table: 0,
+            attribute: 0,
+            ..column.clone()
+        };
+        self.relations.push(Relation {
+            alias,
+            schema: None,
+            columns: self.visible[..count].iter().map(of_no_table).collect(),
+            source: None,
+            catalog_key: &[],
+            scalar: false,
+            row: WholeRow::default(),
+        });
         Ok(())
     }
 
@@ -326,6 +342,11 @@ impl<'p> Scope<'p> {
             format!("missing FROM-clause entry for table \"{shown}\""),
         ))
     }
+}
+
+fn named_twice(alias: &str) -> Error {
+    let message = format!("table name \"{alias}\" specified more than once");
+    Error::new(SqlState::DUPLICATE_ALIAS, message)
 }
 
 /// The keys of a stored table's rows, if its scan has them.

@@ -219,16 +219,20 @@ impl Binder<'_> {
                 let call = FunctionUdf::new(Arc::new(series_function()), bound_types, ty.clone());
                 Ok(Typed::new(call.call(bound), ty))
             }
-            ("generate_subscripts", 2) if types[0].is_array() => {
+            ("generate_subscripts", 2 | 3) if types[0].is_array() => {
+                let reverse = match arguments.get(2) {
+                    Some(reverse) => self.coerce(reverse.clone(), &SqlType::Bool, false)?.expr,
+                    None => datafusion::logical_expr::lit(false),
+                };
                 let dimension = self.coerce(arguments.remove(1), &SqlType::Int4, false)?;
                 let array = arguments.remove(0);
                 let ty = SqlType::Array(Box::new(SqlType::Int4));
                 let call = FunctionUdf::new(
                     Arc::new(subscripts_function()),
-                    vec![array.ty, SqlType::Int4],
+                    vec![array.ty, SqlType::Int4, SqlType::Bool],
                     ty.clone(),
                 );
-                Ok(Typed::new(call.call(vec![array.expr, dimension.expr]), ty))
+                Ok(Typed::new(call.call(vec![array.expr, dimension.expr, reverse]), ty))
             }
             // The others are functions of the registry that return an array.
             _ => self
@@ -289,10 +293,17 @@ fn series_function() -> ScalarFunction {
 }
 
 fn subscripts_function() -> ScalarFunction {
-    function("generate_subscripts", 2, |_, arguments| match arguments {
-        [Datum::Array(array), Datum::Int4(dimension)] => {
+    function("generate_subscripts", 3, |_, arguments| match arguments {
+        [
+            Datum::Array(array),
+            Datum::Int4(dimension),
+            Datum::Bool(reverse),
+        ] => {
             let bounds = array.lower(*dimension).zip(array.upper(*dimension));
             let elements = match bounds {
+                Some((lower, upper)) if *reverse => {
+                    (lower..=upper).rev().map(Datum::Int4).collect()
+                }
                 Some((lower, upper)) => (lower..=upper).map(Datum::Int4).collect(),
                 None => Vec::new(),
             };

@@ -1,7 +1,7 @@
 //! Binding of window functions and of OVER clauses.
 
 use super::aggregates::Form;
-use super::binder::{Binder, literal};
+use super::binder::Binder;
 use super::calls::CallParts;
 use super::casts::cast_expr;
 use super::coerce::common_type;
@@ -9,7 +9,6 @@ use super::expressions::Site;
 use super::names::fold;
 use super::overload::undefined_function;
 use super::scope::Typed;
-use datafusion::functions_aggregate::array_agg::array_agg_udaf;
 use datafusion::functions_window as dfw;
 use datafusion::logical_expr::expr::{
     Case, NullTreatment, Sort, WindowFunction, WindowFunctionParams,
@@ -18,7 +17,7 @@ use datafusion::logical_expr::{Expr, WindowFrame, WindowFunctionDefinition, Wind
 use sqlparser::ast;
 use std::sync::Arc;
 use syntax::FrameExclusion;
-use types::{Datum, Error, Result, SqlState, SqlType};
+use types::{Error, Result, SqlState, SqlType};
 
 /// A bound OVER clause.
 #[derive(Clone)]
@@ -98,19 +97,6 @@ impl Binder<'_> {
         for argument in &call.arguments {
             arguments.push(self.expr(argument, &inner)?);
         }
-        if let ("nth_value", [value, number]) = (call.name.as_str(), arguments.as_slice())
-            && number.expr.any_column_refs()
-        {
-            return self.nth_value_by_row(value.clone(), number.clone(), &window);
-        }
-        if let ("ntile", [Typed { expr, .. }]) = (call.name.as_str(), arguments.as_slice())
-            && matches!(expr, Expr::Literal(value, _) if value.is_null())
-        {
-            return Ok(Typed::new(
-                literal(&Datum::Null, &SqlType::Int4)?,
-                SqlType::Int4,
-            ));
-        }
         let (arguments, produces, returns) = self.window_types(&call.name, arguments)?;
         // DataFusion's own need a constant distance, and do not heed one that is NULL.
         let is_number = |it: &Expr| matches!(it, Expr::Literal(value, _) if !value.is_null());
@@ -118,7 +104,7 @@ impl Binder<'_> {
             && arguments.get(1).is_some_and(|it| !is_number(it));
         let udwf = match is_by_row {
             true => super::shift::by_row(call.name == "lead"),
-            false => udwf,
+            false => super::counted::for_call(&call.name, &arguments).unwrap_or(udwf),
         };
         let null_treatment = match function.null_treatment {
             Some(ast::NullTreatment::IgnoreNulls) => Some(NullTreatment::IgnoreNulls),
@@ -182,11 +168,6 @@ impl Binder<'_> {
             ("ntile", 1) => {
                 let mut bound = Vec::new();
                 for argument in arguments {
-                    if argument.expr.any_column_refs() {
-                        return Err(Error::unsupported(
-                            "ntile with a number that differs from row to row",
-                        ));
-                    }
                     bound.push(self.count_argument(argument)?);
                 }
                 (bound, Some(DataType::UInt64), SqlType::Int4)
@@ -228,31 +209,6 @@ impl Binder<'_> {
             false => count,
         };
         Ok(self.coerce(count, &SqlType::Int8, false)?.expr)
-    }
-
-    /// `nth_value` with a number that the row decides: the element of an array of the frame's values.
-    fn nth_value_by_row(&mut self, value: Typed, number: Typed, window: &Window) -> Result<Typed> {
-        let value = self.settle(value)?;
-        let number = self.coerce(number, &SqlType::Int4, false)?;
-        let list = SqlType::Array(Box::new(value.ty.clone()));
-        let all = Expr::WindowFunction(Box::new(WindowFunction {
-            fun: WindowFunctionDefinition::AggregateUDF(array_agg_udaf()),
-            params: WindowFunctionParams {
-                args: vec![value.expr],
-                partition_by: window.partition_by.clone(),
-                order_by: window.order_by.clone(),
-                window_frame: window.frame.clone(),
-                filter: None,
-                null_treatment: None,
-                distinct: false,
-            },
-        }));
-        let element = super::functions::FunctionUdf::new(
-            Arc::new(super::comparisons::subscript()),
-            vec![list, SqlType::Int4],
-            value.ty.clone(),
-        );
-        Ok(Typed::new(element.call(vec![all, number.expr]), value.ty))
     }
 
     fn window(&mut self, spec: ast::WindowSpec, site: &Site<'_>) -> Result<Window> {

@@ -23,7 +23,7 @@ impl WrittenKeys {
         use ast::Expr as E;
         let mut keys: Vec<&E> = Vec::new();
         if let ast::GroupByExpr::Expressions(groups, _) = &select.group_by {
-            for group in groups {
+            for group in syntax::grouping_items(groups).1 {
                 match group {
                     E::Rollup(sets) | E::Cube(sets) | E::GroupingSets(sets) => {
                         keys.extend(sets.iter().flatten())

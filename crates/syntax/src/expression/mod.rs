@@ -15,6 +15,7 @@ pub(crate) use call::call_of;
 pub use call::function_of;
 pub use call::is_variadic;
 pub use window::FrameExclusion;
+pub(crate) use window::closing_parenthesis;
 pub use words::{prefixed, words, words_of};
 
 use crate::keywords::Keyword as K;
@@ -37,7 +38,7 @@ pub fn readable(text: &str) -> String {
         .replace(crate::query::BEFORE_TRAVERSAL, "")
         .replace(&format!("\"{}\".", crate::query::ONLY), "ONLY ")
         .replace("VARIADIC => ", "VARIADIC ");
-    FrameExclusion::in_own_words(text)
+    FrameExclusion::in_own_words(crate::query::aliases_in_own_words(text))
 }
 
 /// Which expressions are read.

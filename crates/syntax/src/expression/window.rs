@@ -65,7 +65,7 @@ impl FrameExclusion {
 }
 
 /// Where the parenthesis ends in which a text begins.
-fn closing_parenthesis(text: &str) -> Option<usize> {
+pub(crate) fn closing_parenthesis(text: &str) -> Option<usize> {
     let mut parser = Parser::new(text).ok()?;
     let mut depth = 0usize;
     while !parser.at_end() {

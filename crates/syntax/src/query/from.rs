@@ -162,11 +162,7 @@ impl Parser<'_> {
             JoinConstraint::On(self.expression()?)
         } else {
             self.expect(K::Using)?;
-            let columns = self.columns()?;
-            if self.at(K::As) {
-                return Err(Error::unsupported("JOIN … USING (…) AS"));
-            }
-            JoinConstraint::Using(columns.into_iter().map(|c| vec![c].into()).collect())
+            self.using_columns()?
         };
         Ok(Join {
             relation,
@@ -312,6 +308,9 @@ impl Parser<'_> {
                     _ => Vec::new(),
                 };
                 self.table_function(lateral, function.name, args)
+            }
+            Expr::Identifier(name) if first.kind == TokenKind::Keyword(K::CurrentSchema) => {
+                self.table_function(lateral, vec![name].into(), Vec::new())
             }
             // The tree has forms of their own for these.
             form @ (Expr::Cast { .. }

@@ -1,12 +1,16 @@
 //! Queries (manual, chapter 7, and "SELECT").
 
 mod from;
+mod join_alias;
 mod locks;
 mod select;
 mod traversal;
 
 pub(crate) use from::ONLY;
 pub use from::{ROWS_FROM, is_only, name_parts, relation_name};
+pub(crate) use join_alias::aliases_in_own_words;
+pub use join_alias::using_parts;
+pub use select::grouping_items;
 
 pub(crate) use traversal::BEFORE_TRAVERSAL;
 pub use traversal::{Cycle, Search, Traversal};

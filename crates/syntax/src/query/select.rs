@@ -16,6 +16,17 @@ const MAX_GROUPING_SETS: usize = 4096;
 /// Of the text of a ROLLUP or CUBE, once for each set that is made of it.
 const MAX_COPIED_BYTES: usize = 256 << 10;
 
+/// The tree has no place for the DISTINCT of GROUP BY, so this is its first item. Printed, it means the same.
+const DISTINCT: &str = "DISTINCT ()";
+
+/// Whether GROUP BY wants each grouping set once, and its items.
+pub fn grouping_items(items: &[Expr]) -> (bool, &[Expr]) {
+    match items {
+        [first, rest @ ..] if crate::words_of(first) == Some(DISTINCT) => (true, rest),
+        all => (false, all),
+    }
+}
+
 /// A SELECT without anything.
 fn nothing() -> Box<Select> {
     Box::new(Select {
@@ -150,11 +161,8 @@ impl Parser<'_> {
     }
 
     fn group_by(&mut self) -> Result<GroupByExpr> {
-        if self.eat(K::Distinct) {
-            return Err(Error::unsupported("GROUP BY DISTINCT"));
-        }
-        self.eat(K::All);
-        let items = self.list(|p| {
+        let is_distinct = self.eat_any(&[K::All, K::Distinct]) == Some(K::Distinct);
+        let mut items = self.list(|p| {
             if p.at_all(&[K::Grouping, K::Sets]) {
                 p.next();
                 p.next();
@@ -171,6 +179,12 @@ impl Parser<'_> {
                 _ => p.expression(),
             }
         })?;
+        let is_set =
+            |it: &Expr| matches!(it, Expr::Rollup(_) | Expr::Cube(_) | Expr::GroupingSets(_));
+        if is_distinct && items.iter().any(is_set) {
+            items.retain(|it| !matches!(it, Expr::Tuple(keys) if keys.is_empty()));
+            items.insert(0, crate::words(DISTINCT));
+        }
         Ok(GroupByExpr::Expressions(items, Vec::new()))
     }
 

@@ -159,7 +159,11 @@ pub fn resolve(name: &str, arguments: &[SqlType], distinct: bool) -> Result<Opti
         ("array_agg", [ty]) if distinct => {
             (Kind::Array, vec![plain(ty)], T::Array(Box::new(plain(ty))))
         }
-        ("sum" | "avg", [ty]) if distinct => match fold_of(name, ty) {
+        (
+            "sum" | "avg" | "stddev" | "stddev_samp" | "stddev_pop" | "variance" | "var_samp"
+            | "var_pop",
+            [ty],
+        ) if distinct => match fold_of(name, ty) {
             Some((kind, returns)) => (Kind::Sum(kind), vec![returns.clone()], returns),
             None => return Ok(None),
         },

@@ -5,6 +5,9 @@ use super::*;
 
 pub(super) fn lookups(to: &mut Register<'_>) {
     to.add("to_regclass", &[Text], Regclass, |ctx, args| {
+        if let Ok(oid) = text_at(args, 0)?.parse() {
+            return Ok(Datum::Oid(oid));
+        }
         let Ok((schema, name)) = names::split_qualified(text_at(args, 0)?) else {
             return Ok(Datum::Null);
         };
@@ -20,10 +23,14 @@ pub(super) fn lookups(to: &mut Register<'_>) {
     });
     to.add("to_regtype", &[Text], SqlType::Regtype, |ctx, args| {
         let name = text_at(args, 0)?;
-        let found = crate::pg_catalog::type_names::type_oid(name).or_else(|| {
-            let own = crate::query::type_names::oid_from_text(name, &ctx.catalog, &ctx.settings);
-            own.ok()
-        });
+        let found = name.parse().ok();
+        let found = found
+            .or_else(|| crate::pg_catalog::type_names::type_oid(name))
+            .or_else(|| {
+                let own =
+                    crate::query::type_names::oid_from_text(name, &ctx.catalog, &ctx.settings);
+                own.ok()
+            });
         Ok(found.map_or(Datum::Null, Datum::Oid))
     });
     to.add("to_regtypemod", &[Text], Int4, |ctx, args| {

@@ -36,6 +36,7 @@ use smallvec::SmallVec;
 use std::cell::Cell;
 use std::rc::Rc;
 use types::{Datum, Error, Row, SqlType};
+pub(crate) use windows::{positive, tile};
 
 /// Of all that an execution keeps at a time, if DataFusion can run the query: that gives rows as it makes them, and sorts on disk.
 pub const MAX_BYTES: usize = 32 << 20;

@@ -153,7 +153,11 @@ impl Position<'_> {
 }
 
 /// The number that a function is given, unless it is NULL.
-fn positive(number: Option<Datum>, function: &str, state: SqlState) -> Result<Option<usize>> {
+pub(crate) fn positive(
+    number: Option<Datum>,
+    function: &str,
+    state: SqlState,
+) -> Result<Option<usize>> {
     match number.and_then(|it| it.as_i64()) {
         Some(..=0) => Err(Error::new(
             state,
@@ -164,7 +168,7 @@ fn positive(number: Option<Datum>, function: &str, state: SqlState) -> Result<Op
 }
 
 /// The tile of the row `at`, from zero. If `rows` do not divide evenly, the first tiles have one more.
-fn tile(at: usize, rows: usize, tiles: usize) -> usize {
+pub(crate) fn tile(at: usize, rows: usize, tiles: usize) -> usize {
     let (size, larger) = (rows / tiles, rows % tiles);
     match at < larger * (size + 1) {
         true => at / (size + 1),
