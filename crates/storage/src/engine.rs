@@ -204,6 +204,11 @@ pub trait Engine: Send + Sync + 'static {
     /// No write is waiting: the engine may do now what the next sync would have to.
     fn work_ahead(&self) {}
 
+    /// Whether it is time for [`Engine::work_ahead`].
+    fn has_work_ahead(&self) -> bool {
+        false
+    }
+
     /// Bytes on disk, for metrics and limits.
     fn disk_bytes(&self) -> u64;
 

@@ -97,8 +97,6 @@ const BACKLOG_PAUSE: Duration = Duration::from_millis(5);
 const FLUSH_LEAST_BYTES: u64 = 1 << 20;
 /// Half of fjall's limit of 32 bits, so that no sum on the way overflows.
 const ENGINE_VALUE_MAX_BYTES: usize = 1 << 31;
-/// A batch of a page or more is worth a write of its own while nothing else is to be done.
-const WRITE_AHEAD_BYTES: u64 = 4 << 10;
 /// Less of deleted provisional writes is left to compactions.
 const RECLAIM_LEAST_BYTES: u64 = 16 << 20;
 /// Below all keys of `intents`, and written with each deletion there. fjall 3.1 removes a journal once each keyspace has a table with
@@ -132,8 +130,6 @@ pub struct FjallEngine {
 struct Writer {
     /// Written since the last look at the backlog.
     unchecked_bytes: u64,
-    /// Of the last batch, until [`Engine::work_ahead`].
-    last_bytes: u64,
     prefill: Prefill,
     packer: Packer,
     memtables: Memtables,
@@ -343,6 +339,7 @@ impl FjallEngine {
 
     /// Under the writers' lock, and with fjall's buffer empty, nothing else writes the journal.
     fn prefill_journal(&self, prefill: &mut Prefill) {
+        prefill.note_look();
         let Some(journal) = self.syncer.try_lock().map(|syncer| syncer.journal) else {
             return;
         };
@@ -488,7 +485,6 @@ impl Engine for FjallEngine {
             )));
         }
         let bytes = batch.bytes();
-        writer.last_bytes = bytes;
         writer.unchecked_bytes += bytes;
         if writer.unchecked_bytes >= self.options.backlog_check_bytes() {
             writer.unchecked_bytes = 0;
@@ -586,19 +582,18 @@ impl Engine for FjallEngine {
         syncer.reach(batch).map_err(|error| self.fail(error))
     }
 
+    fn has_work_ahead(&self) -> bool {
+        let writer = self.writer.try_lock();
+        writer.is_some_and(|writer| writer.prefill.is_nearly_due())
+    }
+
     fn work_ahead(&self) {
         let Some(mut writer) = self.writer.try_lock() else {
             return;
         };
-        let is_large = std::mem::take(&mut writer.last_bytes) >= WRITE_AHEAD_BYTES;
-        if writer.prefill.is_nearly_due() {
-            self.prefill_journal(&mut writer.prefill);
-        }
+        self.prefill_journal(&mut writer.prefill);
         drop(writer);
-        if is_large {
-            // A failure is noted, and shows at the next write.
-            let _ = self.begin_sync(Meanwhile::Little);
-        }
+        self.syncer.lock().start_writeback();
     }
 
     fn disk_bytes(&self) -> u64 {

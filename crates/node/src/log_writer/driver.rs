@@ -59,7 +59,11 @@ async fn next_work(writer: &mut LogWriter, registry: &Registry) -> Option<Work> 
         if !work.is_empty() {
             return Some(work);
         }
-        writer.engine.work_ahead();
+        if writer.engine.has_work_ahead() {
+            // The clients of the last turn first, also on a thread that they share with the loop.
+            breathe().await;
+            writer.engine.work_ahead();
+        }
     }
     let Some(pause) = is_stuck
         .then_some(FULL_DISK_PAUSE)

@@ -17,8 +17,7 @@ use types::Timestamp;
 
 /// Bytes of a turn's entries. More rows than that overflow the journal's buffer, and the sync would write a second time.
 const MAX_ENTRY_BYTES: u64 = 8 << 10;
-/// A single commit of so many writes takes about as long to apply as a fast disk to sync, so another thread syncs. Not for several
-/// commits: their clients need the other cores.
+/// So many writes in a larger turn take about as long to apply as a fast disk to sync, so another thread syncs.
 const MANY_WRITES: RangeInclusive<usize> = 32..=1024;
 
 /// A sync that has begun.
@@ -34,9 +33,13 @@ impl LogWriter {
             return Ok(false);
         };
         let member = &self.members[&shard];
-        let meanwhile = match member.proposed.len() {
-            1 if MANY_WRITES.contains(&first.writes.len()) => Meanwhile::Much,
-            _ if entry_bytes <= MAX_ENTRY_BYTES => Meanwhile::Little,
+        let writes = member.proposed.iter().map(|(_, command)| match command {
+            Command::Commit(commit) => commit.writes.len(),
+            _ => 0,
+        });
+        let meanwhile = match entry_bytes {
+            ..=MAX_ENTRY_BYTES => Meanwhile::Little,
+            _ if MANY_WRITES.contains(&writes.sum()) => Meanwhile::Much,
             _ => return Ok(false),
         };
         let point = self.engine.begin_sync(meanwhile)?;

@@ -38,20 +38,17 @@ impl Prefill {
         if batch_bytes < LOAD_BYTES {
             self.unseen_bytes += batch_bytes;
         }
-        self.is_due_after(LOOK_EVERY_BYTES)
+        self.unseen_bytes >= LOOK_EVERY_BYTES
     }
 
     /// The same for a caller that has time now, and so spares a commit the wait.
-    pub fn is_nearly_due(&mut self) -> bool {
-        self.is_due_after(LOOK_EVERY_BYTES / 2)
+    pub fn is_nearly_due(&self) -> bool {
+        self.unseen_bytes >= LOOK_EVERY_BYTES / 4 * 3
     }
 
-    fn is_due_after(&mut self, bytes: u64) -> bool {
-        let is_due = self.unseen_bytes >= bytes;
-        if is_due {
-            self.unseen_bytes = 0;
-        }
-        is_due
+    /// It is not due until more batches have come, whatever becomes of [`Prefill::fill`].
+    pub fn note_look(&mut self) {
+        self.unseen_bytes = 0;
     }
 
     /// Writes a piece of zeros if the journal's end is near the last one's. Nothing else may write the file meanwhile.
@@ -61,7 +58,11 @@ impl Prefill {
         }
         // Not kept open: fjall removes journals, and their space must be free then.
         let path = store.join(format!("{journal}.jnl"));
-        let file = &OpenOptions::new().read(true).write(true).open(path)?;
+        let mut options = OpenOptions::new();
+        // A new time of access is one more block for the next sync, where the file system has no journal.
+        #[cfg(target_os = "linux")]
+        std::os::unix::fs::OpenOptionsExt::custom_flags(&mut options, libc::O_NOATIME);
+        let file = &options.read(true).write(true).open(path)?;
         let hole = seek(file, SeekFrom::Hole(self.filled_bytes))?;
         self.filled_bytes = hole;
         if hole >= MARGIN_BYTES && is_zero(file, hole - MARGIN_BYTES, &mut [0; PROBE_BYTES])? {
@@ -102,6 +103,7 @@ mod tests {
             .take(LENGTH / 3000)
         {
             if prefill.is_due(batch.len() as u64) {
+                prefill.note_look();
                 let end = contents.len();
                 let filled = prefill.fill(folder.path(), 7);
                 if end + 2 * PIECE_BYTES < LENGTH {

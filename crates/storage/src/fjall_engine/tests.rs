@@ -182,20 +182,21 @@ fn a_flush_empties_the_memory_and_loses_nothing() {
 }
 
 #[test]
-fn a_store_without_work_passes_a_large_batch_on_to_its_journal() {
+fn a_store_without_work_gets_the_zeros_ahead_before_a_write_would() {
     let folder = tempfile::tempdir().unwrap();
-    let engine = FjallEngine::open(folder.path(), small()).unwrap();
+    let engine = FjallEngine::open(folder.path(), FjallOptions::default()).unwrap();
     let journal = format!("{}.jnl", engine.syncer.lock().journal);
-    let is_in_journal = |key: &str| {
-        let bytes = std::fs::read(engine.store.join(&journal)).unwrap();
-        bytes.windows(key.len()).any(|it| it == key.as_bytes())
-    };
-    for (key, bytes, is_passed_on) in [("small", 10, false), ("large", WRITE_AHEAD_BYTES, true)] {
-        engine.write(put(key, &"v".repeat(bytes as usize))).unwrap();
-        assert!(!is_in_journal(key));
-        engine.work_ahead();
-        assert_eq!(is_in_journal(key), is_passed_on);
+    let journal = File::open(engine.store.join(journal)).unwrap();
+    let filled_bytes = || rustix::fs::seek(&journal, rustix::fs::SeekFrom::Hole(0)).unwrap();
+    let mut written = 0;
+    while !engine.has_work_ahead() {
+        engine.write(put("k", &"v".repeat(1000))).unwrap();
+        written += 1000;
+        assert!(written < 100_000);
     }
+    assert!(filled_bytes() < 2 * written);
+    engine.work_ahead();
+    assert!(filled_bytes() > 2 * written && !engine.has_work_ahead());
 }
 
 #[test]
