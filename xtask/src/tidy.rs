@@ -108,7 +108,6 @@ const BLOCKING: &[&str] = &[
 const MAY_BLOCK: &[&str] = &[
     "crates/node/src/testing.rs",
     "crates/server/src/demo/",
-    "crates/server/src/env.rs",
     "crates/server/src/operate/",
     "crates/server/src/proxy/mod.rs",
     "crates/server/src/shell/",

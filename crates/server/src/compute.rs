@@ -210,7 +210,8 @@ impl Future for Stay {
             return Poll::Ready(None);
         };
         WANTED.set(None);
-        if future.as_mut().poll(cx).is_ready() {
+        let session = std::ptr::from_ref(&**future).addr();
+        if crate::lone_session::poll(session, || future.as_mut().poll(cx)).is_ready() {
             self.0 = None;
             return Poll::Ready(None);
         }

@@ -1,6 +1,7 @@
 //! The real world: wall and monotonic clock, the operating system's randomness, tokio's tasks.
 
 use crate::compute::{self, Compute};
+use crate::{lone_session, shared_loop};
 use admission::Meter;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
@@ -109,11 +110,8 @@ impl Spawn for TokioSpawn {
     }
 
     fn spawn_thread(&self, name: &'static str, task: BoxFuture<()>) {
-        let runtime = self.runtime.clone();
-        let thread = std::thread::Builder::new()
-            .name(name.to_string())
-            .spawn(move || runtime.block_on(task));
-        if let Err(error) = thread {
+        let may_lend = || lone_session::is_running() && !compute::is_away();
+        if let Err(error) = shared_loop::spawn(name, task, &self.runtime, may_lend) {
             // The task is lost with its thread; a node that can't start it must not go on.
             panic!("the operating system refused a thread for {name}: {error}");
         }

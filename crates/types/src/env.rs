@@ -37,8 +37,8 @@ pub trait Spawn: Send + Sync {
     /// Runs `task` to its end beside the others.
     fn spawn(&self, name: &'static str, task: BoxFuture<()>);
 
-    /// Runs `task` to its end on a thread of its own, which it may block (a disk sync). A host of
-    /// one thread runs it beside the others.
+    /// Runs `task` to its end where it may block (a disk sync) without holding others up: on a thread of its own, or on one that
+    /// has nothing else to do. A host of one thread runs it beside the others.
     fn spawn_thread(&self, name: &'static str, task: BoxFuture<()>) {
         self.spawn(name, task);
     }

@@ -81,6 +81,7 @@ impl<'a> Pump<'a> {
         mut self,
         mut receive: impl FnMut(Frame) -> Result<(), String> + Send,
     ) -> String {
+        let _connection = crate::lone_session::PeerConnection::begin();
         let ended: Result<(), String> = std::future::poll_fn(|cx| {
             // First, so that nothing that is queued from now on is missed.
             self.outbox.register(cx.waker());
