@@ -33,7 +33,7 @@
 //!
 //! # Shape
 //! [`LogWriter`] is a state machine without threads or time: [`LogWriter::turn`]. `run` is its driver, an
-//! ordinary future: the server gives it a thread of its own, where the sync may block; the
+//! ordinary future: the server gives it a thread where the sync may block; the
 //! simulator polls it beside all others.
 
 mod apply;
@@ -464,6 +464,7 @@ impl LogWriter {
             let prepare = last.and_then(|entry| Prepare::peek(&entry.data));
             let committed = member.group.committed();
             member.group.step(message);
+            member.took_prepare = prepare.is_some();
             if member.group.is_leader() && member.group.committed() > committed {
                 self.prompt.decided(from);
             }

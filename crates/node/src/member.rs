@@ -27,6 +27,9 @@ use std::time::Duration;
 use types::codec::Reader;
 use types::{Error, Result, StoreId, Timestamp};
 
+/// Committed entries that a follower leaves for later: those of a few transactions. Under load it applies in every turn or two.
+const MOST_APPLIED_LATER: usize = 8;
+
 /// Why a replica is to be looked at although nothing happens to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WakeFor {
@@ -44,6 +47,8 @@ pub(crate) enum WakeFor {
     Readers,
     /// A handover waits for the end of standing leases, or of locks.
     Opportunity,
+    /// A follower has left entries for a message that does not come.
+    Apply,
 }
 
 /// What a committed entry asks for.
@@ -162,6 +167,8 @@ pub(crate) struct Member {
     /// Committed and not applied yet, and the position up to which.
     pub(crate) committed: VecDeque<(Position, Effect)>,
     pub(crate) committed_to: Option<Position>,
+    /// The last message has brought a prepare: see [`Member::applies_later`].
+    pub(crate) took_prepare: bool,
     pub(crate) drafts: Drafts,
     /// What the shard is as of the copy that is arriving.
     pub(crate) arriving: Option<ShardDescriptor>,
@@ -218,6 +225,7 @@ impl Member {
             proposed: VecDeque::new(),
             committed: VecDeque::new(),
             committed_to: None,
+            took_prepare: false,
             drafts: Drafts::default(),
             arriving: None,
             commit_ts,
@@ -529,6 +537,20 @@ impl Member {
             && !self.drafts.is_awaited
             && !self.readers.hold_back(&self.group, now)
             && !self.leaves_others_behind()
+            && !self.applies_later()
+    }
+
+    /// Whether this follower leaves a few ordinary entries for its next message, or for [`WakeFor::Apply`]. The prepare that it has just
+    /// taken has an outcome to follow, and until then a client waits for the shards that this store leads (decision 51).
+    pub(crate) fn applies_later(&self) -> bool {
+        let is_ordinary = |(_, effect): &(Position, Effect)| {
+            use Effect::{Forget, Outcome, Prepare, Write};
+            matches!(effect, Write(_) | Prepare(..) | Outcome(_) | Forget(_))
+        };
+        self.took_prepare
+            && !self.group.is_leader()
+            && (1..=MOST_APPLIED_LATER).contains(&self.committed.len())
+            && self.committed.iter().all(is_ordinary)
     }
 
     /// Whether what is committed removes this very leader, and too few of the others know. Only it can tell them that

@@ -27,6 +27,8 @@ const ANSWER_PATIENCE: Duration = Duration::from_millis(300);
 /// A leader tells followers what is committed if for so long there was no entry to tell it with. They need it for
 /// nothing that is waited for, only to be near when they take over.
 const NEWS_PATIENCE: Duration = Duration::from_millis(20);
+/// A follower that waits for the outcome of a prepare applies without it after so long. A deferred one comes in half of that.
+const APPLY_PATIENCE: Duration = Duration::from_millis(20);
 /// A handover that has not come about in this time has failed.
 const TRANSFER_PATIENCE: Duration = Duration::from_secs(1);
 /// How much longer an unfit store waits before it stands for election: an election takes less, so if nobody leads
@@ -106,7 +108,9 @@ impl LogWriter {
             }
         } else {
             member.attempts = 0;
-            if let Some(wait) = member.waits_for_readers(self.clock.peek()) {
+            if member.applies_later() {
+                Some((WakeFor::Apply, APPLY_PATIENCE))
+            } else if let Some(wait) = member.waits_for_readers(self.clock.peek()) {
                 Some((WakeFor::Readers, wait.min(ANSWER_PATIENCE)))
             } else if member.transfer_to.is_some()
                 || (should_not_lead && member.replica.has_standing_leases())
@@ -163,6 +167,7 @@ impl LogWriter {
             let Some(member) = self.members.get_mut(&shard) else {
                 continue;
             };
+            member.took_prepare = false;
             if member.has_lease_in_vain(self.clock.peek()) {
                 // Without support there is no lease, and without a quorum nobody who would depose this leader.
                 // Who reads asks elsewhere; whose commits are in flight is told after some time.

@@ -290,3 +290,25 @@ fn the_last_leader_stands_first_and_no_two_have_one_rank() {
     elect(one, two);
     assert_eq!(ranks(&nodes)[..2], [Some(0), Some(1)]);
 }
+
+#[test]
+fn a_follower_that_has_taken_a_prepare_leaves_only_a_few_ordinary_entries_for_later() {
+    let [mut one, mut two, _] = three();
+    elect(&mut one, &mut two);
+    (one.member.took_prepare, two.member.took_prepare) = (true, true);
+    // Returns how many entries the follower has left.
+    let mut commit = |command: Command| {
+        one.member.group.propose([command.encode().into()]);
+        let answers = two.takes(&one.drive());
+        one.takes(&answers);
+        one.member.group.ping();
+        two.takes(&one.drive());
+        assert!(one.member.committed.is_empty());
+        two.member.committed.len()
+    };
+    let ordinary = || Command::Forget(Vec::new());
+    for left in (1..=MOST_APPLIED_LATER).chain([0, 1]) {
+        assert_eq!(commit(ordinary()), left);
+    }
+    assert_eq!(commit(Command::Thaw(1)), 0);
+}
