@@ -60,7 +60,7 @@ impl Kind {
     /// Its run, if it can take turns with others: see [`pgbench::turns`].
     pub fn in_turns(&self) -> Option<Run> {
         let (query, run) = self.in_shop()?;
-        query.is_brief().then_some(run)
+        (!query.writes()).then_some(run)
     }
 
     /// Whether both are the same but for the size of their data.

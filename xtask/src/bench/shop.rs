@@ -36,13 +36,8 @@ impl Query {
         )
     }
 
-    /// Whether a server has nothing left to do for it a moment after it was sent.
-    pub fn is_brief(&self) -> bool {
-        // Prepared, this one takes PostgreSQL 15 a third of a second at the larger size.
-        !self.writes() && self.name != "page with counts"
-    }
-
-    fn writes(&self) -> bool {
+    /// If not, a server has nothing left to do for it a moment after it was sent.
+    pub fn writes(&self) -> bool {
         self.sql.starts_with("INSERT") || self.sql.starts_with("UPDATE")
     }
 }

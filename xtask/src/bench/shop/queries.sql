@@ -41,7 +41,7 @@ SELECT o.id, o.total, c.name FROM shop.orders o LEFT JOIN shop.customers c ON c.
 SELECT id, total, created_at FROM shop.orders WHERE (created_at, id) < (to_timestamp(1704067200 + :order * 7), :order) ORDER BY created_at DESC, id DESC LIMIT 25;
 
 -- page with counts
-SELECT c.id, c.name, count(o.id) FROM shop.customers c LEFT JOIN shop.orders o ON o.customer_id = c.id WHERE c.id > :customer GROUP BY c.id ORDER BY c.id LIMIT 20;
+SELECT c.id, c.name, count(o.id) FROM (SELECT id, name FROM shop.customers WHERE id > :customer ORDER BY id LIMIT 20) c LEFT JOIN shop.orders o ON o.customer_id = c.id GROUP BY c.id, c.name ORDER BY c.id;
 
 -- page with subqueries
 SELECT c.id, c.name, (SELECT max(created_at) FROM shop.orders o WHERE o.customer_id = c.id) FROM shop.customers c WHERE c.id > :customer ORDER BY c.id LIMIT 20;
