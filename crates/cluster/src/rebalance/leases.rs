@@ -2,8 +2,9 @@
 //!
 //! **Load sways, and leases should not.** Two things see to it. Nothing moves for load until a store is *hot* or *cold*, far
 //! outside of the band; then the plan goes on until all are inside, so that it takes a real change to get out again. And a
-//! lease moves only between stores that differ by more than chance explains. If its new store then has more than the old one,
-//! it must still have that much less than the old one had. That also leaves a shard alone that would make any store hot.
+//! lease moves only if its new store then has less than the old one had, by more than chance explains. That also leaves a
+//! shard alone that would make any store hot. If that allows no move, one may do after which its old store is still the busier:
+//! then it is enough that the two differ so before it.
 
 use super::census::{Kind, Row};
 use super::gauge::BAND;
@@ -20,6 +21,13 @@ const COLD_GAP: f64 = 0.25;
 const MOST_NOISE: f64 = 0.95;
 /// Of the shards whose moves would help, a plan looks at so many of the heaviest.
 const MOST_CANDIDATES: usize = 1 << 14;
+
+/// What must be more than chance explains: see the module.
+#[derive(Clone, Copy)]
+enum Difference {
+    AfterMove,
+    BeforeMove,
+}
 
 /// A shard that may be moved for load; the greatest is tried first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -116,6 +124,14 @@ impl Plan<'_> {
     }
 
     pub(super) fn leases_by_load(&mut self) {
+        let planned = self.moves.len();
+        self.relieve_stores(Difference::AfterMove);
+        if self.moves.len() == planned {
+            self.relieve_stores(Difference::BeforeMove);
+        }
+    }
+
+    fn relieve_stores(&mut self, difference: Difference) {
         let slots = 0..=self.stores.unknown();
         let levels: Vec<f64> = slots.map(|slot| self.gauges.load.level(slot)).collect();
         let has_cold = !self.gauges.load.is_slight;
@@ -131,7 +147,7 @@ impl Plan<'_> {
             let lowest = self.rows.least_of_voters(row, &levels);
             let is_outside = (from > 1.0 + BAND) | (lowest < 1.0 - BAND);
             if is_outside & (from - lowest > BAND)
-                && let Some(to) = self.relief(at)
+                && let Some(to) = self.relief(at, difference)
             {
                 candidates.push(Candidate {
                     is_pressing: is_pressing(from, levels[to]),
@@ -149,7 +165,7 @@ impl Plan<'_> {
             if self.is_full() {
                 return;
             }
-            if let Some(to) = self.relief(at) {
+            if let Some(to) = self.relief(at, difference) {
                 let reason = self.load_reason(self.row(at).holder(), to);
                 self.transfer_lease(at, to, reason);
             }
@@ -157,15 +173,15 @@ impl Plan<'_> {
     }
 
     /// The store whose taking the shard's lease makes the load more even, beyond doubt.
-    fn relief(&self, at: usize) -> Option<Slot> {
+    fn relief(&self, at: usize, difference: Difference) -> Option<Slot> {
         let (row, gauge) = (&self.rows.all[at], &self.gauges.load);
         let (from, load) = (row.holder(), f64::from(row.lease_load));
         let helps = |to: Slot| {
             let gain = gauge.level(from) - gauge.level_with(to, load);
             let keeps_order = gauge.level_with(from, -load) >= gauge.level_with(to, load);
-            let difference = match keeps_order {
-                true => gauge.level(from) - gauge.level(to),
-                false => gain,
+            let difference = match difference {
+                Difference::BeforeMove if keeps_order => gauge.level(from) - gauge.level(to),
+                _ => gain,
             };
             let largest = || gauge.largest(from).max(gauge.largest(to));
             gain > BAND
