@@ -2,7 +2,7 @@
 
 use super::FjallOptions;
 use super::easing::Easing;
-use super::options::{L0_TABLES, TABLE_BYTES, compaction};
+use super::options::{L0_TABLES, MOST_TABLE_BYTES, compaction};
 use crate::engine::{Damage, Error, KeyRange, Keyspace, Result, TableRef};
 use crate::{journal_check, manifest_check};
 use bytes::Bytes;
@@ -332,7 +332,7 @@ pub fn needs_compaction(tree: &AnyTree) -> bool {
     let below = between.map(|level| level.size()).find(|bytes| *bytes > 0);
     // With the two that an ingestion may add.
     let tables = (version.l0().table_count() as u64 + 2).max(L0_TABLES.into());
-    has_gathered(tree) || below > Some(tables * TABLE_BYTES)
+    has_gathered(tree) || below > Some(tables * MOST_TABLE_BYTES)
 }
 
 /// Compares the checksum of each table file of a keyspace. The version held here keeps its tables.
