@@ -27,7 +27,7 @@ use std::time::Duration;
 use types::codec::Reader;
 use types::{Error, Result, StoreId, Timestamp};
 
-/// Committed entries that a follower leaves for later: those of a few transactions. Under load it applies in every turn or two.
+/// Committed entries that a follower leaves for later: those of a few transactions. With more, it applies them all at once.
 const MOST_APPLIED_LATER: usize = 8;
 
 /// Why a replica is to be looked at although nothing happens to it.

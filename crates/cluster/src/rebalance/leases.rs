@@ -3,8 +3,8 @@
 //! **Load sways, and leases should not.** Two things see to it. Nothing moves for load until a store is *hot* or *cold*, far
 //! outside of the band; then the plan goes on until all are inside, so that it takes a real change to get out again. And a
 //! lease moves only if its new store then has less than the old one had, by more than chance explains. That also leaves a
-//! shard alone that would make any store hot. If that allows no move, one may do after which its old store is still the busier:
-//! then it is enough that the two differ so before it.
+//! shard alone that would make any store hot. If no lease can move by that rule, a second pass takes moves after which the old store
+//! is still the busier one. For those it is enough that the two stores differ by more than chance before the move.
 
 use super::census::{Kind, Row};
 use super::gauge::BAND;
