@@ -299,6 +299,10 @@ impl Shards for Gateway {
         self.shared.unlock(txn, keys);
     }
 
+    fn holds_only(&self, txn: TxnId, keys: &[Key]) {
+        self.shared.touched.forget_unused_leases(txn, keys);
+    }
+
     fn unlock_all(&self, txn: TxnId) {
         self.shared.unlock_all(txn);
     }

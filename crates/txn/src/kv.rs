@@ -509,6 +509,9 @@ pub trait Shards: Send + Sync + 'static {
     /// Releases these locks (rollback to savepoint).
     fn unlock(&self, txn: TxnId, keys: &[Key]);
 
+    /// After [`Shards::unlock`]: `txn` holds and waits for no key but these. Where none of them lies, its commit depends on no lease.
+    fn holds_only(&self, _txn: TxnId, _keys: &[Key]) {}
+
     /// Releases all locks of `txn` (end of transaction).
     fn unlock_all(&self, txn: TxnId);
 

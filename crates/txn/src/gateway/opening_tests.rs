@@ -384,3 +384,56 @@ fn rows_are_locked_one_by_one_where_their_lease_has_moved() {
     far.wait(txn.commit()).expect("committed");
     assert!(far.is_unlocked());
 }
+
+#[test]
+fn a_lease_may_move_once_all_its_locks_are_given_back() {
+    // What a transaction has locked before it looks at a row and leaves it, and whether it outlives the move.
+    type Before = fn(&Far, &mut Transaction) -> Result<bool>;
+    let stories: [(Before, bool); 4] = [
+        (|_, _| Ok(true), true),
+        (
+            |far, txn| far.wait(txn.lock(TABLE, LockMode::KeyShare, FOREVER)),
+            true,
+        ),
+        (
+            |far, txn| far.wait(txn.lock(b"row 0", LockMode::Update, FOREVER)),
+            false,
+        ),
+        (
+            |far, txn| {
+                let mut batch = crate::FreshBuilder::default();
+                batch.bytes().extend_from_slice(b"row 0");
+                batch.end_with(b"new");
+                far.wait(txn.lock_fresh(&[batch.finish().expect("one key")], &[true]))
+            },
+            false,
+        ),
+    ];
+    for ((before, outlives), goes_on_there) in
+        stories.into_iter().flat_map(|it| [(it, true), (it, false)])
+    {
+        let cluster = Cluster::new(3);
+        cluster.split("g", 2);
+        let far = Far::at(cluster, 3);
+        let mut txn = far.coordinator().begin(Isolation::ReadCommitted, false);
+        assert_eq!(before(&far, &mut txn), Ok(true));
+        let locked = far.wait(txn.lock(b"row 1", LockMode::Update, FOREVER));
+        assert_eq!(locked, Ok(true));
+        txn.let_go(b"row 1");
+        far.cluster.move_lease(2, Some(2));
+        let next: &[u8] = if goes_on_there {
+            b"row 2"
+        } else {
+            b"elsewhere"
+        };
+        let end = far.run(async {
+            txn.lock(next, LockMode::Update, FOREVER).await?;
+            txn.put(next, "done")?;
+            txn.commit().await
+        });
+        let lost = (!outlives).then_some(SqlState::SERIALIZATION_FAILURE);
+        assert_eq!(end.err().map(|error| error.state), lost);
+        drop(txn);
+        assert!(far.is_unlocked());
+    }
+}

@@ -2,7 +2,8 @@
 //!
 //! Locks live in the memory of a lease holder: under the lease of another term they are gone. So for each transaction the
 //! stores are remembered that were asked for locks (all must be told of its end), and the lease of each
-//! shard that granted some (a commit is only as good as all of them).
+//! shard that granted some (a commit is only as good as all of them). A lease is forgotten when all its locks are given back: its
+//! store no longer knows of the transaction, and lets it move without waiting.
 
 use crate::kv::{Key, TxnId};
 use parking_lot::Mutex;
@@ -24,7 +25,7 @@ pub(super) struct Touch {
     pub(super) shard: ShardId,
     /// See [`sharding::Route::span_since`], of the oldest lock that was granted.
     pub(super) span_since: u64,
-    /// Nothing was granted yet, as far as is known, if `None`.
+    /// `None`: nothing was granted yet, as far as is known, or all was given back.
     pub(super) lease: Option<LeaseId>,
     /// Of the locks that were granted. After a split, shards beyond it have none of them.
     pub(super) reach: Reach,
@@ -55,6 +56,10 @@ impl Reach {
     pub(super) fn meets(&self, shard: &ShardDescriptor) -> bool {
         head(&shard.start) <= self.high
             && shard.end.as_ref().is_none_or(|end| self.low <= head(end))
+    }
+
+    fn may_hold(&self, key: &[u8]) -> bool {
+        (self.low..=self.high).contains(&head(key))
     }
 
     pub(super) fn with(self, other: Reach) -> Reach {
@@ -105,6 +110,16 @@ impl Touched {
     /// The same of a transaction that has touches already. `None`: it has ended.
     pub(super) fn note_if_live(&self, txn: TxnId, touch: Touch) -> Option<Result<(), LeaseMoved>> {
         Some(note(self.part(txn).lock().get_mut(&txn)?, touch))
+    }
+
+    /// See [`crate::kv::Shards::holds_only`]. The stores must still hear of its end.
+    pub(super) fn forget_unused_leases(&self, txn: TxnId, kept: &[Key]) {
+        let mut part = self.part(txn).lock();
+        for touch in part.get_mut(&txn).into_iter().flatten() {
+            if !kept.iter().any(|key| touch.reach.may_hold(key)) {
+                touch.lease = None;
+            }
+        }
     }
 
     pub(super) fn of(&self, txn: TxnId) -> Touches {

@@ -1,9 +1,12 @@
 //! Locks that are given back before the transaction ends: of rows that a statement has looked at and leaves alone, and of
 //! keys that it only wanted to know about.
 
-use super::{LockedRow, NOTE_BYTES, Transaction};
-use crate::kv::{Isolation, LockMode, WaitPolicy};
+use super::{LockedRow, NOTE_BYTES, State, Transaction};
+use crate::kv::{Isolation, Key, LockMode, WaitPolicy};
 use types::{Result, Timestamp};
+
+/// A transaction with more locks does not look at all of them whenever it gives one back.
+const FEW_LOCKS: usize = 256;
 
 impl Transaction {
     /// As [`Transaction::lock_and_get`], for a row that is to be changed or kept as it is. Where there is none, nothing
@@ -55,8 +58,7 @@ impl Transaction {
         };
         if !self.buffer.writes().may_hold(key) {
             let key = self.lock_log.remove(before + place);
-            self.forget_lock(&key);
-            self.shared.shards.unlock(self.id, &[key]);
+            self.give_back(&[key]);
         }
     }
 
@@ -74,16 +76,21 @@ impl Transaction {
     pub fn unlock_since(&mut self, asked: usize) {
         if asked < self.lock_log.len() {
             let released = self.lock_log.split_off(asked);
-            for key in &released {
-                self.forget_lock(key);
-            }
-            self.shared.shards.unlock(self.id, &released);
+            self.give_back(&released);
         }
     }
 
-    fn forget_lock(&mut self, key: &[u8]) {
-        self.known.forget_row(key);
-        self.locks.remove(key);
-        self.charge.remove(key.len() + NOTE_BYTES);
+    /// Of keys that have been taken out of the log of locks.
+    fn give_back(&mut self, keys: &[Key]) {
+        for key in keys {
+            self.known.forget_row(key);
+            self.locks.remove(key);
+            self.charge.remove(key.len() + NOTE_BYTES);
+        }
+        self.shared.shards.unlock(self.id, keys);
+        let is_log_whole = self.state == State::Active && self.notes_rows && !self.locks_batches;
+        if is_log_whole && self.lock_log.len() <= FEW_LOCKS {
+            self.shared.shards.holds_only(self.id, &self.lock_log);
+        }
     }
 }
