@@ -20,6 +20,8 @@
 //! Many sorted rows pass journal and memtables by: they are written once, as tables (`run`). Threads of their own make those beside other
 //! writes: of a large commit (`drafts`), and of a replica's copy (`copied`), which is compacted slowly (`easing`).
 //!
+//! A batch of some dozen writes may be `deferred` until its client has been answered.
+//!
 //! When flushes or compactions lag behind, the writer waits, before fjall would make it wait.
 //!
 //! # A read
@@ -42,6 +44,7 @@
 //! store again in place and checks that each acknowledged batch is there.
 
 mod copied;
+mod deferred;
 mod drafts;
 mod easing;
 mod folder;
@@ -72,11 +75,12 @@ use crate::folder_lock::FolderLock;
 use crate::journal_check::{self, MARK_KEY};
 use crate::leaf::{Leaf, Place};
 use bytes::Bytes;
+use deferred::Deferred;
 use folder::{create, open_store, wait_until_closed};
 use memtables::Memtables;
 use opened::Opened;
 use packing::Packer;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use prefill::Prefill;
 use row_cache::RowCache;
 use snapshot::{FjallSnapshot, NoSnapshot};
@@ -114,6 +118,7 @@ pub struct FjallEngine {
     row_cache: Arc<RowCache>,
     /// Serialises writers, so that numbers rise in journal order.
     writer: Mutex<Writer>,
+    deferred: Deferred,
     /// Number of the newest batch in the journal and the memtables.
     committed: AtomicU64,
     /// Serialises syncs.
@@ -168,6 +173,7 @@ impl FjallEngine {
             opened,
             space: Arc::new(space),
             writer: Mutex::default(),
+            deferred: Deferred::default(),
             committed: AtomicU64::new(batch),
             syncer: SharedSyncer::new(syncer),
             ended: AtomicBool::new(false),
@@ -193,6 +199,7 @@ impl FjallEngine {
     /// free for others, and a restart has little to replay.
     pub fn flush(&self) -> Result<()> {
         self.check_usable()?;
+        self.finish_write()?;
         let opened = self.opened()?;
         // No write may come that would free them.
         let kept = std::mem::take(&mut self.writer.lock().memtables);
@@ -257,7 +264,7 @@ impl FjallEngine {
         // Any deletion brings the anchor back.
         let mut batch = WriteBatch::default();
         batch.delete(Keyspace::Intents, &[0u8, 0][..]);
-        self.commit(writer, batch)?;
+        self.commit(writer, &batch)?;
         let closed = opened.intents.rotate_memtable();
         closed
             .map(drop)
@@ -275,7 +282,7 @@ impl FjallEngine {
         }
     }
 
-    fn commit(&self, writer: &mut Writer, batch: WriteBatch) -> Result<()> {
+    fn commit(&self, writer: &mut Writer, batch: &WriteBatch) -> Result<()> {
         let number = self.committed.load(Ordering::Relaxed) + 1;
         let opened = self.opened()?;
         let mut target =
@@ -286,11 +293,11 @@ impl FjallEngine {
         if batch.ops.iter().any(deletes_intents) {
             target.insert(&opened.intents, INTENTS_ANCHOR, []);
         }
-        let writing = self.row_cache.begin_write(&batch);
-        for (keyspace, key, value) in batch.ops {
-            let key = writer.packer.key(keyspace, key);
-            let value = value.map(|value| writer.packer.value(keyspace, value));
-            let keyspace = opened.keyspace(keyspace);
+        let writing = self.row_cache.begin_write(batch);
+        for (keyspace, key, value) in &batch.ops {
+            let key = writer.packer.key(*keyspace, key);
+            let value = value.as_ref().map(|it| writer.packer.value(*keyspace, it));
+            let keyspace = opened.keyspace(*keyspace);
             match value {
                 Some(value) => target.insert(keyspace, key, value),
                 None => target.remove(keyspace, key),
@@ -315,6 +322,31 @@ impl FjallEngine {
                 other => self.fail(other),
             }),
         }
+    }
+
+    /// Under the writers' lock: makes sure that fjall takes writes.
+    fn be_writable(&self) -> Result<()> {
+        self.check_usable()?;
+        if self.ended.load(Ordering::Relaxed) && !self.reopen()? {
+            return Err(Error::DiskFull(format!(
+                "{}: a background write found no space; writes resume once readers of the past are done",
+                self.store.display()
+            )));
+        }
+        Ok(())
+    }
+
+    /// The writers' lock, behind all writes that have returned.
+    fn writer(&self) -> Result<MutexGuard<'_, Writer>> {
+        self.finish_write()?;
+        Ok(self.writer.lock())
+    }
+
+    /// [`Engine::sync`] for a caller that has the writers' lock.
+    fn sync_journal(&self) -> Result<()> {
+        let SyncPoint(batch) = self.empty_buffer()?;
+        let synced = self.syncer.lock().sync(batch);
+        synced.map_err(|error| self.fail(error))
     }
 
     /// Hands all batches so far to the operating system.
@@ -427,6 +459,7 @@ impl FjallEngine {
 
 impl Engine for FjallEngine {
     fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>> {
+        self.finish_write()?;
         let opened = self.opened.read();
         let Some(opened) = &*opened else {
             return Err(self.failure());
@@ -439,6 +472,7 @@ impl Engine for FjallEngine {
     }
 
     fn get_replaced(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        self.finish_write()?;
         if let Some(cached) = self.row_cache.peek(key) {
             return Ok(cached);
         }
@@ -448,12 +482,16 @@ impl Engine for FjallEngine {
     }
 
     fn leaf(&self, index: &[u8], place: Place<'_>) -> Option<Leaf> {
-        let opened = self.opened.read();
-        self.row_cache.leaf(&opened.as_ref()?.data, index, place)
+        self.finish_write().ok()?;
+        // Most are there, and need not pass the store's lock, which all cores share.
+        self.row_cache.cached_leaf(index, place).or_else(|| {
+            let opened = self.opened.read();
+            self.row_cache.leaf(&opened.as_ref()?.data, index, place)
+        })
     }
 
     fn snapshot(&self) -> Box<dyn Snapshot> {
-        match self.opened() {
+        match self.finish_write().and_then(|()| self.opened()) {
             Ok(opened) => {
                 let generation = self.row_cache.generation();
                 let snapshot = opened.database.snapshot();
@@ -475,15 +513,10 @@ impl Engine for FjallEngine {
         }
         let ops = batch.ops.iter();
         check_sizes(ops.map(|(_, key, value)| (key.len(), value.as_ref().map_or(0, Bytes::len))))?;
-        let mut writer = self.writer.lock();
+        let mut writer = self.writer()?;
         self.check_usable()?;
         self.space.admit(&batch)?;
-        if self.ended.load(Ordering::Relaxed) && !self.reopen()? {
-            return Err(Error::DiskFull(format!(
-                "{}: a background write found no space; writes resume once readers of the past are done",
-                self.store.display()
-            )));
-        }
+        self.be_writable()?;
         let bytes = batch.bytes();
         writer.unchecked_bytes += bytes;
         if writer.unchecked_bytes >= self.options.backlog_check_bytes() {
@@ -495,7 +528,11 @@ impl Engine for FjallEngine {
         if writer.prefill.is_due(bytes) {
             self.prefill_journal(&mut writer.prefill);
         }
-        self.commit(&mut writer, batch)
+        if self.may_defer(&batch) {
+            drop(writer);
+            return self.defer(batch);
+        }
+        self.commit(&mut writer, &batch)
     }
 
     fn draft(self: Arc<Self>, batches: SortedBatches, done: Box<dyn FnOnce() + Send>) -> Draft {
@@ -525,9 +562,9 @@ impl Engine for FjallEngine {
         if opened.intents.disk_space() < RECLAIM_LEAST_BYTES {
             return Ok(true);
         }
-        let mut writer = self.writer.lock();
+        let mut writer = self.writer()?;
         // A crash must not bring back what refers to them.
-        self.sync()?;
+        self.sync_journal()?;
         if !opened.drop_intents()? {
             return Ok(false);
         }
@@ -544,9 +581,9 @@ impl Engine for FjallEngine {
             opened.easing.end();
             return Ok(false);
         }
-        let mut writer = self.writer.lock();
+        let mut writer = self.writer()?;
         // The deletions must not be lost where the rows are.
-        self.sync()?;
+        self.sync_journal()?;
         let is_done = opened.drop_dead_tables(keyspace, &range)?;
         self.remove_dropped_files(&mut writer, &opened)
             .map(|()| is_done)
@@ -562,12 +599,12 @@ impl Engine for FjallEngine {
     }
 
     fn sync(&self) -> Result<()> {
-        let SyncPoint(batch) = self.empty_buffer()?;
-        let synced = self.syncer.lock().sync(batch);
-        synced.map_err(|error| self.fail(error))
+        self.finish_write()?;
+        self.sync_journal()
     }
 
     fn begin_sync(&self, meanwhile: Meanwhile) -> Result<SyncPoint> {
+        self.finish_write()?;
         let point = self.empty_buffer()?;
         match meanwhile {
             Meanwhile::Little => self.syncer.lock().start_writeback(),
@@ -619,6 +656,7 @@ impl Engine for FjallEngine {
 
     fn discard(&self, damage: &Damage) -> Result<bool> {
         self.check_usable()?;
+        self.finish_write()?;
         let _writing = self.row_cache.begin_change(&damage.first, &damage.last);
         self.opened()?.discard(damage)
     }

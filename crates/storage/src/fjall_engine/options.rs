@@ -67,6 +67,8 @@ pub struct FjallOptions {
     pub workers: usize,
     /// Runs on the thread that syncs, when it starts. That thread should get a core as soon as it wakes.
     pub on_sync_thread: fn(),
+    /// Asked by a thread that writes a batch: whether it has a client to answer, and will call [`super::FjallEngine::finish_write`] then.
+    pub may_defer: fn() -> bool,
     /// Free bytes that writes leave; `None` is a sixteenth of the disk, at most 512 MiB.
     pub reserve_bytes: Option<u64>,
     /// Full size of the memtables in thousandths: tests that want many small tables lower it.
@@ -83,6 +85,7 @@ impl Default for FjallOptions {
             journals_bytes: JOURNALS_DEFAULT_BYTES,
             workers: WORKERS_DEFAULT,
             on_sync_thread: || {},
+            may_defer: || false,
             reserve_bytes: None,
             memtable_permille: 1000,
             free_bytes: None,

@@ -17,23 +17,23 @@ const MAX_PACKED_BYTES: usize = 1 << 10;
 pub struct Packer([(BytesMut, BytesMut); 4]);
 
 impl Packer {
-    pub fn key(&mut self, keyspace: Keyspace, key: Bytes) -> Bytes {
+    pub fn key(&mut self, keyspace: Keyspace, key: &Bytes) -> Bytes {
         pack(&mut self.0[keyspace as usize].0, key)
     }
 
-    pub fn value(&mut self, keyspace: Keyspace, value: Bytes) -> Bytes {
+    pub fn value(&mut self, keyspace: Keyspace, value: &Bytes) -> Bytes {
         pack(&mut self.0[keyspace as usize].1, value)
     }
 }
 
-fn pack(room: &mut BytesMut, bytes: Bytes) -> Bytes {
+fn pack(room: &mut BytesMut, bytes: &Bytes) -> Bytes {
     if bytes.len() > MAX_PACKED_BYTES {
-        return bytes;
+        return bytes.clone();
     }
     if room.capacity() < bytes.len() {
         *room = BytesMut::with_capacity(CHUNK_BYTES);
     }
-    room.extend_from_slice(&bytes);
+    room.extend_from_slice(bytes);
     room.split().freeze()
 }
 
@@ -44,11 +44,11 @@ mod tests {
     #[test]
     fn keys_lie_side_by_side_and_values_of_any_size_stay_the_same() {
         let mut packer = Packer::default();
-        let first = packer.key(Keyspace::Raft, Bytes::from("first"));
+        let first = packer.key(Keyspace::Raft, &Bytes::from("first"));
         let values = || (0..2 * MAX_PACKED_BYTES).map(|it| Bytes::from(vec![it as u8; it]));
-        let packed = Vec::from_iter(values().map(|it| packer.value(Keyspace::Raft, it)));
+        let packed = Vec::from_iter(values().map(|it| packer.value(Keyspace::Raft, &it)));
         assert!(values().eq(packed));
-        let second = packer.key(Keyspace::Raft, Bytes::from("second"));
+        let second = packer.key(Keyspace::Raft, &Bytes::from("second"));
         assert_eq!(first.as_ptr_range().end, second.as_ptr());
     }
 }

@@ -14,11 +14,13 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 /// Written at once. The next sync takes some tenths of a millisecond longer.
-const PIECE_BYTES: usize = 256 << 10;
+const PIECE_BYTES: usize = 512 << 10;
 /// The next piece is written when less than this is left.
-const MARGIN_BYTES: u64 = 256 << 10;
-/// Bytes of batches between two looks at the file. A look takes five system calls.
-const LOOK_EVERY_BYTES: u64 = 64 << 10;
+const MARGIN_BYTES: u64 = 1 << 20;
+/// Bytes of batches between two looks at the file, and while the zeros are not far ahead. A look takes five system calls, and the
+/// wake of a thread where a worker writes the log. Small batches take up to twice their bytes in the journal.
+const LOOK_EVERY_BYTES: u64 = 256 << 10;
+const EARLY_LOOK_EVERY_BYTES: u64 = 32 << 10;
 /// A batch of this size is part of a load.
 const LOAD_BYTES: u64 = 16 << 10;
 /// Read to tell whether the journal has come so far. If its own bytes there are all zeros, a piece comes late.
@@ -30,6 +32,8 @@ pub struct Prefill {
     /// Its file has blocks up to here.
     filled_bytes: u64,
     unseen_bytes: u64,
+    /// The last look found the zeros well ahead of the end.
+    is_ahead: bool,
 }
 
 impl Prefill {
@@ -38,12 +42,19 @@ impl Prefill {
         if batch_bytes < LOAD_BYTES {
             self.unseen_bytes += batch_bytes;
         }
-        self.unseen_bytes >= LOOK_EVERY_BYTES
+        self.unseen_bytes >= self.look_every_bytes()
     }
 
     /// The same for a caller that has time now, and so spares a commit the wait.
     pub fn is_nearly_due(&self) -> bool {
-        self.unseen_bytes >= LOOK_EVERY_BYTES / 4 * 3
+        self.unseen_bytes >= self.look_every_bytes() / 8 * 7
+    }
+
+    fn look_every_bytes(&self) -> u64 {
+        match self.is_ahead {
+            true => LOOK_EVERY_BYTES,
+            false => EARLY_LOOK_EVERY_BYTES,
+        }
     }
 
     /// It is not due until more batches have come, whatever becomes of [`Prefill::fill`].
@@ -65,12 +76,15 @@ impl Prefill {
         let file = &options.read(true).write(true).open(path)?;
         let hole = seek(file, SeekFrom::Hole(self.filled_bytes))?;
         self.filled_bytes = hole;
-        if hole >= MARGIN_BYTES && is_zero(file, hole - MARGIN_BYTES, &mut [0; PROBE_BYTES])? {
+        let has_left = |bytes: u64| match hole.checked_sub(bytes) {
+            Some(offset) => is_zero(file, offset, &mut [0; PROBE_BYTES]),
+            None => Ok(false),
+        };
+        self.is_ahead = true;
+        if has_left(MARGIN_BYTES)? || hole + PIECE_BYTES as u64 > file.metadata()?.len() {
             return Ok(());
         }
-        if hole + PIECE_BYTES as u64 > file.metadata()?.len() {
-            return Ok(());
-        }
+        self.is_ahead = has_left(MARGIN_BYTES / 4)?;
         let mut piece = vec![0; PIECE_BYTES];
         if is_zero(file, hole, &mut piece)? {
             file.write_all_at(&piece, hole)?;
@@ -91,7 +105,7 @@ mod tests {
 
     #[test]
     fn blocks_stay_ahead_of_the_end_and_contents_stay() {
-        const LENGTH: usize = 2 << 20;
+        const LENGTH: usize = 6 << 20;
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("7.jnl");
         let file = File::create(&path).expect("a file");
@@ -106,10 +120,11 @@ mod tests {
                 prefill.note_look();
                 let end = contents.len();
                 let filled = prefill.fill(folder.path(), 7);
-                if end + 2 * PIECE_BYTES < LENGTH {
+                if end + 4 * PIECE_BYTES < LENGTH {
                     filled.expect("zeros");
                     let hole = seek(&file, SeekFrom::Hole(0)).expect("a hole");
-                    assert!(hole > end as u64 + 2 * LOOK_EVERY_BYTES, "{hole} at {end}");
+                    let needed = 2 * prefill.look_every_bytes();
+                    assert!(hole > end as u64 + needed, "{hole} at {end}");
                 }
             }
             file.write_all_at(&batch, contents.len() as u64)

@@ -29,10 +29,11 @@ use super::read_ahead::Requests;
 use crate::engine::{Keyspace, WriteBatch};
 use crate::leaf::{Leaf, Place};
 use bytes::Bytes;
+use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 use leaves::{Cached, Leaves};
-use parking_lot::{RwLock, RwLockWriteGuard};
 use singles::Singles;
 use smallvec::SmallVec;
+use std::sync::PoisonError;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use types::key::INDEX_PREFIX_LEN;
 use writes::{Touched, Writes};
@@ -63,7 +64,8 @@ type Key = SmallVec<[u8; 24]>;
 /// See the module.
 pub struct RowCache {
     capacity_bytes: usize,
-    state: RwLock<State>,
+    /// A join takes it for each row. With one counter of readers, two cores spent a fifth of such a query on passing that back and forth.
+    state: ShardedLock<State>,
     singles: Singles,
     ahead: Requests,
     /// Changes only under the lock.
@@ -101,12 +103,20 @@ impl RowCache {
     pub fn new(capacity_bytes: u64, ahead: Requests) -> RowCache {
         RowCache {
             capacity_bytes: usize::try_from(capacity_bytes).unwrap_or(usize::MAX),
-            state: RwLock::default(),
+            state: ShardedLock::default(),
             singles: Singles::new(),
             ahead,
             generation: AtomicU64::new(0),
             credits: std::array::from_fn(|_| AtomicI64::new(MAX_CREDIT_NANOS)),
         }
+    }
+
+    fn state(&self) -> ShardedLockReadGuard<'_, State> {
+        self.state.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn state_mut(&self) -> ShardedLockWriteGuard<'_, State> {
+        self.state.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// To be read *before* the snapshot that it is for is taken.
@@ -123,7 +133,7 @@ impl RowCache {
         let since = self.generation();
         let found = tree.get(key)?.map(Bytes::from);
         // Under the lock: a write that begins later finds the key, and forgets it.
-        let state = self.state.read();
+        let state = self.state();
         if self.capacity_bytes > 0 && !state.writes.may_touch(key, key, since) {
             self.singles.keep(key, found.as_deref());
         }
@@ -133,7 +143,7 @@ impl RowCache {
     /// The key's value now, if it is here.
     pub fn peek(&self, key: &[u8]) -> Option<Option<Bytes>> {
         let in_leaf = || {
-            let state = self.state.read();
+            let state = self.state();
             let found = state.leaves.find(Place::At(key));
             let value = found.filter(|it| state.shows(it))?.leaf.get(key);
             Some(value.map(Bytes::copy_from_slice))
@@ -152,6 +162,13 @@ impl RowCache {
         self.read_leaf(Some(tree), index, place, generation, |leaf| {
             leaf.get(key).map(Bytes::copy_from_slice)
         })
+    }
+
+    /// [`RowCache::leaf`], if the tree is not needed for it.
+    pub fn cached_leaf(&self, index: &[u8], place: Place<'_>) -> Option<Leaf> {
+        let state = self.state();
+        let found = self.find(&state, index, place)?;
+        state.shows(found).then(|| found.leaf.clone())
     }
 
     /// See [`crate::Engine::leaf`].
@@ -182,7 +199,7 @@ impl RowCache {
             true => vec![(keys().min()?.into(), keys().max()?.into())],
             false => Vec::with_capacity(count),
         };
-        let mut state = self.state.write();
+        let mut state = self.state_mut();
         match count > MAX_CHANGES {
             true => self.singles.forget_all(),
             false => keys().for_each(|key| {
@@ -201,7 +218,8 @@ impl RowCache {
                 continue;
             }
             if (number + 1).is_multiple_of(CHANGES_AT_ONCE) {
-                RwLockWriteGuard::bump(&mut state);
+                drop(state);
+                state = self.state_mut();
             }
             let is_kept = match value {
                 None if count > MAX_CHANGES => state.leaves.find(Place::At(key)).map(|_| false),
@@ -227,7 +245,7 @@ impl RowCache {
 
     /// To be called before the tree changes in another way, from `first` to `last`.
     pub fn begin_change(&self, first: &[u8], last: &[u8]) -> Writing<'_> {
-        let mut state = self.state.write();
+        let mut state = self.state_mut();
         self.singles.forget_all();
         self.lose_all(&mut state, first, last);
         let generation = self.begin(&mut state, vec![(first.into(), last.into())]);
@@ -260,23 +278,32 @@ impl RowCache {
         generation: u64,
         read: impl FnOnce(&Leaf) -> T,
     ) -> Option<T> {
-        let credit = self.credit(index);
-        let left = credit.load(Ordering::Relaxed);
-        let earn = |nanos| {
-            if left < MAX_CREDIT_NANOS {
-                credit.fetch_add(nanos, Ordering::Relaxed);
-            }
-        };
-        let state = self.state.read();
-        if let Some(found) = state.leaves.find(place) {
-            earn(HIT_NANOS);
-            found.mark_used();
+        let state = self.state();
+        if let Some(found) = self.find(&state, index, place) {
             return (found.since <= generation && state.shows(found)).then(|| read(&found.leaf));
         }
         drop(state);
-        earn(MISS_NANOS);
-        let (leaf, since) = self.fill(tree.filter(|_| left > 0)?, index, place)?;
+        let had_credit = self.earn(index, MISS_NANOS) > 0;
+        let (leaf, since) = self.fill(tree.filter(|_| had_credit)?, index, place)?;
         (since <= generation).then(|| read(&leaf))
+    }
+
+    /// It counts as a hit.
+    fn find<'s>(&self, state: &'s State, index: &[u8], place: Place<'_>) -> Option<&'s Cached> {
+        let found = state.leaves.find(place)?;
+        self.earn(index, HIT_NANOS);
+        found.mark_used();
+        Some(found)
+    }
+
+    /// Returns the index's credit before.
+    fn earn(&self, index: &[u8], nanos: i64) -> i64 {
+        let credit = self.credit(index);
+        let left = credit.load(Ordering::Relaxed);
+        if left < MAX_CREDIT_NANOS {
+            credit.fetch_add(nanos, Ordering::Relaxed);
+        }
+        left
     }
 
     /// The leaf at this place, and its generation.
@@ -290,7 +317,7 @@ impl RowCache {
         let began = now();
         let leaf = filling::read(tree, [&lower, place.key(), &upper], 1).pop();
         let nanos = i64::try_from((now() - began).as_nanos()).unwrap_or(i64::MAX / LOSS_FACTOR);
-        let mut state = self.state.write();
+        let mut state = self.state_mut();
         let Some(leaf) = leaf.filter(|leaf| leaf.has(place) && state.takes(leaf, since)) else {
             self.charge(index, nanos);
             return None;
@@ -322,7 +349,7 @@ impl RowCache {
         let (mut key, mut left) = (Key::from_slice(key), LEAVES_AHEAD);
         for _ in 0..STEPS_AHEAD {
             let end_of = |cached: &Cached| Key::from_slice(cached.leaf.end());
-            let cached = self.state.read().leaves.find(Place::At(&key)).map(end_of);
+            let cached = self.state().leaves.find(Place::At(&key)).map(end_of);
             match cached.or_else(|| self.fill_gap(tree, index, &key, &mut left)) {
                 Some(end) if left > 0 && end.starts_with(index) => key = end,
                 _ => return,
@@ -342,7 +369,7 @@ impl RowCache {
         let leaves = filling::read(tree, [key, key, &upper], LEAVES_AT_ONCE.min(*left));
         *left -= leaves.len();
         let end = Key::from_slice(leaves.last()?.end());
-        let mut state = self.state.write();
+        let mut state = self.state_mut();
         for leaf in leaves {
             if self.has_room(&state) && state.takes(&leaf, since) {
                 state.leaves.add(Cached::new(leaf, since, 0, false));
@@ -355,7 +382,7 @@ impl RowCache {
 
     /// The memory that its leaves take.
     pub fn bytes(&self) -> u64 {
-        self.state.read().leaves.bytes as u64
+        self.state().leaves.bytes as u64
     }
 
     fn has_room(&self, state: &State) -> bool {
@@ -365,7 +392,7 @@ impl RowCache {
     /// The keys without leaves around this place, and the present generation. `None` also while it is being written.
     fn gap(&self, index: &[u8], place: Place<'_>) -> Option<(Key, Key, u64)> {
         let (key, index_end) = (place.key(), types::key::prefix_end(index)?);
-        let state = self.state.read();
+        let state = self.state();
         let since = self.generation();
         if state.writes.may_touch(key, key, since) || state.leaves.find(place).is_some() {
             return None;
@@ -417,7 +444,7 @@ impl Writing<'_> {
 
 impl Drop for Writing<'_> {
     fn drop(&mut self) {
-        let mut state = self.cache.state.write();
+        let mut state = self.cache.state_mut();
         let ended = self.cache.generation.fetch_add(1, Ordering::SeqCst) + 1;
         state.writes.end(self.generation, ended);
         let is_batch = state.batch.take_if(|it| *it == self.generation).is_some();

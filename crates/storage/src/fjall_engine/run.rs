@@ -6,7 +6,7 @@
 
 use super::FjallEngine;
 use super::opened::{Opened, needs_compaction};
-use crate::engine::{Engine, Keyspace, Result};
+use crate::engine::{Keyspace, Result};
 use bytes::Bytes;
 use lsm_tree::{AnyIngestion, AnyTree};
 use parking_lot::MutexGuard;
@@ -61,7 +61,7 @@ impl<'e> Run<'e> {
     /// Afterwards its rows are durable, and newer than all that was written before.
     pub fn enter(mut self) -> Result<()> {
         while !self.tables.is_empty() {
-            let writer = self.engine.writer.lock();
+            let writer = self.engine.writer()?;
             self.enter_some()?;
             MutexGuard::unlock_fair(writer);
         }
@@ -95,7 +95,7 @@ impl<'e> Run<'e> {
         let (engine, opened) = (self.engine, self.opened);
         engine.wait_for_backlog()?;
         // A table is durable at once, so all that comes before it must be.
-        engine.sync()?;
+        engine.sync_journal()?;
         let keys = self
             .keys
             .as_ref()

@@ -129,7 +129,7 @@ proptest! {
                 Step::Load(_, true) => engine.write_sorted(table).unwrap(),
                 _ => engine.write(batch).unwrap(),
             }
-            prop_assert!(engine.row_cache.state.read().leaves.bytes as u64 <= kibibytes << 10);
+            prop_assert!(engine.row_cache.state().leaves.bytes as u64 <= kibibytes << 10);
         }
     }
 }
@@ -167,7 +167,7 @@ fn a_snapshot_beside_a_writer_has_whole_batches_and_all_that_were_written_before
         before
     };
     read();
-    assert!(engine.row_cache.state.read().leaves.bytes > 0);
+    assert!(engine.row_cache.state().leaves.bytes > 0);
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
             for turn in 1..=BATCHES {
@@ -188,7 +188,7 @@ fn an_index_whose_leaves_are_lost_unused_gets_few_new_ones() {
     for _ in 0..400 {
         drop(engine.row_cache.begin_change(&key(0), &key(KEYS)));
         engine.get(Keyspace::Data, &key(100)).unwrap();
-        fills += usize::from(engine.row_cache.state.read().leaves.bytes > 0);
+        fills += usize::from(engine.row_cache.state().leaves.bytes > 0);
     }
     // Each takes two seeks, more than 5 µs on any machine.
     assert!((1..300).contains(&fills), "{fills}");
