@@ -57,6 +57,10 @@ impl Default for GroupOptions {
 /// runs and not with every batch.
 const TRUNCATION_SLACK: usize = 8;
 
+/// An only replica keeps this part of the bytes: its first follower begins with a snapshot anyway. Entries that go soon are gone from
+/// the engine's memtable before that is written to a table.
+const LONE_FRACTION: u64 = 16;
+
 /// How many times longer a leader's log may be while its followers take their time.
 const FOLLOWED_LOGS: u64 = 16;
 
@@ -566,21 +570,27 @@ impl Group {
         if let Some(membership) = &self.unwritten_membership {
             log.put_membership(membership, batch);
         }
-        let over = log.entry_count()
-            > self.options.log_entries + self.options.log_entries / TRUNCATION_SLACK
-            || log.bytes()
-                > self.options.log_bytes + self.options.log_bytes / TRUNCATION_SLACK as u64;
+        let (entries, bytes) = (self.options.log_entries, self.kept_bytes());
+        let over = log.entry_count() > entries + entries / TRUNCATION_SLACK
+            || log.bytes() > bytes + bytes / TRUNCATION_SLACK as u64;
         let upto = Position {
             index: applied.position.index.min(self.followed_up_to()),
             term: applied.position.term,
         };
         let truncated = over
-            .then(|| log.truncation_for(upto, self.options.log_entries, self.options.log_bytes))
+            .then(|| log.truncation_for(upto, entries, bytes))
             .flatten();
         if let Some(upto) = truncated {
             log.put_truncation(upto, batch);
         }
         Ok(AppliedRecord { applied, truncated })
+    }
+
+    fn kept_bytes(&self) -> u64 {
+        match self.node.raft.prs().iter().len() {
+            1 => self.options.log_bytes / LONE_FRACTION,
+            _ => self.options.log_bytes,
+        }
     }
 
     /// What followers that are being sent entries do not have yet stays in the log, within bounds: a copy of the whole replica

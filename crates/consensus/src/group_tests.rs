@@ -141,6 +141,21 @@ fn the_log_stays_bounded() {
 }
 
 #[test]
+fn an_only_replica_keeps_a_sixteenth_of_the_bytes() {
+    let disk = SimDisk::new();
+    found(&disk);
+    let mut replica = open(&disk, GroupOptions::default());
+    replica.group.campaign().unwrap();
+    let command = &*"x".repeat(10 << 10).leak();
+    for _ in 0..100 {
+        replica.propose(&[command]);
+        replica.drive(true);
+    }
+    let bytes = replica.group.log().bytes();
+    assert!((200 << 10..300 << 10).contains(&bytes), "{bytes}");
+}
+
+#[test]
 fn a_damaged_record_is_noticed() {
     let disk = SimDisk::new();
     found(&disk);
