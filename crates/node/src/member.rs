@@ -298,6 +298,14 @@ impl Member {
         voters.any(|id| self.home(*id) == Some(store))
     }
 
+    /// Ascending.
+    pub(crate) fn voter_stores(&self) -> SmallVec<[StoreId; 5]> {
+        let voters = self.group.membership().voters.iter();
+        let mut stores: SmallVec<_> = voters.filter_map(|id| self.home(*id)).collect();
+        stores.sort_unstable();
+        stores
+    }
+
     pub(crate) fn is_alone(&self) -> bool {
         let membership = self.group.membership();
         !membership.is_joint() && membership.voters == [self.record.id]
@@ -643,8 +651,8 @@ impl Member {
     }
 
     /// Whether commits of this leader do not wait for the follower there: others who are quicker make a majority with
-    /// it, or it is a learner. Holders of read leases are all waited for.
-    pub(crate) fn can_do_without(&self, store: StoreId, prompt: &Prompt) -> bool {
+    /// it, or it is a learner. Holders of read leases are all waited for. `prompt` is `None` where those others are chosen already.
+    pub(crate) fn can_do_without(&self, store: StoreId, prompt: Option<&Prompt>) -> bool {
         let membership = self.group.membership();
         let voters = &membership.voters;
         if !self.group.is_leader()
@@ -654,11 +662,11 @@ impl Member {
         {
             return false;
         }
-        let stores: SmallVec<[StoreId; 5]> =
-            voters.iter().filter_map(|id| self.home(*id)).collect();
+        let stores = self.voter_stores();
+        let is_spare = |prompt: &Prompt| prompt.come_before(store, &stores, voters.len() / 2);
         let replica = self.record.descriptor.replica_on(store);
         replica.is_some_and(|replica| replica.learner)
-            || (stores.contains(&store) && prompt.come_before(store, &stores, voters.len() / 2))
+            || (stores.contains(&store) && prompt.is_none_or(is_spare))
     }
 
     /// Whether a copy for this replica mends the shard: it is for a voter, or a voter cannot be reached, or the shard has too few

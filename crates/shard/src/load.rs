@@ -47,6 +47,9 @@ const SAMPLED_KEY_BYTES: usize = 1024;
 /// One request weighs at most as much as so many ordinary samples.
 const MOST_WEIGHT: u64 = 32;
 
+/// All cores add to one sum, which takes a join longer than its row does.
+const SERIES_STRIDE: u64 = 8;
+
 /// A page of so many rows may be part of a pass. After so long without one, the next begins a new pass.
 const PASS_PAGE_ROWS: usize = 128;
 const PASS_PAUSE_NANOS: u64 = 10_000_000_000;
@@ -171,9 +174,20 @@ impl Meter {
     /// A key was read whose value has so many bytes.
     #[inline]
     pub(crate) fn read(self: &Arc<Self>, key: &[u8], bytes: usize) {
-        let nanos = READ_NANOS + bytes as u64 * READ_BYTE_NANOS;
+        self.read_in_series(key, bytes, 0);
+    }
+
+    /// The same of a reader that has made so many reads before. Of a long series every [`SERIES_STRIDE`]th counts for its neighbours.
+    #[inline]
+    pub(crate) fn read_in_series(self: &Arc<Self>, key: &[u8], bytes: usize, before: u64) {
+        let reads = match before {
+            ..SERIES_STRIDE => 1,
+            _ if before % SERIES_STRIDE == SERIES_STRIDE / 2 => SERIES_STRIDE,
+            _ => return,
+        };
         if is_counted(key) {
-            self.count(nanos, false, |_| (key, None));
+            let nanos = READ_NANOS + bytes as u64 * READ_BYTE_NANOS;
+            self.count(reads * nanos, false, |_| (key, None));
         }
     }
 

@@ -50,6 +50,19 @@ fn load_is_the_cost_of_requests_and_idle_replicas_are_not_looked_at() {
 }
 
 #[test]
+fn a_long_series_of_reads_counts_as_its_reads_do() {
+    let mut store = Store::default();
+    let [single, series] = [1, 3].map(|id| store.meters.meter(ShardId(id)));
+    let loads = store.pass(10, || {
+        for before in (0..3).chain(0..400) {
+            single.read(b"k", 100);
+            series.read_in_series(b"k", 100, before);
+        }
+    });
+    assert_eq!(loads[0].leased, loads[1].leased);
+}
+
+#[test]
 fn the_sample_is_bounded_recent_and_by_cost_and_a_split_goes_by_it() {
     let mut store = Store::default();
     let [left, right] = [1, 3].map(|id| store.meters.meter(ShardId(id)));

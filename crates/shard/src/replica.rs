@@ -23,7 +23,7 @@ mod staging;
 #[cfg(test)]
 mod timestamp_tests;
 
-pub use deciding::{Told, Unfinished};
+pub use deciding::{PrepareAnswer, Told, Unfinished};
 pub use errors::{lease_moved, unknown_outcome};
 pub use lull::Lull;
 pub use merging::{Frozen, not_merged};
@@ -49,7 +49,7 @@ use following::Following;
 use futures::channel::oneshot;
 use holds::Holds;
 use merging::{Absorbing, Freezing, merged_meanwhile};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use reading::{Holding, Offers};
 use sharding::{ShardDescriptor, ShardId};
 use smallvec::SmallVec;
@@ -211,7 +211,7 @@ pub enum Closed {
 /// See the module.
 pub struct Replica {
     pub shard: ShardId,
-    descriptor: RwLock<Arc<ShardDescriptor>>,
+    descriptor: ArcSwap<ShardDescriptor>,
     state: Mutex<State>,
     shared: Arc<Shared>,
     /// The sequencer's safe timestamp, readable without the lock.
@@ -321,7 +321,7 @@ impl Replica {
         Replica {
             shard: descriptor.id,
             load: shared.meters.meter(descriptor.id),
-            descriptor: RwLock::new(Arc::new(descriptor)),
+            descriptor: ArcSwap::from_pointee(descriptor),
             state: Mutex::new(State {
                 lease: None,
                 sequencer: Sequencer::new(Timestamp::ZERO),
@@ -416,16 +416,16 @@ impl Replica {
     }
 
     pub fn descriptor(&self) -> Arc<ShardDescriptor> {
-        Arc::clone(&self.descriptor.read())
+        self.descriptor.load_full()
     }
 
     /// Whether it has had no other since [`Replica::descriptor`] gave this one.
     pub(crate) fn is_described_by(&self, descriptor: &Arc<ShardDescriptor>) -> bool {
-        Arc::ptr_eq(&self.descriptor.read(), descriptor)
+        Arc::ptr_eq(&self.descriptor.load(), descriptor)
     }
 
     pub fn set_descriptor(&self, descriptor: ShardDescriptor) {
-        *self.descriptor.write() = Arc::new(descriptor);
+        self.descriptor.store(Arc::new(descriptor));
     }
 
     pub fn set_leader(&self, leader: Option<StoreId>) {

@@ -11,7 +11,7 @@ use consensus::Position;
 use consensus::group::AppliedRecord;
 use consensus::log_store::Applied;
 use shard::read_leases::Granted;
-use shard::replica::{not_merged, not_split};
+use shard::replica::{PrepareAnswer, not_merged, not_split};
 use shard::{Clear, Command, Commit, Replaced, provisional, seconds};
 use sharding::{ShardDescriptor, ShardId};
 use std::sync::Arc;
@@ -185,6 +185,7 @@ impl LogWriter {
     /// What was written counts.
     fn take_effect(&mut self, written: Vec<Written>) -> storage::Result<()> {
         let now = self.env.clock.monotonic_nanos();
+        let mut answers = Vec::new();
         for Written {
             shard,
             count,
@@ -215,7 +216,7 @@ impl LogWriter {
                     self.cleared.add(clear);
                 }
                 self.traced.applied(shard, record.position().index);
-                let done = finish(member, count, changed, now);
+                let done = finish(member, count, changed, now, &mut answers);
                 if self.options.skip_readers {
                     member.readers = Granted::default();
                 }
@@ -226,7 +227,19 @@ impl LogWriter {
             }
             self.ask_for_support(shard);
         }
+        self.answer_prepares(answers);
         Ok(())
+    }
+
+    /// Several are sent by one task, so that they leave in one write. The first one from here would wake a worker, which
+    /// interrupts this thread.
+    fn answer_prepares(&self, answers: Vec<PrepareAnswer>) {
+        let are_several = answers.len() > 1;
+        let send = || answers.into_iter().for_each(PrepareAnswer::send);
+        match are_several {
+            true => self.env.spawn.spawn("answers", Box::pin(async { send() })),
+            false => send(),
+        }
     }
 
     pub(super) fn refresh_lease_ends(&mut self) {
@@ -303,6 +316,7 @@ fn finish(
     count: usize,
     changed: Option<Changed>,
     now_nanos: u64,
+    answers: &mut Vec<PrepareAnswer>,
 ) -> Vec<Timestamp> {
     let mut done = Vec::with_capacity(count);
     let mut splits = 0;
@@ -340,7 +354,7 @@ fn finish(
                 let bytes = record.len() as u64;
                 member.replica.size.wrote(bytes);
                 member.replica.load.wrote(&prepare.writes, bytes, leads);
-                member.replica.prepare_applied(&prepare, now_nanos);
+                answers.extend(member.replica.prepare_applied(&prepare, now_nanos));
             }
             Effect::Outcome(outcome) => {
                 member.drafts.drop_of(outcome.name);

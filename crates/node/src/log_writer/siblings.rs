@@ -11,6 +11,9 @@
 //! in which the other has a vote; both know that from their own replicas. Partners send each other their prepares at once
 //! ([`crate::prompt`] does not apply), and each waits for those of the other.
 //!
+//! **The ring.** Where all its shards have the same voters, in one region, each leader needs only as many partners as make a majority with
+//! it: the next ones in the order of stores, and round. Only those get its prepares at once and wait for them. The others hear later.
+//!
 //! **Who else waits.** The loop waits only while it has no other shard and no other commit of its own in hand, and stops when one comes.
 //! Entries that a follower got together with the prepare wait with it. A sibling that is late delays its own transaction anyway.
 //!
@@ -49,7 +52,43 @@ struct Arrival {
     shards: SmallVec<[ShardId; 8]>,
     /// Those whose prepares are still to come.
     awaited: SmallVec<[ShardId; 8]>,
+    /// Those that wait for this store's prepares.
     partners: SmallVec<[StoreId; 8]>,
+    /// They make a majority with this store.
+    are_enough: bool,
+}
+
+/// The leaders of a transaction's shards, ascending, and how many followers each of them needs. See the module.
+struct Ring {
+    leaders: SmallVec<[StoreId; 8]>,
+    needed: usize,
+}
+
+impl Ring {
+    /// `None`: the shards differ in their voters, or have too few leaders.
+    fn of(members: &[&Member]) -> Option<Ring> {
+        let voters = members.first()?.voter_stores();
+        let mut leaders = SmallVec::<[StoreId; 8]>::new();
+        for member in members {
+            leaders.push(
+                member
+                    .leader_store()
+                    .filter(|_| member.voter_stores() == voters)?,
+            );
+        }
+        leaders.sort_unstable();
+        leaders.dedup();
+        let needed = voters.len() / 2;
+        (leaders.len() > needed).then_some(Ring { leaders, needed })
+    }
+
+    /// Whether `follower` gets the prepares of `leader` at once.
+    fn follows(&self, leader: StoreId, follower: StoreId) -> bool {
+        let (before, after) =
+            (self.leaders).split_at(self.leaders.partition_point(|it| *it <= leader));
+        let mut next = after.iter().chain(before).take(self.needed);
+        next.any(|it| *it == follower)
+    }
 }
 
 impl Siblings {
@@ -57,6 +96,12 @@ impl Siblings {
     pub(super) fn is_awaited_at(&self, shard: ShardId, store: StoreId) -> bool {
         let first = self.first.as_ref();
         first.is_some_and(|it| it.shards.contains(&shard) && it.partners.contains(&store))
+    }
+
+    /// Whether the stores that wait for this shard's entries make a majority with this one.
+    pub(super) fn has_enough_partners(&self, shard: ShardId) -> bool {
+        let first = self.first.as_ref();
+        first.is_some_and(|it| it.are_enough && it.shards.contains(&shard))
     }
 
     /// All prepares so far are synced, or refused.
@@ -101,14 +146,23 @@ impl LogWriter {
             let follows = led().any(|own| own.has_vote_on(leader));
             (follows && self.connected.contains(&leader)).then_some(leader)
         };
-        let awaited = here
-            .iter()
-            .filter(|member| is_new && (member.group.is_leader() || partner(member).is_some()));
+        let is_reachable = |store: &StoreId| *store == self.store || self.connected.contains(store);
+        let is_whole = here.len() == spans.len() && !self.registry.is_spread();
+        let ring = is_whole.then(|| Ring::of(&here)).flatten();
+        let ring = ring.filter(|ring| ring.leaders.iter().all(is_reachable));
+        let follows =
+            |leader, follower| ring.as_ref().is_none_or(|it| it.follows(leader, follower));
+        let comes = |member: &&&Member| {
+            member.group.is_leader() || partner(member).is_some_and(|it| follows(it, self.store))
+        };
+        let awaited = here.iter().filter(|member| is_new && comes(member));
+        let partners = here.iter().filter_map(|member| partner(member));
         Arrival {
             name,
             shards: here.iter().map(|member| member.replica.shard).collect(),
             awaited: awaited.map(|member| member.replica.shard).collect(),
-            partners: here.iter().filter_map(|member| partner(member)).collect(),
+            partners: partners.filter(|it| follows(self.store, *it)).collect(),
+            are_enough: ring.is_some(),
         }
     }
 
@@ -150,5 +204,30 @@ impl LogWriter {
             self.step(from, message, false);
         }
         self.write_proposals(work.proposals, may_wait, outcome);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_leader_has_as_many_followers_as_it_needs_and_as_many_leaders() {
+        let followers = |leaders: &[u64], needed| -> Vec<Vec<u64>> {
+            let leaders = leaders.iter().copied().map(StoreId).collect();
+            let ring = Ring { leaders, needed };
+            let of = |leader: &StoreId| {
+                (1..=9)
+                    .filter(|it| ring.follows(*leader, StoreId(*it)))
+                    .collect()
+            };
+            ring.leaders.iter().map(of).collect()
+        };
+        assert_eq!(followers(&[1, 3], 1), [[3], [1]]);
+        assert_eq!(followers(&[1, 2, 3], 1), [[2], [3], [1]]);
+        assert_eq!(
+            followers(&[2, 4, 5, 9], 2),
+            [[4, 5], [5, 9], [2, 9], [2, 4]]
+        );
     }
 }

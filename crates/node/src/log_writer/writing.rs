@@ -190,6 +190,7 @@ impl LogWriter {
             return;
         };
         let now = self.env.clock.monotonic_nanos();
+        let prompt = (!self.siblings.has_enough_partners(shard)).then_some(&self.prompt);
         let mut full = false;
         for message in messages {
             let Some(to) = member.home(ReplicaId(message.to)) else {
@@ -204,7 +205,7 @@ impl LogWriter {
             let unheard = member.group.matched(ReplicaId(message.to)) == Some(0);
             let can_wait = !unheard
                 && wire::brings_entries(&message)
-                && member.can_do_without(to, &self.prompt)
+                && member.can_do_without(to, prompt)
                 && !self.siblings.is_awaited_at(shard, to);
             full |= if can_wait {
                 self.outbox.later(to, shard, message, now)

@@ -19,6 +19,8 @@ pub(super) struct Cursor<'s> {
     source: Source<'s>,
     rows: mvcc::Cursor,
     in_flight: Vec<Footprint>,
+    /// Of single keys, for the shard's load.
+    reads: u64,
 }
 
 struct Source<'s> {
@@ -50,6 +52,7 @@ impl<'s> Cursor<'s> {
             },
             rows: mvcc::Cursor::new(at),
             in_flight,
+            reads: 0,
         })
     }
 
@@ -82,7 +85,8 @@ impl RowCursor for Cursor<'_> {
         let value = self.rows.get(&self.source, key)?;
         if self.source.has_moved.take() {
             let load = &self.source.replica.load;
-            load.read(key, value.map_or(0, <[u8]>::len));
+            load.read_in_series(key, value.map_or(0, <[u8]>::len), self.reads);
+            self.reads += 1;
         }
         Some(value)
     }

@@ -38,6 +38,16 @@ pub struct Unfinished {
     pub outcome: Option<Option<Timestamp>>,
 }
 
+/// What a gateway is to hear of a prepare that is applied.
+pub struct PrepareAnswer(oneshot::Sender<Result<Committed, Error>>, Committed);
+
+impl PrepareAnswer {
+    pub fn send(self) {
+        // A gateway that is gone finds out later, or another one does.
+        let _ = self.0.send(Ok(self.1));
+    }
+}
+
 /// What comes of asking for something that is on its way through the log.
 pub enum Told<T> {
     Now(T),
@@ -163,8 +173,8 @@ impl Replica {
         self.note_prepared(&state);
     }
 
-    /// A prepare is durable and applied.
-    pub fn prepare_applied(&self, prepare: &Prepare, now_nanos: u64) {
+    /// A prepare is durable and applied. The caller sends the answer, if one is waited for.
+    pub fn prepare_applied(&self, prepare: &Prepare, now_nanos: u64) -> Option<PrepareAnswer> {
         let mut state = self.state.lock();
         let name = prepare.name;
         if state.prepared.get_mut(name).is_none() {
@@ -174,21 +184,18 @@ impl Replica {
             self.note_prepared(&state);
         }
         self.decided.fetch_max(prepare.at.0, Ordering::SeqCst);
-        if let Some(open) = state.prepared.get_mut(name) {
-            open.is_applied = true;
-            if open.writes_catalog {
-                self.shared.time.catalog_changes_at(open.at);
-            }
-            if let Some(reply) = open.reply.take() {
-                // A gateway that is gone finds out later, or another one does.
-                let _ = reply.send(Ok(Committed {
-                    at: open.at,
-                    catalog_before: open.catalog_before,
-                }));
-            }
-        }
         // Whoever asks what became of it has waited for this.
         state.prepared.wake(name);
+        let open = state.prepared.get_mut(name)?;
+        open.is_applied = true;
+        if open.writes_catalog {
+            self.shared.time.catalog_changes_at(open.at);
+        }
+        let prepared = Committed {
+            at: open.at,
+            catalog_before: open.catalog_before,
+        };
+        Some(PrepareAnswer(open.reply.take()?, prepared))
     }
 
     /// A prepare never came into the log, or is of no effect there.

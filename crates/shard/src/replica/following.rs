@@ -72,7 +72,7 @@ impl Replica {
             return None;
         }
         let request = FollowRequest {
-            generation: self.descriptor.read().generation,
+            generation: self.descriptor.load().generation,
             tables: following.wanted.keys().cloned().collect(),
         };
         let holder = self.leader().filter(|store| *store != self.shared.store);

@@ -23,7 +23,7 @@ impl Replica {
     ) -> Result<Closing, Failure> {
         let mut state = self.state.lock();
         let (now, lease_end) = (self.shared.time.now(), self.lease_end());
-        let is_same = self.descriptor.read().generation == request.generation;
+        let is_same = self.descriptor.load().generation == request.generation;
         let Some(lease) = state.lease.filter(|_| now <= lease_end && is_same) else {
             return Err(self.not_holder());
         };

@@ -41,7 +41,7 @@ impl Replica {
     }
 
     fn is_only_shard(&self) -> bool {
-        let descriptor = self.descriptor.read();
+        let descriptor = self.descriptor.load();
         descriptor.start.is_empty() && descriptor.end.is_none()
     }
 

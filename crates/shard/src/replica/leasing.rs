@@ -65,7 +65,7 @@ impl Replica {
         state.catalog_at = Timestamp::ZERO;
         state.offers = Offers::default();
         self.newest.store(start.0, Ordering::Relaxed);
-        if self.descriptor.read().start.is_empty() {
+        if self.descriptor.load().start.is_empty() {
             // What was committed before may have changed the catalog; readers find out once.
             state.catalog_at = start;
             self.shared.time.catalog_changes_at(start);

@@ -282,7 +282,7 @@ impl Replica {
         if state.lease.is_some() {
             self.publish(&state);
         }
-        *self.descriptor.write() = Arc::new(merged);
+        self.descriptor.store(Arc::new(merged));
         if let Some(absorbing) = state.absorbing.take() {
             let _ = absorbing.reply.send(Ok(()));
         }
@@ -336,7 +336,7 @@ impl Replica {
         let Some(participants) = &request.participants else {
             return false;
         };
-        let descriptor = self.descriptor.read();
+        let descriptor = self.descriptor.load();
         let shares = participants.spans.iter();
         shares.filter(|ends| touches(ends, &descriptor)).count() > 1
     }

@@ -20,7 +20,7 @@ pub(super) type SplitHolders = Vec<(TxnId, Arc<ShardDescriptor>)>;
 impl Replica {
     /// The transaction has asked for a lock in this shard, which was `before` when the key was checked.
     pub(crate) fn note_if_split(&self, txn: TxnId, before: &Arc<ShardDescriptor>) {
-        if self.descriptor.read().end != before.end {
+        if self.descriptor.load().end != before.end {
             self.note_split([txn], before);
         }
     }
@@ -41,7 +41,7 @@ impl Replica {
         let own = noted.iter().filter(|(holder, _)| *holder == txn);
         let mut wholes: Vec<_> = own.map(|(_, whole)| Arc::clone(whole)).collect();
         drop(noted);
-        wholes.retain(|whole| overlaps(whole, &self.descriptor.read()));
+        wholes.retain(|whole| overlaps(whole, &self.descriptor.load()));
         wholes
     }
 

@@ -59,18 +59,18 @@ pub(super) struct Splitting {
 impl Replica {
     /// Whether `key` lies in this shard.
     pub fn holds_key(&self, key: &[u8]) -> bool {
-        self.descriptor.read().holds(key)
+        self.descriptor.load().holds(key)
     }
 
     /// Whether all keys from `start` to below `end` lie in this shard.
     pub fn holds_span(&self, start: &[u8], end: &[u8]) -> bool {
-        let descriptor = self.descriptor.read();
+        let descriptor = self.descriptor.load();
         descriptor.holds(start) && descriptor.end.as_ref().is_none_or(|last| end <= &last[..])
     }
 
     /// Whether all that a commit writes and has to validate lies in this shard.
     pub(super) fn holds_commit(&self, request: &Request) -> bool {
-        let descriptor = self.descriptor.read();
+        let descriptor = self.descriptor.load();
         let written = request.ends();
         let ends_inside = |end: &Key| descriptor.end.as_ref().is_none_or(|last| end <= last);
         written.is_none_or(|(first, last)| descriptor.holds(first) && descriptor.holds(last))
@@ -136,7 +136,7 @@ impl Replica {
             .staged
             .retain(|_, parts| parts.retain(|staged| left.holds(&staged.part.first)));
         let left = Arc::new(left);
-        let whole = std::mem::replace(&mut *self.descriptor.write(), Arc::clone(&left));
+        let whole = self.descriptor.swap(Arc::clone(&left));
         let (start, end) = (&whole.start, whole.end.as_deref());
         let mut holders = self.shared.locks.holders_and_waiters(start, end);
         // While it still knows the holds of both parts.

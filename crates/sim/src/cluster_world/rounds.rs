@@ -108,27 +108,32 @@ fn a_commit_takes_one_round_over_however_many_shards_and_none_without_writes() {
 }
 
 #[test]
-fn the_prepares_of_a_commit_share_one_sync_at_each_node() {
-    const COMMITS: usize = 9;
+fn the_prepares_of_a_commit_share_one_sync_and_one_message_at_each_node() {
+    const COMMITS: usize = 31;
     let mut world = nodes_apart(MILLI / 5);
     let engine = |node| Arc::clone(&world.host(node).running.as_ref().expect("it runs").engine);
     let engines = [1, 2, 3].map(NodeId).map(engine);
-    let mut counts = world.carry_out(NodeId(1), async move |gateway| {
+    let network = world.network.clone();
+    let (mut counts, mut messages) = world.carry_out(NodeId(1), async move |gateway| {
         split(&gateway).await?;
-        let (all, mut counts) = (Vec::from_iter(0..SHARDS), Vec::new());
+        let (all, mut counts, mut messages) = (Vec::from_iter(0..SHARDS), Vec::new(), Vec::new());
         let syncs = || engines.iter().map(|engine| engine.syncs()).sum::<u64>();
         for _ in 0..COMMITS {
             // Until the last outcome is everywhere.
             gateway.env.clock.sleep(Duration::from_millis(45)).await;
-            let before = syncs();
+            let (before, sent) = (syncs(), network.stats().messages_sent);
             commit(&gateway, &all).await?;
             counts.push(syncs() - before);
+            messages.push(network.stats().messages_sent - sent);
         }
-        Ok(counts)
+        Ok((counts, messages))
     });
-    // Some meet the syncs of heartbeats.
+    // Half of them meet heartbeats, or what earlier commits have left to do.
     counts.sort_unstable();
-    assert_eq!(counts[COMMITS / 2], 3, "{counts:?}");
+    assert_eq!(counts[COMMITS / 5], 3, "{counts:?}");
+    // Each leader asks one follower, which answers. Two more release locks.
+    messages.sort_unstable();
+    assert_eq!(messages[COMMITS / 5], 8, "{messages:?}");
 }
 
 /// How many rows the last of these statements gives.
