@@ -1,7 +1,7 @@
 //! Whether the session that runs on this thread has the node to itself: a migration, a script, a test suite.
 //!
 //! It has if the node is connected to no other node, and no other session has run during its last [`LONE_POLLS`] polls. That is a
-//! guess about the near future, and nothing but speed depends on it (`shared_loop`).
+//! guess about the near future, and nothing but speed depends on it (`shared_loop`, `wire::pauses`).
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

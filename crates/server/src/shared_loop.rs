@@ -12,6 +12,7 @@
 //! Only the task that the polls have woken last, usually the lone session, waits for their end.
 
 use parking_lot::Mutex;
+use std::cell::Cell;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Wake, Waker};
 use std::thread::Thread;
@@ -24,6 +25,15 @@ use types::env::BoxFuture;
 const LENT_POLLS: usize = 3;
 /// Between two looks at a worker that polls: long beside a sync of a fast disk, and short beside a client's patience.
 const WATCH_PAUSE: Duration = Duration::from_millis(5);
+
+thread_local! {
+    static IS_LENT: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Whether this is a worker that polls such a task.
+pub fn is_lent() -> bool {
+    IS_LENT.get()
+}
 
 /// Runs `task` to its end. `may_lend` is asked on the thread that wakes it, and must be false outside of the runtime's tasks.
 pub fn spawn(
@@ -111,7 +121,9 @@ impl SharedLoop {
         if !is_watched {
             self.wake_thread();
         }
+        IS_LENT.set(true);
         let is_unfinished = (0..LENT_POLLS).all(|_| self.poll());
+        IS_LENT.set(false);
         self.state.lock().lendings += 1;
         if is_unfinished {
             self.wake_thread();

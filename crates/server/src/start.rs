@@ -26,7 +26,7 @@ use sql::instance::{Instance, InstanceOptions};
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use storage::{Engine, FjallEngine, FjallOptions, Keyspace};
 use thiserror::Error;
@@ -163,7 +163,7 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
         // While it searches or waits for a quorum there is nothing to lose.
         () = stop.received() => return Ok(()),
     };
-    let (node, instance) = opened?;
+    let (node, instance, engine) = opened?;
     let store = Arc::clone(&node.store);
     let has_logins = config.tls_client_ca.is_some() || instance.has_login_with_password();
     if config.loopback_auth == LoopbackAuth::Password && !has_logins {
@@ -183,6 +183,7 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
     let exporter = otlp.map(|it| Exporter::start(it, &instance, store.identity().store));
     let server = Arc::new(WireServer {
         instance: Arc::clone(&instance),
+        engine,
         tls,
         insecure: config.insecure,
         loopback_auth: config.loopback_auth,
@@ -323,12 +324,13 @@ async fn open(
     compute: &Compute,
     listening: Listening,
     stop: watch::Receiver<bool>,
-) -> Result<(ClusterNode, Arc<Instance>), StartError> {
+) -> Result<(ClusterNode, Arc<Instance>, Weak<FjallEngine>), StartError> {
     let env = crate::env::with_compute(compute.clone());
     let options = FjallOptions {
         cache_bytes: config.cache_bytes,
         row_cache_bytes: config.row_cache_bytes(crate::usage::machine_memory()),
         on_sync_thread: compute::interrupt_others,
+        may_defer: crate::shared_loop::is_lent,
         ..FjallOptions::default()
     };
     let (folder, replace) = (config.data.clone(), config.replace_damaged_store);
@@ -359,9 +361,10 @@ async fn open(
         }
     };
     let engine = Arc::new(engine);
-    tokio::spawn(crate::memory::give_back_when_idle(Arc::downgrade(&engine)));
+    let weak_engine = Arc::downgrade(&engine);
+    tokio::spawn(crate::memory::give_back_when_idle(weak_engine.clone()));
     tokio::spawn(crate::memory::give_back_when_large(
-        Arc::downgrade(&engine),
+        weak_engine.clone(),
         config.memory_limit_bytes,
     ));
     let node = cluster::open(config, engine, &env, listening, stop).await?;
@@ -394,7 +397,7 @@ async fn open(
                 instance.run_streams_with(Arc::new(crate::stream_client::StreamClient));
                 instance.keep_backups_with(Arc::new(crate::backup_locations::ObjectStores));
                 node.attach(&instance);
-                return Ok((node, instance));
+                return Ok((node, instance, weak_engine));
             }
             // Too few nodes are up, or two founded the catalog at once.
             Err(error) if is_temporary(&error) => {

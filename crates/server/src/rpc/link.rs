@@ -283,6 +283,9 @@ pub async fn carry_calls(
     let pump = Pump::new(stream, codec, input, outbox, meter, limits, true);
     pump.run(|frame| {
         use crate::rpc::frame::Kind::{Answer, Failed, TurnedAway};
+        let Some(frame) = frame else {
+            return Ok(());
+        };
         match frame.kind {
             Answer | TurnedAway | Failed => {
                 calls.finish(frame.kind, frame.id, frame.body);

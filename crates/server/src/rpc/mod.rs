@@ -16,7 +16,7 @@
 //!   or fails (calls). All that waits when the socket is free is written at once.
 //! - A `pump` is the one task of a connection; it writes from the outbox and cuts what it reads into `frame`s.
 //!   The log-writer passes both by while the `socket` is idle.
-//! - [`RpcServer`] gives messages to the [`Peer`](types::env::Peer) in its reading task, and each call to a task of its own.
+//! - [`RpcServer`] gives messages to the [`Peer`](types::env::Peer) in its reading task, and calls to other tasks.
 //!
 //! # What is promised
 //!

@@ -108,7 +108,7 @@ impl Outbox {
         let Some(mut socket) = socket.as_deref().and_then(Mutex::try_lock) else {
             return false;
         };
-        if message.len() > PIECE_BYTES || !socket.is_idle() || self.is_empty() != Ok(true) {
+        if message.len() > PIECE_BYTES || !socket.is_idle() || self.len() != Ok(0) {
             return false;
         }
         let part = Part {
@@ -224,12 +224,12 @@ impl Outbox {
         self.writer.register(waker);
     }
 
-    /// Whether nothing waits, or why nothing can be sent.
-    pub fn is_empty(&self) -> Result<bool, String> {
+    /// How many things wait, or why nothing can be sent.
+    pub(super) fn len(&self) -> Result<usize, String> {
         let queue = self.queue.lock();
         match &queue.closed {
             Some(why) => Err(why.clone()),
-            None => Ok(queue.items == 0 && queue.control.is_empty()),
+            None => Ok(queue.items + queue.control.len()),
         }
     }
 

@@ -20,6 +20,9 @@ use tokio::time::{Interval, MissedTickBehavior, interval_at};
 /// A read buffer with less room than this many bytes gets a new chunk.
 const LEAST_ROOM_BYTES: usize = 4 << 10;
 
+/// See [`Gathering`].
+const WRITES_AT_ONCE: u8 = 7;
+
 /// What a connection runs with.
 pub struct Pump<'a> {
     socket: Arc<Mutex<Socket>>,
@@ -30,10 +33,33 @@ pub struct Pump<'a> {
     input: BytesMut,
     pieces: Pieces,
     delay: Option<Delay>,
-    /// Others had their turn since something was queued: see [`Pump::fill`].
-    waited: bool,
+    gathering: Gathering,
     batch: Vec<Part>,
     life: Life,
+}
+
+/// Whether tasks that are ready run before a write, so that what they queue goes with it. The pump runs right after the task that
+/// has woken it, and would write that one's frame alone.
+///
+/// Where no task is ready, the runtime looks for one and wakes another of its threads, which takes longer than the write. So after
+/// a wait in vain some writes go at once.
+#[derive(Default)]
+struct Gathering {
+    /// How many frames there were when the present wait began.
+    before: Option<usize>,
+    at_once: u8,
+}
+
+impl Gathering {
+    fn waits_for_more(&mut self, frames: usize) -> bool {
+        match self.before.take() {
+            Some(before) if frames > before => {}
+            Some(_) => self.at_once = WRITES_AT_ONCE,
+            None if self.at_once > 0 => self.at_once -= 1,
+            None => self.before = Some(frames),
+        }
+        self.before.is_some()
+    }
 }
 
 /// Whether the other side is alive.
@@ -70,16 +96,17 @@ impl<'a> Pump<'a> {
             input,
             pieces: Pieces::default(),
             delay,
-            waited: false,
+            gathering: Gathering::default(),
             batch: Vec::new(),
             life: Life::new(limits, asks),
         }
     }
 
-    /// Runs until the connection ends, and says why. Whole bodies are given to `receive`, which may end it.
+    /// Runs until the connection ends, and says why. Whole bodies are given to `receive`, which may end it; `None` follows those that came
+    /// together.
     pub async fn run(
         mut self,
-        mut receive: impl FnMut(Frame) -> Result<(), String> + Send,
+        mut receive: impl FnMut(Option<Frame>) -> Result<(), String> + Send,
     ) -> String {
         let _connection = crate::lone_session::PeerConnection::begin();
         let ended: Result<(), String> = std::future::poll_fn(|cx| {
@@ -94,7 +121,7 @@ impl<'a> Pump<'a> {
     fn poll(
         &mut self,
         cx: &mut Context<'_>,
-        receive: &mut impl FnMut(Frame) -> Result<(), String>,
+        receive: &mut impl FnMut(Option<Frame>) -> Result<(), String>,
     ) -> Poll<Result<(), String>> {
         // What was buffered before the first read.
         self.decode(receive)?;
@@ -134,19 +161,16 @@ impl<'a> Pump<'a> {
         socket.write(cx, self.meter)
     }
 
-    /// Encodes what waits. Whoever queues something wakes this task, which would run next and write that alone; so
-    /// it first lets those run who are ready to: what they queue goes with the same write. Where nobody is ready that
-    /// takes no time.
+    /// Encodes what waits, unless more is to be gathered first.
     fn fill(&mut self, socket: &mut Socket, cx: &mut Context<'_>) -> Result<(), String> {
-        if !self.waited {
-            if !self.outbox.is_empty()? {
-                self.waited = true;
-                // A task that woke itself would wake another thread of the runtime, too.
-                let _ = pin!(tokio::task::yield_now()).poll(cx);
-            }
+        let waiting = self.outbox.len()?;
+        if waiting == 0 {
             return Ok(());
         }
-        self.waited = false;
+        if self.gathering.waits_for_more(waiting) {
+            let _ = pin!(tokio::task::yield_now()).poll(cx);
+            return Ok(());
+        }
         self.outbox.take(&mut self.batch)?;
         let frames = self.batch.iter().map(|it| frame_bytes(&it.body));
         socket.output.reserve(frames.sum());
@@ -175,7 +199,7 @@ impl<'a> Pump<'a> {
 
     fn decode(
         &mut self,
-        receive: &mut impl FnMut(Frame) -> Result<(), String>,
+        receive: &mut impl FnMut(Option<Frame>) -> Result<(), String>,
     ) -> Result<(), String> {
         let broken = |error: crate::rpc::frame::FrameError| error.to_string();
         while let Some(frame) = self
@@ -196,12 +220,12 @@ impl<'a> Pump<'a> {
                 _ => {
                     if let Some(whole) = self.pieces.add(frame).map_err(broken)? {
                         self.meter.received(whole.kind);
-                        receive(whole)?;
+                        receive(Some(whole))?;
                     }
                 }
             }
         }
-        Ok(())
+        receive(None)
     }
 }
 
@@ -233,5 +257,22 @@ impl Life {
         }
         self.heard = false;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_wait_for_more_as_long_as_more_comes() {
+        let mut gathering = Gathering::default();
+        let mut write = |comes: usize| {
+            let waits = gathering.waits_for_more(1);
+            assert!(!waits || !gathering.waits_for_more(1 + comes), "only once");
+            u8::from(waits)
+        };
+        let waited = [2, 1, 0, 1, 1, 1, 1, 1, 1, 1, 1, 1].map(&mut write);
+        assert_eq!(waited, [1, 1, 1, 0, 0, 0, 0, 0, 0, 0, 1, 1]);
     }
 }

@@ -10,16 +10,23 @@ use crate::rpc::pump::Pump;
 use crate::rpc::quiet::Quiet;
 use crate::rpc::transport::RpcTransport;
 use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::join_all;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::task::JoinSet;
 use types::StoreId;
-use types::env::Peer;
+use types::env::{BoxFuture, Peer};
+
+/// So many calls of at most so many bytes share a task: about the work for which it pays to wake a thread.
+const BURST_CALLS: usize = 4;
+const SHORT_CALL_BYTES: usize = 4 << 10;
 
 /// The listening side.
 pub struct RpcServer {
@@ -140,7 +147,8 @@ impl RpcServer {
         let setup = &self.transport.setup;
         let outbox = Arc::new(Outbox::new(setup.limits));
         let meter = Meter::new(store);
-        let served = Served {
+        let mut served = Served {
+            burst: Vec::new(),
             peer: Arc::clone(&self.peer),
             outbox: Arc::clone(&outbox),
             calls: Arc::default(),
@@ -149,12 +157,16 @@ impl RpcServer {
         let limits = setup.limits.of_connection(is_far);
         let pump = Pump::new(stream, codec, input, &outbox, &meter, &limits, false);
         let why = pump
-            .run(|Frame { kind, id, body, .. }| {
+            .run(|frame| {
+                let Some(Frame { kind, id, body, .. }) = frame else {
+                    served.start();
+                    return Ok(());
+                };
                 match (kind, store) {
                     (Kind::Message, Some(from)) if has_seat => self.peer.message(from, body),
                     // Of a node without a name: nobody could answer.
                     (Kind::Message, _) => {}
-                    (Kind::Request, _) => served.begin(store, id, body),
+                    (Kind::Request, _) => served.take(store, id, body),
                     _ => return Err(format!("{kind:?} on a connection that the peer made")),
                 }
                 Ok(())
@@ -172,11 +184,13 @@ struct Served {
     /// How many are being carried out.
     calls: Arc<AtomicUsize>,
     setup: Arc<super::Setup>,
+    /// Those that have come together, and are not started yet.
+    burst: Vec<BoxFuture<()>>,
 }
 
 impl Served {
-    /// Starts a call as a task of its own. It goes on if the connection breaks.
-    fn begin(&self, from: Option<StoreId>, id: u64, request: Bytes) {
+    /// The call is carried out after [`Served::start`], and goes on if the connection breaks.
+    fn take(&mut self, from: Option<StoreId>, id: u64, request: Bytes) {
         if self.calls.fetch_add(1, Ordering::Relaxed) >= MAX_SERVED_CALLS {
             self.calls.fetch_sub(1, Ordering::Relaxed);
             let why = "the node has too many calls to carry out";
@@ -190,11 +204,29 @@ impl Served {
             answered: false,
         };
         let (peer, setup) = (Arc::clone(&self.peer), Arc::clone(&self.setup));
-        tokio::spawn(async move {
+        let is_short = request.len() <= SHORT_CALL_BYTES;
+        let carry_out = async move {
             let answer = super::traced::answer(request, &setup.env, |it| peer.call(from, it)).await;
             call.answered = true;
             call.outbox.push_outcome(Kind::Answer, id, answer);
-        });
+        };
+        if !is_short {
+            tokio::spawn(carry_out);
+            return;
+        }
+        // A panic must not end the others.
+        let alone = AssertUnwindSafe(carry_out).catch_unwind().map(drop);
+        self.burst.push(Box::pin(alone));
+        if self.burst.len() == BURST_CALLS {
+            self.start();
+        }
+    }
+
+    /// Short calls that came together share a task, like the prepares of one commit. A second task would wake another thread.
+    fn start(&mut self) {
+        if !self.burst.is_empty() {
+            tokio::spawn(join_all(std::mem::take(&mut self.burst)));
+        }
     }
 }
 

@@ -17,6 +17,7 @@ use crate::wire::frontend::{self, Bind, Frame, FrontendMessage, Target};
 use crate::wire::interruption::Interruption;
 use crate::wire::io::{Gone, Io};
 use crate::wire::limits::{FLUSH_BYTES, LONG_MESSAGE_BYTES, ROWS_PER_PAUSE};
+use crate::wire::pauses::Pauses;
 use crate::wire::recode;
 use crate::wire::rows::{BatchView, RowEncoder, expand_formats};
 use crate::wire::stream::Transport;
@@ -89,6 +90,7 @@ pub struct Conversation<'a, S> {
     at_rest: bool,
     /// An Execute or a COPY FROM was begun since then: a transaction may be open that the session's status does not show.
     is_under_way: bool,
+    pauses: Pauses,
 }
 
 impl<'a, S: Transport> Conversation<'a, S> {
@@ -117,6 +119,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
             skipping: false,
             at_rest: true,
             is_under_way: false,
+            pauses: Pauses::default(),
         }
     }
 
@@ -187,7 +190,11 @@ impl<'a, S: Transport> Conversation<'a, S> {
         loop {
             let exchange = async {
                 match is_sent {
-                    true => self.io.fill().await.map(Some),
+                    true => self
+                        .pauses
+                        .fill(self.io, &self.server.engine)
+                        .await
+                        .map(Some),
                     false if self.io.output.is_held_back() => Ok(None),
                     false => self.io.flush().await.map(|()| None),
                 }

@@ -30,6 +30,7 @@ pub mod input;
 mod interruption;
 pub mod io;
 pub mod limits;
+mod pauses;
 mod recode;
 mod replication;
 pub mod rows;

@@ -1,15 +1,30 @@
 //! A connection's byte stream, in the clear or under TLS.
 
+use socket2::SockRef;
 use std::io;
+use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
 /// What a connection runs over: a TCP socket, or a pipe in memory in tests.
-pub trait Transport: AsyncRead + AsyncWrite + Unpin + Send {}
+pub trait Transport: AsyncRead + AsyncWrite + Unpin + Send {
+    /// Whether the operating system has nothing to read now, and no error. Takes nothing, and does not ask the runtime.
+    fn is_silent(&self) -> bool {
+        false
+    }
+}
 
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Transport for T {}
+impl Transport for TcpStream {
+    fn is_silent(&self) -> bool {
+        let peeked = SockRef::from(self).peek(&mut [MaybeUninit::uninit()]);
+        peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    }
+}
+
+impl Transport for tokio::io::DuplexStream {}
 
 pub enum Stream<S> {
     Plain(S),
@@ -27,6 +42,15 @@ impl<S> Stream<S> {
             return None;
         };
         crate::tls::role_of(stream.get_ref().1.peer_certificates()?.first()?)
+    }
+}
+
+impl<S: Transport> Transport for Stream<S> {
+    fn is_silent(&self) -> bool {
+        match self {
+            Stream::Plain(stream) => stream.is_silent(),
+            Stream::Tls(stream) => stream.get_ref().0.is_silent(),
+        }
     }
 }
 

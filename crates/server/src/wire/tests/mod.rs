@@ -41,6 +41,7 @@ impl Node {
             .expect("an instance");
         let server = WireServer {
             instance,
+            engine: Default::default(),
             tls: None,
             insecure: false,
             loopback_auth: Default::default(),
