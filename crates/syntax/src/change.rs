@@ -269,7 +269,7 @@ impl Parser<'_> {
             true => Some(UpdateTableFromKind::AfterSet(self.tables()?)),
             false => None,
         };
-        Ok(Statement::Update(Update {
+        let mut update = Statement::Update(Update {
             update_token: AttachedToken::empty(),
             optimizer_hints: Vec::new(),
             table,
@@ -281,7 +281,9 @@ impl Parser<'_> {
             or: None,
             order_by: Vec::new(),
             limit: None,
-        }))
+        });
+        crate::query::tell_apart_in_change(&mut update);
+        Ok(update)
     }
 
     pub fn delete(&mut self) -> Result<Statement> {
@@ -292,7 +294,7 @@ impl Parser<'_> {
             true => Some(self.tables()?),
             false => None,
         };
-        Ok(Statement::Delete(Delete {
+        let mut delete = Statement::Delete(Delete {
             delete_token: AttachedToken::empty(),
             optimizer_hints: Vec::new(),
             tables: Vec::new(),
@@ -303,7 +305,9 @@ impl Parser<'_> {
             output: None,
             order_by: Vec::new(),
             limit: None,
-        }))
+        });
+        crate::query::tell_apart_in_change(&mut delete);
+        Ok(delete)
     }
 
     /// `WHERE condition` or `WHERE CURRENT OF cursor`, which is a column of a table called [`CURRENT_OF`].

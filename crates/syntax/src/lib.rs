@@ -71,7 +71,9 @@ pub use names::{folded, place_of};
 pub use parser::MAX_DEPTH;
 pub use query::{Cycle, Search, Traversal};
 pub use query::{KEY_SHARE, NO_KEY_UPDATE, ROWS_FROM, SHARE, UPDATE, is_only, marked_lock};
-pub use query::{grouping_items, name_parts, relation_name, using_parts};
+pub use query::{
+    alias_hidden, alias_target, grouping_items, name_parts, relation_name, using_parts,
+};
 pub use statement::{
     ChannelStatement, Discard, ExplainFormat, ExplainOptions, Isolation, SetValue, Statement,
     TransactionModes, changes_rows,

@@ -24,6 +24,7 @@ impl Parser<'_> {
             },
         };
         self.expect(K::On)?;
+        crate::query::check_merged(&table.relation, &source)?;
         let on = Box::new(self.expression()?);
         let mut clauses: Vec<MergeClause> = Vec::new();
         while clauses.is_empty() || self.at(K::When) {

@@ -155,10 +155,18 @@ impl SqlType {
                 let (inside, tail) = after
                     .split_once(')')
                     .ok_or_else(|| Error::syntax(format!("syntax error at or near \"{text}\"")))?;
-                for part in inside.split(',') {
-                    modifiers.push(part.trim().parse::<i64>().map_err(|_| {
-                        invalid_modifier(format!("invalid type modifier \"{}\"", part.trim()))
-                    })?);
+                for part in inside.split(',').map(str::trim) {
+                    let Ok(modifier) = part.parse::<i64>() else {
+                        if part.is_empty() {
+                            return Err(Error::syntax("syntax error at or near \")\""));
+                        }
+                        // It may be the signature of a function: that there is no such type says more.
+                        SqlType::parse(before)?;
+                        return Err(invalid_modifier(format!(
+                            "invalid type modifier \"{part}\""
+                        )));
+                    };
+                    modifiers.push(modifier);
                 }
                 // `timestamp(6) with time zone` has its modifier in the middle.
                 name.push_str(before.trim());

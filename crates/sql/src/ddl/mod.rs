@@ -37,6 +37,7 @@ mod built_in;
 pub mod cleanup;
 mod collation;
 mod comment;
+mod common_names;
 mod composite;
 pub(crate) mod concurrent;
 mod constraints;

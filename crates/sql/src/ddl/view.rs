@@ -4,6 +4,7 @@
 //! of the search path do not change what it means. `*` stands there as the columns that the relations
 //! have now, but for a join by USING. Columns that are added later are hidden from the query ([`View::known_columns`]).
 
+use super::common_names::CommonNames;
 use super::context::{DdlContext, is_built_in_schema, wrong_kind};
 use super::names::{ident, object_name, quote_ident};
 use crate::catalog::Relation;
@@ -241,9 +242,11 @@ fn check_replacement(old: &View, columns: &[(String, SqlType)]) -> Result<()> {
 struct Binder<'a, 'b> {
     d: &'a DdlContext<'b>,
     /// Names of common table expressions: they hide relations.
-    hidden: BTreeSet<String>,
+    hidden: CommonNames,
+    /// The next relation is that which a statement changes, which nothing hides.
+    is_at_target: bool,
     found: BTreeSet<ObjectId>,
-    /// The query is run once, and not kept in a definition.
+    /// The query is run once, or is in a routine's body.
     may_change_rows: bool,
 }
 
@@ -251,17 +254,27 @@ impl VisitorMut for Binder<'_, '_> {
     type Break = Error;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
-        if let Some(with) = &query.with {
-            for table in &with.cte_tables {
-                self.hidden.insert(ident(&table.alias.name));
-            }
-        }
+        self.hidden.enter(query);
         if syntax::changes_rows(query) && !self.may_change_rows {
             return ControlFlow::Break(Error::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
                 "views must not contain data-modifying statements in WITH",
             ));
         }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<Error> {
+        self.hidden.leave();
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_statement(&mut self, statement: &mut ast::Statement) -> ControlFlow<Error> {
+        use ast::Statement as S;
+        self.is_at_target = matches!(
+            statement,
+            S::Insert(_) | S::Update(_) | S::Delete(_) | S::Merge(_)
+        );
         ControlFlow::Continue(())
     }
 
@@ -331,7 +344,8 @@ impl VisitorMut for Binder<'_, '_> {
             Ok(found) => found,
             Err(error) => return ControlFlow::Break(error),
         };
-        if schema.is_none() && self.hidden.contains(&name) {
+        let is_target = std::mem::take(&mut self.is_at_target);
+        if schema.is_none() && !is_target && self.hidden.contains(&name) {
             return ControlFlow::Continue(());
         }
         if schema.as_deref().is_some_and(is_built_in_schema) {
@@ -399,7 +413,8 @@ impl Binder<'_, '_> {
             _ => return None,
         };
         let Some(alias) = alias else {
-            let name = name?;
+            // JSON_TABLE and its kin have a name that no text can use.
+            let name = name.filter(|it| !it.value.starts_with(syntax::MARK))?;
             return Some(FromSource { name, columns });
         };
         let columns = columns.map(|mut columns| {
@@ -499,15 +514,21 @@ pub(super) fn bind_relations<T: VisitMut + Clone>(
     bound(d, query, false)
 }
 
-fn bound<T: VisitMut + Clone>(
+/// [`bind_relations`] that may take changes with WITH.
+pub(super) fn bound<T: VisitMut + Clone>(
     d: &DdlContext<'_>,
     query: &T,
     may_change_rows: bool,
 ) -> Result<(T, Vec<ObjectId>)> {
     let mut bound = query.clone();
+    syntax::alias_hidden(&mut bound, &|name| {
+        let schema = d.catalog.schema(d.resolve(None, name)?.schema())?;
+        Some(schema.name.clone())
+    });
     let mut binder = Binder {
         d,
-        hidden: BTreeSet::new(),
+        hidden: CommonNames::default(),
+        is_at_target: false,
         found: BTreeSet::new(),
         may_change_rows,
     };

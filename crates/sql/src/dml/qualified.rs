@@ -1,7 +1,7 @@
 //! Columns of a change's target that are written with its schema: `public.t.n`.
 //!
-//! Expressions of one row know their table by its name alone, so the schema is taken away first. That is left undone where
-//! another FROM item of the statement has the name, too.
+//! Expressions of one row know their table by its name alone, so the schema is taken away first. Where another FROM
+//! item of the statement has the name, too, the target gets an alias instead.
 
 use super::change::target_relation;
 use crate::query::names::{fold, object_name};
@@ -32,13 +32,13 @@ pub(super) fn shortened(
         }
         _ => false,
     };
-    let found = walk::expressions(statement, |expr| match is_long(expr) {
-        true => ControlFlow::Break(()),
-        false => ControlFlow::Continue(()),
+    let found = walk::expressions(statement, |expr| match expr {
+        ast::Expr::CompoundIdentifier(parts) if is_long(expr) => {
+            ControlFlow::Break(fold(&parts[0]))
+        }
+        _ => ControlFlow::Continue(()),
     });
-    if found.is_continue() {
-        return None;
-    }
+    let schema = found.break_value()?;
     let mut statement = statement.clone();
     let mut namesakes = Namesakes {
         name,
@@ -48,7 +48,8 @@ pub(super) fn shortened(
     let _ = walk::visit_mut(&mut statement, &mut namesakes);
     let counts_itself = before.is_empty() && !matches!(statement, ast::Statement::Insert(_));
     if namesakes.count > usize::from(counts_itself) {
-        return None;
+        syntax::alias_target(&mut statement, &schema, name, oid_in(None) == Some(target));
+        return Some(statement);
     }
     let _ = walk::expressions_mut(&mut statement, |expr| {
         if is_long(expr)
@@ -66,6 +67,14 @@ fn unaliased_target(statement: &ast::Statement) -> Option<&ast::ObjectName> {
         ast::Statement::Insert(insert) => {
             return match (&insert.table, &insert.table_alias) {
                 (ast::TableObject::TableName(name), None) => Some(name),
+                _ => None,
+            };
+        }
+        ast::Statement::Merge(merge) => {
+            return match &merge.table {
+                TableFactor::Table {
+                    name, alias: None, ..
+                } => Some(name),
                 _ => None,
             };
         }

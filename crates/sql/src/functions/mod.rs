@@ -47,6 +47,7 @@ mod type_facts;
 mod typed;
 mod unicode;
 pub(crate) mod xml;
+pub(crate) mod xml_rows;
 pub(crate) mod xpath;
 
 pub(crate) use enums::ENUM_RANGE;
@@ -231,6 +232,7 @@ impl Registry {
         packed::register(&mut registry);
         unicode::register(&mut registry);
         xml::register(&mut registry);
+        xml_rows::register(&mut registry);
         xpath::register(&mut registry);
         partitions::register(&mut registry);
         streams::register(&mut registry);

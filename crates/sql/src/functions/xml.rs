@@ -173,7 +173,7 @@ fn comment(text: &str) -> Result<Xml> {
 }
 
 /// A value of SQL as XML Schema writes one of its type. `escapes`: as content, not as the value of an attribute.
-fn written(value: &Datum, escapes: bool, format: &FormatContext) -> Result<String> {
+pub(super) fn written(value: &Datum, escapes: bool, format: &FormatContext) -> Result<String> {
     let sql_type = super::operators::type_of_datum(value);
     Ok(match value {
         Datum::Bool(flag) => flag.to_string(),

@@ -187,13 +187,14 @@ pub fn trigger_condition(
     ctx: &StatementContext,
     relation: u32,
     trigger: &Trigger,
+    pretty: bool,
 ) -> Option<String> {
     let text = trigger.when.as_ref()?;
     let qualified =
         Qualifier::new(ctx).and_then(|it| it.expression(as_table(ctx, relation).as_deref(), text));
     Some(with_types(
         ctx,
-        &expression_text::shown(qualified.as_ref().unwrap_or(text), None),
+        &expression_text::shown_as(qualified.as_ref().unwrap_or(text), None, pretty),
     ))
 }
 
@@ -288,6 +289,8 @@ pub fn trigger_definition(
     } else {
         " FOR EACH STATEMENT "
     };
-    text.extend(trigger_condition(ctx, relation, trigger).map(|it| format!("WHEN ({it}) ")));
+    text.extend(
+        trigger_condition(ctx, relation, trigger, pretty).map(|it| format!("WHEN ({it}) ")),
+    );
     Some(text + &trigger_action(ctx, trigger)?)
 }

@@ -483,7 +483,9 @@ pub fn triggers(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ("action_order", int4(*order)),
                 (
                     "action_condition",
-                    optional_text(routine_text::trigger_condition(ctx, relation, it).as_deref()),
+                    optional_text(
+                        routine_text::trigger_condition(ctx, relation, it, false).as_deref(),
+                    ),
                 ),
                 (
                     "action_statement",

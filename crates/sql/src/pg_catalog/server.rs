@@ -115,6 +115,7 @@ pub fn pg_settings(ctx: &StatementContext) -> Result<Vec<Row>> {
             | Kind::List(_)
             | Kind::PastTime
             | Kind::Traceparent
+            | Kind::SearchConfig
             | Kind::TimeZone
             | Kind::DateStyle
             | Kind::Encoding

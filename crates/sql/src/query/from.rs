@@ -43,7 +43,7 @@ impl Binder<'_> {
         parent: Option<&'s Scope<'s>>,
     ) -> Result<(LogicalPlan, Scope<'s>)> {
         let mut all = self.side_by_side(items, &Vec::from_iter(0..items.len()), parent)?;
-        let order = from_order::with_calls_first(items, &all.scopes, &all.acts);
+        let order = from_order::with_calls_first(items, &all.scopes, &all.acts, false);
         if !order.is_sorted() {
             // An argument such as `t.*` may name one of them all the same.
             all = self.side_by_side(items, &order, parent).unwrap_or(all);
@@ -51,6 +51,10 @@ impl Binder<'_> {
         let mut scope = Scope::nested_in(parent);
         for own in all.scopes {
             scope.append(own)?;
+        }
+        // Earlier versions have stored such views.
+        if self.in_view.is_none() {
+            scope.check_aliases()?;
         }
         let no_table = || {
             LogicalPlanBuilder::empty(true)
@@ -107,11 +111,8 @@ impl Binder<'_> {
         parent: Option<&Scope<'_>>,
     ) -> Result<(LogicalPlan, Scope<'static>)> {
         let first = self.factor(&item.relation, parent, None, JoinType::Inner)?;
-        let mut own = (first.plan, first.names);
-        for join in &item.joins {
-            own = self.join(own, &Scope::default(), join, parent)?;
-        }
-        Ok(own)
+        let own = (first.plan, first.names);
+        self.joins(own, &Scope::default(), &item.joins, parent)
     }
 
     /// An item whose parts may be made from rows of the items before it. Its joins are among its own names, and
@@ -142,16 +143,12 @@ impl Binder<'_> {
                 .and_then(|b| b.build())
                 .map_err(from_datafusion)?,
         };
-        let mut own = (beside, first.names);
-        for join in &item.joins {
-            own = self.join(own, before, join, parent)?;
-        }
-        Ok(own)
+        self.joins((beside, first.names), before, &item.joins, parent)
     }
 
     /// `before` are names of earlier items whose columns `left` has too: a lateral item sees them, the
     /// condition does not.
-    fn join(
+    pub(super) fn join(
         &mut self,
         left: (LogicalPlan, Scope<'static>),
         before: &Scope<'static>,
@@ -505,7 +502,7 @@ impl Binder<'_> {
     }
 }
 
-fn enclosed<'a>(names: Scope<'static>, parent: Option<&'a Scope<'a>>) -> Scope<'a> {
+pub(super) fn enclosed<'a>(names: Scope<'static>, parent: Option<&'a Scope<'a>>) -> Scope<'a> {
     Scope {
         relations: names.relations,
         visible: names.visible,

@@ -2,19 +2,112 @@
 //!
 //! A function is called for each row of all that stands before it. In `FROM batches b, unnest(b.ids) u, send(b.ids) s` that would be
 //! once for each element, and programs count on once for each batch. So it is bound before the functions that it does not name.
+//! The same holds for functions that follow each other with CROSS JOIN or JOIN … ON.
 //! It never passes a table or a subquery, whose join may remove rows.
 
-use super::from::is_lateral;
+use super::binder::Binder;
+use super::errors::from_datafusion;
+use super::expressions::Site;
+use super::from::{enclosed, is_lateral};
 use super::names::fold;
 use super::scope::Scope;
-use sqlparser::ast;
+use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
+use sqlparser::ast::{self, JoinConstraint, JoinOperator};
 use std::ops::ControlFlow;
+use types::Result;
+
+/// An item of FROM with what it is joined with so far, and their names.
+type Joined = (LogicalPlan, Scope<'static>);
+
+impl Binder<'_> {
+    /// `before` is as for [`Binder::join`].
+    pub(super) fn joins(
+        &mut self,
+        mut left: Joined,
+        before: &Scope<'static>,
+        joins: &[ast::Join],
+        parent: Option<&Scope<'_>>,
+    ) -> Result<Joined> {
+        for run in joins.chunk_by(|a, b| is_joined_call(a) && is_joined_call(b)) {
+            left = match run {
+                [one] => self.join(left, before, one, parent)?,
+                calls => self.joined_calls(left, before, calls, parent)?,
+            };
+        }
+        Ok(left)
+    }
+
+    fn joined_calls(
+        &mut self,
+        left: Joined,
+        before: &Scope<'static>,
+        calls: &[ast::Join],
+        parent: Option<&Scope<'_>>,
+    ) -> Result<Joined> {
+        let (mut written, mut scopes, mut acts) = (left.clone(), Vec::new(), Vec::new());
+        for call in calls {
+            let known = written.1.clone();
+            let had_effects = std::mem::take(&mut self.has_effects);
+            let joined = self.join(written, before, call, parent);
+            acts.push(self.has_effects);
+            self.has_effects |= had_effects;
+            written = joined?;
+            scopes.push(added_to(&known, &written.1));
+        }
+        let items = Vec::from_iter(calls.iter().map(|call| ast::TableWithJoins {
+            relation: call.relation.clone(),
+            joins: Vec::new(),
+        }));
+        let order = with_calls_first(&items, &scopes, &acts, true);
+        if order.is_sorted() {
+            return Ok(written);
+        }
+        // An argument such as `t.*` may name one of them all the same.
+        let moved = self.calls_in_order(left, before, calls, &order, parent);
+        Ok(moved.unwrap_or(written))
+    }
+
+    /// Each condition sees the names that it sees as written, and is tested as soon as they are all there.
+    fn calls_in_order(
+        &mut self,
+        mut joined: Joined,
+        before: &Scope<'static>,
+        calls: &[ast::Join],
+        order: &[usize],
+        parent: Option<&Scope<'_>>,
+    ) -> Result<Joined> {
+        let (mut names, mut scopes, mut tested) = (joined.1.clone(), vec![None; calls.len()], 0);
+        for at in order {
+            let known = joined.1.clone();
+            let call = ast::Join {
+                join_operator: JoinOperator::CrossJoin(JoinConstraint::None),
+                ..calls[*at].clone()
+            };
+            joined = self.join(joined, before, &call, parent)?;
+            scopes[*at] = Some(added_to(&known, &joined.1));
+            while let Some(own) = scopes.get_mut(tested).and_then(Option::take) {
+                names.append(own)?;
+                if let Some(JoinConstraint::On(on)) = inner_constraint(&calls[tested]) {
+                    let scope = enclosed(names.clone(), parent);
+                    let site = Site::plain(&scope, "JOIN conditions");
+                    let condition = self.condition(on, &site, "JOIN/ON")?;
+                    let kept = LogicalPlanBuilder::from(joined.0).filter(condition);
+                    joined.0 = kept.and_then(|it| it.build()).map_err(from_datafusion)?;
+                }
+                tested += 1;
+            }
+        }
+        Ok((joined.0, names))
+    }
+}
 
 /// The places of the items in that order. For each item, `scopes` has its names and `acts` whether it is a call with effects.
+/// `has_left`: they are joined with something before them.
 pub(super) fn with_calls_first(
     items: &[ast::TableWithJoins],
     scopes: &[Scope<'_>],
     acts: &[bool],
+    has_left: bool,
 ) -> Vec<usize> {
     let mut order = Vec::from_iter(0..items.len());
     for (at, item) in items.iter().enumerate().filter(|(at, _)| acts[*at]) {
@@ -24,15 +117,41 @@ pub(super) fn with_calls_first(
             is_named || acts[*other] || !is_call(&items[*other])
         };
         let last = order[..at].iter().rposition(stays_before);
-        order[last.map_or(at, |last| last + 1)..=at].rotate_right(1);
+        let first = if has_left { 0 } else { at };
+        order[last.map_or(first, |last| last + 1)..=at].rotate_right(1);
     }
     order
 }
 
 /// Whether an item is a function, joined with nothing.
 pub(super) fn is_call(item: &ast::TableWithJoins) -> bool {
-    let is_subquery = matches!(item.relation, ast::TableFactor::Derived { .. });
-    item.joins.is_empty() && is_lateral(&item.relation) && !is_subquery
+    item.joins.is_empty() && is_function(&item.relation)
+}
+
+fn is_function(item: &ast::TableFactor) -> bool {
+    is_lateral(item) && !matches!(item, ast::TableFactor::Derived { .. })
+}
+
+/// Whether it is an inner join with a function, which merges no columns.
+fn is_joined_call(join: &ast::Join) -> bool {
+    use JoinConstraint as C;
+    is_function(&join.relation) && matches!(inner_constraint(join), Some(C::None | C::On(_)))
+}
+
+fn inner_constraint(join: &ast::Join) -> Option<&JoinConstraint> {
+    match &join.join_operator {
+        JoinOperator::Join(it) | JoinOperator::Inner(it) | JoinOperator::CrossJoin(it) => Some(it),
+        _ => None,
+    }
+}
+
+/// The names that such a join has put behind the `known` ones.
+fn added_to(known: &Scope<'_>, all: &Scope<'_>) -> Scope<'static> {
+    Scope {
+        relations: all.relations[known.relations.len()..].to_vec(),
+        visible: all.visible[known.visible.len()..].to_vec(),
+        ..Scope::default()
+    }
 }
 
 /// Whether an item has a name that may mean something in the scope.

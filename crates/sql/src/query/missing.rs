@@ -39,8 +39,8 @@ const FUNCTIONS: &[(&str, &str)] = &[
     (
         "XML",
         "xmlvalidate cursor_to_xml cursor_to_xmlschema database_to_xml \
-         database_to_xmlschema database_to_xml_and_xmlschema query_to_xml query_to_xmlschema query_to_xml_and_xmlschema \
-         schema_to_xml schema_to_xmlschema schema_to_xml_and_xmlschema table_to_xml table_to_xmlschema table_to_xml_and_xmlschema",
+         database_to_xmlschema database_to_xml_and_xmlschema query_to_xmlschema query_to_xml_and_xmlschema \
+         schema_to_xml schema_to_xmlschema schema_to_xml_and_xmlschema table_to_xmlschema table_to_xml_and_xmlschema",
     ),
 ];
 

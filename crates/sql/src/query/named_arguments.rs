@@ -98,7 +98,15 @@ pub(super) fn arguments_in_order(
     let Some(first) = arguments.iter().position(is_named) else {
         return Ok(None);
     };
-    let name = object_name(function).pop().unwrap_or_default();
+    let mut path = object_name(function);
+    let name = path.pop().unwrap_or_default();
+    if let Some(schema) = path
+        .last()
+        .filter(|it| !["pg_catalog", "phantom"].contains(&it.as_str()))
+    {
+        let message = format!("function {schema}.{name} does not exist");
+        return Err(Error::new(SqlState::UNDEFINED_FUNCTION, message));
+    }
     let signature = SIGNATURES.iter().find(|(known, _)| *known == name);
     let of_path = name.starts_with("jsonb_path_").then_some(&OF_PATHS);
     let Some(parameters) = signature.map(|(_, own)| own).or(of_path) else {

@@ -23,6 +23,14 @@ pub fn are_read_for(to: &SqlType) -> bool {
     }
 }
 
+/// The object id that stands in the place of a name: digits without a sign, or `-` for none.
+pub fn written_oid(text: &str) -> Option<u32> {
+    match text {
+        NO_OBJECT => Some(0),
+        _ => text.parse().ok().filter(|_| !text.starts_with('+')),
+    }
+}
+
 /// Whether such names are read with the newest catalog. Not those of text search configurations: each search would pay for it.
 pub fn follow_definitions(of: &SqlType) -> bool {
     are_read_for(of) && !REGCONFIG.is(of)
@@ -100,12 +108,8 @@ pub fn parse(
             .or_else(|_| catalog.resolve_config(settings, text))?;
         return Ok(ConfigId(oid).pack());
     }
-    if text == NO_OBJECT && *to != SqlType::Regoper {
-        return Ok(Datum::Oid(0));
-    }
-    if text.bytes().all(|b| b.is_ascii_digit())
-        && let Ok(oid) = text.parse::<u32>()
-    {
+    // `-` is the name of an operator.
+    if let Some(oid) = written_oid(text).filter(|_| text != NO_OBJECT || *to != SqlType::Regoper) {
         return Ok(Datum::Oid(oid));
     }
     if matches!(to, SqlType::Regproc | SqlType::Regprocedure) {

@@ -5,6 +5,7 @@ use super::expressions::Site;
 use super::names::{fold, object_name};
 use super::overload::undefined_function;
 use super::scope::{Scope, Typed};
+use crate::catalog::descriptor::PG_CATALOG_OID;
 use crate::catalog::polymorphic::{Polymorphic, Shape, kind_of};
 use crate::catalog::routines::{Parameter, Routine, pseudo};
 use crate::functions::extensions::tablefunc;
@@ -48,6 +49,7 @@ impl Binder<'_> {
         let within = schema.last().map(String::as_str);
         let others = crate::ddl::events::ROUTINES.iter();
         let others = others.chain([&*crate::functions::REWRITE_BY_QUERY]);
+        let others = others.chain(crate::functions::xml_rows::ROUTINES.iter());
         let built_in = crate::large_objects::routines::named(name)
             .chain(others.filter(|it| it.name == *name))
             .filter(|_| matches!(within, None | Some("pg_catalog")));
@@ -159,6 +161,7 @@ impl Binder<'_> {
             arguments.extend(value.filter(|_| parameter.mode.is_input()));
         }
         let is_built_in = routine.language == crate::catalog::routines::Language::Internal
+            || routine.schema == PG_CATALOG_OID
             || tablefunc::has(routine);
         if let Some(calls) = planner.surrounding.calls.filter(|_| !is_built_in) {
             calls

@@ -162,6 +162,20 @@ impl<'p> Scope<'p> {
         Ok(())
     }
 
+    /// 42712 if an alias is also the name of a table beside it.
+    pub fn check_aliases(&self) -> Result<()> {
+        let named = self.relations.iter().filter(|it| !it.row.is_qualified);
+        let mut aliased = named.clone().filter(|it| it.schema.is_none());
+        let hides = |own: &&Relation| {
+            named
+                .clone()
+                .any(|it| it.schema.is_some() && it.alias == own.alias)
+        };
+        aliased
+            .find(hides)
+            .map_or(Ok(()), |it| Err(named_twice(&it.alias)))
+    }
+
     /// Makes the columns that USING has merged a relation, too.
     pub fn name_first_columns(&mut self, alias: String, count: usize) -> Result<()> {
         if self.find_relation(None, &alias).is_some() {

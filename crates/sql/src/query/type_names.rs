@@ -153,6 +153,10 @@ fn sql_type_with(data_type: &ast::DataType, find: Find<'_>) -> Result<SqlType> {
             if quoted && matches!(text.as_str(), "char" | "bit") {
                 text = format!("\"{text}\"");
             }
+            // `geometry(point, 4326)`: that there is no such type says more.
+            if modifiers.iter().any(|m| m.trim().parse::<i64>().is_err()) {
+                sql_type_with(&D::Custom(name.clone(), Vec::new()), find)?;
+            }
             let modifiers = modifiers
                 .iter()
                 .map(|m| {

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use syntax::Isolation;
 use types::encoding::Encoding;
+use types::packed::regconfig::SearchConfig;
 use types::text::style::{DateStyleRefusal, parse_date_style, show_date_style};
 use types::text::{IntervalStyle, Style};
 use types::{Error, Result, SqlState};
@@ -424,6 +425,10 @@ fn checked(definition: &Definition, value: &str) -> Result<String> {
     let trimmed = value.trim();
     match definition.kind {
         Kind::DateStyle | Kind::PastTime | Kind::Text => Ok(value.to_string()),
+        Kind::SearchConfig => Ok(match SearchConfig::ALL.iter().any(|it| it.name() == value) {
+            true => format!("pg_catalog.{value}"),
+            false => value.to_string(),
+        }),
         Kind::Encoding => match Encoding::named(value)? {
             Some(encoding) => Ok(encoding.name.to_string()),
             None => Err(invalid(definition, value)),

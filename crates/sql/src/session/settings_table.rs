@@ -23,6 +23,8 @@ pub enum Kind {
     /// Some of these words, between commas.
     List(&'static [&'static str]),
     TimeZone,
+    /// A configuration of text search. A built-in one is shown with its schema.
+    SearchConfig,
     DateStyle,
     /// A negative interval or a timestamp; empty: none.
     PastTime,
@@ -216,7 +218,7 @@ const ACCEPTED: &[Definition] = &[
     silent("default_tablespace", Kind::Text, ""),
     silent(
         "default_text_search_config",
-        Kind::Text,
+        Kind::SearchConfig,
         "pg_catalog.english",
     ),
     silent("default_with_oids", Kind::Stays(&["on", "off"]), "off"),

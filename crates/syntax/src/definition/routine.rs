@@ -266,8 +266,14 @@ impl Parser<'_> {
             "stype" => RoutineOption::State(self.aggregate_type()?),
             "initcond" => RoutineOption::Initial(self.any_constant()?),
             "parallel" => self.parallel()?,
-            "combinefunc" | "sspace" | "finalfunc_modify" if has_value => {
-                self.expression()?;
+            "combinefunc" | "sspace" | "finalfunc_modify" | "msfunc" | "minvfunc" | "mstype"
+            | "msspace" | "mfinalfunc" | "mfinalfunc_modify" | "minitcond"
+                if has_value =>
+            {
+                match name.as_str() {
+                    "mstype" => drop(self.data_type()?),
+                    _ => drop(self.expression()?),
+                }
                 self.leave_out(
                     format!("{} of an aggregate", name.to_uppercase()),
                     Unkept::Aggregation,

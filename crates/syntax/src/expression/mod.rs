@@ -38,6 +38,7 @@ pub fn readable(text: &str) -> String {
         .replace(crate::query::BEFORE_TRAVERSAL, "")
         .replace(&format!("\"{}\".", crate::query::ONLY), "ONLY ")
         .replace("VARIADIC => ", "VARIADIC ");
+    let text = crate::query::grouping_in_own_words(text);
     FrameExclusion::in_own_words(crate::query::aliases_in_own_words(text))
 }
 

@@ -197,12 +197,22 @@ impl Parser<'_> {
         })
     }
 
+    /// Without the schema of a built-in one.
+    fn ordering_operator(&mut self) -> Result<String> {
+        if !self.eat(K::Operator) {
+            return self.operator();
+        }
+        let mut names = self.operator_name()?;
+        names.retain(|it| it != "pg_catalog");
+        Ok(names.join("."))
+    }
+
     /// `DESC NULLS LAST`, `USING >`
     pub fn order_options(&mut self) -> Result<OrderByOptions> {
         let asc = match self.eat_any(&[K::Asc, K::Desc, K::Using]) {
             Some(K::Asc) => Some(true),
             Some(K::Desc) => Some(false),
-            Some(_) => Some(match self.operator()?.as_str() {
+            Some(_) => Some(match self.ordering_operator()?.as_str() {
                 // Text is ordered by its bytes anyway.
                 "<" | "~<~" => true,
                 ">" | "~>~" => false,

@@ -3,6 +3,7 @@
 mod from;
 mod join_alias;
 mod locks;
+mod namesakes;
 mod select;
 mod traversal;
 
@@ -10,6 +11,9 @@ pub(crate) use from::ONLY;
 pub use from::{ROWS_FROM, is_only, name_parts, relation_name};
 pub(crate) use join_alias::aliases_in_own_words;
 pub use join_alias::using_parts;
+pub use namesakes::{alias_hidden, alias_target};
+pub(crate) use namesakes::{check_merged, tell_apart_in_change};
+pub(crate) use select::grouping_in_own_words;
 pub use select::grouping_items;
 
 pub(crate) use traversal::BEFORE_TRAVERSAL;
@@ -117,6 +121,7 @@ impl Parser<'_> {
             self.locks(&mut locks)?;
         }
         query.locks = locks;
+        namesakes::tell_apart(&mut query);
         Ok(query)
     }
 

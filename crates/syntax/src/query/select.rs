@@ -1,7 +1,7 @@
 //! `SELECT … FROM … WHERE … GROUP BY …`
 
 use crate::keywords::Keyword as K;
-use crate::lexer::{Symbol, TokenKind};
+use crate::lexer::{Symbol, TokenKind, tokenize};
 use crate::names::LABELS;
 use crate::parser::Parser;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
@@ -25,6 +25,26 @@ pub fn grouping_items(items: &[Expr]) -> (bool, &[Expr]) {
         [first, rest @ ..] if crate::words_of(first) == Some(DISTINCT) => (true, rest),
         all => (false, all),
     }
+}
+
+/// Takes the empty set out of a printed GROUP BY DISTINCT.
+pub(crate) fn grouping_in_own_words(text: String) -> String {
+    let printed = format!("GROUP BY {DISTINCT}, ");
+    let Some(tokens) = text
+        .contains(&printed)
+        .then(|| tokenize(&text).ok())
+        .flatten()
+    else {
+        return text;
+    };
+    let mut shown = text.clone();
+    for token in tokens.iter().rev() {
+        let start = token.start();
+        if text[start..].starts_with(&printed) {
+            shown.replace_range(start..start + printed.len(), "GROUP BY DISTINCT ");
+        }
+    }
+    shown
 }
 
 /// A SELECT without anything.

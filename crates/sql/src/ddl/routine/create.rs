@@ -103,7 +103,7 @@ fn bind_body(d: &DdlContext<'_>, routine: &mut Routine, mut calls: PlannedCalls)
         let mut tree = tree.clone();
         let _ = syntax::walk::visit_mut(&mut tree, calls);
         crate::ddl::definition_types::bind_expression(d, &mut tree);
-        crate::ddl::view::bind_relations(d, &tree)
+        crate::ddl::view::bound(d, &tree, true)
             .map(|(tree, relations)| (tree.to_string(), relations))
     }
     calls.must_be_bound()?;
@@ -124,8 +124,9 @@ fn bind_body(d: &DdlContext<'_>, routine: &mut Routine, mut calls: PlannedCalls)
         ) {
             (_, Some(value)) => bound(d, value, &mut calls)
                 .map(|(text, relations)| (format!("RETURN {text}"), relations))?,
-            (Statement::ChangeWith(_), _) => (fragment.text.clone(), Vec::new()),
-            (Statement::Query(query), _) => bound(d, query, &mut calls)?,
+            (Statement::Query(query) | Statement::ChangeWith(query), _) => {
+                bound(d, query, &mut calls)?
+            }
             (Statement::Change(change), _) => bound(d, change, &mut calls)?,
             _ => {
                 return Err(Error::unsupported(

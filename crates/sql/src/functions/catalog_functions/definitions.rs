@@ -135,6 +135,10 @@ pub(super) fn format_type(oid: u32, modifier: Option<i32>) -> String {
 
 fn expression(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
     let (given, relation, pretty) = (text_at(args, 0)?, oid_at(args, 1)?, is_pretty(args));
+    // The bound of a default partition is no expression.
+    if given == "DEFAULT" {
+        return Ok(text(given));
+    }
     let table = ctx.catalog.table(relation);
     let table = table
         .or_else(|| ctx.catalog.table_of_index(relation))

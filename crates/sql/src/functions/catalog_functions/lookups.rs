@@ -2,10 +2,11 @@
 
 use super::session::search_path;
 use super::*;
+use crate::query::object_names::written_oid;
 
 pub(super) fn lookups(to: &mut Register<'_>) {
     to.add("to_regclass", &[Text], Regclass, |ctx, args| {
-        if let Ok(oid) = text_at(args, 0)?.parse() {
+        if let Some(oid) = written_oid(text_at(args, 0)?) {
             return Ok(Datum::Oid(oid));
         }
         let Ok((schema, name)) = names::split_qualified(text_at(args, 0)?) else {
@@ -23,8 +24,7 @@ pub(super) fn lookups(to: &mut Register<'_>) {
     });
     to.add("to_regtype", &[Text], SqlType::Regtype, |ctx, args| {
         let name = text_at(args, 0)?;
-        let found = name.parse().ok();
-        let found = found
+        let found = written_oid(name)
             .or_else(|| crate::pg_catalog::type_names::type_oid(name))
             .or_else(|| {
                 let own =
@@ -46,6 +46,9 @@ pub(super) fn lookups(to: &mut Register<'_>) {
         &[Text],
         SqlType::Regnamespace,
         |ctx, args| {
+            if let Some(oid) = written_oid(text_at(args, 0)?) {
+                return Ok(Datum::Oid(oid));
+            }
             let Ok((None, name)) = names::split_qualified(text_at(args, 0)?) else {
                 return Ok(Datum::Null);
             };
@@ -61,6 +64,9 @@ pub(super) fn lookups(to: &mut Register<'_>) {
         },
     );
     to.add("to_regrole", &[Text], SqlType::Regrole, |ctx, args| {
+        if let Some(oid) = written_oid(text_at(args, 0)?) {
+            return Ok(Datum::Oid(oid));
+        }
         let Ok((None, name)) = names::split_qualified(text_at(args, 0)?) else {
             return Ok(Datum::Null);
         };
