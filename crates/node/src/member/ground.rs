@@ -35,6 +35,8 @@ pub(crate) struct Ground {
     /// Another replica was asked to take over. Whether it did is not known, so there is no lease in this
     /// term any more.
     pub(crate) given_away: bool,
+    /// At the last look there was no other voter.
+    was_alone: bool,
     bound: BTreeMap<StoreId, Bound>,
 }
 
@@ -121,6 +123,7 @@ impl Member {
                     index: last,
                     granted: false,
                     given_away: false,
+                    was_alone: alone,
                     bound: supporters
                         .map(|(store, spell)| (store, Bound { spell, beyond }))
                         .collect(),
@@ -159,6 +162,11 @@ impl Member {
                     .extend(new.map(|(store, spell)| (store, Bound { spell, beyond })));
                 proposed = true;
             }
+        }
+        if std::mem::replace(&mut ground.was_alone, alone) && !alone {
+            // Until the second voter is bound the lease reaches nowhere.
+            let until = clock.peek().plus_millis(LAPSE_PATIENCE_MILLIS);
+            self.replica.await_support(until);
         }
         let end = match alone {
             true => ends.forever(),
@@ -234,7 +242,7 @@ impl Member {
     pub(crate) fn has_lease_in_vain(&self, now: Timestamp) -> bool {
         let ground = self.ground.as_ref();
         let granted = ground.is_some_and(|ground| ground.granted && !ground.given_away);
-        let over = !self.is_alone() && !self.replica.lease_may_go_on(now);
-        granted && over && self.replica.has_waiting()
+        let may_go_on = self.replica.lease_may_go_on(now) || self.replica.has_lapsed(now);
+        granted && !self.is_alone() && !may_go_on && self.replica.has_waiting()
     }
 }

@@ -30,6 +30,10 @@ fn three() -> [Node; 3] {
 
 impl Node {
     fn new(name: u64) -> Node {
+        Self::among(name, Membership::of_voters([1, 2, 3].map(ReplicaId)))
+    }
+
+    fn among(name: u64, members: Membership) -> Node {
         let store = StoreId(name);
         let place = |name| Place::voter(StoreId(name), name);
         let mut descriptor = ShardMap::single(place(1)).shards()[0].clone();
@@ -37,9 +41,8 @@ impl Node {
         descriptor.next_replica = 4;
         let disk = SimDisk::new();
         let mut batch = WriteBatch::default();
-        let voters = [1, 2, 3].map(ReplicaId);
         let id = GroupId(descriptor.id.0);
-        LogStore::create(id, Membership::of_voters(voters), &mut batch);
+        LogStore::create(id, members, &mut batch);
         disk.write(batch).expect("a sound disk");
         let log = LogStore::load(id, &disk).expect("a sound disk");
         let log = log.expect("it was made");
@@ -269,6 +272,27 @@ fn a_lease_that_was_given_up_stands_only_on_who_is_bound_after_that() {
     assert_eq!(look(&mut one), 0);
     hear_out(&mut one, &mut two);
     assert_eq!(look(&mut one), 1850);
+}
+
+#[test]
+fn the_lease_of_an_only_voter_is_waited_for_when_a_second_one_comes() {
+    let mut one = Node::among(1, Membership::of_voters([ReplicaId(1)]));
+    let mut ends = LeaseEnds::new(100);
+    let mut descriptor = Vec::new();
+    one.member.record.descriptor.put(&mut descriptor);
+    one.campaign();
+    let changes = [Change::AddLearner, Change::AddVoter].map(|add| add(ReplicaId(2)));
+    let states = changes.map(|change| {
+        let proposed = one.member.group.propose_membership(&[change], &descriptor);
+        assert!(proposed.is_some());
+        one.drive();
+        (one.member).update_lease(&one.liveness, &mut ends, &one.clock);
+        let (replica, now) = (&one.member.replica, one.clock.peek());
+        (now <= replica.lease_end(), replica.has_lapsed(now))
+    });
+    assert_eq!(states, [(true, false), (false, true)]);
+    let (replica, later) = (&one.member.replica, one.clock.peek().plus_millis(3000));
+    assert!(replica.lease().is_some() && !replica.has_lapsed(later));
 }
 
 #[test]

@@ -98,6 +98,15 @@ impl Replica {
         }
     }
 
+    /// The lease stays the same, and is about to have no time until a new voter supports it. Up to `until` commits with locks wait
+    /// for that, as they do in a lapse.
+    pub fn await_support(&self, until: Timestamp) {
+        let mut state = self.state.lock();
+        if let Some(lease) = state.lease {
+            state.lapsed = Some((lease, until));
+        }
+    }
+
     fn end_lease(&self) -> MutexGuard<'_, State> {
         self.lease_end.store(Arc::default());
         self.stop_reading();
