@@ -2,8 +2,8 @@
 //!
 //! A function is called for each row of all that stands before it. In `FROM batches b, unnest(b.ids) u, send(b.ids) s` that would be
 //! once for each element, and programs count on once for each batch. So it is bound before the functions that it does not name.
-//! The same holds for functions that follow each other with CROSS JOIN or JOIN … ON.
-//! It never passes a table or a subquery, whose join may remove rows.
+//! The same holds for functions that follow each other with CROSS JOIN.
+//! It never passes a table, a subquery or a condition, which may remove rows.
 
 use super::binder::Binder;
 use super::errors::from_datafusion;
@@ -28,7 +28,7 @@ impl Binder<'_> {
         joins: &[ast::Join],
         parent: Option<&Scope<'_>>,
     ) -> Result<Joined> {
-        for run in joins.chunk_by(|a, b| is_joined_call(a) && is_joined_call(b)) {
+        for run in joins.chunk_by(|a, b| is_joined_call(a) && !filters(a) && is_joined_call(b)) {
             left = match run {
                 [one] => self.join(left, before, one, parent)?,
                 calls => self.joined_calls(left, before, calls, parent)?,
@@ -136,6 +136,11 @@ fn is_function(item: &ast::TableFactor) -> bool {
 fn is_joined_call(join: &ast::Join) -> bool {
     use JoinConstraint as C;
     is_function(&join.relation) && matches!(inner_constraint(join), Some(C::None | C::On(_)))
+}
+
+fn filters(join: &ast::Join) -> bool {
+    let is_true = |on: &ast::Expr| matches!(on, ast::Expr::Value(it) if it.value == ast::Value::Boolean(true));
+    matches!(inner_constraint(join), Some(JoinConstraint::On(on)) if !is_true(on))
 }
 
 fn inner_constraint(join: &ast::Join) -> Option<&JoinConstraint> {

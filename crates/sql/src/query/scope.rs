@@ -233,9 +233,12 @@ impl<'p> Scope<'p> {
         scope
     }
 
+    /// Also by the alias that the parser gives a table beside another of its name.
     pub fn find_relation(&self, schema: Option<&str>, name: &str) -> Option<&Relation> {
-        self.relations.iter().find(|r| {
-            r.alias == name && schema.is_none_or(|schema| r.schema.as_deref() == Some(schema))
+        self.relations.iter().find(|r| match schema {
+            Some(schema) if r.alias == name => r.schema.as_deref() == Some(schema),
+            Some(schema) => r.alias.split_once('.') == Some((schema, name)),
+            None => r.alias == name,
         })
     }
 

@@ -2,7 +2,8 @@
 //!
 //! Changes and the texts of definitions know an item of FROM by one word. Where that word would mean two tables, one gets the alias
 //! `"schema.table"`, which is then written for its names. The parser does so for tables that stand side by side. Where one in a
-//! subquery hides another (`hidden`), that takes the search path.
+//! subquery hides another (`hidden`), that takes the search path. So does `schema.table.column` in a subquery that has a table of that name
+//! without a schema: the planner takes it for the alias, unless it means that table.
 
 mod hidden;
 mod renaming;
@@ -20,7 +21,7 @@ use types::{Error, Result, SqlState};
 
 pub(crate) fn tell_apart_in_change(statement: &mut Statement) {
     for table in aliased(items_of_change(statement)) {
-        Renaming::of_long_names(&table).apply(statement);
+        Renaming::of_long_names(&table, true).apply(statement);
     }
 }
 
@@ -39,7 +40,7 @@ pub(super) fn tell_apart(query: &mut Query) {
         // Its ORDER BY sees them, too.
         SetExpr::Select(select) => {
             for table in aliased(items_of(&mut select.from)) {
-                Renaming::of_long_names(&table).apply(query);
+                Renaming::of_long_names(&table, true).apply(query);
             }
         }
         body => tell_apart_in_branches(body),
@@ -53,7 +54,7 @@ fn tell_apart_in_branches(mut rest: &mut SetExpr) {
     }
     if let SetExpr::Select(select) = rest {
         for table in aliased(items_of(&mut select.from)) {
-            Renaming::of_long_names(&table).apply(select);
+            Renaming::of_long_names(&table, true).apply(select);
         }
     }
 }
@@ -78,6 +79,14 @@ impl Qualified {
             return None;
         };
         Self::named(name)
+    }
+
+    /// Of a table that has got its alias here.
+    fn of_aliased(item: &TableFactor) -> Option<Self> {
+        let TableFactor::Table { name, .. } = item else {
+            return None;
+        };
+        Self::named(name).filter(|it| is_called(item, &it.alias().value))
     }
 
     fn named(name: &ObjectName) -> Option<Self> {

@@ -4,8 +4,8 @@ use super::renaming::Renaming;
 use super::{Qualified, is_called, items_of, items_of_change};
 use crate::{folded, walk};
 use sqlparser::ast::{
-    Expr, Query, Select, SetExpr, Statement, TableAliasWithoutColumns, TableFactor, TableObject,
-    VisitMut, VisitorMut,
+    Expr, Query, Select, SelectItem, SelectItemQualifiedWildcardKind as Starred, SetExpr,
+    Statement, TableAliasWithoutColumns, TableFactor, TableObject, VisitMut, VisitorMut,
 };
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -21,7 +21,8 @@ pub fn alias_hidden(tree: &mut impl VisitMut, schema_of: &dyn Fn(&str) -> Option
     }
 }
 
-/// Gives one to the target of a change, which is `schema.name` and has none. `is_in_path`: the name alone finds it, too.
+/// Lets the target of a change, which is `schema.name` and has no alias, be named by one word. That is an alias only if a subquery
+/// hides it. `is_in_path`: the name alone finds it, too.
 pub fn alias_target(statement: &mut Statement, schema: &str, name: &str, is_in_path: bool) {
     // An item beside it must not have its name.
     if items_of_change(statement)
@@ -36,7 +37,18 @@ pub fn alias_target(statement: &mut Statement, schema: &str, name: &str, is_in_p
         name: name.into(),
     };
     give_to_target(statement, &table);
-    Renaming::of_all_names(&table, is_in_path).apply(statement);
+    let renaming = || Renaming::of_all_names(&table, is_in_path);
+    let mut aliased = statement.clone();
+    if renaming().apply(&mut aliased) {
+        *statement = aliased;
+        return;
+    }
+    renaming().to_own_name().apply(statement);
+    if let Statement::Insert(insert) = statement {
+        insert.table_alias = None;
+    } else if let Some(TableFactor::Table { alias, .. }) = items_of_change(statement).first_mut() {
+        *alias = None;
+    }
 }
 
 fn give_to_target(statement: &mut Statement, table: &Qualified) {
@@ -52,7 +64,7 @@ fn give_to_target(statement: &mut Statement, table: &Qualified) {
 
 #[derive(Default)]
 struct Words {
-    /// Those that stand between a schema and a column.
+    /// Those that stand between a schema and a column or `*`.
     tables: BTreeSet<String>,
     /// The names of WITH queries.
     common: BTreeSet<String>,
@@ -64,6 +76,16 @@ impl VisitorMut for Words {
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Infallible> {
         let common = query.with.iter().flat_map(|with| &with.cte_tables);
         self.common.extend(common.map(|it| folded(&it.alias.name)));
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Infallible> {
+        for item in &select.projection {
+            if let SelectItem::QualifiedWildcard(Starred::ObjectName(name), _) = item {
+                let table = Qualified::named(name).filter(|it| !it.schema.is_empty());
+                self.tables.extend(table.map(|it| it.name));
+            }
+        }
         ControlFlow::Continue(())
     }
 
@@ -88,11 +110,24 @@ impl Uncovering<'_> {
         tree: &mut T,
         items: fn(&mut T) -> Vec<&mut TableFactor>,
     ) -> ControlFlow<Infallible> {
+        let aliased = Vec::from_iter(
+            items(tree)
+                .iter()
+                .filter_map(|it| Qualified::of_aliased(it)),
+        );
+        for table in &aliased {
+            let is_in_path = self.schema_in_path(&table.name).as_ref() == Some(&table.schema);
+            Renaming::of_long_names(table, is_in_path).apply(tree);
+        }
         let tables = Vec::from_iter(items(tree).iter().map(|it| Qualified::of(it)));
         for (at, table) in tables.into_iter().enumerate() {
             self.try_alias(tree, table, |tree, table| table.give_alias(items(tree)[at]));
         }
         ControlFlow::Continue(())
+    }
+
+    fn schema_in_path(&self, name: &str) -> Option<String> {
+        (self.schema_of)(name).filter(|_| !self.words.common.contains(name))
     }
 
     /// The alias stays if it is needed.
@@ -105,8 +140,7 @@ impl Uncovering<'_> {
         let Some(mut table) = table.filter(|it| self.words.tables.contains(&it.name)) else {
             return;
         };
-        let in_path =
-            (self.schema_of)(&table.name).filter(|_| !self.words.common.contains(&table.name));
+        let in_path = self.schema_in_path(&table.name);
         if table.schema.is_empty() {
             table.schema = in_path.clone().unwrap_or_default();
         }

@@ -1,30 +1,37 @@
 //! Writing a table's alias for its names, as far as no other item of FROM hides them.
 
-use super::{Qualified, is_called, items_of};
+use super::{Qualified, is_called, items_of, items_of_change};
 use crate::{folded, walk};
 use sqlparser::ast::{
-    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, OutputClause, Query,
-    Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement, TableWithJoins,
-    VisitMut, VisitorMut,
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, OrderBy,
+    OutputClause, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement,
+    TableFactor, VisitMut, VisitorMut,
 };
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 
-/// Which names still mean the table.
-#[derive(Clone, Copy)]
+/// Which names mean the table. None does outside of the query or change that has it.
+#[derive(Clone, Copy, Default)]
 struct Reach {
     with_schema: bool,
     alone: bool,
 }
 
+/// For a tree in which the table has its alias.
 pub(super) struct Renaming<'a> {
     table: &'a Qualified,
+    /// What is written for its names.
+    written: Ident,
     /// Whether the table's name without a schema finds it.
     is_in_path: bool,
+    /// Beside the table itself.
+    whole: Reach,
     reach: Reach,
-    /// That of the queries around.
+    /// That of the places around.
     outer: Vec<Reach>,
-    /// It has met a column for which the name alone would not do.
+    /// Of the queries around. They see the FROM clause, unlike WITH, so they wait until that is visited.
+    orders: Vec<Option<OrderBy>>,
+    /// It has met a name for which the table's own would not do.
     was_hidden: bool,
 }
 
@@ -32,21 +39,30 @@ impl<'a> Renaming<'a> {
     pub fn of_all_names(table: &'a Qualified, is_in_path: bool) -> Self {
         Renaming {
             table,
+            written: table.alias(),
             is_in_path,
-            reach: Reach {
+            whole: Reach {
                 with_schema: true,
                 alone: true,
             },
+            reach: Reach::default(),
             outer: Vec::new(),
+            orders: Vec::new(),
             was_hidden: false,
         }
     }
 
-    /// Only those with the schema. The search path is not known, so a subquery's table without one may be the same.
-    pub fn of_long_names(table: &'a Qualified) -> Self {
-        let mut all = Self::of_all_names(table, true);
-        all.reach.alone = false;
+    /// Only those with the schema. Where the search path is not known, `is_in_path` leaves the doubtful ones to the planner.
+    pub fn of_long_names(table: &'a Qualified, is_in_path: bool) -> Self {
+        let mut all = Self::of_all_names(table, is_in_path);
+        all.whole.alone = false;
         all
+    }
+
+    /// Writes the table's own name, for one that is to lose its alias again.
+    pub fn to_own_name(mut self) -> Self {
+        self.written = Ident::with_quote('"', &self.table.name);
+        self
     }
 
     /// Whether the table was named where it is hidden.
@@ -55,10 +71,13 @@ impl<'a> Renaming<'a> {
         self.was_hidden
     }
 
-    fn enter(&mut self, from: &mut [TableWithJoins]) -> ControlFlow<Infallible> {
+    fn enter(&mut self, items: Vec<&mut TableFactor>) -> ControlFlow<Infallible> {
         self.outer.push(self.reach);
-        let (items, alias) = (items_of(from), self.table.alias().value);
+        let alias = self.table.alias().value;
         let has_table = items.iter().any(|it| is_called(it, &alias));
+        if has_table {
+            self.reach = self.whole;
+        }
         let (table, is_in_path) = (self.table, self.is_in_path);
         let is_same = |it: Qualified| it == *table || it.schema.is_empty() && is_in_path;
         for item in items {
@@ -88,14 +107,15 @@ impl<'a> Renaming<'a> {
         }
     }
 
-    fn before_star(&self, name: &mut ObjectName) {
+    fn before_star(&mut self, name: &mut ObjectName) {
         let path = Vec::from_iter(name.0.iter().filter_map(|it| it.as_ident().cloned()));
         if self.is_meant(&path) {
-            *name = vec![self.table.alias()].into();
+            self.was_hidden |= !self.reach.alone;
+            *name = vec![self.written.clone()].into();
         }
     }
 
-    fn stars_in(&self, list: &mut [SelectItem]) {
+    fn stars_in(&mut self, list: &mut [SelectItem]) {
         use SelectItemQualifiedWildcardKind::ObjectName as Name;
         for item in list {
             if let SelectItem::QualifiedWildcard(Name(name), _) = item {
@@ -109,6 +129,16 @@ impl VisitorMut for Renaming<'_> {
     type Break = Infallible;
 
     fn pre_visit_statement(&mut self, statement: &mut Statement) -> ControlFlow<Infallible> {
+        self.enter(items_of_change(statement))?;
+        if let Statement::Insert(insert) = statement
+            && (insert.table_alias.as_ref()).is_some_and(|it| it.alias == self.table.alias())
+        {
+            self.reach = self.whole;
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_statement(&mut self, statement: &mut Statement) -> ControlFlow<Infallible> {
         let returning = match statement {
             Statement::Insert(insert) => insert.returning.as_mut(),
             Statement::Update(update) => update.returning.as_mut(),
@@ -120,22 +150,45 @@ impl VisitorMut for Renaming<'_> {
             _ => None,
         };
         self.stars_in(returning.map_or(&mut [], |it| it));
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Infallible> {
-        match &mut *query.body {
-            SetExpr::Select(select) => self.enter(&mut select.from),
-            _ => self.enter(&mut []),
-        }
-    }
-
-    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<Infallible> {
         self.leave()
     }
 
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Infallible> {
+        self.orders.push(query.order_by.take());
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Infallible> {
+        query.order_by = self.orders.pop().flatten();
+        if let Some(order) = &mut query.order_by {
+            self.enter(match &mut *query.body {
+                SetExpr::Select(select) => items_of(&mut select.from),
+                _ => Vec::new(),
+            })?;
+            walk::visit_mut(order, self)?;
+            self.leave()?;
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// A subquery without LATERAL does not see the items beside it.
+    fn pre_visit_table_factor(&mut self, item: &mut TableFactor) -> ControlFlow<Infallible> {
+        if let TableFactor::Derived { lateral: false, .. } = item {
+            let around = self.outer.last().copied().unwrap_or_default();
+            self.outer.push(std::mem::replace(&mut self.reach, around));
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_table_factor(&mut self, item: &mut TableFactor) -> ControlFlow<Infallible> {
+        match item {
+            TableFactor::Derived { lateral: false, .. } => self.leave(),
+            _ => ControlFlow::Continue(()),
+        }
+    }
+
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Infallible> {
-        self.enter(&mut select.from)
+        self.enter(items_of(&mut select.from))
     }
 
     fn post_visit_select(&mut self, select: &mut Select) -> ControlFlow<Infallible> {
@@ -147,7 +200,7 @@ impl VisitorMut for Renaming<'_> {
         match expr {
             Expr::CompoundIdentifier(path) if self.is_meant(&path[..path.len() - 1]) => {
                 self.was_hidden |= !self.reach.alone;
-                path.splice(..path.len() - 1, [self.table.alias()]);
+                path.splice(..path.len() - 1, [self.written.clone()]);
             }
             Expr::QualifiedWildcard(name, _) => self.before_star(name),
             Expr::Function(call) => {
