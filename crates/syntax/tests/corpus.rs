@@ -111,6 +111,8 @@ const DIFFERENT: &[(&str, &str)] = &[
     ("BY DISTINCT GROUPING", "DISTINCT is the first item"),
     ("FROM current_schema", "it is the call of a function"),
     ("ONLY ", "ONLY is a mark on the name"),
+    ("staged.items", "a table beside its namesake has an alias"),
+    ("USING other.", "the same"),
     ("LIKE ANY", "LIKE is an operator like others"),
     (
         "(VALUES (7))",
