@@ -43,7 +43,7 @@ pub fn alias_target(statement: &mut Statement, schema: &str, name: &str, is_in_p
         *statement = aliased;
         return;
     }
-    renaming().to_own_name().apply(statement);
+    renaming().with_own_name().apply(statement);
     if let Statement::Insert(insert) = statement {
         insert.table_alias = None;
     } else if let Some(TableFactor::Table { alias, .. }) = items_of_change(statement).first_mut() {

@@ -60,7 +60,7 @@ impl<'a> Renaming<'a> {
     }
 
     /// Writes the table's own name, for one that is to lose its alias again.
-    pub fn to_own_name(mut self) -> Self {
+    pub fn with_own_name(mut self) -> Self {
         self.written = Ident::with_quote('"', &self.table.name);
         self
     }
