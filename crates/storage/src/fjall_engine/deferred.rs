@@ -61,12 +61,10 @@ impl FjallEngine {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::small;
+    use super::super::tests::{small, with_free_bytes};
     use super::*;
     use crate::{Engine, Error, FjallOptions, Keyspace, Place};
     use std::ops::Bound::Unbounded;
-    use std::sync::Arc;
-    use std::sync::atomic::AtomicU64;
 
     fn key(row: u8) -> Vec<u8> {
         [&types::key::index_prefix(100, 1)[..], &[row]].concat()
@@ -130,13 +128,7 @@ mod tests {
     #[test]
     fn reads_fail_while_it_cannot_be_written() {
         let folder = tempfile::tempdir().unwrap();
-        let free = Arc::new(AtomicU64::new(10 << 20));
-        let asked = Arc::clone(&free);
-        let options = FjallOptions {
-            reserve_bytes: Some(4 << 20),
-            free_bytes: Some(Arc::new(move || asked.load(Ordering::Relaxed))),
-            ..options()
-        };
+        let (options, free) = with_free_bytes(options(), 10 << 20);
         let engine = FjallEngine::open(folder.path(), options).unwrap();
         defer(&engine, 1);
         defer(&engine, 2);

@@ -21,6 +21,18 @@ pub(super) fn small() -> FjallOptions {
     }
 }
 
+/// A disk with a reserve of 4 MiB, and its free bytes for the test to change.
+pub(super) fn with_free_bytes(options: FjallOptions, bytes: u64) -> (FjallOptions, Arc<AtomicU64>) {
+    let free = Arc::new(AtomicU64::new(bytes));
+    let asked = Arc::clone(&free);
+    let options = FjallOptions {
+        reserve_bytes: Some(4 << 20),
+        free_bytes: Some(Arc::new(move || asked.load(Ordering::Relaxed))),
+        ..options
+    };
+    (options, free)
+}
+
 fn put(key: &str, value: &str) -> WriteBatch {
     let mut batch = WriteBatch::default();
     batch.put(Keyspace::Data, key.to_owned(), value.to_owned());
@@ -87,13 +99,7 @@ fn a_half_made_store_is_made_again() {
 #[test]
 fn a_full_disk_refuses_writes_until_space_returns() {
     let folder = tempfile::tempdir().unwrap();
-    let free = Arc::new(AtomicU64::new(10 << 20));
-    let asked = Arc::clone(&free);
-    let options = FjallOptions {
-        reserve_bytes: Some(4 << 20),
-        free_bytes: Some(Arc::new(move || asked.load(Ordering::Relaxed))),
-        ..small()
-    };
+    let (options, free) = with_free_bytes(small(), 10 << 20);
     let engine = FjallEngine::open(folder.path(), options).unwrap();
     engine.write(put("a", "1")).unwrap();
     free.store(3 << 20, Ordering::Relaxed);
@@ -118,13 +124,7 @@ fn a_full_disk_refuses_writes_until_space_returns() {
 #[test]
 fn a_promise_is_kept_on_a_full_disk() {
     let folder = tempfile::tempdir().unwrap();
-    let free = Arc::new(AtomicU64::new(6 << 20));
-    let asked = Arc::clone(&free);
-    let options = FjallOptions {
-        reserve_bytes: Some(4 << 20),
-        free_bytes: Some(Arc::new(move || asked.load(Ordering::Relaxed))),
-        ..small()
-    };
+    let (options, free) = with_free_bytes(small(), 6 << 20);
     let engine = FjallEngine::open(folder.path(), options).unwrap();
     let half = "x".repeat(1 << 19);
     let promising = |bytes| {
