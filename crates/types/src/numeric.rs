@@ -163,6 +163,11 @@ impl Numeric {
                 Numeric::NEG_INFINITY
             };
         }
+        if let Some(short) =
+            Numeric::from_short_f64(value).filter(|_| digits == f64::DIGITS as usize)
+        {
+            return short;
+        }
         let text = format!("{:.*e}", digits.saturating_sub(1), value);
         let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
         // `%g` drops trailing zeros, and PostgreSQL goes through `%g`.
@@ -172,6 +177,16 @@ impl Numeric {
             mantissa
         };
         Numeric::parse(&format!("{mantissa}e{exponent}")).unwrap_or(Numeric::NAN)
+    }
+
+    /// Amounts and their like, without printing them: a decimal of up to 15 digits is what its nearest `float8` rounds to.
+    fn from_short_f64(value: f64) -> Option<Self> {
+        let mut scales = (0..).zip([1.0, 1e1, 1e2, 1e3, 1e4]);
+        scales.find_map(|(scale, factor)| {
+            let mantissa = (value * factor).round();
+            (mantissa.abs() < 1e15 && mantissa / factor == value)
+                .then(|| Numeric::from_i128(mantissa as i128, scale))
+        })
     }
 
     pub fn is_nan(&self) -> bool {
@@ -455,6 +470,13 @@ mod tests {
             "1000000000000000000000"
         );
         assert_eq!(Numeric::from_f64(123.456, 15).to_string(), "123.456");
+        assert_eq!(Numeric::from_f64(-0.0, 15).to_string(), "0");
+        assert_eq!(Numeric::from_f64(0.1 + 0.2, 15).to_string(), "0.3");
+        assert_eq!(Numeric::from_f64(1200.0, 15).to_string(), "1200");
+        assert_eq!(
+            Numeric::from_f64(123_456_789_012_345.6, 15).to_string(),
+            "123456789012346"
+        );
         assert_eq!(Numeric::from_f64(-1.5e-7, 15).to_string(), "-0.00000015");
         assert_eq!(n("0.1").to_f64(), 0.1);
         assert_eq!(
