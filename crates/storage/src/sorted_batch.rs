@@ -3,14 +3,15 @@
 use crate::engine::{Keyspace, WriteBatch};
 use bytes::Bytes;
 
-/// Pairs share pieces of memory of about so many bytes: small enough for the allocator to use them again.
+/// Values share pieces of memory of about so many bytes: small enough for the allocator to use them again.
 const CHUNK_BYTES: usize = 60 << 10;
 
 /// See the module. It keeps a promise, as in [`WriteBatch::keeps_promise`].
 pub struct SortedBatch {
     keyspace: Keyspace,
-    /// Keys and values in turn.
-    chunks: Vec<Vec<u8>>,
+    /// Apart from the values, which a table's index would keep in memory with its keys.
+    keys: Vec<u8>,
+    values: Vec<Vec<u8>>,
     /// Of each key and its value.
     lengths: Vec<(usize, usize)>,
 }
@@ -19,7 +20,8 @@ impl SortedBatch {
     pub fn new(keyspace: Keyspace) -> Self {
         SortedBatch {
             keyspace,
-            chunks: Vec::new(),
+            keys: Vec::new(),
+            values: Vec::new(),
             lengths: Vec::new(),
         }
     }
@@ -37,14 +39,13 @@ impl SortedBatch {
         length: usize,
         append: impl FnOnce(&mut Vec<u8>),
     ) {
-        let bytes = key.len() + length;
-        let is_full = |chunk: &Vec<u8>| chunk.len() + bytes > chunk.capacity();
-        if self.chunks.last().is_none_or(is_full) {
-            self.chunks.push(Vec::with_capacity(bytes.max(CHUNK_BYTES)));
+        let is_full = |chunk: &Vec<u8>| chunk.len() + length > chunk.capacity();
+        if self.values.last().is_none_or(is_full) {
+            self.values
+                .push(Vec::with_capacity(length.max(CHUNK_BYTES)));
         }
-        let chunk = self.chunks.last_mut().expect("there is one with room");
-        chunk.extend_from_slice(key);
-        append(chunk);
+        append(self.values.last_mut().expect("there is one with room"));
+        self.keys.extend_from_slice(key);
         self.lengths.push((key.len(), length));
     }
 
@@ -58,16 +59,18 @@ impl SortedBatch {
 
     /// Bytes of keys and values.
     pub(crate) fn bytes(&self) -> u64 {
-        self.chunks.iter().map(|chunk| chunk.len() as u64).sum()
+        let pieces = self.values.iter().chain([&self.keys]);
+        pieces.map(|piece| piece.len() as u64).sum()
     }
 
     pub(crate) fn into_pairs(self) -> impl Iterator<Item = (Bytes, Bytes)> {
-        let (mut chunks, mut chunk) = (self.chunks.into_iter(), Bytes::new());
+        let mut keys = Bytes::from(self.keys.into_boxed_slice());
+        let (mut chunks, mut chunk) = (self.values.into_iter(), Bytes::new());
         self.lengths.into_iter().map(move |(key, value)| {
-            if chunk.is_empty() {
-                chunk = chunks.next().expect("each pair is in a chunk").into();
+            while chunk.len() < value {
+                chunk = chunks.next().expect("each value is in a chunk").into();
             }
-            (chunk.split_to(key), chunk.split_to(value))
+            (keys.split_to(key), chunk.split_to(value))
         })
     }
 }
@@ -75,7 +78,7 @@ impl SortedBatch {
 impl From<SortedBatch> for WriteBatch {
     fn from(mut sorted: SortedBatch) -> Self {
         // A memtable counts the bytes of its pairs, not the memory that they keep.
-        sorted.chunks.iter_mut().for_each(Vec::shrink_to_fit);
+        sorted.values.iter_mut().for_each(Vec::shrink_to_fit);
         let keyspace = sorted.keyspace;
         let pairs = sorted.into_pairs();
         WriteBatch {

@@ -300,6 +300,12 @@ mod tests {
         let mut scan = writes.scan();
         let all = std::iter::from_fn(|| scan.next(Write::clone).unwrap());
         assert!(all.eq(model.clone()));
+        let (mut scan, mut all) = (writes.scan(), Vec::new());
+        let mut take = |key: &[u8], value: Option<&[u8]>| {
+            all.push((Key::copy_from_slice(key), value.map(Value::copy_from_slice)));
+        };
+        while scan.next_some(&mut take).unwrap() {}
+        assert!(all.into_iter().eq(model.clone()));
         for reverse in [false, true] {
             let mut span = Span {
                 start: key(from),

@@ -222,17 +222,20 @@ impl File {
         if let Some((_, writes)) = recent.iter().find(|(offset, _)| *offset == block.offset) {
             return Ok(Arc::clone(writes));
         }
+        let writes = Arc::new(self.part(block)?.writes()?);
+        recent.truncate(RECENT_BLOCKS - 1);
+        recent.push_front((block.offset, Arc::clone(&writes)));
+        Ok(writes)
+    }
+
+    fn part(&self, block: &Block) -> Result<Part> {
         let record = self.file.read(block.offset, block.length)?;
-        let part = Part {
+        Ok(Part {
             first: Key::copy_from_slice(&block.first),
             last: Key::copy_from_slice(&block.last),
             bytes: block.bytes,
             body: unseal(&record)
                 .ok_or_else(|| Error::corrupt("a transaction's scratch file is damaged"))?,
-        };
-        let writes = Arc::new(part.writes()?);
-        recent.truncate(RECENT_BLOCKS - 1);
-        recent.push_front((block.offset, Arc::clone(&writes)));
-        Ok(writes)
+        })
     }
 }

@@ -3,7 +3,7 @@
 use crate::command::StagedPart;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
-use txn::kv::Key;
+use txn::kv::{Key, Span};
 use txn::{Footprint, Part};
 use types::key::same_index;
 
@@ -61,6 +61,17 @@ impl Parts {
             .map(|(_, staged)| &staged.part)
     }
 
+    /// The first edge of a part that a scan comes to within the span. The rows before it are resolved, or lie in that part.
+    pub fn page_border(&self, span: &Span, reverse: bool) -> Option<Key> {
+        let meeting = self.meeting(&span.start, Excluded(&span.end));
+        let edges = meeting.flat_map(|part| [part.first.clone(), Span::of_key(&part.last).end]);
+        let mut inside = edges.filter(|edge| span.start < *edge && *edge < span.end);
+        match reverse {
+            true => inside.next_back(),
+            false => inside.next(),
+        }
+    }
+
     /// Has the first of [`Parts::meeting`] resolved soon. `false`: there is none.
     pub fn want(&mut self, start: &[u8], end: Bound<&[u8]>) -> bool {
         let Some(first) = self
@@ -93,5 +104,31 @@ impl Parts {
             next.truncate(1);
         }
         next.iter().map(|(_, staged)| staged.number).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::CommitName;
+
+    #[test]
+    fn a_page_of_resolved_rows_ends_before_the_next_part() {
+        let key = |text: &'static str| Key::from_static(text.as_bytes());
+        let mut parts = Parts::default();
+        for (number, keys) in (0..).zip([["d", "f"], ["g", "k"]]) {
+            let part = Part::of(&keys.map(|it| (key(it), None))).unwrap();
+            let name = CommitName(1);
+            parts.add(&StagedPart { name, number, part });
+        }
+        let border = |start, end, reverse| {
+            let (start, end) = (key(start), key(end));
+            parts.page_border(&Span { start, end }, reverse)
+        };
+        assert_eq!(border("a", "z", false), Some(key("d")));
+        assert_eq!(border("d", "z", false), Some(key("f\0")));
+        assert_eq!(border("a", "z", true), Some(key("k\0")));
+        assert_eq!(border("a", "k\0", true), Some(key("g")));
+        assert_eq!(border("h", "j", false), None);
     }
 }

@@ -14,7 +14,6 @@ use crate::command::{Command, CommitName, Resolve, StagedPart};
 use crate::prepared::Known;
 use crate::store_loop::Proposal;
 use futures::channel::oneshot;
-use std::ops::Bound;
 use txn::kv::{Key, Span, Staged, TxnId};
 use txn::shard_server::{Failure, LeaseId};
 use types::{Error, SqlState, Timestamp};
@@ -139,7 +138,7 @@ impl Replica {
         }
     }
 
-    /// Where a page of the span is to end, so that it waits for one part and not for all that follow.
+    /// Where a page of the span is to end, so that it waits for one part at most.
     pub fn page_border(&self, span: &Span, reverse: bool) -> Option<Key> {
         if !self.has_prepared() {
             return None;
@@ -148,17 +147,7 @@ impl Replica {
         let staged = state.prepared.staged.iter();
         let mut open =
             staged.filter(|(name, _)| matches!(state.prepared.known(**name), Known::Open { .. }));
-        let border = open.find_map(|(_, parts)| {
-            let mut meeting = parts.meeting(&span.start, Bound::Excluded(&span.end));
-            if reverse {
-                meeting.next_back()
-            } else {
-                meeting.nth(1)
-            }
-        });
-        border
-            .map(|part| part.first.clone())
-            .filter(|border| *border > span.start)
+        open.find_map(|(_, parts)| parts.page_border(span, reverse))
     }
 
     /// What the parts here will take once they are resolved, about.

@@ -92,7 +92,8 @@ fn add(
         opened.easing.extend();
         opened.hurry_if_behind();
     }
-    run.extend(rows.into_iter())
+    let apart = |(key, value): (Bytes, Bytes)| (Bytes::copy_from_slice(&key), value);
+    run.extend(rows.into_iter().map(apart))
 }
 
 fn compact_if_due(target: &fjall::Keyspace) {

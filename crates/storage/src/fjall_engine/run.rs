@@ -28,7 +28,7 @@ pub struct Run<'e> {
     keyspace: Keyspace,
     tables: Vec<Table<'e>>,
     /// The first and the last.
-    keys: Option<(Bytes, Bytes)>,
+    keys: Option<(Vec<u8>, Vec<u8>)>,
 }
 
 struct Table<'e> {
@@ -49,12 +49,10 @@ impl<'e> Run<'e> {
         }
     }
 
-    /// The keys ascend, and lie above those before.
+    /// The keys ascend, and lie above those before. A table's index keeps some of them, and with them whatever they are a part of.
     pub fn extend(&mut self, mut rows: impl Iterator<Item = (Bytes, Bytes)>) -> Result<()> {
         self.engine.check_usable()?;
-        // The table's index keeps keys, and with them whatever they are a part of.
-        let written =
-            rows.try_for_each(|(key, value)| self.write(Bytes::copy_from_slice(&key), value));
+        let written = rows.try_for_each(|(key, value)| self.write(key, value));
         written.map_err(|error| self.engine.table_failed(self.opened, error.into()))
     }
 
@@ -78,8 +76,8 @@ impl<'e> Run<'e> {
                 bytes: 0,
             });
         }
-        let first = self.keys.take().map_or_else(|| key.clone(), |keys| keys.0);
-        self.keys = Some((first, key.clone()));
+        let (_, last) = self.keys.get_or_insert_with(|| (key.to_vec(), Vec::new()));
+        key[..].clone_into(last);
         let table = self.tables.last_mut().expect("there is one with room");
         let steps = table.bytes / STEP_BYTES;
         table.bytes += key.len() + value.len();

@@ -15,6 +15,7 @@ use crate::read_set::successor;
 use crate::shard_server::{Failure, Fate};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -40,14 +41,12 @@ impl Shared {
     ) -> Result<Vec<Staged>> {
         let numbers = AtomicU64::new(0);
         let (mut scan, mut builder) = (writes.scan(), PartBuilder::new(part_bytes));
+        let mut made = VecDeque::new();
         let mut next_part = || -> Result<Option<Part>> {
-            loop {
-                match scan.next(|(key, value)| builder.add(key, value.as_deref()))? {
-                    Some(None) => {}
-                    Some(part) => return Ok(part),
-                    None => return Ok(builder.finish()),
-                }
-            }
+            while made.is_empty()
+                && scan.next_some(|key, value| made.extend(builder.add(key, value)))?
+            {}
+            Ok(made.pop_front().or_else(|| builder.finish()))
         };
         let mut in_flight = FuturesUnordered::new();
         let mut headers = Vec::new();

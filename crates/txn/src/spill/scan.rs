@@ -2,6 +2,7 @@
 
 use super::{File, Segment, Spilled};
 use crate::kv::{Key, Span, Write};
+use crate::part::Part;
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
@@ -92,6 +93,37 @@ impl Scan {
             }
         }
         Ok(taken)
+    }
+
+    /// The same for a scan of all keys in ascending order. It shows a whole block at once where no other write lies among its keys,
+    /// as in a load of sorted rows. `false`: there is none.
+    pub(crate) fn next_some(&mut self, mut take: impl FnMut(&[u8], Option<&[u8]>)) -> Result<bool> {
+        let Some(block) = self.take_block()? else {
+            let taken = self.next(|(key, value)| take(key, value.as_deref()))?;
+            return Ok(taken.is_some());
+        };
+        block
+            .unpack()?
+            .iter()
+            .for_each(|(key, value)| take(key, value));
+        self.given = block.last.to_vec();
+        Ok(true)
+    }
+
+    fn take_block(&mut self) -> Result<Option<Part>> {
+        let begins_block = |it: &Cursor| it.left.is_empty() && *it.key() > self.given[..];
+        let first = self.cursors.peek_mut().filter(|it| begins_block(it));
+        let Some(mut cursor) = first.map(PeekMut::pop) else {
+            return Ok(None);
+        };
+        assert!(self.span.is_none() && !cursor.reverse);
+        let (file, segment) = cursor.segment.as_ref().expect("it has a block left");
+        let block = &segment.blocks[cursor.blocks.start];
+        let is_alone = (self.cursors.peek()).is_none_or(|next| *block.last < *next.key());
+        let part = is_alone.then(|| file.part(block)).transpose()?;
+        cursor.blocks.start += usize::from(is_alone);
+        self.cursors.extend((!cursor.is_over()).then_some(cursor));
+        Ok(part)
     }
 }
 
