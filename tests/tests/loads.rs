@@ -101,6 +101,33 @@ async fn rows_are_copied_if_one_has_not_its_key() {
     }
 }
 
+/// The node that has loaded the rows does not read them again, unless they were changed.
+#[tokio::test]
+async fn the_node_of_the_load_notices_changes_by_its_own_transaction_and_by_other_nodes() {
+    let swap = "UPDATE t SET id = 6001 - id WHERE id IN (3000, 3001)";
+    let with_last = format!("{swap}; UPDATE t SET name = 'last' WHERE id = {ROWS}");
+    let (world, mut one, _) = empty_table("int").await;
+    copy(&mut one, 1..=ROWS).await;
+    assert!(stays_in_place(&mut one).await);
+    world.end().await;
+    for change in [swap, &with_last] {
+        for is_own in [true, false] {
+            let (world, mut one, mut other) = empty_table("int").await;
+            one.ok("BEGIN").await;
+            copy(&mut one, 1..=ROWS).await;
+            if is_own {
+                one.ok(change).await;
+            }
+            one.ok("COMMIT").await;
+            if !is_own {
+                other.ok(change).await;
+            }
+            assert!(!stays_in_place(&mut one).await, "{change}, {is_own}");
+            world.end().await;
+        }
+    }
+}
+
 #[tokio::test]
 async fn a_value_that_comes_twice_or_is_null_refuses_the_key() {
     for (value, state) in [("2999", "23505"), ("NULL", "23502")] {

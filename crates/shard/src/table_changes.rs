@@ -73,12 +73,24 @@ impl TableChanges {
                 continue;
             }
             noted = Some(table);
-            if self.last.len() >= REMEMBERED_TABLES && !self.last.contains_key(&table) {
-                self.last.clear();
-                self.others = at;
-            }
-            self.last.insert(table, at);
+            self.note_table(table, at);
         }
+    }
+
+    /// A commit at `at`, above all before it, writes any keys of the tables of these.
+    pub fn note_tables<'k>(&mut self, keys: impl Iterator<Item = &'k Key>, at: Timestamp) {
+        for (table, ..) in keys.filter_map(|key| split_index_prefix(key)) {
+            self.watched.remove(&table);
+            self.note_table(table, at);
+        }
+    }
+
+    fn note_table(&mut self, table: u32, at: Timestamp) {
+        if self.last.len() >= REMEMBERED_TABLES && !self.last.contains_key(&table) {
+            self.last.clear();
+            self.others = at;
+        }
+        self.last.insert(table, at);
     }
 
     /// A commit at or below `at`, perhaps below some that were noted before, writes what nobody knows.
@@ -205,6 +217,19 @@ mod tests {
             Changes::Unknown
         );
         assert_eq!(changes.between(&rows(8, 0, 9), at(10), at(20)), none());
+    }
+
+    #[test]
+    fn a_large_commit_leaves_what_is_known_of_other_tables() {
+        let mut changes = TableChanges::new(at(5));
+        let spans = [rows(7, 0, 9), rows(8, 0, 9)];
+        let between = |changes: &mut TableChanges, after| {
+            (spans.each_ref()).map(|span| changes.between(span, at(after), at(20)))
+        };
+        assert_eq!(between(&mut changes, 5), [none(), none()]);
+        changes.note_tables([key(8, 500)].iter(), at(10));
+        assert_eq!(between(&mut changes, 5), [none(), Changes::Unknown]);
+        assert_eq!(between(&mut changes, 10), [none(), none()]);
     }
 
     #[test]

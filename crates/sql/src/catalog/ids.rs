@@ -172,6 +172,8 @@ pub struct RowIds {
     block: Mutex<Block<i64>>,
     /// Held while a block is reserved.
     reserving: tokio::sync::Mutex<()>,
+    /// Those that gave their rows other keys.
+    pub(crate) loads: crate::dml::Loads,
 }
 
 impl Default for RowIds {
@@ -183,6 +185,7 @@ impl Default for RowIds {
                 end: i64::MAX,
             }),
             reserving: tokio::sync::Mutex::default(),
+            loads: Default::default(),
         }
     }
 }
@@ -193,6 +196,7 @@ impl RowIds {
             coordinator: Some(coordinator),
             block: Mutex::default(),
             reserving: tokio::sync::Mutex::default(),
+            loads: Default::default(),
         }
     }
 

@@ -77,7 +77,7 @@ use txn::kv::LockMode;
 use types::long_work::Many;
 use types::routine::Event;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
-pub use writer::Pending;
+pub use writer::{Load, Loads, Pending};
 use writer::{Unfinished, Writer};
 
 /// How often a statement is run again because its rows changed under it. Each time it holds the locks of

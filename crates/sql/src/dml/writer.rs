@@ -27,7 +27,7 @@ mod unique;
 
 use entries::ordered_indexes;
 pub use firing::Begun;
-pub use load_keys::LoadKeys;
+pub use load_keys::{Load, LoadKeys, Loads};
 pub use partitions::is_partition_changed;
 use regions::Origin;
 pub use settling::Unfinished;
@@ -215,6 +215,9 @@ impl<'a> Writer<'a> {
         prepared.complete_change(Some(old), &mut new, self.ctx)?;
         let (table, codec) = (&prepared.table, &prepared.codec);
         let primary = table.primary_key.as_ref();
+        if primary.is_none() {
+            self.ctx.row_ids.loads.forget(table.data_id);
+        }
         let keeps_key = primary.is_none_or(|primary| same_values(old, &new, &primary.columns));
         let keeps_region = (table.region_column()).is_none_or(|at| same_values(old, &new, &[at]));
         let new_key: Key = match primary {

@@ -12,15 +12,17 @@
 //! comes twice ends the attempt; the job then takes the other way, which also words the error.
 //!
 //! A load may have given the rows their keys already (`dml::writer::load_keys`). Then the steps only read, and the table stays where it is.
+//! If that load is known to be all that was ever written, they read only the last row.
 
 use super::super::DdlContext;
 use super::super::rows::{IndexExpressions, PAGE_BYTES};
+use crate::catalog::ids::is_below_row_ids;
 use crate::context::ReadView;
-use crate::dml::Successor;
+use crate::dml::{Load, Successor};
 use crate::jobs::work::{LockedRead, TableRead};
 use crate::table_codec::{Access, TableCodec};
 use txn::FreshBuilder;
-use txn::kv::{Key, Span};
+use txn::kv::{Changes, Key, Span};
 use types::{Datum, Result};
 
 /// A batch ends after so many bytes of keys and values, or so many keys.
@@ -133,10 +135,20 @@ pub(super) async fn are_in_place(
     let view = d.newest_view().await?;
     // Rows that came after the load lie at the end.
     if read.begin(codec.table())
-        && let [(key, stored, _)] = &view.scan(rows.clone(), true, 1, PAGE_BYTES).await?.rows[..]
-        && !is_in_place(key, stored)?
+        && let [(key, stored, at)] = &view.scan(rows.clone(), true, 1, PAGE_BYTES).await?.rows[..]
     {
-        return Ok(false);
+        if !is_in_place(key, stored)? {
+            return Ok(false);
+        }
+        let (last, loads) = (codec.view(stored)?, &d.statement.row_ids.loads);
+        if let [position] = primary.columns[..]
+            && let writer = last.writer()
+            && loads.of(codec.table().data_id) == Some(Load { writer, position })
+            && is_below_row_ids(&codec.column(&last, position)?)
+            && matches!(view.shards.changes(rows, *at, view.at), Changes::Keys(keys) if keys.is_empty())
+        {
+            read.is_over = true;
+        }
     }
     let end = read.bytes + READ_STEP_BYTES;
     while !read.is_over && read.bytes < end {

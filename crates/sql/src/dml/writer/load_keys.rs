@@ -9,16 +9,56 @@
 //! empty after it got that lock, and in ascending order. From the first batch that is otherwise, rows get row ids; so the table is still
 //! read in the order in which it was filled. A table with deleted rows does not count as empty: a cursor, or a statement that has
 //! waited, would take a new row for the one that had its key.
+//!
+//! # When the rows need not be read again
+//! The node remembers its loads ([`Loads`]), and forgets one when any of its own sessions updates the table. So a load that is
+//! remembered has committed its rows as it keyed them, if at all. Whether others have written the table since, its shards know.
 
 use super::Writer;
 use crate::catalog::ids::is_below_row_ids;
 use crate::dml::prepared::Prepared;
 use crate::table_codec::{Access, load_lock_key};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use txn::kv::{LockMode, WaitPolicy};
+use types::packed::xid::Xid;
 use types::{Datum, Result, Row};
 
 /// A load that begins with fewer rows is small, and copied sooner than its table is looked at.
 const LEAST_ROWS: usize = 1000;
+
+/// Loads that are remembered: a restore adds its keys after the rows of all tables.
+const MOST_LOADS: usize = 4096;
+
+/// A transaction has keyed rows by the column at this position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Load {
+    pub writer: Xid,
+    pub position: usize,
+}
+
+/// See the module. By data id.
+#[derive(Default)]
+pub struct Loads(Mutex<BTreeMap<u32, Load>>);
+
+impl Loads {
+    pub fn of(&self, data_id: u32) -> Option<Load> {
+        self.0.lock().get(&data_id).copied()
+    }
+
+    pub(super) fn forget(&self, data_id: u32) {
+        self.0.lock().remove(&data_id);
+    }
+
+    fn note(&self, data_id: u32, load: Load) {
+        let mut loads = self.0.lock();
+        if loads.len() >= MOST_LOADS {
+            // Data ids are given in order.
+            loads.pop_first();
+        }
+        loads.insert(data_id, load);
+    }
+}
 
 /// What the next rows of a statement get, if their table has no primary key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,7 +84,13 @@ impl Writer<'_> {
             LoadKeys::Undecided if rows.len() >= LEAST_ROWS => {
                 let mut positions = 0..prepared.table.columns.len();
                 match positions.find_map(|position| ascending(rows, position, i64::MIN)) {
-                    Some(keys) if self.claim_empty(prepared).await? => Some(keys),
+                    Some(keys @ LoadKeys::Column { position, .. })
+                        if self.claim_empty(prepared).await? =>
+                    {
+                        let (loads, writer) = (&self.ctx.row_ids.loads, self.xid);
+                        loads.note(prepared.table.data_id, Load { writer, position });
+                        Some(keys)
+                    }
                     _ => None,
                 }
             }
