@@ -395,6 +395,14 @@ impl Group {
         self.node.raft.raft_log.last_index()
     }
 
+    /// What that entry says. `None`: it changes the members, or is not kept.
+    pub fn last_command(&self) -> Option<Bytes> {
+        let context = raft::GetEntriesContext::empty(false);
+        let entries = (self.node.raft.raft_log).entries(self.last_index(), None, context);
+        let entry = entries.ok()?.pop()?;
+        (entry.get_entry_type() == raft::eraftpb::EntryType::EntryNormal).then_some(entry.data)
+    }
+
     /// Makes the leader probe its followers, when answers are missing.
     pub fn ping(&mut self) {
         self.node.ping();

@@ -43,6 +43,7 @@ mod damage;
 pub(crate) mod drafting;
 mod driver;
 mod handover;
+mod outcomes;
 mod overlap;
 mod pacing;
 mod parts;
@@ -464,7 +465,8 @@ impl LogWriter {
             let prepare = last.and_then(|entry| Prepare::peek(&entry.data));
             let committed = member.group.committed();
             member.group.step(message);
-            member.took_prepare = prepare.is_some();
+            // In other regions reads wait for a follower's apply.
+            member.may_defer = prepare.is_some() || !self.registry.is_spread();
             if member.group.is_leader() && member.group.committed() > committed {
                 self.prompt.decided(from);
             }

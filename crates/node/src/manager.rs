@@ -188,6 +188,7 @@ impl Manager {
     pub(crate) fn new(parts: Parts) -> Self {
         let clock = Arc::clone(&parts.env.clock);
         parts.gateway.set_cluster_version(parts.version);
+        (parts.shards.replicas.shared).set_cluster_version(parts.version);
         Manager {
             mover: Mover::new(Arc::clone(&parts.registry), clock, parts.identity.store),
             time: Arc::clone(&parts.shards.time),

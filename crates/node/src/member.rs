@@ -1,6 +1,7 @@
 //! A replica as the store's loop drives it: its Raft group, what is proposed and committed, and on what its
 //! lease stands.
 
+mod deferring;
 mod ground;
 #[cfg(test)]
 mod tests;
@@ -16,8 +17,8 @@ use membership::liveness::Liveness;
 use shard::read_leases::Granted;
 use shard::replica::{Replica, lease_moved, not_merged, not_split};
 use shard::{
-    Absorb, Clear, Command, Commit, CommitName, Hold, Outcome, Prepare, ReadLease, Resolve, Split,
-    StagedPart,
+    Absorb, Clear, Command, Commit, CommitName, Hold, Outcome, Prepare, ReadLease, Replaced,
+    Resolve, Split, StagedPart,
 };
 use sharding::{ShardDescriptor, ShardId};
 use smallvec::SmallVec;
@@ -26,9 +27,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use types::codec::Reader;
 use types::{Error, Result, StoreId, Timestamp};
-
-/// Committed entries that a follower leaves for later: those of a few transactions. With more, it applies them all at once.
-const MOST_APPLIED_LATER: usize = 8;
 
 /// Why a replica is to be looked at although nothing happens to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,13 +39,15 @@ pub(crate) enum WakeFor {
     Answers,
     /// They have, and have not been told what is committed.
     News,
+    /// The same, of ordinary entries.
+    OrdinaryNews,
     Orphans,
     Handover,
     /// Entries wait for holders of read leases.
     Readers,
     /// A handover waits for the end of standing leases, or of locks.
     Opportunity,
-    /// A follower has left entries for a message that does not come.
+    /// A follower has left entries for later.
     Apply,
 }
 
@@ -64,7 +64,8 @@ pub(crate) enum Effect {
     ReadLease(ReadLease),
     /// A transaction over several shards is whole here. With its record as it stands in the log.
     Prepare(Box<Prepare>, Bytes),
-    Outcome(Outcome),
+    /// With what its writes replace, if that is said.
+    Outcome(Outcome, Vec<Replaced>),
     Forget(Vec<CommitName>),
     /// For a neighbour of this generation. With its record as it stands in the log.
     Freeze(u64, Bytes),
@@ -87,8 +88,10 @@ impl Effect {
             // What follows it may have to wait.
             Effect::ReadLease(_) => true,
             Effect::Resolve(_) | Effect::Abandon(_) => true,
-            // The right shard inherits what is on the disk; whose keys an outcome writes is known after that.
-            Effect::Split(_) | Effect::Outcome(_) => true,
+            // The right shard inherits what is on the disk.
+            Effect::Split(_) => true,
+            // It may have many writes, which are applied in the order of their keys.
+            Effect::Outcome(_, replaced) => replaced.is_empty(),
             // They are rare.
             Effect::Freeze(..) | Effect::Thaw(_) | Effect::Renounce(_) | Effect::Hold(..) => true,
             // The other shard must be ready first.
@@ -167,8 +170,10 @@ pub(crate) struct Member {
     /// Committed and not applied yet, and the position up to which.
     pub(crate) committed: VecDeque<(Position, Effect)>,
     pub(crate) committed_to: Option<Position>,
-    /// The last message has brought a prepare: see [`Member::applies_later`].
-    pub(crate) took_prepare: bool,
+    /// Since the last message: see [`Member::applies_later`].
+    pub(crate) may_defer: bool,
+    /// An entry was committed that is not ordinary, and followers may not know yet.
+    pub(crate) has_urgent_news: bool,
     pub(crate) drafts: Drafts,
     /// What the shard is as of the copy that is arriving.
     pub(crate) arriving: Option<ShardDescriptor>,
@@ -225,7 +230,8 @@ impl Member {
             proposed: VecDeque::new(),
             committed: VecDeque::new(),
             committed_to: None,
-            took_prepare: false,
+            may_defer: false,
+            has_urgent_news: false,
             drafts: Drafts::default(),
             arriving: None,
             commit_ts,
@@ -483,6 +489,7 @@ impl Member {
             }
         }
         if entry.data.is_empty() {
+            self.has_urgent_news = true;
             return Ok(());
         }
         let effect = if entry.is_change {
@@ -497,6 +504,7 @@ impl Member {
             };
             Self::effect_of(command, entry.data, position)?
         };
+        self.has_urgent_news |= effect.deferred_work().is_none();
         self.committed.push_back((position, effect));
         Ok(())
     }
@@ -511,7 +519,10 @@ impl Member {
             }
             Command::Part(staged) => Effect::Part(staged),
             Command::Prepare(prepare) => Effect::Prepare(Box::new(prepare), record),
-            Command::Outcome(outcome) => Effect::Outcome(outcome),
+            Command::Outcome(mut outcome) => {
+                let replaced = std::mem::take(&mut outcome.replaced);
+                Effect::Outcome(outcome, replaced)
+            }
             Command::Forget(names) => Effect::Forget(names),
             Command::Resolve(resolve) => Effect::Resolve(resolve),
             Command::Abandon(name) => Effect::Abandon(name),
@@ -527,6 +538,16 @@ impl Member {
                 Effect::Absorb(Box::new(union))
             }
         })
+    }
+
+    /// To be called before entries are acknowledged.
+    pub(crate) fn end_own_read_lease(&self) {
+        let is_renewal = || match self.group.last_command().map(|it| Command::decode(&it)) {
+            Some(Ok(Command::ReadLease(lease))) => lease.holders.contains(&self.record.id),
+            _ => false,
+        };
+        self.replica
+            .end_read_lease(self.group.last_index(), is_renewal);
     }
 
     /// Nobody knows which read leases were granted until now: they may be anybody's, until `until`.
@@ -546,19 +567,6 @@ impl Member {
             && !self.readers.hold_back(&self.group, now)
             && !self.leaves_others_behind()
             && !self.applies_later()
-    }
-
-    /// Whether this follower leaves a few ordinary entries for its next message, or for [`WakeFor::Apply`]. The prepare that it has just
-    /// taken has an outcome to follow, and until then a client waits for the shards that this store leads (decision 51).
-    pub(crate) fn applies_later(&self) -> bool {
-        let is_ordinary = |(_, effect): &(Position, Effect)| {
-            use Effect::{Forget, Outcome, Prepare, Write};
-            matches!(effect, Write(_) | Prepare(..) | Outcome(_) | Forget(_))
-        };
-        self.took_prepare
-            && !self.group.is_leader()
-            && (1..=MOST_APPLIED_LATER).contains(&self.committed.len())
-            && self.committed.iter().all(is_ordinary)
     }
 
     /// Whether what is committed removes this very leader, and too few of the others know. Only it can tell them that

@@ -401,6 +401,8 @@ impl Store {
         self.env.spawn.spawn("small-shards", Box::pin(released));
         let sizes = Arc::clone(&manager).split_large_shards();
         self.env.spawn.spawn("shard-sizes", Box::pin(sizes));
+        let version = Arc::clone(&manager).follow_cluster_version();
+        self.env.spawn.spawn("cluster-version", Box::pin(version));
         manager.register(addresses)
     }
 
@@ -474,14 +476,9 @@ impl Store {
         self.manager.findings().await
     }
 
-    /// The cluster version as this store has it on its disk.
+    /// The cluster version as this store has it on its disk. It follows the cluster's while the store takes part.
     pub fn known_version(&self) -> watch::Receiver<Release> {
         self.manager.version.subscribe()
-    }
-
-    /// Keeps [`Store::known_version`] up to date, until it is this program's.
-    pub fn follow_cluster_version(&self) -> impl Future<Output = ()> + use<> {
-        Arc::clone(&self.manager).follow_cluster_version()
     }
 
     /// The cluster version and the nodes that are behind, asked now.

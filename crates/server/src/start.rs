@@ -220,7 +220,6 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
     });
     let sql = tokio::spawn(listener::serve(sql_listener, server, phases, compute));
     let registered = tokio::spawn(store.take_part(node.addresses.clone()));
-    tokio::spawn(store.follow_cluster_version());
     announce(sql_addr, http_addr);
 
     let failed = tokio::select! {

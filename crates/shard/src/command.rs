@@ -19,6 +19,7 @@
 //! | resolve   | 17   | name (16), commit_ts (8), count, numbers of parts                      |
 //! | prepare   | 18   | name (16), at (8), count, shards: first and last key; writes as in a commit |
 //! | hold      | 19   | name (16), key of the record, count, locks: key and mode (1)           |
+//! | outcome over | 20 | as an outcome, then count, what each write of the prepare replaces     |
 //!
 //! What a transaction over several shards writes in this one is whole with a prepare, and waits for the outcome: see
 //! [`crate::prepared`]. A large transaction's prepare has no writes. They come before it in parts, and are resolved or
@@ -66,6 +67,7 @@ const PART: u8 = 16;
 const RESOLVE: u8 = 17;
 const PREPARE: u8 = 18;
 const HOLD: u8 = 19;
+const OUTCOME_OVER: u8 = 20;
 
 /// One entry of a shard's log. The table above has the bytes of each kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,6 +155,7 @@ impl Command {
             Some(READ_LEASE) => ReadLease::read(&mut reader).map(Command::ReadLease),
             Some(PREPARE) => Prepare::read(&mut reader).map(Command::Prepare),
             Some(OUTCOME) => Outcome::read(&mut reader).map(Command::Outcome),
+            Some(OUTCOME_OVER) => Outcome::read_over(&mut reader).map(Command::Outcome),
             Some(FORGET) => read_forget(&mut reader).map(Command::Forget),
             Some(FREEZE) => reader.varint().map(Command::Freeze),
             Some(THAW) => reader.varint().map(Command::Thaw),

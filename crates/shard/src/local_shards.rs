@@ -11,6 +11,7 @@ mod history;
 mod holding;
 mod large;
 mod nearby;
+mod snapshots;
 mod split_locks;
 
 pub use nearby::Peers;
@@ -338,42 +339,7 @@ fn read_key(
 
 impl ShardServer for LocalShards {
     fn read_timestamp(&self, shards: &[(ShardId, u64)]) -> Answer<Timestamp> {
-        let mut at = Timestamp::ZERO;
-        // By read leases: of something above that, nobody here can say that it is the newest.
-        let mut most = Timestamp::MAX;
-        for (shard, generation) in shards {
-            let replica = ready!(self.replica(*shard));
-            if let Some((since, upto)) = replica.newest_by_read_lease(|| self.time.peek()) {
-                at = at.max(since);
-                most = most.min(upto);
-            } else {
-                at = match shards {
-                    [_] => replica.snapshot_timestamp(),
-                    // Above all commits of all of them; those in flight are waited for by whoever reads.
-                    _ => at.max(self.time.now()),
-                };
-                ready!(self.holds_now(&replica));
-            }
-            let descriptor = replica.descriptor();
-            if descriptor.generation != *generation {
-                return MaybeReady::ready(Err(self.mismatch(&replica)));
-            }
-        }
-        if most == Timestamp::MAX {
-            return MaybeReady::ready(Ok(at));
-        }
-        match at <= most && self.readable(most).is_ok() {
-            true => {
-                let shared = &self.replicas.shared;
-                shared.metrics.read_lease_snapshots.increment(1);
-                shared.read_lease_snapshots.fetch_add(1, Ordering::Relaxed);
-                MaybeReady::ready(Ok(most))
-            }
-            // The lease holders know a newer one.
-            false => MaybeReady::ready(Err(Failure::Refused(Refusal::NotLeaseHolder {
-                hint: None,
-            }))),
-        }
+        MaybeReady::ready(self.new_snapshot(shards))
     }
 
     fn reads_here(&self, shard: ShardId) -> bool {

@@ -34,7 +34,7 @@ use sharding::ShardDescriptor;
 use std::collections::BTreeMap;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
-use txn::kv::{Committed, Key, Span, Value, writes_catalog};
+use txn::kv::{Committed, Key, Span, Value, Write, writes_catalog};
 use txn::{Footprint, TxnId};
 use types::{Error, Timestamp, key};
 
@@ -71,7 +71,8 @@ pub struct Open {
 }
 
 enum Keys {
-    Single(Vec<Key>),
+    /// With their values.
+    Single(Arc<[Write]>),
     Between(Key, Key),
     /// See [`Prepared::staged`].
     Staged,
@@ -118,9 +119,7 @@ impl Open {
             reply: None,
             keys: match prepare.writes.len() {
                 0 => Keys::Staged,
-                1..=SINGLE_KEYS => {
-                    Keys::Single(prepare.writes.iter().map(|(key, _)| key.clone()).collect())
-                }
+                1..=SINGLE_KEYS => Keys::Single(prepare.writes[..].into()),
                 _ => Keys::Between(ends.0, ends.1),
             },
             waiting: Vec::new(),
@@ -139,7 +138,7 @@ impl Open {
             writes_catalog: false,
             catalog_before: Timestamp::ZERO,
             reply: None,
-            keys: Keys::Single(Vec::new()),
+            keys: Keys::Single(Arc::from([])),
             waiting: Vec::new(),
         }
     }
@@ -154,12 +153,22 @@ impl Open {
         is_small && self.commit_ts.is_some() && !self.writes_catalog && self.waiting.is_empty()
     }
 
+    /// See [`crate::Replica::prepared_writes`].
+    pub fn applied_writes(&self) -> Option<Arc<[Write]>> {
+        match &self.keys {
+            Keys::Single(writes) if self.is_applied => Some(Arc::clone(writes)),
+            _ => None,
+        }
+    }
+
     /// For those who validate against it.
     pub fn footprint(&self) -> Footprint {
         match &self.keys {
             // It was noted when its parts began to be resolved.
             Keys::Staged => Footprint::default(),
-            Keys::Single(keys) => Footprint::Keys(keys.clone().into()),
+            Keys::Single(writes) => {
+                Footprint::Keys(writes.iter().map(|(key, _)| key.clone()).collect())
+            }
             Keys::Between(first, last) => Footprint::Ranges([(first.clone(), last.clone())].into()),
         }
     }
@@ -179,8 +188,9 @@ impl Prepared {
     pub fn insert(&mut self, name: CommitName, open: Open) {
         match &open.keys {
             Keys::Staged => {}
-            Keys::Single(keys) => {
-                self.keys.extend(keys.iter().map(|key| (key.clone(), name)));
+            Keys::Single(writes) => {
+                self.keys
+                    .extend(writes.iter().map(|(key, _)| (key.clone(), name)));
             }
             Keys::Between(first, last) => {
                 self.spans.insert(name, (first.clone(), last.clone()));
@@ -196,8 +206,8 @@ impl Prepared {
     /// It is over, or never came into the log.
     pub fn remove(&mut self, name: CommitName) -> Option<Open> {
         let open = self.open.remove(&name)?;
-        if let Keys::Single(keys) = &open.keys {
-            for key in keys {
+        if let Keys::Single(writes) = &open.keys {
+            for (key, _) in writes.iter() {
                 if self.keys.get(key) == Some(&name) {
                     self.keys.remove(key);
                 }

@@ -36,6 +36,9 @@
 //! # Renewal
 //! When half of the time is over, a holder lets one question pass to the lease holder, which takes it for a wish to
 //! go on. Who reads no more lets the lease end; a silent shard sends nothing.
+//!
+//! The holder goes on answering while the next entry, and the last of its log, is a read lease for it. A leader that applies
+//! that entry waits for the holder anew. As it may be lost, the earlier grant is kept until the holder has a further entry.
 
 use consensus::{Group, ReplicaId};
 use smallvec::SmallVec;
@@ -78,10 +81,10 @@ pub struct Demand {
 struct Asker {
     store: StoreId,
     reads: u32,
-    /// It was given a lease since the last commit: the next question is a wish to go on.
+    /// It was given the last lease, and there was no commit since: the next question is a wish to go on.
     holds: bool,
-    /// It has asked since the last lease.
-    asked: bool,
+    /// Leases that it was given since its last question.
+    unasked: u32,
 }
 
 impl Demand {
@@ -97,28 +100,27 @@ impl Demand {
                 store,
                 reads: 0,
                 holds: false,
-                asked: false,
+                unasked: 0,
             });
             self.stores.len() - 1
         });
         let asker = &mut self.stores[at];
         asker.reads = asker.reads.saturating_add(1);
-        asker.asked = true;
+        asker.unasked = 0;
         asker.holds || asker.reads >= enough
     }
 
-    /// Who is to hold the next lease: whoever has asked enough, and holders that have asked since their last one, or
-    /// are in the first half of it still.
+    /// Who is to hold the next lease: whoever has asked enough, and holders that have asked since their last one but one.
+    /// Another holder's question may have come a moment before their own.
     pub fn take(&mut self, enough: u32) -> SmallVec<[StoreId; 4]> {
         let mut holders = SmallVec::new();
         for asker in &mut self.stores {
-            let goes_on = asker.holds || asker.reads >= enough;
-            if goes_on {
+            asker.holds = (asker.holds && asker.unasked < 2) || asker.reads >= enough;
+            if asker.holds {
                 holders.push(asker.store);
                 asker.reads = 0;
+                asker.unasked += 1;
             }
-            asker.holds = goes_on && asker.asked;
-            asker.asked = false;
         }
         holders
     }
@@ -167,11 +169,11 @@ impl Granted {
     /// Whether an entry after all read leases must not be applied yet by this group's leader. Followers show nothing
     /// to anybody, so they need not wait.
     pub fn hold_back(&mut self, group: &Group, now: Timestamp) -> bool {
-        self.holders.retain(|holder, grant| {
-            let ended = group.matched(*holder).is_some_and(|at| at > grant.index);
-            now <= grant.until && !ended
-        });
-        group.is_leader() && !self.holders.is_empty()
+        let matched = |holder: &ReplicaId| group.matched(*holder).unwrap_or(0);
+        self.holders
+            .retain(|holder, grant| now <= grant.until && matched(holder) <= grant.index + 1);
+        let mut holders = self.holders.iter();
+        group.is_leader() && holders.any(|(holder, grant)| matched(holder) <= grant.index)
     }
 
     /// Of the last lease's entry, or one that follows it.
@@ -209,6 +211,21 @@ mod tests {
         assert_eq!(demand.take(3)[..], [one, other], "it may be about to ask");
         assert!(demand.asked(other, at, 3));
         assert_eq!(demand.take(3)[..], [other]);
+    }
+
+    #[test]
+    fn a_holder_whose_question_always_comes_second_keeps_its_lease() {
+        let (first, second, at) = (StoreId(2), StoreId(3), Timestamp(7));
+        let mut demand = Demand::default();
+        for store in [first, second, first, second] {
+            demand.asked(store, at, 2);
+        }
+        assert_eq!(demand.take(2)[..], [first, second]);
+        for _ in 0..4 {
+            assert!(demand.asked(first, at, 2));
+            assert_eq!(demand.take(2)[..], [first, second]);
+            demand.asked(second, at, 2);
+        }
     }
 
     #[test]

@@ -94,6 +94,7 @@ pub struct Shared {
     pub standing_snapshots: AtomicU64,
     /// There are nodes in other regions.
     pub is_spread: AtomicBool,
+    is_finalized: AtomicBool,
     /// The standing leases that other stores hold, and whether there ever was one.
     pub(crate) grants: Mutex<Grants>,
     has_granted: AtomicBool,
@@ -111,6 +112,17 @@ pub struct Shared {
 }
 
 impl Shared {
+    /// Until it is told, other nodes count as running the release before this one.
+    pub fn set_cluster_version(&self, version: types::Release) {
+        let is_finalized = version >= types::Release::V0_2;
+        self.is_finalized.store(is_finalized, Ordering::Relaxed);
+    }
+
+    /// Whether no node runs release 0.1, or will again.
+    pub fn is_finalized(&self) -> bool {
+        self.is_finalized.load(Ordering::Relaxed)
+    }
+
     /// Of a store that has just been opened.
     pub fn new(
         store: StoreId,
@@ -127,6 +139,7 @@ impl Shared {
             metrics,
             standing_snapshots: AtomicU64::new(0),
             is_spread: AtomicBool::new(false),
+            is_finalized: AtomicBool::new(false),
             grants: Mutex::new(Grants::new(offset_millis)),
             has_granted: AtomicBool::new(false),
             announced: Mutex::new(Announced::new(time.peek(), offset_millis)),

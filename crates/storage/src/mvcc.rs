@@ -97,6 +97,16 @@ pub fn get<E: Engine + ?Sized>(
     }
 }
 
+/// When `key` was last written, and its value; `None` for a tombstone.
+pub fn get_newest<E: Engine + ?Sized>(
+    engine: &E,
+    key: &[u8],
+) -> Result<Option<(Timestamp, Option<Bytes>)>> {
+    let raw = engine.get(Keyspace::Data, key)?;
+    let version = raw.map(|raw| decode_version(key, raw)).transpose()?;
+    Ok(version.map(|version| (version.timestamp, version.value)))
+}
+
 /// Like [`get`], from a snapshot.
 pub fn get_at<S: Snapshot + ?Sized>(
     snapshot: &S,

@@ -1,6 +1,6 @@
 //! What a commit replaces is told with it.
 
-use super::{Cluster, Node, set};
+use super::{Cluster, Node, at_last, get, set};
 use futures::future::join_all;
 use std::ops::Bound;
 use storage::{Engine, Keyspace};
@@ -62,5 +62,55 @@ async fn no_version_is_lost_of_a_key_that_is_written_many_times_at_once() {
     cluster.until_settled().await;
     for node in &cluster.nodes {
         assert_eq!(old_versions(node, "key").len(), WRITES - 1);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn followers_need_not_read_what_a_commit_over_two_shards_overwrites() {
+    const COMMITS: usize = 20;
+    let cluster = Cluster::start(3).await;
+    cluster.until_settled().await;
+    for node in &cluster.nodes {
+        let mut version = node.store.known_version();
+        let known = version.wait_for(|it| *it == types::Release::OWN).await;
+        known.expect("the store is open");
+    }
+    let manager = &cluster.nodes[0].store.manager;
+    let split = manager.split_at("m".into(), "a test").await;
+    split.expect("a split");
+    cluster.until_all_settled(2).await;
+    let reports = cluster.reports().await;
+    let follows = |at: &usize| reports[*at].replicas.iter().all(|it| !it.leads);
+    let follower = (0..3).find(follows).expect("two shards have two leaders");
+    let write = async || {
+        let mut txn = (cluster.nodes[0].coordinator).begin(Isolation::ReadCommitted, false);
+        txn.begin_statement(ReadScope::All).await?;
+        txn.put(b"key".to_vec(), "value")?;
+        txn.put(b"other".to_vec(), "value")?;
+        txn.commit().await.map(drop)
+    };
+    at_last(&write).await;
+    let replicas = async || {
+        cluster.until_all_settled(2).await;
+        let report = cluster.reports().await.swap_remove(follower);
+        Vec::from_iter(report.replicas.iter().map(|it| (it.replica, it.damaged)))
+    };
+    let before = replicas().await;
+    cluster.damage(follower, "other");
+    for _ in 0..COMMITS {
+        at_last(&write).await;
+    }
+    // A read waits for the last outcome.
+    for key in ["key", "other"] {
+        get(&cluster.nodes[0].coordinator, key)
+            .await
+            .expect("a read");
+    }
+    assert_eq!(replicas().await, before);
+    let disk = &cluster.nodes[follower].disk;
+    disk.set_faults(|faults| faults.bad = None);
+    for node in &cluster.nodes {
+        let versions = ["key", "other"].map(|key| old_versions(node, key).len());
+        assert_eq!(versions, [COMMITS; 2]);
     }
 }

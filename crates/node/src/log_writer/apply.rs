@@ -4,6 +4,7 @@
 //! When a turn has taken [`TURN_TIME`], the rest is left for the next one.
 
 use super::births::{Changed, changed};
+use super::outcomes::{States, write_over};
 use super::{LogWriter, Outcome};
 use crate::member::{Effect, Member};
 use crate::replica_record::{Presence, ReplicaRecord};
@@ -37,6 +38,7 @@ impl LogWriter {
             Ok(true) => {
                 let took = self.env.clock.monotonic_nanos().saturating_sub(started);
                 self.metrics.apply_seconds.record(seconds(took));
+                self.look_at_orders();
             }
             Err(storage::Error::DiskFull(_)) => {
                 outcome.blocked = true;
@@ -131,7 +133,7 @@ impl LogWriter {
                 Effect::Resolve(resolve) => Some(resolve.commit_ts),
                 Effect::Clear(clear) => Some(clear.commit_ts),
                 Effect::Prepare(prepare, _) => Some(prepare.at),
-                Effect::Outcome(outcome) => outcome.commit_ts,
+                Effect::Outcome(outcome, _) => outcome.commit_ts,
                 Effect::Absorb(union) => Some(union.floor),
                 _ => None,
             });
@@ -356,7 +358,7 @@ fn finish(
                 member.replica.load.wrote(&prepare.writes, bytes, leads);
                 answers.extend(member.replica.prepare_applied(&prepare, now_nanos));
             }
-            Effect::Outcome(outcome) => {
+            Effect::Outcome(outcome, _) => {
                 member.drafts.drop_of(outcome.name);
                 member.replica.outcome_applied(&outcome);
             }
@@ -436,8 +438,11 @@ fn apply_effects(
     let (engine, effects) = (&**shared_engine, member.committed.make_contiguous());
     let together = effects.iter().position(|(_, effect)| effect.is_apart());
     let together = together.unwrap_or(effects.len());
+    let mut states = States::new(engine, &member.replica, &member.record.descriptor);
     if together > 0 || effects.is_empty() {
-        apply_commands(engine, batch, shard, &effects[..together], batch_writes)?;
+        let effects = &effects[..together];
+        apply_commands(engine, batch, shard, effects, batch_writes, &mut states)?;
+        states.write(batch);
         return Ok(together);
     }
     match &effects[0].1 {
@@ -446,9 +451,7 @@ fn apply_effects(
             super::parts::resolve(shared_engine, batch, member, &resolve)?;
         }
         Effect::Abandon(name) => provisional::abandon(shard, *name, engine, batch)?,
-        Effect::Outcome(outcome) => {
-            apply_outcome(engine, batch, &member.record.descriptor, outcome)?
-        }
+        Effect::Outcome(outcome, _) => states.end_apart(outcome, batch)?,
         Effect::Clear(clear) => {
             member.drafts.drop_cleared(clear);
             member.replica.note_cleared(&clear.start, clear.dropped);
@@ -470,32 +473,6 @@ fn apply_effects(
         _ => {}
     }
     Ok(1)
-}
-
-/// Makes versions of what is prepared, or forgets it.
-fn apply_outcome(
-    engine: &dyn Engine,
-    batch: &mut WriteBatch,
-    shard: &ShardDescriptor,
-    outcome: &shard::Outcome,
-) -> storage::Result<()> {
-    match (
-        provisional::load_state(shard.id, outcome.name, engine)?,
-        outcome.commit_ts,
-    ) {
-        (Some(Command::Prepare(mut prepare)), Some(at)) => {
-            // Some may have gone to a shard that was split off, which has them, too.
-            prepare.writes.retain(|(key, _)| shard.holds(key));
-            mvcc::apply_sorted(engine, batch, &prepare.writes, at)?;
-        }
-        // It is aborted, or was refused when it was asked for.
-        (Some(Command::Prepare(_)) | None, None) => {}
-        // It has ended before: the first outcome counts.
-        _ => return Ok(()),
-    }
-    let record = Command::Outcome(outcome.clone()).encode().into();
-    provisional::put_state(shard.id, outcome.name, record, batch);
-    Ok(())
 }
 
 /// All versions of all keys of a span, in pieces. Returns the bytes of the newest.
@@ -524,12 +501,13 @@ fn remove_span(
 }
 
 /// Small commits together, a large one in pieces.
-fn apply_commands(
+fn apply_commands<'a>(
     engine: &dyn Engine,
     batch: &mut WriteBatch,
     shard: ShardId,
-    effects: &[(Position, Effect)],
+    effects: &'a [(Position, Effect)],
     batch_writes: usize,
+    states: &mut States<'a>,
 ) -> storage::Result<()> {
     let small = batch_writes.saturating_mul(2);
     let is_large = |(_, effect): &(Position, Effect)| match effect {
@@ -556,15 +534,11 @@ fn apply_commands(
                         Effect::Part(staged) => {
                             provisional::put_part(shard, staged, applier.batch())
                         }
-                        Effect::Prepare(prepare, record) => {
-                            let record = record.clone();
-                            provisional::put_state(shard, prepare.name, record, applier.batch());
+                        Effect::Prepare(prepare, record) => states.prepare(prepare, record),
+                        Effect::Outcome(outcome, replaced) => {
+                            states.end_over(outcome, replaced, &mut applier)?;
                         }
-                        Effect::Forget(names) => {
-                            for name in names {
-                                provisional::remove_state(shard, *name, applier.batch());
-                            }
-                        }
+                        Effect::Forget(names) => states.forget(names),
                         _ => {}
                     }
                 }
@@ -578,17 +552,8 @@ fn apply_commit(commit: &Commit, applier: &mut Applier<dyn Engine>) -> storage::
     if commit.replaced.is_empty() {
         return applier.write_all(&commit.writes, commit.commit_ts);
     }
-    for (at, (key, value)) in commit.writes.iter().enumerate() {
-        let value = value.as_ref();
-        match commit.replaced.get(at).unwrap_or(&Replaced::Unsaid) {
-            Replaced::Unsaid => applier.write(key, value, commit.commit_ts)?,
-            Replaced::Nothing => applier.write_over(key, value, commit.commit_ts, None)?,
-            Replaced::Version(timestamp, old) => {
-                applier.write_over(key, value, commit.commit_ts, Some((*timestamp, old)))?;
-            }
-        }
-    }
-    Ok(())
+    let mut writes = commit.writes.iter().zip(&commit.replaced);
+    writes.try_for_each(|(write, replaced)| write_over(write, replaced, commit.commit_ts, applier))
 }
 
 /// Writes effects of log entries: of what is committed, so a part of the disk is kept for it.

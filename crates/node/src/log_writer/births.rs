@@ -74,7 +74,7 @@ pub(super) fn changed<'e>(
             | Effect::Abandon(_)
             | Effect::ReadLease(_)
             | Effect::Prepare(..)
-            | Effect::Outcome(_)
+            | Effect::Outcome(..)
             | Effect::Forget(_) => {}
         }
     }

@@ -161,7 +161,7 @@ pub(crate) fn answer(inbox: &Inbox, call: Bytes) -> impl Future<Output = Bytes> 
 
 impl LogWriter {
     /// Begins the drafts that can be made now, and answers for those that are finished.
-    pub(super) fn look_at_drafts(&mut self) {
+    pub(super) fn look_at_orders(&mut self) {
         let now = self.env.clock.monotonic_nanos();
         for (order, since_nanos) in std::mem::take(&mut self.orders) {
             let waited = Duration::from_nanos(now - since_nanos);
@@ -169,6 +169,11 @@ impl LogWriter {
                 self.orders.push((order, since_nanos));
             }
         }
+    }
+
+    /// The same, and replicas go on that have waited for one.
+    pub(super) fn look_at_drafts(&mut self) {
+        self.look_at_orders();
         for shard in std::mem::take(&mut self.awaiting) {
             if let Some(member) = self.members.get_mut(&shard) {
                 member.drafts.is_awaited = false;

@@ -78,6 +78,11 @@ impl LogWriter {
                 since_nanos: now,
                 stores: stores.map(ask).collect(),
             });
+            if let Some(member) = self.members.get_mut(&shard) {
+                // Followers begin once they know that the prepare is committed.
+                member.group.ping();
+                self.touched.insert(shard);
+            }
         }
         proposals
     }

@@ -8,7 +8,8 @@
 //! entries before it are then applied, in the same order everywhere, and of a key that one of them writes and
 //! that is not applied here yet, nothing is said. A leader proposes commits only once what earlier leaders left is
 //! applied, so those are its own. Tombstones count as nothing: each store removes its own when it likes.
-
+//! The same is said by the outcome of a prepare that is applied: until then no other entry writes its keys.
+//!
 //! # Rows of dropped tables
 //! Whoever deletes them does so some at a time (`sql/src/ddl/cleanup.rs`). Once no query reads them any more, such a commit becomes one
 //! entry that removes them and many that follow, with all their versions: without a word on each in the log, and without history,
@@ -24,10 +25,14 @@ use shard::{Clear, Command, Commit, Replaced, Shared};
 use sharding::ShardDescriptor;
 use std::ops::Bound;
 use storage::{Engine, Keyspace, mvcc};
+use txn::kv::Write;
 use types::{Timestamp, key};
 
 /// Longer values are not put into the log once more.
 const VALUE_BYTES: usize = 4 << 10;
+
+/// An outcome with more writes says nothing: it cannot be refused, and its entry must find room on a full disk.
+const OUTCOME_WRITES: usize = 64;
 
 /// How long a query of another node may still read a table that was dropped since it began.
 const LONGEST_QUERY_MILLIS: u64 = 600_000;
@@ -79,11 +84,23 @@ pub(super) fn say_what_is_replaced(
     }
     let mut written = keys_under_way(member);
     for command in commands {
-        if let Command::Commit(commit) = command {
-            if commit.writes.len() <= most_writes && commit.replaced.is_empty() {
-                commit.replaced = replaced(commit, &written, engine);
+        let is_known = |key: &Bytes| member.record.descriptor.holds(key) && !written.contains(key);
+        match command {
+            Command::Commit(commit) => {
+                if commit.writes.len() <= most_writes && commit.replaced.is_empty() {
+                    commit.replaced = replaced(&commit.writes, commit.commit_ts, engine, is_known);
+                }
+                written.extend(keys(commit));
             }
-            written.extend(keys(commit));
+            Command::Outcome(outcome) if readers.here.is_finalized() => {
+                if let Some(at) = outcome.commit_ts
+                    && let Some(writes) = member.replica.prepared_writes(outcome.name)
+                    && writes.len() <= OUTCOME_WRITES
+                {
+                    outcome.replaced = replaced(&writes, at, engine, is_known);
+                }
+            }
+            _ => {}
         }
     }
 }
@@ -177,19 +194,21 @@ fn keys(commit: &Commit) -> impl Iterator<Item = Bytes> {
     commit.writes.iter().map(|(key, _)| key.clone())
 }
 
-fn replaced(commit: &Commit, under_way: &FxHashSet<Bytes>, engine: &dyn Engine) -> Vec<Replaced> {
-    let one = |(key, _): &(Bytes, Option<Bytes>)| match under_way.contains(key) {
-        true => Replaced::Unsaid,
+/// `is_known`: whether the engine has what the entry will find under a key.
+fn replaced(
+    writes: &[Write],
+    commit_ts: Timestamp,
+    engine: &dyn Engine,
+    is_known: impl Fn(&Bytes) -> bool,
+) -> Vec<Replaced> {
+    let one = |(key, _): &Write| match is_known(key).then(|| mvcc::get_newest(engine, key)) {
         // Whoever applies it meets damage by itself.
-        false => {
-            mvcc::get(engine, key, Timestamp::MAX).map_or(Replaced::Unsaid, |found| match found {
-                None => Replaced::Nothing,
-                Some((value, at)) if at < commit.commit_ts && value.len() <= VALUE_BYTES => {
-                    Replaced::Version(at, value)
-                }
-                Some(_) => Replaced::Unsaid,
-            })
-        }
+        None | Some(Err(_)) => Replaced::Unsaid,
+        // A shard that was split off has applied this outcome, and was merged again.
+        Some(Ok(Some((at, _)))) if at >= commit_ts => Replaced::Unsaid,
+        Some(Ok(None | Some((_, None)))) => Replaced::Nothing,
+        Some(Ok(Some((_, Some(value))))) if value.len() > VALUE_BYTES => Replaced::Unsaid,
+        Some(Ok(Some((at, Some(value))))) => Replaced::Version(at, value),
     };
-    commit.writes.iter().map(one).collect()
+    writes.iter().map(one).collect()
 }

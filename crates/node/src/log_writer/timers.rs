@@ -24,11 +24,12 @@ const CROWD_DELAY: Duration = Duration::from_micros(200);
 const FAR_ELECTION: Duration = Duration::from_millis(600);
 /// A leader that has had no answer for so long asks again.
 const ANSWER_PATIENCE: Duration = Duration::from_millis(300);
-/// A leader tells followers what is committed if for so long there was no entry to tell it with. They need it for
-/// nothing that is waited for, only to be near when they take over.
+/// A leader tells followers what is committed if for so long there was no entry to tell it with.
 const NEWS_PATIENCE: Duration = Duration::from_millis(20);
-/// A follower that waits for the outcome of a prepare applies without it after so long. A deferred one comes in half of that.
-const APPLY_PATIENCE: Duration = Duration::from_millis(20);
+/// The same for ordinary entries within one region, which followers need only to be near when they take over.
+const ORDINARY_NEWS_PATIENCE: Duration = Duration::from_millis(150);
+/// All followers of a store apply what they have left for later at the same moments, which are so far apart.
+const APPLY_PERIOD: Duration = Duration::from_millis(50);
 /// A handover that has not come about in this time has failed.
 const TRANSFER_PATIENCE: Duration = Duration::from_secs(1);
 /// How much longer an unfit store waits before it stands for election: an election takes less, so if nobody leads
@@ -109,7 +110,8 @@ impl LogWriter {
         } else {
             member.attempts = 0;
             if member.applies_later() {
-                Some((WakeFor::Apply, APPLY_PATIENCE))
+                let passed = Duration::from_nanos(now % APPLY_PERIOD.as_nanos() as u64);
+                Some((WakeFor::Apply, APPLY_PERIOD - passed))
             } else if let Some(wait) = member.waits_for_readers(self.clock.peek()) {
                 Some((WakeFor::Readers, wait.min(ANSWER_PATIENCE)))
             } else if member.transfer_to.is_some()
@@ -121,7 +123,10 @@ impl LogWriter {
             } else if let Some(awaited) = member.awaited(|store| connected.contains(&store)) {
                 Some(match awaited {
                     Awaited::Entries => (WakeFor::Answers, ANSWER_PATIENCE),
-                    Awaited::Commit => (WakeFor::News, NEWS_PATIENCE),
+                    Awaited::Commit if member.has_urgent_news || self.registry.is_spread() => {
+                        (WakeFor::News, NEWS_PATIENCE)
+                    }
+                    Awaited::Commit => (WakeFor::OrdinaryNews, ORDINARY_NEWS_PATIENCE),
                 })
             } else if !member.is_alone() && member.replica.has_waiting() {
                 Some((WakeFor::Orphans, WAITING_LOOK))
@@ -167,7 +172,8 @@ impl LogWriter {
             let Some(member) = self.members.get_mut(&shard) else {
                 continue;
             };
-            member.took_prepare = false;
+            member.may_defer = false;
+            member.has_urgent_news &= member.wake_for != WakeFor::News;
             if member.has_lease_in_vain(self.clock.peek()) {
                 // Without support there is no lease, and without a quorum nobody who would depose this leader.
                 // Who reads asks elsewhere; whose commits are in flight is told after some time.

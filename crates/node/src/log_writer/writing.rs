@@ -73,8 +73,7 @@ impl LogWriter {
             if member.group.has_pending() || !member.group.has_effects() {
                 continue;
             }
-            // Before any entry after it is acknowledged.
-            member.replica.end_read_lease(member.group.last_index());
+            member.end_own_read_lease();
             let effects = member.group.effects(&mut batch);
             must_sync |= effects.must_sync;
             if effects.snapshot.is_some() {

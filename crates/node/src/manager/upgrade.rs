@@ -55,8 +55,9 @@ impl Manager {
             self.identity.put(version, &mut batch);
             self.shards.engine.write(batch)?;
             self.shards.engine.sync()?;
-            self.version.send_replace(version);
             self.gateway.set_cluster_version(version);
+            self.shards.replicas.shared.set_cluster_version(version);
+            self.version.send_replace(version);
         }
         Ok(version)
     }
@@ -149,7 +150,7 @@ mod tests {
         // A store that was away learns it from the row.
         leave_at(store, &disk, Release::PREVIOUS).await;
         let store = open(&disk).unwrap();
-        store.follow_cluster_version().await;
+        Arc::clone(&store.manager).follow_cluster_version().await;
         store.shutdown().await;
         let store = open(&disk).unwrap();
         assert_eq!(*store.known_version().borrow(), Release::OWN);

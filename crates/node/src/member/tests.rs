@@ -61,6 +61,7 @@ impl Node {
             Arc::clone(&clock),
             100,
         );
+        shared.set_cluster_version(types::Release::OWN);
         let replica = Arc::new(Replica::new(descriptor.clone(), Arc::new(shared)));
         let record = ReplicaRecord {
             id: ReplicaId(name),
@@ -102,6 +103,7 @@ impl Node {
         let member = &mut self.member;
         loop {
             if member.group.has_effects() {
+                member.end_own_read_lease();
                 let mut batch = WriteBatch::default();
                 said.extend(member.group.effects(&mut batch).messages);
                 self.disk.write(batch).expect("a sound disk");
@@ -316,10 +318,10 @@ fn the_last_leader_stands_first_and_no_two_have_one_rank() {
 }
 
 #[test]
-fn a_follower_that_has_taken_a_prepare_leaves_only_a_few_ordinary_entries_for_later() {
+fn a_follower_leaves_only_so_many_ordinary_entries_for_later() {
     let [mut one, mut two, _] = three();
     elect(&mut one, &mut two);
-    (one.member.took_prepare, two.member.took_prepare) = (true, true);
+    (one.member.may_defer, two.member.may_defer) = (true, true);
     // Returns how many entries the follower has left.
     let mut commit = |command: Command| {
         one.member.group.propose([command.encode().into()]);
@@ -331,8 +333,62 @@ fn a_follower_that_has_taken_a_prepare_leaves_only_a_few_ordinary_entries_for_la
         two.member.committed.len()
     };
     let ordinary = || Command::Forget(Vec::new());
-    for left in (1..=MOST_APPLIED_LATER).chain([0, 1]) {
+    for left in (1..=deferring::MOST_DEFERRED).chain([0, 1]) {
         assert_eq!(commit(ordinary()), left);
     }
     assert_eq!(commit(Command::Thaw(1)), 0);
+}
+
+fn read_lease_for(holder: u64) -> ReadLease {
+    ReadLease {
+        since: NOW,
+        at: NOW,
+        until: NOW.plus_millis(800),
+        catalog: Timestamp::ZERO,
+        holders: vec![ReplicaId(holder)],
+    }
+}
+
+/// The first leads, and the second holds a read lease by the last entry.
+fn leader_and_reader() -> (Node, Node) {
+    let [mut one, mut two, _] = three();
+    elect(&mut one, &mut two);
+    let (lease, index) = (read_lease_for(2), one.member.group.last_index());
+    one.member.readers.grant(&lease.holders, index, lease.until);
+    two.member.replica.read_lease_applied(&lease, index, true);
+    (one, two)
+}
+
+#[test]
+fn a_read_lease_ends_with_any_entry_but_its_renewal() {
+    let lease = |holder| Command::ReadLease(read_lease_for(holder));
+    let other = || Command::Forget(Vec::new());
+    let cases = [
+        (vec![lease(2)], true),
+        (vec![lease(3)], false),
+        (vec![other()], false),
+        (vec![lease(2), other()], false),
+        (vec![other(), lease(2)], false),
+    ];
+    for (commands, goes_on) in cases {
+        let (mut one, mut two) = leader_and_reader();
+        let entries = commands.iter().map(|it| it.encode().into());
+        one.member.group.propose(entries);
+        two.takes(&one.drive());
+        let holds = two.member.replica.has_read_lease(NOW);
+        assert_eq!(holds, goes_on, "{commands:?}");
+    }
+}
+
+/// The entry may be a renewal, which another leader replaces in all logs but the holder's.
+#[test]
+fn a_leader_remembers_a_reader_that_has_acknowledged_only_one_more_entry() {
+    let (mut one, mut two) = leader_and_reader();
+    for is_remembered in [true, false] {
+        one.member.group.propose([Bytes::new()]);
+        let answers = two.takes(&one.drive());
+        one.takes(&answers);
+        assert_eq!(one.member.committed_to, None, "it is applied");
+        assert_eq!(one.member.readers.until().is_some(), is_remembered);
+    }
 }

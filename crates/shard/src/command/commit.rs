@@ -102,7 +102,7 @@ impl Commit {
 }
 
 impl Replaced {
-    fn put(&self, out: &mut Vec<u8>) {
+    pub(super) fn put(&self, out: &mut Vec<u8>) {
         match self {
             Replaced::Unsaid => out.push(0),
             Replaced::Nothing => out.push(1),
@@ -114,7 +114,7 @@ impl Replaced {
         }
     }
 
-    fn read(reader: &mut Reader) -> Option<Self> {
+    pub(super) fn read(reader: &mut Reader) -> Option<Self> {
         Some(match reader.varint()? {
             0 => Replaced::Unsaid,
             1 => Replaced::Nothing,
@@ -155,7 +155,7 @@ pub(super) fn room(writes: &[(Bytes, Option<Bytes>)]) -> usize {
     payload.sum::<usize>() + CHECKSUM_BYTES
 }
 
-fn replaced_room(replaced: &[Replaced]) -> usize {
+pub(super) fn replaced_room(replaced: &[Replaced]) -> usize {
     let room = |replaced: &Replaced| match replaced {
         Replaced::Unsaid | Replaced::Nothing => 1,
         Replaced::Version(_, value) => value.len() + 12,

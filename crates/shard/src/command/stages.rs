@@ -1,7 +1,7 @@
 //! Commands of transactions that commit in several steps: large ones, those over several shards, and prepared ones.
 
-use super::commit::{put_writes, read_writes, room};
-use super::{CommitName, HOLD, OUTCOME, PART, PREPARE, RESOLVE};
+use super::commit::{Replaced, put_writes, read_writes, replaced_room, room};
+use super::{CommitName, HOLD, OUTCOME, OUTCOME_OVER, PART, PREPARE, RESOLVE};
 use crate::prepared::Shards;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -58,6 +58,8 @@ pub struct Outcome {
     pub decided_at: Timestamp,
     /// Those that have to apply it, before it can be forgotten. Empty: the transaction was refused before it was known here.
     pub shards: Arc<[(Bytes, Bytes)]>,
+    /// What each write of the prepare replaces, in their order; empty if it is not said. Only the log has it.
+    pub replaced: Vec<Replaced>,
 }
 
 /// Locks that stay until their name is forgotten: see `replica/holds.rs`.
@@ -157,12 +159,20 @@ impl Prepare {
 
 impl Outcome {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let mut out = vec![OUTCOME];
+        let mut out = Vec::with_capacity(replaced_room(&self.replaced) + 256);
+        out.push(match self.replaced.is_empty() {
+            true => OUTCOME,
+            false => OUTCOME_OVER,
+        });
         self.name.put(&mut out);
         for timestamp in [self.commit_ts.unwrap_or(Timestamp::ZERO), self.decided_at] {
             out.extend_from_slice(&timestamp.0.to_le_bytes());
         }
         put_shards(&mut out, &self.shards);
+        if !self.replaced.is_empty() {
+            put_varint(&mut out, self.replaced.len() as u64);
+            self.replaced.iter().for_each(|it| it.put(&mut out));
+        }
         out
     }
 
@@ -172,6 +182,16 @@ impl Outcome {
             commit_ts: Some(Timestamp(reader.u64()?)).filter(|at| *at > Timestamp::ZERO),
             decided_at: Timestamp(reader.u64()?),
             shards: read_shards(reader)?,
+            replaced: Vec::new(),
+        })
+    }
+
+    pub(super) fn read_over(reader: &mut Reader) -> Option<Self> {
+        let outcome = Outcome::read(reader)?;
+        let replaced = (0..reader.varint()?).map(|_| Replaced::read(reader));
+        Some(Outcome {
+            replaced: replaced.collect::<Option<_>>()?,
+            ..outcome
         })
     }
 }

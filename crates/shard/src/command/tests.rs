@@ -101,13 +101,16 @@ fn prepare() -> impl Strategy<Value = Command> {
 
 fn outcome() -> impl Strategy<Value = Command> {
     let shards = proptest::collection::vec((bytes(20), bytes(20)), 0..3);
-    (name(), proptest::option::of(1u64..), any::<u64>(), shards).prop_map(
-        |(name, at, decided_at, shards)| {
+    let replaced = proptest::collection::vec(replaced(20), 0..3);
+    let at = proptest::option::of(1u64..);
+    (name(), at, any::<u64>(), shards, replaced).prop_map(
+        |(name, at, decided_at, shards, replaced)| {
             Command::Outcome(Outcome {
                 name,
                 commit_ts: at.map(Timestamp),
                 decided_at: Timestamp(decided_at),
                 shards: shards.into(),
+                replaced,
             })
         },
     )

@@ -12,8 +12,10 @@ use crate::command::{Command, CommitName, Outcome, Prepare};
 use crate::prepared::{Known, Open, touches};
 use crate::store_loop::Proposal;
 use futures::channel::oneshot;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use txn::conflict::Other;
+use txn::kv::Write;
 use txn::kv::{Committed, TxnId};
 use txn::shard_server::{ConfirmRequest, Failure, Fate, LeaseId, SentCommit};
 use types::{Error, SqlState, Timestamp};
@@ -123,8 +125,9 @@ impl Replica {
             .saturating_sub(waited.min(SILENT_MILLIS) * 1_000_000);
         let keys = prepare.writes.iter().map(|(key, _)| key);
         state.table_changes.note(keys, at);
-        if prepare.writes.is_empty() {
-            state.table_changes.forget(at);
+        if let Some(parts) = state.prepared.staged.get(&name) {
+            let firsts = parts.iter().map(|part| &part.first);
+            state.table_changes.note_tables(firsts, at);
         }
         state.prepared.insert(name, open);
         // Before anybody can read at its timestamp.
@@ -196,6 +199,11 @@ impl Replica {
             catalog_before: open.catalog_before,
         };
         Some(PrepareAnswer(open.reply.take()?, prepared))
+    }
+
+    /// What an applied prepare writes, unless that is much or its outcome is applied.
+    pub fn prepared_writes(&self, name: CommitName) -> Option<Arc<[Write]>> {
+        self.state.lock().prepared.get_mut(name)?.applied_writes()
     }
 
     /// A prepare never came into the log, or is of no effect there.
@@ -361,6 +369,7 @@ impl Replica {
             commit_ts,
             decided_at: self.shared.time.peek(),
             shards: open.map(|open| open.shards.clone()).unwrap_or_default(),
+            replaced: Vec::new(),
         };
         let proposal = Proposal::new(self.shard, lease, Command::Outcome(outcome));
         match may_be_deferred && self.shared.locks.transactions() >= SIBLINGS {

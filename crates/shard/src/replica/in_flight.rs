@@ -16,6 +16,17 @@ use txn::Footprint;
 use types::Timestamp;
 
 impl Replica {
+    /// The same as [`Replica::snapshot_timestamp`], but as low as it can be, so that read leases of other shards may vouch for it.
+    pub fn least_snapshot_timestamp(&self) -> Timestamp {
+        let is_decided = !self.has_prepared();
+        let newest = Timestamp(self.newest.load(Ordering::Relaxed)).max(self.decided_at());
+        let snapshot = self.snapshot_timestamp();
+        match is_decided {
+            true => newest.min(snapshot),
+            false => snapshot,
+        }
+    }
+
     /// The timestamp of a new snapshot, as far as this shard has a say. See the module.
     pub fn snapshot_timestamp(&self) -> Timestamp {
         let newest = Timestamp(self.newest.load(Ordering::Relaxed));

@@ -26,7 +26,7 @@ pub(super) struct Offers {
 
 /// A read lease that is held here.
 pub(super) struct Holding {
-    /// Of its entry. Any later one ends it.
+    /// Of its entry. Any later one ends it, but for its renewal.
     index: u64,
     since: Timestamp,
     at: Timestamp,
@@ -137,10 +137,13 @@ impl Replica {
         self.state.lock().offers.under_way = false;
     }
 
-    /// The log reaches to `last`, and that is about to be acknowledged.
-    pub fn end_read_lease(&self, last: u64) {
+    /// The log reaches to `last`, and that is about to be acknowledged. `is_renewal`: that entry is a read lease for this replica.
+    pub fn end_read_lease(&self, last: u64, is_renewal: impl FnOnce() -> bool) {
         let holding = self.holding.load();
-        if holding.as_ref().is_some_and(|it| it.index < last) {
+        let Some(held) = holding.as_ref().filter(|it| it.index < last) else {
+            return;
+        };
+        if !(held.index + 1 == last && self.shared.is_finalized() && is_renewal()) {
             self.holding.store(None);
         }
     }

@@ -5,7 +5,7 @@ use super::pools::Pools;
 use super::roll_call::Debts;
 use super::search::{Next, Search};
 use super::touched::Touched;
-use crate::kv::Key;
+use crate::kv::{Key, TxnId};
 use crate::node_clock::NodeClock;
 use crate::shard_server::{Answer, Failure, Refusal, ShardServer};
 use arc_swap::ArcSwap;
@@ -49,6 +49,8 @@ pub(super) struct Shared {
     pub(super) debts: Debts,
     /// Of the large transactions that are committed here and not known to be resolved.
     pub(super) unresolved_parts: AtomicU64,
+    /// Shares of transactions whose outcome all shards have applied, and that are still to be forgotten.
+    pub(super) ended: Mutex<Vec<(TxnId, (Key, Key))>>,
     /// A connection was made since the last roll call.
     pub(super) has_met: AtomicBool,
     /// A node may run release 0.1, which releases the locks of a commit that it refuses for its keys.
@@ -118,6 +120,7 @@ impl Shared {
             touched: Touched::default(),
             pools: Pools::default(),
             unresolved_parts: AtomicU64::new(0),
+            ended: Mutex::default(),
             debts: Debts::default(),
             has_met: AtomicBool::new(false),
             may_meet_0_1: AtomicBool::new(false),

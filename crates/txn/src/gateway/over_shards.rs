@@ -41,6 +41,7 @@ use super::commit::{final_error, locks_lost, unknown_outcome};
 use super::search::Search;
 use super::touched::Touches;
 use crate::kv::{CommitRequest, Committed, Key, Participants, Span, Staged, TxnId, Value};
+use crate::read_set::successor;
 use crate::shard_server::{Answer, ConfirmRequest, Failure, Fate, LeaseId, Refusal, ShardServer};
 use futures::future::{Either, join_all, select};
 use sharding::{Router, ShardId};
@@ -52,6 +53,9 @@ use types::{Error, Result, StoreId, Timestamp};
 /// How often shards hear that a commit goes on that takes long in others. They take a gateway that is silent for a second for
 /// lost.
 const KEEP_ALIVE: Duration = Duration::from_millis(300);
+
+/// Transactions that end within so long are forgotten together: each message would wake its store.
+const FORGET_PAUSE: Duration = Duration::from_millis(50);
 
 /// What a transaction writes in one shard.
 struct Share {
@@ -385,10 +389,20 @@ impl Shared {
             // The shards that were not reached ask by themselves.
             return;
         }
+        let mut ended = self.ended.lock();
+        if ended.is_empty() {
+            let forget = Arc::clone(self).forget_later();
+            self.env.spawn.spawn("forget", Box::pin(forget));
+        }
+        ended.extend(spans.iter().map(|span| (txn, span.clone())));
+    }
+
+    async fn forget_later(self: Arc<Self>) {
+        self.env.clock.sleep(FORGET_PAUSE).await;
+        let ended = std::mem::take(&mut *self.ended.lock());
         let router = self.router.load();
-        for (first, last) in spans {
-            let end = [&last[..], b"\0"].concat();
-            for route in router.overlapping(first, Some(&end)) {
+        for (txn, (first, last)) in ended {
+            for route in router.overlapping(&first, Some(&successor(&last))) {
                 if let Some(holder) = route.holder {
                     self.server(holder).forget(route.shard.id, txn);
                 }

@@ -104,10 +104,7 @@ impl Shared {
         let is_here = |it: &Answerer| {
             matches!(it, Answerer::ReadLease) || *it == Answerer::Holder(Some(self.store))
         };
-        if !answerers
-            .iter()
-            .all(|it| is_here(it) && *it == answerers[0])
-        {
+        if !answerers.iter().all(is_here) {
             return MaybeReady::pending(
                 Arc::clone(self).ask_stores(groups(self, routes, &answerers)),
             );
@@ -231,8 +228,7 @@ fn unless_refused(answer: std::result::Result<Timestamp, Failure>) -> Result<Opt
     }
 }
 
-/// Where a shard's newest timestamp is asked for. Read leases are asked apart from this store's own leases: they vouch for no
-/// timestamp as new as those give.
+/// Where a shard's newest timestamp is asked for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Answerer {
     ReadLease,

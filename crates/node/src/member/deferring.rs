@@ -1,0 +1,37 @@
+//! Followers apply in batches (decision 57).
+//!
+//! No client waits for a follower's apply, and entries take less time together than one after the other.
+//! So ordinary entries wait for [`WakeFor::Apply`], unless they are many, and their leader is in no hurry to say that they are committed.
+//!
+//! [`WakeFor::Apply`]: super::WakeFor::Apply
+
+use super::{Effect, Member};
+
+/// Entries and their writes that a follower leaves for later: about a millisecond of work.
+pub(super) const MOST_DEFERRED: usize = 256;
+
+impl Effect {
+    /// What it counts towards [`MOST_DEFERRED`]. `None`: it is not ordinary. Something may wait for other replicas to apply it.
+    pub(super) fn deferred_work(&self) -> Option<usize> {
+        let writes = match self {
+            Effect::Write(commit) => commit.writes.len(),
+            // Of a large transaction: the leader waits for drafts.
+            Effect::Prepare(prepare, _) if prepare.writes.is_empty() => return None,
+            Effect::Prepare(prepare, _) => prepare.writes.len(),
+            Effect::Outcome(_, replaced) => replaced.len(),
+            Effect::Forget(_) => 0,
+            _ => return None,
+        };
+        Some(1 + writes)
+    }
+}
+
+impl Member {
+    /// Whether this follower leaves what is committed for later.
+    pub(crate) fn applies_later(&self) -> bool {
+        let work = || self.committed.iter().map(|(_, it)| it.deferred_work());
+        self.may_defer
+            && !self.group.is_leader()
+            && (work().sum::<Option<usize>>()).is_some_and(|it| (1..=MOST_DEFERRED).contains(&it))
+    }
+}
