@@ -56,21 +56,29 @@ impl Snapshots {
             if let Err(error) = snapshots.reclaim(&record.descriptor).await {
                 tracing::warn!(%error, shard = shard.0, "the space of a removed replica is not freed yet");
             }
-            let mut batch = WriteBatch::default();
-            ReplicaRecord {
-                presence: Presence::Gone,
-                ..record
-            }
-            .put(&mut batch);
-            match snapshots.engine.write(batch) {
-                Ok(()) => {
-                    snapshots.removing.lock().remove(&shard);
-                }
-                // The next start does it again.
-                Err(error) => tracing::warn!(%error, shard = shard.0, "a removal is not noted"),
-            }
+            snapshots.note_removal(record).await;
         };
         self.env.spawn.spawn("replica-removal", Box::pin(task));
+    }
+
+    /// Until that is written, the store takes no replica with any of those keys.
+    async fn note_removal(&self, mut record: ReplicaRecord) {
+        let shard = record.descriptor.id;
+        record.presence = Presence::Gone;
+        loop {
+            let mut batch = WriteBatch::default();
+            record.put(&mut batch);
+            let Err(error) = self.engine.write(batch) else {
+                self.removing.lock().remove(&shard);
+                return;
+            };
+            tracing::warn!(%error, shard = shard.0, "a removal is not noted yet");
+            self.env.clock.sleep(RETRY_PAUSE).await;
+            if !self.is_open() {
+                // The next start does it again.
+                return;
+            }
+        }
     }
 
     /// The folder of a node that leaves is of no further use. To empty it would take as much work as the copies that replace it.
