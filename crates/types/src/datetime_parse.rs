@@ -73,18 +73,30 @@ pub fn parse_date(text: &str, ctx: ParseContext<'_>) -> Result<i32> {
     })
 }
 
+/// A time of day may also be written as `T04:05`, `040506` or `T0405-08`, which would else be no time.
+fn scan_time_of_day(text: &str, ctx: ParseContext<'_>) -> Result<Parsed, Refusal> {
+    let parsed = scan(text, ctx);
+    if parsed.as_ref().is_ok_and(|it| it.time.is_some()) {
+        return parsed;
+    }
+    let time = text.trim();
+    let time = time.strip_prefix(['t', 'T']).unwrap_or(time);
+    let digits = time.bytes().take_while(u8::is_ascii_digit).count();
+    let spelled = match digits {
+        1 | 2 => time.to_owned(),
+        4 => format!("{}:{}:00{}", &time[..2], &time[2..4], &time[4..]),
+        6 => format!("{}:{}:{}", &time[..2], &time[2..4], &time[4..]),
+        _ => return parsed,
+    };
+    match time[digits..].matches(['-', '/']).count() {
+        0 | 1 => scan(&spelled, ctx),
+        _ => parsed,
+    }
+}
+
 pub fn parse_time(text: &str, ctx: ParseContext<'_>) -> Result<i64> {
     const NAME: &str = "time";
-    let packed = text.trim();
-    let (digits, fraction) = packed.split_at(packed.find('.').unwrap_or(packed.len()));
-    if matches!(digits.len(), 4 | 6) && digits.bytes().all(|b| b.is_ascii_digit()) {
-        // `040506`
-        let (hours, rest) = digits.split_at(2);
-        let (minutes, seconds) = rest.split_at(2);
-        let seconds = if seconds.is_empty() { "00" } else { seconds };
-        return parse_time(&format!("{hours}:{minutes}:{seconds}{fraction}"), ctx);
-    }
-    let parsed = scan(text, ctx).map_err(|r| refuse(r, text, NAME))?;
+    let parsed = scan_time_of_day(text, ctx).map_err(|r| refuse(r, text, NAME))?;
     match (parsed.special, parsed.time) {
         (Some(Special::Now), None) => Ok(ctx.zone.to_local(ctx.now).rem_euclid(MICROS_PER_DAY)),
         (None, Some(time)) => Ok(time),
@@ -94,7 +106,7 @@ pub fn parse_time(text: &str, ctx: ParseContext<'_>) -> Result<i64> {
 
 /// Reads a time of day, and the seconds east of UTC of the text's zone or else the context's.
 pub fn parse_timetz(text: &str, ctx: ParseContext<'_>) -> Result<(i64, i32)> {
-    let parsed = scan(text, ctx).map_err(|r| refuse(r, text, "time with time zone"))?;
+    let parsed = scan_time_of_day(text, ctx).map_err(|r| refuse(r, text, "time with time zone"))?;
     let (time, zone) = (
         parse_time(text, ctx)?,
         parsed.zone.as_ref().unwrap_or(ctx.zone),

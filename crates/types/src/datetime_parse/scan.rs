@@ -136,9 +136,32 @@ impl DateFields {
             || self.day_of_year.is_some()
     }
 
-    fn resolve(mut self) -> Result<Option<i64>, Refusal> {
+    /// Takes a date of three numbers, each with its count of digits.
+    fn set_numbers(&mut self, numbers: [(i64, usize); 3], order: DateOrder) -> Result<(), Refusal> {
+        let [first, second, third] = numbers;
+        let (year, month, day) = match order {
+            _ if first.1 > 2 => (first, second.0, third.0),
+            DateOrder::Mdy => (third, first.0, second.0),
+            DateOrder::Dmy => (third, second.0, first.0),
+            DateOrder::Ymd => (first, second.0, third.0),
+        };
+        self.year = Some(year);
+        self.month = Some(u32::try_from(month).map_err(|_| Refusal::DateRange)?);
+        self.day = Some(day);
+        Ok(())
+    }
+
+    fn resolve(mut self, order: DateOrder) -> Result<Option<i64>, Refusal> {
         if let Some(julian) = self.julian {
-            return Ok(Some(julian - i64::from(JULIAN_UNIX_EPOCH)));
+            return match self.loose.is_empty() {
+                true => Ok(Some(julian - i64::from(JULIAN_UNIX_EPOCH))),
+                false => Err(Refusal::Syntax),
+            };
+        }
+        // `1999 01 08`
+        if let (false, Ok(numbers)) = (self.any(), self.loose[..].try_into()) {
+            self.set_numbers(numbers, order)?;
+            self.loose.clear();
         }
         // "Jan 8, 1999" and its like: a day has up to two digits and comes first if both do.
         for (value, width) in std::mem::take(&mut self.loose) {
@@ -222,13 +245,22 @@ fn clock(hour: i64, minute: i64, second: i64, micros: i64) -> Result<i64, Refusa
     Ok(total)
 }
 
-/// Microseconds of the digits after a point, rounded to the nearest.
+/// That part of a unit which the digits after a point are. As in PostgreSQL it is computed in floating point, and a tie goes to the even side.
+fn part_of(unit_micros: i64, digits: &str) -> i64 {
+    let fraction: f64 = format!("0.{digits}").parse().unwrap_or(0.0);
+    (fraction * unit_micros as f64).round_ties_even() as i64
+}
+
+/// Microseconds of the digits after the point of the seconds.
 pub(crate) fn fraction_micros(digits: &str) -> i64 {
+    if digits.len() > 6 {
+        return part_of(MICROS_PER_SECOND, digits);
+    }
     let mut value = 0;
     for i in 0..6 {
         value = value * 10 + digits.as_bytes().get(i).map_or(0, |d| i64::from(d - b'0'));
     }
-    value + i64::from(digits.as_bytes().get(6).is_some_and(|d| *d >= b'5'))
+    value
 }
 
 /// Reads the rest of a date whose first number is `first`.
@@ -282,19 +314,7 @@ fn scan_date(
         return Err(Refusal::Syntax);
     }
     let n3 = (number(third)?, third.len());
-    let (year, month, day) = if n1.1 > 2 {
-        (n1, n2.0, n3.0)
-    } else {
-        match order {
-            DateOrder::Mdy => (n3, n1.0, n2.0),
-            DateOrder::Dmy => (n3, n2.0, n1.0),
-            DateOrder::Ymd => (n1, n2.0, n3.0),
-        }
-    };
-    fields.year = Some(year);
-    fields.month = Some(u32::try_from(month).map_err(|_| Refusal::DateRange)?);
-    fields.day = Some(day);
-    Ok(())
+    fields.set_numbers([n1, n2, n3], order)
 }
 
 /// A number that stands alone: a packed date or time, or a field whose meaning comes later.
@@ -306,13 +326,13 @@ fn scan_bare_number(
     after_t: bool,
 ) -> Result<(), Refusal> {
     let n = number(digits)?;
-    let have_date = fields.any() && fields.month.is_some() && fields.day.is_some();
+    let have_date = fields.month.is_some() && fields.day.is_some() || fields.julian.is_some();
     match digits.len() {
         6 | 4 | 2
             if (have_date || after_t)
                 && time.is_none()
                 && fields.loose.is_empty()
-                && fields.year.is_some() =>
+                && (fields.year.is_some() || fields.julian.is_some()) =>
         {
             let (h, m, sec) = match digits.len() {
                 6 => (n / 10_000, n / 100 % 100, n % 100),
@@ -399,7 +419,9 @@ pub(super) fn scan(text: &str, ctx: ParseContext<'_>) -> Result<Parsed, Refusal>
                 }
                 // JDBC sends a date as `2024-07-03 +02`. A hyphen right behind a date would be a part of it.
                 let stands_apart = byte == b'+' || lower[..s.at].ends_with(is_sql_space);
-                let has_place = parsed.time.is_some() || fields.any() && stands_apart;
+                let has_place = parsed.time.is_some()
+                    || fields.julian.is_some()
+                    || fields.any() && stands_apart;
                 if !has_place || parsed.zone.is_some() {
                     return Err(Refusal::Syntax);
                 }
@@ -433,7 +455,7 @@ pub(super) fn scan(text: &str, ctx: ParseContext<'_>) -> Result<Parsed, Refusal>
         let hour = hour % 12 + if pm { 12 } else { 0 };
         parsed.time = Some(base + hour * MICROS_PER_HOUR);
     }
-    parsed.date = fields.resolve()?;
+    parsed.date = fields.resolve(order)?;
     if let (Some(name), Some(days)) = (parsed.zone_name.take(), parsed.date) {
         // The session's zone may have had another offset under that name then.
         let midnight = days.saturating_mul(24 * MICROS_PER_HOUR);
@@ -472,6 +494,9 @@ fn scan_word(
             Some(b'j') => {
                 s.at += 1;
                 fields.julian = Some(number(s.digits())?);
+                if s.eat(b'.') {
+                    parsed.time = Some(part_of(MICROS_PER_DAY, s.digits()));
+                }
                 return Ok(());
             }
             _ => {}
