@@ -2,6 +2,10 @@
 //!
 //! Clauses that the tree does not know stand in it as names that no user writes: they begin with [`MARK`].
 
+mod printed;
+
+pub use printed::changes_in_own_words;
+
 use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, TokenKind};
 use crate::names::folded;

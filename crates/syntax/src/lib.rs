@@ -44,7 +44,8 @@ pub mod xml;
 pub mod xml_table;
 
 pub use change::{
-    MARK, OVERRIDING_SYSTEM, OVERRIDING_USER, WITH_ELEMENT, WITH_SLICE, current_of, image_names,
+    MARK, OVERRIDING_SYSTEM, OVERRIDING_USER, WITH_ELEMENT, WITH_SLICE, changes_in_own_words,
+    current_of, image_names,
 };
 pub use copy::{
     CopyDirection, CopyHeader, CopyKind, CopyOptions, CopySource, CopyStatement, CopyVerbosity,

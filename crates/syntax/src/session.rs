@@ -19,11 +19,11 @@ impl Parser<'_> {
         Ok(match keyword {
             K::Begin => {
                 self.eat_any(&[K::Work, K::Transaction]);
-                Statement::Begin(self.modes()?)
+                Statement::Begin(self.modes()?, "BEGIN")
             }
             K::Start => {
                 self.expect(K::Transaction)?;
-                Statement::Begin(self.modes()?)
+                Statement::Begin(self.modes()?, "START TRANSACTION")
             }
             // Else it is the name of a statement.
             K::Prepare

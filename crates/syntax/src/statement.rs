@@ -59,7 +59,8 @@ pub enum Statement {
         options: ExplainOptions,
         statement: Box<Statement>,
     },
-    Begin(TransactionModes),
+    /// With the tag of its answer.
+    Begin(TransactionModes, &'static str),
     Commit {
         chain: bool,
     },

@@ -13,7 +13,7 @@ fn session_statements() {
     let cases = [
         (
             "BEGIN",
-            "Begin(TransactionModes { isolation: None, read_only: None, deferrable: None })",
+            "Begin(TransactionModes { isolation: None, read_only: None, deferrable: None }, \"BEGIN\")",
         ),
         ("END;", "Commit { chain: false }"),
         ("ABORT", "Rollback { chain: false }"),

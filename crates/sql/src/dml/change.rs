@@ -9,6 +9,7 @@ pub(super) use assignments::{each_assignment, each_value, refuse_update};
 use super::PreparedSet;
 use super::identity::RowIdentity;
 use super::insert::assignment_cast;
+use super::joined_names::JoinedNames;
 use super::part_rows::EachRow;
 use super::prepared::{Assigned, assigned};
 use super::returning::{Returning, select};
@@ -20,9 +21,9 @@ use crate::direct::{Input, Scalar};
 use crate::pruning::Family;
 use crate::query::casts::CastUdf;
 use crate::query::coerce::CastContext;
-use crate::query::names;
 use crate::query::permission::Mark;
 use crate::query::planner::{AnalyzedQuery, Planner};
+use crate::query::{ChangeList, names};
 use datafusion::common::DFSchema;
 use sqlparser::ast;
 use std::sync::Arc;
@@ -211,6 +212,7 @@ pub(super) fn plan_one(
         let values = RowValues::plan(planner, assignment, &target, &shown, declared)?;
         row_values.extend(values);
     }
+    let others = JoinedNames::of(planner, &statement.from, declared);
     each_assignment(statement.assignments, &table, &shown, |position, expr| {
         let places = row_values.iter().enumerate();
         let mut places =
@@ -226,7 +228,11 @@ pub(super) fn plan_one(
         refuse_update(&table, position)?;
         let column = &table.columns[position];
         let tried = declared.clone();
-        match assigned(planner, expr, column, &schema, &target.readable, declared) {
+        let own = match others.are_in(expr, &shown) {
+            true => Ok(None),
+            false => assigned(planner, expr, column, &schema, &target.readable, declared),
+        };
+        match own {
             Ok(Some(value)) => {
                 sets.push((position, SetValue::Value(value)));
                 return Ok(());
@@ -303,10 +309,8 @@ pub(super) fn plan_one(
             joins: Vec::new(),
         }];
         from.extend(statement.from.iter().cloned());
-        let query = planner.query(
-            &select(items, from, statement.selection.cloned())?,
-            declared,
-        )?;
+        let query = select(items, from, statement.selection.cloned())?;
+        let query = planner.query(&ChangeList::Assignments.put_on(query), declared)?;
         adopt(declared, &query.used_types);
         tables.extend(query.tables.iter().copied());
         for (set, position) in left {

@@ -24,6 +24,7 @@ mod identity;
 mod images;
 mod insert;
 mod join_search;
+mod joined_names;
 pub(crate) mod key_types;
 mod locked_parts;
 mod merge;

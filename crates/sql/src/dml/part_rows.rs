@@ -4,6 +4,7 @@
 //! of `next` are parameters, and the rest is a change of one table. A condition that leads to no key takes a join.
 
 use super::change::{self, Statement};
+use super::joined_names::JoinedNames;
 use super::{DmlPlan, target_table};
 use crate::catalog::descriptor::Table;
 use crate::query::names;
@@ -12,6 +13,7 @@ use crate::response::ResultColumn;
 use sqlparser::ast;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use syntax::procedural::Conflict;
 use types::{Datum, Result, SqlType};
 
 /// A change that runs once for each row of a part.
@@ -72,6 +74,24 @@ pub fn plan(
     let mut assignments = statement.assignments.to_vec();
     let mut selection = statement.selection.cloned();
     let mut returning = statement.returning.cloned();
+    let alias = given
+        .as_ref()
+        .map_or(path[0].clone(), |it| names::fold(&it.name));
+    // Where a variable has such a name, the routine's rule for conflicts decides.
+    let own_names = JoinedNames::from_iter(
+        columns
+            .iter()
+            .map(|it| it.name.clone())
+            .chain([alias.clone()]),
+    );
+    let variables = planner.surrounding.variables;
+    if variables.is_some_and(|it| it.conflict != Conflict::UseColumn)
+        && (own_names.are_variables_in(planner, &assignments)
+            || own_names.are_variables_in(planner, &selection)
+            || own_names.are_variables_in(planner, &returning))
+    {
+        return Ok(None);
+    }
     let highest = [
         super::row_query::highest_parameter(&assignments),
         super::row_query::highest_parameter(&selection),
@@ -80,7 +100,7 @@ pub fn plan(
     let own = highest.into_iter().fold(declared.len(), usize::max);
     let shown = |alias: &ast::Ident| names::fold(alias);
     let mut columns = Columns {
-        alias: given.as_ref().map_or(path[0].clone(), |g| shown(&g.name)),
+        alias,
         columns,
         target: table.clone(),
         target_alias: statement.alias.map_or(table.name.clone(), shown),

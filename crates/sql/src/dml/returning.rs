@@ -2,6 +2,7 @@
 
 use super::adopt;
 use super::images::{Changed, Images, relation_names};
+use super::joined_names::JoinedNames;
 use super::prepared::Prepared;
 use super::row_query::RowQuery;
 use crate::catalog::descriptor::{Column as TableColumn, Table};
@@ -10,7 +11,7 @@ use crate::direct::scalar::{Input, Scalar};
 use crate::query::partitions::LEAF;
 use crate::query::planner::{AnalyzedQuery, Planner};
 use crate::query::system_columns::names_column;
-use crate::query::{HIDDEN, Runtime, TABLE_OID, WITNESS, names};
+use crate::query::{ChangeList, HIDDEN, Runtime, TABLE_OID, WITNESS, names};
 use crate::response::ResultColumn;
 use crate::waiting::settled;
 use datafusion::arrow::datatypes::FieldRef;
@@ -161,6 +162,8 @@ impl Returning {
         }
         // Items with subqueries: most are of the target's columns alone, or of the others' alone.
         let before = query_items.len();
+        let others =
+            (planner.surrounding.variables).map(|_| JoinedNames::of(planner, from, declared));
         for item in items {
             if let ast::SelectItem::Wildcard(_) = item {
                 returning.add(planner, vec![item.clone()], target, relation, declared)?;
@@ -168,16 +171,20 @@ impl Returning {
                 continue;
             }
             let tried = declared.clone();
-            if returning
-                .add(planner, vec![item.clone()], target, relation, declared)
-                .is_ok()
+            // With some of the relations alone, a variable could be taken for a column of the others.
+            let needs_all = (others.as_ref()).is_some_and(|it| it.are_variables_in(planner, item));
+            if !needs_all
+                && returning
+                    .add(planner, vec![item.clone()], target, relation, declared)
+                    .is_ok()
             {
                 continue;
             }
             *declared = tried;
-            if returning
-                .add_joined(planner, item, from, first, query_items, declared)
-                .is_err()
+            if needs_all
+                || returning
+                    .add_joined(planner, item, from, first, query_items, declared)
+                    .is_err()
             {
                 query_items.truncate(before);
                 return Returning::over_all(planner, &clause, &images, query_items, declared)
@@ -260,7 +267,8 @@ impl Returning {
             relation: relation.clone(),
             joins: Vec::new(),
         };
-        let query = planner.query(&select(items.clone(), vec![from], None)?, declared)?;
+        let query = ChangeList::Returning.put_on(select(items.clone(), vec![from], None)?);
+        let query = planner.query(&query, declared)?;
         self.columns.extend(query.columns.iter().cloned());
         let Some(values) = projected(&query, target) else {
             let shown = match relation {
@@ -311,7 +319,8 @@ impl Returning {
         all.extend(clause.from.iter().cloned());
         all.extend(images.items(relation));
         let shown = items.iter().chain(&columns).cloned().collect();
-        let query = planner.query(&select(shown, all, None)?, declared)?;
+        let query = ChangeList::Returning.put_on(select(shown, all, None)?);
+        let query = planner.query(&query, declared)?;
         let LogicalPlan::Projection(projection) = &query.plan else {
             return Ok(false);
         };

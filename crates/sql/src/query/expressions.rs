@@ -474,7 +474,7 @@ impl Binder<'_> {
         if let Some(found) = site.scope.scalar_row(name) {
             return Ok(found.value);
         }
-        if let Some(relation) = site.scope.relation(None, name) {
+        if let Some(relation) = site.scope.whole_row(name) {
             return self.whole_row(relation);
         }
         // Also in quotes, as dumps of earlier versions have them.

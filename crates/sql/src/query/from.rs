@@ -84,6 +84,9 @@ impl Binder<'_> {
                     for other in &order[..number] {
                         before.append(all.scopes[*other].clone())?;
                     }
+                    let passed = from_order::passed_by(order, number).map(|it| &items[it].relation);
+                    let scope = enclosed(before.clone(), parent);
+                    let plan = self.having_rows_of(plan, passed, &scope)?;
                     let had_effects = std::mem::take(&mut self.has_effects);
                     let own = self.item_beside(plan, &before, item, parent);
                     all.acts[*at] = self.has_effects && from_order::is_call(item);
@@ -269,6 +272,8 @@ impl Binder<'_> {
         let builder = LogicalPlanBuilder::from(left_plan);
         let plan = if conditions.is_empty() && kind == JoinType::Inner {
             builder.cross_join(right.plan)
+        } else if conditions.is_empty() {
+            builder.join_on(right.plan, kind, [datafusion::logical_expr::lit(true)])
         } else {
             builder.join_on(right.plan, kind, conditions)
         }

@@ -3,6 +3,7 @@
 //! A function is called for each row of all that stands before it. In `FROM batches b, unnest(b.ids) u, send(b.ids) s` that would be
 //! once for each element, and programs count on once for each batch. So it is bound before the functions that it does not name.
 //! The same holds for functions that follow each other with CROSS JOIN.
+//! It is still called only for rows for which those functions have rows.
 //! It never passes a table, a subquery or a condition, which may remove rows.
 
 use super::binder::Binder;
@@ -54,10 +55,7 @@ impl Binder<'_> {
             written = joined?;
             scopes.push(added_to(&known, &written.1));
         }
-        let items = Vec::from_iter(calls.iter().map(|call| ast::TableWithJoins {
-            relation: call.relation.clone(),
-            joins: Vec::new(),
-        }));
+        let items = Vec::from_iter(calls.iter().map(|call| alone(&call.relation)));
         let order = with_calls_first(&items, &scopes, &acts, true);
         if order.is_sorted() {
             return Ok(written);
@@ -77,8 +75,12 @@ impl Binder<'_> {
         parent: Option<&Scope<'_>>,
     ) -> Result<Joined> {
         let (mut names, mut scopes, mut tested) = (joined.1.clone(), vec![None; calls.len()], 0);
-        for at in order {
+        for (number, at) in order.iter().enumerate() {
             let known = joined.1.clone();
+            let mut seen = before.clone();
+            seen.append(known.clone())?;
+            let passed = passed_by(order, number).map(|it| &calls[it].relation);
+            joined.0 = self.having_rows_of(joined.0, passed, &enclosed(seen, parent))?;
             let call = ast::Join {
                 join_operator: JoinOperator::CrossJoin(JoinConstraint::None),
                 ..calls[*at].clone()
@@ -89,15 +91,57 @@ impl Binder<'_> {
                 names.append(own)?;
                 if let Some(JoinConstraint::On(on)) = inner_constraint(&calls[tested]) {
                     let scope = enclosed(names.clone(), parent);
-                    let site = Site::plain(&scope, "JOIN conditions");
-                    let condition = self.condition(on, &site, "JOIN/ON")?;
-                    let kept = LogicalPlanBuilder::from(joined.0).filter(condition);
-                    joined.0 = kept.and_then(|it| it.build()).map_err(from_datafusion)?;
+                    joined.0 = self.kept_by(joined.0, on, &scope)?;
                 }
                 tested += 1;
             }
         }
         Ok((joined.0, names))
+    }
+
+    /// The rows of a plan for which all those functions have rows.
+    pub(super) fn having_rows_of<'a>(
+        &mut self,
+        plan: LogicalPlan,
+        functions: impl Iterator<Item = &'a ast::TableFactor>,
+        scope: &Scope<'_>,
+    ) -> Result<LogicalPlan> {
+        let from = Vec::from_iter(functions.map(alone));
+        if from.is_empty() {
+            return Ok(plan);
+        }
+        let mut exists = syntax::expression("EXISTS (SELECT 1)")?;
+        if let ast::Expr::Exists { subquery, .. } = &mut exists
+            && let ast::SetExpr::Select(select) = &mut *subquery.body
+        {
+            select.from = from;
+        }
+        self.kept_by(plan, &exists, scope)
+    }
+
+    fn kept_by(
+        &mut self,
+        plan: LogicalPlan,
+        condition: &ast::Expr,
+        scope: &Scope<'_>,
+    ) -> Result<LogicalPlan> {
+        let site = Site::plain(scope, "JOIN conditions");
+        let condition = self.condition(condition, &site, "JOIN/ON")?;
+        let kept = LogicalPlanBuilder::from(plan).filter(condition);
+        kept.and_then(|it| it.build()).map_err(from_datafusion)
+    }
+}
+
+/// The places of the items that are written before the one at `order[number]` and come behind it.
+pub(super) fn passed_by(order: &[usize], number: usize) -> impl Iterator<Item = usize> {
+    let behind = order[number..].iter().copied();
+    behind.filter(move |it| *it < order[number])
+}
+
+fn alone(item: &ast::TableFactor) -> ast::TableWithJoins {
+    ast::TableWithJoins {
+        relation: item.clone(),
+        joins: Vec::new(),
     }
 }
 

@@ -167,6 +167,7 @@ pub(crate) use provider::ROW_KEY;
 pub use provider::{TableData, table_of};
 pub use runtime::Runtime;
 pub(crate) use scope::{HIDDEN, QUALIFIED, TABLE_OID};
+pub(crate) use select_list::ChangeList;
 
 /// Whether a function runs a query, so that it needs more than its row.
 pub(crate) fn runs_a_query(function: &datafusion::logical_expr::ScalarUDF) -> bool {

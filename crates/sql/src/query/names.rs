@@ -21,17 +21,22 @@ pub fn object_name(name: &ast::ObjectName) -> Vec<String> {
         .collect()
 }
 
-/// The end of a name that is from the text of a rule. No text is that long.
-const OF_RULE: u64 = u64::MAX - 1;
+/// The end of a name that is from the text of a rule or a view. No text is that long.
+const STORED: u64 = u64::MAX - 1;
 
-/// Marks a name as one that means no variable of the routine whose statement a rule has rewritten.
-pub fn mark_of_rule(name: &mut ast::Ident) {
-    name.span.end.line = OF_RULE;
+/// If the expression is a name, marks it as one that means no variable of the routine whose statement a rule or a view has rewritten.
+pub fn mark_as_stored(expr: &mut ast::Expr) {
+    let names = match expr {
+        ast::Expr::Identifier(name) => std::slice::from_mut(name),
+        ast::Expr::CompoundIdentifier(path) => path,
+        _ => return,
+    };
+    names.iter_mut().for_each(|it| it.span.end.line = STORED);
 }
 
-/// See [`mark_of_rule`].
-pub fn is_of_rule(name: &ast::Ident) -> bool {
-    name.span.end.line == OF_RULE
+/// See [`mark_as_stored`].
+pub fn is_stored(name: &ast::Ident) -> bool {
+    name.span.end.line == STORED
 }
 
 /// A function's name without its schema, and without the object id that definitions add.

@@ -270,7 +270,7 @@ impl<'a> Planner<'a> {
             if let Some(condition) = condition {
                 binder.condition(condition, &Site::plain(&scope, clause), clause)?;
             }
-            binder.items(items, &scope).map(drop)
+            binder.items(items, &scope, None).map(drop)
         })?;
         Ok(binder.permission.noted)
     }

@@ -2,6 +2,7 @@
 
 use super::binder::{Binder, Bound};
 use super::coerce::CastContext;
+use super::expressions::Site;
 use super::returned::Surrounding;
 use super::scope::{HIDDEN, Scope};
 use crate::arrow_bridge::scalar_value;
@@ -261,21 +262,41 @@ impl<'a> Planner<'a> {
     ) -> Result<Vec<ast::Expr>> {
         let mut binder = Binder::new(self, declared.to_vec());
         let (_, scope) = binder.surrounded(|binder| binder.from(from, None))?;
-        let quoted = |name: &str| ast::Ident::with_quote('"', name);
         let names = scope.visible.iter().filter(|it| !it.hidden).map(|column| {
-            let owner = scope.relations.iter().find(|relation| {
-                relation
-                    .shown()
-                    .any(|it| it.value.expr == column.value.expr)
-            });
-            match owner {
-                Some(owner) => {
-                    ast::Expr::CompoundIdentifier(vec![quoted(&owner.alias), quoted(&column.name)])
-                }
-                None => ast::Expr::Identifier(quoted(&column.name)),
-            }
+            let alone = || ast::Expr::Identifier(ast::Ident::with_quote('"', &column.name));
+            scope.long_name(&column.value.expr).unwrap_or_else(alone)
         });
         Ok(names.collect())
+    }
+
+    /// By their places, the names in an expression that mean a variable or a column of `from`: as a parameter, or with their relation.
+    pub(crate) fn meanings(
+        &self,
+        from: &[ast::TableWithJoins],
+        expr: &ast::Expr,
+        declared: &[Option<SqlType>],
+    ) -> Result<Vec<(sqlparser::tokenizer::Span, ast::Expr)>> {
+        let mut binder = Binder::new(self, declared.to_vec());
+        let scope = binder.surrounded(|binder| {
+            let (_, scope) = binder.from(from, None)?;
+            binder.names_met = Some(Vec::new());
+            binder.expr(expr, &Site::plain(&scope, "this expression"))?;
+            Ok(scope)
+        })?;
+        let meaning = |(name, value): (ast::Expr, Expr)| {
+            let written = match value {
+                Expr::Placeholder(own) => ast::Expr::value(ast::Value::Placeholder(own.id)),
+                Expr::OuterReferenceColumn(_, column) => scope.long_name(&Expr::Column(column))?,
+                value => scope.long_name(&value)?,
+            };
+            Some((super::permission::last_name(&name)?.span, written))
+        };
+        Ok(binder
+            .names_met
+            .into_iter()
+            .flatten()
+            .filter_map(meaning)
+            .collect())
     }
 
     /// Analyses an expression over the columns of `schema`. With a `target` it is converted to that

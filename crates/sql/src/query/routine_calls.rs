@@ -101,9 +101,11 @@ impl<'a> Planner<'a> {
 impl Binder<'_> {
     /// What a name means within a routine, given what it means as a column.
     pub(super) fn or_variable(&self, parts: &[ast::Ident], column: Result<Typed>) -> Result<Typed> {
-        let Some(variables) = self.planner.surrounding.variables.filter(|_| {
-            !self.is_in_view_or_policy() && !parts.iter().any(super::names::is_of_rule)
-        }) else {
+        let Some(variables) =
+            self.planner.surrounding.variables.filter(|_| {
+                !self.is_in_view_or_policy() && !parts.iter().any(super::names::is_stored)
+            })
+        else {
             return column;
         };
         let path: Vec<String> = parts.iter().map(fold).collect();
@@ -111,14 +113,7 @@ impl Binder<'_> {
             .as_ref()
             .err()
             .is_none_or(|error| error.state == SqlState::AMBIGUOUS_COLUMN);
-        let conflict = match variables.conflict {
-            // The name may be from the view's condition, which a variable must not change.
-            Conflict::UseVariable if self.planner.surrounding.through_view.is_some() => {
-                Conflict::Error
-            }
-            chosen => chosen,
-        };
-        match (variables.find(&path), is_column, conflict) {
+        match (variables.find(&path), is_column, variables.conflict) {
             (None, ..) | (Some(Err(_)), true, _) | (_, true, Conflict::UseColumn) => column,
             (_, true, Conflict::Error) => Err(Error::new(
                 SqlState::AMBIGUOUS_COLUMN,

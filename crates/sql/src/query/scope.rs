@@ -5,6 +5,7 @@
 
 use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::Expr;
+use sqlparser::ast;
 use std::sync::Arc;
 use types::{Datum, Error, Result, SqlState, SqlType};
 
@@ -251,6 +252,26 @@ impl<'p> Scope<'p> {
                 *column = at_depth(column, depth);
             }
             Some(found)
+        })
+    }
+
+    /// The relation whose whole row a name means. The parser leaves such a name alone when it gives a table an alias, since it may be a column's.
+    pub fn whole_row(&self, name: &str) -> Option<Relation> {
+        let mut levels = std::iter::successors(Some(self), |scope| scope.parent);
+        let has_name = |it: &&Relation| it.alias.split_once('.').is_some_and(|it| it.1 == name);
+        let found = levels.find_map(|scope| {
+            let own = scope.find_relation(None, name);
+            own.or_else(|| scope.relations.iter().find(has_name))
+        })?;
+        self.relation(None, &found.alias)
+    }
+
+    /// `relation.column` for a value, if one of these relations shows it.
+    pub fn long_name(&self, value: &Expr) -> Option<ast::Expr> {
+        self.relations.iter().find_map(|relation| {
+            let column = relation.shown().find(|it| it.value.expr == *value)?;
+            let path = [&relation.alias, &column.name].map(|it| ast::Ident::with_quote('"', it));
+            Some(ast::Expr::CompoundIdentifier(path.into()))
         })
     }
 

@@ -9,6 +9,7 @@ use super::grouping::{above_groups, check_grouped};
 use super::ordering::SortKey;
 use super::row_order;
 use super::scope::{Scope, Typed};
+use super::select_list::ChangeList;
 use super::subexpressions::{collect, named_columns, replace};
 use super::written_keys::WrittenKeys;
 use datafusion::common::Column;
@@ -97,10 +98,11 @@ impl Binder<'_> {
                 .and_then(|b| b.build())
                 .map_err(from_datafusion)?;
         }
-        scope.aggregates = true;
+        let of_change = ChangeList::of(select);
+        scope.aggregates = of_change.is_none();
         scope.keys = WrittenKeys::of(select, order);
         let scope = scope;
-        let mut items = self.items(&select.projection, &scope)?;
+        let mut items = self.items(&select.projection, &scope, of_change)?;
         let full = Site {
             scope: &scope,
             clause: "SELECT",
@@ -321,7 +323,6 @@ fn refuse_foreign_clauses(select: &ast::Select) -> Result<()> {
         || !select.cluster_by.is_empty()
         || !select.distribute_by.is_empty()
         || !select.sort_by.is_empty()
-        || select.qualify.is_some()
         || select.value_table_mode.is_some()
         || select.exclude.is_some();
     if foreign {

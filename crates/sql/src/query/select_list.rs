@@ -21,18 +21,51 @@ pub(super) struct Item {
     pub declared_modifier: bool,
 }
 
+/// A select list that stands for a clause of a change, and so takes no aggregates, windows or sets.
+#[derive(Clone, Copy)]
+pub(crate) enum ChangeList {
+    Assignments,
+    Returning,
+}
+
+impl ChangeList {
+    /// It stands in the place of QUALIFY, which no statement's text can have.
+    pub fn put_on(self, mut query: ast::Query) -> ast::Query {
+        if let ast::SetExpr::Select(select) = query.body.as_mut() {
+            select.qualify = Some(ast::Expr::Identifier(self.clause().into()));
+        }
+        query
+    }
+
+    pub(super) fn of(select: &ast::Select) -> Option<ChangeList> {
+        let Some(ast::Expr::Identifier(name)) = &select.qualify else {
+            return None;
+        };
+        let mut all = [ChangeList::Assignments, ChangeList::Returning].into_iter();
+        all.find(|it| it.clause() == name.value)
+    }
+
+    fn clause(self) -> &'static str {
+        match self {
+            ChangeList::Assignments => "UPDATE",
+            ChangeList::Returning => "RETURNING",
+        }
+    }
+}
+
 impl Binder<'_> {
     pub(super) fn items(
         &mut self,
         projection: &[ast::SelectItem],
         scope: &Scope<'_>,
+        of_change: Option<ChangeList>,
     ) -> Result<Vec<Item>> {
         let site = Site {
             scope,
-            clause: "SELECT",
-            aggregates: true,
-            windows: true,
-            sets: true,
+            clause: of_change.map_or("SELECT", ChangeList::clause),
+            aggregates: of_change.is_none(),
+            windows: of_change.is_none(),
+            sets: of_change.is_none(),
         };
         let mut items = Vec::new();
         for item in projection {

@@ -27,7 +27,9 @@ impl Callee {
         for variable in &program.variables[types.len()..] {
             types.push(match (&variable.declared, variable.name.as_str()) {
                 (Declared::Given, "found" | "") => SqlType::Bool,
-                (Declared::Given, "new" | "old") => self.returns.clone(),
+                (Declared::Given, "new" | "old" | syntax::procedural::RESULT) => {
+                    self.returns.clone()
+                }
                 (Declared::Given, "tg_relid") => SqlType::Oid,
                 (Declared::Given, "tg_nargs") => SqlType::Int4,
                 (Declared::Given, "tg_argv") => SqlType::array_of(SqlType::Text),

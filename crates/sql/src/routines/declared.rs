@@ -4,10 +4,10 @@ use crate::catalog::descriptor::ObjectId;
 use crate::catalog::domains::DomainUse;
 use crate::catalog::routines::{Language, Parameter, Routine, pseudo};
 use crate::catalog::row_types::row_type_of_catalog;
-use crate::catalog::{Catalog, Relation};
+use crate::catalog::{Catalog, Relation, polymorphic};
 use crate::query::type_names::in_catalog;
 use sqlparser::ast;
-use syntax::procedural::{Declared, Header, Program};
+use syntax::procedural::{Declared, Header, Program, RESULT};
 use types::{Error, Result, SqlState, SqlType};
 
 /// What the function of a trigger has after FOUND.
@@ -50,6 +50,9 @@ pub fn program(routine: &Routine) -> Result<Program> {
     } else {
         "found".into()
     });
+    if !is_sql && polymorphic::kind_of(routine.returns).is_some() {
+        names.push(RESULT.into());
+    }
     if routine.returns == pseudo::EVENT_TRIGGER {
         names.extend(["tg_event", "tg_tag"].map(String::from));
     }

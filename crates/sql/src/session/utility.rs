@@ -107,7 +107,7 @@ impl Session {
         }
         let tag = match &prepared.statement {
             Statement::Empty => return Ok(Response::Empty),
-            Statement::Begin(modes) => self.run_begin(*modes)?,
+            Statement::Begin(modes, tag) => self.run_begin(*modes).map(|()| *tag)?,
             Statement::Commit { chain } => self.run_commit(*chain).await?,
             Statement::Rollback { chain } => self.run_rollback(*chain)?,
             Statement::PrepareTransaction(gid) => {
@@ -292,7 +292,7 @@ impl Session {
         Ok(())
     }
 
-    fn run_begin(&mut self, modes: TransactionModes) -> Result<&'static str> {
+    fn run_begin(&mut self, modes: TransactionModes) -> Result<()> {
         match &mut self.active {
             Some(active) if active.state == BlockState::Block => {
                 self.warn(
@@ -303,8 +303,7 @@ impl Session {
             Some(active) => active.become_state(BlockState::Block),
             None => self.begin(BlockState::Block),
         }
-        self.apply_modes(modes)?;
-        Ok("BEGIN")
+        self.apply_modes(modes)
     }
 
     async fn run_commit(&mut self, chain: bool) -> Result<&'static str> {

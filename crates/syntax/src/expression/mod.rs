@@ -23,7 +23,7 @@ use crate::lexer::{Symbol, TokenKind};
 use crate::parser::Parser;
 use operators::{Bind, binary};
 pub(crate) use primary::number;
-use sqlparser::ast::{BinaryOperator, Expr, NormalizationForm, UnaryOperator, ValueWithSpan};
+use sqlparser::ast::{BinaryOperator, Expr, NormalizationForm, UnaryOperator};
 use types::{Error, Result};
 
 /// What stands around the lower bound of BETWEEN SYMMETRIC: a function of this name.
@@ -38,7 +38,7 @@ pub fn readable(text: &str) -> String {
         .replace(crate::query::BEFORE_TRAVERSAL, "")
         .replace(&format!("\"{}\".", crate::query::ONLY), "ONLY ")
         .replace("VARIADIC => ", "VARIADIC ");
-    let text = crate::query::grouping_in_own_words(text);
+    let text = crate::query::grouping_in_own_words(crate::changes_in_own_words(&text));
     FrameExclusion::in_own_words(crate::query::aliases_in_own_words(text))
 }
 
@@ -335,9 +335,29 @@ impl Parser<'_> {
             _ => {}
         }
         let pattern = self.boxed_above(Bind::Like.above(), form)?;
-        let escape_char = match self.eat(K::Escape) {
-            true => Some(self.escape(form)?),
-            false => None,
+        let escape = self
+            .eat(K::Escape)
+            .then(|| self.expression_above(Bind::Like.above(), form));
+        let (pattern, escape_char) = match escape.transpose()? {
+            None => (pattern, None),
+            Some(Expr::Value(value)) => (pattern, Some(value)),
+            // The tree has a place only for a constant. PostgreSQL writes every ESCAPE as such a call.
+            Some(escape) if keyword == K::Similar => {
+                let op = if negated {
+                    BinaryOperator::PGRegexNotMatch
+                } else {
+                    BinaryOperator::PGRegexMatch
+                };
+                let right = Box::new(function_of("similar_to_escape", vec![*pattern, escape]));
+                return Ok((
+                    Expr::Nested(Box::new(Expr::BinaryOp { left, op, right })),
+                    true,
+                ));
+            }
+            Some(escape) => (
+                Box::new(function_of("like_escape", vec![*pattern, escape])),
+                None,
+            ),
         };
         let (expr, any) = (left, false);
         let whole = match keyword {
@@ -363,13 +383,6 @@ impl Parser<'_> {
             },
         };
         Ok((whole, true))
-    }
-
-    fn escape(&mut self, form: Form) -> Result<ValueWithSpan> {
-        match self.expression_above(Bind::Like.above(), form)? {
-            Expr::Value(value) => Ok(value),
-            _ => Err(Error::unsupported("ESCAPE with anything but a literal")),
-        }
     }
 
     fn in_list(&mut self, expr: Box<Expr>, negated: bool) -> Result<Expr> {

@@ -22,6 +22,9 @@ pub type VariableId = usize;
 /// A place in [`Program::fragments`].
 pub type FragmentId = usize;
 
+/// The variable that has the type of a polymorphic function's result.
+pub const RESULT: &str = "$0";
+
 /// The variables that a body has before it declares any. They come first in [`Program::variables`].
 pub struct Header<'a> {
     /// The routine's name, which may qualify them.

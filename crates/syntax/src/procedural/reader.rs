@@ -1,8 +1,8 @@
 //! The parser's cursor with the variables in reach, and how SQL is cut out of a body.
 
 use super::{
-    Access, Declared, Fragment, FragmentId, Header, Program, Reference, Step, Target, Variable,
-    VariableId,
+    Access, Declared, Fragment, FragmentId, Header, Program, RESULT, Reference, Step, Target,
+    Variable, VariableId,
 };
 use crate::Statement;
 use crate::keywords::Keyword as K;
@@ -187,6 +187,9 @@ impl<'t> Reader<'t> {
     pub fn peek_variable(&self) -> Option<(VariableId, usize)> {
         if self.at(TokenKind::Parameter) {
             let number: usize = self.token_text(self.peek())[1..].parse().ok()?;
+            if number == 0 {
+                return self.find(&[RESULT.into()]);
+            }
             return (1..=self.parameters)
                 .contains(&number)
                 .then(|| (number - 1, 1));
@@ -201,9 +204,6 @@ impl<'t> Reader<'t> {
 
     pub fn variable(&mut self) -> Result<VariableId> {
         let Some((variable, tokens)) = self.peek_variable() else {
-            if self.token_text(self.peek()) == "$0" {
-                return Err(Error::unsupported("the variable $0"));
-            }
             return Err(Error::syntax(format!(
                 "\"{}\" is not a known variable",
                 self.name()?
@@ -313,6 +313,10 @@ impl<'t> Reader<'t> {
         let mut paths = BTreeSet::new();
         let mut tokens = tokenize(text)?.into_iter().peekable();
         while let Some(token) = tokens.next() {
+            if token.text(text) == RESULT && self.find(&[RESULT.into()]).is_some() {
+                return Err(Error::unsupported("the variable $0 in an expression")
+                    .hint("Give it a name with ALIAS FOR $0."));
+            }
             if token.kind == TokenKind::Parameter {
                 highest = highest.max(token.text(text)[1..].parse().unwrap_or(usize::MAX));
             }

@@ -69,7 +69,7 @@ impl Parser<'_> {
     }
 
     /// One table, or a strength and its tables as the tree prints them.
-    fn locked_tables(&mut self) -> Result<Vec<Ident>> {
+    pub(crate) fn locked_tables(&mut self) -> Result<Vec<Ident>> {
         let first = self.peek();
         let mut names = vec![self.column_id()?];
         while names[0].value.starts_with(MARK) && self.eat(Symbol::Dot) {

@@ -91,6 +91,16 @@ async fn strangers_and_unknown_databases_are_refused() {
 }
 
 #[tokio::test]
+async fn start_transaction_has_a_tag_of_its_own() {
+    let node = Node::new().await;
+    let mut client = node.session().await;
+    assert_eq!(
+        client.ask(&[query("START TRANSACTION")]).await,
+        ["C START TRANSACTION", "Z T"]
+    );
+}
+
+#[tokio::test]
 async fn a_full_node_says_so() {
     let node = Node::new().await;
     let mut guests = Vec::new();

@@ -134,15 +134,13 @@ fn bind_body(d: &DdlContext<'_>, routine: &mut Routine, mut calls: PlannedCalls)
                 ));
             }
         };
-        // Some clauses of changes are not printed as SQL.
-        let has_marks = syntax::readable(&text).contains(syntax::MARK);
-        texts.push(
-            if !fragment.is_expression && (has_marks || Statement::parse(&text).is_err()) {
-                fragment.text
-            } else {
-                text
-            },
-        );
+        let text = syntax::changes_in_own_words(&text);
+        if !fragment.is_expression && Statement::parse(&text).is_err() {
+            return Err(Error::unsupported(
+                "this form of a statement in an unquoted SQL function body",
+            ));
+        }
+        texts.push(text);
         routine.depends_on.extend(relations);
     }
     routine.body = texts.join(";\n ") + if routine.body.ends_with(';') { ";" } else { "" };

@@ -192,11 +192,6 @@ fn kept<T: VisitMut + Clone + ToString>(
     qualifies: bool,
     named: &mut BTreeSet<ObjectId>,
 ) -> Result<String> {
-    if syntax::readable(&tree.to_string()).contains(syntax::MARK) {
-        return Err(Error::unsupported(
-            "OVERRIDING, an assignment to an element, or a conflict target with expressions in a rule",
-        ));
-    }
     let (mut tree, relations) = bind_relations(d, tree)?;
     named.extend(relations);
     definition_types::bind_expression(d, &mut tree);

@@ -8,7 +8,7 @@ use crate::dml::is_default;
 use crate::dml::returning::select;
 use crate::dml::updatable::{named_target, quoted};
 use crate::pg_catalog::relations::schema_name;
-use crate::query::names::{fold, mark_of_rule, object_name};
+use crate::query::names::{fold, mark_as_stored, object_name};
 use crate::query::permission::Mark;
 use sqlparser::ast::{
     self, Expr, SelectItem, SelectItemQualifiedWildcardKind as Star, VisitMut, VisitorMut,
@@ -372,11 +372,7 @@ impl VisitorMut for Images<'_> {
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
         match self.replacement(expr) {
             Ok(Some(value)) => *expr = value,
-            Ok(None) => match expr {
-                Expr::Identifier(name) => mark_of_rule(name),
-                Expr::CompoundIdentifier(path) => path.iter_mut().for_each(mark_of_rule),
-                _ => {}
-            },
+            Ok(None) => mark_as_stored(expr),
             Err(error) => return ControlFlow::Break(error),
         }
         ControlFlow::Continue(())

@@ -15,11 +15,53 @@ use types::{Error, Result, SqlType};
 /// The row that ON CONFLICT did not insert.
 pub(super) const EXCLUDED: &str = "excluded";
 
-fn each_part(expr: &mut Expr, mut visit: impl FnMut(&mut Expr)) {
+pub(super) fn each_part(expr: &mut Expr, mut visit: impl FnMut(&mut Expr)) {
     let _ = syntax::walk::expressions_mut(expr, |part| {
         visit(part);
         ControlFlow::<()>::Continue(())
     });
+}
+
+fn number_names(expr: &mut Expr) {
+    each_part(expr, set_column_apart);
+    let mut place = Span::empty().start;
+    each_part(expr, |part| {
+        place.line += 1;
+        match part {
+            Expr::Identifier(name) => name.span.start = place,
+            Expr::CompoundIdentifier(path) => {
+                path.iter_mut().for_each(|name| name.span.start = place)
+            }
+            _ => {}
+        }
+    });
+}
+
+/// The table below a view may have columns that the view does not show (`is_unshown`). A variable or another table's column of
+/// such a name is written so that it keeps its meaning once that table is in reach.
+pub(super) fn keep_meanings(
+    planner: &Planner<'_>,
+    expr: &mut Expr,
+    from: &[ast::TableWithJoins],
+    is_unshown: impl Fn(&str) -> bool,
+    declared: &[Option<SqlType>],
+) -> Result<()> {
+    let is_endangered = |part: &Expr| matches!(part, Expr::Identifier(it) if is_unshown(&fold(it)));
+    let mut has_some = false;
+    each_part(expr, |part| has_some |= is_endangered(part));
+    if !has_some {
+        return Ok(());
+    }
+    number_names(expr);
+    let meanings = planner.meanings(from, expr, declared)?;
+    each_part(expr, |part| {
+        let place = last_name(part).map(|name| name.span);
+        let found = meanings.iter().find(|(at, _)| Some(*at) == place);
+        if let Some((_, meaning)) = found.filter(|_| is_endangered(part)) {
+            *part = meaning.clone();
+        }
+    });
+    Ok(())
 }
 
 /// Replaces the columns of the targets among `from` by `values`, and returns their positions. `others`: what the target is also
@@ -32,16 +74,7 @@ pub(in crate::dml) fn replace(
     others: &[&str],
     declared: &[Option<SqlType>],
 ) -> Result<Vec<usize>> {
-    each_part(expr, set_column_apart);
-    let mut place = Span::empty();
-    each_part(expr, |part| {
-        place.start.line += 1;
-        match part {
-            Expr::Identifier(name) => name.span = place,
-            Expr::CompoundIdentifier(path) => path.iter_mut().for_each(|name| name.span = place),
-            _ => {}
-        }
-    });
+    number_names(expr);
     let (found, columns) = planner.target_references(from, expr, declared)?;
     let mut replaced = Vec::new();
     let mut is_whole = false;

@@ -313,6 +313,9 @@ impl Flat {
             .map(&replace)
             .collect::<Result<_>>()?;
         simple.condition.as_mut().map(replace).transpose()?;
+        for expr in simple.values.iter_mut().chain(&mut simple.condition) {
+            columns::each_part(expr, crate::query::names::mark_as_stored);
+        }
         if event != Event::Delete
             && simple
                 .values

@@ -171,6 +171,10 @@ impl Through<'_> {
             .chain(beside.iter().cloned())
             .collect();
         let values = &self.flat.columns;
+        let is_unshown = |name: &str| {
+            self.flat.table.column_position(name).is_some() && values.iter().all(|it| it.0 != name)
+        };
+        columns::keep_meanings(self.planner, expr, &from, is_unshown, self.declared)?;
         let positions = columns::replace(self.planner, expr, &from, values, others, self.declared)?;
         for position in &positions {
             self.flat

@@ -43,6 +43,8 @@ pub(super) fn runs_in_filter(expr: &Expr, node: &LogicalPlan) -> bool {
     };
     match expr {
         Expr::ScalarSubquery(_) => scalar_runs(expr, node),
+        // It looks for no further subquery in the value that is compared.
+        Expr::InSubquery(within) if has_tests(&within.expr) => false,
         // Its join that heeds NULL has exactly one key: none for what ties the rows together, and a constant is none.
         Expr::InSubquery(within)
             if within.negated
@@ -58,6 +60,12 @@ pub(super) fn runs_in_filter(expr: &Expr, node: &LogicalPlan) -> bool {
         Expr::SetComparison(_) => subquery.outer_ref_columns.is_empty(),
         _ => pulls_up(&subquery.subquery, None, false),
     }
+}
+
+/// Whether an expression has a subquery that is no scalar one.
+fn has_tests(expr: &Expr) -> bool {
+    let is_test = |it: &Expr| subquery_in(it).is_some() && !matches!(it, Expr::ScalarSubquery(_));
+    expr.exists(|it| Ok(is_test(it))).unwrap_or(true)
 }
 
 /// Whether DataFusion runs this scalar subquery in `node`.

@@ -313,7 +313,7 @@ impl<'s> Frame<'s> {
             ));
         }
         let refusal = match statement {
-            S::Begin(_)
+            S::Begin(..)
             | S::Commit { .. }
             | S::Rollback { .. }
             | S::Savepoint(_)

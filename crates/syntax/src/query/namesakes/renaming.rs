@@ -3,9 +3,9 @@
 use super::{Qualified, is_called, items_of, items_of_change};
 use crate::{folded, walk};
 use sqlparser::ast::{
-    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, OrderBy,
-    OutputClause, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement,
-    TableFactor, VisitMut, VisitorMut,
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart,
+    OrderBy, OutputClause, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
+    Statement, TableFactor, VisitMut, VisitorMut,
 };
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -160,15 +160,25 @@ impl VisitorMut for Renaming<'_> {
 
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Infallible> {
         query.order_by = self.orders.pop().flatten();
-        if let Some(order) = &mut query.order_by {
-            self.enter(match &mut *query.body {
-                SetExpr::Select(select) => items_of(&mut select.from),
-                _ => Vec::new(),
-            })?;
-            walk::visit_mut(order, self)?;
-            self.leave()?;
+        if query.order_by.is_none() && query.locks.is_empty() {
+            return ControlFlow::Continue(());
         }
-        ControlFlow::Continue(())
+        self.enter(match &mut *query.body {
+            SetExpr::Select(select) => items_of(&mut select.from),
+            _ => Vec::new(),
+        })?;
+        if let Some(order) = &mut query.order_by {
+            walk::visit_mut(order, self)?;
+        }
+        let locked = query.locks.iter_mut().filter_map(|it| it.of.as_mut());
+        for name in locked.flat_map(|it| &mut it.0) {
+            if let ObjectNamePart::Identifier(name) = name
+                && self.is_meant(std::slice::from_ref(name))
+            {
+                *name = self.written.clone();
+            }
+        }
+        self.leave()
     }
 
     /// A subquery without LATERAL does not see the items beside it.
