@@ -58,6 +58,7 @@ fn must_be_known(findings: &[(String, String)], known: &[(&str, &str)]) {
 
 /// Where the trees differ from those of `sqlparser`, and why.
 const DIFFERENT: &[(&str, &str)] = &[
+    ("ESCAPE 'ab'::text", "it is a call, as in PostgreSQL"),
     ("extract('epoch'", "a field in quotes is the same field"),
     (
         " => ",
