@@ -36,6 +36,14 @@ fn five_nodes_survive_what_can_happen_to_them() {
     assert!(acknowledged > 100, "{acknowledged}");
 }
 
+/// Found by this seed: the disk was full when the removal of a replica was to be noted, and its store never took the shard again.
+#[test]
+fn a_store_whose_disk_was_full_when_a_replica_left_takes_it_back() {
+    if let Err(violation) = run(164, &Options::default()) {
+        panic!("{violation}");
+    }
+}
+
 #[test]
 fn one_seed_is_one_trace() {
     for seed in [1, 77] {
