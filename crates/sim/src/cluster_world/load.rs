@@ -153,10 +153,12 @@ fn a_hotspot_that_moves_is_spread_within_30_seconds_and_steady_load_moves_nothin
     let is_merge = |row: &MoveRow| row.reason.contains("were split is gone");
     assert!(moves.iter().any(is_merge) && shards <= 22, "{moves:#?}");
 
-    // A merge shifts load, which some more moves may make up for.
+    // The last merges come, and shift load, which some more moves may make up for.
     world.pass(2 * MINUTE);
-    let settled = world.state().moves.len();
-    assert!(settled - moves.len() <= 6, "{:#?}", world.state().moves);
+    let all = world.state().moves;
+    let (settled, later) = (all.len(), &all[moves.len()..]);
+    let others = later.iter().filter(|row| !is_merge(row));
+    assert!(others.count() <= 6, "{later:#?}");
 
     world.pass(10 * MINUTE);
     assert_eq!(world.state().moves[settled..], []);

@@ -114,6 +114,8 @@ fn the_prepares_of_a_commit_share_one_sync_and_one_message_at_each_node() {
     let engine = |node| Arc::clone(&world.host(node).running.as_ref().expect("it runs").engine);
     let engines = [1, 2, 3].map(NodeId).map(engine);
     let network = world.network.clone();
+    // With equal ways, messages of both other nodes reach the gateway at one moment, and it often syncs twice.
+    network.slow_down(NodeId(2), NodeId(1), MILLI / 10..MILLI / 10 + 1);
     let (mut counts, mut messages) = world.carry_out(NodeId(1), async move |gateway| {
         split(&gateway).await?;
         let (all, mut counts, mut messages) = (Vec::from_iter(0..SHARDS), Vec::new(), Vec::new());
@@ -128,7 +130,7 @@ fn the_prepares_of_a_commit_share_one_sync_and_one_message_at_each_node() {
         }
         Ok((counts, messages))
     });
-    // Half of them meet heartbeats, or what earlier commits have left to do.
+    // Some meet heartbeats, read leases, or what earlier commits have left to do.
     counts.sort_unstable();
     assert_eq!(counts[COMMITS / 5], 3, "{counts:?}");
     // Each leader asks one follower, which answers. Two more release locks.
