@@ -170,7 +170,7 @@ pub(crate) struct Member {
     /// Committed and not applied yet, and the position up to which.
     pub(crate) committed: VecDeque<(Position, Effect)>,
     pub(crate) committed_to: Option<Position>,
-    /// Since the last message: see [`Member::applies_later`].
+    /// Set by a message and cleared by the next wake: see [`Member::applies_later`].
     pub(crate) may_defer: bool,
     /// An entry was committed that is not ordinary, and followers may not know yet.
     pub(crate) has_urgent_news: bool,

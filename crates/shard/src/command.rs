@@ -27,7 +27,7 @@
 //!
 //! What a write replaces is 0 if it is not said, 1 for nothing, or value length + 2, timestamp (8), value.
 //!
-//! A read lease changes no data: it says which replicas may answer reads, until when, or until the next entry.
+//! A read lease changes no data: it says which replicas may answer reads, until when, or until the next entry that is no renewal.
 //!
 //! Numbers of fixed width are little-endian, all others and all lengths are varints. A CRC-32 of all before
 //! ends every command. A new shape of a kind gets a new byte.

@@ -14,7 +14,7 @@
 //! # Why it is safe
 //! **What a holder answers is the newest.** A read lease is an entry of the log, so whoever has applied it has all
 //! commits before it. None was in flight when it was proposed, so all of them are at or below its `since`, and
-//! everything committed later is above its `at`. Whatever comes after it in the log ends the lease of a replica
+//! everything committed later is above its `at`. Whatever comes after it in the log, but for its renewal, ends the lease of a replica
 //! before that replica acknowledges the entry. A leader makes no entry visible after a read lease before each holder
 //! has acknowledged one that follows the lease, or the lease's time is over (`Granted::hold_back`). So as long as
 //! a holder answers, nothing newer was shown to anybody.
@@ -45,6 +45,9 @@ use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use types::{StoreId, Timestamp};
+
+/// Leases that a holder is given for one question: another holder's may have come a moment before its own.
+const MOST_UNASKED: u32 = 2;
 
 /// When a shard is read much and written little.
 #[derive(Clone, Copy, Debug)]
@@ -110,12 +113,11 @@ impl Demand {
         asker.holds || asker.reads >= enough
     }
 
-    /// Who is to hold the next lease: whoever has asked enough, and holders that have asked since their last one but one.
-    /// Another holder's question may have come a moment before their own.
+    /// Who is to hold the next lease: whoever has asked enough, and holders that have asked lately.
     pub fn take(&mut self, enough: u32) -> SmallVec<[StoreId; 4]> {
         let mut holders = SmallVec::new();
         for asker in &mut self.stores {
-            asker.holds = (asker.holds && asker.unasked < 2) || asker.reads >= enough;
+            asker.holds = (asker.holds && asker.unasked < MOST_UNASKED) || asker.reads >= enough;
             if asker.holds {
                 holders.push(asker.store);
                 asker.reads = 0;

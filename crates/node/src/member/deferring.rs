@@ -1,7 +1,8 @@
 //! Followers apply in batches (decision 57).
 //!
 //! No client waits for a follower's apply, and entries take less time together than one after the other.
-//! So ordinary entries wait for [`WakeFor::Apply`], unless they are many, and their leader is in no hurry to say that they are committed.
+//! *Ordinary* entries are commits, small prepares, outcomes and their forgetting. A follower leaves those for [`WakeFor::Apply`], unless
+//! they are many. Their leader tells later that they are committed than it does of others (`log_writer/timers.rs`).
 //!
 //! [`WakeFor::Apply`]: super::WakeFor::Apply
 

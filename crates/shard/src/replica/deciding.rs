@@ -15,8 +15,7 @@ use futures::channel::oneshot;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use txn::conflict::Other;
-use txn::kv::Write;
-use txn::kv::{Committed, TxnId};
+use txn::kv::{Committed, TxnId, Write};
 use txn::shard_server::{ConfirmRequest, Failure, Fate, LeaseId, SentCommit};
 use types::{Error, SqlState, Timestamp};
 
