@@ -242,6 +242,7 @@ async fn a_shard_is_split_at_a_row_or_in_the_middle_of_a_table() {
         .ok("CREATE TABLE t (a int8, b text, PRIMARY KEY (a, b))")
         .await;
     client.ok("CREATE TABLE other.u (a int4)").await;
+    client.ok("CREATE INDEX by_b ON t (b, a)").await;
     client
         .ok("CREATE TABLE h (a int8 PRIMARY KEY, b int4) WITH (sharding = 'hash', shards = 4)")
         .await;
@@ -268,6 +269,21 @@ async fn a_shard_is_split_at_a_row_or_in_the_middle_of_a_table() {
             "8",
             "split 4 bytes of prefix",
         ),
+        (
+            "SELECT phantom.split_shard('by_b', 'x')",
+            "7",
+            "split index 2 at \\x01x\\x00",
+        ),
+        (
+            "SELECT phantom.split_shard('t_pkey', 2)",
+            "7",
+            "split index 1 at \\x01\\x80\\x00\\x00\\x00\\x00\\x00\\x00\\x02",
+        ),
+        (
+            "SELECT phantom.split_shard('by_b')",
+            "8",
+            "split 6 bytes of prefix",
+        ),
         ("SELECT phantom.merge_shards('t')", "3", "merge a span"),
     ] {
         assert_eq!(client.ok(sql).await, [shown], "{sql}");
@@ -283,6 +299,8 @@ async fn a_shard_is_split_at_a_row_or_in_the_middle_of_a_table() {
         ("SELECT phantom.merge_shards('nowhere')", "42P01"),
         ("SELECT phantom.split_shard('other.u', 1)", "22023"),
         ("SELECT phantom.split_shard('t', 1, 'x', 2)", "22023"),
+        ("SELECT phantom.split_shard('by_b', 'x', 1, 2)", "22023"),
+        ("SELECT phantom.merge_shards('by_b')", "42809"),
         ("SELECT phantom.split_shard('t', 'many')", "22P02"),
     ] {
         assert_eq!(client.fails(sql).await, state, "{sql}");
