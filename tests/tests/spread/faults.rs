@@ -144,3 +144,29 @@ async fn the_rows_of_one_tenant_do_not_need_the_shards_of_others() {
         assert!(world.client.run(&lost).await.is_err(), "{lost}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nor_do_its_joins_and_its_reads_by_an_index() {
+    let mut world = World::new().await;
+    let tables = "RESET phantom.executor;
+        CREATE TABLE u (tenant int, id int, name text, PRIMARY KEY (tenant, id));
+        CREATE INDEX ON u (tenant, name);
+        CREATE TABLE t (tenant int, id int, n int, PRIMARY KEY (tenant, id));
+        INSERT INTO u SELECT g / 300, g % 300, 'n' || g % 300 FROM generate_series(0, 899) g;
+        INSERT INTO t SELECT g / 300, g % 300, g FROM generate_series(0, 899) g; ANALYZE";
+    world.client.ok(tables).await;
+    let join = "SELECT n FROM u JOIN t USING (tenant, id) WHERE tenant = ? AND name = 'n7'";
+    let any_tenant = "SELECT n FROM u JOIN t USING (id) WHERE u.tenant = ? AND name = 'n7' LIMIT 1";
+    let with_subquery = format!("{join} AND n < (SELECT max(n) FROM t)");
+    let statements = [join, any_tenant, &with_subquery];
+    for sql in statements {
+        world.client.ok(&sql.replace('?', "0")).await;
+    }
+    let last_tenant = world.keys("t").await.remove(600);
+    *world.cluster.lost.lock() = Some(last_tenant);
+    assert_eq!(world.client.ok(&join.replace('?', "1")).await, ["307"]);
+    for (sql, tenant) in statements.into_iter().zip(["2", "1", "1"]) {
+        let sql = sql.replace('?', tenant);
+        assert!(world.client.run(&sql).await.is_err(), "{sql}");
+    }
+}

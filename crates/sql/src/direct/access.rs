@@ -13,11 +13,10 @@ use super::partitions::{Leaves, Partitions};
 use super::scalar::Scalar;
 use crate::context::StatementContext;
 use crate::inverted::Lookup;
-use crate::table_codec::{Access, TableCodec};
+use crate::table_codec::{Access, Spans, TableCodec};
 use std::borrow::Cow;
 use std::ops::Bound;
 use std::sync::Arc;
-use txn::kv::Span;
 use types::{Datum, Result};
 
 /// A value to compare a key column with.
@@ -297,25 +296,43 @@ impl AccessPath {
         self.primary_point(params, ctx)?.ok()?
     }
 
-    /// The keys among which all its rows lie, if it names the first columns of the primary key. `None` as for one row.
-    pub fn prefix_ahead(&self, params: &[Datum], ctx: &StatementContext) -> Option<Span> {
+    /// The values of its first key columns, as far as the parameters with known numbers give them. `None` as for one row.
+    pub fn values_ahead(
+        &self,
+        params: &[Datum],
+        is_known: impl Fn(usize) -> bool,
+        ctx: &StatementContext,
+    ) -> Option<Vec<Datum>> {
         let (Locator::Range { equal, .. } | Locator::Points { equal, .. }) = &self.locator else {
             return None;
         };
-        if self.access != Access::Primary
-            || self.has_rivals()
-            || self.partitions.is_some()
-            || self.codec.is_scattered(self.access)
-            || equal.is_empty()
-            || equal.iter().any(Scalar::is_volatile)
-        {
+        let mut is_unknown = |part: &Scalar| match part {
+            Scalar::Parameter(number) | Scalar::Field(number, _) => !is_known(*number),
+            _ => false,
+        };
+        let is_given =
+            |it: &&Scalar| it.is_row_independent() && !it.is_volatile() && !it.any(&mut is_unknown);
+        let given = &equal[..equal.iter().take_while(is_given).count()];
+        evaluate_equal(self.codec.key_columns(self.access), given, params, ctx).ok()?
+    }
+
+    /// The keys among which all its rows and index entries lie, if those values name the first columns of the primary key.
+    pub fn spans_ahead(&self, values: &[Datum]) -> Option<Spans> {
+        if self.has_rivals() || self.partitions.is_some() || self.codec.is_scattered(self.access) {
             return None;
         }
-        let columns = self.codec.key_columns(self.access);
-        let values = evaluate_equal(columns, equal, params, ctx).ok()??;
-        let all = Bound::Unbounded;
-        let mut spans = self.codec.ranges(self.access, &values, all, all);
-        spans.pop().filter(|_| spans.is_empty())
+        let [own, primary] = [self.access, Access::Primary].map(|it| self.codec.key_columns(it));
+        let columns = own.iter().zip(primary).take(values.len());
+        let shared = columns.take_while(|(a, b)| a.column == b.column && a.sql_type == b.sql_type);
+        let (values, all) = (&values[..shared.count()], Bound::Unbounded);
+        let mut spans = self.codec.ranges(Access::Primary, values, all, all);
+        if values.is_empty() || spans.len() != 1 {
+            return None;
+        }
+        if self.access != Access::Primary {
+            spans.extend(self.codec.ranges(self.access, values, all, all));
+        }
+        Some(spans)
     }
 
     /// Evaluates the bounds for one execution. `rows` is how many rows will be asked for, if known.

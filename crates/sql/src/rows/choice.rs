@@ -15,6 +15,7 @@ use crate::query::{AnalyzedQuery, Runtime, virtual_table};
 use crate::response::RowSource;
 use crate::routines::replay::{self, Wanted};
 use crate::statistics::TableStatistics;
+use crate::table_codec::Spans;
 use datafusion::logical_expr::LogicalPlan;
 use parking_lot::RwLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering::Relaxed};
@@ -215,6 +216,12 @@ impl RowPlans {
         let scan = kept.plan.output.node.first_scan()?;
         let is_known = scan.bounds.iter().all(|bound| bound.subqueries.is_empty());
         is_known.then(|| scan.path.point_ahead(params, ctx))?
+    }
+
+    /// All keys that can matter to an execution, if the plan of the last ones tells.
+    pub fn spans_ahead(&self, params: &[Datum], ctx: &StatementContext) -> Option<Spans> {
+        let kept = self.kept.read().clone()?;
+        super::with_stack(|| kept.plan.spans_ahead(params, ctx))
     }
 
     pub(crate) fn bound(&self) -> &LogicalPlan {

@@ -18,6 +18,7 @@
 //! It does not lock rows itself, or call volatile routines and sequences: [`crate::direct`] does that for one
 //! table, and DataFusion over the rows of `subplans`. Expressions, access paths and aggregates are those of the other executors.
 
+mod ahead;
 mod bind;
 mod choice;
 mod cost;

@@ -1,12 +1,12 @@
 //! What a statement is known to read before it runs.
 //!
 //! A snapshot is asked of the lease holders of all shards in its scope (decision 6), which is the statement's tables unless
-//! less is known: one row, or the rows with the same first columns of the primary key, such as those of a tenant. Then the
+//! less is known: one row, or the rows with the same first columns of the primary key, such as those of a tenant, also in joins (`rows::ahead`). Then the
 //! statement's cost does not grow with the number of nodes, and the table's other shards may be without a lease holder.
 
 use super::Session;
 use super::prepared::{Plan, Prepared};
-use smallvec::SmallVec;
+use crate::table_codec::Spans;
 use txn::kv::{LockMode, Point, ReadScope, Span};
 use types::Datum;
 
@@ -15,8 +15,8 @@ use types::Datum;
 pub(super) struct Reads {
     /// The key of its only row, or of the first that a query reads, and how it locks that.
     row: Option<(Vec<u8>, Option<LockMode>)>,
-    /// All that it reads at its snapshot. `None`: its tables.
-    spans: Option<SmallVec<[Span; 1]>>,
+    /// All that matters to it at its snapshot. `None`: its tables.
+    spans: Option<Spans>,
 }
 
 impl Reads {
@@ -41,7 +41,7 @@ impl Session {
         let (way, is_all) = match &prepared.plan {
             Plan::Change(plan) if plan.is_insert() => {
                 let reads_none = (helps || prepared.is_by_row) && plan.reads_no_other_rows();
-                reads.spans = reads_none.then(SmallVec::new);
+                reads.spans = reads_none.then(Spans::new);
                 return reads;
             }
             _ if !helps => return reads,
@@ -51,11 +51,19 @@ impl Session {
             Plan::Query {
                 direct: Some(direct),
                 ..
-            } => (direct.path_and_lock(), direct.is_best()),
+            } => {
+                let way = direct.path_and_lock();
+                // Another executor may read other keys, and with regions those would be asked for far away.
+                let has_regions = way.is_some_and(|it| it.0.codec.table().locality.is_some());
+                (way, direct.is_best() || !has_regions)
+            }
             Plan::Query { analyzed, .. } => {
                 let ctx = self.context_without_rows();
                 let first = analyzed.row_plans.first_key(params, &ctx);
                 reads.row = first.map(|key| (key, None));
+                if prepared.only_reads() {
+                    reads.spans = analyzed.row_plans.spans_ahead(params, &ctx);
+                }
                 return reads;
             }
             _ => return reads,
@@ -66,9 +74,11 @@ impl Session {
         let ctx = self.context_without_rows();
         reads.row = path.point_ahead(params, &ctx).map(|key| (key, lock));
         if is_all {
-            let row = reads.row.as_ref().map(|(key, _)| Span::of_key(key));
-            let span = row.or_else(|| path.prefix_ahead(params, &ctx));
-            reads.spans = span.map(|span| [span].into());
+            reads.spans = match &reads.row {
+                Some((key, _)) => Some([Span::of_key(key)].into()),
+                None => (path.values_ahead(params, |_| true, &ctx))
+                    .and_then(|values| path.spans_ahead(&values)),
+            };
         }
         reads
     }
