@@ -2,9 +2,11 @@
 //!
 //! - [`view`]: stores and shards as the manager knows them.
 //! - [`rebalance`]: the pure planner of moves, each with its reason; `ranked` says where shards lie whose stores are ranked.
+//! - [`Clients`]: which leases belong to the store of their gateway.
 //! - [`regional`]: where shards lie whose tables name regions.
 //! - [`scaling`]: how many nodes the cluster should have, and which one may go.
 
+mod clients;
 mod moves;
 mod ranked;
 pub mod rebalance;
@@ -13,6 +15,7 @@ pub mod scaling;
 mod steady;
 pub mod view;
 
+pub use clients::{Busiest, Clients};
 pub use rebalance::{BalanceStrategy, Move, Planned, Policy, lost_reason, plan_moves};
 pub use steady::SteadyLoad;
 pub use view::{ClusterView, ShardLoad, ShardView, StoreState, StoreView};

@@ -18,9 +18,10 @@
 //! | load            | a store has much more or less than its share of the processor time | a lease; a replica if leases do not suffice |
 //! | bytes           | a store has more or less than its share of the bytes      | move one, or first its lease |
 //! | balance         | one store has clearly more replicas than another          | move one, or first its lease |
+//! | clients         | most of a shard's load comes from the gateway of another voter (`clients.rs`) | lease to that replica |
 //! | lease balance   | one store has clearly more leases than another            | lease to another replica   |
 //!
-//! The [`BalanceStrategy`] decides which of the last four are made. Shards whose tables name regions are repaired and placed
+//! The [`BalanceStrategy`] decides which of the last five are made. Shards whose tables name regions are repaired and placed
 //! by `regional.rs` alone, and balanced within each region.
 //!
 //! **It never makes things worse.** A replica is removed only while the good ones that stay are enough
@@ -30,7 +31,7 @@
 //!
 //! **It ends.** A ranked shard goes where its keys and the stores say, wherever it is, and is left out of what follows. Each
 //! move of a spread raises the spread. Balance has five measures in a fixed order (`gauge.rs`); each of its moves improves
-//! one and worsens none that comes before it. So a view that does not change from outside comes to rest. The property
+//! one and worsens none that comes before it. A lease that follows its clients has no load, and is not moved for its number. So a view that does not change from outside comes to rest. The property
 //! tests run it there.
 //!
 //! **It is quick.** One pass over the view (`census.rs`) adds up what each store carries, and leaves a short row for each
@@ -120,13 +121,13 @@ pub fn plan_moves(view: &ClusterView, policy: &Policy) -> Vec<Planned> {
     plan.removals(&needs.surplus);
     plan.ranked(&needs.ranked);
     plan.spread(&needs.crowded);
-    balancer.balance(&mut plan);
+    balancer.balance(&mut plan, &needs);
     plan.moves
 }
 
 #[cfg(test)]
 #[path = "rebalance_tests.rs"]
-mod tests;
+pub(crate) mod tests;
 
 #[cfg(test)]
 mod balance_tests;

@@ -7,7 +7,7 @@ use sharding::ShardId;
 use std::collections::{BTreeSet, VecDeque};
 use types::{Locality, StoreId};
 
-pub(super) fn store(id: u64, zone: &str) -> StoreView {
+pub(crate) fn store(id: u64, zone: &str) -> StoreView {
     StoreView {
         id: StoreId(id),
         state: StoreState::Live,
@@ -19,7 +19,7 @@ pub(super) fn store(id: u64, zone: &str) -> StoreView {
     }
 }
 
-pub(super) fn shard(id: u64, replicas: &[u64]) -> ShardView {
+pub(crate) fn shard(id: u64, replicas: &[u64]) -> ShardView {
     ShardView {
         id: ShardId(id),
         replicas: replicas.iter().copied().map(StoreId).collect(),
@@ -37,7 +37,7 @@ fn ranked(id: u64, replicas: &[u64]) -> ShardView {
     }
 }
 
-pub(super) fn view(stores: Vec<StoreView>, shards: Vec<ShardView>) -> ClusterView {
+pub(crate) fn view(stores: Vec<StoreView>, shards: Vec<ShardView>) -> ClusterView {
     ClusterView {
         stores: stores.into_iter().map(|store| (store.id, store)).collect(),
         shards,
@@ -89,7 +89,7 @@ pub(super) fn apply(view: &mut ClusterView, moves: &[Planned], policy: &Policy) 
 }
 
 /// Plans and carries out until there is nothing left to do. Returns all moves.
-pub(super) fn run(view: &mut ClusterView, policy: &Policy) -> Vec<Planned> {
+pub(crate) fn run(view: &mut ClusterView, policy: &Policy) -> Vec<Planned> {
     let mut all = Vec::new();
     let most_rounds = 50 + 20 * view.shards.len();
     for _ in 0..most_rounds {

@@ -81,6 +81,8 @@ pub struct ShardView {
     pub lease: Option<StoreId>,
     pub bytes: u64,
     pub load: ShardLoad,
+    /// The store at which the lease is to be for its clients' sake. See [`Clients`](crate::Clients).
+    pub clients: Option<StoreId>,
     /// Copies that it is to have; `None`: as the policy says.
     pub replication_factor: Option<usize>,
     /// By this key it ranks the stores for its replicas; `None`: any will do.

@@ -7,7 +7,7 @@
 //! - `gathering`: how they come to lie on the same stores for that.
 //! - `borders`: which two do so by themselves.
 //! - `sizes`: which are too large.
-//! - `load`: how busy shards and stores are.
+//! - `load`: how busy shards and stores are, and for which gateways.
 //! - `hot`: which shards are split for that.
 //! - `balancing`: by which strategy they are spread, and moves that have lost their reason.
 //! - `questions`: what stores are asked about it.
@@ -145,6 +145,7 @@ pub(crate) struct Manager {
     splitting: AtomicBool,
     /// Shards that have too much load.
     hot: Mutex<hot::Watch>,
+    clients: Mutex<cluster::Clients>,
     /// Shards that are being moved by this manager.
     moving: Mutex<BTreeMap<ShardId, Move>>,
     /// Moves that this store carries out for any manager, as their shards' leader.
@@ -206,6 +207,7 @@ impl Manager {
             settled: Mutex::default(),
             splitting: AtomicBool::new(false),
             hot: Mutex::default(),
+            clients: Mutex::default(),
             targets: Mutex::default(),
             registered: AtomicBool::new(false),
             met: Mutex::default(),

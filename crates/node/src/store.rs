@@ -238,6 +238,7 @@ impl Store {
         let shards = Arc::new(LocalShards {
             engine: Arc::clone(&engine),
             store: identity.store,
+            gateway: identity.store,
             replicas: Arc::clone(&registry.replicas),
             locks,
             clock: Arc::clone(&env.clock),

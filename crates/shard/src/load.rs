@@ -7,20 +7,24 @@
 //! Nor are the rows of a single pass over a shard, as ANALYZE and dumps make one: it is over before a move could help.
 //!
 //! A request pays one atomic addition and one comparison. Only when the sum passes a mark does it take the [`Meter`]'s lock,
-//! to leave its key in the sample: about a hundred times a second, however busy the shard is. An idle meter has its mark at
+//! to leave its key and its gateway in the sample: about a hundred times a second, however busy the shard is. An idle meter has its mark at
 //! zero, so its first request puts it on the store's list; [`Meters::read`] looks at that list alone, and drops what has
 //! become idle again.
 //!
 //! A meter stays on the list after its replica has lost the lease or is gone, until its average has faded. So the sum over all
 //! stores does not dip while a shard moves.
 
+mod origins;
+
 use bytes::Bytes;
+use origins::Origins;
 use parking_lot::Mutex;
 use sharding::ShardId;
 use sharding::key_load::KeySample;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
+use types::StoreId;
 
 /// A read of a key, or the start of a scan, with the call that brings it.
 const READ_NANOS: u64 = 30_000;
@@ -68,6 +72,8 @@ pub struct ReplicaLoad {
 
 impl ReplicaLoad {
     pub const PER_CORE: f64 = 1e6;
+    /// From this load on, a replica knows its gateways: about ten reads a second.
+    pub const KNOWS_GATEWAYS_CORES: f64 = 3e-4;
 
     pub fn cores(&self) -> f64 {
         (self.leased as f64 + self.nearby as f64 + self.applied as f64) / Self::PER_CORE
@@ -108,7 +114,10 @@ struct State {
     latest: f64,
     /// Nanoseconds of work from one sample to the next; 0: none are taken.
     stride: u64,
+    /// Of a sample, not only the gateway is kept.
+    keeps_keys: bool,
     samples: VecDeque<KeySample>,
+    origins: Origins,
     pass: Pass,
 }
 
@@ -131,6 +140,14 @@ impl Pass {
     }
 }
 
+/// What is counted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Work {
+    /// A read or a lock, for the gateway of this store.
+    Request(StoreId),
+    Entry,
+}
+
 /// The keys of a request: one of them, and the first and the last.
 type Keys<'k> = (&'k [u8], Option<(&'k [u8], &'k [u8])>);
 
@@ -146,7 +163,7 @@ impl Meters {
         })
     }
 
-    /// The replicas that have load; to be called about once a second. Those with at least `sampled_cores` keep samples.
+    /// The replicas that have load; to be called about once a second. Those with at least `sampled_cores` keep samples of keys.
     pub fn read(
         &self,
         now_nanos: u64,
@@ -171,15 +188,21 @@ impl Meters {
 }
 
 impl Meter {
-    /// A key was read whose value has so many bytes.
+    /// A key was read whose value has so many bytes. `gateway`, here and below: the store whose session asks.
     #[inline]
-    pub(crate) fn read(self: &Arc<Self>, key: &[u8], bytes: usize) {
-        self.read_in_series(key, bytes, 0);
+    pub(crate) fn read(self: &Arc<Self>, gateway: StoreId, key: &[u8], bytes: usize) {
+        self.read_in_series(gateway, key, bytes, 0);
     }
 
     /// The same of a reader that has made so many reads before. Of a long series every [`SERIES_STRIDE`]th counts for its neighbours.
     #[inline]
-    pub(crate) fn read_in_series(self: &Arc<Self>, key: &[u8], bytes: usize, before: u64) {
+    pub(crate) fn read_in_series(
+        self: &Arc<Self>,
+        gateway: StoreId,
+        key: &[u8],
+        bytes: usize,
+        before: u64,
+    ) {
         let reads = match before {
             ..SERIES_STRIDE => 1,
             _ if before % SERIES_STRIDE == SERIES_STRIDE / 2 => SERIES_STRIDE,
@@ -187,18 +210,24 @@ impl Meter {
         };
         if is_counted(key) {
             let nanos = READ_NANOS + bytes as u64 * READ_BYTE_NANOS;
-            self.count(reads * nanos, false, |_| (key, None));
+            self.count(reads * nanos, Work::Request(gateway), |_| (key, None));
         }
     }
 
     #[inline]
-    pub(crate) fn locked(self: &Arc<Self>, key: &[u8]) {
+    pub(crate) fn locked(self: &Arc<Self>, gateway: StoreId, key: &[u8]) {
         if is_counted(key) {
-            self.count(LOCK_NANOS, false, |_| (key, None));
+            self.count(LOCK_NANOS, Work::Request(gateway), |_| (key, None));
         }
     }
 
-    pub(crate) fn scanned(self: &Arc<Self>, reach: (&[u8], &[u8]), rows: usize, bytes: usize) {
+    pub(crate) fn scanned(
+        self: &Arc<Self>,
+        gateway: StoreId,
+        reach: (&[u8], &[u8]),
+        rows: usize,
+        bytes: usize,
+    ) {
         if !is_counted(reach.1) {
             return;
         }
@@ -206,7 +235,14 @@ impl Meter {
         if rows < PASS_PAGE_ROWS || !self.state.lock().pass.goes_on(reach) {
             nanos += rows as u64 * READ_ROW_NANOS + bytes as u64 * READ_BYTE_NANOS;
         }
-        self.count(nanos, false, |_| (reach.0, Some(reach)));
+        self.count(nanos, Work::Request(gateway), |_| (reach.0, Some(reach)));
+    }
+
+    /// A commit whose last key is this has arrived. Its work is counted when its entry is applied, which does not name the gateway.
+    pub(crate) fn commits(&self, gateway: StoreId, last: &[u8]) {
+        if is_counted(last) && self.mark.load(Relaxed) != u64::MAX {
+            self.state.lock().origins.add(gateway, COMMIT_NANOS);
+        }
     }
 
     /// An entry with these sorted writes was applied. `leads`: it was proposed here.
@@ -218,7 +254,7 @@ impl Meter {
             return;
         }
         let nanos = self.count_applied(writes.len() as u64, bytes, leads);
-        self.count(nanos, true, |dice| {
+        self.count(nanos, Work::Entry, |dice| {
             let (key, _) = &writes[dice as usize % writes.len()];
             (key, (first != last).then_some((first, last)))
         });
@@ -227,7 +263,7 @@ impl Meter {
     /// The same of a part of a large commit.
     pub fn wrote_part(self: &Arc<Self>, part: &txn::Part, leads: bool) {
         let nanos = self.count_applied(0, part.bytes as u64, leads);
-        self.count(nanos, true, |_| {
+        self.count(nanos, Work::Entry, |_| {
             (&part.first, Some((&part.first, &part.last)))
         });
     }
@@ -235,6 +271,12 @@ impl Meter {
     /// The sampled requests, the oldest first.
     pub fn samples(&self) -> Vec<KeySample> {
         self.state.lock().samples.iter().cloned().collect()
+    }
+
+    /// The store whose gateway brings the most work, and its part of all. `None` where there is too little, or it is over.
+    pub fn busiest_gateway(&self) -> Option<(StoreId, f64)> {
+        let busiest = self.state.lock().origins.busiest();
+        busiest.filter(|_| !self.is_fading())
     }
 
     /// Whether most of its average is from a burst that is over.
@@ -289,10 +331,10 @@ impl Meter {
     }
 
     #[inline]
-    fn count<'k>(self: &Arc<Self>, nanos: u64, is_write: bool, keys: impl Fn(u64) -> Keys<'k>) {
+    fn count<'k>(self: &Arc<Self>, nanos: u64, kind: Work, keys: impl Fn(u64) -> Keys<'k>) {
         let work = self.work.fetch_add(nanos, Relaxed) + nanos;
         if work >= self.mark.load(Relaxed) {
-            self.pass_mark(work, nanos, is_write, &keys);
+            self.pass_mark(work, nanos, kind, &keys);
         }
     }
 
@@ -301,7 +343,7 @@ impl Meter {
         self: &Arc<Self>,
         work: u64,
         nanos: u64,
-        is_write: bool,
+        kind: Work,
         keys: &dyn Fn(u64) -> Keys<'k>,
     ) {
         let mut state = self.state.lock();
@@ -312,19 +354,22 @@ impl Meter {
             return self.mark.store(u64::MAX, Relaxed);
         };
         self.mark.store(work + state.stride / 2 + jitter, Relaxed);
+        let weight = nanos.clamp(state.stride, MOST_WEIGHT * state.stride);
+        if let Work::Request(gateway) = kind {
+            state.origins.add(gateway, weight);
+        }
         let (key, reach) = keys(dice >> 8);
-        if key.len() > SAMPLED_KEY_BYTES {
+        if !state.keeps_keys || key.len() > SAMPLED_KEY_BYTES {
             return;
         }
         if state.samples.len() >= SAMPLES {
             state.samples.pop_front();
         }
         let copy = |key: &[u8]| Bytes::copy_from_slice(&key[..key.len().min(SAMPLED_KEY_BYTES)]);
-        let weight = nanos.clamp(state.stride, MOST_WEIGHT * state.stride);
         state.samples.push_back(KeySample {
             key: copy(key),
             reach: reach.map(|(first, last)| (copy(first), copy(last))),
-            is_write,
+            is_write: kind == Work::Entry,
             weight,
         });
     }
@@ -368,9 +413,14 @@ impl Meter {
         if nanos >= LEAST_INTERVAL_NANOS {
             state.latest = (served + applied) as f64 / nanos as f64;
         }
-        if cores < sampled_cores {
-            (state.stride, state.samples) = (0, VecDeque::new());
+        state.keeps_keys = cores >= sampled_cores;
+        if !state.keeps_keys {
+            state.samples = VecDeque::new();
+        }
+        if !state.keeps_keys && cores < ReplicaLoad::KNOWS_GATEWAYS_CORES {
+            (state.stride, state.origins) = (0, Origins::default());
         } else {
+            (state.origins).fade(WINDOW_NANOS / (WINDOW_NANOS + nanos as f64));
             state.stride = 1 + (state.latest.max(cores) * WINDOW_NANOS) as u64 / SAMPLES as u64;
             self.mark.fetch_min(work + state.stride, Relaxed);
         }

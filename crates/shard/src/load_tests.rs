@@ -1,5 +1,7 @@
 use super::*;
 
+const HERE: StoreId = StoreId(1);
+
 /// A store whose time passes by seconds, and which holds the leases of odd shards.
 #[derive(Default)]
 struct Store {
@@ -32,9 +34,9 @@ fn load_is_the_cost_of_requests_and_idle_replicas_are_not_looked_at() {
     let writes = [(Bytes::from_static(b"k"), None)];
     let loads = store.pass(60, || {
         for _ in 0..1000 {
-            holder.read(b"k", 0);
+            holder.read(HERE, b"k", 0);
             holder.wrote(&writes, 0, true);
-            follower.read(b"k", 0);
+            follower.read(HERE, b"k", 0);
             follower.wrote(&writes, 0, false);
         }
     });
@@ -46,7 +48,7 @@ fn load_is_the_cost_of_requests_and_idle_replicas_are_not_looked_at() {
 
     assert_eq!(store.pass(60, || {}), []);
     assert!(store.meters.listed.lock().is_empty() && holder.samples().is_empty());
-    assert_eq!(store.pass(1, || holder.read(b"k", 0)).len(), 1);
+    assert_eq!(store.pass(1, || holder.read(HERE, b"k", 0)).len(), 1);
 }
 
 #[test]
@@ -55,8 +57,8 @@ fn a_long_series_of_reads_counts_as_its_reads_do() {
     let [single, series] = [1, 3].map(|id| store.meters.meter(ShardId(id)));
     let loads = store.pass(10, || {
         for before in (0..3).chain(0..400) {
-            single.read(b"k", 100);
-            series.read_in_series(b"k", 100, before);
+            single.read(HERE, b"k", 100);
+            series.read_in_series(HERE, b"k", 100, before);
         }
     });
     assert_eq!(loads[0].leased, loads[1].leased);
@@ -66,11 +68,11 @@ fn a_long_series_of_reads_counts_as_its_reads_do() {
 fn the_sample_is_bounded_recent_and_by_cost_and_a_split_goes_by_it() {
     let mut store = Store::default();
     let [left, right] = [1, 3].map(|id| store.meters.meter(ShardId(id)));
-    store.pass(20, || (0..10_000).for_each(|_| left.read(b"old", 0)));
+    store.pass(20, || (0..10_000).for_each(|_| left.read(HERE, b"old", 0)));
     let before = store.pass(10, || {
         for _ in 0..10_000 {
-            left.read(b"a", 0);
-            left.locked(b"z");
+            left.read(HERE, b"a", 0);
+            left.locked(HERE, b"z");
         }
     });
     assert_eq!(left.samples().len(), SAMPLES);
@@ -91,17 +93,40 @@ fn the_rows_of_a_single_pass_are_no_load_and_those_of_repeated_scans_are() {
     let mut store = Store::default();
     let meter = store.meters.meter(ShardId(1));
     let scan = || {
-        meter.scanned((b"k", b"m"), 10_000, 0);
-        meter.scanned((b"m", b"z"), 10_000, 0);
+        meter.scanned(HERE, (b"k", b"m"), 10_000, 0);
+        meter.scanned(HERE, (b"m", b"z"), 10_000, 0);
     };
     // A pause ends a pass, whether or not the shard is idle meanwhile.
     for reads in [0, 1, 0] {
         assert!(store.pass(1, scan)[0].leased < 100);
         assert!(store.pass(10, scan)[0].leased > 7000);
-        store.pass(60, || (0..reads).for_each(|_| meter.read(b"k", 0)));
+        store.pass(60, || (0..reads).for_each(|_| meter.read(HERE, b"k", 0)));
     }
     for _ in 0..2 {
         assert!(store.pass(1, scan)[0].leased < 100);
         assert!(store.pass(60, || ()).is_empty());
     }
+}
+
+#[test]
+fn the_busiest_gateway_is_known_by_the_cost_of_its_requests_while_they_last() {
+    let mut store = Store::default();
+    let meter = store.meters.meter(ShardId(1));
+    let (reader, writer) = (StoreId(2), StoreId(3));
+    let work = |reads, commits| {
+        (0..reads).for_each(|_| meter.read(reader, b"k", 0));
+        (0..commits).for_each(|_| meter.commits(writer, b"k"));
+    };
+    store.pass(20, || work(5, 0));
+    assert_eq!(meter.busiest_gateway(), None, "too little to sample");
+    for (reads, commits, busiest, share) in [(7000, 1000, reader, 0.75), (700, 1200, writer, 0.8)] {
+        store.pass(30, || work(reads, commits));
+        let (store, measured) = meter.busiest_gateway().expect("it is busy");
+        assert!(
+            store == busiest && (measured - share).abs() < 0.05,
+            "{store}: {measured}"
+        );
+    }
+    store.pass(1, || ());
+    assert_eq!(meter.busiest_gateway(), None);
 }

@@ -54,6 +54,8 @@ const LATE_PAUSE: Duration = Duration::from_millis(10);
 pub struct LocalShards {
     pub engine: Arc<dyn Engine>,
     pub store: StoreId,
+    /// The store whose sessions ask through this copy, for the shards' load.
+    pub gateway: StoreId,
     pub replicas: Arc<Replicas>,
     pub locks: Arc<LockManager>,
     pub clock: Arc<dyn Clock>,
@@ -324,6 +326,7 @@ fn answers(replica: &Replica, at: Timestamp) -> bool {
 fn read_key(
     replica: &Replica,
     engine: &dyn Engine,
+    gateway: StoreId,
     key: &[u8],
     at: Timestamp,
 ) -> storage::Result<Option<(Value, Timestamp)>> {
@@ -333,11 +336,18 @@ fn read_key(
         found = mvcc::get(engine, key, durable)?;
     }
     let bytes = found.as_ref().map_or(0, |(value, _)| value.len());
-    replica.load.read(key, bytes);
+    replica.load.read(gateway, key, bytes);
     Ok(found)
 }
 
 impl ShardServer for LocalShards {
+    fn for_gateway(&self, gateway: StoreId) -> Option<Arc<dyn ShardServer>> {
+        Some(Arc::new(LocalShards {
+            gateway,
+            ..self.clone()
+        }))
+    }
+
     fn read_timestamp(&self, shards: &[(ShardId, u64)]) -> Answer<Timestamp> {
         MaybeReady::ready(self.new_snapshot(shards))
     }
@@ -410,34 +420,34 @@ impl ShardServer for LocalShards {
                     shards.get(shard, &key, at).await
                 });
             }
-            let newest = read_key(&replica, &*self.engine, key, at);
+            let newest = read_key(&replica, &*self.engine, self.gateway, key, at);
             let newest = self.replicas.checked(&replica, newest);
             ready!(self.holds_now(&replica));
             ready!(self.check_key(&replica, key));
             return MaybeReady::ready(newest);
         }
         if !answers(&replica, at) {
-            let get = |engine: &dyn Engine| read_key(&replica, engine, key, at);
+            let get = |engine: &dyn Engine| read_key(&replica, engine, self.gateway, key, at);
             return MaybeReady::ready(self.read_standing(&replica, (key, None), at, get));
         }
         // First up to where nothing new comes, then what is open below it.
         if at <= replica.settled_at() && replica.await_outcome(key, None, at).is_none() {
             ready!(self.readable(at).map_err(Failure::from));
-            let read = read_key(&replica, &*self.engine, key, at);
+            let read = read_key(&replica, &*self.engine, self.gateway, key, at);
             ready!(self.not_cleared(key, at));
             let held = answers(&replica, at) && replica.holds_key(key);
             ready!(self.if_held(&replica, held, ()));
             return MaybeReady::ready(self.replicas.checked(&replica, read));
         }
         let key = Key::copy_from_slice(key);
-        let asked = key.clone();
+        let (asked, gateway) = (key.clone(), self.gateway);
         let holds = move |replica: &Replica| replica.holds_key(&asked);
         self.read_at(
             replica,
             at,
             (key.clone(), None),
             holds,
-            move |replica, engine| read_key(replica, engine, &key, at),
+            move |replica, engine| read_key(replica, engine, gateway, &key, at),
         )
     }
 
@@ -458,7 +468,7 @@ impl ShardServer for LocalShards {
                 shards.newest_version(shard, &key).await
             });
         }
-        replica.load.read(key, 0);
+        replica.load.read(self.gateway, key, 0);
         let newest = mvcc::newest_version(&*self.engine, key);
         let newest = self.replicas.checked(&replica, newest);
         ready!(self.holds_now(&replica));
@@ -483,7 +493,7 @@ impl ShardServer for LocalShards {
         let span = request.span.clone();
         if !answers(&replica, request.at) {
             let keys = (&span.start[..], Some(&span.end[..]));
-            let scan = |engine: &dyn Engine| replica.scan(engine, &request);
+            let scan = |engine: &dyn Engine| replica.scan(engine, self.gateway, &request);
             let page = self.read_standing(&replica, keys, request.at, scan);
             return MaybeReady::ready(page.map(|page| ScanPage {
                 rows: page.rows,
@@ -500,9 +510,10 @@ impl ShardServer for LocalShards {
             Some(border) => request.span.end = border.clone(),
             None => {}
         }
+        let gateway = self.gateway;
         let keys = (request.span.start.clone(), Some(request.span.end.clone()));
         self.read_at(replica, request.at, keys, holds, move |replica, engine| {
-            let page = replica.scan(engine, &request)?;
+            let page = replica.scan(engine, gateway, &request)?;
             Ok(ScanPage {
                 rows: page.rows,
                 resume: page.resume.or(border),
@@ -566,7 +577,7 @@ impl ShardServer for LocalShards {
             Ok(Some(resume)) => (&span.start, resume),
             _ => (&span.start, &span.end),
         };
-        replica.load.scanned(reach, rows, bytes);
+        replica.load.scanned(self.gateway, reach, rows, bytes);
         Some(match failed {
             Some(error) => Err(error.into()),
             None => self.replicas.checked(&replica, resume),
@@ -600,7 +611,7 @@ impl ShardServer for LocalShards {
     fn lock(
         &self,
         shard: ShardId,
-        _gateway: StoreId,
+        gateway: StoreId,
         txn: TxnId,
         key: &[u8],
         mode: LockMode,
@@ -610,7 +621,7 @@ impl ShardServer for LocalShards {
         let descriptor = replica.descriptor();
         ready!(self.if_held(&replica, descriptor.holds(key), ()));
         let lease = ready!(self.lease_for_locks(&replica, txn));
-        replica.load.locked(key);
+        replica.load.locked(gateway, key);
         let locked = self.locks.lock(txn, key, mode, policy);
         replica.note_if_split(txn, &descriptor);
         let is_settled = || {
@@ -755,7 +766,10 @@ impl ShardServer for LocalShards {
         locked_under: Option<LeaseId>,
     ) -> Answer<Committed> {
         let txn = request.txn;
-        ready!(self.replica(shard));
+        let replica = ready!(self.replica(shard));
+        if let Some((last, _)) = request.writes.last() {
+            replica.load.commits(gateway, last);
+        }
         // The locks of a gateway that was given up are released; its commit may arrive all the same.
         if gateway != self.store && locked_under.is_some() && self.locks.has_lost_locks(txn) {
             return MaybeReady::ready(Err(lease_moved().into()));

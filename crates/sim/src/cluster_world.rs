@@ -312,6 +312,7 @@ impl World {
                 busy_share: 0.0001,
                 hot_for: Duration::from_millis(400),
                 quiet_for: Duration::from_secs(1),
+                follow_after: Duration::from_millis(400),
             };
         }
         world

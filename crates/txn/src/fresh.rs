@@ -28,7 +28,7 @@ impl FreshRows {
         &self.values[place]
     }
 
-    pub(crate) fn rows(&self) -> impl DoubleEndedIterator<Item = (&Key, &Value)> {
+    pub fn rows(&self) -> impl DoubleEndedIterator<Item = (&Key, &Value)> {
         self.keys.iter().zip(self.values.iter())
     }
 

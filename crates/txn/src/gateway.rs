@@ -239,6 +239,10 @@ impl Shards for Gateway {
         self.shared.changes(span, after, upto)
     }
 
+    fn is_unchanged(&self, span: &Span, after: Timestamp, upto: Timestamp) -> MaybeReady<bool> {
+        self.shared.is_unchanged(span, after, upto)
+    }
+
     fn history(&self, request: &HistoryRequest) -> MaybeReady<Result<HistoryPage>> {
         MaybeReady::pending(Arc::clone(&self.shared).history(request.clone()))
     }

@@ -90,6 +90,12 @@ pub enum Changes {
     Unknown,
 }
 
+impl Changes {
+    pub fn are_none(&self) -> bool {
+        matches!(self, Changes::Keys(keys) if keys.is_empty())
+    }
+}
+
 /// Where the first keys of a span are: see [`Shards::locate`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Location {
@@ -431,6 +437,11 @@ pub trait Shards: Send + Sync + 'static {
     /// means that both see the same rows there, now and later.
     fn changes(&self, _span: &Span, _after: Timestamp, _upto: Timestamp) -> Changes {
         Changes::Unknown
+    }
+
+    /// Whether the lease holders, here or elsewhere, know that there are no such [`Shards::changes`].
+    fn is_unchanged(&self, span: &Span, after: Timestamp, upto: Timestamp) -> MaybeReady<bool> {
+        MaybeReady::ready(self.changes(span, after, upto).are_none())
     }
 
     /// One page of what commits have done to keys, with their values before and after. As a read at the request's `upto` it waits

@@ -152,6 +152,11 @@ pub struct LockedRows {
 /// See the module. Every call names the shard; `gateway` is the store whose session asks, so that its locks
 /// can be released when that store is lost.
 pub trait ShardServer: Send + Sync {
+    /// The same shards, counting their reads as the load of another store's gateway. `None`: they count none.
+    fn for_gateway(&self, _gateway: StoreId) -> Option<Arc<dyn ShardServer>> {
+        None
+    }
+
     /// A timestamp whose snapshot of these shards holds every commit acknowledged before this call. Each
     /// shard comes with the generation in which the asker knows it: if the shard has changed since, the
     /// answer is [`Refusal::Mismatch`], because a part of its keys may be another's now, whose commits
@@ -203,6 +208,17 @@ pub trait ShardServer: Send + Sync {
     /// See [`crate::kv::Shards::is_unwritten`].
     fn is_unwritten(&self, _shard: ShardId, _span: &Span) -> Answer<bool> {
         MaybeReady::ready(Ok(false))
+    }
+
+    /// Whether [`ShardServer::changes`] knows that there are none.
+    fn is_unchanged(
+        &self,
+        shard: ShardId,
+        span: &Span,
+        after: Timestamp,
+        upto: Timestamp,
+    ) -> Answer<bool> {
+        MaybeReady::ready(Ok(self.changes(shard, span, after, upto).are_none()))
     }
 
     /// The span lies within the shard.

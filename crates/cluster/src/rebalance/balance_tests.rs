@@ -363,6 +363,9 @@ fn any_loaded_view() -> impl Strategy<Value = ClusterView> {
             shard.bytes = (size(shard.id.0, 2) * GIB as f64) as u64;
             shard.load.lease = size(shard.id.0, 3);
             shard.load.replica = size(shard.id.0, 4) / 4.0;
+            if pick(shard.id.0, 5) < 0.3 {
+                (shard.clients, shard.load.lease) = (shard.replicas.last().copied(), 0.0);
+            }
         }
         view
     })

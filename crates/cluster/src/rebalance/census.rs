@@ -139,6 +139,8 @@ pub(super) struct Needs {
     pub(super) ranked: Vec<usize>,
     /// Their replicas could lie farther apart.
     pub(super) crowded: Vec<usize>,
+    /// Their leases follow their clients.
+    pub(super) followed: Vec<usize>,
     /// A copy of them is under way.
     pub(super) copying: Vec<usize>,
 }
@@ -213,6 +215,7 @@ impl<'a> Census<'a> {
                 && shard.id != FIRST_SHARD
                 && shard.copying_to.is_none()
                 && shard.ranked_by.is_none()
+                && shard.clients.is_none()
                 && shard.goal.is_none()
                 && shard.damaged.is_empty()
                 && shard.learners.is_empty()
@@ -308,6 +311,9 @@ impl<'a> Census<'a> {
         }
         if shard.ranked_by.is_some() {
             needs.ranked.push(at);
+        }
+        if shard.clients.is_some() {
+            needs.followed.push(at);
         }
         if shard.changing {
             return Kind::Troubled;

@@ -1,4 +1,4 @@
-//! The passes that move leases: away from stores that should hold none, by load, and by number.
+//! The passes that move leases: away from stores that should hold none, by load, to their clients, and by number.
 //!
 //! **Load sways, and leases should not.** Two things see to it. Nothing moves for load until a store is *hot* or *cold*, far
 //! outside of the band; then the plan goes on until all are inside, so that it takes a real change to get out again. And a
@@ -11,6 +11,7 @@ use super::gauge::BAND;
 use super::plan::Plan;
 use super::stores::Slot;
 use crate::view::{StoreView, Unfit};
+use std::collections::BTreeSet;
 
 /// A store above this level of load is hot. Far enough below the 1.2 that a cluster is held to for measurements that sway.
 pub const HOT: f64 = 1.12;
@@ -205,6 +206,28 @@ impl Plan<'_> {
             .fold((f64::INFINITY, 0.0), |(least, most), it| {
                 (least.min(it), most.max(it))
             })
+    }
+
+    /// Only while nothing else moves: a lease may have left its clients so that its replica can follow. And one at a time to a
+    /// store, as a transaction that one shard waits for could be kept out of the other. Those that stay are not moved for their number.
+    pub(super) fn leases_to_clients(&mut self, followed: &[usize]) {
+        let is_at_rest = self.moves.is_empty() && self.copies == 0;
+        let shards = followed.iter().map(|at| self.shard(*at));
+        let moving = shards.filter(|shard| shard.changing);
+        let mut taking: BTreeSet<_> = moving.filter_map(|shard| shard.clients).collect();
+        // The system shard comes last: the next manager begins to watch anew.
+        for at in followed.iter().copied().rev() {
+            if let Some(store) = self.shard(at).clients
+                && is_at_rest
+                && !self.is_full()
+                && let Some(to) = self.next_holder(at, |slot| self.stores.id(slot) == store)
+                && taking.insert(store)
+            {
+                let reason = format!("clients: most of its load comes from node {store}");
+                self.transfer_lease(at, to, reason);
+            }
+            self.put_off(at);
+        }
     }
 
     /// In a cluster under load only the leases of idle shards: the others are where their load has put them.

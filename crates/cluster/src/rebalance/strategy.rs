@@ -1,5 +1,6 @@
 //! The three ways to share shards out among stores. Repairs, regions and the distance between replicas come first in all.
 
+use super::census::Needs;
 use super::plan::Plan;
 use super::ring::Ring;
 use super::stores::Stores;
@@ -67,7 +68,7 @@ pub(super) trait Balancer {
     }
 
     /// Adds its moves to a plan that has the urgent ones.
-    fn balance(&self, plan: &mut Plan<'_>);
+    fn balance(&self, plan: &mut Plan<'_>, needs: &Needs);
 }
 
 struct ByLoad;
@@ -77,12 +78,13 @@ impl Balancer for ByLoad {
         true
     }
 
-    fn balance(&self, plan: &mut Plan<'_>) {
+    fn balance(&self, plan: &mut Plan<'_>, needs: &Needs) {
         plan.leases_by_load();
         plan.replicas_by_bytes();
         plan.replicas_by_number();
         // Last, or an empty store would get its share of the load from a few hot shards, and no time for the other bytes.
         plan.replicas_by_load();
+        plan.leases_to_clients(&needs.followed);
         plan.leases_by_number();
     }
 }
@@ -90,7 +92,7 @@ impl Balancer for ByLoad {
 struct EvenSpread;
 
 impl Balancer for EvenSpread {
-    fn balance(&self, plan: &mut Plan<'_>) {
+    fn balance(&self, plan: &mut Plan<'_>, _: &Needs) {
         plan.replicas_by_number();
         plan.leases_by_number();
     }
@@ -103,7 +105,7 @@ impl Balancer for ConsistentHashing {
         Some(Ring::of(stores))
     }
 
-    fn balance(&self, plan: &mut Plan<'_>) {
+    fn balance(&self, plan: &mut Plan<'_>, _: &Needs) {
         plan.follow_ring();
         // For the shards whose tables name regions, which are not on the ring.
         plan.replicas_by_number();

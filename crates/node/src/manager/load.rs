@@ -3,8 +3,10 @@
 //! Every report has the averages of all replicas that are not idle. So any node can show them,
 //! and a new manager knows at once what the last one knew.
 
+use super::rounds::Reports;
 use super::wire::Report;
-use cluster::ShardLoad;
+use cluster::{Busiest, ClusterView, ShardLoad};
+use futures::future::join_all;
 use shard::load::ReplicaLoad;
 use sharding::{ShardDescriptor, ShardId};
 use std::collections::BTreeMap;
@@ -24,6 +26,8 @@ pub struct LoadOptions {
     pub hot_for: Duration,
     /// And merged again once that load has been gone for so long.
     pub quiet_for: Duration,
+    /// A lease goes to the gateway that has brought most of its load for so long, and stays there while it is quiet for `quiet_for`.
+    pub follow_after: Duration,
 }
 
 impl Default for LoadOptions {
@@ -33,6 +37,7 @@ impl Default for LoadOptions {
             busy_share: 0.01,
             hot_for: Duration::from_secs(4),
             quiet_for: Duration::from_secs(300),
+            follow_after: Duration::from_secs(5),
         }
     }
 }
@@ -85,6 +90,12 @@ impl Loads {
         }
     }
 
+    /// The part of a shard's requests that its lease holder answers, by their cost.
+    fn share_of_holder(&self, shard: ShardId) -> f64 {
+        let sum = self.0.get(&shard).copied().unwrap_or_default();
+        sum.leased as f64 / (sum.leased as f64 + sum.nearby as f64).max(1.0)
+    }
+
     /// `left` has taken `right` in.
     pub(super) fn merge(&mut self, left: ShardId, right: ShardId) {
         if let Some(more) = self.0.remove(&right) {
@@ -108,6 +119,12 @@ impl Report {
         let loads = self.loads.iter();
         loads.fold(0.0, |sum, load| sum + load.cores())
     }
+
+    /// Whether one of its leases is busy enough to have known clients.
+    fn knows_gateways(&self) -> bool {
+        let mut loads = self.loads.iter();
+        loads.any(|load| load.leased > 0 && load.cores() >= ReplicaLoad::KNOWS_GATEWAYS_CORES)
+    }
 }
 
 impl super::Manager {
@@ -125,6 +142,28 @@ impl super::Manager {
 
     /// Whether load may call for a plan though nothing else has changed.
     pub(super) fn is_any_busy<'r>(&self, mut reports: impl Iterator<Item = &'r Report>) -> bool {
-        reports.any(|report| report.load() >= self.options.load.busy_cores(report.cores))
+        let is_busy = |report: &Report| {
+            report.load() >= self.options.load.busy_cores(report.cores) || report.knows_gateways()
+        };
+        reports.any(is_busy) || !self.clients.lock().is_empty()
+    }
+
+    /// Tells the view which leases follow their clients.
+    pub(super) async fn note_clients(
+        &self,
+        view: &mut ClusterView,
+        reports: &Reports,
+        loads: &Loads,
+    ) {
+        let holders = reports.iter().filter(|(_, it)| it.knows_gateways());
+        let answers = join_all(holders.map(|(store, _)| self.ask_for_clients(*store))).await;
+        let mut busiest: BTreeMap<ShardId, Busiest> = answers.into_iter().flatten().collect();
+        // What other replicas answer is asked for by their own gateways.
+        for (shard, busiest) in &mut busiest {
+            busiest.share *= loads.share_of_holder(*shard);
+        }
+        let options = &self.options.load;
+        let times = (options.follow_after, options.quiet_for);
+        (self.clients.lock()).observe(view, &busiest, self.now_millis(), times);
     }
 }

@@ -1,4 +1,4 @@
-//! What a store is asked about the shards that it leads: where to cut one, which hotspots they have, how one is being moved, and to
+//! What a store is asked about the shards that it leads: where to cut one, which hotspots and clients they have, how one is being moved, and to
 //! give that move up.
 //!
 //! Samples stay where they are taken; only what follows from them is sent.
@@ -6,6 +6,7 @@
 use super::Manager;
 use super::wire::{many, put_move, read_move};
 use bytes::Bytes;
+use cluster::Busiest;
 use cluster::rebalance::Move;
 use futures::future::{Either, join_all, select};
 use membership::service::Intent;
@@ -24,6 +25,7 @@ const CUTS: u8 = Part::Balance as u8;
 const FINDINGS: u8 = Part::Balance as u8 + 1;
 const CANCEL: u8 = Part::Balance as u8 + 2;
 const MOVE: u8 = Part::Balance as u8 + 3;
+const CLIENTS: u8 = Part::Balance as u8 + 4;
 
 /// How long a store may take to answer.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -60,6 +62,17 @@ impl Manager {
         let mut found: Vec<Finding> = found.flatten().collect();
         found.sort_by(|a, b| b.cores.total_cmp(&a.cores));
         Ok(found)
+    }
+
+    /// Of the busy shards that the store leads, by what their lease holder does.
+    pub(super) async fn ask_for_clients(&self, holder: StoreId) -> Vec<(ShardId, Busiest)> {
+        let mut answer = self.question(holder, CLIENTS, &[]).await;
+        let read = |reader: &mut Reader| {
+            let (shard, store) = (ShardId(reader.varint()?), StoreId(reader.varint()?));
+            let share = f64::from_bits(reader.varint()?);
+            Some((shard, Busiest { store, share }))
+        };
+        many(&mut answer, read).unwrap_or_default()
     }
 
     /// The move of the shard that its leader is carrying out. `None` also if the store does not answer.
@@ -105,6 +118,17 @@ impl Manager {
                 let found = self.own_findings();
                 put_varint(&mut out, found.len() as u64);
                 found.iter().for_each(|it| put_finding(&mut out, it));
+            }
+            CLIENTS => {
+                let shards = self.own_loads().into_iter().map(|load| load.shard);
+                let busiest = |shard| Some((shard, self.led(shard)?.load.busiest_gateway()?));
+                let found: Vec<_> = shards.filter_map(busiest).collect();
+                put_varint(&mut out, found.len() as u64);
+                for (shard, (store, share)) in found {
+                    for number in [shard.0, store.0, share.to_bits()] {
+                        put_varint(&mut out, number);
+                    }
+                }
             }
             CANCEL => self.led(ShardId(question.varint()?))?.cancel_move(),
             MOVE => {

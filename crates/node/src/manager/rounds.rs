@@ -6,9 +6,9 @@ use super::wire::{Call, Reply, Report};
 use super::{Loads, Manager, rules};
 use crate::health::Fitness;
 use crate::report::ReplicaReport;
-use cluster::BalanceStrategy;
 use cluster::rebalance::{Move, Planned, Policy, plan_moves};
 use cluster::view::{ClusterView, ShardView, StoreState, StoreView, Unfit};
+use cluster::{BalanceStrategy, Clients};
 use futures::future::{Either, join_all, select};
 use membership::service::{Intent, State};
 use shard::seconds;
@@ -67,6 +67,7 @@ impl Manager {
                 *self.settled.lock() = None;
                 self.known.lock().clear();
                 self.forget_hot();
+                *self.clients.lock() = Clients::default();
                 self.hand_over_events();
             }
             if rounds.is_multiple_of(REFRESH_ROUNDS)
@@ -206,6 +207,10 @@ impl Manager {
             shard.changing |= self.merging.lock().contains(&shard.id);
         }
         self.steady_loads(&mut view);
+        match settled.strategy {
+            BalanceStrategy::Load => self.note_clients(&mut view, &reports, &loads).await,
+            _ => *self.clients.lock() = Clients::default(),
+        }
         let policy = Policy {
             replication_factor: factor,
             strategy: settled.strategy,
@@ -383,8 +388,9 @@ impl Manager {
                 tracing::warn!(%error, "the end of a move cannot be noted");
             }
             // What failed is tried again in the next round, not at once.
-            if done {
-                manager.wake.notify_one();
+            match done {
+                true => manager.wake.notify_one(),
+                false => manager.clients.lock().forget(shard),
             }
         };
         self.env.spawn.spawn("move", Box::pin(task));

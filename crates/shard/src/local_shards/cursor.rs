@@ -85,7 +85,8 @@ impl RowCursor for Cursor<'_> {
         let value = self.rows.get(&self.source, key)?;
         if self.source.has_moved.take() {
             let load = &self.source.replica.load;
-            load.read_in_series(key, value.map_or(0, <[u8]>::len), self.reads);
+            let bytes = value.map_or(0, <[u8]>::len);
+            load.read_in_series(self.source.shards.gateway, key, bytes, self.reads);
             self.reads += 1;
         }
         Some(value)
@@ -124,7 +125,10 @@ impl RowCursor for Cursor<'_> {
             None => range,
         };
         if self.source.has_moved.take() && (rows > 0 || rest.is_none()) {
-            self.source.replica.load.scanned(reach, rows, bytes);
+            let Source {
+                replica, shards, ..
+            } = &self.source;
+            replica.load.scanned(shards.gateway, reach, rows, bytes);
         }
         rest.map(|rest| Span {
             start: rest.start,

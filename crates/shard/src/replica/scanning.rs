@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use storage::{Engine, mvcc};
 use txn::DeadHead;
 use txn::kv::{Key, ScanRequest, Span};
-use types::{Timestamp, key};
+use types::{StoreId, Timestamp, key};
 
 impl Replica {
     /// The parts of `spans` that commits above the first timestamp and not above the second may have written, once none of them is
@@ -24,7 +24,13 @@ impl Replica {
     }
 
     /// A page of rows, once no commit at or below its snapshot is in flight in its span. See [`DeadHead`].
-    pub fn scan(&self, engine: &dyn Engine, request: &ScanRequest) -> storage::Result<mvcc::Page> {
+    /// It counts as the load of this `gateway`.
+    pub fn scan(
+        &self,
+        engine: &dyn Engine,
+        gateway: StoreId,
+        request: &ScanRequest,
+    ) -> storage::Result<mvcc::Page> {
         let ScanRequest {
             span,
             at,
@@ -49,7 +55,7 @@ impl Replica {
             *limit,
             *limit_bytes,
         )?;
-        self.count_scan(span, &page);
+        self.count_scan(gateway, span, &page);
         let end = page.rows.first().map_or(&span.end, |(key, ..)| key);
         // Writes are known by table.
         let is_of_one_table = || {
@@ -70,11 +76,12 @@ impl Replica {
         Ok(page)
     }
 
-    fn count_scan(&self, span: &Span, page: &mvcc::Page) {
+    fn count_scan(&self, gateway: StoreId, span: &Span, page: &mvcc::Page) {
         let ends = [page.rows.first(), page.rows.last()];
         let [a, b] = ends.map(|row| row.map_or(&span.start, |(key, ..)| key));
         let bytes = page.rows.iter().map(|(_, value, _)| value.len()).sum();
         let rows = page.rows.len() + page.deleted;
-        self.load.scanned((a.min(b), a.max(b)), rows, bytes);
+        self.load
+            .scanned(gateway, (a.min(b), a.max(b)), rows, bytes);
     }
 }

@@ -166,6 +166,47 @@ fn a_hotspot_that_moves_is_spread_within_30_seconds_and_steady_load_moves_nothin
 }
 
 #[test]
+fn leases_follow_a_single_gateway_and_are_spread_once_all_nodes_have_clients() {
+    let mut world = World::for_load(3, |_| {});
+    world.carry_out(ONE, async |gateway| {
+        write(&gateway, 0..ROWS, 8).await?;
+        for row in [0, HOT_ROWS / 3, 2 * HOT_ROWS / 3] {
+            gateway.store.split_at(key(row), "a test").await?;
+        }
+        Ok(())
+    });
+    world.pass(30 * SECOND);
+    let clients: Vec<_> = (world.nodes().into_iter())
+        .map(|node| (node, Arc::new(AtomicU32::new(NOWHERE))))
+        .collect();
+    for (node, first_hot) in &clients {
+        for _ in 0..3 {
+            world.begin(*node, |gateway| client(gateway, Arc::clone(first_hot)));
+        }
+    }
+    for (node, first_hot) in &clients {
+        first_hot.store(0, Ordering::Relaxed);
+        world.pass(30 * SECOND);
+        let state = world.state();
+        let leads_the_table = |report: &Report| {
+            let mut replicas = report.replicas.iter();
+            replicas.all(|it| it.leads || it.descriptor.id == FIRST_SHARD)
+        };
+        assert_eq!(world.node_with(&state, leads_the_table), *node);
+        assert_eq!(world.shards(), 4, "{:#?}", state.moves);
+        world.pass(MINUTE);
+        first_hot.store(NOWHERE, Ordering::Relaxed);
+        world.pass(MINUTE);
+        assert_eq!(world.state().moves[state.moves.len()..], []);
+    }
+    for (_, first_hot) in &clients {
+        first_hot.store(0, Ordering::Relaxed);
+    }
+    world.pass(30 * SECOND);
+    world.assert_balanced();
+}
+
+#[test]
 fn five_nodes_share_a_hotspot() {
     let mut world = World::for_load(5, |_| {});
     world.start_load();

@@ -214,6 +214,24 @@ impl Shared {
         }
     }
 
+    /// Each shard's believed lease holder is asked once: another would not know.
+    pub(super) fn is_unchanged(
+        &self,
+        span: &Span,
+        after: Timestamp,
+        upto: Timestamp,
+    ) -> MaybeReady<bool> {
+        let router = self.router.load();
+        let asked = router
+            .overlapping(&span.start, Some(&span.end))
+            .map(|route| {
+                let holder = self.server(route.holder.unwrap_or(self.store));
+                holder.is_unchanged(route.shard.id, &within(span, route.shard), after, upto)
+            });
+        let answers = MaybeReady::pending(join_all(asked.collect::<Vec<_>>()));
+        answers.map(|answers| answers.iter().all(|answer| matches!(answer, Ok(true))))
+    }
+
     /// Known only if all shards of the span are held here for the whole time.
     pub(super) fn changes(&self, span: &Span, after: Timestamp, upto: Timestamp) -> Changes {
         let router = self.router.load();

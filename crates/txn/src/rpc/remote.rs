@@ -269,6 +269,26 @@ impl ShardServer for RemoteShards {
         )
     }
 
+    fn is_unchanged(
+        &self,
+        shard: ShardId,
+        span: &Span,
+        after: Timestamp,
+        upto: Timestamp,
+    ) -> Answer<bool> {
+        let span = span.clone();
+        let request = Request::IsUnchanged {
+            shard,
+            span,
+            after,
+            upto,
+        };
+        self.ask(&request, |response| match response {
+            Response::Flag(flag) => Some(flag),
+            _ => None,
+        })
+    }
+
     fn history(&self, shard: ShardId, request: HistoryRequest) -> Answer<HistoryPage> {
         let request = Request::History { shard, request };
         self.ask(&request, |response| match response {

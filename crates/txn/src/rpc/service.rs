@@ -28,7 +28,7 @@ use crate::node_clock::NodeClock;
 use crate::shard_server::{Answer, Failure, LeaseId, ShardServer};
 use bytes::Bytes;
 use futures::future::{AbortHandle, Abortable};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use rustc_hash::FxHashMap;
 use sharding::ShardId;
 use std::collections::BTreeMap;
@@ -50,6 +50,8 @@ pub const EXPEL_AFTER: Duration = Duration::from_secs(1);
 /// See the module. One per node.
 pub struct Service {
     shards: Arc<dyn ShardServer>,
+    /// The same as each gateway asks them: see [`ShardServer::for_gateway`].
+    shards_by_gateway: RwLock<BTreeMap<StoreId, Arc<dyn ShardServer>>>,
     node: Arc<NodeClock>,
     clock: Arc<dyn Clock>,
     spawn: Arc<dyn Spawn>,
@@ -79,6 +81,7 @@ impl Service {
     ) -> Arc<Self> {
         Arc::new(Service {
             shards,
+            shards_by_gateway: RwLock::default(),
             node,
             clock,
             spawn,
@@ -187,13 +190,23 @@ impl Service {
         encode_answer(stamp, outcome)
     }
 
+    fn shards_for(&self, gateway: StoreId) -> Arc<dyn ShardServer> {
+        if let Some(shards) = self.shards_by_gateway.read().get(&gateway) {
+            return Arc::clone(shards);
+        }
+        let shards = self.shards.for_gateway(gateway);
+        let shards = shards.unwrap_or_else(|| Arc::clone(&self.shards));
+        (self.shards_by_gateway.write()).insert(gateway, Arc::clone(&shards));
+        shards
+    }
+
     fn carry_out(
         self: &Arc<Self>,
         from: StoreId,
         sent: Timestamp,
         request: Request,
     ) -> MaybeReady<Outcome> {
-        let shards = &*self.shards;
+        let shards = self.shards_for(from);
         match request {
             Request::ReadTimestamp { shards: of } => {
                 shards.asked_by(from, &of);
@@ -215,6 +228,15 @@ impl Service {
             Request::IsUnwritten { shard, span } => {
                 respond(shards.is_unwritten(shard, &span), Response::Flag)
             }
+            Request::IsUnchanged {
+                shard,
+                span,
+                after,
+                upto,
+            } => respond(
+                shards.is_unchanged(shard, &span, after, upto),
+                Response::Flag,
+            ),
             Request::History { shard, request } => {
                 respond(shards.history(shard, request), Response::History)
             }
@@ -227,8 +249,7 @@ impl Service {
                 if request.limit <= long_scans::SHORT_ROWS {
                     return respond(shards.scan(shard, request), Response::Page);
                 }
-                let (shards, spawn) = (Arc::clone(&self.shards), Arc::clone(&self.spawn));
-                let page = long_scans::scan(shards, spawn, shard, request);
+                let page = long_scans::scan(shards, Arc::clone(&self.spawn), shard, request);
                 respond(MaybeReady::pending(page), Response::Page)
             }
             Request::Lock {
@@ -336,7 +357,7 @@ impl Service {
                     shards.asked_by(from, of);
                 }
                 let policy = patience.policy(self.clock.monotonic_nanos());
-                let opening = opening::open(Arc::clone(&self.shards), from, request, policy);
+                let opening = opening::open(shards, from, request, policy);
                 self.wait(from, call, MaybeReady::pending(opening))
             }
             Request::LockRows {
@@ -349,7 +370,6 @@ impl Service {
                 if !self.remember_keys(from, txn, call, &keys) {
                     return expelled();
                 }
-                let shards = Arc::clone(&self.shards);
                 let locking = opening::lock_rows(shards, from, shard, txn, keys, mode);
                 self.wait(from, call, MaybeReady::pending(locking))
             }

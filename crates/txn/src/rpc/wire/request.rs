@@ -29,6 +29,7 @@ const ANNOUNCE: u8 = 0x27;
 const SEQUENCED: u8 = 0x28;
 const INHERIT: u8 = 0x29;
 const IS_UNWRITTEN: u8 = 0x2a;
+const IS_UNCHANGED: u8 = 0x2b;
 const HOLD: u8 = 0x2c;
 const RECALL: u8 = 0x2f;
 const READ_TIMESTAMP: u8 = 0x30;
@@ -107,6 +108,13 @@ pub enum Request {
     IsUnwritten {
         shard: ShardId,
         span: Span,
+    },
+    /// As [`Request::IsUnwritten`].
+    IsUnchanged {
+        shard: ShardId,
+        span: Span,
+        after: Timestamp,
+        upto: Timestamp,
     },
     Scan {
         shard: ShardId,
@@ -210,6 +218,7 @@ impl Request {
             Request::Announce(_) => ("shard.announce", None),
             Request::Get { shard, .. } => ("shard.get", Some(*shard)),
             Request::NewestVersion { shard, .. } => ("shard.newest_version", Some(*shard)),
+            Request::IsUnchanged { shard, .. } => ("shard.is_unchanged", Some(*shard)),
             Request::IsUnwritten { shard, .. } => ("shard.is_unwritten", Some(*shard)),
             Request::Scan { shard, .. } => ("shard.scan", Some(*shard)),
             Request::History { shard, .. } => ("shard.history", Some(*shard)),

@@ -131,6 +131,14 @@ fn request() -> impl Strategy<Value = Request> {
         }),
         (shard(), bytes()).prop_map(|(shard, key)| Request::NewestVersion { shard, key }),
         (shard(), span()).prop_map(|(shard, span)| Request::IsUnwritten { shard, span }),
+        (shard(), span(), timestamp(), timestamp()).prop_map(|(shard, span, after, upto)| {
+            Request::IsUnchanged {
+                shard,
+                span,
+                after,
+                upto,
+            }
+        }),
         (shard(), bytes(), timestamp(), any::<bool>()).prop_map(|(shard, end, upto, newest)| {
             let spans = vec![Span {
                 start: Bytes::new(),

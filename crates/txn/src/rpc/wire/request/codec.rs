@@ -5,8 +5,8 @@ use super::arguments::{
 };
 use super::{
     ADVANCE, ANNOUNCE, COMMIT, COMMIT_STAGED, CONFIRM, DECIDE, FOLLOW, GET, HISTORY, HOLD, INHERIT,
-    INQUIRE, IS_UNWRITTEN, LOCK, LOCK_FRESH, LOCK_ROWS, NEAR_TIMESTAMP, NEWEST_VERSION, OPEN,
-    READ_TIMESTAMP, RECALL, ROLL_CALL, Request, SCAN, STAGE, WAITS,
+    INQUIRE, IS_UNCHANGED, IS_UNWRITTEN, LOCK, LOCK_FRESH, LOCK_ROWS, NEAR_TIMESTAMP,
+    NEWEST_VERSION, OPEN, READ_TIMESTAMP, RECALL, ROLL_CALL, Request, SCAN, STAGE, WAITS,
 };
 use crate::kv::{Key, Staged, TxnId, Value};
 use crate::part::Part;
@@ -45,6 +45,7 @@ fn kind(request: &Request) -> u8 {
         Request::Get { .. } => GET,
         Request::NewestVersion { .. } => NEWEST_VERSION,
         Request::IsUnwritten { .. } => IS_UNWRITTEN,
+        Request::IsUnchanged { .. } => IS_UNCHANGED,
         Request::Scan { .. } => SCAN,
         Request::History { .. } => HISTORY,
         Request::Lock { .. } => LOCK,
@@ -111,6 +112,17 @@ fn put_request(out: &mut Vec<u8>, request: &Request) {
         Request::IsUnwritten { shard, span } => {
             put_varint(out, shard.0);
             put_span(out, span);
+        }
+        Request::IsUnchanged {
+            shard,
+            span,
+            after,
+            upto,
+        } => {
+            put_varint(out, shard.0);
+            put_span(out, span);
+            put_timestamp(out, *after);
+            put_timestamp(out, *upto);
         }
         Request::History { shard, request } => {
             put_varint(out, shard.0);
@@ -290,6 +302,12 @@ fn read_request(reader: &mut Reader, kind: u8) -> Option<Request> {
         IS_UNWRITTEN => Request::IsUnwritten {
             shard: shard(reader)?,
             span: span(reader)?,
+        },
+        IS_UNCHANGED => Request::IsUnchanged {
+            shard: shard(reader)?,
+            span: span(reader)?,
+            after: timestamp(reader)?,
+            upto: timestamp(reader)?,
         },
         HISTORY => Request::History {
             shard: shard(reader)?,
