@@ -1,8 +1,12 @@
 //! Tables that are filled first and get their primary key afterwards, as in the restore of a dump.
 
 use crate::gateways::{Client, World};
+use node::testing::{open_alone, real_env};
 use sql::response::Response;
 use sql::session::SimpleQuery;
+use std::ops::Bound::Unbounded;
+use std::sync::Arc;
+use storage::{Engine, Keyspace, SimDisk};
 
 /// More than are looked at within a definition's own transaction, and with a last batch of a few rows.
 const ROWS: i64 = 5 * 1024 + 3;
@@ -125,6 +129,60 @@ async fn the_node_of_the_load_notices_changes_by_its_own_transaction_and_by_othe
             assert!(!stays_in_place(&mut one).await, "{change}, {is_own}");
             world.end().await;
         }
+    }
+}
+
+#[tokio::test]
+async fn the_node_of_the_load_analyses_the_rows_and_adds_their_key_without_reading_them() {
+    let disk = Arc::new(SimDisk::new());
+    let store = open_alone(disk.clone(), real_env(), node::Options::default());
+    let world = World::over(store.unwrap()).await;
+    let mut one = world.client(0).await;
+    one.ok("CREATE TABLE t (name text, id int)").await;
+    // More than a sample has.
+    copy(&mut one, 1..=4 * ROWS).await;
+    let pairs = (disk.snapshot()).detached_scan(Keyspace::Data, (Unbounded, Unbounded));
+    let found = pairs
+        .flatten()
+        .find(|(_, row)| row.windows(6).any(|it| it == b"n15000"));
+    let (key, _) = found.expect("the row is stored");
+    disk.set_faults(|faults| faults.bad = Some((Keyspace::Data, key)));
+    one.ok("ANALYZE t").await;
+    one.ok("ALTER TABLE t ADD PRIMARY KEY (id)").await;
+
+    disk.set_faults(|faults| faults.bad = None);
+    let statistics = "SELECT s.*, reltuples FROM pg_stats s, pg_class WHERE relname = 't'";
+    let of_the_load = one.ok(statistics).await;
+    one.ok("ANALYZE t").await;
+    assert_eq!(
+        (of_the_load.len(), one.ok(statistics).await),
+        (2, of_the_load)
+    );
+    world.end().await;
+}
+
+#[tokio::test]
+async fn rows_are_read_for_their_statistics_if_they_are_not_those_of_the_load() {
+    let changes = [
+        "DELETE FROM t WHERE id BETWEEN 100 AND 199",
+        "INSERT INTO t SELECT '', -g FROM generate_series(1, 100) g",
+    ];
+    for (change, is_own) in changes.into_iter().flat_map(|it| [(it, true), (it, false)]) {
+        let (world, mut one, mut other) = empty_table("int").await;
+        one.ok("BEGIN").await;
+        copy(&mut one, 1..=ROWS).await;
+        if is_own {
+            one.ok(change).await;
+        }
+        one.ok("COMMIT").await;
+        if !is_own {
+            other.ok(change).await;
+        }
+        one.ok("ANALYZE t").await;
+        let estimate = "SELECT reltuples::int FROM pg_class WHERE relname = 't'";
+        let count = one.ok("SELECT count(*) FROM t").await;
+        assert_eq!(one.ok(estimate).await, count, "{change}, {is_own}");
+        world.end().await;
     }
 }
 

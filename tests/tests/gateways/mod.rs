@@ -26,7 +26,10 @@ pub struct World {
 
 impl World {
     pub async fn new() -> World {
-        let store = node::testing::memory_store().expect("a store");
+        World::over(node::testing::memory_store().expect("a store")).await
+    }
+
+    pub async fn over(store: Arc<node::Store>) -> World {
         let gateways = [open(&store).await, open(&store).await];
         World { store, gateways }
     }

@@ -307,7 +307,9 @@ impl<'a> Writer<'a> {
         if self.has_calls_to_settle(prepared) {
             Box::pin(self.settle_calls(prepared, Some((key, &old)), None)).await?;
         }
-
+        if prepared.table.primary_key.is_none() {
+            self.ctx.row_ids.loads.forget(prepared.table.data_id);
+        }
         self.txn.delete(key.clone())?;
         self.note_rows(prepared, Use::Delete, 1);
         self.change_entries(prepared, Some((key, &old)), None)?;

@@ -9,6 +9,7 @@
 
 mod column;
 mod families;
+mod loaded;
 mod picking;
 mod sample;
 pub(crate) mod sizes;
@@ -16,6 +17,7 @@ pub(crate) mod store;
 pub(crate) mod views;
 
 pub use column::ColumnStatistics;
+pub use loaded::LoadSample;
 
 use crate::catalog::descriptor::Table;
 use crate::context::{ReadView, StatementContext};

@@ -65,8 +65,19 @@ pub async fn whole(table: &Arc<Table>, view: &ReadView, instance: &Instance) -> 
             ..view.clone()
         },
     );
+    let mut unread = sample.codec.spans(Access::Primary);
+    if let Some(loaded) = instance.row_ids.loads.take_sample(table.data_id)
+        && loaded.picker.size() == sample.picker.size()
+        && loaded.is_of(&sample.codec, &view).await?
+    {
+        unread.clear();
+        sample.picker = loaded.picker;
+        for pick in loaded.picks {
+            sample.keep(pick)?;
+        }
+    }
     let mut failed = Vec::new();
-    for mut span in sample.codec.spans(Access::Primary) {
+    for mut span in unread {
         while span.start < span.end {
             let step = instance.pick_rows(&view, &span, sample.picker, &mut failed);
             let step = step.await?;
@@ -80,12 +91,16 @@ pub async fn whole(table: &Arc<Table>, view: &ReadView, instance: &Instance) -> 
     Ok(sample)
 }
 
+pub(super) fn picker_for(table: &Table) -> Picker {
+    Picker::new(SAMPLE_ROWS.min(SAMPLE_VALUES / table.columns.len().max(1)))
+}
+
 impl Sample {
     fn new(table: &Arc<Table>) -> Result<Sample> {
         Ok(Sample {
             codec: TableCodec::new(Arc::clone(table))?,
             kept: Vec::new(),
-            picker: Picker::new(SAMPLE_ROWS.min(SAMPLE_VALUES / table.columns.len().max(1))),
+            picker: picker_for(table),
             is_whole: true,
         })
     }

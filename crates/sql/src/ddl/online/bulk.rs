@@ -22,7 +22,7 @@ use crate::dml::{Load, Successor};
 use crate::jobs::work::{LockedRead, TableRead};
 use crate::table_codec::{Access, TableCodec};
 use txn::FreshBuilder;
-use txn::kv::{Changes, Key, Span};
+use txn::kv::{Key, Span};
 use types::{Datum, Result};
 
 /// A batch ends after so many bytes of keys and values, or so many keys.
@@ -145,7 +145,7 @@ pub(super) async fn are_in_place(
             && let writer = last.writer()
             && loads.of(codec.table().data_id) == Some(Load { writer, position })
             && is_below_row_ids(&codec.column(&last, position)?)
-            && matches!(view.shards.changes(rows, *at, view.at), Changes::Keys(keys) if keys.is_empty())
+            && view.shards.is_unchanged(rows, *at, view.at).await
         {
             read.is_over = true;
         }

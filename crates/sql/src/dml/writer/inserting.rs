@@ -165,6 +165,9 @@ impl Writer<'_> {
         if !self.txn.lock_fresh(&batches, &unique).await? {
             return Ok(false);
         }
+        if let (RowKeys::Column(_), Some(rows)) = (keys, batches.last()) {
+            self.ctx.row_ids.loads.sample(prepared.table.data_id, rows);
+        }
         for batch in batches {
             self.txn.put_fresh(batch)?;
         }
@@ -181,7 +184,7 @@ impl Writer<'_> {
         Ok(true)
     }
 
-    /// The rows and the entries of each index, and whether their keys must be locked.
+    /// The entries of each index and, last, the rows, and whether their keys must be locked.
     fn fresh_batches(
         &mut self,
         prepared: &Prepared,

@@ -11,15 +11,18 @@
 //! waited, would take a new row for the one that had its key.
 //!
 //! # When the rows need not be read again
-//! The node remembers its loads ([`Loads`]), and forgets one when any of its own sessions updates the table. So a load that is
+//! The node remembers its loads ([`Loads`]), and forgets one when any of its own sessions updates or deletes a row of the table. So a load that is
 //! remembered has committed its rows as it keyed them, if at all. Whether others have written the table since, its shards know.
 
 use super::Writer;
+use crate::catalog::descriptor::Table;
 use crate::catalog::ids::is_below_row_ids;
 use crate::dml::prepared::Prepared;
+use crate::statistics::LoadSample;
 use crate::table_codec::{Access, load_lock_key};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use txn::FreshRows;
 use txn::kv::{LockMode, WaitPolicy};
 use types::packed::xid::Xid;
 use types::{Datum, Result, Row};
@@ -29,6 +32,8 @@ const LEAST_ROWS: usize = 1000;
 
 /// Loads that are remembered: a restore adds its keys after the rows of all tables.
 const MOST_LOADS: usize = 4096;
+/// Samples that are kept: each has some MiB.
+const MOST_SAMPLES: usize = 8;
 
 /// A transaction has keyed rows by the column at this position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,25 +44,52 @@ pub struct Load {
 
 /// See the module. By data id.
 #[derive(Default)]
-pub struct Loads(Mutex<BTreeMap<u32, Load>>);
+pub struct Loads {
+    loads: Mutex<BTreeMap<u32, Load>>,
+    /// Of the latest ones, until their tables are analysed.
+    samples: Mutex<BTreeMap<u32, LoadSample>>,
+}
 
 impl Loads {
     pub fn of(&self, data_id: u32) -> Option<Load> {
-        self.0.lock().get(&data_id).copied()
+        self.loads.lock().get(&data_id).copied()
     }
 
     pub(super) fn forget(&self, data_id: u32) {
-        self.0.lock().remove(&data_id);
+        if self.loads.lock().remove(&data_id).is_some() {
+            self.take_sample(data_id);
+        }
     }
 
-    fn note(&self, data_id: u32, load: Load) {
-        let mut loads = self.0.lock();
-        if loads.len() >= MOST_LOADS {
-            // Data ids are given in order.
-            loads.pop_first();
-        }
-        loads.insert(data_id, load);
+    pub fn take_sample(&self, data_id: u32) -> Option<LoadSample> {
+        self.samples.lock().remove(&data_id)
     }
+
+    /// The table's load has written these rows, too.
+    pub(super) fn sample(&self, data_id: u32, rows: &FreshRows) {
+        if let Some(sample) = self.take_sample(data_id).and_then(|it| it.with(rows)) {
+            insert_within(&mut self.samples.lock(), MOST_SAMPLES, data_id, sample);
+        }
+    }
+
+    fn note(&self, table: &Table, load: Load) {
+        insert_within(&mut self.loads.lock(), MOST_LOADS, table.data_id, load);
+        let sample = LoadSample::new(table, load.writer);
+        insert_within(
+            &mut self.samples.lock(),
+            MOST_SAMPLES,
+            table.data_id,
+            sample,
+        );
+    }
+}
+
+/// In place of the oldest table's, if there are so many: data ids are given in order.
+fn insert_within<T>(all: &mut BTreeMap<u32, T>, most: usize, data_id: u32, new: T) {
+    if all.len() >= most {
+        all.pop_first();
+    }
+    all.insert(data_id, new);
 }
 
 /// What the next rows of a statement get, if their table has no primary key.
@@ -88,7 +120,7 @@ impl Writer<'_> {
                         if self.claim_empty(prepared).await? =>
                     {
                         let (loads, writer) = (&self.ctx.row_ids.loads, self.xid);
-                        loads.note(prepared.table.data_id, Load { writer, position });
+                        loads.note(&prepared.table, Load { writer, position });
                         Some(keys)
                     }
                     _ => None,
