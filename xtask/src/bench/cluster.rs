@@ -4,7 +4,7 @@
 //!   (`synchronous_standby_names = 'ANY 1 (s1, s2)'`): the same promise as a quorum of three.
 //! - etcd with three members, for single-row writes by key.
 //!
-//! TPC-C's large tables lie in several shards, so its transactions write some of them at once.
+//! TPC-C's tables lie in several shards each, so its transactions write some of them at once.
 //!
 //! Every side has three processes, syncs every commit on a majority, and shares the cores with its clients.
 //! PostgreSQL's clients talk to the primary, the only one that takes writes; those of the other two spread over all
@@ -30,6 +30,13 @@ use crate::peer::{Program, connect, postgres_program};
 use crate::{progress, report};
 use etcd::EtcdTrio;
 use postgres::PostgresTrio;
+use tpcc::Seating;
+
+/// TPC-C runs so long on each side before it is measured: caches fill, and leases follow their clients.
+const WARM_UP: Duration = Duration::from_secs(25);
+/// A side has done what a load has left to do once it takes less than so many cores, or after so many rests.
+const QUIET_CORES: f64 = 0.2;
+const MOST_RESTS: usize = 20;
 
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  cargo xtask bench cluster\n  \
@@ -82,8 +89,8 @@ enum Kind {
     /// Single-row writes by key over this many connections.
     Upserts(u32),
     /// TPC-C at this many terminals; the figure is in new orders.
-    TpcC(u32),
-    /// `pgbench -i`: COPY of a million rows, then their primary key.
+    TpcC(u32, Seating),
+    /// `pgbench -i`: COPY of a million rows, VACUUM ANALYZE, then their primary key.
     Load,
 }
 
@@ -92,14 +99,16 @@ impl Kind {
         match self {
             Kind::Pgbench(run) => run.name(),
             Kind::Upserts(connections) => format!("key-value upserts, {connections} connections"),
-            Kind::TpcC(terminals) => format!("tpc-c, {terminals} terminals"),
+            Kind::TpcC(terminals, seating) => {
+                format!("tpc-c, {terminals} terminals {}", seating.name())
+            }
             Kind::Load => "load: 1 million rows and their primary key".to_owned(),
         }
     }
 
     fn peers(self) -> &'static [Side] {
         match self {
-            Kind::Pgbench(_) | Kind::TpcC(_) | Kind::Load => &[Side::Postgres],
+            Kind::Pgbench(_) | Kind::TpcC(..) | Kind::Load => &[Side::Postgres],
             Kind::Upserts(_) => &[Side::Postgres, Side::Etcd],
         }
     }
@@ -120,7 +129,9 @@ fn workloads() -> Vec<Kind> {
         prepared(Script::SelectOnly, 8),
         prepared(Script::SelectOnly, 32),
         Kind::Upserts(32),
-        Kind::TpcC(8),
+        Kind::TpcC(8, Seating::InTurn),
+        Kind::TpcC(8, Seating::ByWarehouse),
+        Kind::TpcC(8, Seating::OneNode),
     ]
 }
 
@@ -172,9 +183,14 @@ async fn measure_all(args: &Args, scratch: &Scratch) -> Result<bool> {
             sides.prepare_pgbench(&bar)?;
             prepared = true;
         }
-        if matches!(kind, Kind::TpcC(_)) && !has_tpcc {
-            sides.prepare_tpcc(args.warehouses, &bar).await?;
-            has_tpcc = true;
+        if matches!(kind, Kind::TpcC(..)) {
+            if !std::mem::replace(&mut has_tpcc, true) {
+                sides.prepare_tpcc(args.warehouses, &bar).await?;
+            }
+            for side in sides.started().into_iter().filter(|it| *it != Side::Etcd) {
+                bar.set_message(format!("warming up {} on {}", kind.name(), side.name()));
+                sides.measure(kind, side, args, WARM_UP).await?;
+            }
         }
         for round in 1..=args.rounds {
             for side in sides.started() {
@@ -184,7 +200,9 @@ async fn measure_all(args: &Args, scratch: &Scratch) -> Result<bool> {
                 }
                 bar.set_message(format!("{} on {}", kind.name(), side.name()));
                 tokio::time::sleep(REST).await;
-                let sample = sides.measure(kind, side, args).await;
+                let sample = sides
+                    .measure(kind, side, args, Duration::from_secs(args.seconds.into()))
+                    .await;
                 let shown = note(&mut results, side, sample);
                 bar.suspend(|| {
                     println!("{} round {round} {:<10} {shown}", kind.name(), side.name())
@@ -333,8 +351,33 @@ impl Sides {
         Ok(())
     }
 
-    async fn measure(&mut self, kind: Kind, side: Side, args: &Args) -> Result<Sample> {
-        let seconds = args.seconds;
+    /// The time is the client's. The processor time includes what replicas do afterwards, which would slow down the next side.
+    async fn load(&self, at: &At) -> Result<Sample> {
+        const ROWS: f64 = 1e6;
+        let (began, cpu_before) = (std::time::Instant::now(), at.cpu_seconds()?);
+        pgbench::prepare(self.tools.path(), &at.dsn)?;
+        let (seconds, mut cpu) = (began.elapsed().as_secs_f64(), at.cpu_seconds()?);
+        for _ in 0..MOST_RESTS {
+            tokio::time::sleep(REST).await;
+            let earlier = std::mem::replace(&mut cpu, at.cpu_seconds()?);
+            if cpu - earlier < QUIET_CORES * REST.as_secs_f64() {
+                break;
+            }
+        }
+        Ok(Sample {
+            value: ROWS / seconds,
+            server_cpu_micros: Some((cpu - cpu_before) * 1e6 / ROWS),
+        })
+    }
+
+    async fn measure(
+        &mut self,
+        kind: Kind,
+        side: Side,
+        args: &Args,
+        time: Duration,
+    ) -> Result<Sample> {
+        let seconds = time.as_secs() as u32;
         let connections = match kind {
             Kind::Pgbench(run) => {
                 let figures = pgbench::run(self.tools.path(), &self.at(side)?, run, seconds)?;
@@ -343,26 +386,18 @@ impl Sides {
                     server_cpu_micros: Some(figures.server_cpu_micros),
                 });
             }
-            Kind::TpcC(terminals) => {
-                let time = Duration::from_secs(seconds.into());
+            Kind::TpcC(terminals, seating) => {
                 let at = self.at(side)?;
                 let dsns = self.addresses(side)?;
                 let (sample, counts) =
-                    tpcc::run(&dsns, args.warehouses, terminals, time, &at).await?;
+                    tpcc::run(&dsns, args.warehouses, (terminals, seating), time, &at).await?;
                 println!(
                     "{} transactions, {} attempts more",
                     counts.transactions, counts.again
                 );
                 return Ok(sample);
             }
-            Kind::Load => {
-                let began = std::time::Instant::now();
-                pgbench::prepare(self.tools.path(), &self.at(side)?.dsn)?;
-                return Ok(Sample {
-                    value: 1e6 / began.elapsed().as_secs_f64(),
-                    server_cpu_micros: None,
-                });
-            }
+            Kind::Load => return self.load(&self.at(side)?).await,
             Kind::Upserts(connections) => connections,
         };
         let (clients, pids) = match side {

@@ -95,7 +95,14 @@ async fn on_three_nodes(tools: &Path, dsns: &[String]) -> Result<()> {
     eprintln!("training: TPC-C");
     tpcc::prepare(&dsns[0], WAREHOUSES, drop).await?;
     tpcc::split(&dsns[0], WAREHOUSES).await?;
-    tpcc::run(dsns, WAREHOUSES, CLIENTS, TPCC_TIME, &at).await?;
+    tpcc::run(
+        dsns,
+        WAREHOUSES,
+        (CLIENTS, tpcc::Seating::InTurn),
+        TPCC_TIME,
+        &at,
+    )
+    .await?;
     tpcc::check(&dsns[0]).await.map(drop)
 }
 

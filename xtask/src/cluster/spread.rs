@@ -13,7 +13,7 @@ pub const ROWS: i32 = 100;
 /// The leases are spread within this.
 const SPREAD_LIMIT: Duration = Duration::from_secs(120);
 
-/// Makes the table `spread (id, n)`, with `n` 0 in all rows.
+/// Makes the table `spread (id, n)`, with `n` 0 in all rows. Its leases stay spread, wherever its clients are.
 pub async fn create(cluster: &Cluster) -> Result<()> {
     let session = connect(&cluster.node(1).dsn()).await?;
     let last = SHARDS * ROWS - 1;
@@ -22,6 +22,8 @@ pub async fn create(cluster: &Cluster) -> Result<()> {
          INSERT INTO spread SELECT g, 0 FROM generate_series(0, {last}) g"
     );
     session.batch_execute(&table).await?;
+    let by_number = "SELECT phantom.set_balance_strategy('even')";
+    session.batch_execute(by_number).await?;
     for shard in 0..SHARDS {
         let split = format!("SELECT phantom.split_shard('spread', {})", shard * ROWS);
         session.batch_execute(&split).await?;

@@ -22,11 +22,52 @@ const WAREHOUSE: &str = include_str!("tpcc/warehouse.sql");
 const CONDITIONS: &str = include_str!("tpcc/conditions.sql");
 const ITEMS: &str = "INSERT INTO item SELECT i, 1 + i % 10000, 'item ' || i, 1 + i * 7919 % 9900 / 100.0, md5(i::text)
     FROM generate_series(1, 100000) i";
-/// Tables that grow with the warehouses; all their keys begin with one.
-const LARGE: [&str; 4] = ["stock", "customer", "orders", "order_line"];
+/// Tables and indexes whose keys begin with a warehouse.
+const BY_WAREHOUSE: [&str; 10] = [
+    "warehouse",
+    "district",
+    "customer",
+    "customer_by_name",
+    "history",
+    "new_order",
+    "orders",
+    "orders_by_customer",
+    "order_line",
+    "stock",
+];
 /// How long terminals work before a kill; twice as long after it.
 const BEFORE_KILL: Duration = Duration::from_secs(1);
 const HEALTHY_LIMIT: Duration = Duration::from_secs(120);
+
+/// To which nodes terminals connect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Seating {
+    /// Those of a third of the warehouses to the same node, as an application that routes by tenant.
+    ByWarehouse,
+    /// To one after the other, as behind a load balancer: each shard has clients at all nodes.
+    InTurn,
+    /// All to the first, as they did to their PostgreSQL server.
+    OneNode,
+}
+
+impl Seating {
+    pub fn name(self) -> &'static str {
+        match self {
+            Seating::ByWarehouse => "at their warehouse's node",
+            Seating::InTurn => "at all nodes in turn",
+            Seating::OneNode => "at one node",
+        }
+    }
+
+    /// From 0 on; it may be above the number of nodes.
+    fn node(self, home: i32, warehouses: i32) -> usize {
+        match self {
+            Seating::ByWarehouse => thirds(warehouses).range(..=home).count() - 1,
+            Seating::InTurn => home as usize - 1,
+            Seating::OneNode => 0,
+        }
+    }
+}
 
 async fn run_all(session: &Session, statements: &str) -> Result<()> {
     for statement in statements.split_inclusive(';') {
@@ -50,15 +91,18 @@ pub async fn prepare(dsn: &str, warehouses: i32, told: impl Fn(i32)) -> Result<(
     run_all(&session, "ANALYZE").await
 }
 
-/// Puts the large tables into three shards each, if there are three warehouses, and the small ones apart from the catalog and
-/// from the items, which are only read.
+/// The first warehouse of each third.
+fn thirds(warehouses: i32) -> BTreeSet<i32> {
+    BTreeSet::from([1, 1 + warehouses / 3, 1 + 2 * warehouses / 3])
+}
+
+/// Puts what belongs to warehouses into three shards for each table and index, if there are three warehouses; and the items, which
+/// are only read, apart.
 pub async fn split(dsn: &str, warehouses: i32) -> Result<()> {
     let session = connect(dsn).await?;
-    let firsts = BTreeSet::from([1, 1 + warehouses / 3, 1 + 2 * warehouses / 3]);
-    let large = LARGE
-        .iter()
-        .flat_map(|it| firsts.iter().map(move |at| (*it, *at)));
-    for (table, first) in large.chain([("warehouse", 1), ("item", 1)]) {
+    let firsts = thirds(warehouses);
+    let borders = (BY_WAREHOUSE.iter()).flat_map(|it| firsts.iter().map(move |at| (*it, *at)));
+    for (table, first) in borders.chain([("item", 1)]) {
         let split = format!("SELECT phantom.split_shard('{table}', {first})");
         match session.batch_execute(&split).await {
             // The cluster has split there by itself, for the load of filling the tables.
@@ -109,14 +153,14 @@ pub async fn kill_nodes(cluster: &mut Cluster, warehouses: i32, kills: usize) ->
 pub async fn run(
     dsns: &[String],
     warehouses: i32,
-    terminals: u32,
+    (terminals, seating): (u32, Seating),
     time: Duration,
     at: &At,
 ) -> Result<(Sample, Counts)> {
     let mut started = Vec::new();
     for number in 0..terminals {
-        let dsn = &dsns[number as usize % dsns.len()];
         let home = 1 + number as i32 % warehouses;
+        let dsn = &dsns[seating.node(home, warehouses) % dsns.len()];
         let seed = started.len() as u64;
         started.push(Terminal::open(dsn, home, warehouses, seed).await?);
     }

@@ -15,8 +15,9 @@ CREATE TABLE customer (
     c_payment_cnt int NOT NULL, c_delivery_cnt int NOT NULL, c_data text NOT NULL,
     PRIMARY KEY (c_w_id, c_d_id, c_id));
 CREATE TABLE history (
-    h_id uuid PRIMARY KEY DEFAULT gen_random_uuid(), h_c_id int NOT NULL, h_c_d_id int NOT NULL, h_c_w_id int NOT NULL,
-    h_d_id int NOT NULL, h_w_id int NOT NULL, h_date timestamptz NOT NULL, h_amount numeric(6, 2) NOT NULL, h_data text NOT NULL);
+    h_id uuid DEFAULT gen_random_uuid(), h_c_id int NOT NULL, h_c_d_id int NOT NULL, h_c_w_id int NOT NULL,
+    h_d_id int NOT NULL, h_w_id int NOT NULL, h_date timestamptz NOT NULL, h_amount numeric(6, 2) NOT NULL, h_data text NOT NULL,
+    PRIMARY KEY (h_w_id, h_id));
 CREATE TABLE new_order (no_w_id int, no_d_id int, no_o_id int, PRIMARY KEY (no_w_id, no_d_id, no_o_id));
 CREATE TABLE orders (
     o_w_id int, o_d_id int, o_id int, o_c_id int NOT NULL, o_entry_d timestamptz NOT NULL, o_carrier_id int,
@@ -29,5 +30,5 @@ CREATE TABLE item (i_id int PRIMARY KEY, i_im_id int NOT NULL, i_name text NOT N
 CREATE TABLE stock (
     s_w_id int, s_i_id int, s_quantity int NOT NULL, s_dist char(24) NOT NULL, s_ytd int NOT NULL, s_order_cnt int NOT NULL,
     s_remote_cnt int NOT NULL, s_data text NOT NULL, PRIMARY KEY (s_w_id, s_i_id));
-CREATE INDEX ON customer (c_w_id, c_d_id, c_last, c_first);
-CREATE INDEX ON orders (o_w_id, o_d_id, o_c_id, o_id);
+CREATE INDEX customer_by_name ON customer (c_w_id, c_d_id, c_last, c_first);
+CREATE INDEX orders_by_customer ON orders (o_w_id, o_d_id, o_c_id, o_id);
