@@ -4,6 +4,16 @@
 //! `LockManager`. A commit is validated, sequenced and queued in one step,
 //! and answered by the store's loop. A large one goes into the log part by part before that: `large`.
 
+/// Ready with what failed, or the value.
+macro_rules! ready {
+    ($result:expr) => {
+        match $result {
+            Ok(value) => value,
+            Err(failure) => return MaybeReady::ready(Err(failure)),
+        }
+    };
+}
+
 mod committing;
 mod cursor;
 mod deciding;
@@ -11,6 +21,7 @@ mod history;
 mod holding;
 mod large;
 mod nearby;
+mod reading;
 mod snapshots;
 mod split_locks;
 
@@ -72,16 +83,6 @@ pub struct LocalShards {
     pub skip_promises: bool,
     /// Another one: announcements are acknowledged and forgotten.
     pub skip_announcements: bool,
-}
-
-/// Ready with what failed, or the value.
-macro_rules! ready {
-    ($result:expr) => {
-        match $result {
-            Ok(value) => value,
-            Err(failure) => return MaybeReady::ready(Err(failure)),
-        }
-    };
 }
 
 impl LocalShards {
@@ -150,54 +151,6 @@ impl LocalShards {
             return Ok(());
         }
         Err(replica.not_holder())
-    }
-
-    /// Reads as of `at` once no commit in flight can change what is read: a key, or the keys from one to below another.
-    /// `holds` is asked after that whether all of it
-    /// was the shard's: a part may have been split off meanwhile, and somebody else commits there.
-    fn read_at<T: Send + 'static>(
-        &self,
-        replica: Arc<Replica>,
-        at: Timestamp,
-        (start, end): (Key, Option<Key>),
-        holds: impl FnOnce(&Replica) -> bool + Send + 'static,
-        read: impl FnOnce(&Replica, &dyn Engine) -> storage::Result<T> + Send + 'static,
-    ) -> Answer<T> {
-        if let Err(error) = self.may_serve(at) {
-            return MaybeReady::ready(Err(error.into()));
-        }
-        let first = start.clone();
-        let settled = replica.raise(&start, end.as_deref(), at);
-        let undecided = move |replica: &Replica| replica.await_outcome(&start, end.as_deref(), at);
-        let waits = match settled {
-            Some(settled) => Some(settled),
-            None => undecided(&replica),
-        };
-        match waits {
-            None => {
-                let found = ready!(
-                    self.replicas
-                        .checked(&replica, read(&replica, &*self.engine))
-                );
-                ready!(self.not_cleared(&first, at));
-                let held = answers(&replica, at) && holds(&replica);
-                MaybeReady::ready(self.if_held(&replica, held, found))
-            }
-            Some(settled) => {
-                let shards = self.clone();
-                MaybeReady::pending(async move {
-                    // Cancelled: the lease went before it was settled.
-                    settled.await.map_err(|_| holder_is_unknown())?;
-                    while let Some(outcome) = undecided(&replica) {
-                        outcome.await.map_err(|_| holder_is_unknown())?;
-                    }
-                    let read = read(&replica, &*shards.engine);
-                    let found = shards.replicas.checked(&replica, read)?;
-                    shards.not_cleared(&first, at)?;
-                    shards.if_held(&replica, holds(&replica), found)
-                })
-            }
-        }
     }
 
     /// To be asked after what was read as of `at`, from `key` on: all of it is of one table.
@@ -322,24 +275,6 @@ fn answers(replica: &Replica, at: Timestamp) -> bool {
     at <= replica.lease_end() || at <= replica.closed_at()
 }
 
-/// Reads a key, and counts that as the replica's load.
-fn read_key(
-    replica: &Replica,
-    engine: &dyn Engine,
-    gateway: StoreId,
-    key: &[u8],
-    at: Timestamp,
-) -> storage::Result<Option<(Value, Timestamp)>> {
-    let mut found = mvcc::get(engine, key, at)?;
-    let durable = replica.durable_up_to();
-    if at > durable && found.as_ref().is_none_or(|(_, written)| *written > durable) {
-        found = mvcc::get(engine, key, durable)?;
-    }
-    let bytes = found.as_ref().map_or(0, |(value, _)| value.len());
-    replica.load.read(gateway, key, bytes);
-    Ok(found)
-}
-
 impl ShardServer for LocalShards {
     fn for_gateway(&self, gateway: StoreId) -> Option<Arc<dyn ShardServer>> {
         Some(Arc::new(LocalShards {
@@ -411,69 +346,11 @@ impl ShardServer for LocalShards {
     }
 
     fn get(&self, shard: ShardId, key: &[u8], at: Timestamp) -> Answer<Option<(Value, Timestamp)>> {
-        let replica = ready!(self.replica(shard));
-        if at == Timestamp::MAX {
-            if let Some(outcome) = replica.await_outcome(key, None, at) {
-                let (shards, key) = (self.clone(), Key::copy_from_slice(key));
-                return MaybeReady::pending(async move {
-                    outcome.await.map_err(|_| holder_is_unknown())?;
-                    shards.get(shard, &key, at).await
-                });
-            }
-            let newest = read_key(&replica, &*self.engine, self.gateway, key, at);
-            let newest = self.replicas.checked(&replica, newest);
-            ready!(self.holds_now(&replica));
-            ready!(self.check_key(&replica, key));
-            return MaybeReady::ready(newest);
-        }
-        if !answers(&replica, at) {
-            let get = |engine: &dyn Engine| read_key(&replica, engine, self.gateway, key, at);
-            return MaybeReady::ready(self.read_standing(&replica, (key, None), at, get));
-        }
-        // First up to where nothing new comes, then what is open below it.
-        if at <= replica.settled_at() && replica.await_outcome(key, None, at).is_none() {
-            ready!(self.readable(at).map_err(Failure::from));
-            let read = read_key(&replica, &*self.engine, self.gateway, key, at);
-            ready!(self.not_cleared(key, at));
-            let held = answers(&replica, at) && replica.holds_key(key);
-            ready!(self.if_held(&replica, held, ()));
-            return MaybeReady::ready(self.replicas.checked(&replica, read));
-        }
-        let key = Key::copy_from_slice(key);
-        let (asked, gateway) = (key.clone(), self.gateway);
-        let holds = move |replica: &Replica| replica.holds_key(&asked);
-        self.read_at(
-            replica,
-            at,
-            (key.clone(), None),
-            holds,
-            move |replica, engine| read_key(replica, engine, gateway, &key, at),
-        )
+        self.read_version(shard, key, at)
     }
 
     fn newest_version(&self, shard: ShardId, key: &[u8]) -> Answer<Option<Timestamp>> {
-        let replica = ready!(self.replica(shard));
-        if self.is_late(&replica) {
-            // Nobody else would know better. A piece of a large commit asks this, too, and is not refused for a moment.
-            let (shards, key) = (self.clone(), Key::copy_from_slice(key));
-            return MaybeReady::pending(async move {
-                shards.clone().until_lease_goes_on(replica).await;
-                shards.newest_version(shard, &key).await
-            });
-        }
-        if let Some(outcome) = replica.await_outcome(key, None, Timestamp::MAX) {
-            let (shards, key) = (self.clone(), Key::copy_from_slice(key));
-            return MaybeReady::pending(async move {
-                outcome.await.map_err(|_| holder_is_unknown())?;
-                shards.newest_version(shard, &key).await
-            });
-        }
-        replica.load.read(self.gateway, key, 0);
-        let newest = mvcc::newest_version(&*self.engine, key);
-        let newest = self.replicas.checked(&replica, newest);
-        ready!(self.holds_now(&replica));
-        ready!(self.check_key(&replica, key));
-        MaybeReady::ready(newest)
+        self.read_newest_timestamp(shard, key)
     }
 
     fn is_unwritten(&self, shard: ShardId, Span { start, end }: &Span) -> Answer<bool> {
@@ -485,40 +362,8 @@ impl ShardServer for LocalShards {
         MaybeReady::ready(Ok(!is_written && replica.holds_span(start, end)))
     }
 
-    fn scan(&self, shard: ShardId, mut request: ScanRequest) -> Answer<ScanPage> {
-        if request.span.start >= request.span.end {
-            return MaybeReady::ready(Ok(ScanPage::default()));
-        }
-        let replica = ready!(self.replica(shard));
-        let span = request.span.clone();
-        if !answers(&replica, request.at) {
-            let keys = (&span.start[..], Some(&span.end[..]));
-            let scan = |engine: &dyn Engine| replica.scan(engine, self.gateway, &request);
-            let page = self.read_standing(&replica, keys, request.at, scan);
-            return MaybeReady::ready(page.map(|page| ScanPage {
-                rows: page.rows,
-                resume: page.resume,
-            }));
-        }
-        let holds = move |replica: &Replica| replica.holds_span(&span.start, &span.end);
-        if !holds(&replica) {
-            return MaybeReady::ready(Err(self.mismatch(&replica)));
-        }
-        let border = replica.page_border(&request.span, request.reverse);
-        match &border {
-            Some(border) if request.reverse => request.span.start = border.clone(),
-            Some(border) => request.span.end = border.clone(),
-            None => {}
-        }
-        let gateway = self.gateway;
-        let keys = (request.span.start.clone(), Some(request.span.end.clone()));
-        self.read_at(replica, request.at, keys, holds, move |replica, engine| {
-            let page = replica.scan(engine, gateway, &request)?;
-            Ok(ScanPage {
-                rows: page.rows,
-                resume: page.resume.or(border),
-            })
-        })
+    fn scan(&self, shard: ShardId, request: ScanRequest) -> Answer<ScanPage> {
+        self.read_page(shard, request)
     }
 
     fn cursor(&self, shard: ShardId, at: Timestamp) -> Option<Box<dyn RowCursor + '_>> {
@@ -531,57 +376,7 @@ impl ShardServer for LocalShards {
         request: &ScanRequest,
         show: &mut Visitor<'_>,
     ) -> Option<std::result::Result<Option<Key>, Failure>> {
-        let span = &request.span;
-        if span.start >= span.end {
-            return Some(Ok(None));
-        }
-        let replica = match self.holder(shard, request.at) {
-            Ok(replica) => replica,
-            Err(failure) => return Some(Err(failure)),
-        };
-        if let Err(error) = self.may_serve(request.at) {
-            return Some(Err(error.into()));
-        }
-        // What must be waited for is not shown.
-        let undecided = || replica.await_outcome(&span.start, Some(&span.end), request.at);
-        let in_flight = replica.raise(&span.start, Some(&span.end), request.at);
-        if in_flight.is_some() || undecided().is_some() {
-            return None;
-        }
-        let snapshot = self.engine.snapshot();
-        if let Err(failure) = self.not_cleared(&span.start, request.at) {
-            return Some(Err(failure));
-        }
-        // After the snapshot was taken: what another shard commits there is not in it.
-        if !answers(&replica, request.at) || !replica.holds_span(&span.start, &span.end) {
-            return Some(Err(self.mismatch(&replica)));
-        }
-        let mut failed = None;
-        let (mut rows, mut bytes) = (0, 0);
-        let resume = mvcc::visit(
-            &*snapshot,
-            &span.start,
-            &span.end,
-            request.at,
-            request.reverse,
-            request.limit,
-            request.limit_bytes,
-            &mut |key, value| {
-                (rows, bytes) = (rows + 1, bytes + value.len());
-                failed = show(key, value).err();
-                failed.is_none()
-            },
-        );
-        let reach: (&[u8], &[u8]) = match &resume {
-            Ok(Some(resume)) if request.reverse => (resume, &span.end),
-            Ok(Some(resume)) => (&span.start, resume),
-            _ => (&span.start, &span.end),
-        };
-        replica.load.scanned(self.gateway, reach, rows, bytes);
-        Some(match failed {
-            Some(error) => Err(error.into()),
-            None => self.replicas.checked(&replica, resume),
-        })
+        self.show_rows(shard, request, show)
     }
 
     fn history(&self, shard: ShardId, request: HistoryRequest) -> Answer<HistoryPage> {

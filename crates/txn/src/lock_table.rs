@@ -56,13 +56,16 @@
 //! It survives no crash: a transaction whose lease holder dies loses its locks and its writes,
 //! which were only buffered.
 
+mod cycles;
 mod holds;
 mod queues;
+mod releasing;
 mod spans;
 
 use crate::kv::{self, LockMode, TxnId};
 use crate::runs::Runs;
 use crate::{advisory, deadlock};
+use cycles::Edge;
 pub use queues::{ListedLock, Queue, Waiting};
 use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
@@ -491,104 +494,6 @@ impl LockTable {
         granted
     }
 
-    /// Releases these locks of `txn`, but for those it holds in a batch. Returns who is granted because of it.
-    /// Costs little for those that were taken last, however many there are.
-    pub fn release(&mut self, txn: TxnId, keys: &[impl AsRef<[u8]>]) -> Vec<Ticket> {
-        let mut granted = Vec::new();
-        let batched = self.batched.iter().find(|batched| batched.txn == txn);
-        let stays = |key: &[u8]| batched.is_some_and(|batched| batched.keys.find(key).is_some());
-        let is_held = |key: &[u8]| {
-            let entry = self.keys.get(key);
-            entry.is_some_and(|entry| entry.held_by(txn).is_some())
-        };
-        let keys = keys.iter().map(AsRef::as_ref);
-        let gone: FxHashSet<&[u8]> = keys.filter(|key| is_held(key) && !stays(key)).collect();
-        let Some(held) = self.transactions.get_mut(&txn) else {
-            return granted;
-        };
-        let mut released = Vec::with_capacity(gone.len());
-        for place in (0..held.keys.len()).rev() {
-            if released.len() == gone.len() {
-                break;
-            }
-            if gone.contains(&held.keys[place][..]) {
-                released.push(held.keys.swap_remove(place));
-            }
-        }
-        if held.keys.is_empty() && !released.is_empty() {
-            self.emptied.insert(txn);
-        }
-        if held.keys.is_empty() && held.waiting.is_empty() {
-            self.transactions.remove(&txn);
-        }
-        for key in released {
-            self.drop_holder(txn, &key, &mut granted);
-        }
-        granted
-    }
-
-    /// Releases some of very many locks, so that others get at the table in between, and returns who is granted because of
-    /// it. `None`: those that are left are few enough for [`LockTable::release_all`].
-    pub fn release_some(&mut self, txn: TxnId) -> Option<Vec<Ticket>> {
-        let held = self.transactions.get_mut(&txn)?;
-        if held.keys.len() <= RELEASED_AT_ONCE {
-            return None;
-        }
-        let rest = held.keys.len() - RELEASED_AT_ONCE;
-        let keys: Vec<Key> = held.keys.drain(rest..).collect();
-        let mut granted = Vec::new();
-        for key in keys {
-            self.drop_holder(txn, &key, &mut granted);
-        }
-        Some(granted)
-    }
-
-    /// Releases all locks of `txn` and leaves all its queues. Returns who is granted because of it.
-    pub fn release_all(&mut self, txn: TxnId) -> Vec<Ticket> {
-        self.emptied.remove(&txn);
-        let mut granted = self.release_keys(txn);
-        if self.escalated.remove(&txn).is_some() {
-            let mut wanted: Vec<Key> = self
-                .waits
-                .values()
-                .map(|(_, key)| Arc::clone(key))
-                .collect();
-            wanted.sort_unstable();
-            wanted.dedup();
-            for key in wanted {
-                self.advance(&key, &mut granted);
-            }
-        }
-        granted
-    }
-
-    fn release_keys(&mut self, txn: TxnId) -> Vec<Ticket> {
-        let mut granted = Vec::new();
-        if let Some(place) = self.batched.iter().position(|batched| batched.txn == txn) {
-            let batched = self.batched.swap_remove(place);
-            self.bytes -= batched.keys.len() * BATCHED_LOCK_BYTES;
-        }
-        let Some(held) = self.transactions.remove(&txn) else {
-            return granted;
-        };
-        for ticket in held.waiting {
-            if let Some((_, key)) = self.waits.remove(&ticket) {
-                if let Some(entry) = self.keys.get_mut(&key) {
-                    entry.queue.retain(|waiter| waiter.ticket != ticket);
-                }
-                self.advance(&key, &mut granted);
-            }
-        }
-        for key in held.keys {
-            self.drop_holder(txn, &key, &mut granted);
-        }
-        // Mostly empty.
-        if self.keys.capacity() > 4 * FEW_LOCKS.max(self.keys.len()) {
-            self.keys.shrink_to(FEW_LOCKS);
-        }
-        granted
-    }
-
     /// Whether the transaction holds or waits for any lock.
     pub fn is_known(&self, txn: TxnId) -> bool {
         self.transactions.contains_key(&txn)
@@ -696,21 +601,6 @@ impl LockTable {
         Ok(true)
     }
 
-    fn drop_holder(&mut self, txn: TxnId, key: &Key, granted: &mut Vec<Ticket>) {
-        let Some(entry) = self.keys.get_mut(key) else {
-            return;
-        };
-        if let Some(at) = entry.held_by(txn) {
-            entry.holders.swap_remove(at);
-            self.bytes -= key.len() + LOCK_OVERHEAD_BYTES;
-        }
-        // A strengthening that still waits holds nothing now; its place in the queue is kept.
-        for waiter in entry.queue.iter_mut().filter(|waiter| waiter.txn == txn) {
-            waiter.upgrade = false;
-        }
-        self.advance(key, granted);
-    }
-
     /// Grants to those in the queue who need not wait any more, in their order; forgets an unused key.
     fn advance(&mut self, key: &Key, granted: &mut Vec<Ticket>) {
         let Some(entry) = self.keys.get_mut(key) else {
@@ -752,112 +642,6 @@ impl LockTable {
             self.keys.remove(key);
         }
     }
-
-    /// What a transaction waits for, under all names of its session.
-    fn waits_of(&self, txn: TxnId) -> SmallVec<[Ticket; 1]> {
-        if self.has_relatives {
-            let waits = self.waits.iter();
-            let own = waits.filter(|(_, (waiting, _))| waiting.is_relative_of(txn));
-            return own.map(|(ticket, _)| *ticket).collect();
-        }
-        let held = self.transactions.get(&txn);
-        held.map_or_else(SmallVec::new, |held| held.waiting.clone())
-    }
-
-    /// A path of waits from `start` back to itself.
-    fn find_cycle(&self, start: TxnId) -> Option<Vec<Edge>> {
-        if self.waits.len() < 2 {
-            return None;
-        }
-        // How each transaction was reached: the edge that led to it.
-        let mut reached: FxHashMap<TxnId, Edge> = FxHashMap::default();
-        // For which mode each key's blockers were looked at, and for how many that wait.
-        let mut walked: FxHashMap<&Key, SmallVec<[(LockMode, usize); 2]>> = FxHashMap::default();
-        let mut stack = vec![start];
-        while let Some(txn) = stack.pop() {
-            for ticket in &self.waits_of(txn) {
-                let Some((_, key)) = self.waits.get(ticket) else {
-                    continue;
-                };
-                let Some(entry) = self.keys.get(key) else {
-                    continue;
-                };
-                let Some(place) = entry.queue.iter().position(|w| w.ticket == *ticket) else {
-                    continue;
-                };
-                let waiter = &entry.queue[place];
-                let ahead = Entry::ahead(key, place, waiter.upgrade);
-                // Many wait for a row that is written much. Who waits for a stronger lock, and holds none, waits for all
-                // that those ahead of it wait for.
-                let walked = walked.entry(key).or_default();
-                let mut before = walked.iter();
-                if before.any(|(mode, count)| *mode >= waiter.mode && *count >= ahead) {
-                    continue;
-                }
-                if !waiter.upgrade && entry.spanning.is_empty() {
-                    walked.push((waiter.mode, ahead));
-                }
-                for blocker in entry.blockers((waiter.txn, waiter.mode), ahead) {
-                    let edge = Edge {
-                        ticket: *ticket,
-                        waiting: waiter.txn,
-                        mode: waiter.mode,
-                        key: Arc::clone(key),
-                        blocking: blocker,
-                    };
-                    if blocker.is_relative_of(start) {
-                        return Some(path(&reached, start, edge));
-                    }
-                    let reached = reached.entry(blocker.relative(0));
-                    if let std::collections::hash_map::Entry::Vacant(new) = reached {
-                        new.insert(edge);
-                        stack.push(blocker);
-                    }
-                }
-            }
-        }
-        None
-    }
-}
-
-/// One wait of the waits-for graph.
-struct Edge {
-    ticket: Ticket,
-    waiting: TxnId,
-    mode: LockMode,
-    key: Key,
-    blocking: TxnId,
-}
-
-impl Edge {
-    fn wait(&self) -> deadlock::Wait<'_> {
-        deadlock::Wait {
-            waiting: self.waiting,
-            mode: self.mode,
-            key: &self.key,
-            blocking: self.blocking,
-        }
-    }
-}
-
-fn path(reached: &FxHashMap<TxnId, Edge>, start: TxnId, last: Edge) -> Vec<Edge> {
-    let mut at = last.waiting;
-    let mut edges = vec![last];
-    while !at.is_relative_of(start) {
-        let Some(edge) = reached.get(&at.relative(0)) else {
-            break;
-        };
-        at = edge.waiting;
-        edges.push(Edge {
-            ticket: edge.ticket,
-            waiting: edge.waiting,
-            mode: edge.mode,
-            key: Arc::clone(&edge.key),
-            blocking: edge.blocking,
-        });
-    }
-    edges.reverse();
-    edges
 }
 
 fn set_mode(entry: &mut Entry, txn: TxnId, mode: LockMode) {

@@ -1,22 +1,21 @@
 //! Statements that are carried out from their syntax: transaction control, settings, definitions,
 //! prepared statements, maintenance.
 
+mod locking;
+mod table_as;
+
 use super::prepared::{Prepared, columns_changed, same_columns};
 use super::settings::isolation_name;
 use super::transaction::{BlockState, SessionMark};
 use super::{Session, modes, run};
 use crate::access::Privileges;
-use crate::access::Rights;
-use crate::catalog::Catalog;
 use crate::catalog::Relation;
 use crate::catalog::descriptor::Index;
-use crate::catalog::descriptor::ObjectId;
 use crate::ddl::events::Subject;
 use crate::ddl::{self, DdlContext};
 use crate::query::type_names::from_text;
 use crate::response::{Notice, Response, ResultColumn, RowSet, RowSource, RowsTag};
 use sqlparser::ast;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use syntax::{Discard, SetValue, Statement, TransactionModes};
@@ -588,68 +587,6 @@ impl Session {
         rights.relation(self.database_oid, path, schema, name)
     }
 
-    async fn run_lock(
-        &mut self,
-        relations: &[(Option<String>, String)],
-        exclusive: bool,
-        no_wait: bool,
-    ) -> Result<&'static str> {
-        if !self.counts_as_block() {
-            return Err(Error::new(
-                SqlState::NO_ACTIVE_SQL_TRANSACTION,
-                "LOCK TABLE can only be used in transaction blocks",
-            ));
-        }
-        self.ensure_active();
-        let needed = Privileges::of(if exclusive { "wdDm" } else { "arwdDm" });
-        let policy = match no_wait {
-            true => WaitPolicy::NoWait,
-            false => self.wait_policy(),
-        };
-        'names: for (schema, name) in relations {
-            let asked = self.active_mut()?.txn.locks_asked();
-            let mut tables = self.tables_behind(schema.as_deref(), name, needed)?;
-            for _ in 0..super::regions::MAX_RELOCKS {
-                for table in &tables {
-                    match exclusive {
-                        true => self.lock_out_writers(*table, policy).await?,
-                        false => self.lock_as_writer(*table, policy).await?,
-                    }
-                }
-                // Who was waited for may have given the name to another table, or the table more partitions.
-                let now = self.tables_behind(schema.as_deref(), name, needed)?;
-                if now == tables {
-                    continue 'names;
-                }
-                if tables.is_disjoint(&now) {
-                    self.active_mut()?.txn.unlock_since(asked);
-                }
-                tables = now;
-            }
-            return Err(run::changed_too_often());
-        }
-        Ok("LOCK TABLE")
-    }
-
-    /// What LOCK TABLE locks for a name.
-    fn tables_behind(
-        &self,
-        schema: Option<&str>,
-        name: &str,
-        needed: Privileges,
-    ) -> Result<BTreeSet<ObjectId>> {
-        let relation = self.relation(schema, name)?;
-        if !matches!(relation, Relation::Table(_) | Relation::View(_)) {
-            return Err(Error::new(
-                SqlState::WRONG_OBJECT_TYPE,
-                format!("cannot lock relation \"{name}\""),
-            ));
-        }
-        let catalog = self.catalog();
-        let rights = self.expr_settings.authority.rights(&catalog);
-        tables_to_lock(&catalog, &rights, relation.oid(), needed)
-    }
-
     pub(super) async fn run_definition(&mut self, definition: &ast::Statement) -> Result<String> {
         self.ensure_active();
         self.refuse_if_read_only("a definition")?;
@@ -735,104 +672,6 @@ impl Session {
         self.with_ddl(async |d: &mut DdlContext<'_>| ddl::extra::execute(definition, d).await)
             .await
     }
-
-    async fn run_create_table_as(
-        &mut self,
-        table: &ast::CreateTable,
-        query: &ast::Query,
-        with_data: bool,
-        statement: &Prepared,
-        params: &[Datum],
-    ) -> Result<String> {
-        self.ensure_active();
-        self.refuse_if_read_only("CREATE TABLE AS")?;
-        let text: Arc<str> = query.to_string().into();
-        let inner = Statement::of_query(Box::new(query.clone()));
-        let mut source = self.plan(Arc::clone(&text), inner, statement.declared_types())?;
-        let name = crate::query::names::object_name(&table.name)
-            .pop()
-            .unwrap_or_default();
-        if self.relation(None, &name).is_ok() {
-            // The new table may hide one that the query reads.
-            let query = self
-                .with_ddl(async |d: &mut DdlContext<'_>| ddl::qualified(d, query))
-                .await?;
-            source = self.plan(
-                text,
-                Statement::of_query(Box::new(query)),
-                statement.declared_types(),
-            )?;
-        }
-        let columns = source.columns.clone().unwrap_or_else(|| Arc::new([]));
-        let made = self
-            .with_ddl(async |d: &mut DdlContext<'_>| {
-                ddl::create_table_as(table, query, &columns, d).await
-            })
-            .await?;
-        let Some(oid) = made.filter(|_| with_data) else {
-            return Ok("CREATE TABLE AS".to_string());
-        };
-        let response = Box::pin(self.run_query(Arc::new(source), params)).await?;
-        let Response::Rows { set, .. } = response else {
-            return Err(Error::internal("a query gave no rows"));
-        };
-        let count = self.insert_rows(oid, set).await?;
-        Ok(format!("SELECT {count}"))
-    }
-
-    async fn run_create_table_as_execute(
-        &mut self,
-        table: &ast::CreateTable,
-        name: &str,
-        arguments: &[ast::Expr],
-        with_data: bool,
-    ) -> Result<String> {
-        let (source, params) = self.with_arguments(name, arguments).await?;
-        let (Statement::Query(query) | Statement::ChangeWith(query), "SELECT") =
-            (&source.statement, source.statement.command())
-        else {
-            return Err(Error::new(
-                SqlState::WRONG_OBJECT_TYPE,
-                "prepared statement is not a SELECT",
-            ));
-        };
-        // The query's parameters are its own, and it sees no variables of a routine that executes it.
-        let variables = self.routines.variables.take();
-        let create = self.run_create_table_as(table, query, with_data, &source, &params);
-        let tag = Box::pin(create).await;
-        self.routines.variables = variables;
-        tag
-    }
-}
-
-/// What LOCK TABLE of a relation means: a table with its descendants, or those that a view reads, which its owner must be allowed to lock.
-fn tables_to_lock(
-    catalog: &Catalog,
-    rights: &Rights<'_>,
-    relation: ObjectId,
-    needed: Privileges,
-) -> Result<BTreeSet<ObjectId>> {
-    let (mut tables, mut seen) = (BTreeSet::new(), BTreeSet::new());
-    let mut left = vec![(relation, None)];
-    while let Some((oid, owner)) = left.pop() {
-        let found = catalog.relation(oid);
-        let Some(found @ (Relation::Table(_) | Relation::View(_))) =
-            found.filter(|_| seen.insert((oid, owner)))
-        else {
-            continue;
-        };
-        match owner {
-            Some(owner) => rights.of(owner).require_on(oid, needed)?,
-            None => rights.require_on(oid, needed)?,
-        }
-        if let Relation::View(view) = &found {
-            let owner = (!view.has_option("security_invoker")).then_some(view.owner);
-            left.extend(view.depends_on.iter().map(|read| (*read, owner)));
-        } else if let Relation::Table(table) = &found {
-            tables.extend(catalog.with_descendants(table).into_iter().map(|it| it.oid));
-        }
-    }
-    Ok(tables)
 }
 
 pub(super) fn text_column(name: &str) -> ResultColumn {

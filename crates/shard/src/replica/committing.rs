@@ -1,0 +1,276 @@
+//! The way of a commit through its replica: it is validated and queued, and answered once it is applied, refused or given up.
+
+use super::errors::{lease_moved, no_quorum, unknown_outcome};
+use super::merging::merged_meanwhile;
+use super::{Body, Checked, Committer, Replica, Request, Submit};
+use crate::command::{Command, Commit, CommitName, Prepare};
+use crate::metrics::seconds;
+use crate::prepared::Open;
+use crate::store_loop::Proposal;
+use futures::channel::oneshot;
+use std::sync::atomic::Ordering;
+use txn::Footprint;
+use txn::conflict::Other;
+use txn::kv::Committed;
+use txn::shard_server::{Failure, LeaseId, Refusal};
+use types::{Error, StoreId, Timestamp};
+
+impl Replica {
+    /// Validates, gives the timestamp and queues, in one step. The disk has been asked about commits
+    /// up to `checked`.
+    pub fn submit(
+        &self,
+        mut request: Request,
+        locked_under: Option<LeaseId>,
+        checked: Checked,
+        now: impl FnOnce() -> Timestamp,
+        now_nanos: u64,
+    ) -> Result<Submit, Failure> {
+        let (reply, answer) = oneshot::channel();
+        let (footprint, writes_catalog) = match &request.body {
+            Body::Whole(writes) => (Footprint::of(writes), txn::kv::writes_catalog(writes)),
+            Body::Staged(staged) => (Footprint::default(), staged.may_write_catalog()),
+        };
+        let mut state = self.state.lock();
+        state.check_open()?;
+        if !self.holds_commit(&request) {
+            return Ok(Submit::Elsewhere(request));
+        }
+        let Some(lease) = state.lease else {
+            if locked_under.is_some_and(|under| state.leads_on(under)) {
+                return Ok(Submit::Late(request));
+            }
+            return match self.wait_for_lease(&mut state) {
+                Some(wait) => Ok(Submit::Wait(wait, request)),
+                None => Err(self.not_holder()),
+            };
+        };
+        if let Some(wait) = state.must_wait(&request) {
+            return Ok(Submit::Wait(wait, request));
+        }
+        if self.holds_two_shares(&request) {
+            return Err(merged_meanwhile().into());
+        }
+        if locked_under.is_some_and(|under| !lease.keeps_locks_of(under)) {
+            return Err(lease_moved().into());
+        }
+        if locked_under.is_some() {
+            let wholes = self.split_under(request.txn);
+            if wholes.len() > checked.splits {
+                return Ok(Submit::Split(wholes, request));
+            }
+        }
+        if let Body::Staged(staged) = &request.body {
+            state.check_staged(request.txn, staged)?;
+        }
+        if let Some(wait) = state.await_prepared(&request) {
+            self.shared.store_loop.hurry();
+            return Ok(Submit::Wait(wait, request));
+        }
+        if !request.read_spans.is_empty() {
+            if let Some(key) = state.prepared.meeting(&request.read_spans, request.read_at) {
+                self.shared.metrics.validation_failures.increment(1);
+                return Err(Other::Prepared.error(&key).into());
+            }
+            if state.sequencer.remembers_since() > checked.reads {
+                return Ok(Submit::AskDisk(state.sequencer.safe_timestamp(), request));
+            }
+            let conflict = state.sequencer.conflict(&request.read_spans, checked.reads);
+            if let Some((at, key)) = conflict {
+                self.shared.metrics.validation_failures.increment(1);
+                return Err(Other::committed(at, request.read_at).error(&key).into());
+            }
+        }
+        if let Some(key) = self.shared.promises.forbid(&request, &self.shared.time) {
+            return match request.reads_promised {
+                // The other one may be about to wait for this one.
+                true => Err(Other::Read.error(&key).into()),
+                false => Ok(Submit::Promised(request)),
+            };
+        }
+        let holders = self.holders_of(&mut state, &request);
+        let at = state.timestamp_for(&request, &self.shared, now);
+        if at > self.lease_end() {
+            // Whoever has no locks here may as well ask elsewhere.
+            let may_go_on = self.lease_may_go_on(at) || state.has_lapsed(at);
+            return match locked_under.is_some() && may_go_on {
+                true => Ok(Submit::Late(request)),
+                false => Err(self.not_holder()),
+            };
+        }
+        if at > request.not_after {
+            return Err(Failure::Refused(Refusal::Late));
+        }
+        if !holders.is_empty() && !request.is_announced(&holders, at) {
+            return Ok(Submit::Unannounced(holders, request));
+        }
+        let mut catalog_before = Timestamp::ZERO;
+        if writes_catalog {
+            catalog_before = std::mem::replace(&mut state.catalog_at, at);
+            if state.prepared.writes_catalog() {
+                // That one may turn out to be the newest before this.
+                catalog_before = at.prev();
+            }
+        }
+        if let Some(participants) = request.participants.take() {
+            let name = CommitName(request.txn.0);
+            let prepare = Prepare {
+                name,
+                at,
+                shards: participants.spans,
+                writes: Vec::new(),
+            };
+            let ends = request
+                .ends()
+                .map(|(first, last)| (first.clone(), last.clone()));
+            let prepare = match request.body {
+                Body::Whole(writes) => Prepare { writes, ..prepare },
+                Body::Staged(_) => prepare,
+            };
+            let mut open = Open::new(&prepare, ends.unwrap_or_default(), false, now_nanos);
+            open.catalog_before = catalog_before;
+            open.reply = Some(reply);
+            self.prepare(&mut state, lease, prepare, participants.begun, open)?;
+            return Ok(Submit::Queued(answer, at));
+        }
+        let committer = Committer {
+            txn: request.txn,
+            catalog_before,
+            reply,
+            since_nanos: now_nanos,
+        };
+        let Body::Whole(writes) = request.body else {
+            return Err(Error::internal("a staged commit names no participants").into());
+        };
+        self.newest.store(at.0, Ordering::Relaxed);
+        state.sequencer.begin(at, footprint, committer);
+        // Before the commit can be visible: a reader that sees it must find it here.
+        state
+            .table_changes
+            .note(writes.iter().map(|(key, _)| key), at);
+        state
+            .written
+            .note_keys(writes.iter().map(|(key, _)| key), at);
+        let command = Command::Commit(Commit {
+            name: self.has_peers().then_some(CommitName(request.txn.0)),
+            commit_ts: at,
+            writes,
+            replaced: Vec::new(),
+        });
+        // The safe timestamp does not move: it was below this commit's and stays so. But a store
+        // without open commits says "the last one given", which is still the right answer.
+        self.shared
+            .store_loop
+            .propose(Proposal::new(self.shard, lease, command));
+        Ok(Submit::Queued(answer, at))
+    }
+
+    /// These commits are durable and applied: acknowledges in timestamp order.
+    pub fn complete(&self, commits: &[Timestamp], now_nanos: u64) {
+        let mut acknowledged = Vec::with_capacity(commits.len());
+        {
+            let mut state = self.state.lock();
+            for at in commits {
+                match state.orphans.remove(at) {
+                    Some(committer) => acknowledged.push((*at, committer)),
+                    None => acknowledged.extend(state.sequencer.complete(*at)),
+                }
+            }
+            for (at, committer) in &acknowledged {
+                if committer.catalog_before > Timestamp::ZERO {
+                    self.shared.time.catalog_changes_at(*at);
+                }
+            }
+            self.publish(&state);
+            state.wake_readers();
+        }
+        self.acknowledge(acknowledged, now_nanos);
+    }
+
+    /// These commits were never written, or will never be committed.
+    pub fn refuse(&self, commits: &[Timestamp], error: &Error, now_nanos: u64) {
+        let mut aborted = Vec::with_capacity(commits.len());
+        let mut acknowledged = Vec::new();
+        {
+            let mut state = self.state.lock();
+            for at in commits {
+                if let Some(committer) = state.orphans.remove(at) {
+                    aborted.push(committer);
+                    continue;
+                }
+                let (committer, others) = state.sequencer.abort(*at);
+                aborted.extend(committer);
+                acknowledged.extend(others);
+            }
+            self.publish(&state);
+            state.wake_readers();
+        }
+        self.shared.release(aborted.iter().map(|c| c.txn));
+        for committer in aborted {
+            let _ = committer.reply.send(Err(error.clone()));
+        }
+        self.acknowledge(acknowledged, now_nanos);
+    }
+
+    /// Commits of earlier leases that were proposed before `before_nanos` are answered: nobody knows how
+    /// they end, but of those that are committed and only have to be applied. `missing`: the stores that cannot be
+    /// reached.
+    pub fn give_up_orphans(
+        &self,
+        before_nanos: u64,
+        committed: impl Fn(Timestamp) -> bool,
+        missing: impl FnOnce() -> Vec<StoreId>,
+    ) {
+        let mut given_up = Vec::new();
+        {
+            let mut state = self.state.lock();
+            let old: Vec<Timestamp> = state
+                .orphans
+                .iter()
+                .filter(|(at, committer)| committer.since_nanos < before_nanos && !committed(**at))
+                .map(|(at, _)| *at)
+                .collect();
+            for at in old {
+                given_up.extend(state.orphans.remove(&at));
+            }
+            state.prepared.give_up(before_nanos);
+        }
+        if !given_up.is_empty() {
+            self.answer_unknown(given_up, &no_quorum(self.shard, &missing()));
+        }
+    }
+
+    /// Whether anybody waits for commits in flight.
+    pub fn has_waiting(&self) -> bool {
+        let state = self.state.lock();
+        !state.orphans.is_empty()
+            || !state.readers.is_empty()
+            || !state.parts.is_empty()
+            || state.prepared.has_waiting()
+            || !state.holds.waiting.is_empty()
+            || state.sequencer.in_flight() > 0
+    }
+
+    pub(super) fn answer_unknown(&self, open: Vec<Committer>, cause: &Error) {
+        self.shared.release(open.iter().map(|c| c.txn));
+        for committer in open {
+            let _ = committer.reply.send(Err(unknown_outcome(cause)));
+        }
+    }
+
+    pub(super) fn acknowledge(&self, acknowledged: Vec<(Timestamp, Committer)>, now_nanos: u64) {
+        let shared = &self.shared;
+        // Locks first: the next transaction in a queue can start while the reply travels.
+        shared.release(acknowledged.iter().map(|(_, committer)| committer.txn));
+        shared.metrics.commits.increment(acknowledged.len() as u64);
+        for (at, committer) in acknowledged {
+            let waited = now_nanos.saturating_sub(committer.since_nanos);
+            shared.metrics.commit_seconds.record(seconds(waited));
+            // A session that is gone has committed all the same.
+            let _ = committer.reply.send(Ok(Committed {
+                at,
+                catalog_before: committer.catalog_before,
+            }));
+        }
+    }
+}
