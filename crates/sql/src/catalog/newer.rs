@@ -6,6 +6,7 @@ use super::routines::pseudo;
 use types::SqlType;
 use types::packed::cube::CUBE;
 use types::packed::lquery::LQUERY;
+use types::packed::vector::{HALFVEC, SPARSEVEC};
 use types::packed::xid::CID;
 use types::packed::xml::XML;
 
@@ -74,6 +75,8 @@ fn newer_type(sql_type: &SqlType) -> Option<&'static str> {
         }
         own if own.as_made_range().is_some() => Some("a range type"),
         own if CID.is(own) => Some("the type cid"),
+        own if HALFVEC.is(own) => Some("the type halfvec"),
+        own if SPARSEVEC.is(own) => Some("the type sparsevec"),
         own if LQUERY.is(own) => Some("the type lquery"),
         own => (*own == XML.sql_type()).then_some("the type xml"),
     }

@@ -190,7 +190,7 @@ async fn set_data_type(
     }
     check_foreign_keys(d, table, position, &old.sql_type, &sql_type)?;
     recheck_expressions(d, &mut changed, position)?;
-    for index in changed.indexes.iter().filter(|it| it.vector().is_some()) {
+    for index in (changed.indexes.iter()).filter(|it| super::vector_index::is_method(&it.method)) {
         super::vector_index::check_column(&changed, index)?;
     }
     let shared = Arc::new(changed.clone());

@@ -100,9 +100,10 @@ pub(super) async fn create_index(
     if let Some(kind) = super::index_method::kind_of(&table, &index) {
         (index.kind, index.ready) = (kind, true);
     }
-    if super::vector_index::is_method(&index.method) {
-        index.kind = super::vector_index::kind(&table, &mut index)?;
-        index.ready = true;
+    if super::vector_index::is_method(&index.method)
+        && let Some(kind) = super::vector_index::kind(&table, &mut index)?
+    {
+        (index.kind, index.ready) = (kind, true);
     }
     method.announce(d, &index);
     let has_entries = index.ready;

@@ -65,9 +65,15 @@ impl Method {
             _ if index.ready => return,
             _ => "is recorded, and queries do not use it",
         };
+        let missing = match index.tuning.classes.get(&0) {
+            Some(class) if super::vector_index::is_method(&self.name) => {
+                format!("operator class \"{class}\"")
+            }
+            _ => format!("access method \"{}\"", self.name),
+        };
         d.notice(format!(
-            "access method \"{}\" is not implemented: index \"{}\" {instead}",
-            self.name, index.name
+            "{missing} is not implemented: index \"{}\" {instead}",
+            index.name
         ));
     }
 
@@ -151,7 +157,6 @@ impl Method {
     ) -> Result<Option<String>> {
         let parts = object_name(given);
         let name = parts.last().map_or("", String::as_str);
-        super::vector_index::refuse_class(&self.name, name)?;
         if let Some(class) = operator_classes::by_name(self.oid, name) {
             let default = operator_classes::default_for(self.oid, sql_type);
             return Ok(default

@@ -4,10 +4,11 @@ use super::DdlContext;
 use super::rows::{IndexExpressions, Rows};
 use crate::access::Actor;
 use crate::catalog::descriptor::{Index, IndexKey, IndexKind, Table};
+use crate::catalog::extensions::{ExtensionClass, extension_classes};
 use crate::vectors::{self, Centroids, POINTS_PER_LIST, Training, VectorIndex};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use types::packed::vector::{Elements, Metric, VECTOR};
+use types::packed::vector::{Elements, Metric};
 use types::{Error, Result, SqlState, SqlType};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -18,12 +19,15 @@ const MAX_LISTS: usize = 4096;
 /// Of the sample. It bounds the centroids, too: to about a mebibyte in the descriptor, and four in memory.
 const MAX_SAMPLE_BYTES: usize = 128 << 20;
 
-const CLASSES: [(&str, Metric); 3] = [
+/// The operator classes that an index can serve. With one of pgvector's others it is only recorded.
+const CLASSES: [(&str, Metric); 6] = [
     ("vector_l2_ops", Metric::Euclidean),
     ("vector_cosine_ops", Metric::Cosine),
     ("vector_ip_ops", Metric::NegativeProduct),
+    ("halfvec_l2_ops", Metric::Euclidean),
+    ("halfvec_cosine_ops", Metric::Cosine),
+    ("halfvec_ip_ops", Metric::NegativeProduct),
 ];
-const REFUSED_CLASSES: [&str; 3] = ["vector_l1_ops", "bit_hamming_ops", "bit_jaccard_ops"];
 
 /// pgvector's options, by method. They are checked and kept, and do not change the index.
 const OPTIONS: [(&str, &str, RangeInclusive<i64>); 3] = [
@@ -36,58 +40,46 @@ pub(super) fn is_method(name: &str) -> bool {
     matches!(name, "hnsw" | "ivfflat")
 }
 
-/// 0A000 for pgvector's other operator classes.
-pub(super) fn refuse_class(method: &str, class: &str) -> Result<()> {
-    match is_method(method) && REFUSED_CLASSES.contains(&class) {
-        true => Err(Error::unsupported(format!("operator class {class}"))),
-        false => Ok(()),
-    }
-}
-
-/// The kind of a new index that has one of the two methods.
-pub(super) fn kind(table: &Table, index: &mut Index) -> Result<IndexKind> {
+/// The kind of a new index that has one of the two methods. `None`: it is only recorded.
+pub(super) fn kind(table: &Table, index: &mut Index) -> Result<Option<IndexKind>> {
     check_options(index)?;
     check_column(table, index)?;
-    let class = index.tuning.classes.get(&0);
-    let known = CLASSES
-        .iter()
-        .find(|(name, _)| class.is_some_and(|it| it == name));
-    let metric = known.map_or(Metric::Euclidean, |(_, metric)| *metric);
-    if index.method == "ivfflat" && metric == Metric::Euclidean {
-        // Its default is not shown.
+    let class = class_of(table, index)?;
+    if class.is_default {
+        // It is not shown.
         index.tuning.classes.clear();
     }
-    Ok(IndexKind::Vector(VectorIndex::untrained(metric)))
+    let known = CLASSES.iter().find(|(name, _)| *name == class.name);
+    Ok(known.map(|(_, metric)| IndexKind::Vector(VectorIndex::untrained(*metric))))
 }
 
-/// The dimensions of a vector index's column; an error if it has another type than `vector(n)`.
+/// The dimensions of the column of an index that has one of the two methods; an error if its class does not take it.
 pub(super) fn check_column(table: &Table, index: &Index) -> Result<usize> {
-    let sql_type = column_type(table, index);
-    let (class, is_vector) = (index.tuning.classes.get(&0), VECTOR.is(sql_type));
-    let (state, message) = match (class, is_vector && index.method == "ivfflat") {
-        (None, false) => (
-            SqlState::UNDEFINED_OBJECT,
-            format!(
-                "data type {} has no default operator class for access method \"{}\"",
-                sql_type.bare_name(),
-                index.method
-            ),
-        ),
-        (Some(class), _) if !is_vector => (
+    class_of(table, index)?;
+    usize::try_from(column_type(table, index).typmod()).map_err(|_| {
+        Error::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "column does not have dimensions",
+        )
+    })
+}
+
+fn class_of(table: &Table, index: &Index) -> Result<ExtensionClass> {
+    let (sql_type, named) = (column_type(table, index), index.tuning.classes.get(&0));
+    let found = extension_classes().find(|it| {
+        (it.method, it.input) == (&index.method, sql_type.oid())
+            && named.map_or(it.is_default, |name| name == it.name)
+    });
+    found.ok_or_else(|| match named {
+        None => super::constraints::no_default_class(sql_type, &index.method),
+        Some(class) => Error::new(
             SqlState::DATATYPE_MISMATCH,
             format!(
                 "operator class \"{class}\" does not accept data type {}",
                 sql_type.bare_name()
             ),
         ),
-        _ => (
-            SqlState::INVALID_PARAMETER_VALUE,
-            "column does not have dimensions".into(),
-        ),
-    };
-    let has_class = class.is_some() || index.method == "ivfflat";
-    let dimensions = vectors::dimensions(sql_type).filter(|_| has_class);
-    dimensions.ok_or_else(|| Error::new(state, message))
+    })
 }
 
 fn column_type<'t>(table: &'t Table, index: &'t Index) -> &'t SqlType {

@@ -70,13 +70,13 @@ impl Definitions {
     pub fn of(planner: &Planner<'_>, table: &Table) -> Definitions {
         let is_plain = |index: &Index| {
             let mut keys = index.columns.iter().map(|column| &column.key);
-            index.is_ordered()
+            (index.is_ordered() || index.vector().is_some())
                 && index.predicate.is_none()
                 && keys.all(|key| matches!(key, IndexKey::Column(_)))
         };
         let indexes = table.indexes.iter().enumerate();
         let mut indexes = indexes
-            .filter(|(_, it)| it.is_usable() && it.vector().is_none() && !is_plain(it))
+            .filter(|(_, it)| it.is_usable() && !is_plain(it))
             .peekable();
         if indexes.peek().is_none() || planner.surrounding.is_definition {
             return Definitions::default();
@@ -114,6 +114,26 @@ impl Definitions {
     pub fn may_serve(&self, terms: &[Scalar]) -> bool {
         self.0.is_some() && !terms.is_empty()
             || terms.iter().any(|it| prefixes::like_of(it).is_some())
+    }
+
+    /// Whether an index has `key` as its first one, for all rows that meet the terms. It must be one that has a definition.
+    pub fn has_key(
+        &self,
+        index: usize,
+        key: &Scalar,
+        terms: Vec<Scalar>,
+        judge: &mut Judge<'_>,
+    ) -> bool {
+        let defined = self.0.as_deref().unwrap_or_default();
+        defined
+            .iter()
+            .find(|it| it.index == index)
+            .is_some_and(|it| {
+                let (terms, mut parts) =
+                    (Scalar::And(terms), it.predicate.iter().flat_map(conjuncts));
+                judge.is_same(key, &it.keys[0])
+                    && parts.all(|part| !part.is_row_independent() && judge.implies(&terms, part))
+            })
     }
 
     /// The paths for terms that all must hold. They need not give the order, and do where they can.

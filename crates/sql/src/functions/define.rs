@@ -32,6 +32,13 @@ impl<'a> Definitions<'a> {
         self.add(signature, true, evaluate, None);
     }
 
+    /// Strict functions that one closure serves.
+    pub fn strict_all(&mut self, signatures: &[&'static str], evaluate: Evaluate) {
+        for signature in signatures {
+            self.strict(signature, evaluate);
+        }
+    }
+
     /// A strict function for each built-in range type. The signature is that for `int4range`, with `int4` for its bounds and
     /// `int4multirange` for its multirange.
     pub fn of_ranges(&mut self, signature: &'static str, evaluate: Evaluate) {

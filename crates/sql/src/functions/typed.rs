@@ -84,6 +84,7 @@ plain!(packed::regconfig::ConfigId, unpack, pack);
 plain!(packed::timetz::TimeTz, unpack, pack);
 plain!(packed::tsquery::TsQuery, unpack, pack);
 plain!(packed::tsvector::TsVector, unpack, pack);
+plain!(packed::vector::SparseVector, unpack, pack);
 plain!(packed::vector::Vector, unpack, pack);
 plain!(packed::xml::Xml, unpack, pack);
 

@@ -216,7 +216,7 @@ pub fn name_of(oid: u32) -> Option<&'static str> {
 }
 
 /// The types of extensions, with the functions that read, write, receive and send their values. Only their names exist.
-const EXTENSION_TYPES: [(&str, [&str; 4]); 7] = [
+const EXTENSION_TYPES: [(&str, [&str; 4]); 9] = [
     (
         "citext",
         ["citextin", "citextout", "citextrecv", "citextsend"],
@@ -238,6 +238,19 @@ const EXTENSION_TYPES: [(&str, [&str; 4]); 7] = [
     (
         "vector",
         ["vector_in", "vector_out", "vector_recv", "vector_send"],
+    ),
+    (
+        "halfvec",
+        ["halfvec_in", "halfvec_out", "halfvec_recv", "halfvec_send"],
+    ),
+    (
+        "sparsevec",
+        [
+            "sparsevec_in",
+            "sparsevec_out",
+            "sparsevec_recv",
+            "sparsevec_send",
+        ],
     ),
 ];
 const FIRST_OF_EXTENSION_TYPES: u32 = 16_240;

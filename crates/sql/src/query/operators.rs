@@ -379,7 +379,14 @@ impl<'p> Binder<'p> {
         let own = |t: &SqlType| match t {
             SqlType::Packed(own) => matches!(
                 own.kind().name,
-                "bit" | "varbit" | "hstore" | "ltree" | "tsvector" | "tsquery" | "vector"
+                "bit"
+                    | "varbit"
+                    | "hstore"
+                    | "ltree"
+                    | "tsvector"
+                    | "tsquery"
+                    | "vector"
+                    | "halfvec"
             ),
             other => matches!(other, SqlType::Jsonb | SqlType::Bytea),
         };

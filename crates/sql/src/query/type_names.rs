@@ -189,9 +189,6 @@ fn sql_type_with(data_type: &ast::DataType, find: Find<'_>) -> Result<SqlType> {
                 Ok(SqlType::Packed(own)) if is_missing && !modifiers.is_empty() => {
                     own.kind().declared(&modifiers)?
                 }
-                Err(_) if matches!(text.as_str(), "halfvec" | "sparsevec") => {
-                    return Err(Error::unsupported(format!("type {text}")));
-                }
                 found => found?,
             }
         }

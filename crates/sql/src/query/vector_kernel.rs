@@ -7,12 +7,13 @@ use datafusion::arrow::array::{Array, AsArray, Float64Array};
 use datafusion::logical_expr::ColumnarValue;
 use datafusion::scalar::ScalarValue;
 use std::sync::Arc;
-use types::packed::vector::{Elements, Metric, VECTOR};
+use types::packed::vector::{Elements, Metric, Precision};
 use types::{Error, Result, described};
 
 /// The kernel for a call, if it is a distance of vectors.
 pub(super) fn of(call: &FunctionUdf) -> Option<Builtin> {
-    if call.function.callee.is_some() || !call.argument_types.iter().all(|it| VECTOR.is(it)) {
+    let is_dense = |sql_type| Precision::of(sql_type).is_some();
+    if call.function.callee.is_some() || !call.argument_types.iter().all(is_dense) {
         return None;
     }
     Some(match metric_of(call.function.name)? {

@@ -37,7 +37,7 @@ pub use training::{POINTS_PER_LIST, Training};
 
 use crate::catalog::descriptor::{Index, IndexKey, IndexKind, ObjectId};
 use serde::{Deserialize, Serialize};
-use types::packed::vector::{Elements, Metric};
+use types::packed::vector::{Elements, Metric, Precision};
 use types::{Datum, SqlType};
 
 /// The list of rows whose vectors lie nowhere.
@@ -108,10 +108,7 @@ impl Index {
     }
 }
 
-/// Those of `vector(n)`.
+/// Those of `vector(n)` and `halfvec(n)`.
 pub fn dimensions(sql_type: &SqlType) -> Option<usize> {
-    let is_vector = types::packed::vector::VECTOR.is(sql_type);
-    usize::try_from(sql_type.typmod())
-        .ok()
-        .filter(|_| is_vector)
+    Precision::of(sql_type).and(usize::try_from(sql_type.typmod()).ok())
 }

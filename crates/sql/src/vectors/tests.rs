@@ -1,6 +1,6 @@
 use super::*;
 use types::packed::Value;
-use types::packed::vector::Vector;
+use types::packed::vector::{Precision, Vector};
 
 const METRICS: [Metric; 3] = [Metric::Euclidean, Metric::Cosine, Metric::NegativeProduct];
 
@@ -9,6 +9,10 @@ fn vector(row: u64, dimensions: usize) -> Vec<f32> {
     let noise = |seed: u64, at| (space::mixed(seed * 10_000 + at) % 2001) as f32 / 1000.0 - 1.0;
     let element = |at| noise(row % 40, at) + 0.7 * noise(1000 + row, at);
     (0..dimensions as u64).map(element).collect()
+}
+
+fn packed(elements: Vec<f32>) -> Datum {
+    Vector::checked(elements, Precision::Single).unwrap().pack()
 }
 
 struct Table {
@@ -26,7 +30,7 @@ impl Table {
             centroids: Centroids::new(&centroids.unwrap(), dimensions),
             ..VectorIndex::untrained(metric)
         };
-        let rows = (0..4000).map(|row| Vector(vector(row, dimensions)).pack());
+        let rows = (0..4000).map(|row| packed(vector(row, dimensions)));
         let rows: Vec<Datum> = rows.chain([Datum::Null]).collect();
         let entries = rows.iter().map(|row| index.entry(row)).collect();
         Table {
@@ -75,7 +79,7 @@ fn near_rows_are_found_among_few() {
     for (metric, dimensions) in METRICS.into_iter().zip([3, 50, 33]) {
         let table = Table::new(metric, dimensions);
         let (mut hits, mut entries, mut rows) = (0, 0, 0);
-        for query in (5000..5020).map(|row| Vector(vector(row, dimensions)).pack()) {
+        for query in (5000..5020).map(|row| packed(vector(row, dimensions))) {
             let mut all: Vec<f64> = (0..4000).map(|row| table.distance(row, &query)).collect();
             all.sort_by(f64::total_cmp);
             let (found, more_entries, more_rows) = table.search(&query, 10, 1);
@@ -92,7 +96,7 @@ fn near_rows_are_found_among_few() {
 #[test]
 fn a_search_that_lacks_rows_comes_to_each_once() {
     let table = Table::new(Metric::Euclidean, 5);
-    let (found, _, rows) = table.search(&Vector(vector(7, 5)).pack(), 10, 1000);
+    let (found, _, rows) = table.search(&packed(vector(7, 5)), 10, 1000);
     assert_eq!((found.len(), rows), (5, 4001));
 }
 
@@ -106,7 +110,7 @@ fn the_stored_forms_stay() {
     let stored = serde_json::to_string(&index).unwrap();
     let read: VectorIndex = serde_json::from_str(&stored).unwrap();
     assert_eq!(read, index);
-    let entry = read.entry(&Vector(vec![1.0, -2.0, 3.5]).pack());
+    let entry = read.entry(&packed(vec![1.0, -2.0, 3.5]));
     let code = [
         252, 250, 195, 66, 151, 220, 245, 63, 187, 187, 23, 63, 140, 5,
     ];

@@ -41,7 +41,9 @@ impl Fold {
                 ..Spread::default()
             }),
             FoldKind::Floats(result) => Fold::Floats(Floats::new(result, moving)),
-            FoldKind::Vectors { is_mean } => Fold::Vectors(Vectors::new(is_mean, moving)),
+            FoldKind::Vectors { is_mean, precision } => {
+                Fold::Vectors(Vectors::new(is_mean, precision, moving))
+            }
         }
     }
 

@@ -13,6 +13,7 @@ use datafusion::logical_expr::{Accumulator, AggregateUDFImpl, Signature, Volatil
 use datafusion::scalar::ScalarValue;
 use std::sync::Arc;
 use types::SqlType;
+use types::packed::vector::Precision;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Folded {
@@ -37,6 +38,7 @@ pub(super) enum FoldKind {
     Floats(FloatResult),
     Vectors {
         is_mean: bool,
+        precision: Precision,
     },
 }
 

@@ -22,7 +22,7 @@ use floats::FloatResult;
 use folded::{FoldKind, Folded};
 use kind::Kind;
 use std::sync::Arc;
-use types::packed::vector::VECTOR;
+use types::packed::vector::Precision;
 use types::{Error, Result, SqlType};
 
 /// An aggregate chosen for the types of a call.
@@ -280,9 +280,12 @@ fn fold_of(name: &str, ty: &SqlType) -> Option<(FoldKind, SqlType)> {
         exact.then_some((kind, T::Numeric(None)))
     };
     match name {
-        "sum" | "avg" if VECTOR.is(ty) => {
-            let is_mean = name == "avg";
-            Some((FoldKind::Vectors { is_mean }, VECTOR.sql_type()))
+        "sum" | "avg" if Precision::of(ty).is_some() => {
+            let (is_mean, precision) = (name == "avg", Precision::of(ty)?);
+            Some((
+                FoldKind::Vectors { is_mean, precision },
+                precision.kind().sql_type(),
+            ))
         }
         "sum" => match ty {
             T::Numeric(_) if numeric_shape(ty).is_none() => {

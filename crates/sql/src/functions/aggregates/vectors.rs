@@ -2,12 +2,14 @@
 
 use std::collections::VecDeque;
 use types::packed::Value;
-use types::packed::vector::{Vector, expect_dimensions};
-use types::{Datum, Error, Result, SqlState};
+use types::packed::vector::{Precision, Vector, expect_dimensions};
+use types::{Datum, Result};
 
 #[derive(Debug)]
 pub(super) struct Vectors {
     is_mean: bool,
+    /// Of the result. Sums are rounded only at the end.
+    precision: Precision,
     count: i64,
     sums: Vec<f64>,
     /// The frame's values, if rows leave again: subtracting them would leave errors of rounding behind.
@@ -15,9 +17,10 @@ pub(super) struct Vectors {
 }
 
 impl Vectors {
-    pub fn new(is_mean: bool, moving: bool) -> Vectors {
+    pub fn new(is_mean: bool, precision: Precision, moving: bool) -> Vectors {
         Vectors {
             is_mean,
+            precision,
             count: 0,
             sums: Vec::new(),
             window: moving.then(VecDeque::new),
@@ -29,7 +32,10 @@ impl Vectors {
             window.push_back(value);
             return Ok(());
         }
-        self.add_sums(1, Vector::unpack(&value)?.0.into_iter().map(f64::from))
+        self.add_sums(
+            1,
+            Vector::unpack(&value)?.elements.into_iter().map(f64::from),
+        )
     }
 
     pub fn remove_oldest(&mut self) {
@@ -56,14 +62,10 @@ impl Vectors {
     pub fn finish(&self) -> Result<Datum> {
         let (count, sums) = self.totals()?;
         let divisor = if self.is_mean { count as f64 } else { 1.0 };
-        let elements: Vec<f32> = sums.iter().map(|sum| (sum / divisor) as f32).collect();
+        let elements = sums.iter().map(|sum| (sum / divisor) as f32);
         match count {
             0 => Ok(Datum::Null),
-            _ if elements.iter().all(|it| it.is_finite()) => Ok(Vector(elements).pack()),
-            _ => Err(Error::new(
-                SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
-                "value out of range: overflow",
-            )),
+            _ => Ok(Vector::computed(elements, self.precision)?.pack()),
         }
     }
 
@@ -76,7 +78,7 @@ impl Vectors {
         let Some(window) = &self.window else {
             return Ok((self.count, self.sums.clone()));
         };
-        let mut all = Vectors::new(self.is_mean, false);
+        let mut all = Vectors::new(self.is_mean, self.precision, false);
         window.iter().try_for_each(|it| all.add(it.clone()))?;
         Ok((all.count, all.sums))
     }

@@ -186,7 +186,11 @@ pub const AVAILABLE: &[Available] = &[
         name: "vector",
         version: "0.8.1",
         comment: "vector data type and ivfflat and hnsw access methods",
-        refused: "l2_norm vector_l2_squared_distance vector_spherical_distance array_to_vector vector_to_float4",
+        refused: "vector_l2_squared_distance vector_spherical_distance array_to_vector vector_to_float4 \
+            halfvec_l2_squared_distance halfvec_spherical_distance array_to_halfvec halfvec_to_float4 \
+            sparsevec_l2_squared_distance array_to_sparsevec halfvec_to_sparsevec halfvec_to_vector \
+            sparsevec_to_halfvec sparsevec_to_vector vector_to_halfvec vector_to_sparsevec \
+            vector_cmp halfvec_cmp sparsevec_cmp",
         register: vector::register,
     },
 ];

@@ -9,6 +9,7 @@
 //! the plan sorts as without an index, and cannot come short of rows: until there are enough, there is no bound. Between the two
 //! there may be only steps that do to each row what they would do whatever other rows there are.
 
+use super::scans::{as_term, by_positions};
 use super::{Demand, evaluating, filter, split};
 use crate::catalog::descriptor::IndexKey;
 use crate::direct::{AccessPath, Scalar};
@@ -197,7 +198,7 @@ impl Planner<'_> {
             statistics,
             alias,
             family,
-            ..
+            definitions,
         } = &relation.kind
         else {
             return None;
@@ -207,14 +208,26 @@ impl Planner<'_> {
         let (index, vectors, dimensions) =
             table.indexes.iter().enumerate().find_map(|(at, index)| {
                 let vectors = index.vector().filter(|it| it.metric == metric)?;
-                let sql_type = match (&index.columns[0].key, stored) {
-                    (IndexKey::Column(at), Scalar::Column(slot)) if *slot == own.start + at => {
-                        &table.columns[*at].sql_type
-                    }
-                    _ => return None,
+                let key = &index.columns[0].key;
+                let (sql_type, column) = match key {
+                    IndexKey::Column(at) => (&table.columns[*at].sql_type, Some(own.start + at)),
+                    IndexKey::Expression(_, sql_type) => (sql_type, None),
                 };
-                let is_whole = index.is_usable() && index.predicate.is_none();
-                is_whole.then_some((at, vectors, vectors::dimensions(sql_type)?))
+                let serves = match (column, &index.predicate) {
+                    (Some(column), None) => {
+                        matches!(stored, Scalar::Column(slot) if *slot == column)
+                    }
+                    _ => {
+                        let terms = conditions.iter().map(|it| as_term(it, relation)).collect();
+                        let stored = by_positions(stored, relation);
+                        definitions.has_key(at, &stored, terms, &mut self.judge())
+                    }
+                };
+                (serves && index.is_usable()).then_some((
+                    at,
+                    vectors,
+                    vectors::dimensions(sql_type)?,
+                ))
             })?;
         let all = statistics.rows.max(1.0);
         let lists = vectors.centroids.count(dimensions).max(1) as f64;

@@ -381,7 +381,7 @@ impl Planner<'_> {
 }
 
 /// A condition as [`matching`] takes it.
-fn as_term(condition: &Value, table: &Relation) -> Scalar {
+pub(super) fn as_term(condition: &Value, table: &Relation) -> Scalar {
     let own = &table.slots;
     let is_known_before = condition.subqueries.iter().all(|it| {
         it.is_value_without(own)
