@@ -113,3 +113,29 @@ async fn a_join_finds_the_free_jobs_behind_many_that_are_locked() {
     busy.ok("ROLLBACK").await;
     world.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_view_that_locks_gives_each_worker_other_jobs() {
+    let world = World::new().await;
+    let (mut first, mut second) = world.clients().await;
+    first
+        .ok(
+            "CREATE TABLE kinds (id int PRIMARY KEY); INSERT INTO kinds VALUES (1);
+             CREATE TABLE jobs (id int PRIMARY KEY, kind int);
+             INSERT INTO jobs SELECT g, 1 FROM generate_series(1, 5) g;
+             CREATE VIEW next_jobs AS SELECT j.id FROM jobs j JOIN kinds k ON k.id = j.kind
+             ORDER BY j.id LIMIT 2 FOR UPDATE OF j SKIP LOCKED",
+        )
+        .await;
+    first.ok("BEGIN").await;
+    assert_eq!(first.ok("SELECT sum(id) FROM next_jobs").await, ["3"]);
+    second
+        .ok("DELETE FROM jobs WHERE id IN (SELECT id FROM next_jobs)")
+        .await;
+    first.ok("ROLLBACK").await;
+    assert_eq!(
+        first.ok("SELECT id FROM jobs ORDER BY id").await,
+        ["1", "2", "5"]
+    );
+    world.end().await;
+}

@@ -27,6 +27,7 @@ mod join_search;
 mod joined_names;
 pub(crate) mod key_types;
 mod locked_parts;
+mod locking_views;
 mod merge;
 mod part_rows;
 mod partitions;

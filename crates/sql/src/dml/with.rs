@@ -69,6 +69,11 @@ pub fn plan_locking(
         }
         _ => return Ok(None),
     };
+    // A query that locks rows only through a view may yet be one for the direct executor.
+    let query = match statement {
+        Statement::Query(own) if !locked_parts::locks_inside(own) => return Ok(None),
+        _ => with_views(planner, &query, declared)?.map_or(query, Cow::Owned),
+    };
     match locked_parts::hoisted(&query)? {
         Some(hoisted) => plan_hoisted(planner, &query, &hoisted, declared).map(Some),
         None => Ok(None),
@@ -81,10 +86,26 @@ pub fn plan(
     query: &ast::Query,
     declared: &[Option<SqlType>],
 ) -> Result<WithPlan> {
+    let expanded = with_views(planner, query, declared)?;
+    let query = expanded.as_ref().unwrap_or(query);
     match locked_parts::hoisted(query)? {
         Some(hoisted) => plan_hoisted(planner, query, &hoisted, declared),
         None => plan_parts(planner, query, declared),
     }
+}
+
+/// The statement with the texts of the views that lock rows, if it reads any.
+fn with_views(
+    planner: &Planner<'_>,
+    query: &ast::Query,
+    declared: &[Option<SqlType>],
+) -> Result<Option<ast::Query>> {
+    let Some(expanded) = super::locking_views::expanded(planner, query) else {
+        return Ok(None);
+    };
+    // This checks the privileges on the views themselves.
+    plan_parts(planner, &locked_parts::without_locks(query), declared)?;
+    Ok(Some(expanded))
 }
 
 /// `hoisted` is `query` with more parts.

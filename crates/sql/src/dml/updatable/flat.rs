@@ -118,6 +118,17 @@ fn simple(catalog: &Catalog, view: &View) -> Result<Simple, &'static str> {
     })
 }
 
+/// A view's query, to be put into another statement.
+pub(in crate::dml) fn transplanted(catalog: &Catalog, view: &View) -> Result<Box<ast::Query>> {
+    let mut query = syntax::query(&view.query)?;
+    let _ = syntax::walk::visit_mut(&mut query, &mut OfView(view, catalog));
+    let _ = syntax::walk::expressions_mut(&mut query, |expr| {
+        crate::query::names::mark_as_stored(expr);
+        ControlFlow::<()>::Continue(())
+    });
+    Ok(query)
+}
+
 /// Marks the relations and calls of a view's text, so that they keep their rights and meanings wherever the text is put.
 struct OfView<'a>(&'a View, &'a Catalog);
 
