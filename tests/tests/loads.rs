@@ -338,3 +338,30 @@ async fn unfit_rows_are_skipped_and_marked_fields_take_their_defaults() {
     }
     world.end().await;
 }
+
+#[tokio::test]
+async fn freeze_wants_a_table_that_is_new_since_the_last_savepoint() {
+    let (world, mut one, _) = empty_table("int").await;
+    let create = "CREATE TABLE o (id int)";
+    let saved = "CREATE TABLE o (id int); SAVEPOINT s";
+    for (before, options, said) in [
+        (create, "FREEZE", "COPY 1"),
+        (saved, "FREEZE", "55000 "),
+        (saved, "FREEZE off", "COPY 1"),
+        (&format!("{saved}; TRUNCATE o"), "FREEZE on", "COPY 1"),
+        (&format!("{create}; COMMIT; BEGIN"), "FREEZE", "55000 "),
+        ("TRUNCATE o", "FREEZE", "COPY 1"),
+        ("SAVEPOINT s; TRUNCATE o; ROLLBACK TO s", "FREEZE", "55000 "),
+        (
+            &format!("DROP TABLE o; {create} PARTITION BY LIST (id)"),
+            "FREEZE",
+            "0A000 ",
+        ),
+    ] {
+        one.ok(&format!("BEGIN; {before}")).await;
+        assert_eq!(copied(&mut one, options, "1\n").await, [said], "{before}");
+        one.ok("ROLLBACK").await;
+    }
+    assert_eq!(one.fails("COPY o TO STDOUT (FREEZE)").await, "22023");
+    world.end().await;
+}

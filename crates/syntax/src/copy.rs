@@ -81,6 +81,8 @@ pub struct CopyOptions {
     /// ON_ERROR ignore: how many rows may be skipped because a field does not fit its type.
     pub reject_limit: Option<u64>,
     pub verbosity: CopyVerbosity,
+    /// FREEZE: the table must be new in the transaction. Rows are written as always.
+    pub freeze: bool,
 }
 
 impl Parser<'_> {
@@ -143,6 +145,9 @@ impl Parser<'_> {
             let message = "cannot use \"match\" with HEADER in COPY TO";
             return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
+        if direction == CopyDirection::Out && given.freeze {
+            return Err(invalid("COPY FREEZE cannot be used with COPY TO".into()));
+        }
         if direction == CopyDirection::Out && given.ignores_errors.is_some() {
             return Err(invalid("COPY ON_ERROR cannot be used with COPY TO".into()));
         }
@@ -176,7 +181,7 @@ impl Parser<'_> {
                     }
                 });
             }
-            "freeze" => drop(self.flag()?),
+            "freeze" => given.freeze = boolean_option("freeze", &self.flag()?)?,
             "delimiter" => given.delimiter = Some(self.string()?),
             "null" => given.null = Some(self.string()?),
             "header" => given.header = self.header()?,
@@ -217,6 +222,7 @@ impl Parser<'_> {
         } else if self.eat(K::Binary) {
             given.kind = Some(CopyKind::Binary);
         } else if self.eat(K::Freeze) {
+            given.freeze = true;
         } else if self.eat(K::Header) {
             given.header = CopyHeader::Present;
         } else if self.eat(K::Delimiter) {
@@ -312,6 +318,7 @@ struct Given {
     ignores_errors: Option<bool>,
     reject_limit: Option<i64>,
     verbosity: CopyVerbosity,
+    freeze: bool,
 }
 
 fn invalid(message: String) -> Error {
@@ -373,6 +380,7 @@ impl Given {
         let options = CopyOptions {
             reject_limit: self.reject_limit()?,
             verbosity: self.verbosity,
+            freeze: self.freeze,
             default: self.default,
             kind,
             delimiter,

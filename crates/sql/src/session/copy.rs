@@ -108,6 +108,9 @@ impl Session {
             )
             .hint("Use INSERT statements instead."));
         }
+        if copy.options.freeze {
+            self.check_freeze(&table)?;
+        }
         let (incoming, format) = (encoding.map(Incoming::new), self.format_context());
         let reader = RowReader::new(&table, &places, &copy.options, incoming, Arc::clone(format))?;
         let ctx = self.statement_context(false)?;
@@ -130,6 +133,26 @@ impl Session {
             table,
         });
         Ok(Response::CopyIn(format))
+    }
+
+    /// PostgreSQL's conditions, so that a load that works here works there.
+    fn check_freeze(&self, table: &Table) -> Result<()> {
+        if table.partitioning.is_some() {
+            let message = "cannot perform COPY FREEZE on a partitioned table";
+            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        let active = self.active.as_ref();
+        let before = match active.and_then(|it| it.catalog_at_savepoint()) {
+            Some(catalog) => Arc::clone(catalog),
+            None => self.instance.catalog.current(),
+        };
+        match before.table(table.oid) {
+            Some(old) if old.data_id == table.data_id => Err(Error::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                "cannot perform COPY FREEZE because the table was not created or truncated in the current subtransaction",
+            )),
+            _ => Ok(()),
+        }
     }
 
     fn table_writer(

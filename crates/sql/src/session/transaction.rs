@@ -182,6 +182,11 @@ impl Active {
         self.savepoints.truncate(count);
     }
 
+    /// The catalog at the last savepoint, if the transaction had changed it by then.
+    pub fn catalog_at_savepoint(&self) -> Option<&Arc<Catalog>> {
+        Some(&self.savepoints.last()?.working.as_ref()?.catalog)
+    }
+
     pub fn has_savepoints(&self) -> bool {
         !self.savepoints.is_empty()
     }
