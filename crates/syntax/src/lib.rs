@@ -68,7 +68,7 @@ pub use definition::{CheckClause, ExclusionClause, two_lists};
 pub use definition::{DatabaseOptions, PartitionBound, PartitionBy};
 pub use expression::{FrameExclusion, SYMMETRIC, prefixed, readable, words, words_of};
 pub use expression::{function_of, is_variadic};
-pub use names::{folded, place_of};
+pub use names::{KEPT, folded, place_of};
 pub use parser::MAX_DEPTH;
 pub use query::{Cycle, Search, Traversal};
 pub use query::{KEY_SHARE, NO_KEY_UPDATE, ROWS_FROM, SHARE, UPDATE, is_only, marked_lock};

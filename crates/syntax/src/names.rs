@@ -1,4 +1,4 @@
-//! Identifiers and qualified names, as trees have them: in the case and with the quotes of the text.
+//! Identifiers and qualified names, as trees have them: in the case and with the quotes of the text, and cut to 63 bytes.
 
 use crate::keywords::{Class, Keyword as K};
 use crate::lexer::{Symbol, Token, TokenKind};
@@ -8,6 +8,10 @@ use sqlparser::ast::Expr;
 use sqlparser::ast::{Ident, ObjectName, ObjectNamePart};
 use std::ops::ControlFlow;
 use types::Result;
+use types::text::fit_name;
+
+/// Stands between a name and its object id in the text of a definition, within the quotes.
+pub const KEPT: &str = " #";
 
 /// Keywords that may name columns, tables and their like.
 pub(crate) const COLUMNS: &[Class] = &[Class::Unreserved, Class::ColumnName];
@@ -47,19 +51,33 @@ pub fn place_of(expr: &Expr) -> Option<u64> {
 /// What a token says as a name; `None` if it is none.
 pub(crate) fn folded_token(token: Token, text: &str) -> Option<String> {
     match token.kind {
-        TokenKind::Name | TokenKind::Keyword(_) => Some(token.text(text).to_ascii_lowercase()),
-        TokenKind::QuotedName => literals::quoted_name(token, text).ok(),
+        TokenKind::Name | TokenKind::Keyword(_) => {
+            Some(fit_name(token.text(text)).to_ascii_lowercase())
+        }
+        TokenKind::QuotedName => quoted_name(token, text).ok(),
         _ => None,
     }
+}
+
+/// As in PostgreSQL, a name is cut where it is read (manual, section 4.1.1). Those that no user has written keep their length.
+fn quoted_name(token: Token, text: &str) -> Result<String> {
+    let mut name = literals::quoted_name(token, text)?;
+    let length = fit_name(&name).len();
+    let is_kept = || {
+        name.rsplit_once(KEPT)
+            .is_some_and(|(_, oid)| oid.parse::<u32>().is_ok())
+    };
+    if length < name.len() && !name.contains(crate::MARK) && !is_kept() {
+        name.truncate(length);
+    }
+    Ok(name)
 }
 
 impl Parser<'_> {
     pub fn ident_of(&self, token: Token) -> Result<Ident> {
         let mut name = match token.kind {
-            TokenKind::QuotedName => {
-                Ident::with_quote('"', literals::quoted_name(token, self.text)?)
-            }
-            _ => Ident::new(self.token_text(token)),
+            TokenKind::QuotedName => Ident::with_quote('"', quoted_name(token, self.text)?),
+            _ => Ident::new(fit_name(self.token_text(token))),
         };
         name.span.start.column = token.start() as u64;
         Ok(name)

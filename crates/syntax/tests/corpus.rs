@@ -91,6 +91,8 @@ const DIFFERENT: &[(&str, &str)] = &[
     ),
     ("XMLTABLE(", "it is the call of a function"),
     ("xmlforest(id)", "the name of an element is written out"),
+    ("the_63_bytes", "a long name is cut"),
+    ("éééééééé", "the same"),
     ("vector '", "a type of an extension is a name like others"),
     ("box '", "geometric types are names like others"),
     ("circle '", "the same"),

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use sql::instance::StartupParams;
 use tokio::io::AsyncWriteExt;
 use tokio_rustls::TlsAcceptor;
+use types::text::fit_name;
 use types::{Error, Result, SqlState};
 
 /// The codes that stand in the version's place of special packets.
@@ -170,8 +171,8 @@ fn startup(packet: &Bytes, output: &mut Output) -> Result<StartupParams> {
         }
         let value = reader.text()?;
         match name {
-            "user" => parameters.user = value.to_string(),
-            "database" => parameters.database = value.to_string(),
+            "user" => parameters.user = fit_name(value).to_string(),
+            "database" => parameters.database = fit_name(value).to_string(),
             "application_name" => parameters.application_name = value.to_string(),
             "options" => parameters.options.extend(command_line_options(value)?),
             "replication" => match value {

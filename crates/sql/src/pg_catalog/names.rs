@@ -47,7 +47,7 @@ fn split(text: &str) -> Result<Vec<String>> {
         if part.is_empty() {
             return Err(invalid());
         }
-        parts.push(part);
+        parts.push(types::text::fit_name(&part).to_owned());
         match chars.next() {
             None => return Ok(parts),
             Some('.') => {}

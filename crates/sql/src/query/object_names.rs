@@ -312,5 +312,8 @@ fn split_name(text: &str) -> Result<Vec<String>> {
     if parts.iter().any(String::is_empty) {
         return Err(bad());
     }
-    Ok(parts)
+    Ok(parts
+        .iter()
+        .map(|it| types::text::fit_name(it).to_owned())
+        .collect())
 }

@@ -11,13 +11,11 @@ use crate::catalog::row_types::row_type_of_catalog;
 use crate::context::ExprSettings;
 use crate::pg_catalog::names::split_qualified;
 use sqlparser::ast;
+use syntax::KEPT;
 use types::{Error, Result, SqlState, SqlType};
 
 /// Finds a type that is not built in, by its schema, if one is written, and its name.
 type Find<'f> = &'f dyn Fn(Option<&str>, &str) -> Option<SqlType>;
-
-/// Stands between the name and the object id of a type in a definition.
-const KEPT: &str = " #";
 
 /// The SQL type that a statement names, if it is built in.
 pub fn sql_type(data_type: &ast::DataType) -> Result<SqlType> {

@@ -14,6 +14,7 @@ use std::time::Duration;
 use syntax::Isolation;
 use types::encoding::Encoding;
 use types::packed::regconfig::SearchConfig;
+use types::text::fit_name;
 use types::text::style::{DateStyleRefusal, parse_date_style, show_date_style};
 use types::text::{IntervalStyle, Style};
 use types::{Error, Result, SqlState};
@@ -523,18 +524,22 @@ fn one_of(definition: &Definition, words: &[&str], value: &str) -> Result<String
     }
 }
 
-/// `a, "B c", $user` as names: unquoted ones folded to lower case.
+/// `a, "B c", $user` as names: unquoted ones folded to lower case, long ones cut.
 pub(crate) fn split_identifiers(list: &str) -> Vec<String> {
     let mut names = Vec::new();
     let mut rest = list.trim();
     while !rest.is_empty() {
         if let Some(quoted) = rest.strip_prefix('"') {
-            let end = quoted.find('"').unwrap_or(quoted.len());
-            names.push(quoted[..end].to_string());
+            // Two quotes stand for one.
+            let mut end = quoted.find('"').unwrap_or(quoted.len());
+            while let Some(behind) = quoted[end..].strip_prefix("\"\"") {
+                end += 2 + behind.find('"').unwrap_or(behind.len());
+            }
+            names.push(fit_name(&quoted[..end].replace("\"\"", "\"")).to_string());
             rest = quoted.get(end + 1..).unwrap_or("");
         } else {
             let end = rest.find(',').unwrap_or(rest.len());
-            names.push(rest[..end].trim().to_ascii_lowercase());
+            names.push(fit_name(rest[..end].trim()).to_ascii_lowercase());
             rest = &rest[end..];
         }
         rest = rest
@@ -631,6 +636,7 @@ mod tests {
 
     #[test]
     fn search_path_splits_names() {
+        assert_eq!(split_identifiers(r#""a""b""", c"#), ["a\"b\"", "c"]);
         let mut settings = Settings::default();
         assert_eq!(settings.search_path("ann"), ["ann", "public"]);
         settings.assign("search_path", "A, \"B c\"", false).unwrap();

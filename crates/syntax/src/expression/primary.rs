@@ -452,7 +452,7 @@ impl Parser<'_> {
     }
 
     pub(super) fn name_of_type(&self, token: Token) -> ObjectName {
-        vec![Ident::new(self.token_text(token))].into()
+        vec![Ident::new(types::text::fit_name(self.token_text(token)))].into()
     }
 }
 

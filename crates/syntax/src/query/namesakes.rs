@@ -98,8 +98,10 @@ impl Qualified {
         })
     }
 
+    /// It is cut as it would be when a definition's text is read again.
     fn alias(&self) -> Ident {
-        Ident::with_quote('"', format!("{}.{}", self.schema, self.name))
+        let whole = format!("{}.{}", self.schema, self.name);
+        Ident::with_quote('"', types::text::fit_name(&whole))
     }
 
     fn give_alias(&self, item: &mut TableFactor) {

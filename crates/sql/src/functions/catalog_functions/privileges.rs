@@ -116,7 +116,7 @@ fn role_id(ctx: &StatementContext, role: &Datum) -> Result<ObjectId> {
         Datum::Text(name) if &**name == "public" => Ok(PUBLIC),
         Datum::Text(name) => ctx
             .catalog
-            .role_by_name(name)
+            .role_by_name(types::text::fit_name(name))
             .map(|role| role.oid)
             .ok_or_else(|| missing(SqlState::UNDEFINED_OBJECT, "role", name)),
         _ => Err(bad_call("a function of privileges")),
