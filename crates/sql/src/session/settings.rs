@@ -8,7 +8,7 @@ pub use identity::may_set;
 use super::settings_table::{Definition, Kind, definition, definitions, display_name};
 use super::settings_units::{boolean, kilobytes, milliseconds, on_off, with_size, with_unit};
 use crate::catalog::descriptor::ObjectId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use syntax::Isolation;
@@ -30,6 +30,9 @@ pub struct Settings {
     /// Lower-case name → value; absent means default. Shared with savepoints: some drivers set one before each
     /// statement, and release none.
     values: Arc<BTreeMap<String, String>>,
+    /// The custom settings that were ever named in SET or RESET. As in PostgreSQL their default is the empty text from then on, whatever
+    /// becomes of the transaction.
+    custom: Arc<BTreeSet<String>>,
     /// What RESET returns to: values of the start-up packet.
     startup: BTreeMap<String, String>,
     /// Values before each SET of the current transaction, which ROLLBACK restores.
@@ -77,7 +80,8 @@ impl Settings {
         if let Some(value) = self.values.get(&lower) {
             return Some(value.clone());
         }
-        definition(&lower).map(|d| d.default.to_string())
+        let default = definition(&lower).map(|d| d.default.to_string());
+        default.or_else(|| self.custom.contains(&lower).then(String::new))
     }
 
     /// Like [`Settings::get`], with PostgreSQL's error.
@@ -125,12 +129,10 @@ impl Settings {
 
     pub fn reset(&mut self, name: &str, local: bool) -> Result<()> {
         let lower = name.to_ascii_lowercase();
-        let is_custom = definition(&lower).is_none();
-        if is_custom && !lower.contains('.') {
+        if definition(&lower).is_none() && !lower.contains('.') {
             return Err(unknown(name));
         }
-        let empty = (is_custom && !lower.starts_with(OWN_PREFIX)).then(String::new);
-        let value = self.startup.get(&lower).cloned().or(empty);
+        let value = self.startup.get(&lower).cloned();
         self.replace(lower, value, local);
         Ok(())
     }
@@ -322,10 +324,17 @@ impl Settings {
     }
 
     fn put(&mut self, name: String, value: Option<String>) -> Option<String> {
-        if let Some(definition) = definition(&name).filter(|d| d.reported)
-            && !self.changed.contains(&definition.name)
-        {
-            self.changed.push(definition.name);
+        match definition(&name) {
+            Some(it) if it.reported && !self.changed.contains(&it.name) => {
+                self.changed.push(it.name)
+            }
+            None if name.contains('.')
+                && !name.starts_with(OWN_PREFIX)
+                && !self.custom.contains(&name) =>
+            {
+                Arc::make_mut(&mut self.custom).insert(name.clone());
+            }
+            _ => {}
         }
         match value {
             Some(value) => Arc::make_mut(&mut self.values).insert(name, value),
