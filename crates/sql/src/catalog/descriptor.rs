@@ -364,6 +364,9 @@ pub struct IndexTuning {
     /// The index is that of an EXCLUDE constraint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exclusion: Option<super::exclusion::Exclusion>,
+    /// The index is that of a DEFERRABLE primary key: see [`Table::deferrable_key`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_primary: bool,
     /// `WITH (…)`.
     pub options: Vec<(String, String)>,
 }

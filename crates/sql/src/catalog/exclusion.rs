@@ -1,6 +1,6 @@
-//! What an index has of its EXCLUDE constraint. How that is kept: [`crate::dml::exclusion`].
+//! What an index has of its EXCLUDE constraint, or of a deferrable key. How the first is kept: [`crate::dml::exclusion`].
 
-use super::descriptor::{Index, IndexColumn};
+use super::descriptor::{Index, IndexColumn, Table};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
@@ -27,7 +27,24 @@ impl Exclusion {
     }
 }
 
+impl Table {
+    /// The index of a primary key that is DEFERRABLE. Two rows may have one value of it for a while, so it cannot be the key of the
+    /// rows: they are kept as in a table without a primary key, under a deferrable unique constraint and NOT NULL.
+    pub fn deferrable_key(&self) -> Option<&Index> {
+        self.indexes.iter().find(|it| it.tuning.is_primary)
+    }
+}
+
 impl Index {
+    /// What kind of constraint it serves, if it serves one.
+    pub fn constraint_kind(&self) -> &'static str {
+        match self.exclusion() {
+            Some(_) => "EXCLUDE",
+            None if self.tuning.is_primary => "PRIMARY KEY",
+            None => "UNIQUE",
+        }
+    }
+
     pub fn exclusion(&self) -> Option<&Exclusion> {
         self.tuning.exclusion.as_ref()
     }

@@ -23,6 +23,9 @@ impl Descriptor {
             {
                 Some("ON DELETE SET with a list of columns")
             }
+            Descriptor::Table(table) if table.deferrable_key().is_some() => {
+                Some("a DEFERRABLE primary key")
+            }
             Descriptor::View(view) if !view.rules.is_empty() => Some("a rule"),
             Descriptor::Database(database) if !database.lesser.is_empty() => {
                 Some("an operator, cast, event trigger, statistics object or text search object")

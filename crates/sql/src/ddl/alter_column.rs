@@ -37,10 +37,13 @@ pub(super) async fn alter_column(
             }
         }
         AlterColumnOperation::DropNotNull => {
-            if table
-                .primary_key
-                .as_ref()
-                .is_some_and(|key| key.columns.contains(&position))
+            let deferrable = table
+                .deferrable_key()
+                .and_then(super::constraints::index_positions);
+            let key = table.primary_key.as_ref().map(|key| &key.columns);
+            if key
+                .or(deferrable.as_ref())
+                .is_some_and(|key| key.contains(&position))
             {
                 return Err(Error::new(
                     SqlState::INVALID_TABLE_DEFINITION,

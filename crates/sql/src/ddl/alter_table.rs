@@ -403,7 +403,12 @@ pub(super) async fn settle(
 ) -> Result<()> {
     let empty = rows::is_empty(d, old).await?;
     let rekey = added.contains(&Added::PrimaryKey);
-    if let [one] = &added[..]
+    // A job that failed would leave its columns NOT NULL.
+    let deferrable_key = changed
+        .deferrable_key()
+        .filter(|_| old.deferrable_key().is_none());
+    let not_null = deferrable_key.and_then(constraints::index_positions);
+    if let ([one], None) = (&added[..], &not_null)
         && online::is_for_job(d, old).await?
     {
         return online::add_constraint(d, old, changed, one).await;
@@ -420,6 +425,9 @@ pub(super) async fn settle(
     }
     if rekey {
         rewrite::rewrite(d, old, &new, &BTreeMap::new()).await?;
+    }
+    if let Some(columns) = not_null {
+        rows::check_not_null(d, &new, &columns).await?;
     }
     for what in added {
         match what {

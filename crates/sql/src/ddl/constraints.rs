@@ -65,13 +65,16 @@ pub(super) async fn add(
     match constraint {
         TableConstraint::PrimaryKey(key) => {
             let (columns, included) = key_columns(&key.columns)?;
+            if let (true, deferred) = deferral(key.characteristics.as_ref()) {
+                let added = Unique::primary(included, deferred);
+                return add_unique(d, table, key.name.as_ref(), &columns, added, pending).await;
+            }
             if !included.is_empty() {
                 for name in &included {
                     key_position(table, name)?;
                 }
                 d.notice("INCLUDE is not recorded: a primary key has all columns of its rows");
             }
-            refuse_deferrable(key.characteristics.as_ref(), "DEFERRABLE PRIMARY KEY")?;
             add_primary_key(d, table, key.name.as_ref(), &columns, pending).await
         }
         TableConstraint::Unique(key) => {
@@ -81,6 +84,7 @@ pub(super) async fn add(
                 included,
                 nulls_not_distinct: key.nulls_distinct == NullsDistinctOption::NotDistinct,
                 deferred: deferrable.then_some(deferred),
+                is_primary: false,
             };
             add_unique(d, table, key.name.as_ref(), &columns, added, pending).await
         }
@@ -114,16 +118,20 @@ pub(super) async fn add_at_column(
 ) -> Result<Added> {
     let column = vec![table.columns[position].name.clone()];
     match option {
-        ColumnOption::PrimaryKey(key) => {
-            refuse_deferrable(key.characteristics.as_ref(), "DEFERRABLE PRIMARY KEY")?;
-            add_primary_key(d, table, name, &column, pending).await
-        }
+        ColumnOption::PrimaryKey(key) => match deferral(key.characteristics.as_ref()) {
+            (true, deferred) => {
+                let added = Unique::primary(Vec::new(), deferred);
+                add_unique(d, table, name, &column, added, pending).await
+            }
+            _ => add_primary_key(d, table, name, &column, pending).await,
+        },
         ColumnOption::Unique(key) => {
             let (deferrable, deferred) = deferral(key.characteristics.as_ref());
             let added = Unique {
                 included: Vec::new(),
                 nulls_not_distinct: key.nulls_distinct == NullsDistinctOption::NotDistinct,
                 deferred: deferrable.then_some(deferred),
+                is_primary: false,
             };
             add_unique(d, table, name, &column, added, pending).await
         }
@@ -139,13 +147,6 @@ pub(super) async fn add_at_column(
             add_foreign_key(d, table, &key, &column, false).await
         }
         other => Err(Error::unsupported(format!("column option {other}"))),
-    }
-}
-
-fn refuse_deferrable(given: Option<&ConstraintCharacteristics>, what: &str) -> Result<()> {
-    match given {
-        Some(given) if given.deferrable == Some(true) => Err(Error::unsupported(what)),
-        _ => Ok(()),
     }
 }
 
@@ -235,7 +236,21 @@ pub(super) async fn add_primary_key(
     columns: &[String],
     pending: &mut Pending,
 ) -> Result<Added> {
-    if table.primary_key.is_some() || table.indexes.iter().any(|index| index.becomes_primary) {
+    let columns = primary_columns(table, columns)?;
+    let (name, oid) = name_index(d, table, name, None, "pkey", pending).await?;
+    table.primary_key = Some(PrimaryKey {
+        oid,
+        constraint_oid: d.ids.object_id().await?,
+        name,
+        columns,
+    });
+    Ok(Added::PrimaryKey)
+}
+
+/// The positions of the columns of a new primary key, which become NOT NULL. 42P16 if the table has one.
+pub(super) fn primary_columns(table: &mut Table, columns: &[String]) -> Result<Vec<usize>> {
+    let is_primary = |index: &Index| index.becomes_primary || index.tuning.is_primary;
+    if table.primary_key.is_some() || table.indexes.iter().any(is_primary) {
         return Err(Error::new(
             SqlState::INVALID_TABLE_DEFINITION,
             format!(
@@ -245,18 +260,11 @@ pub(super) async fn add_primary_key(
         ));
     }
     let columns = positions(table, columns, "primary key")?;
-    let (name, oid) = name_index(d, table, name, None, "pkey", pending).await?;
     for column in &columns {
         table.columns[*column].not_null = true;
         table.inheritance.given.remove(&Part::NotNull(*column));
     }
-    table.primary_key = Some(PrimaryKey {
-        oid,
-        constraint_oid: d.ids.object_id().await?,
-        name,
-        columns,
-    });
-    Ok(Added::PrimaryKey)
+    Ok(columns)
 }
 
 /// Claims the name of a constraint's index, and gives it an object id. Unless one is `given`, the name is `table_keys_label`.
@@ -280,12 +288,24 @@ pub(super) async fn name_index(
     Ok((name, oid))
 }
 
-/// What a UNIQUE constraint says beside its columns.
+/// What a UNIQUE constraint or a DEFERRABLE primary key says beside its columns.
 struct Unique {
     included: Vec<String>,
     nulls_not_distinct: bool,
     /// Of a DEFERRABLE one: whether it is INITIALLY DEFERRED.
     deferred: Option<bool>,
+    is_primary: bool,
+}
+
+impl Unique {
+    fn primary(included: Vec<String>, deferred: bool) -> Unique {
+        Unique {
+            included,
+            nulls_not_distinct: false,
+            deferred: Some(deferred),
+            is_primary: true,
+        }
+    }
 }
 
 async fn add_unique(
@@ -296,11 +316,14 @@ async fn add_unique(
     added: Unique,
     pending: &mut Pending,
 ) -> Result<Added> {
-    let positions = positions(table, columns, "unique")?;
+    let keys = join_columns(columns.iter().chain(&added.included).map(String::as_str));
+    let (positions, keys, label) = match added.is_primary {
+        true => (primary_columns(table, columns)?, None, "pkey"),
+        false => (positions(table, columns, "unique")?, Some(&*keys), "key"),
+    };
     let include = added.included.iter().map(|name| key_position(table, name));
     let include = include.collect::<Result<_>>()?;
-    let keys = join_columns(columns.iter().chain(&added.included).map(String::as_str));
-    let (name, oid) = name_index(d, table, name, Some(&keys), "key", pending).await?;
+    let (name, oid) = name_index(d, table, name, keys, label, pending).await?;
     let id = take_index_id(table)?;
     table.indexes.push(Index {
         oid,
@@ -324,7 +347,10 @@ async fn add_unique(
         predicate: None,
         method: "btree".into(),
         kind: Default::default(),
-        tuning: Default::default(),
+        tuning: IndexTuning {
+            is_primary: added.is_primary,
+            ..Default::default()
+        },
         include,
         comment: None,
     });
@@ -565,6 +591,13 @@ fn referenced_columns(referenced: &Table, named: &[Ident]) -> Result<Vec<usize>>
     if named.is_empty() {
         return match &referenced.primary_key {
             Some(key) => Ok(key.columns.clone()),
+            None if referenced.deferrable_key().is_some() => Err(Error::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                format!(
+                    "cannot use a deferrable primary key for referenced table \"{}\"",
+                    referenced.name
+                ),
+            )),
             None => Err(Error::new(
                 SqlState::UNDEFINED_OBJECT,
                 format!(

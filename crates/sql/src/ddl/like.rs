@@ -251,7 +251,8 @@ fn constraint_texts(
         let columns = column_list(table, &positions.collect::<Vec<_>>());
         let included = crate::pg_catalog::deparse::included(table, index);
         let deferral = crate::pg_catalog::deparse::deferral(index);
-        texts.push(format!("UNIQUE{nulls} ({columns}){included}{deferral}"));
+        let kind = index.constraint_kind();
+        texts.push(format!("{kind}{nulls} ({columns}){included}{deferral}"));
     }
 }
 

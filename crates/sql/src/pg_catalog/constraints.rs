@@ -113,7 +113,11 @@ pub fn pg_constraint(ctx: &Listing<'_>) -> Result<Vec<Row>> {
             add(
                 constraint,
                 &index.name,
-                index.exclusion().map_or('u', |_| 'x'),
+                match index.exclusion() {
+                    Some(_) => 'x',
+                    None if index.tuning.is_primary => 'p',
+                    None => 'u',
+                },
                 &[
                     ("condeferrable", bool(index.deferral().is_some())),
                     ("condeferred", bool(index.deferral() == Some(true))),

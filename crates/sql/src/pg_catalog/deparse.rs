@@ -334,7 +334,8 @@ pub fn constraint_definition(
         };
         let (included, deferral) = (included(table, index), deferral(index));
         return Some(format!(
-            "UNIQUE{distinct} ({}){included}{deferral}",
+            "{}{distinct} ({}){included}{deferral}",
+            index.constraint_kind(),
             columns.join(", ")
         ));
     }

@@ -69,7 +69,7 @@ pub fn indexes(table: &Table) -> Vec<IndexView<'_>> {
             name: &index.name,
             columns: index.as_written().columns.clone(),
             unique: index.unique || index.deferred_unique.is_some(),
-            primary: false,
+            primary: index.tuning.is_primary,
             index: Some(index),
         });
     }

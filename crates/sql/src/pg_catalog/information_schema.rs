@@ -304,6 +304,8 @@ struct Constraint<'a> {
     kind: &'static str,
     columns: Vec<usize>,
     key: Option<&'a ForeignKey>,
+    /// If it is DEFERRABLE: whether it is INITIALLY DEFERRED.
+    deferral: Option<bool>,
 }
 
 fn constraints(table: &Table) -> Vec<Constraint<'_>> {
@@ -332,6 +334,7 @@ fn constraints(table: &Table) -> Vec<Constraint<'_>> {
                 })
                 .collect(),
             key: None,
+            deferral: index.index.and_then(|it| it.deferral()),
         });
     }
     for key in &table.foreign_keys {
@@ -340,6 +343,7 @@ fn constraints(table: &Table) -> Vec<Constraint<'_>> {
             kind: "FOREIGN KEY",
             columns: key.columns.clone(),
             key: Some(key),
+            deferral: key.deferrable.then_some(key.initially_deferred),
         });
     }
     for check in &table.checks {
@@ -348,6 +352,7 @@ fn constraints(table: &Table) -> Vec<Constraint<'_>> {
             kind: "CHECK",
             columns: Vec::new(),
             key: None,
+            deferral: None,
         });
     }
     out
@@ -366,13 +371,10 @@ pub fn table_constraints(ctx: &Listing<'_>) -> Result<Vec<Row>> {
                 ("table_schema", schema.clone()),
                 ("table_name", text(&table.name)),
                 ("constraint_type", text(constraint.kind)),
-                (
-                    "is_deferrable",
-                    yes_no(constraint.key.is_some_and(|key| key.deferrable)),
-                ),
+                ("is_deferrable", yes_no(constraint.deferral.is_some())),
                 (
                     "initially_deferred",
-                    yes_no(constraint.key.is_some_and(|key| key.initially_deferred)),
+                    yes_no(constraint.deferral == Some(true)),
                 ),
                 ("enforced", yes_no(true)),
             ])?;

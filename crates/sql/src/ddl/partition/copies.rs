@@ -412,6 +412,21 @@ async fn copy_index(
                 &Default::default(),
             )
         }
+        Some(_) if copy.tuning.is_primary => {
+            constraints::primary_columns(
+                table,
+                &Vec::from_iter(names.into_iter().map(String::from)),
+            )?;
+            copy.constraint_oid = Some(d.ids.object_id().await?);
+            choose_relation_name(
+                d,
+                table.schema,
+                &table.name,
+                None,
+                "pkey",
+                &Default::default(),
+            )
+        }
         Some(_) => {
             copy.constraint_oid = Some(d.ids.object_id().await?);
             choose_relation_name(

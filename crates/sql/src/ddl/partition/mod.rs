@@ -290,8 +290,7 @@ pub(super) fn check(catalog: &Catalog, table: &Table) -> Result<()> {
             })
             .collect()
     };
-    let kind = |index: &Index| index.exclusion().map_or("UNIQUE", |_| "EXCLUDE");
-    for (kind, columns) in primary.chain(unique.map(|it| (kind(it), plain(it)))) {
+    for (kind, columns) in primary.chain(unique.map(|it| (it.constraint_kind(), plain(it)))) {
         for key in &partitioning.keys {
             let refused = |message: String| Error::new(SqlState::FEATURE_NOT_SUPPORTED, message);
             let IndexKey::Column(position) = key else {

@@ -86,6 +86,7 @@ impl<'t> Inheritable<'t> {
                         it.unique,
                         it.nulls_not_distinct,
                         it.deferred_unique,
+                        it.tuning.is_primary,
                         it.columns.len(),
                         it.predicate.is_some(),
                     )
