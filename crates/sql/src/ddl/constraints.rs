@@ -1,14 +1,15 @@
 //! Constraints: reading them into a table's descriptor.
 
+mod keys;
+
+pub(super) use keys::{add_primary_key, name_index, primary_columns};
+
 use super::DdlContext;
-use super::names::{
-    choose_constraint_name, choose_relation_name, ident, join_columns, object_name,
-};
+use super::names::{choose_constraint_name, ident, join_columns, object_name};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
-use crate::catalog::inheritance::Part;
-use crate::catalog::store::NameKind;
 use crate::dml::key_types::are_converted;
+use keys::{Unique, add_unique};
 use sqlparser::ast::{
     self, ColumnOption, ConstraintCharacteristics, ConstraintReferenceMatchKind, DeferrableInitial,
     Expr, Ident, NullsDistinctOption, TableConstraint,
@@ -227,134 +228,6 @@ pub(super) fn refuse_duplicate(table: &Table, name: &str) -> Result<()> {
         ));
     }
     Ok(())
-}
-
-pub(super) async fn add_primary_key(
-    d: &mut DdlContext<'_>,
-    table: &mut Table,
-    name: Option<&Ident>,
-    columns: &[String],
-    pending: &mut Pending,
-) -> Result<Added> {
-    let columns = primary_columns(table, columns)?;
-    let (name, oid) = name_index(d, table, name, None, "pkey", pending).await?;
-    table.primary_key = Some(PrimaryKey {
-        oid,
-        constraint_oid: d.ids.object_id().await?,
-        name,
-        columns,
-    });
-    Ok(Added::PrimaryKey)
-}
-
-/// The positions of the columns of a new primary key, which become NOT NULL. 42P16 if the table has one.
-pub(super) fn primary_columns(table: &mut Table, columns: &[String]) -> Result<Vec<usize>> {
-    let is_primary = |index: &Index| index.becomes_primary || index.tuning.is_primary;
-    if table.primary_key.is_some() || table.indexes.iter().any(is_primary) {
-        return Err(Error::new(
-            SqlState::INVALID_TABLE_DEFINITION,
-            format!(
-                "multiple primary keys for table \"{}\" are not allowed",
-                table.name
-            ),
-        ));
-    }
-    let columns = positions(table, columns, "primary key")?;
-    for column in &columns {
-        table.columns[*column].not_null = true;
-        table.inheritance.given.remove(&Part::NotNull(*column));
-    }
-    Ok(columns)
-}
-
-/// Claims the name of a constraint's index, and gives it an object id. Unless one is `given`, the name is `table_keys_label`.
-pub(super) async fn name_index(
-    d: &mut DdlContext<'_>,
-    table: &Table,
-    given: Option<&Ident>,
-    keys: Option<&str>,
-    label: &str,
-    pending: &mut Pending,
-) -> Result<(String, ObjectId)> {
-    let name = match given {
-        Some(name) => ident(name),
-        None => choose_relation_name(d, table.schema, &table.name, keys, label, &pending.names),
-    };
-    let oid = d.ids.object_id().await?;
-    d.claim_name(NameKind::Relation, table.schema, &name, oid)
-        .await?;
-    refuse_duplicate(table, &name)?;
-    pending.names.insert(name.clone());
-    Ok((name, oid))
-}
-
-/// What a UNIQUE constraint or a DEFERRABLE primary key says beside its columns.
-struct Unique {
-    included: Vec<String>,
-    nulls_not_distinct: bool,
-    /// Of a DEFERRABLE one: whether it is INITIALLY DEFERRED.
-    deferred: Option<bool>,
-    is_primary: bool,
-}
-
-impl Unique {
-    fn primary(included: Vec<String>, deferred: bool) -> Unique {
-        Unique {
-            included,
-            nulls_not_distinct: false,
-            deferred: Some(deferred),
-            is_primary: true,
-        }
-    }
-}
-
-async fn add_unique(
-    d: &mut DdlContext<'_>,
-    table: &mut Table,
-    name: Option<&Ident>,
-    columns: &[String],
-    added: Unique,
-    pending: &mut Pending,
-) -> Result<Added> {
-    let keys = join_columns(columns.iter().chain(&added.included).map(String::as_str));
-    let (positions, keys, label) = match added.is_primary {
-        true => (primary_columns(table, columns)?, None, "pkey"),
-        false => (positions(table, columns, "unique")?, Some(&*keys), "key"),
-    };
-    let include = added.included.iter().map(|name| key_position(table, name));
-    let include = include.collect::<Result<_>>()?;
-    let (name, oid) = name_index(d, table, name, keys, label, pending).await?;
-    let id = take_index_id(table)?;
-    table.indexes.push(Index {
-        oid,
-        id,
-        name,
-        columns: positions
-            .into_iter()
-            .map(|position| IndexColumn {
-                key: IndexKey::Column(position),
-                descending: false,
-                nulls_first: false,
-            })
-            .collect(),
-        unique: added.deferred.is_none(),
-        nulls_not_distinct: added.nulls_not_distinct,
-        deferred_unique: added.deferred,
-        constraint_oid: Some(d.ids.object_id().await?),
-        valid: true,
-        ready: true,
-        becomes_primary: false,
-        predicate: None,
-        method: "btree".into(),
-        kind: Default::default(),
-        tuning: IndexTuning {
-            is_primary: added.is_primary,
-            ..Default::default()
-        },
-        include,
-        comment: None,
-    });
-    Ok(Added::Index(table.indexes.len() - 1))
 }
 
 /// Index ids of a table are not used twice, for old entries may still wait for deletion.
