@@ -6,6 +6,7 @@ use super::routines::pseudo;
 use types::SqlType;
 use types::packed::cube::CUBE;
 use types::packed::lquery::LQUERY;
+use types::packed::vector::{HALFVEC, SPARSEVEC};
 use types::packed::xid::CID;
 use types::packed::xml::XML;
 
@@ -21,6 +22,9 @@ impl Descriptor {
                 if (table.foreign_keys.iter()).any(|key| !key.set_on_delete.is_empty()) =>
             {
                 Some("ON DELETE SET with a list of columns")
+            }
+            Descriptor::Table(table) if table.deferrable_key().is_some() => {
+                Some("a DEFERRABLE primary key")
             }
             Descriptor::View(view) if !view.rules.is_empty() => Some("a rule"),
             Descriptor::Database(database) if !database.lesser.is_empty() => {
@@ -74,6 +78,8 @@ fn newer_type(sql_type: &SqlType) -> Option<&'static str> {
         }
         own if own.as_made_range().is_some() => Some("a range type"),
         own if CID.is(own) => Some("the type cid"),
+        own if HALFVEC.is(own) => Some("the type halfvec"),
+        own if SPARSEVEC.is(own) => Some("the type sparsevec"),
         own if LQUERY.is(own) => Some("the type lquery"),
         own => (*own == XML.sql_type()).then_some("the type xml"),
     }

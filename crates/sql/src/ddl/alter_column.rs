@@ -37,10 +37,13 @@ pub(super) async fn alter_column(
             }
         }
         AlterColumnOperation::DropNotNull => {
-            if table
-                .primary_key
-                .as_ref()
-                .is_some_and(|key| key.columns.contains(&position))
+            let deferrable = table
+                .deferrable_key()
+                .and_then(super::constraints::index_positions);
+            let key = table.primary_key.as_ref().map(|key| &key.columns);
+            if key
+                .or(deferrable.as_ref())
+                .is_some_and(|key| key.contains(&position))
             {
                 return Err(Error::new(
                     SqlState::INVALID_TABLE_DEFINITION,
@@ -190,7 +193,7 @@ async fn set_data_type(
     }
     check_foreign_keys(d, table, position, &old.sql_type, &sql_type)?;
     recheck_expressions(d, &mut changed, position)?;
-    for index in changed.indexes.iter().filter(|it| it.vector().is_some()) {
+    for index in (changed.indexes.iter()).filter(|it| super::vector_index::is_method(&it.method)) {
         super::vector_index::check_column(&changed, index)?;
     }
     let shared = Arc::new(changed.clone());

@@ -1,14 +1,15 @@
 //! Constraints: reading them into a table's descriptor.
 
+mod keys;
+
+pub(super) use keys::{add_primary_key, name_index, primary_columns};
+
 use super::DdlContext;
-use super::names::{
-    choose_constraint_name, choose_relation_name, ident, join_columns, object_name,
-};
+use super::names::{choose_constraint_name, ident, join_columns, object_name};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
-use crate::catalog::inheritance::Part;
-use crate::catalog::store::NameKind;
 use crate::dml::key_types::are_converted;
+use keys::{Unique, add_unique};
 use sqlparser::ast::{
     self, ColumnOption, ConstraintCharacteristics, ConstraintReferenceMatchKind, DeferrableInitial,
     Expr, Ident, NullsDistinctOption, TableConstraint,
@@ -65,13 +66,16 @@ pub(super) async fn add(
     match constraint {
         TableConstraint::PrimaryKey(key) => {
             let (columns, included) = key_columns(&key.columns)?;
+            if let (true, deferred) = deferral(key.characteristics.as_ref()) {
+                let added = Unique::primary(included, deferred);
+                return add_unique(d, table, key.name.as_ref(), &columns, added, pending).await;
+            }
             if !included.is_empty() {
                 for name in &included {
                     key_position(table, name)?;
                 }
                 d.notice("INCLUDE is not recorded: a primary key has all columns of its rows");
             }
-            refuse_deferrable(key.characteristics.as_ref(), "DEFERRABLE PRIMARY KEY")?;
             add_primary_key(d, table, key.name.as_ref(), &columns, pending).await
         }
         TableConstraint::Unique(key) => {
@@ -81,6 +85,7 @@ pub(super) async fn add(
                 included,
                 nulls_not_distinct: key.nulls_distinct == NullsDistinctOption::NotDistinct,
                 deferred: deferrable.then_some(deferred),
+                is_primary: false,
             };
             add_unique(d, table, key.name.as_ref(), &columns, added, pending).await
         }
@@ -114,16 +119,20 @@ pub(super) async fn add_at_column(
 ) -> Result<Added> {
     let column = vec![table.columns[position].name.clone()];
     match option {
-        ColumnOption::PrimaryKey(key) => {
-            refuse_deferrable(key.characteristics.as_ref(), "DEFERRABLE PRIMARY KEY")?;
-            add_primary_key(d, table, name, &column, pending).await
-        }
+        ColumnOption::PrimaryKey(key) => match deferral(key.characteristics.as_ref()) {
+            (true, deferred) => {
+                let added = Unique::primary(Vec::new(), deferred);
+                add_unique(d, table, name, &column, added, pending).await
+            }
+            _ => add_primary_key(d, table, name, &column, pending).await,
+        },
         ColumnOption::Unique(key) => {
             let (deferrable, deferred) = deferral(key.characteristics.as_ref());
             let added = Unique {
                 included: Vec::new(),
                 nulls_not_distinct: key.nulls_distinct == NullsDistinctOption::NotDistinct,
                 deferred: deferrable.then_some(deferred),
+                is_primary: false,
             };
             add_unique(d, table, name, &column, added, pending).await
         }
@@ -139,13 +148,6 @@ pub(super) async fn add_at_column(
             add_foreign_key(d, table, &key, &column, false).await
         }
         other => Err(Error::unsupported(format!("column option {other}"))),
-    }
-}
-
-fn refuse_deferrable(given: Option<&ConstraintCharacteristics>, what: &str) -> Result<()> {
-    match given {
-        Some(given) if given.deferrable == Some(true) => Err(Error::unsupported(what)),
-        _ => Ok(()),
     }
 }
 
@@ -226,109 +228,6 @@ pub(super) fn refuse_duplicate(table: &Table, name: &str) -> Result<()> {
         ));
     }
     Ok(())
-}
-
-pub(super) async fn add_primary_key(
-    d: &mut DdlContext<'_>,
-    table: &mut Table,
-    name: Option<&Ident>,
-    columns: &[String],
-    pending: &mut Pending,
-) -> Result<Added> {
-    if table.primary_key.is_some() || table.indexes.iter().any(|index| index.becomes_primary) {
-        return Err(Error::new(
-            SqlState::INVALID_TABLE_DEFINITION,
-            format!(
-                "multiple primary keys for table \"{}\" are not allowed",
-                table.name
-            ),
-        ));
-    }
-    let columns = positions(table, columns, "primary key")?;
-    let (name, oid) = name_index(d, table, name, None, "pkey", pending).await?;
-    for column in &columns {
-        table.columns[*column].not_null = true;
-        table.inheritance.given.remove(&Part::NotNull(*column));
-    }
-    table.primary_key = Some(PrimaryKey {
-        oid,
-        constraint_oid: d.ids.object_id().await?,
-        name,
-        columns,
-    });
-    Ok(Added::PrimaryKey)
-}
-
-/// Claims the name of a constraint's index, and gives it an object id. Unless one is `given`, the name is `table_keys_label`.
-pub(super) async fn name_index(
-    d: &mut DdlContext<'_>,
-    table: &Table,
-    given: Option<&Ident>,
-    keys: Option<&str>,
-    label: &str,
-    pending: &mut Pending,
-) -> Result<(String, ObjectId)> {
-    let name = match given {
-        Some(name) => ident(name),
-        None => choose_relation_name(d, table.schema, &table.name, keys, label, &pending.names),
-    };
-    let oid = d.ids.object_id().await?;
-    d.claim_name(NameKind::Relation, table.schema, &name, oid)
-        .await?;
-    refuse_duplicate(table, &name)?;
-    pending.names.insert(name.clone());
-    Ok((name, oid))
-}
-
-/// What a UNIQUE constraint says beside its columns.
-struct Unique {
-    included: Vec<String>,
-    nulls_not_distinct: bool,
-    /// Of a DEFERRABLE one: whether it is INITIALLY DEFERRED.
-    deferred: Option<bool>,
-}
-
-async fn add_unique(
-    d: &mut DdlContext<'_>,
-    table: &mut Table,
-    name: Option<&Ident>,
-    columns: &[String],
-    added: Unique,
-    pending: &mut Pending,
-) -> Result<Added> {
-    let positions = positions(table, columns, "unique")?;
-    let include = added.included.iter().map(|name| key_position(table, name));
-    let include = include.collect::<Result<_>>()?;
-    let keys = join_columns(columns.iter().chain(&added.included).map(String::as_str));
-    let (name, oid) = name_index(d, table, name, Some(&keys), "key", pending).await?;
-    let id = take_index_id(table)?;
-    table.indexes.push(Index {
-        oid,
-        id,
-        name,
-        columns: positions
-            .into_iter()
-            .map(|position| IndexColumn {
-                key: IndexKey::Column(position),
-                descending: false,
-                nulls_first: false,
-            })
-            .collect(),
-        unique: added.deferred.is_none(),
-        nulls_not_distinct: added.nulls_not_distinct,
-        deferred_unique: added.deferred,
-        constraint_oid: Some(d.ids.object_id().await?),
-        valid: true,
-        ready: true,
-        becomes_primary: false,
-        predicate: None,
-        method: "btree".into(),
-        kind: Default::default(),
-        tuning: Default::default(),
-        include,
-        comment: None,
-    });
-    Ok(Added::Index(table.indexes.len() - 1))
 }
 
 /// Index ids of a table are not used twice, for old entries may still wait for deletion.
@@ -565,6 +464,13 @@ fn referenced_columns(referenced: &Table, named: &[Ident]) -> Result<Vec<usize>>
     if named.is_empty() {
         return match &referenced.primary_key {
             Some(key) => Ok(key.columns.clone()),
+            None if referenced.deferrable_key().is_some() => Err(Error::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                format!(
+                    "cannot use a deferrable primary key for referenced table \"{}\"",
+                    referenced.name
+                ),
+            )),
             None => Err(Error::new(
                 SqlState::UNDEFINED_OBJECT,
                 format!(
