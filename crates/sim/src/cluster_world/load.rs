@@ -176,7 +176,8 @@ fn leases_follow_a_single_gateway_and_are_spread_once_all_nodes_have_clients() {
         Ok(())
     });
     world.pass(30 * SECOND);
-    let clients: Vec<_> = (world.nodes().into_iter())
+    let clients: Vec<_> = world
+        .nodes()
         .map(|node| (node, Arc::new(AtomicU32::new(NOWHERE))))
         .collect();
     for (node, first_hot) in &clients {
