@@ -7,8 +7,10 @@
 //! A lease goes there only after some seconds, so that a short script moves nothing. It stays until the gateway brings less than half
 //! of the load, or the shard has been quiet for minutes, so that neither noise nor a pause sends it away and back.
 
+use crate::Move;
 use crate::view::{ClusterView, ShardView};
 use sharding::ShardId;
+use sharding::shard_map::FIRST_SHARD;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use types::StoreId;
@@ -16,6 +18,8 @@ use types::StoreId;
 /// The part of a shard's load from which a gateway draws the lease, and the part with which it keeps it.
 const DRAWS: f64 = 0.7;
 const KEEPS: f64 = 0.5;
+/// Of the wait after moves that failed: to about five minutes.
+const MOST_DOUBLINGS: u32 = 6;
 
 /// The gateway that brings a shard the most load.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -26,8 +30,13 @@ pub struct Busiest {
 }
 
 /// See the module. What the manager remembers from round to round.
-#[derive(Debug, Default)]
-pub struct Clients(BTreeMap<ShardId, Seen>);
+#[derive(Debug)]
+pub struct Clients {
+    draws_after: Duration,
+    kept_for: Duration,
+    /// `None` until the first round.
+    seen: Option<BTreeMap<ShardId, Seen>>,
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Seen {
@@ -35,58 +44,107 @@ struct Seen {
     first_millis: u64,
     last_millis: u64,
     has_drawn: bool,
+    /// Moves to the store that have failed.
+    failures: u32,
+}
+
+impl Seen {
+    fn new(store: StoreId, now_millis: u64, has_drawn: bool) -> Seen {
+        Seen {
+            store,
+            first_millis: now_millis,
+            last_millis: now_millis,
+            has_drawn,
+            failures: 0,
+        }
+    }
 }
 
 impl Clients {
-    /// Takes what the lease holders of busy shards say now, and tells the view. A lease moves once its gateway has been the same for
-    /// `draws_after`; a shard that is not named keeps its gateway for `kept_for`.
+    /// A lease moves once its gateway has been the same for `draws_after`; a quiet shard keeps its gateway for `kept_for`.
+    pub fn new(draws_after: Duration, kept_for: Duration) -> Clients {
+        Clients {
+            draws_after,
+            kept_for,
+            seen: None,
+        }
+    }
+
+    /// Takes what the lease holders of busy shards say now, and tells the view.
     pub fn observe(
         &mut self,
         view: &mut ClusterView,
         busiest: &BTreeMap<ShardId, Busiest>,
         now_millis: u64,
-        (draws_after, kept_for): (Duration, Duration),
     ) {
-        let before = std::mem::take(&mut self.0);
-        if before.is_empty() && busiest.is_empty() {
-            return;
-        }
-        let since = |millis| Duration::from_millis(now_millis.saturating_sub(millis));
+        let before = self.seen.take().unwrap_or_else(|| {
+            // The manager changes with this lease. It may have come for its clients, and its load is not known here yet.
+            let system = view.shards.iter().find(|shard| shard.id == FIRST_SHARD);
+            let seen = system.and_then(|it| Some((it.id, Seen::new(it.lease?, now_millis, true))));
+            seen.into_iter().collect()
+        });
+        let mut after = BTreeMap::new();
         for at in 0..view.shards.len() {
             let shard = &view.shards[at];
-            let seen = match (before.get(&shard.id), busiest.get(&shard.id)) {
-                (Some(old), Some(new)) if old.store == new.store && new.share >= KEEPS => Seen {
-                    last_millis: now_millis,
-                    ..*old
-                },
-                (_, Some(new)) if new.share >= DRAWS => Seen {
-                    store: new.store,
-                    first_millis: now_millis,
-                    last_millis: now_millis,
-                    has_drawn: false,
-                },
-                (Some(old), None) if old.has_drawn && since(old.last_millis) < kept_for => *old,
-                _ => continue,
+            let (old, new) = (before.get(&shard.id), busiest.get(&shard.id));
+            let Some(seen) = self.next(old.copied(), new.copied(), now_millis) else {
+                continue;
             };
-            let has_drawn = seen.has_drawn || since(seen.first_millis) >= draws_after;
-            self.0.insert(shard.id, Seen { has_drawn, ..seen });
+            after.insert(shard.id, seen);
             if may_hold(view, shard, seen.store) {
                 let shard = &mut view.shards[at];
                 // Until then it stays where it is, and is not split.
-                shard.clients = has_drawn.then_some(seen.store).or(shard.lease);
+                shard.clients = seen.has_drawn.then_some(seen.store).or(shard.lease);
                 shard.load.lease = 0.0;
             }
         }
+        self.seen = Some(after);
     }
 
-    /// A move of the shard has failed. Its lease waits as long again, and others have their turn.
-    pub fn forget(&mut self, shard: ShardId) {
-        self.0.remove(&shard);
+    fn next(&self, old: Option<Seen>, new: Option<Busiest>, now_millis: u64) -> Option<Seen> {
+        let since = |millis| Duration::from_millis(now_millis.saturating_sub(millis));
+        let mut seen = match (old, new) {
+            (Some(old), Some(new)) if old.store == new.store && new.share >= KEEPS => Seen {
+                last_millis: now_millis,
+                ..old
+            },
+            (_, Some(new)) if new.share >= DRAWS => Seen::new(new.store, now_millis, false),
+            // The clients may be on their way to another node, whose share is still growing.
+            (old, Some(_)) => {
+                old.filter(|it| it.has_drawn && since(it.last_millis) < self.draws_after)?
+            }
+            (old, None) => {
+                old.filter(|it| it.has_drawn && since(it.last_millis) < self.kept_for)?
+            }
+        };
+        let wait = self.draws_after * (1 << seen.failures.min(MOST_DOUBLINGS));
+        seen.has_drawn |= since(seen.first_millis) >= wait;
+        Some(seen)
     }
 
-    /// No lease is held in its place.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// Whether this move is for the shard's clients.
+    pub fn ask_for(&self, step: &Move) -> bool {
+        let seen = self.seen.as_ref().and_then(|all| all.get(&step.shard()));
+        matches!((step, seen), (Move::TransferLease { to, .. }, Some(it)) if it.has_drawn && it.store == *to)
+    }
+
+    /// Such a move has failed. The lease waits twice as long as before, and others have their turn.
+    pub fn put_off(&mut self, shard: ShardId, now_millis: u64) {
+        if let Some(seen) = self.seen.as_mut().and_then(|all| all.get_mut(&shard)) {
+            (seen.first_millis, seen.has_drawn) = (now_millis, false);
+            seen.failures += 1;
+        }
+    }
+
+    /// Whether a quiet shard's time is over, so that its lease may be moved for its number.
+    pub fn is_due(&self, now_millis: u64) -> bool {
+        let mut all = self.seen.iter().flat_map(BTreeMap::values);
+        all.any(|it| it.last_millis + self.kept_for.as_millis() as u64 <= now_millis)
+    }
+
+    /// As a new manager has it.
+    pub fn forget(&mut self) {
+        self.seen = None;
     }
 }
 

@@ -1,9 +1,9 @@
 use super::*;
 use crate::rebalance::tests::{run, shard, store, view};
-use crate::{Move, Policy, ShardLoad, StoreState, plan_moves};
+use crate::{Policy, ShardLoad, StoreState, plan_moves};
 use sharding::{RegionGoal, Survive};
 
-const TIMES: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(300));
+const KEPT_FOR: Duration = Duration::from_secs(300);
 
 /// Six shards whose leases are spread over three stores.
 struct Cluster {
@@ -18,7 +18,7 @@ impl Cluster {
         let stores = (1..=3).map(|id| store(id, "z")).collect();
         Cluster {
             view: view(stores, shards.collect()),
-            clients: Clients::default(),
+            clients: Clients::new(Duration::from_secs(5), KEPT_FOR),
             seconds: 0,
         }
     }
@@ -37,7 +37,7 @@ impl Cluster {
                     busiest.insert(shard.id, Busiest { store, share });
                 }
             }
-            (self.clients).observe(&mut self.view, &busiest, self.seconds * 1000, TIMES);
+            (self.clients).observe(&mut self.view, &busiest, self.seconds * 1000);
             moved += run(&mut self.view, &Policy::default()).len();
         }
         moved
@@ -62,16 +62,18 @@ fn leases_go_to_a_gateway_that_lasts_and_stay_through_noise_and_pauses() {
         assert_eq!(cluster.pass(200, gateway), 0);
     }
     assert_eq!(
-        cluster.pass(1, Some((3, 0.45))),
+        cluster.pass(5, Some((3, 0.45))),
         4,
         "they are spread by load"
     );
 
     cluster.pass(6, Some((1, 1.0)));
     assert_eq!(cluster.leases_at(1), 6);
-    cluster.pass(300, None);
+    cluster.pass(299, None);
+    assert!(!cluster.clients.is_due(cluster.seconds * 1000));
+    assert!(cluster.clients.is_due((cluster.seconds + 1) * 1000));
+    cluster.pass(1, None);
     assert_eq!(cluster.leases_at(1), 2, "they are spread by number");
-    assert!(cluster.clients.is_empty());
 }
 
 #[test]
@@ -91,16 +93,12 @@ fn a_lease_that_cannot_go_to_its_gateway_keeps_its_load() {
         &away,
     ];
     for obstacle in obstacles {
-        let Cluster {
-            mut view,
-            mut clients,
-            ..
-        } = Cluster::new();
+        let mut view = Cluster::new().view;
         obstacle(&mut view);
         view.shards[0].load.lease = 0.1;
         let (store, share) = (StoreId(1), 1.0);
         let busiest = BTreeMap::from([(view.shards[0].id, Busiest { store, share })]);
-        clients.observe(&mut view, &busiest, 0, (Duration::ZERO, TIMES.1));
+        Clients::new(Duration::ZERO, KEPT_FOR).observe(&mut view, &busiest, 0);
         assert_eq!(
             (view.shards[0].clients, view.shards[0].load.lease),
             (None, 0.1)
@@ -125,4 +123,41 @@ fn a_store_takes_one_lease_at_a_time() {
     );
     view.shards[5].undergoes(&planned.step);
     assert_eq!(plan_moves(&view, &Policy::default()), []);
+}
+
+#[test]
+fn leases_go_straight_from_one_gateway_to_the_next() {
+    let mut cluster = Cluster::new();
+    cluster.pass(6, Some((1, 1.0)));
+    assert_eq!(cluster.pass(3, Some((2, 0.6))), 0);
+    assert_eq!(cluster.pass(6, Some((2, 0.9))), 6);
+}
+
+#[test]
+fn a_new_manager_keeps_the_lease_with_which_it_has_come() {
+    let mut cluster = Cluster::new();
+    cluster.view.shards[0].id = FIRST_SHARD;
+    cluster.pass(6, Some((1, 1.0)));
+    // The others still have their clients here.
+    cluster.clients.forget();
+    let (store, share) = (StoreId(1), 1.0);
+    let others = cluster.view.shards[1..].iter();
+    let busiest = others.map(|it| (it.id, Busiest { store, share })).collect();
+    cluster.view.shards[0].clients = None;
+    cluster.clients.observe(&mut cluster.view, &busiest, 7000);
+    assert_eq!(plan_moves(&cluster.view, &Policy::default()), []);
+}
+
+#[test]
+fn a_lease_whose_move_has_failed_waits_twice_as_long_each_time() {
+    let mut cluster = Cluster::new();
+    cluster.pass(6, Some((1, 1.0)));
+    let (shard, to) = (cluster.view.shards[0].id, StoreId(1));
+    for seconds in [10, 20, 40] {
+        assert!(cluster.clients.ask_for(&Move::TransferLease { shard, to }));
+        cluster.view.shards[0].lease = Some(StoreId(2));
+        cluster.clients.put_off(shard, cluster.seconds * 1000);
+        assert_eq!(cluster.pass(seconds - 1, Some((1, 1.0))), 0);
+        assert_eq!(cluster.pass(1, Some((1, 1.0))), 1);
+    }
 }

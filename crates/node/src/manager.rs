@@ -207,7 +207,10 @@ impl Manager {
             settled: Mutex::default(),
             splitting: AtomicBool::new(false),
             hot: Mutex::default(),
-            clients: Mutex::default(),
+            clients: Mutex::new(cluster::Clients::new(
+                parts.options.load.follow_after,
+                parts.options.load.quiet_for,
+            )),
             targets: Mutex::default(),
             registered: AtomicBool::new(false),
             met: Mutex::default(),

@@ -301,8 +301,13 @@ impl Mover {
     }
 
     /// A transaction loses its locks with the lease, so a move that can wait does, for a lull. That holds others up, so it is
-    /// tried only while all transactions are short; the move is put off if they are not. After the last try it goes ahead.
-    pub(crate) async fn spare_transactions(&self, shard: ShardId) -> Result<Option<Lull>> {
+    /// tried only while all transactions are short; the move is put off if they are not. After the last try it goes ahead;
+    /// an optional one fails after the first.
+    pub(crate) async fn spare_transactions(
+        &self,
+        shard: ShardId,
+        is_optional: bool,
+    ) -> Result<Option<Lull>> {
         let Some(replica) = self.registry.replicas.get(shard) else {
             return Ok(None);
         };
@@ -313,6 +318,9 @@ impl Mover {
             tries += 1;
             if replica.lock_holders().is_empty() && !replica.has_parts() || tries == LULLS {
                 return Ok(Some(lull));
+            }
+            if is_optional {
+                return Err(not_now("its transactions wait for others".to_owned()));
             }
         }
     }
@@ -337,7 +345,7 @@ impl Mover {
             if (holders.is_empty() || short_spans >= SHORT_SPANS) && !replica.has_parts() {
                 return Ok(());
             }
-            self.pause(&mut waited, LEASE_PATIENCE, "its long transactions end")
+            self.pause(&mut waited, LEASE_PATIENCE, "its transactions were short")
                 .await?;
         }
     }
@@ -486,7 +494,7 @@ impl Mover {
 fn not_now(why: String) -> Error {
     Error::new(
         SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-        format!("the shard's replicas cannot be moved: {why}"),
+        format!("the shard cannot be moved now: {why}"),
     )
 }
 

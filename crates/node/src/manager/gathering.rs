@@ -69,7 +69,7 @@ impl Manager {
         }
         self.moving.lock().insert(shard, step.clone());
         let result = self
-            .have_carried_out(leader, step.clone(), moved.shard.generation)
+            .have_carried_out(leader, step.clone(), moved.shard.generation, false)
             .await;
         self.moving.lock().remove(&shard);
         // Where they are now.

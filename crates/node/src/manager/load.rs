@@ -145,7 +145,7 @@ impl super::Manager {
         let is_busy = |report: &Report| {
             report.load() >= self.options.load.busy_cores(report.cores) || report.knows_gateways()
         };
-        reports.any(is_busy) || !self.clients.lock().is_empty()
+        reports.any(is_busy) || self.clients.lock().is_due(self.now_millis())
     }
 
     /// Tells the view which leases follow their clients.
@@ -162,8 +162,6 @@ impl super::Manager {
         for (shard, busiest) in &mut busiest {
             busiest.share *= loads.share_of_holder(*shard);
         }
-        let options = &self.options.load;
-        let times = (options.follow_after, options.quiet_for);
-        (self.clients.lock()).observe(view, &busiest, self.now_millis(), times);
+        (self.clients.lock()).observe(view, &busiest, self.now_millis());
     }
 }

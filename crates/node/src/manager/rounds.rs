@@ -6,9 +6,9 @@ use super::wire::{Call, Reply, Report};
 use super::{Loads, Manager, rules};
 use crate::health::Fitness;
 use crate::report::ReplicaReport;
+use cluster::BalanceStrategy;
 use cluster::rebalance::{Move, Planned, Policy, plan_moves};
 use cluster::view::{ClusterView, ShardView, StoreState, StoreView, Unfit};
-use cluster::{BalanceStrategy, Clients};
 use futures::future::{Either, join_all, select};
 use membership::service::{Intent, State};
 use shard::seconds;
@@ -67,7 +67,7 @@ impl Manager {
                 *self.settled.lock() = None;
                 self.known.lock().clear();
                 self.forget_hot();
-                *self.clients.lock() = Clients::default();
+                self.clients.lock().forget();
                 self.hand_over_events();
             }
             if rounds.is_multiple_of(REFRESH_ROUNDS)
@@ -209,7 +209,7 @@ impl Manager {
         self.steady_loads(&mut view);
         match settled.strategy {
             BalanceStrategy::Load => self.note_clients(&mut view, &reports, &loads).await,
-            _ => *self.clients.lock() = Clients::default(),
+            _ => self.clients.lock().forget(),
         }
         let policy = Policy {
             replication_factor: factor,
@@ -368,11 +368,15 @@ impl Manager {
         );
         self.rows.put_move(&row).await?;
         self.moving.lock().insert(shard, planned.step.clone());
+        let is_optional = self.clients.lock().ask_for(&planned.step);
         let manager = Arc::clone(self);
         let task = async move {
             let result = manager
-                .have_carried_out(leader, planned.step, generation)
+                .have_carried_out(leader, planned.step, generation, is_optional)
                 .await;
+            if is_optional && result.is_err() {
+                manager.clients.lock().put_off(shard, manager.now_millis());
+            }
             manager.moving.lock().remove(&shard);
             row.state = manager.final_state(shard, result);
             row.ended = Some(manager.time.now());
@@ -388,9 +392,8 @@ impl Manager {
                 tracing::warn!(%error, "the end of a move cannot be noted");
             }
             // What failed is tried again in the next round, not at once.
-            match done {
-                true => manager.wake.notify_one(),
-                false => manager.clients.lock().forget(shard),
+            if done {
+                manager.wake.notify_one();
             }
         };
         self.env.spawn.spawn("move", Box::pin(task));
@@ -402,12 +405,18 @@ impl Manager {
         leader: StoreId,
         step: Move,
         generation: u64,
+        is_optional: bool,
     ) -> std::result::Result<(), String> {
         if leader == self.identity.store {
-            let carried_out = self.carry_out(step, generation).await;
+            let carried_out = self.carry_out(step, generation, is_optional).await;
             return carried_out.map_err(|e| e.to_string());
         }
-        let call = Call::Move { step, generation }.encode();
+        let call = Call::Move {
+            step,
+            generation,
+            is_optional,
+        }
+        .encode();
         match self.transport.call(leader, call).await {
             Ok(answer) => match Reply::decode(answer) {
                 Some(Reply::Done) => Ok(()),

@@ -118,8 +118,12 @@ impl Manager {
                 };
             }
             Call::Map => Ok(Reply::Shards(self.known_shards())),
-            Call::Move { step, generation } => {
-                let carried_out = self.carry_out(step, generation).await;
+            Call::Move {
+                step,
+                generation,
+                is_optional,
+            } => {
+                let carried_out = self.carry_out(step, generation, is_optional).await;
                 carried_out.map(|()| Reply::Done)
             }
             Call::Sum(sum) => self.sum_up(sum).await.map(Reply::Sum),
@@ -216,7 +220,12 @@ impl Manager {
         self.draining.load(Ordering::Relaxed) || *self.intent.borrow() != Intent::Serve
     }
 
-    pub(super) async fn carry_out(&self, step: Move, generation: u64) -> Result<()> {
+    pub(super) async fn carry_out(
+        &self,
+        step: Move,
+        generation: u64,
+        is_optional: bool,
+    ) -> Result<()> {
         let _noted = CarryingOut::note(self, &step);
         let mover = &self.mover;
         match step {
@@ -232,7 +241,7 @@ impl Manager {
                 mover.until_able_to_lead(shard, to).await?;
                 let _lull = match self.is_draining() {
                     true => mover.spare_the_shortest(shard).await,
-                    false => mover.spare_transactions(shard).await?,
+                    false => mover.spare_transactions(shard, is_optional).await?,
                 };
                 mover.transfer_lease(shard, to).await
             }

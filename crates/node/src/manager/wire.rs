@@ -50,8 +50,12 @@ pub(crate) enum Call {
     /// is in charge says with it what the cluster wants of the store.
     Report { since: u64, intent: Option<Intent> },
     /// Carry out a move of a shard that the asked store leads, if that has still the generation by which it was
-    /// decided. Answered when it is done.
-    Move { step: Move, generation: u64 },
+    /// decided. Answered when it is done. An optional one is given up if it would fail a transaction; release 0.1 refuses those.
+    Move {
+        step: Move,
+        generation: u64,
+        is_optional: bool,
+    },
     /// The asked node is the manager: it shall see to it that a shard begins at this key.
     Split { at: Bytes, why: String },
     /// Split a shard that the asked store leads.
@@ -141,10 +145,15 @@ impl Call {
                 put_varint(&mut out, *since);
                 out.push(intent.map_or(0, |intent| intent_number(intent) + 1));
             }
-            Call::Move { step, generation } => {
+            Call::Move {
+                step,
+                generation,
+                is_optional,
+            } => {
                 out.push(MOVE);
                 put_move(&mut out, step);
                 put_varint(&mut out, *generation);
+                out.extend(is_optional.then_some(1));
             }
             Call::Map => out.push(MAP),
             Call::Measure {
@@ -243,6 +252,7 @@ impl Call {
             MOVE => Call::Move {
                 step: read_move(&mut reader)?,
                 generation: reader.varint()?,
+                is_optional: reader.u8() == Some(1),
             },
             MAP => Call::Map,
             MEASURE => Call::Measure {
@@ -513,7 +523,8 @@ mod tests {
             version: "0.1.0".to_owned(),
         };
         let (shard, from, to) = (ShardId(7), StoreId(1), StoreId(2));
-        let moved = |step| Call::Move {
+        let moved = |step: Move| Call::Move {
+            is_optional: matches!(step, Move::TransferLease { .. }),
             step,
             generation: 300,
         };

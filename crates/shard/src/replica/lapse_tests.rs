@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::lease_end::LeaseEnd;
+use crate::store_loop::Proposal;
 use sharding::{Replica as Place, ShardMap};
 use txn::testing::still_env;
 use types::SqlState;

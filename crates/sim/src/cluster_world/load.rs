@@ -207,6 +207,48 @@ fn leases_follow_a_single_gateway_and_are_spread_once_all_nodes_have_clients() {
     world.assert_balanced();
 }
 
+/// Locks its own row and one that all want, in another shard, in either order. So some always wait for one that a lull keeps out.
+async fn crossing_client(gateway: Gateway, own: u32, failures: Arc<AtomicU32>) {
+    for count in own.. {
+        let mut txn = gateway.coordinator.begin(Isolation::ReadCommitted, false);
+        let work = async {
+            for row in [[own, ROWS], [ROWS, own]][count as usize % 2] {
+                let policy = WaitPolicy::Wait {
+                    deadline_nanos: None,
+                };
+                txn.lock(&key(row), LockMode::Update, policy).await?;
+                txn.put(key(row), vec![b'v'])?;
+                gateway.env.clock.sleep(Duration::from_millis(5)).await;
+            }
+            txn.commit().await
+        };
+        failures.fetch_add(work.await.is_err().into(), Ordering::Relaxed);
+    }
+}
+
+#[test]
+fn a_lease_does_not_follow_its_clients_at_the_cost_of_their_transactions() {
+    let mut world = World::for_load(3, |_| {});
+    world.carry_out(ONE, async |gateway| {
+        gateway.store.split_at(key(0), "a test").await?;
+        gateway.store.split_at(key(ROWS), "a test").await
+    });
+    world.pass(30 * SECOND);
+    let state = world.state();
+    let manager = world.node_with(&state, |it| Some(it.store) == state.manager.map(|it| it.0));
+    let failures = Arc::new(AtomicU32::new(0));
+    for own in 0..12 {
+        world.begin(manager, |it| {
+            crossing_client(it, own, Arc::clone(&failures))
+        });
+    }
+    world.pass(40 * SECOND);
+    let moves = world.state().moves;
+    let is_put_off = |row: &MoveRow| row.state.contains("its transactions wait for others");
+    assert!(moves.iter().any(is_put_off), "{moves:#?}");
+    assert_eq!(failures.load(Ordering::Relaxed), 0);
+}
+
 #[test]
 fn five_nodes_share_a_hotspot() {
     let mut world = World::for_load(5, |_| {});
