@@ -72,8 +72,9 @@ pub(crate) fn failover_options() -> Options {
     let mut options = Options::default();
     options.manager.round = Duration::from_millis(100);
     options.manager.membership.join_millis = 0;
-    // Tests make the borders that they want.
+    // Tests make the borders that they want, and choose their gateways by where the leases are.
     options.manager.load.hot_for = Duration::from_secs(3600);
+    options.manager.load.follow_after = Duration::from_secs(3600);
     // One process, one clock.
     options.max_clock_offset = Duration::from_millis(100);
     options
