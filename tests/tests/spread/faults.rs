@@ -159,8 +159,11 @@ async fn nor_do_its_joins_and_its_reads_by_an_index() {
     let any_tenant = "SELECT n FROM u JOIN t USING (id) WHERE u.tenant = ? AND name = 'n7' LIMIT 1";
     let with_subquery = format!("{join} AND n < (SELECT max(n) FROM t)");
     let statements = [join, any_tenant, &with_subquery];
-    for sql in statements {
-        world.client.ok(&sql.replace('?', "0")).await;
+    // The second execution makes the plan that all tenants share.
+    for tenant in ["0", "2"] {
+        for sql in statements {
+            world.client.ok(&sql.replace('?', tenant)).await;
+        }
     }
     let last_tenant = world.keys("t").await.remove(600);
     *world.cluster.lost.lock() = Some(last_tenant);

@@ -245,7 +245,7 @@ async fn leases_wait_for_a_transaction_that_is_open_while_nodes_join() {
     let join = rpc_of(&first);
     let _others = ["2", "3"].map(|name| start(&folder.path().join(name), "127.0.0.1:0", &join));
     let put_off =
-        "SELECT least(count(*), 1) FROM phantom.moves WHERE state LIKE '%long transactions%'";
+        "SELECT least(count(*), 1) FROM phantom.moves WHERE state LIKE '%transactions were short%'";
     until(&operator, put_off, 1).await;
     writer.batch_execute("COMMIT").await.expect("its locks");
 
