@@ -6,6 +6,7 @@
 //!
 //! A lease goes there only after some seconds, so that a short script moves nothing. It stays until the gateway brings less than half
 //! of the load, or the shard has been quiet for minutes, so that neither noise nor a pause sends it away and back.
+//! The move is optional: it is given up if it would fail a transaction, and tried again later.
 
 use crate::Move;
 use crate::view::{ClusterView, ShardView};
@@ -43,6 +44,7 @@ struct Seen {
     store: StoreId,
     first_millis: u64,
     last_millis: u64,
+    /// It has lasted long enough for the lease to go there.
     has_drawn: bool,
     /// Moves to the store that have failed.
     failures: u32,
@@ -123,7 +125,7 @@ impl Clients {
     }
 
     /// Whether this move is for the shard's clients.
-    pub fn ask_for(&self, step: &Move) -> bool {
+    pub fn is_reason_for(&self, step: &Move) -> bool {
         let seen = self.seen.as_ref().and_then(|all| all.get(&step.shard()));
         matches!((step, seen), (Move::TransferLease { to, .. }, Some(it)) if it.has_drawn && it.store == *to)
     }

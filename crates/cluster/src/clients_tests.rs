@@ -154,7 +154,11 @@ fn a_lease_whose_move_has_failed_waits_twice_as_long_each_time() {
     cluster.pass(6, Some((1, 1.0)));
     let (shard, to) = (cluster.view.shards[0].id, StoreId(1));
     for seconds in [10, 20, 40] {
-        assert!(cluster.clients.ask_for(&Move::TransferLease { shard, to }));
+        assert!(
+            cluster
+                .clients
+                .is_reason_for(&Move::TransferLease { shard, to })
+        );
         cluster.view.shards[0].lease = Some(StoreId(2));
         cluster.clients.put_off(shard, cluster.seconds * 1000);
         assert_eq!(cluster.pass(seconds - 1, Some((1, 1.0))), 0);

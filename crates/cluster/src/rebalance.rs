@@ -31,7 +31,8 @@
 //!
 //! **It ends.** A ranked shard goes where its keys and the stores say, wherever it is, and is left out of what follows. Each
 //! move of a spread raises the spread. Balance has five measures in a fixed order (`gauge.rs`); each of its moves improves
-//! one and worsens none that comes before it. A lease that follows its clients has no load, and is not moved for its number. So a view that does not change from outside comes to rest. The property
+//! one and worsens none that comes before it. A lease that follows its clients has no load, and is not moved for its number.
+//! So a view that does not change from outside comes to rest. The property
 //! tests run it there.
 //!
 //! **It is quick.** One pass over the view (`census.rs`) adds up what each store carries, and leaves a short row for each

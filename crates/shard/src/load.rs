@@ -7,7 +7,8 @@
 //! Nor are the rows of a single pass over a shard, as ANALYZE and dumps make one: it is over before a move could help.
 //!
 //! A request pays one atomic addition and one comparison. Only when the sum passes a mark does it take the [`Meter`]'s lock,
-//! to leave its key and its gateway in the sample: about a hundred times a second, however busy the shard is. An idle meter has its mark at
+//! to leave its key and its gateway in the sample: about a hundred times a second, however busy the shard is. A commit takes it to leave its gateway.
+//! An idle meter has its mark at
 //! zero, so its first request puts it on the store's list; [`Meters::read`] looks at that list alone, and drops what has
 //! become idle again.
 //!

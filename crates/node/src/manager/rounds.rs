@@ -368,7 +368,7 @@ impl Manager {
         );
         self.rows.put_move(&row).await?;
         self.moving.lock().insert(shard, planned.step.clone());
-        let is_optional = self.clients.lock().ask_for(&planned.step);
+        let is_optional = self.clients.lock().is_reason_for(&planned.step);
         let manager = Arc::clone(self);
         let task = async move {
             let result = manager
