@@ -242,6 +242,7 @@ impl<W> Sequencer<W> {
         if place <= self.settled {
             self.settled += 1;
         }
+        self.forget_oldest();
     }
 
     /// The newest timestamp such that no open commit is at or below it.
@@ -294,6 +295,11 @@ impl<W> Sequencer<W> {
             acknowledged.extend(commit.waiter.take().map(|waiter| (commit.at, waiter)));
             self.settled += 1;
         }
+        self.forget_oldest();
+        acknowledged
+    }
+
+    fn forget_oldest(&mut self) {
         while self.settled > 0
             && (self.settled > REMEMBERED_COMMITS || self.keys > REMEMBERED_KEYS)
             && let Some(commit) = self.commits.pop_front()
@@ -302,7 +308,6 @@ impl<W> Sequencer<W> {
             self.keys -= commit.footprint.len();
             self.remembers_since = commit.at.max(self.remembers_since);
         }
-        acknowledged
     }
 }
 
@@ -458,6 +463,16 @@ mod tests {
         s.complete(first);
         assert!(s.remembers_since() > first);
         assert!(s.commits.len() <= REMEMBERED_COMMITS);
+    }
+
+    #[test]
+    fn forgets_the_oldest_also_where_all_commits_are_over_several_shards() {
+        let mut s = Sequencer::<()>::new(Timestamp::ZERO);
+        for millis in 1..=REMEMBERED_COMMITS as u64 + 5 {
+            s.note(Timestamp::from_millis(millis), one(1));
+        }
+        assert_eq!(s.commits.len(), REMEMBERED_COMMITS);
+        assert_eq!(s.remembers_since(), Timestamp::from_millis(5));
     }
 
     proptest! {
