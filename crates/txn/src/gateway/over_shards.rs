@@ -8,7 +8,7 @@
 //!      │   commit timestamp = the highest of them
 //!      │── advance ─────────────►│  only to shards that gave a lower one; no consensus
 //!   answer to the client
-//!      │── decide ──────────────►│  makes versions of it, releases locks
+//!      │── decide ──────────────►│  shows its writes; later makes versions of them
 //!      │── forget ──────────────►│
 //! ```
 //!
@@ -21,7 +21,7 @@
 //! **One instant.** Each shard's timestamp lies above all that it has given or served, and from then on whoever reads one of the
 //! transaction's keys at or above it waits for the outcome (`shard::prepared`). So every read is wholly before or after it.
 //!
-//! **Nothing has changed at that instant.** Rows that it writes are locked until the outcome is applied. Locks and reads in shards that
+//! **Nothing has changed at that instant.** A shard keeps others from the rows that it writes until it knows the outcome. Locks and reads in shards that
 //! it does not write are promised up to a moment that is to come ([`ShardServer::confirm`]); no shard prepares above that.
 //!
 //! **The next snapshot sees it.** A shard that gave a lower timestamp is told the real one before the client is.
@@ -38,6 +38,7 @@
 
 use super::asking::{Asked, Shared, Target};
 use super::commit::{final_error, locks_lost, unknown_outcome};
+use super::locks::touch_of;
 use super::search::Search;
 use super::touched::Touches;
 use crate::kv::{CommitRequest, Committed, Key, Participants, Span, Staged, TxnId, Value};
@@ -339,6 +340,8 @@ impl Shared {
             if !held {
                 return Ok(Err(request.read_spans));
             }
+            // The store must hear of the transaction's end, or its writers would wait until the promise has run out.
+            self.note_asked(request.txn, touch_of(&asked));
             let server = self.server(asked.store);
             match server.confirm(asked.shard.id, request.clone()).await {
                 Ok(until) => return Ok(Ok(until)),

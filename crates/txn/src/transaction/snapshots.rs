@@ -1,7 +1,7 @@
 //! A statement's snapshot: how it is chosen, and for which keys.
 
 use super::{ReadTime, Transaction};
-use crate::kv::{Isolation, ReadScope, Span};
+use crate::kv::{Isolation, ReadScope};
 use types::{Error, Result, SqlState, Timestamp};
 
 impl Transaction {
@@ -76,7 +76,7 @@ impl Transaction {
     /// Outside of its scope a snapshot may lack commits that were acknowledged before it.
     #[cfg(debug_assertions)]
     pub(super) fn assert_in_scope(&self, start: &[u8], end: &[u8]) {
-        let is_inside = |span: &Span| &span.start[..] <= start && end <= &span.end[..];
+        let is_inside = |span: &crate::kv::Span| &span.start[..] <= start && end <= &span.end[..];
         let system = types::key::table_prefix(types::key::FIRST_USER_TABLE_ID);
         assert!(
             !self.scoped || start < &system[..] || self.scope.iter().any(is_inside),
