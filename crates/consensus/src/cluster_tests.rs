@@ -527,3 +527,33 @@ proptest! {
         world.settle();
     }
 }
+
+#[test]
+fn entries_leave_all_logs_soon_unless_a_replica_lacks_them() {
+    let mut world = World::new();
+    for host in &mut world.hosts {
+        let log = LogStore::load(GROUP, &host.disk).unwrap().unwrap();
+        host.group = Some(Group::new(host.id, log, GroupOptions::default()).unwrap());
+    }
+    world.host(1).group.as_mut().unwrap().campaign().unwrap();
+    let write = |world: &mut World| {
+        for _ in 0..300 {
+            world.propose();
+            world.turn_all();
+            while !world.flying.is_empty() {
+                world.deliver(0);
+            }
+        }
+        let groups = world.hosts[..3].iter().filter_map(|it| it.group.as_ref());
+        Vec::from_iter(groups.map(|group| group.log().entry_count()))
+    };
+    let kept = write(&mut world);
+    assert!(
+        world.proposed > 290 && kept.iter().all(|it| *it < 70),
+        "{kept:?}"
+    );
+    // The follower keeps them, too: it may lead when the third one is back.
+    world.host(3).group = None;
+    let kept = write(&mut world);
+    assert!(kept.iter().all(|it| *it >= 300), "{kept:?}");
+}

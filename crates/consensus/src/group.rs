@@ -25,6 +25,8 @@
 //! It keeps no time: elections are started by [`Group::campaign`], when store liveness says so. One
 //! voter alone wins at once.
 
+mod truncation;
+
 use crate::log_store::{Applied, HardState, LogEntry, LogStore, Position, ReplicaId};
 use crate::membership::{self, Change, Membership};
 use crate::snapshot::Snapshot;
@@ -53,22 +55,11 @@ impl Default for GroupOptions {
     }
 }
 
-/// Truncation waits until the log is this much over its bounds (an eighth), so that it is done in
-/// runs and not with every batch.
-const TRUNCATION_SLACK: usize = 8;
-
-/// An only replica keeps this part of the bytes: its first follower begins with a snapshot anyway. Entries that go soon are gone from
-/// the engine's memtable before that is written to a table.
-const LONE_FRACTION: u64 = 16;
-
-/// How many times longer a leader's log may be while its followers take their time.
-const FOLLOWED_LOGS: u64 = 16;
-
 /// What raft-rs may put into one message to a follower, in bytes.
 const MESSAGE_BYTES: u64 = 1 << 20;
 /// Messages in flight to one follower: enough for a turn of the driver's loop every two milliseconds over a round
 /// trip of 60, and few enough MiB that a slow follower hears the leader's heartbeats in time.
-const MESSAGES_IN_FLIGHT: usize = 32;
+pub const MESSAGES_IN_FLIGHT: usize = 32;
 /// raft-rs wants more than its heartbeat ticks.
 const ELECTION_TICKS: usize = 20;
 
@@ -113,6 +104,8 @@ pub struct Group {
     unwritten_membership: Option<Membership>,
     /// Where the last snapshot has arrived, unless that replica was out of reach since.
     copied: Option<ReplicaId>,
+    /// As its leader last said: every replica has the log up to here. See `truncation`.
+    held_by_all: u64,
     /// A leader's request to take over that came before a change of members was applied here. raft-rs drops it then and does not send
     /// it again, and the shard would have no lease holder until the handover is given up (`findings/raft-drops-leader-transfer.sh`).
     invitation: Option<Box<Message>>,
@@ -154,6 +147,7 @@ impl Group {
             changes: VecDeque::new(),
             unwritten_membership: None,
             copied: None,
+            held_by_all: 0,
             invitation: None,
         })
     }
@@ -438,6 +432,7 @@ impl Group {
             // make room for a snapshot does not reach that far, and raft-rs would end the process.
             message.commit = message.commit.min(self.last_index());
         }
+        self.hear_held_by_all(&message);
         let invitation = crate::wire::is_invitation(&message).then(|| Box::new(message.clone()));
         let _ = self.node.step(message);
         // To follow it is to begin the next term.
@@ -460,7 +455,7 @@ impl Group {
         assert!(self.pending.is_none(), "effects of a group taken twice");
         let mut ready = self.node.ready();
         let effects = Effects {
-            messages: ready.take_messages(),
+            messages: self.tell_held_by_all(ready.take_messages()),
             must_sync: ready.must_sync(),
             snapshot: Snapshot::from_raft(ready.snapshot()),
         };
@@ -523,7 +518,7 @@ impl Group {
         }
         let mut messages = pending.ready.take_persisted_messages();
         let mut light = self.node.advance_append(pending.ready);
-        messages.extend(light.take_messages());
+        messages.extend(self.tell_held_by_all(light.take_messages()));
         if let Some(index) = installed {
             self.changes.clear();
             self.unwritten_membership = None;
@@ -566,7 +561,7 @@ impl Group {
     }
 
     /// Puts the applied state into the batch that applies, together with the truncation of the log
-    /// if it is over its bounds. After the batch is written the return value goes to `applied`.
+    /// if that is due. After the batch is written the return value goes to `applied`.
     pub fn put_applied(
         &mut self,
         applied: Applied,
@@ -578,53 +573,11 @@ impl Group {
         if let Some(membership) = &self.unwritten_membership {
             log.put_membership(membership, batch);
         }
-        let (entries, bytes) = (self.options.log_entries, self.kept_bytes());
-        let over = log.entry_count() > entries + entries / TRUNCATION_SLACK
-            || log.bytes() > bytes + bytes / TRUNCATION_SLACK as u64;
-        let upto = Position {
-            index: applied.position.index.min(self.followed_up_to()),
-            term: applied.position.term,
-        };
-        let truncated = over
-            .then(|| log.truncation_for(upto, entries, bytes))
-            .flatten();
+        let truncated = self.truncation(applied.position);
         if let Some(upto) = truncated {
             log.put_truncation(upto, batch);
         }
         Ok(AppliedRecord { applied, truncated })
-    }
-
-    fn kept_bytes(&self) -> u64 {
-        match self.node.raft.prs().iter().len() {
-            1 => self.options.log_bytes / LONE_FRACTION,
-            _ => self.options.log_bytes,
-        }
-    }
-
-    /// What followers that are being sent entries do not have yet stays in the log, within bounds: a copy of the whole replica
-    /// in its place would cost far more than that memory.
-    fn followed_up_to(&self) -> u64 {
-        let log = self.node.store();
-        if !self.is_leader()
-            || log.bytes() > self.options.log_bytes * FOLLOWED_LOGS
-            || log.entry_count() as u64 > self.options.log_entries as u64 * FOLLOWED_LOGS
-        {
-            return u64::MAX;
-        }
-        // Or a copy that takes longer than the log lasts would be followed by another one, without end.
-        let copied = self
-            .node
-            .raft
-            .prs()
-            .iter()
-            .filter_map(|(id, it)| match it.state {
-                raft::ProgressState::Snapshot => Some(it.pending_snapshot),
-                raft::ProgressState::Probe if self.copied == Some(ReplicaId(*id)) => {
-                    Some(it.next_idx - 1)
-                }
-                _ => None,
-            });
-        copied.fold(self.replicated(), u64::min)
     }
 
     /// Of a leader: up to where all replicas that are being sent entries have acknowledged them.

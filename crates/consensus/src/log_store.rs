@@ -452,10 +452,10 @@ impl LogStore {
     }
 
     /// The position up to which entries must go so that at most these many and bytes stay; never
-    /// beyond `applied`.
+    /// beyond `last_index`.
     pub(crate) fn truncation_for(
         &self,
-        applied: Position,
+        last_index: u64,
         most_entries: usize,
         most_bytes: u64,
     ) -> Option<Position> {
@@ -463,7 +463,7 @@ impl LogStore {
         let mut bytes = self.bytes;
         let mut upto = None;
         for entry in &self.entries {
-            if entry.index > applied.index || (entries <= most_entries && bytes <= most_bytes) {
+            if entry.index > last_index || (entries <= most_entries && bytes <= most_bytes) {
                 break;
             }
             entries -= 1;

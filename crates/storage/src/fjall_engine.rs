@@ -63,6 +63,7 @@ mod snapshot;
 mod syncer;
 #[cfg(test)]
 mod tests;
+mod tombstones;
 
 pub use options::{CACHE_DEFAULT_BYTES, FjallOptions};
 
@@ -138,6 +139,7 @@ struct Writer {
     prefill: Prefill,
     packer: Packer,
     memtables: Memtables,
+    tombstones: tombstones::Remover,
 }
 
 impl FjallEngine {
@@ -522,6 +524,7 @@ impl Engine for FjallEngine {
         if writer.unchecked_bytes >= self.options.backlog_check_bytes() {
             writer.unchecked_bytes = 0;
             writer.memtables.keep_active(&*self.opened()?);
+            writer.tombstones.look(self.opened()?, &self.space);
             self.wait_for_backlog()?;
         }
         writer.memtables.free_unused();
@@ -665,6 +668,7 @@ impl Engine for FjallEngine {
 impl Drop for FjallEngine {
     /// A clean stop: all batches durable, and a note of which journals there are.
     fn drop(&mut self) {
+        drop(std::mem::take(&mut self.writer.get_mut().tombstones));
         if self.failed.lock().is_some() {
             return;
         }
