@@ -20,7 +20,7 @@ const CPU_LIMIT_PERCENT: f64 = 0.5;
 /// The most memory that an idle node with the sample database may hold, in MiB.
 const RSS_LIMIT_MIB: f64 = 150.0;
 /// Rest after loading, so that flushes and compactions it caused are not counted as idling.
-const SETTLE: Duration = Duration::from_secs(10);
+const SETTLE: Duration = Duration::from_secs(40);
 /// Longest wait for a demo to end and clean up after its input has ended.
 const DEMO_END: Duration = Duration::from_secs(20);
 /// Between two looks whether the demo has ended.

@@ -8,6 +8,9 @@ use storage::FjallEngine;
 
 /// How often the node looks whether it has become idle. What a busy node frees, it needs again.
 const IDLE_CHECK: Duration = Duration::from_secs(2);
+/// Looks at an idle node before its memtables are flushed. Four tables, however small, begin a compaction of the whole next level: a node
+/// that works in bursts must not make one after each.
+const LOOKS_BEFORE_FLUSH: u32 = 15;
 /// CPU time between two looks that says work was done: ten times what an idle node may take.
 const BUSY_CPU_SECONDS: f64 = 0.1;
 
@@ -25,35 +28,30 @@ pub fn prefer_small_pages() {
     }
 }
 
-/// Once after each time of work: what waits in the store's memtables goes to disk, and freed memory
-/// back to the system. Ends with the store.
+/// Once after each time of work: freed memory goes back to the system, and later what waits in the store's
+/// memtables goes to disk. Ends with the store.
 ///
 /// The allocator keeps what is freed for a second in case it is needed again, and looks at the time only
 /// when somebody allocates: a node that falls silent after a load would hold it for good.
 pub async fn give_back_when_idle(store: Weak<FjallEngine>) {
     let mut before = 0.0;
-    let mut state = State::Rested;
+    // Since the last work.
+    let mut looks = u32::MAX;
     while store.strong_count() > 0
         && let Some(stat) = ProcessStat::read()
     {
         let busy = stat.cpu_seconds - before >= BUSY_CPU_SECONDS;
         before = stat.cpu_seconds;
-        state = match state {
-            _ if busy => State::Worked,
-            State::Worked => {
-                let Some(store) = store.upgrade() else { return };
-                let flushed = tokio::task::spawn_blocking(move || store.flush()).await;
-                if let Ok(Err(error)) = flushed {
-                    tracing::warn!(%error, "the idle store could not be flushed");
-                }
-                State::Flushed
+        looks = if busy { 0 } else { looks.saturating_add(1) };
+        if looks == LOOKS_BEFORE_FLUSH {
+            let Some(store) = store.upgrade() else { return };
+            let flushed = tokio::task::spawn_blocking(move || store.flush()).await;
+            if let Ok(Err(error)) = flushed {
+                tracing::warn!(%error, "the idle store could not be flushed");
             }
-            State::Flushed => {
-                collect();
-                State::Rested
-            }
-            State::Rested => State::Rested,
-        };
+        } else if [1, LOOKS_BEFORE_FLUSH + 1].contains(&looks) {
+            collect();
+        }
         tokio::time::sleep(IDLE_CHECK).await;
     }
 }
@@ -89,13 +87,6 @@ pub async fn give_back_when_large(store: Weak<FjallEngine>, limit_bytes: u64) {
         let millis = (room / GROWTH_BYTES_PER_MILLI).clamp(least, SMALL_MILLIS);
         tokio::time::sleep(Duration::from_millis(millis)).await;
     }
-}
-
-/// What the node did last.
-enum State {
-    Worked,
-    Flushed,
-    Rested,
 }
 
 #[expect(
