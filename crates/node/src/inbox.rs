@@ -6,7 +6,9 @@
 //! answer, or tells of one peer or one copy. Messages have one; those above it are lost, as a network loses
 //! them.
 //!
-//! A proposal that no client waits for may be *deferred*: it keeps its place in the queue, and does not begin a turn (decision 42).
+//! A proposal that no client waits for may be *deferred*: it does not begin a turn (`deferred`).
+
+mod deferred;
 
 use crate::log_writer::drafting;
 use crate::outbox::Addressed;
@@ -14,6 +16,7 @@ use crate::replica_record::ReplicaRecord;
 use crate::report::Survey;
 use bytes::Bytes;
 use consensus::{Change, Membership, Message, ReplicaId};
+use deferred::Deferred;
 use futures::channel::oneshot;
 use futures::task::AtomicWaker;
 use membership::liveness;
@@ -23,7 +26,6 @@ use sharding::{ShardDescriptor, ShardId};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 use storage::Damage;
 use storage::gc::Tombstone;
 use tokio::sync::watch;
@@ -36,8 +38,6 @@ const BATCH_COMMITS: usize = 1024;
 const BATCH_BYTES: usize = 4 << 20;
 /// Messages that wait for the loop: some seconds of a busy store's.
 const MESSAGES_WAITING: usize = 65_536;
-/// How long a deferred proposal waits for another one: no longer than entries for a follower that hears later.
-const DEFERRED_FOR: Duration = Duration::from_millis(10);
 
 /// Something that is asked of the loop.
 #[derive(Debug)]
@@ -157,9 +157,9 @@ pub(crate) enum Ended {
 #[derive(Default)]
 struct State {
     proposals: VecDeque<Proposal>,
-    /// All of them are deferred; and how often that has begun.
-    is_deferred: bool,
-    deferrals: u64,
+    deferred: Deferred,
+    /// A task calls [`Deferred::tick`].
+    is_ticking: bool,
     rest: Work,
     /// Set once: why no write will ever succeed again.
     failure: Option<Error>,
@@ -203,7 +203,7 @@ impl Inbox {
         }
         // Those for the transaction's other shards on this store are about to come, and are to share its sync.
         let mut state = self.state.lock();
-        let is_first = state.proposals.is_empty() || state.is_deferred;
+        let is_first = state.proposals.is_empty();
         state.push(proposal);
         if state.loop_waits && is_first {
             drop(state);
@@ -219,32 +219,36 @@ impl Inbox {
     /// See [`shard::StoreLoop::propose_deferred`].
     pub(crate) fn propose_deferred(&self, proposal: Proposal) {
         let mut state = self.state.lock();
-        state.proposals.push_back(proposal);
-        if state.proposals.len() > 1 {
-            // It goes with those before it.
+        state.deferred.add(proposal);
+        if state.closing {
+            drop(state);
+            return self.hurry();
+        }
+        if std::mem::replace(&mut state.is_ticking, true) {
             return;
         }
-        state.is_deferred = true;
-        state.deferrals += 1;
-        let number = state.deferrals;
         drop(state);
         let (state, waker) = (Arc::clone(&self.state), Arc::clone(&self.waker));
-        let over = self.env.clock.sleep(DEFERRED_FOR);
-        let end = async move {
-            over.await;
-            let mut state = state.lock();
-            if state.deferrals == number && std::mem::take(&mut state.is_deferred) {
-                drop(state);
-                waker.wake();
+        let clock = Arc::clone(&self.env.clock);
+        let tick = async move {
+            loop {
+                clock.sleep(deferred::TICK).await;
+                let state = &mut *state.lock();
+                if state.deferred.tick(&mut state.proposals) {
+                    waker.wake();
+                }
+                state.is_ticking = !state.deferred.is_empty();
+                if !state.is_ticking {
+                    return;
+                }
             }
         };
-        self.env.spawn.spawn("deferral", Box::pin(end));
+        self.env.spawn.spawn("deferral", Box::pin(tick));
     }
 
     pub(crate) fn hurry(&self) {
-        let was_deferred = std::mem::take(&mut self.state.lock().is_deferred);
-        if was_deferred {
-            self.waker.wake();
+        if !self.state.lock().deferred.is_empty() {
+            self.put(|state| state.deferred.release_all(&mut state.proposals));
         }
     }
 
@@ -307,13 +311,19 @@ impl Inbox {
     ) -> Poll<Option<Work>> {
         let mut state = self.state.lock();
         let rest = &state.rest;
-        let is_prepare = |it: &Proposal| matches!(it.command, Command::Prepare(_));
+        // A prepare brings along what was deferred in its shard.
+        let may_join = |it: &Proposal| {
+            matches!(
+                it.command,
+                Command::Prepare(_) | Command::Outcome(_) | Command::Forget(_)
+            )
+        };
         let mut proposals = state.proposals.iter();
         let is_all_wanted = rest.tombstones.is_empty()
             && rest.liveness.is_empty()
             && rest.requests.is_empty()
             && rest.messages.iter().all(|(_, it)| is_wanted(it.shard))
-            && (state.is_deferred || proposals.all(|it| is_prepare(it) && is_wanted(it.shard)));
+            && proposals.all(|it| may_join(it) && is_wanted(it.shard));
         if !is_all_wanted || state.closing || state.failure.is_some() {
             return Poll::Ready(None);
         }
@@ -347,7 +357,9 @@ impl Inbox {
 
     /// Lets the loop end once it has done what is queued.
     pub(crate) fn close(&self) {
-        self.state.lock().closing = true;
+        let state = &mut *self.state.lock();
+        state.closing = true;
+        state.deferred.release_all(&mut state.proposals);
         self.waker.wake();
     }
 
@@ -360,6 +372,7 @@ impl Inbox {
             }
             state.failure = Some(error.clone());
             state.proposals.clear();
+            state.deferred = Deferred::default();
         }
         tracing::error!(%error, "the store has failed; it refuses all writes from now on");
         self.failed.send_replace(Some(error.clone()));
@@ -381,14 +394,12 @@ fn written_bytes(writes: &[(Bytes, Option<Bytes>)]) -> usize {
 
 impl State {
     fn push(&mut self, proposal: Proposal) {
+        self.deferred
+            .release_before(proposal.shard, &mut self.proposals);
         self.proposals.push_back(proposal);
-        self.is_deferred = false;
     }
 
     fn take_work(&mut self) -> Work {
-        if self.is_deferred && !self.closing {
-            return std::mem::take(&mut self.rest);
-        }
         let mut commits = 0;
         let mut bytes = 0;
         for proposal in &self.proposals {
@@ -439,14 +450,24 @@ mod tests {
     }
 
     #[test]
-    fn deferred_proposals_keep_their_order_and_go_with_the_next_one_or_when_hurried() {
+    fn deferred_proposals_go_before_the_next_one_of_their_shard_or_when_hurried() {
         let inbox = Inbox::new(txn::testing::still_env(1_000_000, 0));
-        inbox.propose_deferred(proposal(1));
+        let mut first = proposal(1);
+        first.lease.term = 7;
+        inbox.propose_deferred(first);
         inbox.propose_deferred(proposal(2));
         assert!(inbox.take_work().is_empty());
         inbox.propose(proposal(3));
-        inbox.propose_deferred(proposal(4));
-        assert_eq!(shards(inbox.take_work()), [1, 2, 3, 4]);
+        inbox.propose(proposal(1));
+        let work = inbox.take_work();
+        assert_eq!(work.proposals[1].lease.term, 7);
+        assert_eq!(shards(work), [3, 1, 1]);
+        // After two ticks any other one takes it along.
+        for _ in 0..2 {
+            assert!(!inbox.state.lock().deferred.tick(&mut VecDeque::new()));
+        }
+        inbox.propose(proposal(3));
+        assert_eq!(shards(inbox.take_work()), [2, 3]);
         for end in [Inbox::hurry, Inbox::close] {
             inbox.propose_deferred(proposal(5));
             assert!(inbox.take_work().is_empty());

@@ -494,7 +494,9 @@ impl LogWriter {
         let mut spans = Vec::new();
         for mut proposal in proposals {
             let member = self.members.get(&proposal.shard);
-            let member = member.filter(|member| member.takes(&proposal));
+            let before = by_shard.get(&proposal.shard).map_or(&[][..], |it| it);
+            let member = member
+                .filter(|it| it.takes(&proposal) && it.has_outcomes(&proposal.follows, before));
             let Some(member) = member else {
                 late.push(proposal);
                 continue;
@@ -653,7 +655,10 @@ fn refuse<'c>(
             Command::Outcome(outcome) => replica.outcome_lost(outcome.name),
             Command::Resolve(resolve) => replica.outcome_lost(resolve.name),
             Command::Hold(hold) => replica.holds_lost(&[hold.name]),
-            Command::Forget(names) => replica.holds_lost(names),
+            Command::Forget(names) => {
+                replica.holds_lost(names);
+                names.iter().for_each(|name| replica.outcome_lost(*name));
+            }
             Command::Freeze(_) => replica.freeze_lost(error),
             Command::Absorb(_) => replica.absorb_failed(error),
             _ => {}

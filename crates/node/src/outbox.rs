@@ -12,7 +12,7 @@
 //! # Who hears later
 //! A commit waits for a majority. Entries go at once to as many followers as that takes (`crate::prompt`), and to the
 //! others some milliseconds later, together: each parcel costs its receiver a turn of its loop and a sync, however many
-//! entries it brings.
+//! entries it brings. While the other followers commit them in time, they wait longer still.
 //!
 //! The shard's first key goes with what a leader says to a replica of which it has heard nothing yet: see
 //! [`Addressed::start`].
@@ -37,7 +37,13 @@ const AHEAD_OF_BYTES: usize = 64 << 10;
 /// turns of a busy loop, and little to wait when one of those fails that are waited for.
 const LATER_NANOS: u64 = 10_000_000;
 
-/// Or when there are so many bytes of them.
+/// The same while all of them are committed: no longer than followers leave their apply.
+const COMMITTED_NANOS: u64 = 50_000_000;
+
+/// So many messages of one shard get no such time. At twice as many, its group would stop sending to the follower.
+const MANY_MESSAGES: usize = consensus::group::MESSAGES_IN_FLIGHT / 2;
+
+/// They are also sent when there are so many bytes of them.
 const LATER_BYTES: usize = 64 << 10;
 
 /// What one peer is sent.
@@ -48,11 +54,34 @@ struct Parcel {
 }
 
 /// What a peer is sent later.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Later {
-    due_nanos: u64,
+    since_nanos: u64,
     bytes: usize,
     messages: Vec<(ShardId, Message)>,
+    /// The messages as they came, before they were joined: how many of each shard, and the most of any.
+    counts: BTreeMap<ShardId, usize>,
+    most: usize,
+    /// Those that a commit may be waiting for, oldest first.
+    uncommitted: Vec<Uncommitted>,
+}
+
+#[derive(Debug)]
+struct Uncommitted {
+    shard: ShardId,
+    last_index: u64,
+    since_nanos: u64,
+}
+
+impl Later {
+    fn due_nanos(&self) -> u64 {
+        let latest = match self.most < MANY_MESSAGES {
+            true => self.since_nanos + COMMITTED_NANOS,
+            false => self.since_nanos + LATER_NANOS,
+        };
+        let first = self.uncommitted.first();
+        first.map_or(latest, |it| latest.min(it.since_nanos + LATER_NANOS))
+    }
 }
 
 /// See the module.
@@ -77,9 +106,16 @@ impl Outbox {
         now_nanos: u64,
     ) -> bool {
         let later = self.later.entry(to).or_insert_with(|| Later {
-            due_nanos: now_nanos + LATER_NANOS,
-            bytes: 0,
-            messages: Vec::new(),
+            since_nanos: now_nanos,
+            ..Later::default()
+        });
+        let count = later.counts.entry(shard).or_default();
+        *count += 1;
+        later.most = later.most.max(*count);
+        later.uncommitted.push(Uncommitted {
+            shard,
+            last_index: message.get_entries().last().map_or(0, |entry| entry.index),
+            since_nanos: now_nanos,
         });
         let entries = message.get_entries().iter();
         later.bytes += entries.map(|entry| entry.data.len()).sum::<usize>();
@@ -92,14 +128,25 @@ impl Outbox {
         later.bytes >= LATER_BYTES && self.catch_up(to)
     }
 
+    /// No client waits for a follower to get the entries of this shard up to `index`.
+    pub(crate) fn committed(&mut self, shard: ShardId, index: u64) {
+        for later in self.later.values_mut() {
+            (later.uncommitted).retain(|it| it.shard != shard || it.last_index > index);
+        }
+    }
+
     /// When the first of them are due: monotonic nanoseconds.
     pub(crate) fn next_due(&self) -> Option<u64> {
-        self.later.values().map(|later| later.due_nanos).min()
+        self.later.values().map(Later::due_nanos).min()
     }
 
     /// Puts those that are due to what is sent.
     pub(crate) fn take_due(&mut self, now_nanos: u64) {
-        while let Some((to, _)) = self.later.iter().find(|(_, it)| it.due_nanos <= now_nanos) {
+        while let Some((to, _)) = self
+            .later
+            .iter()
+            .find(|(_, it)| it.due_nanos() <= now_nanos)
+        {
             self.catch_up(*to);
         }
     }
@@ -314,6 +361,23 @@ mod tests {
         let sent = sent.0.into_inner().into_iter();
         sent.map(|(to, received)| (to, received.messages.into_iter().map(brings).collect()))
             .collect()
+    }
+
+    #[test]
+    fn entries_wait_longer_only_while_other_followers_commit_them_and_they_are_few() {
+        let (far, mut outbox) = (StoreId(3), Outbox::default());
+        outbox.later(far, SHARD, bringing(5, 10), 0);
+        outbox.later(far, SHARD, bringing(6, 10), 700);
+        outbox.committed(ShardId(8), 6);
+        assert_eq!(outbox.next_due(), Some(LATER_NANOS));
+        outbox.committed(SHARD, 5);
+        assert_eq!(outbox.next_due(), Some(700 + LATER_NANOS));
+        for index in 7..5 + MANY_MESSAGES as u64 {
+            outbox.committed(SHARD, index - 1);
+            assert_eq!(outbox.next_due(), Some(COMMITTED_NANOS));
+            outbox.later(far, SHARD, bringing(index, 10), 900);
+        }
+        assert_eq!(outbox.next_due(), Some(LATER_NANOS));
     }
 
     #[test]

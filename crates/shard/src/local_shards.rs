@@ -28,6 +28,7 @@ mod split_locks;
 pub use nearby::Peers;
 
 use crate::lock_manager::LockManager;
+use crate::prepared::Until;
 use crate::read_leases;
 use crate::replica::{Body, Frozen, Lull, Replica, Request, lease_moved};
 use crate::replicas::Replicas;
@@ -248,6 +249,7 @@ impl LocalShards {
         generation: u64,
     ) -> std::result::Result<Frozen, Failure> {
         let replica = self.replica(shard)?;
+        replica.apply_outcomes(&*self.clock).await;
         let now = self.clock.monotonic_nanos();
         let applied = replica.begin_freeze(generation, now)?;
         let applied = applied.await.unwrap_or_else(|_| Err(lease_moved()));
@@ -262,6 +264,7 @@ impl LocalShards {
         frozen: &Frozen,
     ) -> std::result::Result<ShardDescriptor, Failure> {
         let replica = self.replica(shard)?;
+        replica.apply_outcomes(&*self.clock).await;
         let applied = replica.begin_absorb(generation, frozen)?;
         let applied = applied.await.unwrap_or_else(|_| Err(lease_moved()));
         applied.map_err(Failure::from)?;
@@ -355,7 +358,7 @@ impl ShardServer for LocalShards {
 
     fn is_unwritten(&self, shard: ShardId, Span { start, end }: &Span) -> Answer<bool> {
         let replica = ready!(self.replica(shard));
-        let snapshot = self.engine.snapshot();
+        let snapshot = replica.snapshot(&*self.engine, start, end, Timestamp::MAX);
         let is_written = mvcc::span_changed_since(&*snapshot, start, end, Timestamp::ZERO);
         let is_written = ready!(self.replicas.checked(&replica, is_written));
         ready!(self.holds_now(&replica));
@@ -421,7 +424,9 @@ impl ShardServer for LocalShards {
         replica.note_if_split(txn, &descriptor);
         let is_settled = || {
             matches!(locked, MaybeReady::Ready(_))
-                && replica.await_outcome(key, None, Timestamp::MAX).is_none()
+                && replica
+                    .await_outcome(key, None, Timestamp::MAX, Until::Readable)
+                    .is_none()
         };
         if replica.has_prepared() && !is_settled() {
             let key = Key::copy_from_slice(key);
@@ -446,19 +451,21 @@ impl ShardServer for LocalShards {
         let mut ends = keys.first().into_iter().chain(keys.last());
         ready!(self.if_held(&replica, ends.all(|key| descriptor.holds(key)), ()));
         let lease = ready!(self.lease_for_locks(&replica, txn));
-        // Locks first: whoever wrote one of the keys has released it after that was applied.
+        // Locks first: a transaction that wrote one of the keys has released it after that was applied or prepared.
         let locked = ready!(self.locks.lock_fresh(txn, keys).map_err(Failure::from));
         replica.note_if_split(txn, &descriptor);
-        let undecided = || {
-            let (first, last) = (keys.first()?, keys.last()?);
-            let end = [&last[..], b"\0"].concat();
-            replica.await_outcome(first, Some(&end), Timestamp::MAX)
-        };
-        if !locked || (replica.has_prepared() && undecided().is_some()) {
+        let first = keys.first().map_or(&[][..], |key| key);
+        let end = keys
+            .last()
+            .map_or(Vec::new(), |key| [&key[..], b"\0"].concat());
+        let undecided =
+            || replica.await_outcome(first, Some(&end), Timestamp::MAX, Until::Readable);
+        if !locked || undecided().is_some() {
             let granted = false;
             return MaybeReady::ready(Ok(Granted { granted, lease }));
         }
-        let fresh = mvcc::none_written(&*self.engine.snapshot(), keys);
+        let snapshot = replica.snapshot(&*self.engine, first, &end, Timestamp::MAX);
+        let fresh = mvcc::none_written(&*snapshot, keys);
         let fresh = self.replicas.checked(&replica, fresh);
         if matches!(fresh, Err(Failure::Refused(_))) {
             // Nothing was done.

@@ -12,7 +12,7 @@
 //! # Who waits
 //! What was prepared may count from its timestamp on. So whoever reads one of its keys at or above that waits for the outcome,
 //! and so does whoever locks or writes one. Nobody else does: it has no place in the [`txn::Sequencer`], and a slow
-//! shard of the transaction holds up only those who want its keys.
+//! shard of the transaction holds up only those who want its keys. Most of them wait only until the outcome is known here: see `readable`.
 //!
 //! Of a large transaction only the parts are waited for that are not resolved yet, and those go first (`replica/staging.rs`).
 //!
@@ -25,13 +25,16 @@
 //! All replicas keep this table, as they apply the log, so that a new lease holder has it at once.
 
 mod parts;
+mod readable;
 
 pub use parts::Parts;
+pub use readable::Until;
 
 use crate::command::{CommitName, Outcome, Prepare};
 use futures::channel::oneshot;
 use sharding::ShardDescriptor;
-use std::collections::BTreeMap;
+use smallvec::SmallVec;
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use txn::kv::{Committed, Key, Span, Value, Write, writes_catalog};
@@ -40,8 +43,6 @@ use types::{Error, Timestamp, key};
 
 /// Keys of a transaction that are known one by one. Of one with more, the span between its first and last key waits.
 const SINGLE_KEYS: usize = 1024;
-/// With more keys, a sync is a small part of what its outcome costs.
-const FEW_KEYS: usize = 64;
 
 /// The first and the last key that a transaction writes in each of its shards.
 pub type Shards = Arc<[(Key, Key)]>;
@@ -82,8 +83,8 @@ enum Keys {
 #[derive(Default)]
 pub struct Prepared {
     open: BTreeMap<CommitName, Open>,
-    /// Of those whose keys are known.
-    keys: BTreeMap<Key, CommitName>,
+    /// Of those whose keys are known. Where several write a key, each follows the one before it.
+    keys: BTreeMap<Key, SmallVec<[CommitName; 1]>>,
     /// The first and last keys of the others.
     spans: BTreeMap<CommitName, (Key, Key)>,
     outcomes: BTreeMap<CommitName, Outcome>,
@@ -147,12 +148,6 @@ impl Open {
         self.shards.is_empty()
     }
 
-    /// Whether its outcome may wait for another commit's syncs: it is small, and no statement waits for its keys.
-    pub fn may_be_deferred(&self) -> bool {
-        let is_small = matches!(&self.keys, Keys::Single(keys) if keys.len() <= FEW_KEYS);
-        is_small && self.commit_ts.is_some() && !self.writes_catalog && self.waiting.is_empty()
-    }
-
     /// See [`crate::Replica::prepared_writes`].
     pub fn applied_writes(&self) -> Option<Arc<[Write]>> {
         match &self.keys {
@@ -189,8 +184,9 @@ impl Prepared {
         match &open.keys {
             Keys::Staged => {}
             Keys::Single(writes) => {
-                self.keys
-                    .extend(writes.iter().map(|(key, _)| (key.clone(), name)));
+                for (key, _) in writes.iter() {
+                    self.keys.entry(key.clone()).or_default().push(name);
+                }
             }
             Keys::Between(first, last) => {
                 self.spans.insert(name, (first.clone(), last.clone()));
@@ -208,8 +204,11 @@ impl Prepared {
         let open = self.open.remove(&name)?;
         if let Keys::Single(writes) = &open.keys {
             for (key, _) in writes.iter() {
-                if self.keys.get(key) == Some(&name) {
-                    self.keys.remove(key);
+                if let Entry::Occupied(mut names) = self.keys.entry(key.clone()) {
+                    names.get_mut().retain(|other| *other != name);
+                    if names.get().is_empty() {
+                        names.remove();
+                    }
                 }
             }
         }
@@ -275,19 +274,22 @@ impl Prepared {
         self.outcomes.values()
     }
 
-    /// Waits for the outcome of a transaction that writes this key at or above `at`, if there is one.
-    pub fn await_key(&mut self, key: &[u8], at: Timestamp) -> Option<oneshot::Receiver<()>> {
-        self.await_range(key, Bound::Included(key), at)
-    }
-
-    /// The same of the keys from `start` to below `end`.
-    pub fn await_span(
+    /// Waits for a transaction that writes a key, or one of the keys from one to below another, as of `at`; if there is one.
+    pub fn await_keys(
         &mut self,
         start: &[u8],
-        end: &[u8],
+        end: Option<&[u8]>,
         at: Timestamp,
+        until: Until,
     ) -> Option<oneshot::Receiver<()>> {
-        (start < end).then(|| self.await_range(start, Bound::Excluded(end), at))?
+        let end = end_bound(start, end)?;
+        let counts =
+            |open: &Open| open.at <= at && (until == Until::Applied || !open.is_readable());
+        let name = self.in_range(start, end, counts)?;
+        if let Some(parts) = self.staged.get_mut(&name) {
+            parts.want(start, end);
+        }
+        self.await_name(name)
     }
 
     /// Waits for another transaction that writes among the parts of this one, if there is one.
@@ -296,19 +298,6 @@ impl Prepared {
             |part: &txn::Part| self.in_range(&part.first, Bound::Included(&part.last), |_| true);
         let other = self.staged.get(&name)?.iter().find_map(in_part)?;
         self.await_name(other)
-    }
-
-    fn await_range(
-        &mut self,
-        start: &[u8],
-        end: Bound<&[u8]>,
-        at: Timestamp,
-    ) -> Option<oneshot::Receiver<()>> {
-        let name = self.in_range(start, end, |open| open.at <= at)?;
-        if let Some(parts) = self.staged.get_mut(&name) {
-            parts.want(start, end);
-        }
-        self.wait_for(name, at)
     }
 
     /// Where an open transaction writes into one of the spans, unless it is known to be a part of the snapshot `read_at`.
@@ -334,7 +323,11 @@ impl Prepared {
     ) -> Option<CommitName> {
         let counts = |name: &CommitName| self.open.get(name).is_some_and(&counts);
         let range = (Bound::Included(start), end);
-        let mut single = self.keys.range::<[u8], _>(range).map(|(_, name)| *name);
+        let mut single = self
+            .keys
+            .range::<[u8], _>(range)
+            .flat_map(|it| it.1)
+            .copied();
         let meets = |(first, last): &(Key, Key)| {
             RangeBounds::<[u8]>::contains(&(Bound::Unbounded, end), &first[..])
                 && *start <= last[..]
@@ -351,58 +344,58 @@ impl Prepared {
             })
     }
 
-    /// Waits for another transaction that writes one of these keys, if there is one. `writes` are sorted.
+    /// Waits for another transaction that writes one of these keys, if there is one that a commit cannot follow. Those that it
+    /// can are added to `follows`. `writes` are sorted.
     pub fn await_writes(
         &mut self,
         txn: TxnId,
         writes: &[(Key, Option<Value>)],
+        follows: &mut Vec<CommitName>,
     ) -> Option<oneshot::Receiver<()>> {
         let own = CommitName(txn.0);
         let (first, last) = (&writes.first()?.0, &writes.last()?.0);
-        let single = match writes.len() <= self.keys.len() {
-            true => writes.iter().find_map(|(key, _)| self.keys.get(key)),
-            false => {
-                let mut keys = self.keys.range::<Key, _>(first..=last);
-                keys.find_map(|(key, name)| {
-                    let found = writes.binary_search_by(|(written, _)| written.cmp(key));
-                    found.is_ok().then_some(name)
-                })
-            }
-        };
+        if writes.len() <= self.keys.len() {
+            follows.extend(
+                writes
+                    .iter()
+                    .filter_map(|(key, _)| self.keys.get(key))
+                    .flatten(),
+            );
+        } else {
+            let is_written = |key| writes.binary_search_by(|it| it.0.cmp(key)).is_ok();
+            let keys = self.keys.range::<Key, _>(first..=last);
+            follows.extend(keys.filter(|it| is_written(it.0)).flat_map(|it| it.1));
+        }
+        follows.sort_unstable();
+        follows.dedup();
+        follows.retain(|name| *name != own);
+        let single = (follows.iter()).find(|name| !self.open[name].can_be_followed());
         let meets = |(a, b): &(Key, Key)| a <= last && first <= b;
         let between = || {
             let mut spans = self.spans.iter();
             spans.find_map(|(name, span)| (meets(span) && *name != own).then_some(*name))
         };
-        let name = single
-            .copied()
-            .filter(|name| *name != own)
-            .or_else(between)
-            .or_else(|| {
-                let mut staged = self
-                    .staged
-                    .iter_mut()
-                    .filter(|(name, _)| self.open.contains_key(name));
-                staged.find_map(|(name, parts)| {
-                    let mut keys = writes.iter().map(|(key, _)| key);
-                    keys.any(|key| parts.want(key, Bound::Included(key)))
-                        .then_some(*name)
-                })
-            })?;
-        self.wait_for(name, Timestamp::MAX)
-    }
-
-    fn wait_for(&mut self, name: CommitName, at: Timestamp) -> Option<oneshot::Receiver<()>> {
-        let open = self.open.get_mut(&name).filter(|open| open.at <= at)?;
-        let (sender, receiver) = oneshot::channel();
-        open.waiting.retain(|waiting| !waiting.is_canceled());
-        open.waiting.push(sender);
-        Some(receiver)
+        let name = single.copied().or_else(between).or_else(|| {
+            let mut staged = self
+                .staged
+                .iter_mut()
+                .filter(|(name, _)| self.open.contains_key(name));
+            staged.find_map(|(name, parts)| {
+                let mut keys = writes.iter().map(|(key, _)| key);
+                keys.any(|key| parts.want(key, Bound::Included(key)))
+                    .then_some(*name)
+            })
+        })?;
+        self.await_name(name)
     }
 
     /// Waits for the outcome of this one.
     pub fn await_name(&mut self, name: CommitName) -> Option<oneshot::Receiver<()>> {
-        self.wait_for(name, Timestamp::MAX)
+        let open = self.open.get_mut(&name)?;
+        let (sender, receiver) = oneshot::channel();
+        open.waiting.retain(|waiting| !waiting.is_canceled());
+        open.waiting.push(sender);
+        Some(receiver)
     }
 
     /// Gateways that have waited since before this are not answered any more: they have to ask what became of it.
@@ -459,5 +452,13 @@ impl Prepared {
     pub fn settled(&self) -> Timestamp {
         let first = self.open.values().map(|open| open.at).min();
         first.map_or(Timestamp::MAX, Timestamp::prev)
+    }
+}
+
+/// Of one key, or of the keys from one to below another. `None`: there are none.
+fn end_bound<'k>(start: &'k [u8], end: Option<&'k [u8]>) -> Option<Bound<&'k [u8]>> {
+    match end {
+        Some(end) => (start < end).then_some(Bound::Excluded(end)),
+        None => Some(Bound::Included(start)),
     }
 }

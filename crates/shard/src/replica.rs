@@ -4,8 +4,10 @@
 //! lease is here, a commit is validated, given its timestamp and queued in one step under one lock. Why a lease is safe
 //! stands in `leasing.rs`.
 
+mod beside_prepared;
 mod committing;
 mod deciding;
+mod deferring;
 mod errors;
 mod following;
 mod granting;
@@ -16,6 +18,8 @@ mod lapse_tests;
 mod leasing;
 mod lull;
 mod merging;
+#[cfg(test)]
+mod readable_tests;
 mod reading;
 mod scanning;
 mod split_holders;
@@ -202,6 +206,8 @@ struct State {
     /// How many parts the next entry resolves.
     parts_at_once: usize,
     prepared: Prepared,
+    /// No outcome is deferred before this.
+    defers_from: Timestamp,
     holds: Holds,
     /// Transactions whose outcome all shards have applied.
     forgotten: Vec<CommitName>,
@@ -355,6 +361,7 @@ impl Replica {
                 parts: BTreeMap::new(),
                 parts_at_once: 2,
                 prepared: Prepared::default(),
+                defers_from: Timestamp::ZERO,
                 holds: Holds::default(),
                 forgotten: Vec::new(),
             }),

@@ -1,6 +1,6 @@
 //! The way from a shard to its log.
 
-use crate::command::Command;
+use crate::command::{Command, CommitName};
 use sharding::ShardId;
 use txn::shard_server::LeaseId;
 use types::Error;
@@ -13,6 +13,8 @@ pub struct Proposal {
     /// The lease under which it was sequenced. Under another one it would come too late.
     pub lease: LeaseId,
     pub command: Command,
+    /// Transactions over several shards that write some of its keys. It must be refused unless their outcomes are before it in the log.
+    pub follows: Vec<CommitName>,
     /// Lasts until it is applied, if a traced statement waits for that.
     pub span: Span,
 }
@@ -30,6 +32,7 @@ impl Proposal {
             shard,
             lease,
             command,
+            follows: Vec::new(),
             span,
         }
     }
@@ -40,7 +43,7 @@ pub trait StoreLoop: Send + Sync {
     /// The order of a shard's proposals is that of these calls. Does not wait.
     fn propose(&self, proposal: Proposal);
 
-    /// The same of one that no client waits for: it may stay queued for some milliseconds, to share the syncs of the next one.
+    /// The same of one that no client waits for: it may stay queued for a moment, to share the syncs of a later one.
     fn propose_deferred(&self, proposal: Proposal) {
         self.propose(proposal);
     }

@@ -4,7 +4,7 @@
 //! too little: for a time that it does not cover the answer is "unknown", and the spans are scanned.
 //!
 //! Unlike [`crate::table_changes`] it notes a commit over several shards with its outcome, under its real timestamp. So it
-//! is complete up to a timestamp only once a read at that timestamp would not have to wait.
+//! is complete up to a timestamp only once the outcomes up to there are applied.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

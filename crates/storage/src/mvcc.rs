@@ -57,6 +57,7 @@ mod apply;
 mod changes;
 mod codec;
 mod cursor;
+mod overlay;
 mod scan;
 mod span;
 #[cfg(test)]
@@ -66,6 +67,7 @@ pub use apply::{Applier, apply, apply_sorted, put_first_versions};
 pub use changes::{Change, ChangeReader, Resume};
 pub use codec::MAX_KEY_BYTES;
 pub use cursor::{Cursor, LeafSource};
+pub use overlay::{Unapplied, overlay};
 pub use scan::{Page, Row, Rows, scan, visit};
 pub use span::{intent_key, is_damaged, replica_ranges, span_ranges};
 

@@ -8,7 +8,7 @@
 //! entries before it are then applied, in the same order everywhere, and of a key that one of them writes and
 //! that is not applied here yet, nothing is said. A leader proposes commits only once what earlier leaders left is
 //! applied, so those are its own. Tombstones count as nothing: each store removes its own when it likes.
-//! The same is said by the outcome of a prepare that is applied: until then no other entry writes its keys.
+//! The same is said by the outcome of a prepare that is applied: no entry between the two writes its keys.
 //!
 //! # Rows of dropped tables
 //! Whoever deletes them does so some at a time (`sql/src/ddl/cleanup.rs`). Once no query reads them any more, such a commit becomes one
@@ -31,8 +31,10 @@ use types::{Timestamp, key};
 /// Longer values are not put into the log once more.
 const VALUE_BYTES: usize = 4 << 10;
 
-/// An outcome with more writes says nothing: it cannot be refused, and its entry must find room on a full disk.
-const OUTCOME_WRITES: usize = 64;
+/// An outcome with more writes says nothing, and none has more bytes of values: it cannot be refused, and its entry must find room on
+/// a full disk.
+const OUTCOME_WRITES: usize = 256;
+const OUTCOME_BYTES: usize = 256 << 10;
 
 /// How long a query of another node may still read a table that was dropped since it began.
 const LONGEST_QUERY_MILLIS: u64 = 600_000;
@@ -88,7 +90,16 @@ pub(super) fn say_what_is_replaced(
         match command {
             Command::Commit(commit) => {
                 if commit.writes.len() <= most_writes && commit.replaced.is_empty() {
-                    commit.replaced = replaced(&commit.writes, commit.commit_ts, engine, is_known);
+                    let follows =
+                        |key: &Bytes| member.replica.unapplied_version(key, Timestamp::MAX);
+                    let is_known = |key: &Bytes| is_known(key) && follows(key).is_none();
+                    commit.replaced = replaced(
+                        &commit.writes,
+                        commit.commit_ts,
+                        engine,
+                        is_known,
+                        VALUE_BYTES,
+                    );
                 }
                 written.extend(keys(commit));
             }
@@ -97,7 +108,8 @@ pub(super) fn say_what_is_replaced(
                     && let Some(writes) = member.replica.prepared_writes(outcome.name)
                     && writes.len() <= OUTCOME_WRITES
                 {
-                    outcome.replaced = replaced(&writes, at, engine, is_known);
+                    let value_bytes = VALUE_BYTES.min(OUTCOME_BYTES / writes.len().max(1));
+                    outcome.replaced = replaced(&writes, at, engine, is_known, value_bytes);
                 }
             }
             _ => {}
@@ -174,7 +186,7 @@ fn cleared(
     })
 }
 
-/// The keys that commits write which are not applied yet. Those of prepared transactions are not written by others meanwhile.
+/// The keys that commits write which are not applied yet.
 fn keys_under_way(member: &Member) -> FxHashSet<Bytes> {
     let mut under_way = FxHashSet::default();
     for (_, command) in &member.proposed {
@@ -194,12 +206,13 @@ fn keys(commit: &Commit) -> impl Iterator<Item = Bytes> {
     commit.writes.iter().map(|(key, _)| key.clone())
 }
 
-/// `is_known`: whether the engine has what the entry will find under a key.
+/// `is_known`: whether the engine has what the entry will find under a key. Longer values than `value_bytes` are not said.
 fn replaced(
     writes: &[Write],
     commit_ts: Timestamp,
     engine: &dyn Engine,
     is_known: impl Fn(&Bytes) -> bool,
+    value_bytes: usize,
 ) -> Vec<Replaced> {
     let one = |(key, _): &Write| match is_known(key).then(|| mvcc::get_newest(engine, key)) {
         // Whoever applies it meets damage by itself.
@@ -207,7 +220,7 @@ fn replaced(
         // A shard that was split off has applied this outcome, and was merged again.
         Some(Ok(Some((at, _)))) if at >= commit_ts => Replaced::Unsaid,
         Some(Ok(None | Some((_, None)))) => Replaced::Nothing,
-        Some(Ok(Some((_, Some(value))))) if value.len() > VALUE_BYTES => Replaced::Unsaid,
+        Some(Ok(Some((_, Some(value))))) if value.len() > value_bytes => Replaced::Unsaid,
         Some(Ok(Some((at, Some(value))))) => Replaced::Version(at, value),
     };
     writes.iter().map(one).collect()

@@ -196,7 +196,7 @@ impl LogWriter {
         self.unsynced.is_some()
     }
 
-    /// Adds to the sync that waits. `work` has only messages and prepares that [`LogWriter::can_share_sync`]; `None`: the wait is over.
+    /// Adds to the sync that waits. `work` has only messages and proposals that [`LogWriter::can_share_sync`]; `None`: the wait is over.
     pub(super) fn write_more(&mut self, work: Option<Work>, outcome: &mut Outcome) {
         let may_wait = work.is_some();
         let work = work.unwrap_or_default();

@@ -172,8 +172,16 @@ impl LogWriter {
         let applied = member.group.log().applied();
         member.commit_ts = member.commit_ts.max(applied.commit_ts);
         let mut lost = Vec::new();
+        let last = persisted.committed.last().map(|it| it.position.index);
         for entry in persisted.committed {
             member.take_committed(entry, &mut lost)?;
+        }
+        // In other regions reads wait for a follower's apply.
+        if let Some(index) = last.filter(|_| !self.registry.is_spread())
+            && member.group.is_leader()
+            && member.ordinary_work().is_some()
+        {
+            self.outbox.committed(shard, index);
         }
         if !lost.is_empty() {
             let now = self.env.clock.monotonic_nanos();

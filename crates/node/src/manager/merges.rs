@@ -23,6 +23,8 @@ use std::time::Duration;
 use txn::shard_server::{Failure, Refusal};
 use types::{Error, Result, SqlState, StoreId};
 
+/// Twice what a follower may be behind because it hears later.
+const FOLLOWER_PATIENCE: Duration = Duration::from_millis(100);
 /// How long a frozen shard waits for what it is frozen for.
 const FROZEN_PATIENCE: Duration = Duration::from_secs(1);
 /// After this a shard is frozen for a merge that nobody is at any more.
@@ -279,25 +281,25 @@ impl Manager {
             return Err(not_merged(shard, "its replicas are being moved").into());
         }
         let seen = self.mover.inspect(shard).await?;
-        let behind = || {
-            Failure::from(not_merged(
-                shard,
-                "one of its replicas lacks a part of its log",
-            ))
-        };
-        if !have_all(&seen, seen.committed) {
-            return Err(behind());
-        }
+        self.until_all_have(shard, seen.committed, FOLLOWER_PATIENCE)
+            .await?;
         let frozen = self.shards.freeze(shard, generation).await?;
+        self.until_all_have(shard, frozen.at.index, FROZEN_PATIENCE)
+            .await?;
+        Ok(frozen)
+    }
+
+    async fn until_all_have(&self, shard: ShardId, index: u64, patience: Duration) -> Asked<()> {
         let mut waited = Duration::ZERO;
-        while !have_all(&self.mover.inspect(shard).await?, frozen.at.index) {
-            if waited >= FROZEN_PATIENCE {
-                return Err(behind());
+        while !have_all(&self.mover.inspect(shard).await?, index) {
+            if waited >= patience {
+                let why = "one of its replicas lacks a part of its log";
+                return Err(not_merged(shard, why).into());
             }
             self.env.clock.sleep(PAUSE).await;
             waited += PAUSE;
         }
-        Ok(frozen)
+        Ok(())
     }
 
     /// Sees to it that this shard, which ends at `at`, has a later generation than this.

@@ -28,11 +28,16 @@ impl Effect {
 }
 
 impl Member {
+    /// Of all that is committed and not applied. `None`: not all of it is ordinary.
+    pub(crate) fn ordinary_work(&self) -> Option<usize> {
+        let effects = self.committed.iter();
+        effects.map(|(_, it)| it.deferred_work()).sum()
+    }
+
     /// Whether this follower leaves what is committed for later.
     pub(crate) fn applies_later(&self) -> bool {
-        let work = || self.committed.iter().map(|(_, it)| it.deferred_work());
         self.may_defer
             && !self.group.is_leader()
-            && (work().sum::<Option<usize>>()).is_some_and(|it| (1..=MOST_DEFERRED).contains(&it))
+            && (self.ordinary_work()).is_some_and(|it| (1..=MOST_DEFERRED).contains(&it))
     }
 }

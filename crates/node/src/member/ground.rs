@@ -1,12 +1,12 @@
 //! What a leader's lease stands on, and what it allows.
 
-use super::Member;
+use super::{Effect, Member};
 use crate::lease_ends::{Basis, LeaseEnds, Voters};
 use crate::replica_record::Presence;
 use bytes::Bytes;
 use consensus::ReplicaId;
 use membership::liveness::{Liveness, Spell};
-use shard::{Command, Proposal};
+use shard::{Command, CommitName, Proposal};
 use sharding::ShardId;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
@@ -49,6 +49,19 @@ struct Bound {
 }
 
 impl Member {
+    /// Whether this leader's log has the outcomes of these transactions, or gets them with `next`. See [`Proposal::follows`].
+    pub(crate) fn has_outcomes(&self, names: &[CommitName], next: &[Command]) -> bool {
+        names.iter().all(|name| {
+            // Those of earlier terms may have been overwritten.
+            let proposed = (self.proposed.iter()).filter(|(at, _)| at.term == self.group.term());
+            let mut commands = next.iter().rev().chain(proposed.map(|(_, it)| it));
+            let mut effects = self.committed.iter().map(|(_, it)| it);
+            commands.any(|it| matches!(it, Command::Outcome(it) if it.name == *name))
+                || effects.any(|it| matches!(it, Effect::Outcome(it, _) if it.name == *name))
+                || !self.replica.is_open(*name)
+        })
+    }
+
     /// The stores of other voters that support this one, and in which spell.
     fn supporters(&self, liveness: &Liveness) -> Vec<(StoreId, Spell)> {
         let membership = self.group.membership();

@@ -392,3 +392,33 @@ fn a_leader_remembers_a_reader_that_has_acknowledged_only_one_more_entry() {
         assert_eq!(one.member.readers.until().is_some(), is_remembered);
     }
 }
+
+#[test]
+fn a_commit_cannot_follow_an_outcome_that_has_not_entered_the_log() {
+    let mut member = Node::new(1).member;
+    let name = CommitName(7);
+    let prepare = Prepare {
+        name,
+        at: NOW,
+        shards: Arc::default(),
+        writes: vec![("key".into(), None)],
+    };
+    let outcome = Outcome {
+        name,
+        commit_ts: Some(NOW),
+        decided_at: NOW,
+        shards: Arc::default(),
+        replaced: Vec::new(),
+    };
+    let command = || Command::Outcome(outcome.clone());
+    member.replica.prepare_applied(&prepare, 0);
+    assert!(!member.has_outcomes(&[name], &[]));
+    assert!(member.has_outcomes(&[name], &[command()]));
+    for (term, counts) in [(0, false), (member.group.term(), true)] {
+        member.proposed = [(Position { index: 5, term }, command())].into();
+        assert_eq!(member.has_outcomes(&[name], &[]), counts);
+    }
+    member.proposed.clear();
+    member.replica.outcome_applied(&outcome);
+    assert!(member.has_outcomes(&[name], &[]));
+}

@@ -1,7 +1,7 @@
 //! Many reads of one shard at one timestamp, with one look at what is in flight: see [`RowCursor`].
 //!
-//! A cursor is opened only when no commit is prepared, and does not know the keys of those that were in flight up to its timestamp
-//! then. Later ones get higher timestamps.
+//! A cursor does not know the keys of the commits that were in flight or prepared up to its timestamp when it was opened.
+//! Later ones get higher timestamps.
 //! So every leaf that the engine gives afterwards is right, as long as the rows are still the replica's. That is checked after each.
 
 use super::{LocalShards, answers};
@@ -12,13 +12,15 @@ use std::sync::Arc;
 use storage::mvcc::{self, LeafSource};
 use storage::{Leaf, Place};
 use txn::Footprint;
-use txn::kv::{RowCursor, Span};
+use txn::kv::{RowCursor, Span, Write};
 use types::Timestamp;
 
 pub(super) struct Cursor<'s> {
     source: Source<'s>,
     rows: mvcc::Cursor,
     in_flight: Vec<Footprint>,
+    /// Each sorted by key.
+    prepared: Vec<Arc<[Write]>>,
     /// Of single keys, for the shard's load.
     reads: u64,
 }
@@ -42,7 +44,8 @@ impl<'s> Cursor<'s> {
             shards.may_serve(at).ok()?;
             in_flight = replica.raise_without_waiting(at)?;
         }
-        (!replica.has_prepared()).then(|| Cursor {
+        Some(Cursor {
+            prepared: replica.prepared_up_to(at)?,
             source: Source {
                 shards,
                 replica,
@@ -57,7 +60,11 @@ impl<'s> Cursor<'s> {
     }
 
     fn is_in_flight(&self, start: &[u8], end: Option<&[u8]>) -> bool {
-        self.in_flight.iter().any(|it| it.writes(start, end))
+        let has_key = |writes: &Arc<[Write]>| {
+            let next = writes.get(writes.partition_point(|(key, _)| key[..] < *start));
+            next.is_some_and(|(key, _)| end.map_or(key[..] == *start, |end| key[..] < *end))
+        };
+        self.in_flight.iter().any(|it| it.writes(start, end)) || self.prepared.iter().any(has_key)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::committing::VALIDATION_ATTEMPTS;
 use super::{LocalShards, holder_is_unknown};
+use crate::prepared::Until;
 use crate::replica::{Replica, Told, Unfinished, lease_moved};
 use sharding::ShardId;
 use std::sync::Arc;
@@ -180,7 +181,9 @@ impl LocalShards {
         MaybeReady::pending(async move {
             let granted = locked.await?;
             if granted {
-                while let Some(outcome) = replica.await_outcome(&key, None, Timestamp::MAX) {
+                while let Some(outcome) =
+                    replica.await_outcome(&key, None, Timestamp::MAX, Until::Readable)
+                {
                     outcome.await.map_err(|_| holder_is_unknown())?;
                 }
             }

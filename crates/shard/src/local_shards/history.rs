@@ -1,6 +1,7 @@
 //! What commits have done to spans in some time: see [`txn::kv::Shards::history`].
 
 use super::LocalShards;
+use crate::prepared::Until;
 use crate::replica::Replica;
 use sharding::ShardId;
 use std::sync::atomic::Ordering;
@@ -41,7 +42,7 @@ impl LocalShards {
         }
         let (shards, asked) = (self.clone(), request.clone());
         let read = move |replica: &Replica, engine: &dyn Engine| page(replica, engine, &request);
-        let answer = self.read_at(replica, asked.upto, keys, holds, read);
+        let answer = self.read_at(replica, asked.upto, keys, Until::Applied, holds, read);
         // Again after the read: a sweep or the removal of a dropped table may have begun meanwhile.
         answer.map(move |page| -> std::result::Result<HistoryPage, Failure> {
             let page = page?;

@@ -3,6 +3,7 @@
 use super::committing::check_keys;
 use super::{LocalShards, holder_is_unknown};
 use crate::command::{CommitName, StagedPart};
+use crate::prepared::Until;
 use sharding::ShardId;
 use txn::shard_server::{Answer, Failure};
 use txn::{LockMode, Part, TxnId, WaitPolicy};
@@ -34,7 +35,9 @@ impl LocalShards {
             shards.check_room(part.bytes as u64)?;
             // Those that are prepared from now on write other keys than this transaction, which has its locks.
             let (now, end) = (shards.time.now(), [&part.last[..], b"\0"].concat());
-            while let Some(outcome) = replica.await_outcome(&part.first, Some(&end), now) {
+            while let Some(outcome) =
+                replica.await_outcome(&part.first, Some(&end), now, Until::Applied)
+            {
                 outcome.await.map_err(|_| holder_is_unknown())?;
             }
             let name = CommitName(txn.0);

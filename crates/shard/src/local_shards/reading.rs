@@ -1,6 +1,7 @@
 //! Reads of keys and spans, once no commit in flight can change what they find.
 
 use super::{LocalShards, answers, holder_is_unknown};
+use crate::prepared::Until;
 use crate::replica::Replica;
 use sharding::ShardId;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ impl LocalShards {
     ) -> Answer<Option<(Value, Timestamp)>> {
         let replica = ready!(self.replica(shard));
         if at == Timestamp::MAX {
-            if let Some(outcome) = replica.await_outcome(key, None, at) {
+            if let Some(outcome) = replica.await_outcome(key, None, at, Until::Readable) {
                 let (shards, key) = (self.clone(), Key::copy_from_slice(key));
                 return MaybeReady::pending(async move {
                     outcome.await.map_err(|_| holder_is_unknown())?;
@@ -36,7 +37,11 @@ impl LocalShards {
             return MaybeReady::ready(self.read_standing(&replica, (key, None), at, get));
         }
         // First up to where nothing new comes, then what is open below it.
-        if at <= replica.settled_at() && replica.await_outcome(key, None, at).is_none() {
+        if at <= replica.settled_at()
+            && replica
+                .await_outcome(key, None, at, Until::Readable)
+                .is_none()
+        {
             ready!(self.readable(at).map_err(Failure::from));
             let read = read_key(&replica, &*self.engine, self.gateway, key, at);
             ready!(self.not_cleared(key, at));
@@ -51,6 +56,7 @@ impl LocalShards {
             replica,
             at,
             (key.clone(), None),
+            Until::Readable,
             holds,
             move |replica, engine| read_key(replica, engine, gateway, &key, at),
         )
@@ -70,7 +76,7 @@ impl LocalShards {
                 shards.newest_version(shard, &key).await
             });
         }
-        if let Some(outcome) = replica.await_outcome(key, None, Timestamp::MAX) {
+        if let Some(outcome) = replica.await_outcome(key, None, Timestamp::MAX, Until::Readable) {
             let (shards, key) = (self.clone(), Key::copy_from_slice(key));
             return MaybeReady::pending(async move {
                 outcome.await.map_err(|_| holder_is_unknown())?;
@@ -78,7 +84,10 @@ impl LocalShards {
             });
         }
         replica.load.read(self.gateway, key, 0);
-        let newest = mvcc::newest_version(&*self.engine, key);
+        let prepared = replica
+            .unapplied_version(key, Timestamp::MAX)
+            .map(|it| it.2);
+        let newest = mvcc::newest_version(&*self.engine, key).map(|stored| stored.max(prepared));
         let newest = self.replicas.checked(&replica, newest);
         ready!(self.holds_now(&replica));
         ready!(self.check_key(&replica, key));
@@ -112,13 +121,20 @@ impl LocalShards {
         }
         let gateway = self.gateway;
         let keys = (request.span.start.clone(), Some(request.span.end.clone()));
-        self.read_at(replica, request.at, keys, holds, move |replica, engine| {
-            let page = replica.scan(engine, gateway, &request)?;
-            Ok(ScanPage {
-                rows: page.rows,
-                resume: page.resume.or(border),
-            })
-        })
+        self.read_at(
+            replica,
+            request.at,
+            keys,
+            Until::Readable,
+            holds,
+            move |replica, engine| {
+                let page = replica.scan(engine, gateway, &request)?;
+                Ok(ScanPage {
+                    rows: page.rows,
+                    resume: page.resume.or(border),
+                })
+            },
+        )
     }
 
     pub(super) fn show_rows(
@@ -139,12 +155,13 @@ impl LocalShards {
             return Some(Err(error.into()));
         }
         // What must be waited for is not shown.
-        let undecided = || replica.await_outcome(&span.start, Some(&span.end), request.at);
+        let undecided =
+            || replica.await_outcome(&span.start, Some(&span.end), request.at, Until::Readable);
         let in_flight = replica.raise(&span.start, Some(&span.end), request.at);
         if in_flight.is_some() || undecided().is_some() {
             return None;
         }
-        let snapshot = self.engine.snapshot();
+        let snapshot = replica.snapshot(&*self.engine, &span.start, &span.end, request.at);
         if let Err(failure) = self.not_cleared(&span.start, request.at) {
             return Some(Err(failure));
         }
@@ -188,6 +205,7 @@ impl LocalShards {
         replica: Arc<Replica>,
         at: Timestamp,
         (start, end): (Key, Option<Key>),
+        until: Until,
         holds: impl FnOnce(&Replica) -> bool + Send + 'static,
         read: impl FnOnce(&Replica, &dyn Engine) -> storage::Result<T> + Send + 'static,
     ) -> Answer<T> {
@@ -196,7 +214,8 @@ impl LocalShards {
         }
         let first = start.clone();
         let settled = replica.raise(&start, end.as_deref(), at);
-        let undecided = move |replica: &Replica| replica.await_outcome(&start, end.as_deref(), at);
+        let undecided =
+            move |replica: &Replica| replica.await_outcome(&start, end.as_deref(), at, until);
         let waits = match settled {
             Some(settled) => Some(settled),
             None => undecided(&replica),
@@ -237,12 +256,28 @@ fn read_key(
     key: &[u8],
     at: Timestamp,
 ) -> storage::Result<Option<(Value, Timestamp)>> {
-    let mut found = mvcc::get(engine, key, at)?;
-    let durable = replica.durable_up_to();
-    if at > durable && found.as_ref().is_none_or(|(_, written)| *written > durable) {
-        found = mvcc::get(engine, key, durable)?;
-    }
+    let found = match replica.unapplied_version(key, at) {
+        // A shard that was split off may have applied the outcome and later commits, and have been merged again.
+        Some((_, value, written)) if mvcc::newest_version(engine, key)? < Some(written) => {
+            value.map(|value| (value, written))
+        }
+        _ => read_stored(replica, engine, key, at)?,
+    };
     let bytes = found.as_ref().map_or(0, |(value, _)| value.len());
     replica.load.read(gateway, key, bytes);
+    Ok(found)
+}
+
+fn read_stored(
+    replica: &Replica,
+    engine: &dyn Engine,
+    key: &[u8],
+    at: Timestamp,
+) -> storage::Result<Option<(Value, Timestamp)>> {
+    let found = mvcc::get(engine, key, at)?;
+    let durable = replica.durable_up_to();
+    if at > durable && found.as_ref().is_none_or(|(_, written)| *written > durable) {
+        return mvcc::get(engine, key, durable);
+    }
     Ok(found)
 }

@@ -63,10 +63,18 @@ impl Replica {
         if let Body::Staged(staged) = &request.body {
             state.check_staged(request.txn, staged)?;
         }
-        if let Some(wait) = state.await_prepared(&request) {
-            self.shared.store_loop.hurry();
-            return Ok(Submit::Wait(wait, request));
-        }
+        let follows = match state.follow_prepared(&request) {
+            Ok(follows) => follows,
+            Err(wait) => {
+                self.shared.store_loop.hurry();
+                return Ok(Submit::Wait(wait, request));
+            }
+        };
+        let propose = |command| {
+            let mut proposal = Proposal::new(self.shard, lease, command);
+            proposal.follows = follows;
+            self.shared.store_loop.propose(proposal);
+        };
         if !request.read_spans.is_empty() {
             if let Some(key) = state.prepared.meeting(&request.read_spans, request.read_at) {
                 self.shared.metrics.validation_failures.increment(1);
@@ -130,7 +138,8 @@ impl Replica {
             let mut open = Open::new(&prepare, ends.unwrap_or_default(), false, now_nanos);
             open.catalog_before = catalog_before;
             open.reply = Some(reply);
-            self.prepare(&mut state, lease, prepare, participants.begun, open)?;
+            self.prepare(&mut state, &prepare, participants.begun, open)?;
+            propose(Command::Prepare(prepare));
             return Ok(Submit::Queued(answer, at));
         }
         let committer = Committer {
@@ -159,9 +168,7 @@ impl Replica {
         });
         // The safe timestamp does not move: it was below this commit's and stays so. But a store
         // without open commits says "the last one given", which is still the right answer.
-        self.shared
-            .store_loop
-            .propose(Proposal::new(self.shard, lease, command));
+        propose(command);
         Ok(Submit::Queued(answer, at))
     }
 

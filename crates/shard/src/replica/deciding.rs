@@ -7,7 +7,7 @@
 //! where it meets the transaction's keys.
 
 use super::errors::shutting_down;
-use super::{Body, Replica, Request, Shared, State};
+use super::{Replica, Request, Shared, State};
 use crate::command::{Command, CommitName, Outcome, Prepare};
 use crate::prepared::{Known, Open, touches};
 use crate::store_loop::Proposal;
@@ -27,8 +27,6 @@ const PREPARE_MILLIS: u64 = 60_000;
 const SILENT_MILLIS: u64 = 500;
 /// How long it is remembered that a transaction was refused.
 const REFUSED_MILLIS: u64 = 10 * PREPARE_MILLIS;
-/// While so many transactions have locks at a store, one is likely to commit soon (PostgreSQL's `commit_siblings`).
-const SIBLINGS: usize = 2;
 
 /// A transaction over several shards that its gateway has left behind.
 #[derive(Clone, Debug)]
@@ -57,22 +55,6 @@ pub enum Told<T> {
 }
 
 impl State {
-    /// A commit waits for the outcome of a transaction that writes one of its keys.
-    pub(super) fn await_prepared(&mut self, request: &Request) -> Option<oneshot::Receiver<()>> {
-        if self.prepared.is_empty() {
-            return None;
-        }
-        match &request.body {
-            Body::Whole(writes) => self.prepared.await_writes(request.txn, writes),
-            // What it has read may stand in for locks, and then others may have come since.
-            Body::Staged(_) if request.reads_promised => {
-                self.prepared.await_parts(CommitName(request.txn.0))
-            }
-            // Each part has waited when it was staged.
-            Body::Staged(_) => None,
-        }
-    }
-
     /// The gateway's own timestamp, where nothing was given above it: then all shards of the transaction give the same.
     ///
     /// It may lie below this node's clock. So an answer that must stay true up to a timestamp has to raise the sequencer;
@@ -100,11 +82,11 @@ impl Replica {
             .store(!state.prepared.is_empty(), Ordering::SeqCst);
     }
 
+    /// The caller proposes it, under the same lock.
     pub(super) fn prepare(
         &self,
         state: &mut State,
-        lease: LeaseId,
-        prepare: Prepare,
+        prepare: &Prepare,
         begun: Timestamp,
         mut open: Open,
     ) -> Result<(), Failure> {
@@ -132,9 +114,6 @@ impl Replica {
         // Before anybody can read at its timestamp.
         self.note_prepared(state);
         self.observe(state, at);
-        self.shared
-            .store_loop
-            .propose(Proposal::new(self.shard, lease, Command::Prepare(prepare)));
         Ok(())
     }
 
@@ -235,7 +214,10 @@ impl Replica {
         };
         if let Some(at) = outcome.commit_ts {
             self.note_commit(&mut state, open.footprint(), at);
-            self.reach(&mut state, open.at, at, open.writes_catalog);
+            // Else that was done when it became readable.
+            if !open.can_be_followed() {
+                self.reach(&mut state, open.at, at, open.writes_catalog);
+            }
         }
         drop(state);
         self.shared.release([TxnId(name.0)]);
@@ -333,20 +315,30 @@ impl Replica {
         if state.closed.is_some() {
             return Err(shutting_down().into());
         }
+        let mut is_readable = false;
         if let Some(open) = state.prepared.get_mut(name) {
             if std::mem::replace(&mut open.is_decided, true) {
                 return Ok(());
             }
             open.commit_ts = commit_ts;
+            is_readable = open.is_readable();
             let (given, writes_catalog) = (open.at, open.writes_catalog);
             if let Some((parts, at)) = state.prepared.staged.get(&name).zip(commit_ts) {
                 // Its versions appear from now on.
                 let footprint = parts.footprint();
                 self.note_commit(state, footprint, at);
                 self.reach(state, given, at, writes_catalog);
+            } else if let Some(at) = commit_ts.filter(|_| !writes_catalog) {
+                // Where another store ends the transaction, this shard has not been told to advance.
+                self.observe(state, at);
+                self.reach(state, given, at, writes_catalog);
+                self.shared.promises.end(TxnId(name.0), &self.shared.time);
             }
         }
         self.propose_next(state, lease, name, commit_ts);
+        if is_readable {
+            state.prepared.wake(name);
+        }
         Ok(())
     }
 
@@ -362,7 +354,9 @@ impl Replica {
             return;
         }
         let open = state.prepared.get_mut(name);
-        let may_be_deferred = open.as_ref().is_some_and(|open| open.may_be_deferred());
+        let may_be_deferred = open
+            .as_ref()
+            .is_some_and(|open| open.may_be_deferred(&self.descriptor()));
         let outcome = Outcome {
             name,
             commit_ts,
@@ -371,8 +365,8 @@ impl Replica {
             replaced: Vec::new(),
         };
         let proposal = Proposal::new(self.shard, lease, Command::Outcome(outcome));
-        match may_be_deferred && self.shared.locks.transactions() >= SIBLINGS {
-            true => self.shared.store_loop.propose_deferred(proposal),
+        match may_be_deferred {
+            true => self.propose_or_defer(state, proposal),
             false => self.shared.store_loop.propose(proposal),
         }
     }
@@ -425,9 +419,11 @@ impl Replica {
         })
     }
 
-    /// An outcome did not come into the log: whoever waits for it asks the next lease holder.
+    /// An outcome, or its forgetting, did not come into the log: whoever waits for it asks the next lease holder.
     pub fn outcome_lost(&self, name: CommitName) {
         let mut state = self.state.lock();
+        // On a full disk it would be refused again with the commit that takes it along.
+        self.pause_deferring(&mut state);
         let never = state.prepared.get_mut(name).is_some_and(|open| {
             open.is_decided = false;
             open.is_refusal()
@@ -466,11 +462,10 @@ impl Replica {
         forgotten.sort_unstable();
         forgotten.dedup();
         if !forgotten.is_empty() {
-            self.shared.store_loop.propose(Proposal::new(
-                self.shard,
-                lease,
-                Command::Forget(forgotten),
-            ));
+            self.propose_or_defer(
+                &state,
+                Proposal::new(self.shard, lease, Command::Forget(forgotten)),
+            );
         }
         let open = state.prepared.open().filter(|(_, open)| {
             open.is_applied && !open.is_decided && open.since_nanos < before_nanos
@@ -490,31 +485,6 @@ impl Replica {
             outcome: Some(outcome.commit_ts),
         });
         open.chain(ended).collect()
-    }
-
-    /// Whoever reads these keys at `at` waits for this first, if there is something to wait for.
-    pub fn await_outcome(
-        &self,
-        start: &[u8],
-        end: Option<&[u8]>,
-        at: Timestamp,
-    ) -> Option<oneshot::Receiver<()>> {
-        if !self.has_prepared.load(Ordering::SeqCst) {
-            return None;
-        }
-        let mut state = self.state.lock();
-        let outcome = match end {
-            Some(end) => state.prepared.await_span(start, end, at),
-            None => state.prepared.await_key(start, at),
-        };
-        if outcome.is_some() {
-            self.shared.store_loop.hurry();
-        }
-        if state.closed.is_some() {
-            // No outcome will be applied here any more.
-            state.prepared.leave_waiting();
-        }
-        outcome
     }
 
     pub fn has_prepared(&self) -> bool {

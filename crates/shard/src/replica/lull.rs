@@ -56,6 +56,7 @@ impl Lull {
                 break;
             }
         }
+        lull.replica.apply_outcomes(clock).await;
         lull
     }
 }

@@ -47,7 +47,7 @@ impl Replica {
             .flatten();
         let start = later.as_ref().unwrap_or(&span.start);
         let page = mvcc::scan(
-            &*engine.snapshot(),
+            &*self.snapshot(engine, start, &span.end, *at),
             start,
             &span.end,
             *at,

@@ -238,7 +238,15 @@ mod tests {
         };
         replica.resolve_applied(&first);
         assert!(!locks.is_known(txn));
-        assert!(replica.await_outcome(b"a", None, at).is_none());
-        assert!(replica.await_outcome(b"b", None, at).is_some());
+        assert!(
+            replica
+                .await_outcome(b"a", None, at, crate::prepared::Until::Readable)
+                .is_none()
+        );
+        assert!(
+            replica
+                .await_outcome(b"b", None, at, crate::prepared::Until::Readable)
+                .is_some()
+        );
     }
 }

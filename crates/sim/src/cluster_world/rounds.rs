@@ -7,6 +7,7 @@ use bytes::Bytes;
 use sql::instance::{Instance, InstanceOptions, StartupParams};
 use sql::response::Response;
 use sql::session::Session;
+use txn::LockedRow;
 use txn::kv::{Isolation, LockMode, ReadScope, WaitPolicy};
 use types::Result;
 
@@ -86,15 +87,7 @@ fn a_commit_takes_one_round_over_however_many_shards_and_none_without_writes() {
     let took = world.carry_out(NodeId(1), async |gateway| -> Result<[u64; 4]> {
         split(&gateway).await?;
         let all: Vec<u8> = (0..SHARDS).collect();
-        let router = gateway.store.router();
-        let leases = gateway.store.leases();
-        let here = all.iter().copied();
-        let here: Vec<u8> = here
-            .filter(|at| {
-                let shard = router.route(&key(*at)).shard.id;
-                leases.iter().any(|lease| lease.shard == shard)
-            })
-            .collect();
+        let (here, _) = here_and_elsewhere(&gateway);
         assert!((2..all.len()).contains(&here.len()), "{here:?}");
         Ok([
             rounds(&gateway, &[]).await?,
@@ -105,6 +98,58 @@ fn a_commit_takes_one_round_over_however_many_shards_and_none_without_writes() {
         ])
     });
     assert_eq!(took, [0, 1, 1, 2]);
+}
+
+/// The shards whose lease is at the gateway, and the others.
+fn here_and_elsewhere(gateway: &Gateway) -> (Vec<u8>, Vec<u8>) {
+    let (router, leases) = (gateway.store.router(), gateway.store.leases());
+    (0..SHARDS).partition(|at| {
+        let shard = router.route(&key(*at)).shard.id;
+        leases.iter().any(|lease| lease.shard == shard)
+    })
+}
+
+#[test]
+fn writers_of_the_same_rows_in_several_shards_take_one_round_each() {
+    const WRITERS: u8 = 10;
+    let took = distant_nodes().carry_out(NodeId(1), async |gateway| -> Result<u64> {
+        split(&gateway).await?;
+        let (here, _) = here_and_elsewhere(&gateway);
+        assert!(here.len() > 1);
+        commit(&gateway, &here).await?;
+        let (before, mut last) = (gateway.env.clock.monotonic_nanos(), Bytes::from("written"));
+        for number in 0..WRITERS {
+            let mut txn = gateway.coordinator.begin(Isolation::ReadCommitted, false);
+            let next = Bytes::from(vec![number]);
+            for shard in &here {
+                let row = txn.lock_and_get(&key(*shard), LockMode::Exclusive, WaitPolicy::NoWait);
+                assert_eq!(row.await?, LockedRow::Unchanged(Some(last.clone())));
+                txn.put(key(*shard), next.clone())?;
+            }
+            txn.commit().await?;
+            last = next;
+        }
+        Ok((gateway.env.clock.monotonic_nanos() - before + MILLI) / (2 * LATENCY_NANOS))
+    });
+    assert_eq!(took, u64::from(WRITERS));
+}
+
+#[test]
+fn a_writer_does_not_wait_for_a_serializable_reader_that_has_ended() {
+    let took = distant_nodes().carry_out(NodeId(1), async |gateway| -> Result<u64> {
+        split(&gateway).await?;
+        let (here, elsewhere) = here_and_elsewhere(&gateway);
+        let mut txn = gateway.coordinator.begin(Isolation::Serializable, false);
+        txn.begin_statement(ReadScope::All).await?;
+        txn.get(&key(elsewhere[0])).await?;
+        txn.lock(&key(here[0]), LockMode::Exclusive, WaitPolicy::NoWait)
+            .await?;
+        txn.put(key(here[0]), Bytes::new())?;
+        txn.commit().await?;
+        commit(&gateway, &elsewhere[..1]).await
+    });
+    // The way there and back, and a round.
+    assert_eq!((took + MILLI) / (2 * LATENCY_NANOS), 2);
 }
 
 #[test]
