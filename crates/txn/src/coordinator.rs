@@ -4,7 +4,7 @@ use crate::advisory::AdvisoryLocks;
 use crate::budget::NodeBudget;
 use crate::kv::{Isolation, ReadScope, Shards, TxnId};
 use crate::snapshots::ActiveSnapshots;
-use crate::transaction::Transaction;
+use crate::transaction::{SnapshotGuard, Transaction};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use types::env::{Env, Scratch};
@@ -19,6 +19,16 @@ pub struct Limits {
     pub node_bytes: usize,
     /// A transaction's writes go to disk when they take so many bytes, or a quarter of its memory.
     pub spill_bytes: usize,
+}
+
+/// Writes are spilled when they take this part of a transaction's memory at the latest.
+const SPILL_FRACTION: usize = 4;
+
+impl Limits {
+    /// Bytes of a transaction's writes that stay in memory.
+    pub(crate) fn most_buffered(&self) -> usize {
+        (self.spill_bytes).min(self.transaction_bytes / SPILL_FRACTION)
+    }
 }
 
 impl Default for Limits {
@@ -105,6 +115,11 @@ impl Coordinator {
     /// moments.
     pub fn read_timestamp(&self, scope: ReadScope<'_>) -> MaybeReady<Result<Timestamp>> {
         self.shared.shards.read_timestamp(scope)
+    }
+
+    /// Keeps what a snapshot sees from being collected. A transaction holds that snapshot during this call.
+    pub fn hold_snapshot(&self, at: Timestamp) -> SnapshotGuard {
+        SnapshotGuard::new(&self.shared, at.0, at)
     }
 
     pub fn shards(&self) -> &Arc<dyn Shards> {

@@ -52,7 +52,9 @@ pub use savepoint::SavepointId;
 pub use sequencer::{Footprint, Sequencer};
 pub use snapshots::ActiveSnapshots;
 pub use sorter::Sorter;
-pub use transaction::{LockedRow, ReadTime, SnapshotGuard, Suspended, Transaction};
+pub use transaction::{
+    KeySet, LockedRow, ReadTime, ScratchPage, SnapshotGuard, Suspended, Transaction,
+};
 
 #[cfg(test)]
 mod transaction_tests;

@@ -32,10 +32,12 @@ mod large;
 mod nested;
 mod preparing;
 mod release;
+mod scratch;
 mod snapshots;
 
 pub use ahead::LockedRow;
 pub use nested::Suspended;
+pub use scratch::{KeySet, ScratchPage};
 
 use crate::budget::Charge;
 use crate::coordinator::Shared;
@@ -52,6 +54,7 @@ use crate::snapshots::Slot;
 use ahead::KnownRows;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
+use types::env::ScratchFile;
 use types::{Error, MaybeReady, Result, SqlState, Timestamp, long_work};
 
 /// Memory of a remembered lock beside its key, or of a span that was read.
@@ -107,6 +110,8 @@ pub struct Transaction {
     buffer: WriteBuffer,
     /// See [`Transaction::stage`].
     staged: Vec<Staged>,
+    /// See [`Transaction::write_page`].
+    pages: Option<Arc<dyn ScratchFile>>,
     /// Keys locked, or queued for, with the mode known to be held.
     locks: FxHashMap<Key, Option<LockMode>>,
     /// The same keys in the order in which they were first asked for.
@@ -151,6 +156,7 @@ impl Transaction {
             statements: 0,
             buffer: WriteBuffer::default(),
             staged: Vec::new(),
+            pages: None,
             notes_rows: true,
             locks: FxHashMap::default(),
             lock_log: Vec::new(),
@@ -541,12 +547,7 @@ impl Transaction {
     /// Keeps what the current snapshot sees from being collected, also after this transaction.
     pub fn hold_snapshot(&mut self) -> Result<SnapshotGuard> {
         let at = self.read_timestamp()?;
-        let slot = self.shared.snapshots.enter(self.id.0 as u64);
-        self.shared.snapshots.choose(&slot, at);
-        Ok(SnapshotGuard {
-            shared: Arc::clone(&self.shared),
-            slot: Some(slot),
-        })
+        Ok(SnapshotGuard::new(&self.shared, self.id.0 as u64, at))
     }
 
     /// Commits, durably and visibly to all who begin afterwards. Without writes there is nothing to
@@ -598,6 +599,9 @@ impl Transaction {
                 self.shared.shards.unlock_all(self.id);
             }
             self.leave_snapshot();
+        }
+        if let Some(file) = self.pages.take() {
+            long_work::discard(file);
         }
         // Everything that takes memory is charged.
         if self.charge.is_taken() {
@@ -660,6 +664,18 @@ impl Transaction {
 pub struct SnapshotGuard {
     shared: Arc<Shared>,
     slot: Option<Slot>,
+}
+
+impl SnapshotGuard {
+    /// `hint` spreads guards over the slots.
+    pub(crate) fn new(shared: &Arc<Shared>, hint: u64, at: Timestamp) -> SnapshotGuard {
+        let slot = shared.snapshots.enter(hint);
+        shared.snapshots.choose(&slot, at);
+        SnapshotGuard {
+            shared: Arc::clone(shared),
+            slot: Some(slot),
+        }
+    }
 }
 
 impl Drop for SnapshotGuard {

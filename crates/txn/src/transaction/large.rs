@@ -5,15 +5,14 @@
 //! | writes                   | spilled to the gateway's disk (`spill`), staged in the shards for the commit |
 //! | notes of locks           | no more are made; the lease holder keeps spans (`lock_table`)              |
 //! | what SERIALIZABLE read   | neighbouring spans are joined (`read_set`)                                 |
+//! | what a statement has yet to do | pages on the gateway's disk (`scratch`)                              |
 
 use super::{NOTE_BYTES, Transaction};
 use crate::kv::{CommitRequest, Committed, Shards, TxnId};
 use std::sync::Arc;
 use types::{MaybeReady, Result};
 
-/// Writes are spilled when they take this part of a transaction's memory at the latest.
-const SPILL_FRACTION: usize = 4;
-/// So many times sooner, while all transactions together take half of their memory.
+/// Writes are spilled so many times sooner while all transactions together take half of their memory.
 const CROWDED_FRACTION: usize = 16;
 /// The part of a transaction's memory that is for notes of locks.
 const NOTES_FRACTION: usize = 16;
@@ -58,10 +57,7 @@ impl Transaction {
 
     pub(super) fn pay_write(&mut self, bytes: usize) -> Result<()> {
         let shared = &self.shared;
-        let most = shared
-            .limits
-            .spill_bytes
-            .min(shared.limits.transaction_bytes / SPILL_FRACTION);
+        let most = shared.limits.most_buffered();
         let buffered = self.buffer.bytes();
         if buffered > most / CROWDED_FRACTION
             && (buffered + bytes > most || shared.budget.used() > shared.limits.node_bytes / 2)
