@@ -8,6 +8,7 @@ mod numbers;
 mod parts;
 mod prepared;
 pub mod random;
+mod snapshots;
 mod stories;
 mod temporary;
 mod transactions;

@@ -5,6 +5,7 @@ mod answers;
 mod faults;
 mod joins;
 mod samples;
+mod snapshots;
 
 use crate::gateways::Client;
 use bytes::Bytes;
@@ -14,6 +15,7 @@ use sql::peers::Peers;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use txn::Coordinator;
+use txn::history::{HistoryPage, HistoryRequest};
 use txn::kv::{
     Changes, CommitRequest, Committed, Key, Location, LockMode, ReadScope, ScanPage, ScanRequest,
     Shards, Span, TxnId, Value, WaitPolicy,
@@ -226,6 +228,10 @@ impl Shards for Node {
 
     fn changes(&self, span: &Span, after: Timestamp, upto: Timestamp) -> Changes {
         self.shards.changes(span, after, upto)
+    }
+
+    fn history(&self, request: &HistoryRequest) -> MaybeReady<Result<HistoryPage>> {
+        self.shards.history(request)
     }
 
     fn read_timestamp(&self, scope: ReadScope<'_>) -> MaybeReady<Result<Timestamp>> {

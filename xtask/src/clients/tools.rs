@@ -58,6 +58,10 @@ pub async fn run(dsn: &str, scratch: &Scratch) -> Result<Vec<Step>> {
             tools.there_and_back(&bin, &dump),
         ));
         steps.push(step(
+            &format!("{name}: the same with three jobs"),
+            tools.with_jobs(&bin, &dump),
+        ));
+        steps.push(step(
             &format!("{name}: it comes back into PostgreSQL"),
             restored_by_postgres(&tools, &dump).await,
         ));
@@ -124,6 +128,12 @@ impl Tools {
         run_psql(&self.bin, &self.dsn, &["-c", &create])
     }
 
+    fn made_anew(&self, database: &str) -> Result<()> {
+        let drop = format!("DROP DATABASE IF EXISTS {database}");
+        run_psql(&self.bin, &self.dsn, &["-c", &drop])?;
+        self.made(database)
+    }
+
     fn drop_all(&self) -> Result<()> {
         for database in [DATABASE, RESTORED] {
             let drop = format!("DROP DATABASE IF EXISTS {database}");
@@ -139,10 +149,26 @@ impl Tools {
     }
 
     fn there_and_back(&self, bin: &Path, dump: &Path) -> Result<()> {
-        let drop = format!("DROP DATABASE IF EXISTS {RESTORED}");
-        run_psql(&self.bin, &self.dsn, &["-c", &drop])?;
-        self.made(RESTORED)?;
+        self.made_anew(RESTORED)?;
         self.psql(RESTORED, &["-f", &dump.to_string_lossy()])?;
+        self.compare_restored(bin, dump)
+    }
+
+    /// The jobs of pg_dump share a snapshot, and those of pg_restore define things beside each other.
+    fn with_jobs(&self, bin: &Path, dump: &Path) -> Result<()> {
+        let folder = dump.with_extension("jobs");
+        let run = |program: &str, database: &str, before_folder: &[&str]| {
+            let mut tool = within(TOOL_LIMIT, bin.join(program));
+            tool.args(["-Fd", "-j3", "-d", &of_database(&self.dsn, database)]);
+            run_quietly(tool.args(before_folder).arg(&folder))
+        };
+        run("pg_dump", DATABASE, &["-f"])?;
+        self.made_anew(RESTORED)?;
+        run("pg_restore", RESTORED, &["--exit-on-error"])?;
+        self.compare_restored(bin, dump)
+    }
+
+    fn compare_restored(&self, bin: &Path, dump: &Path) -> Result<()> {
         let again = dump.with_extension("again");
         self.dump(bin, RESTORED, &again)?;
         let (first, second) = (statements(dump)?, statements(&again)?);

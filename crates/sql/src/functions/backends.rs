@@ -6,6 +6,7 @@ use crate::access::{denied, roles};
 use crate::context::StatementContext;
 use crate::monitor::functions::{reset_statements, reset_uses};
 use crate::peers::survey::Survey;
+use crate::session::exported;
 use crate::waiting::Call;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,6 +45,7 @@ pub(super) fn register(registry: &mut Registry) {
         reset_uses(context, args).map(|_| Datum::void())
     });
     register_statements_reset(&mut d);
+    d.strict("pg_export_snapshot() text", exported::export);
     // Each look at the sessions is a new one.
     d.strict("pg_stat_clear_snapshot() void", |_, _| Ok(Datum::void()));
     d.nullable("pg_notify(text, text) void", |context, args| {

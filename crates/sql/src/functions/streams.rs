@@ -13,7 +13,8 @@ use types::packed::lsn::{Lsn, PG_LSN};
 use types::{CompositeType, Datum, Error, MaybeReady, Numeric, Result, SqlState, SqlType};
 
 /// The functions that tell of all commits up to the statement's snapshot, which therefore is taken of all shards.
-pub(crate) const OF_ALL_SHARDS: [&str; 4] = [
+pub(crate) const OF_ALL_SHARDS: [&str; 5] = [
+    "pg_export_snapshot",
     "set phantom.changes",
     "pg_current_wal_lsn",
     "pg_current_wal_flush_lsn",

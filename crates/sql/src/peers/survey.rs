@@ -31,6 +31,9 @@ pub struct SessionLine {
     pub query_id: Option<i64>,
     /// See [`TxnId::session`].
     pub holder: u128,
+    /// The timestamps of the snapshots that its transaction has exported.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exported: Vec<u64>,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -74,6 +77,7 @@ impl Survey {
                 activity,
                 query_id: Some(session.query_id.load(Relaxed)).filter(|id| *id != 0),
                 holder,
+                exported: session.exported.timestamps(),
             }
         });
         let node = instance.peers.get().map_or(0, |peers| peers.own_node().0);

@@ -196,7 +196,7 @@ impl Binder<'_> {
 
     /// Forms that look like functions and have rules of their own, then ordinary functions.
     pub(super) fn special_or_call(&mut self, name: &str, arguments: Vec<Typed>) -> Result<Typed> {
-        self.has_effects |= matches!(name, "set_config" | "pg_notify");
+        self.has_effects |= matches!(name, "set_config" | "pg_notify" | "pg_export_snapshot");
         self.changes_settings |= name == "set_config";
         let arguments = match self.advisory(name, arguments)? {
             Ok(locking) => return Ok(locking),

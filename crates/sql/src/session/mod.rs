@@ -29,6 +29,7 @@ mod copy_skipped;
 mod cursors;
 mod defining;
 mod explain;
+pub(crate) mod exported;
 pub mod extended;
 mod function_call;
 mod kept;
@@ -297,6 +298,7 @@ impl Session {
         self.portals.clear();
         self.shared.channel_requests.undo_to(0);
         self.shared.advisory.end_transaction();
+        self.shared.exported.end_transaction();
         if !self.cursors.is_empty() {
             self.cursors.retain(|_, cursor| cursor.outlives(committed));
         }

@@ -1,18 +1,19 @@
 //! The commands of a replication connection, and the snapshots that slots begin at. See [`crate::streams`].
 
 use super::Session;
+use super::exported::snapshot_name;
 use super::transaction::BlockState;
 use super::utility::{rows, text_columns};
 use crate::pg_catalog::value::{optional_text, text};
 use crate::response::{Response, RowsTag, TransactionStatus};
-use crate::streams::slots::{self, Slots};
+use crate::streams::slots::Slots;
 use crate::streams::{ChangeStream, present};
 use futures::future::{Either, select};
 use logical::{Command, CreateSlot, SnapshotUse, StartReplication, position};
 use std::pin::pin;
 use std::sync::Arc;
 use txn::{Isolation, ReadScope};
-use types::{Datum, Error, Result, SqlState, SqlType, Timestamp};
+use types::{Datum, Error, Result, SqlState, SqlType};
 
 /// What comes of a command.
 pub enum Replicated {
@@ -63,32 +64,6 @@ impl Session {
         let millis = self.shared.settings.lock().get("wal_sender_timeout")?;
         let millis = millis.parse().ok().filter(|millis| *millis > 0)?;
         Some(std::time::Duration::from_millis(millis))
-    }
-
-    /// SET TRANSACTION SNAPSHOT. A name is good for as long as its slot is there and the history is kept.
-    pub(super) async fn run_set_snapshot(&mut self, name: &str) -> Result<&'static str> {
-        self.ensure_active();
-        if self.active_mut()?.txn.isolation() == Isolation::ReadCommitted {
-            return Err(Error::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ",
-            ));
-        }
-        let shards = Arc::clone(self.instance.coordinator.shards());
-        let all = slots::all(&shards).await?.into_iter();
-        let own = all.filter(|slot| slot.database == self.database_oid);
-        let mut exported = own.filter_map(|slot| slot.exported.map(Timestamp));
-        let at = exported.find(|at| snapshot_name(*at) == name);
-        let at = at.ok_or_else(|| {
-            Error::new(
-                SqlState::INVALID_PARAMETER_VALUE,
-                format!("invalid snapshot identifier: \"{name}\""),
-            )
-            .hint("Snapshots are exported by CREATE_REPLICATION_SLOT.")
-        })?;
-        self.active_mut()?.txn.begin_at(at)?;
-        slots::require_history(&shards, at).await?;
-        Ok("SET")
     }
 
     async fn identify_system(&mut self) -> Result<Response> {
@@ -168,9 +143,4 @@ impl Session {
         let stream = ChangeStream::open(slots, start, Arc::clone(self.format_context())).await?;
         Ok(Replicated::Stream(Box::new(stream)))
     }
-}
-
-/// In the form of PostgreSQL's names.
-fn snapshot_name(at: Timestamp) -> String {
-    format!("{:08X}-{:08X}-1", at.0 >> 32, at.0 as u32)
 }

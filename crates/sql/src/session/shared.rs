@@ -46,6 +46,7 @@ pub struct SessionShared {
     /// Those that it listens to.
     pub(super) channels: Mutex<Vec<Arc<str>>>,
     pub(super) channel_requests: Pending,
+    pub(crate) exported: super::exported::Exported,
     /// It may hold replication slots.
     pub(crate) uses_slots: AtomicBool,
     /// See [`super::Session::forbid_writes`].
@@ -87,6 +88,7 @@ impl SessionShared {
             query_id: AtomicI64::new(0),
             tally: Mutex::new(Tally::new(database)),
             survey: Mutex::default(),
+            exported: Default::default(),
             uses_slots: AtomicBool::new(false),
             only_reads: AtomicBool::new(false),
             has_number: AtomicBool::new(false),
