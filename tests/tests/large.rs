@@ -13,7 +13,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const ROWS: &str = "SELECT g AS id, g * 7919 % 10007 AS u, repeat('x', 100) AS pad FROM generate_series(1, 10000) g";
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, u int UNIQUE, pad text)";
 
-/// Two sessions of a node with 1 MiB for transactions, and room for 2,500 locks.
+/// Two sessions of a node with 1 MiB for transactions, and room for 2,500 locks. The first one's statements may hold 2 MiB.
 async fn small_node() -> (SimDisk, Arc<node::Store>, Client, Client) {
     let (disk, env) = (SimDisk::new(), node::testing::real_env());
     let mut options = node::Options::default();
@@ -26,7 +26,8 @@ async fn small_node() -> (SimDisk, Arc<node::Store>, Client, Client) {
     };
     let coordinator = store.coordinator(options.transaction_limits());
     let instance = Instance::open(coordinator, env, options).await.unwrap();
-    let one = Client::new(&instance, "phantom").await.unwrap();
+    let mut one = Client::new(&instance, "phantom").await.unwrap();
+    one.ok("SET phantom.max_query_memory = '2MB'").await;
     (
         disk,
         store,
@@ -66,6 +67,58 @@ async fn a_transaction_reads_changes_and_undoes_what_it_has_spilled() {
         assert!(began.elapsed() < DEADLINE);
         tokio::task::yield_now().await;
     }
+}
+
+#[tokio::test]
+async fn changes_by_joins_find_more_rows_than_fit_into_memory() {
+    let (_, _store, mut one, _) = small_node().await;
+    one.ok(&format!("{TABLE}; INSERT INTO t {ROWS} WHERE g <= 1000"))
+        .await;
+    // Each row of the table is found twice, far apart.
+    let twice = "(SELECT g % 1000 + 1 AS id FROM generate_series(0, 1999) g) s";
+    let update =
+        format!("UPDATE t SET pad = repeat('y', 3000 + 0 * s.id) FROM {twice} WHERE t.id = s.id");
+    assert_eq!(one.ok(&update).await, ["UPDATE 1000"]);
+    let merge = |source: &str| {
+        format!(
+            "MERGE INTO t USING {source} ON t.id = s.id WHEN MATCHED THEN UPDATE SET pad = t.pad || 'z' \
+             WHEN NOT MATCHED THEN INSERT (id, pad) VALUES (s.id, repeat('z', 3000))"
+        )
+    };
+    assert_eq!(one.fails(&merge(twice)).await, "21000");
+    let half = "generate_series(501, 1500) s (id)";
+    assert_eq!(one.ok(&merge(half)).await, ["MERGE 1000"]);
+    assert_eq!(one.ok("SELECT sum(length(pad)) FROM t").await, ["4500500"]);
+    let upsert = |keys: u32| {
+        format!(
+            "INSERT INTO t SELECT g % {keys} + 1 FROM generate_series(1, 1500) g \
+             ON CONFLICT (id) DO UPDATE SET pad = ''"
+        )
+    };
+    assert_eq!(one.fails(&upsert(1499)).await, "21000");
+    assert_eq!(one.ok(&upsert(1500)).await, ["INSERT 0 1500"]);
+}
+
+#[tokio::test]
+async fn more_checks_and_triggers_are_due_than_fit_into_memory_and_keep_their_order() {
+    let (_, _store, mut one, _) = small_node().await;
+    one.ok(&format!("{TABLE}; INSERT INTO t {ROWS}")).await;
+    one.ok(
+        "CREATE TABLE gone (t int PRIMARY KEY REFERENCES t ON DELETE CASCADE); \
+            CREATE TABLE stays (t int PRIMARY KEY REFERENCES t INITIALLY DEFERRED); \
+            INSERT INTO gone SELECT id FROM t WHERE id % 10 = 0; INSERT INTO stays VALUES (3); \
+            CREATE SEQUENCE turn; \
+            CREATE FUNCTION in_turn() RETURNS trigger LANGUAGE plpgsql AS \
+              $$ BEGIN ASSERT OLD.t = 10 * nextval('turn'); RETURN NULL; END $$; \
+            CREATE TRIGGER in_turn AFTER DELETE ON gone FOR EACH ROW EXECUTE FUNCTION in_turn()",
+    )
+    .await;
+    one.ok("BEGIN; DELETE FROM t; SAVEPOINT deleted").await;
+    assert_eq!(one.ok("SELECT currval('turn')").await, ["1000"]);
+    assert_eq!(one.fails("SET CONSTRAINTS ALL IMMEDIATE").await, "23503");
+    one.ok("ROLLBACK TO deleted; DELETE FROM stays; COMMIT")
+        .await;
+    assert_eq!(one.ok("SELECT count(*) FROM gone").await, ["0"]);
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use crate::session::listed::{ListedCursor, ListedStatement};
 use crate::waiting::Calls;
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use txn::kv::{Key, ScanPage, ScanRequest, Shards, Span, Value};
 use types::long_work::Many;
@@ -263,7 +263,7 @@ pub struct SessionContext {
 pub struct StatementParts {
     common_rows: Weak<CommonRows>,
     returned: parking_lot::Mutex<std::collections::BTreeMap<usize, Returned>>,
-    written: parking_lot::Mutex<BTreeSet<Key>>,
+    written: parking_lot::Mutex<txn::KeySet>,
     /// Only one part reads tables. It may look again at a newer snapshot: no other would miss the rows that it finds there.
     pub has_one_reader: bool,
     /// For the queries of all parts, and set when the last is over: a later one may read on in a WITH query that an earlier
@@ -299,8 +299,8 @@ impl StatementParts {
     }
 
     /// Notes that a row was written. `false` if the statement has written it before.
-    pub fn write(&self, key: &Key) -> bool {
-        self.written.lock().insert(key.clone())
+    pub fn write(&self, key: &Key, txn: &txn::Transaction) -> Result<bool> {
+        self.written.lock().insert(key, txn)
     }
 }
 

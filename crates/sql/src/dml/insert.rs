@@ -29,10 +29,8 @@ use conflict::Conflict;
 use datafusion::common::DFSchema;
 use futures::StreamExt;
 use sqlparser::ast;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use syntax::{OVERRIDING_SYSTEM, OVERRIDING_USER};
-use txn::kv::Key;
 use types::routine::Event;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
@@ -525,7 +523,7 @@ const BYTES_AT_ONCE: usize = 1 << 20;
 struct Written {
     result: DmlResult,
     /// Rows that ON CONFLICT must not meet again.
-    touched: BTreeSet<Key>,
+    touched: txn::KeySet,
     /// Computed, and not written yet.
     waiting: Vec<Row>,
     waiting_bytes: usize,

@@ -1,59 +1,118 @@
 //! Finding the rows of a change by a query, as UPDATE … FROM, DELETE … USING and MERGE do.
 //!
 //! The query runs at a snapshot, and then the rows that it has found are locked. If one has changed meanwhile, the query runs again
-//! at a newer snapshot, at most [`MAX_RESTARTS`] times.
+//! at a newer snapshot, at most [`MAX_RESTARTS`] times. Many rows wait on disk ([`Backlog`]).
 
 use super::MAX_RESTARTS;
+use super::backlog::Backlog;
+use super::identity::RowIdentity;
+use super::insert::Rows;
 use super::writer::Writer;
 use crate::context::StatementContext;
-use txn::LockedRow;
+use crate::query::Runtime;
+use crate::query::planner::AnalyzedQuery;
 use txn::kv::{Key, LockMode};
-use types::{Error, Result, SqlState};
+use txn::{KeySet, LockedRow};
+use types::{Datum, Error, Result, Row, SqlState};
 
-pub(super) struct JoinSearch {
-    /// With the snapshot at which the query is to run next.
-    pub ctx: StatementContext,
-    restarts: usize,
+/// The rows of a query in its order, each with the key of the table's row, unless an outer join has found none.
+pub(super) type Found = Backlog<(Option<Key>, Row)>;
+
+pub(super) struct JoinSearch<'a> {
+    pub query: &'a AnalyzedQuery,
+    pub identity: &'a RowIdentity,
+    pub mode: LockMode,
+    /// Of MERGE: whether there is something to do for a row. Two such rows for one key are an error. Else the first counts,
+    /// as in PostgreSQL.
+    pub has_action: Option<&'a (dyn Fn(&Row) -> bool + Sync)>,
 }
 
-impl JoinSearch {
-    pub fn new(writer: &Writer<'_>) -> JoinSearch {
-        JoinSearch {
-            ctx: writer.ctx.clone(),
-            restarts: 0,
+impl JoinSearch<'_> {
+    /// 40001 if a row has changed and the query cannot run again.
+    pub async fn run(
+        &self,
+        writer: &mut Writer<'_>,
+        runtime: &Runtime,
+        params: &[Datum],
+    ) -> Result<Found> {
+        let mut ctx = writer.ctx.clone();
+        for _ in 0..=MAX_RESTARTS {
+            let found = self.find(writer, &ctx, runtime, params).await?;
+            if self.lock(writer, &ctx, &found).await? {
+                return Ok(found);
+            }
+            if !writer.txn.restart_statement().await? {
+                break;
+            }
+            ctx.view.at = writer.txn.read_timestamp()?;
         }
+        Err(Error::new(
+            SqlState::SERIALIZATION_FAILURE,
+            "could not serialize access due to concurrent update",
+        ))
     }
 
-    /// Locks the rows that the query has found, in this order. `false`: one has changed, and the query must run again. 40001 if it
-    /// cannot.
-    pub async fn lock(
-        &mut self,
+    async fn find(
+        &self,
         writer: &mut Writer<'_>,
-        keys: &[Key],
-        mode: LockMode,
+        ctx: &StatementContext,
+        runtime: &Runtime,
+        params: &[Datum],
+    ) -> Result<Found> {
+        let mut rows = Rows::of(self.query, params, ctx, writer.txn, runtime).await?;
+        let (mut found, mut known) = (Found::default(), KeySet::default());
+        while let Some(row) = rows.next().await? {
+            ctx.pace().await?;
+            if self.has_action.is_some_and(|has_action| !has_action(&row)) {
+                continue;
+            }
+            let key = self.identity.key(&row);
+            if let Some(key) = &key
+                && !known.insert(key, writer.txn)?
+            {
+                match self.has_action {
+                    Some(_) => return Err(second_time()),
+                    None => continue,
+                }
+            }
+            found.push((key, row), writer.txn)?;
+        }
+        Ok(found)
+    }
+
+    /// `false`: a row has changed since the query's snapshot.
+    async fn lock(
+        &self,
+        writer: &mut Writer<'_>,
+        ctx: &StatementContext,
+        found: &Found,
     ) -> Result<bool> {
         let mut changed = false;
-        for (at, key) in keys.iter().enumerate() {
-            self.ctx.pace().await?;
-            let next = writer.txn.far_rows(keys[at..].iter().cloned(), mode);
-            writer.txn.lock_ahead(next, mode).await?;
-            let policy = self.ctx.wait_policy();
-            let locked = writer
-                .txn
-                .lock_seen_row(key, mode, policy, self.ctx.view.at);
-            changed |= matches!(locked.await?, LockedRow::Changed(_));
+        for number in 0.. {
+            let Some(page) = found.page(number)? else {
+                break;
+            };
+            let mut keys = Vec::from_iter(page.iter().filter_map(|(key, _)| key.clone()));
+            drop(page);
+            if self.has_action.is_some() {
+                // Two that merge the same rows in different orders do not deadlock then.
+                keys.sort_unstable();
+            }
+            for (at, key) in keys.iter().enumerate() {
+                ctx.pace().await?;
+                let next = writer.txn.far_rows(keys[at..].iter().cloned(), self.mode);
+                writer.txn.lock_ahead(next, self.mode).await?;
+                let policy = ctx.wait_policy();
+                let locked = (writer.txn).lock_seen_row(key, self.mode, policy, ctx.view.at);
+                changed |= matches!(locked.await?, LockedRow::Changed(_));
+            }
         }
-        if !changed {
-            return Ok(true);
-        }
-        if !writer.txn.restart_statement().await? || self.restarts == MAX_RESTARTS {
-            return Err(Error::new(
-                SqlState::SERIALIZATION_FAILURE,
-                "could not serialize access due to concurrent update",
-            ));
-        }
-        self.restarts += 1;
-        self.ctx.view.at = writer.txn.read_timestamp()?;
-        Ok(false)
+        Ok(!changed)
     }
+}
+
+pub(super) fn second_time() -> Error {
+    let message = "MERGE command cannot affect row a second time";
+    Error::new(SqlState::CARDINALITY_VIOLATION, message)
+        .hint("Ensure that not more than one source row matches any one target row.")
 }

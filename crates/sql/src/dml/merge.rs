@@ -12,8 +12,7 @@ mod returning;
 use super::PreparedSet;
 use super::identity::RowIdentity;
 use super::images::Changed;
-use super::insert::Rows;
-use super::join_search::JoinSearch;
+use super::join_search::{JoinSearch, second_time};
 use super::permission::Guard;
 use super::permission::target_item;
 use super::returning::select;
@@ -33,7 +32,7 @@ use datafusion::logical_expr::Expr as DfExpr;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{self, Expr, MergeAction, MergeClauseKind, SelectItem};
 use std::collections::BTreeSet;
-use txn::kv::LockMode;
+use txn::kv::{Key, LockMode};
 use types::routine::Event;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
@@ -464,13 +463,46 @@ impl Merge {
         runtime: &'a Runtime,
         params: &[Datum],
     ) -> Result<DmlResult> {
+        let search = JoinSearch {
+            query: &self.query,
+            identity: &self.identity,
+            mode: LockMode::NoKeyUpdate,
+            has_action: Some(&|row| self.action(row).is_some()),
+        };
+        let mut found = search.run(writer, runtime, params).await?;
         let mut result = DmlResult::default();
-        for (action, mut row) in self.lock_found(writer, runtime, params).await? {
+        while !found.is_empty() {
+            self.act(
+                plan,
+                writer,
+                runtime,
+                found.pop_page()?,
+                params,
+                &mut result,
+            )
+            .await?;
+        }
+        Ok(result)
+    }
+
+    /// Carries out the actions for rows of the query. Those of the target are locked.
+    async fn act<'a>(
+        &'a self,
+        plan: &DmlPlan,
+        writer: &mut Writer<'a>,
+        runtime: &'a Runtime,
+        rows: Vec<(Option<Key>, Row)>,
+        params: &[Datum],
+        result: &mut DmlResult,
+    ) -> Result<()> {
+        for (key, mut row) in rows {
             writer.ctx.pace().await?;
-            let key = self.identity.key(&row);
+            let Some(action) = self.action(&row) else {
+                continue;
+            };
             // Another part of the statement may have changed it.
             if let (Some(parts), Some(key)) = (&writer.ctx.parts, &key)
-                && !parts.write(key)
+                && !parts.write(key, writer.txn)?
             {
                 return Err(second_time());
             }
@@ -512,45 +544,9 @@ impl Merge {
             };
             let (old, new) = (old.as_deref(), new.as_deref());
             let found = &all[self.own.min(params.len())..];
-            plan.give(&mut result, Changed { old, new }, found, params, writer)
+            plan.give(result, Changed { old, new }, found, params, writer)
                 .await?;
         }
-        Ok(result)
+        Ok(())
     }
-
-    /// The rows for which there is something to do, with those of the target locked.
-    async fn lock_found(
-        &self,
-        writer: &mut Writer<'_>,
-        runtime: &Runtime,
-        params: &[Datum],
-    ) -> Result<Vec<(&DmlPlan, Row)>> {
-        let mut search = JoinSearch::new(writer);
-        loop {
-            let ctx = &search.ctx;
-            let mut rows = Rows::of(&self.query, params, ctx, writer.txn, runtime).await?;
-            let (mut found, mut keys) = (Vec::new(), BTreeSet::new());
-            while let Some(row) = rows.next().await? {
-                ctx.pace().await?;
-                let Some(action) = self.action(&row) else {
-                    continue;
-                };
-                if self.identity.key(&row).is_some_and(|key| !keys.insert(key)) {
-                    return Err(second_time());
-                }
-                writer.keep(&row)?;
-                found.push((action, row));
-            }
-            let keys = Vec::from_iter(keys);
-            if search.lock(writer, &keys, LockMode::NoKeyUpdate).await? {
-                return Ok(found);
-            }
-        }
-    }
-}
-
-fn second_time() -> Error {
-    let message = "MERGE command cannot affect row a second time";
-    Error::new(SqlState::CARDINALITY_VIOLATION, message)
-        .hint("Ensure that not more than one source row matches any one target row.")
 }

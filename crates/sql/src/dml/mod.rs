@@ -14,6 +14,7 @@
 //! than the snapshot, the query is run again on a new snapshot with the locks kept, at most
 //! [`MAX_RESTARTS`] times.
 
+pub mod backlog;
 mod change;
 mod constraint_modes;
 mod describe;
@@ -60,6 +61,7 @@ use crate::query::planner::Planner;
 use crate::query::system_columns::names_column;
 use crate::query::{KeptRows, Runtime};
 use crate::response::ResultColumn;
+use backlog::Backlog;
 pub use constraint_modes::ConstraintModes;
 use images::Changed;
 pub(crate) use locked_parts::mentions;
@@ -136,7 +138,7 @@ pub struct DeferredChecks {
 }
 
 /// Those of one statement.
-type StatementChecks = (Arc<PreparedSet>, Vec<Pending>);
+type StatementChecks = (Arc<PreparedSet>, Backlog<Pending>);
 
 impl std::fmt::Debug for DeferredChecks {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -155,7 +157,7 @@ impl DeferredChecks {
         }
     }
 
-    fn add(&mut self, set: Arc<PreparedSet>, pending: Vec<Pending>) {
+    fn add(&mut self, set: Arc<PreparedSet>, pending: Backlog<Pending>) {
         self.push(Arc::new((set, pending)));
     }
 
@@ -180,7 +182,7 @@ pub async fn run_deferred_checks(
     for checks in checks.iter() {
         let (set, pending) = &**checks;
         let mut writer = Writer::new(set, txn, ctx);
-        writer.run_deferred(pending.clone()).await?;
+        writer.run_checks(pending.clone()).await?;
         let deferred = std::mem::take(&mut writer.deferred);
         if !deferred.is_empty() {
             left.add(Arc::clone(set), deferred);
@@ -338,7 +340,7 @@ impl DmlPlan {
         // Actions of foreign keys are subject to no policies.
         writer.guard = None;
         if ctx.parts.is_some() {
-            result.unfinished.extend(writer.postpone(&self.set));
+            result.unfinished.extend(writer.postpone(&self.set)?);
         }
         writer.finish().await?;
         if !writer.events.is_empty() {
@@ -441,8 +443,8 @@ pub struct TableWriter {
     target: Arc<Prepared>,
     /// All batches are one statement to triggers.
     events: Vec<writer::Begun>,
-    /// And to foreign keys. Of the batches with rows whose parents had not come yet.
-    unfinished: Vec<Unfinished>,
+    /// And to foreign keys: the checks of rows whose parents had not come yet.
+    orphans: Backlog<Pending>,
     /// See [`TableWriter::take_only`].
     condition: Option<crate::direct::Scalar>,
     load_keys: writer::LoadKeys,
@@ -459,7 +461,7 @@ impl TableWriter {
             load_keys: writer::LoadKeys::Undecided,
             row_in_turn: None,
             events: Vec::new(),
-            unfinished: Vec::new(),
+            orphans: Backlog::default(),
             set: Arc::new(set),
             target,
         })
@@ -552,9 +554,10 @@ impl TableWriter {
             }
         }
         self.row_in_turn = None;
-        writer.finish_batch().await?;
+        writer.orphans = Some(std::mem::take(&mut self.orphans));
+        writer.finish().await?;
+        self.orphans = writer.orphans.take().unwrap_or_default();
         self.events = std::mem::take(&mut writer.events);
-        self.unfinished.extend(writer.postpone(&self.set));
         let deferred = std::mem::take(&mut writer.deferred);
         if !deferred.is_empty() {
             result.deferred.add(self.set.clone(), deferred);
@@ -564,11 +567,10 @@ impl TableWriter {
 
     /// After the last rows.
     pub async fn end(&mut self, txn: &mut Transaction, ctx: &StatementContext) -> Result<()> {
-        for batch in std::mem::take(&mut self.unfinished) {
-            // None of these is deferred: they were tried before.
-            Box::pin(batch.finish(txn, ctx)).await?;
-        }
+        let ctx = &ctx.with_calls();
         let mut writer = Writer::new(&self.set, txn, ctx);
+        // None of these is deferred: they were tried before.
+        Box::pin(writer.run_checks(std::mem::take(&mut self.orphans))).await?;
         writer.events = std::mem::take(&mut self.events);
         writer.end_events().await
     }

@@ -20,6 +20,7 @@ mod inserting;
 mod load_keys;
 mod parents;
 mod partitions;
+mod pending;
 mod regions;
 mod replicated;
 mod settling;
@@ -29,10 +30,12 @@ use entries::ordered_indexes;
 pub use firing::Begun;
 pub use load_keys::{Load, LoadKeys, Loads};
 pub use partitions::is_partition_changed;
+pub use pending::Pending;
 use regions::Origin;
 pub use settling::Unfinished;
 
 use super::PreparedSet;
+use super::backlog::Backlog;
 use super::permission::Guard;
 use super::prepared::Prepared;
 use crate::access::policy::Rows;
@@ -40,7 +43,7 @@ use crate::catalog::descriptor::{ObjectId, ReferentialAction, Table};
 use crate::catalog::store::span_of;
 use crate::context::{ReadView, StatementContext};
 use crate::monitor::Use;
-use crate::query::{KeptRows, Runtime};
+use crate::query::Runtime;
 use crate::table_codec::Access;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -48,41 +51,7 @@ use txn::kv::{Key, LockMode, ReadScope, Value};
 use txn::{LockedRow, Transaction};
 use types::key::table_prefix;
 use types::packed::xid::Xid;
-use types::routine::Event;
 use types::{Datum, Result, Row};
-
-/// A check of a constraint, or a trigger, that is due.
-#[derive(Clone, Debug)]
-pub enum Pending {
-    /// The nth trigger of the table is to fire after a row, with NEW and OLD.
-    Trigger {
-        table: ObjectId,
-        trigger: usize,
-        event: Event,
-        rows: Row,
-        /// In whose name the row was written.
-        role: ObjectId,
-    },
-    /// The row that is stored under `at`, if there still is one, must have a parent by its nth foreign key.
-    Child {
-        table: ObjectId,
-        key: usize,
-        at: Key,
-    },
-    /// No other row may conflict with the row under `at` in an index whose constraint is deferrable.
-    Unique {
-        table: ObjectId,
-        index: usize,
-        at: Key,
-    },
-    /// Nothing may refer to `old` any more by the nth foreign key on the table, after its action.
-    Parent {
-        table: ObjectId,
-        key: usize,
-        old: Row,
-        new: Option<Row>,
-    },
-}
 
 /// The value a lock found, whichever way.
 pub fn found(locked: LockedRow) -> Option<Value> {
@@ -99,17 +68,16 @@ pub struct Writer<'a> {
     pub ctx: &'a StatementContext,
     /// Policies for the rows that the statement itself writes.
     pub(super) guard: Option<(&'a Guard, &'a Runtime)>,
+    /// What is due, oldest first: `in_turn`, `earlier`, `pending`. See `settling`.
     pending: VecDeque<Pending>,
-    /// So many of them, from the first on, could not be settled early.
-    unsettled: usize,
-    /// During [`Writer::finish_batch`].
-    orphans: Option<VecDeque<Pending>>,
+    earlier: Backlog<Pending>,
+    in_turn: VecDeque<Pending>,
+    /// During a batch of COPY: the checks of rows whose parents a later batch may bring.
+    pub(super) orphans: Option<Backlog<Pending>>,
     /// Calls of AFTER triggers that are made one by one, because a series was too short.
     calls_before_series: usize,
-    /// See [`Writer::keep`].
-    memory: Option<KeptRows>,
     /// Checks that wait for the end of the transaction.
-    pub deferred: Vec<Pending>,
+    pub deferred: Backlog<Pending>,
     /// Those that concern triggers.
     pub events: Vec<Begun>,
     /// Tells whether routines have run statements of their own since it began.
@@ -165,11 +133,11 @@ impl<'a> Writer<'a> {
             ctx,
             guard: None,
             pending: VecDeque::new(),
-            unsettled: 0,
+            earlier: Backlog::default(),
+            in_turn: VecDeque::new(),
             orphans: None,
             calls_before_series: 0,
-            memory: None,
-            deferred: Vec::new(),
+            deferred: Backlog::default(),
             claims: Default::default(),
             entered: BTreeSet::new(),
             locks_partitions: false,

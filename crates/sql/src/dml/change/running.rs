@@ -1,13 +1,12 @@
 //! Carrying a change out: rows are found, locked, looked at again, and written.
 
 use super::{Change, Find, SetValue};
-use crate::context::{ReadView, StatementContext};
+use crate::context::ReadView;
 use crate::direct::access::AccessPath;
 use crate::direct::convert;
 use crate::direct::cursor::Reader;
 use crate::direct::query::{decode_wanted, matches};
 use crate::direct::rivals::{Paths, Wanted};
-use crate::dml::identity::RowIdentity;
 use crate::dml::images::Changed;
 use crate::dml::insert::Rows;
 use crate::dml::join_search::JoinSearch;
@@ -15,8 +14,6 @@ use crate::dml::writer::ahead::ROWS_AHEAD;
 use crate::dml::writer::{Writer, found};
 use crate::dml::{DmlPlan, DmlResult, MAX_RESTARTS};
 use crate::query::Runtime;
-use crate::query::planner::AnalyzedQuery;
-use std::collections::BTreeSet;
 use txn::LockedRow;
 use txn::kv::{Isolation, Key, LockMode, WaitPolicy};
 use types::{Datum, Error, Result, Row, SqlState, Timestamp};
@@ -101,30 +98,18 @@ impl Change {
                 }
             }
             Find::Query(query, identity) => {
-                let rows = self
-                    .lock_found(writer, runtime, query, identity, params)
-                    .await?;
-                for (number, (key, joined)) in rows.iter().enumerate() {
-                    writer.ctx.pace().await?;
-                    writer.ctx.expect_rows(rows.len() - number);
-                    let next = rows[number..].iter().map(|(key, _)| key.clone());
-                    let next = writer.txn.far_rows(next, self.mode);
-                    writer.txn.lock_ahead(next, self.mode).await?;
-                    if number.is_multiple_of(ROWS_AHEAD) && rows.len() > 1 {
-                        let next = rows[number..].iter().map(|(key, row)| (key, &row[..]));
-                        Box::pin(self.lock_keys_ahead(&plan.target, writer, next, params)).await?;
-                    }
-                    if is_written(writer.ctx, key) {
-                        continue;
-                    }
-                    let policy = writer.ctx.wait_policy();
-                    let locked = writer.txn.lock_and_get(key, self.mode, policy).await?;
-                    if let Some(value) = found(locked) {
-                        let old = plan.target.stored_row(key, &value)?;
-                        let given = &mut result;
-                        self.apply(plan, writer, runtime, key, old, None, joined, params, given)
-                            .await?;
-                    }
+                let search = JoinSearch {
+                    query,
+                    identity,
+                    mode: self.mode,
+                    has_action: None,
+                };
+                let mut joined = search.run(writer, runtime, params).await?;
+                while !joined.is_empty() {
+                    let rows = joined.pop_page()?.into_iter();
+                    let rows = Vec::from_iter(rows.filter_map(|(key, row)| Some((key?, row))));
+                    self.change_joined(plan, writer, runtime, &rows, params, &mut result)
+                        .await?;
                 }
             }
         }
@@ -305,7 +290,7 @@ impl Change {
                 let next = keys[number..].iter().map(|key| (key, &[][..]));
                 Box::pin(self.lock_keys_ahead(&plan.target, writer, next, params)).await?;
             }
-            if is_written(ctx, key) {
+            if is_written(writer, key)? {
                 continue;
             }
             loop {
@@ -339,36 +324,40 @@ impl Change {
         }
     }
 
-    /// Runs the query and locks its rows, again while they change meanwhile. Of several rows for one
-    /// key the first counts, as in PostgreSQL.
-    async fn lock_found(
+    /// Changes rows that a query has found, and that are locked.
+    async fn change_joined(
         &self,
+        plan: &DmlPlan,
         writer: &mut Writer<'_>,
         runtime: &Runtime,
-        query: &AnalyzedQuery,
-        identity: &RowIdentity,
+        rows: &[(Key, Row)],
         params: &[Datum],
-    ) -> Result<Vec<(Key, Row)>> {
-        let mut search = JoinSearch::new(writer);
-        loop {
-            let ctx = &search.ctx;
-            let mut rows = Rows::of(query, params, ctx, writer.txn, runtime).await?;
-            let (mut keys, mut joined) = (Vec::new(), Vec::new());
-            let mut known = BTreeSet::new();
-            while let Some(row) = rows.next().await? {
-                ctx.pace().await?;
-                if let Some(key) = identity.key(&row)
-                    && known.insert(key.clone())
-                {
-                    writer.keep(&row)?;
-                    keys.push(key);
-                    joined.push(row);
-                }
+        result: &mut DmlResult,
+    ) -> Result<()> {
+        for (number, (key, joined)) in rows.iter().enumerate() {
+            writer.ctx.pace().await?;
+            writer.ctx.expect_rows(rows.len() - number);
+            let next = rows[number..].iter().map(|(key, _)| key.clone());
+            let next = writer.txn.far_rows(next, self.mode);
+            writer.txn.lock_ahead(next, self.mode).await?;
+            if number.is_multiple_of(ROWS_AHEAD) && rows.len() > 1 {
+                let next = rows[number..].iter().map(|(key, row)| (key, &row[..]));
+                Box::pin(self.lock_keys_ahead(&plan.target, writer, next, params)).await?;
             }
-            if search.lock(writer, &keys, self.mode).await? {
-                return Ok(keys.into_iter().zip(joined).collect());
+            if is_written(writer, key)? {
+                continue;
+            }
+            let policy = writer.ctx.wait_policy();
+            let locked = writer.txn.lock_and_get(key, self.mode, policy).await?;
+            if let Some(value) = found(locked) {
+                let old = plan.target.stored_row(key, &value)?;
+                self.apply(
+                    plan, writer, runtime, key, old, None, joined, params, result,
+                )
+                .await?;
             }
         }
+        Ok(())
     }
 
     /// `held`: how the row is locked, if that may be too weak. `false`: it is, and others are in the way of a stronger
@@ -460,6 +449,9 @@ fn is_too_new(writer: &Writer<'_>, error: &Error) -> bool {
 }
 
 /// Whether another part of the same statement has written the row: then this one leaves it alone.
-fn is_written(ctx: &StatementContext, key: &Key) -> bool {
-    ctx.parts.as_ref().is_some_and(|parts| !parts.write(key))
+fn is_written(writer: &Writer<'_>, key: &Key) -> Result<bool> {
+    match &writer.ctx.parts {
+        Some(parts) => Ok(!parts.write(key, writer.txn)?),
+        None => Ok(false),
+    }
 }

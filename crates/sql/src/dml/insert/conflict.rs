@@ -594,7 +594,7 @@ pub(super) async fn act(
     key: &Key,
     proposed: Row,
     params: &[Datum],
-    touched: &BTreeSet<Key>,
+    touched: &txn::KeySet,
 ) -> Result<Option<(Key, Row, Row)>> {
     let Action::Update {
         sets,
@@ -605,7 +605,7 @@ pub(super) async fn act(
         return Ok(None);
     };
     let ctx = writer.ctx;
-    if touched.contains(key) {
+    if touched.contains(key)? {
         return Err(Error::new(
             SqlState::CARDINALITY_VIOLATION,
             "ON CONFLICT DO UPDATE command cannot affect row a second time",
@@ -671,7 +671,7 @@ pub(super) async fn act(
     }
     check_stays(&plan.target, key, &new, ctx)?;
     if let Some(parts) = &ctx.parts {
-        parts.write(key);
+        parts.write(key, writer.txn)?;
     }
     let (key, new) = writer.update(&plan.target, key, &old, new).await?;
     Ok(Some((key, old, new)))

@@ -92,8 +92,7 @@ impl Conflict {
             }
         };
         if self.updates() {
-            writer.keep(&Row::new())?;
-            written.touched.insert(key);
+            written.touched.insert(&key, writer.txn)?;
         }
         let (changed, xmax) = match &old {
             Some(old) => (Changed::updated(old, &new), &xmax::UPDATED),

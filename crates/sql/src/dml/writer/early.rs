@@ -1,38 +1,33 @@
-//! Checks of foreign keys that a statement of many rows settles while it runs, so that they do not fill memory.
+//! Checks of foreign keys that a statement of many rows settles while it runs, so that they need not be kept.
 //!
 //! A row whose parent is there and locked needs no later check, even if the constraint is deferred: whatever the transaction
 //! does to either of the two afterwards queues a check of its own. All others wait for the end of the statement, which may
 //! still bring their parents.
 
 use super::{Pending, Writer, found};
+use std::collections::VecDeque;
 use txn::kv::{Key, LockMode, WaitPolicy};
-use types::{Datum, Result, Row};
+use types::{Datum, Result};
 
 /// Checks that gather before they are tried.
 const EARLY_CHECKS: usize = 512;
-/// What a key takes in a list or a set, in bytes, about.
-const KEY_BYTES: usize = 160;
 
 impl Writer<'_> {
-    /// Counts a row and its key, which stay until the statement's end, among the memory of queries (53200).
-    pub fn keep(&mut self, row: &Row) -> Result<()> {
-        let memory = self
-            .memory
-            .get_or_insert_with(|| self.ctx.large_values.kept_rows());
-        memory.add_bytes(KEY_BYTES)?;
-        memory.add(std::slice::from_ref(row))
-    }
-
     pub(super) async fn settle_early(&mut self) -> Result<()> {
-        match self.pending.len().saturating_sub(self.unsettled) < EARLY_CHECKS {
-            true => Ok(()),
-            false => Box::pin(self.try_checks()).await,
+        if self.pending.len() >= EARLY_CHECKS {
+            let checks = std::mem::take(&mut self.pending);
+            self.pending = Box::pin(self.try_checks(checks)).await?;
+            self.put_aside()?;
         }
+        Ok(())
     }
 
-    pub(super) async fn try_checks(&mut self) -> Result<()> {
+    /// Gives back those that are not settled.
+    pub(super) async fn try_checks(
+        &mut self,
+        mut checks: VecDeque<Pending>,
+    ) -> Result<VecDeque<Pending>> {
         let mode = LockMode::KeyShare;
-        let checks = self.pending.split_off(self.unsettled);
         let mut parents = Vec::with_capacity(checks.len());
         for check in &checks {
             parents.push(self.parent_key(check)?);
@@ -59,20 +54,12 @@ impl Writer<'_> {
         }
         // A parent may also be a row that the statement looks at later, and leaves unchanged.
         self.txn.keep_locks();
-        for (check, parent) in checks.into_iter().zip(parents) {
-            if parent.is_none_or(|parent| present.binary_search(&parent).is_err()) {
-                match &check {
-                    Pending::Parent { old, new, .. } => {
-                        new.iter().chain([old]).try_for_each(|row| self.keep(row))?;
-                    }
-                    Pending::Trigger { rows, .. } => self.keep(rows)?,
-                    _ => self.keep(&Row::new())?,
-                }
-                self.pending.push_back(check);
-            }
-        }
-        self.unsettled = self.pending.len();
-        Ok(())
+        let mut parents = parents.into_iter();
+        checks.retain(|_| {
+            let parent = parents.next().flatten();
+            parent.is_none_or(|parent| present.binary_search(&parent).is_err())
+        });
+        Ok(checks)
     }
 
     /// The row that a check wants to be there, if it is referred to by its primary key. Of several places, the nearest.

@@ -296,7 +296,7 @@ impl Writer<'_> {
         role: ObjectId,
     ) -> Result<usize> {
         let series = self
-            .pending
+            .in_turn
             .iter()
             .take(SERIES_MOST)
             .map_while(|next| match next {
@@ -316,7 +316,7 @@ impl Writer<'_> {
         let _loan = self.ctx.lend(self.txn);
         let trigger = &self.set.get(table)?.triggers[trigger];
         let done = trigger.fire_series(event, series, self.ctx).await?;
-        self.pending.drain(..done);
+        self.in_turn.drain(..done);
         Ok(done)
     }
 

@@ -93,11 +93,11 @@ impl Writer<'_> {
         first: &[u8],
     ) -> Result<()> {
         let mode = LockMode::KeyShare;
-        if self.pending.is_empty() || !self.txn.is_far(first, mode) {
+        if self.in_turn.is_empty() || !self.txn.is_far(first, mode) {
             return Ok(());
         }
         let mut parents = vec![Key::copy_from_slice(first)];
-        for pending in self.pending.iter().take(PARENTS_AHEAD) {
+        for pending in self.in_turn.iter().take(PARENTS_AHEAD) {
             if matches!(pending, Pending::Child { table, key, .. } if *table == child.table.oid && *key == number)
                 && let Some(parent) = self.parent_key(pending)?
                 && !parents.contains(&parent)

@@ -256,14 +256,14 @@ impl Writer<'_> {
     /// Settles the checks whose parents are found without a new snapshot. As in `early`, that goes for deferred ones, too.
     pub(super) async fn settle_near(&mut self) -> Result<()> {
         let mut left = Vec::new();
-        while let Some(check) = self.pending.pop_front() {
+        while let Some(check) = self.in_turn.pop_front() {
             self.ctx.pace().await?;
             if !self.has_near_parent(&check).await? {
                 left.push(check);
             }
         }
         self.txn.keep_locks();
-        self.pending.extend(left);
+        self.in_turn.extend(left);
         Ok(())
     }
 

@@ -1,4 +1,11 @@
 //! What is due at a statement's end, and what of it waits for the end of the transaction.
+//!
+//! ```text
+//!   rows are written ──► pending ──if many──► earlier, perhaps on disk ──► in turn ──► settled, or deferred
+//!                           ▲                                                            │
+//!                           └───────────── actions of foreign keys ──────────────────────┘
+//! ```
+//! The order is kept. Each turn has a snapshot that is newer than the locks of the rows that it is about.
 
 use super::firing::{SERIES_LEAST, SERIES_MOST};
 use super::{Begun, Pending, Writer};
@@ -7,25 +14,23 @@ use crate::catalog::descriptor::{ForeignKey, ReferentialAction};
 use crate::context::StatementContext;
 use crate::dml::DeferredChecks;
 use crate::dml::PreparedSet;
+use crate::dml::backlog::Backlog;
 use crate::dml::prepared::Prepared;
-use crate::query::KeptRows;
-use std::collections::VecDeque;
 use std::sync::Arc;
 use txn::Transaction;
 use txn::kv::Isolation;
-use types::{Result, Row, SqlState};
+use types::{Result, SqlState};
 
 /// The checks, actions and AFTER triggers that a part of a statement leaves for the end of the whole.
 pub struct Unfinished {
     set: Arc<PreparedSet>,
-    pending: VecDeque<Pending>,
+    pending: Backlog<Pending>,
     events: Vec<Begun>,
-    memory: Option<KeptRows>,
 }
 
 impl std::fmt::Debug for Unfinished {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} checks and triggers", self.pending.len())
+        f.write_str("checks and triggers")
     }
 }
 
@@ -38,10 +43,8 @@ impl Unfinished {
     ) -> Result<DeferredChecks> {
         let ctx = ctx.with_calls();
         let mut writer = Writer::new(&self.set, txn, &ctx);
-        writer.pending = self.pending;
         writer.events = self.events;
-        writer.memory = self.memory;
-        writer.finish().await?;
+        writer.run_checks(self.pending).await?;
         writer.end_events().await?;
         let mut left = DeferredChecks::default();
         if !writer.deferred.is_empty() {
@@ -53,76 +56,67 @@ impl Unfinished {
 
 impl Writer<'_> {
     /// Takes away what is due, because more of the statement follows. `set` is its own. `None`: nothing is due.
-    pub fn postpone(&mut self, set: &Arc<PreparedSet>) -> Option<Unfinished> {
-        if self.pending.is_empty() && self.events.is_empty() {
-            return None;
+    pub fn postpone(&mut self, set: &Arc<PreparedSet>) -> Result<Option<Unfinished>> {
+        self.put_aside()?;
+        if self.earlier.is_empty() && self.events.is_empty() {
+            return Ok(None);
         }
-        Some(Unfinished {
+        Ok(Some(Unfinished {
             set: Arc::clone(set),
-            pending: std::mem::take(&mut self.pending),
+            pending: std::mem::take(&mut self.earlier),
             events: std::mem::take(&mut self.events),
-            memory: self.memory.take(),
-        })
+        }))
     }
 
-    /// [`Writer::finish`] for a batch of COPY. The checks of rows whose parents a later batch may bring stay due.
-    pub async fn finish_batch(&mut self) -> Result<()> {
-        self.orphans = Some(VecDeque::new());
-        self.finish().await?;
-        self.pending = self.orphans.take().unwrap_or_default();
-        // Of all that was counted only these stay.
-        self.memory = None;
-        (0..self.pending.len()).try_for_each(|_| self.keep(&Row::new()))
+    pub(super) fn put_aside(&mut self) -> Result<()> {
+        (self.pending.drain(..)).try_for_each(|it| self.earlier.push(it, self.txn))
     }
 
-    /// Does what foreign keys demand of the statement's changes.
+    /// Does what foreign keys demand of the statement's changes, and fires the AFTER triggers of its rows.
     pub async fn finish(&mut self) -> Result<()> {
-        if self.pending.is_empty() {
-            return Ok(());
-        }
-        if self.ctx.is_replica() {
-            self.pending
-                .retain(|it| matches!(it, Pending::Trigger { .. }));
-        }
-        if self.set.has_regions {
-            Box::pin(self.settle_near()).await?;
-        }
-        if self
-            .pending
-            .iter()
-            .any(|it| !matches!(it, Pending::Trigger { .. }))
-        {
-            self.see_newest().await?;
-        }
-        if self.has_checks_between_triggers() {
-            Box::pin(self.try_checks()).await?;
-        }
-        // What actions add from here on takes its turn.
-        self.unsettled = usize::MAX;
-        while let Some(pending) = self.pending.pop_front() {
-            self.ctx.pace().await?;
-            if self.is_deferred(&pending)? {
-                self.deferred.push(pending);
-            } else {
-                self.settle(pending).await?;
+        while !(self.pending.is_empty() && self.earlier.is_empty()) {
+            self.begin_turn().await?;
+            while let Some(pending) = self.in_turn.pop_front() {
+                self.ctx.pace().await?;
+                if self.is_deferred(&pending)? {
+                    self.deferred.push(pending, self.txn)?;
+                } else {
+                    self.settle(pending).await?;
+                }
             }
         }
         Ok(())
     }
 
-    /// Those would keep the calls from being a series.
-    fn has_checks_between_triggers(&self) -> bool {
-        let new = || self.pending.iter().skip(self.unsettled);
-        new()
-            .filter(|it| matches!(it, Pending::Trigger { .. }))
-            .count()
-            >= SERIES_LEAST
-            && new().any(|it| matches!(it, Pending::Child { .. }))
+    async fn begin_turn(&mut self) -> Result<()> {
+        self.in_turn = match self.earlier.is_empty() {
+            true => std::mem::take(&mut self.pending),
+            false => self.earlier.pop_page()?.into(),
+        };
+        let is_trigger = |it: &Pending| matches!(it, Pending::Trigger { .. });
+        if self.ctx.is_replica() {
+            self.in_turn.retain(is_trigger);
+        }
+        if self.set.has_regions {
+            Box::pin(self.settle_near()).await?;
+        }
+        if !self.in_turn.iter().all(is_trigger) {
+            self.see_newest().await?;
+        }
+        // Checks between them would keep the calls from being a series.
+        if self.in_turn.iter().filter(|it| is_trigger(it)).count() >= SERIES_LEAST
+            && (self.in_turn.iter()).any(|it| matches!(it, Pending::Child { .. }))
+        {
+            let checks = std::mem::take(&mut self.in_turn);
+            self.in_turn = Box::pin(self.try_checks(checks)).await?;
+        }
+        Ok(())
     }
 
-    /// Runs checks that were deferred, but for those whose constraints still are.
-    pub async fn run_deferred(&mut self, checks: Vec<Pending>) -> Result<()> {
-        self.pending.extend(checks);
+    /// Runs checks that an earlier writer has left, but for those whose constraints are deferred. Nothing else is due.
+    pub async fn run_checks(&mut self, checks: Backlog<Pending>) -> Result<()> {
+        assert!(self.pending.is_empty() && self.earlier.is_empty());
+        self.earlier = checks;
         self.finish().await
     }
 
@@ -182,7 +176,7 @@ impl Writer<'_> {
                 Box::pin(self.fire_after(table, trigger, event, rows)).await?;
                 // That call has made the plans which a series needs.
                 self.calls_before_series = self.calls_before_series.saturating_sub(1);
-                while self.calls_before_series == 0 && self.pending.len() >= SERIES_LEAST {
+                while self.calls_before_series == 0 && self.in_turn.len() >= SERIES_LEAST {
                     match Box::pin(self.fire_series(table, trigger, event, role)).await? {
                         SERIES_MOST => {}
                         SERIES_LEAST.. => break,
@@ -203,8 +197,7 @@ impl Writer<'_> {
                     && error.state == SqlState::FOREIGN_KEY_VIOLATION
                     && refers_to_itself(&prepared, key, self.ctx)
                 {
-                    orphans.push_back(Pending::Child { table, key, at });
-                    return Ok(());
+                    return orphans.push(Pending::Child { table, key, at }, self.txn);
                 }
                 checked
             }
