@@ -23,6 +23,7 @@ mod paths;
 mod pools;
 mod pruning;
 mod queues;
+mod races;
 mod retries;
 mod row_locks;
 mod sagas;

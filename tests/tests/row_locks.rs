@@ -146,27 +146,3 @@ fn play(stage: &mut Stage, first: &str, second: &str, end: &str) -> String {
     assert_eq!(stage.lock_counts(), (0, 0), "{first}; {second}");
     format!("{waits}{outcome}")
 }
-
-#[test]
-fn a_cascade_finds_the_rows_that_came_while_it_waited_for_their_parent() {
-    for (action, expected, left) in [
-        ("ON DELETE CASCADE", Ok("DELETE 1"), "0"),
-        ("ON DELETE SET NULL", Ok("DELETE 1"), "0"),
-        ("", Err("23503"), "1"),
-    ] {
-        let mut stage = Stage::new(1, 2);
-        let tables = format!(
-            "CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1); \
-             CREATE TABLE b (id int PRIMARY KEY, a int REFERENCES a ON DELETE CASCADE); INSERT INTO b VALUES (1, 1); \
-             CREATE TABLE c (b int REFERENCES b {action})"
-        );
-        stage.ok(0, &tables);
-        stage.ok(0, "BEGIN; INSERT INTO c VALUES (1)");
-        assert!(stage.act(1, "DELETE FROM a").is_none());
-        stage.ok(0, "COMMIT");
-        let answer = stage.answer(1).expect("it has its lock");
-        let answer = answer.as_ref().map(|tag| &tag[0][..]);
-        assert_eq!(answer.map_err(|it| it.state.as_str()), expected);
-        assert_eq!(stage.ok(0, "SELECT count(b) FROM c"), [left], "{action}");
-    }
-}

@@ -124,6 +124,12 @@ impl Stage {
         answer
     }
 
+    /// The answer of a session that has got what it waited for, and may have to wait again for a moment.
+    pub fn wait(&mut self, who: usize) -> Answer {
+        self.run_until(|stage| stage.players[who].answer.lock().is_some());
+        self.answer(who).expect("it has answered")
+    }
+
     pub fn ok(&mut self, who: usize, sql: &str) -> Vec<String> {
         let answer = self.act(who, sql);
         let answer = answer.unwrap_or_else(|| panic!("{sql}: it waits"));

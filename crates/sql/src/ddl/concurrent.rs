@@ -44,6 +44,8 @@ pub(crate) struct Footprint {
 enum Part {
     /// Of anything that has an object id.
     Reference(ObjectId),
+    /// Of a table that a foreign key refers to, whose rows may be in partitions.
+    Referenced(ObjectId),
     /// With the relations that it names. All else stands in it with its object id.
     Text(String, Vec<ObjectId>),
     /// The same of a rule or a policy, which may have the names of types and routines.
@@ -168,6 +170,12 @@ fn new_needs(
                 ids.insert(*id);
                 continue;
             }
+            Part::Referenced(id) => {
+                let partitioned = now.table(*id).filter(|it| it.partitioning.is_some());
+                let tree = partitioned.map_or_else(Vec::new, |it| now.with_descendants(it));
+                ids.extend(tree.iter().map(|it| it.oid).chain([*id]));
+                continue;
+            }
             Part::Text(text, relations) | Part::NamingText(text, relations) => (text, relations),
         };
         ids.extend(text.split('"').filter_map(kept_id));
@@ -243,7 +251,8 @@ fn parts(mut descriptor: Descriptor) -> BTreeSet<Part> {
     match &descriptor {
         Descriptor::Table(table) => {
             table.live_columns().for_each(|(_, it)| found.column(it));
-            found.refer(table.foreign_keys.iter().map(|it| it.referenced_table));
+            let referenced = table.foreign_keys.iter().map(|it| it.referenced_table);
+            found.0.extend(referenced.map(Part::Referenced));
             found.refer(table.partition.as_ref().map(|it| it.parent));
             found.refer(table.inheritance.parents.iter().copied());
             found.reactions(&table.triggers, &table.rules);

@@ -75,6 +75,20 @@ impl<T: Item> Backlog<T> {
         }
     }
 
+    /// Oldest first.
+    pub fn into_items(mut self) -> impl Iterator<Item = Result<T>> {
+        let mut page = Vec::new().into_iter();
+        std::iter::from_fn(move || {
+            if page.len() == 0 {
+                match self.pop_page() {
+                    Ok(next) => page = next.into_iter(),
+                    Err(error) => return Some(Err(error)),
+                }
+            }
+            page.next().map(Ok)
+        })
+    }
+
     /// The items that [`Backlog::pop_page`] would give after so many calls; `None` behind the last.
     pub fn page(&self, number: usize) -> Result<Option<Cow<'_, [T]>>> {
         Ok(match self.pages.get(number) {

@@ -32,7 +32,7 @@ use datafusion::logical_expr::Expr as DfExpr;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{self, Expr, MergeAction, MergeClauseKind, SelectItem};
 use std::collections::BTreeSet;
-use txn::kv::{Key, LockMode};
+use txn::kv::LockMode;
 use types::routine::Event;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
@@ -469,33 +469,9 @@ impl Merge {
             mode: LockMode::NoKeyUpdate,
             has_action: Some(&|row| self.action(row).is_some()),
         };
-        let mut found = search.run(writer, runtime, params).await?;
-        let mut result = DmlResult::default();
-        while !found.is_empty() {
-            self.act(
-                plan,
-                writer,
-                runtime,
-                found.pop_page()?,
-                params,
-                &mut result,
-            )
-            .await?;
-        }
-        Ok(result)
-    }
-
-    /// Carries out the actions for rows of the query. Those of the target are locked.
-    async fn act<'a>(
-        &'a self,
-        plan: &DmlPlan,
-        writer: &mut Writer<'a>,
-        runtime: &'a Runtime,
-        rows: Vec<(Option<Key>, Row)>,
-        params: &[Datum],
-        result: &mut DmlResult,
-    ) -> Result<()> {
-        for (key, mut row) in rows {
+        let mut rows = search.run(writer, runtime, params).await?.into_items();
+        let (mut result, before) = (DmlResult::default(), writer.txn.overlay());
+        while let Some((key, mut row)) = rows.next().transpose()? {
             writer.ctx.pace().await?;
             let Some(action) = self.action(&row) else {
                 continue;
@@ -505,6 +481,9 @@ impl Merge {
                 && !parts.write(key, writer.txn)?
             {
                 return Err(second_time());
+            }
+            if let Some(key) = key.as_ref().filter(|_| action.command == "UPDATE") {
+                writer.require_as_found(before.as_ref(), key)?;
             }
             if let Some(column) = self.action_column {
                 row[column] = Datum::Text(action.command.into());
@@ -544,9 +523,9 @@ impl Merge {
             };
             let (old, new) = (old.as_deref(), new.as_deref());
             let found = &all[self.own.min(params.len())..];
-            plan.give(result, Changed { old, new }, found, params, writer)
+            plan.give(&mut result, Changed { old, new }, found, params, writer)
                 .await?;
         }
-        Ok(())
+        Ok(result)
     }
 }

@@ -17,6 +17,7 @@
 pub mod backlog;
 mod change;
 mod constraint_modes;
+mod deferred;
 mod describe;
 pub(crate) mod domain_parameters;
 pub mod exclusion;
@@ -63,6 +64,7 @@ use crate::query::{KeptRows, Runtime};
 use crate::response::ResultColumn;
 use backlog::Backlog;
 pub use constraint_modes::ConstraintModes;
+pub use deferred::{DeferredChecks, run_deferred_checks};
 use images::Changed;
 pub(crate) use locked_parts::mentions;
 use prepared::Prepared;
@@ -72,7 +74,6 @@ pub(crate) use returning::select;
 pub(crate) use row_locks::show_sources;
 pub use row_locks::{TracedQuery, TracedRows};
 pub(crate) use row_query::highest_parameter;
-use rpds::VectorSync;
 use sqlparser::ast;
 use std::sync::Arc;
 pub use successor::Successor;
@@ -128,67 +129,6 @@ impl DmlResult {
         }
         Ok(())
     }
-}
-
-/// Checks of deferred constraints, in the order in which they arose. A savepoint keeps a clone, which shares all.
-#[derive(Clone, Default)]
-pub struct DeferredChecks {
-    /// `None`: nothing was deferred so far. Even a vector without items is allocated.
-    checks: Option<VectorSync<Arc<StatementChecks>>>,
-}
-
-/// Those of one statement.
-type StatementChecks = (Arc<PreparedSet>, Backlog<Pending>);
-
-impl std::fmt::Debug for DeferredChecks {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} deferred checks", self.iter().count())
-    }
-}
-
-impl DeferredChecks {
-    pub fn is_empty(&self) -> bool {
-        self.checks.is_none()
-    }
-
-    pub fn append(&mut self, other: DeferredChecks) {
-        for checks in other.iter() {
-            self.push(Arc::clone(checks));
-        }
-    }
-
-    fn add(&mut self, set: Arc<PreparedSet>, pending: Backlog<Pending>) {
-        self.push(Arc::new((set, pending)));
-    }
-
-    fn push(&mut self, checks: Arc<StatementChecks>) {
-        let all = self.checks.get_or_insert_with(VectorSync::new_sync);
-        all.push_back_mut(checks);
-    }
-
-    fn iter(&self) -> impl Iterator<Item = &Arc<StatementChecks>> {
-        self.checks.iter().flatten()
-    }
-}
-
-/// Runs the checks of constraints that are not deferred any more, as the context has it, and gives back the others.
-/// The transaction must be rolled back if it fails, at least to a savepoint.
-pub async fn run_deferred_checks(
-    checks: DeferredChecks,
-    txn: &mut Transaction,
-    ctx: &StatementContext,
-) -> Result<DeferredChecks> {
-    let mut left = DeferredChecks::default();
-    for checks in checks.iter() {
-        let (set, pending) = &**checks;
-        let mut writer = Writer::new(set, txn, ctx);
-        writer.run_checks(pending.clone()).await?;
-        let deferred = std::mem::take(&mut writer.deferred);
-        if !deferred.is_empty() {
-            left.add(Arc::clone(set), deferred);
-        }
-    }
-    Ok(left)
 }
 
 enum Work {
@@ -567,9 +507,10 @@ impl TableWriter {
 
     /// After the last rows.
     pub async fn end(&mut self, txn: &mut Transaction, ctx: &StatementContext) -> Result<()> {
-        let ctx = &ctx.with_calls();
-        let mut writer = Writer::new(&self.set, txn, ctx);
-        // None of these is deferred: they were tried before.
+        let mut ctx = ctx.with_calls();
+        // They were not deferred when they were tried.
+        ctx.constraints = Some(Arc::new(ConstraintModes::immediate()));
+        let mut writer = Writer::new(&self.set, txn, &ctx);
         Box::pin(writer.run_checks(std::mem::take(&mut self.orphans))).await?;
         writer.events = std::mem::take(&mut self.events);
         writer.end_events().await

@@ -29,6 +29,7 @@ mod unique;
 use entries::ordered_indexes;
 pub use firing::Begun;
 pub use load_keys::{Load, LoadKeys, Loads};
+use parents::Moved;
 pub use partitions::is_partition_changed;
 pub use pending::Pending;
 use regions::Origin;
@@ -194,8 +195,11 @@ impl<'a> Writer<'a> {
             None => codec.with_row_id_of(&new, key).into(),
         };
         let moved = new_key != *key;
-        // Its check may be deferred, or be that of a statement around this one.
-        let evades_check = moved && self.txn.has_written(key)?;
+        let place = match moved {
+            false => Moved::No,
+            true if self.txn.has_written(key)? => Moved::Own,
+            true => Moved::Stored,
+        };
         if moved {
             let origin = Origin::of_update(keeps_key);
             if self
@@ -248,7 +252,7 @@ impl<'a> Writer<'a> {
             }
         }
         // After the actions: one of them may mend a row that refers to itself.
-        self.queue_children(prepared, Some((old, evades_check)), &new, &new_key);
+        self.queue_children(prepared, Some((old, place)), &new, &new_key);
         if !self.events.is_empty() {
             Box::pin(self.after_row(prepared, Some(old), Some(&new))).await?;
         }

@@ -576,8 +576,12 @@ impl Session {
         &mut self,
         modes: Option<Arc<dml::ConstraintModes>>,
     ) -> Result<()> {
-        let checks = std::mem::take(&mut self.active_mut()?.deferred);
+        let mut checks = std::mem::take(&mut self.active_mut()?.deferred);
         self.begin_statement().await?;
+        if let Some(catalog) = self.working_catalog().cloned() {
+            let analyser = self.analyser();
+            checks = checks.renewed(&analyser.planner(&catalog), &mut self.active_mut()?.txn)?;
+        }
         let mut ctx = self.statement_context(false)?;
         ctx.constraints = modes;
         let mut serving = self.serving(&mut ctx)?;

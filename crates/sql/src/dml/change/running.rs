@@ -9,7 +9,7 @@ use crate::direct::query::{decode_wanted, matches};
 use crate::direct::rivals::{Paths, Wanted};
 use crate::dml::images::Changed;
 use crate::dml::insert::Rows;
-use crate::dml::join_search::JoinSearch;
+use crate::dml::join_search::{Found, JoinSearch};
 use crate::dml::writer::ahead::ROWS_AHEAD;
 use crate::dml::writer::{Writer, found};
 use crate::dml::{DmlPlan, DmlResult, MAX_RESTARTS};
@@ -104,13 +104,9 @@ impl Change {
                     mode: self.mode,
                     has_action: None,
                 };
-                let mut joined = search.run(writer, runtime, params).await?;
-                while !joined.is_empty() {
-                    let rows = joined.pop_page()?.into_iter();
-                    let rows = Vec::from_iter(rows.filter_map(|(key, row)| Some((key?, row))));
-                    self.change_joined(plan, writer, runtime, &rows, params, &mut result)
-                        .await?;
-                }
+                let joined = search.run(writer, runtime, params).await?;
+                self.change_joined(plan, writer, runtime, joined, params, &mut result)
+                    .await?;
             }
         }
         Ok(result)
@@ -330,31 +326,40 @@ impl Change {
         plan: &DmlPlan,
         writer: &mut Writer<'_>,
         runtime: &Runtime,
-        rows: &[(Key, Row)],
+        mut pages: Found,
         params: &[Datum],
         result: &mut DmlResult,
     ) -> Result<()> {
-        for (number, (key, joined)) in rows.iter().enumerate() {
-            writer.ctx.pace().await?;
-            writer.ctx.expect_rows(rows.len() - number);
-            let next = rows[number..].iter().map(|(key, _)| key.clone());
-            let next = writer.txn.far_rows(next, self.mode);
-            writer.txn.lock_ahead(next, self.mode).await?;
-            if number.is_multiple_of(ROWS_AHEAD) && rows.len() > 1 {
-                let next = rows[number..].iter().map(|(key, row)| (key, &row[..]));
-                Box::pin(self.lock_keys_ahead(&plan.target, writer, next, params)).await?;
-            }
-            if is_written(writer, key)? {
-                continue;
-            }
-            let policy = writer.ctx.wait_policy();
-            let locked = writer.txn.lock_and_get(key, self.mode, policy).await?;
-            if let Some(value) = found(locked) {
-                let old = plan.target.stored_row(key, &value)?;
-                self.apply(
-                    plan, writer, runtime, key, old, None, joined, params, result,
-                )
-                .await?;
+        let sets_joined = (self.sets.iter()).any(|(_, it)| matches!(it, SetValue::Joined { .. }));
+        let before = writer.txn.overlay();
+        while !pages.is_empty() {
+            let rows = pages.pop_page()?.into_iter();
+            let rows = Vec::from_iter(rows.filter_map(|(key, row)| Some((key?, row))));
+            for (number, (key, joined)) in rows.iter().enumerate() {
+                writer.ctx.pace().await?;
+                writer.ctx.expect_rows(rows.len() - number);
+                let next = rows[number..].iter().map(|(key, _)| key.clone());
+                let next = writer.txn.far_rows(next, self.mode);
+                writer.txn.lock_ahead(next, self.mode).await?;
+                if number.is_multiple_of(ROWS_AHEAD) && rows.len() > 1 {
+                    let next = rows[number..].iter().map(|(key, row)| (key, &row[..]));
+                    Box::pin(self.lock_keys_ahead(&plan.target, writer, next, params)).await?;
+                }
+                if is_written(writer, key)? {
+                    continue;
+                }
+                if sets_joined {
+                    writer.require_as_found(before.as_ref(), key)?;
+                }
+                let policy = writer.ctx.wait_policy();
+                let locked = writer.txn.lock_and_get(key, self.mode, policy).await?;
+                if let Some(value) = found(locked) {
+                    let old = plan.target.stored_row(key, &value)?;
+                    self.apply(
+                        plan, writer, runtime, key, old, None, joined, params, result,
+                    )
+                    .await?;
+                }
             }
         }
         Ok(())

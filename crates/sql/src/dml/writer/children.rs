@@ -5,6 +5,7 @@ use crate::access::Actor;
 use crate::catalog::descriptor::ReferentialAction;
 use crate::context::StatementContext;
 use crate::direct::cursor::Reader;
+use crate::direct::query::matches;
 use crate::dml::prepared::{Incoming, Prepared};
 use crate::dml::{MAX_RESTARTS, key_types, violations};
 use std::sync::Arc;
@@ -51,8 +52,13 @@ impl Writer<'_> {
             return Ok(());
         }
         match action {
-            ReferentialAction::NoAction => self.require_heir(parent, incoming, &values).await,
-            ReferentialAction::Restrict => Err(self.still_referenced(parent, incoming, &values)),
+            ReferentialAction::NoAction if self.has_heir(incoming, &values).await? => Ok(()),
+            ReferentialAction::NoAction | ReferentialAction::Restrict => {
+                match Box::pin(self.lose_children(incoming, &values)).await? {
+                    true => Ok(()),
+                    false => Err(self.still_referenced(parent, incoming, &values)),
+                }
+            }
             ReferentialAction::Cascade
             | ReferentialAction::SetNull
             | ReferentialAction::SetDefault => {
@@ -75,29 +81,36 @@ impl Writer<'_> {
                 // The default may be the very key that has gone.
                 if action == ReferentialAction::SetDefault
                     && !self.children(incoming, &values).await?.is_empty()
+                    && !self.has_heir(incoming, &values).await?
                 {
-                    return self.require_heir(parent, incoming, &values).await;
+                    return Err(self.still_referenced(parent, incoming, &values));
                 }
                 Ok(())
             }
         }
     }
 
-    /// There are rows that refer to `values`: another row must have taken the key over.
-    async fn require_heir(
-        &mut self,
-        parent: &Prepared,
-        incoming: &Incoming,
-        values: &[Datum],
-    ) -> Result<()> {
+    /// Whether another row has taken the key over.
+    async fn has_heir(&mut self, incoming: &Incoming, values: &[Datum]) -> Result<bool> {
         let child = self.set.get(incoming.child.oid)?.clone();
         let mut keys = child.outgoing.iter();
-        if let Some(outgoing) = keys.find(|outgoing| outgoing.key.oid == incoming.key.oid)
-            && self.lock_referenced(outgoing, values).await?
-        {
-            return Ok(());
+        match keys.find(|outgoing| outgoing.key.oid == incoming.key.oid) {
+            Some(outgoing) => self.lock_referenced(outgoing, values).await,
+            None => Ok(false),
         }
-        Err(self.still_referenced(parent, incoming, values))
+    }
+
+    /// At READ COMMITTED, waits for transactions that are deleting the rows that refer to these values. Returns whether none is left.
+    async fn lose_children(&mut self, incoming: &Incoming, values: &[Datum]) -> Result<bool> {
+        let in_child = incoming.link().in_child(values);
+        let Some(in_child) = in_child.filter(|_| self.txn.isolation() == Isolation::ReadCommitted)
+        else {
+            return Ok(false);
+        };
+        let rival = incoming.path.exact_rival(&in_child, self.ctx);
+        let path = rival.as_ref().unwrap_or(&incoming.path);
+        Ok(!self.lock_match(path, &in_child).await?
+            && self.children(incoming, values).await?.is_empty())
     }
 
     fn still_referenced(&self, parent: &Prepared, incoming: &Incoming, values: &[Datum]) -> Error {
@@ -134,14 +147,14 @@ impl Writer<'_> {
         let mut keys = Vec::new();
         while let Some((key, value)) = cursor.next(&mut reader).await? {
             self.ctx.pace().await?;
-            if crate::direct::query::matches(path, &value, values, self.ctx)? {
+            if matches(path, &value, values, self.ctx)? {
                 keys.push(key);
             }
         }
         Ok(keys)
     }
 
-    /// Returns whether one was gone when its lock was granted.
+    /// Returns whether one was gone when its lock was granted, or another row had its key.
     async fn act_on_children(
         &mut self,
         child: &Arc<Prepared>,
@@ -188,14 +201,15 @@ impl Writer<'_> {
             self.txn.lock_ahead(next, mode).await?;
             let policy = self.ctx.wait_policy();
             let locked = self.txn.lock_row(&key, mode, policy).await?;
-            is_gone |= locked == LockedRow::Changed(None);
-            let Some(value) = found(locked) else {
-                continue;
+            let is_changed = matches!(locked, LockedRow::Changed(_));
+            let value = match found(locked) {
+                Some(value) if matches(&incoming.path, &value, &values, self.ctx)? => value,
+                _ => {
+                    is_gone |= is_changed;
+                    self.txn.let_go(&key);
+                    continue;
+                }
             };
-            if !crate::direct::query::matches(&incoming.path, &value, &values, self.ctx)? {
-                self.txn.let_go(&key);
-                continue;
-            }
             let old = child.codec.decode_whole_row(&value)?;
             if deletes {
                 if self.before_row(child, Some((&key, &old)), None).await? {

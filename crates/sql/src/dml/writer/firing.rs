@@ -13,6 +13,7 @@ use crate::query::KeptRows;
 use crate::waiting::settled;
 use smallvec::SmallVec;
 use std::sync::Arc;
+use txn::Overlay;
 use txn::kv::{Key, LockMode};
 use types::routine::{Event, Timing};
 use types::{Array, Datum, Error, Result, Row, SqlState, SqlType};
@@ -380,15 +381,33 @@ impl Writer<'_> {
                 })
                 .transpose()?;
             if now != Some(prepared.codec.encode_row(old, self.xid)?) {
-                let verb = if new.is_some() { "updated" } else { "deleted" };
-                let message = format!(
-                    "tuple to be {verb} was already modified by an operation triggered by the current command"
-                );
-                return Err(Error::new(SqlState::TRIGGERED_DATA_CHANGE_VIOLATION, message).hint("Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows."));
+                return Err(already_modified(new.is_some()));
             }
         }
         Ok(())
     }
+
+    /// For a row to be updated that a query has found while the transaction had written `before`: 27000 if a routine has written it since. The values
+    /// that the query has computed would undo that.
+    pub fn require_as_found(&self, before: Option<&Overlay>, key: &Key) -> Result<()> {
+        if self.txn.statements() == self.statement {
+            return Ok(());
+        }
+        let found = before.map(|it| it.get(key)).transpose()?.flatten();
+        match self.txn.written(key)? {
+            Some(now) if found.flatten().as_ref() != Some(&now) => Err(already_modified(true)),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn already_modified(updates: bool) -> Error {
+    let verb = if updates { "updated" } else { "deleted" };
+    let message = format!(
+        "tuple to be {verb} was already modified by an operation triggered by the current command"
+    );
+    let hint = "Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to other rows.";
+    Error::new(SqlState::TRIGGERED_DATA_CHANGE_VIOLATION, message).hint(hint)
 }
 
 fn event_of(has_old: bool, has_new: bool) -> Event {

@@ -12,17 +12,28 @@ use types::{Datum, Error, Result, Row, SqlState, Timestamp};
 /// Checks that are looked at for rows to be locked ahead.
 const PARENTS_AHEAD: usize = 256;
 
+/// Whether an update has given a row another key, so that a check may look for it where it no longer is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Moved {
+    No,
+    /// The job that validates a foreign key may have passed its new place.
+    Stored,
+    /// This transaction has written it before. That check may be deferred, or be that of a statement around this one.
+    Own,
+}
+
 impl Writer<'_> {
-    /// `old`: the row before, and whether a check that is due may look for it where it no longer is.
+    /// `old`: the row before an update.
     pub(super) fn queue_children(
         &mut self,
         prepared: &Prepared,
-        old: Option<(&Row, bool)>,
+        old: Option<(&Row, Moved)>,
         new: &Row,
         at: &Key,
     ) {
         for (number, outgoing) in prepared.outgoing.iter().enumerate() {
-            if let Some((old, false)) = old
+            if let Some((old, moved)) = old
+                && (moved == Moved::No || moved == Moved::Stored && !outgoing.key.not_valid)
                 && same_values(old, new, &outgoing.key.columns)
             {
                 continue;
@@ -165,7 +176,7 @@ impl Writer<'_> {
                         return if stays { Ok(true) } else { Err(error) };
                     }
                 };
-                is_gone |= locked == LockedRow::Changed(None);
+                is_gone |= matches!(locked, LockedRow::Changed(_));
                 if let Some(value) = found(locked)
                     && crate::direct::query::matches(path, &value, values, self.ctx)?
                 {
@@ -173,7 +184,7 @@ impl Writer<'_> {
                 }
                 self.txn.let_go(&key);
             }
-            // It may have got another primary key only.
+            // It may have got another primary key only, and another row its old one.
             if !is_gone || !self.txn.restart_statement().await? {
                 break;
             }

@@ -6,10 +6,11 @@
 //! So too for a table that others inherit from, whose rows never move.
 //!
 //! A statement begins with the locks of the leaves in which it looks for rows. The leaf that a new row goes to is locked when the row
-//! comes. If a definition has changed that leaf since the statement was planned, the session undoes the statement and plans it again.
+//! comes. If a definition has changed that leaf, or a table related to it, since the statement was planned, the session undoes the statement and plans it again.
 
 use super::Writer;
-use crate::catalog::descriptor::Table;
+use crate::catalog::Catalog;
+use crate::catalog::descriptor::{ObjectId, Table};
 use crate::dml::prepared::{Outgoing, Prepared};
 use crate::dml::routing::{Leaf, Routing};
 use crate::dml::violations;
@@ -22,6 +23,20 @@ const CHANGED: &str = "could not serialize access due to a concurrent change of 
 /// Whether a statement has failed because its plan does not fit a partition any more.
 pub fn is_partition_changed(error: &Error) -> bool {
     error.state == SqlState::SERIALIZATION_FAILURE && error.message == CHANGED
+}
+
+/// The tables whose definitions matter to the writers of a leaf. A level above may get a partition that takes rows from it, or lose it.
+/// Foreign keys lead from these to others, and from others to these.
+fn related_tables(catalog: &Catalog, leaf: &Arc<Table>) -> Vec<ObjectId> {
+    let mut related = Vec::new();
+    for level in catalog.with_ancestors(leaf) {
+        related.push(level.oid);
+        related.extend(catalog.referencing_tables(level.oid).map(|it| it.oid));
+    }
+    let referenced = (leaf.foreign_keys.iter()).filter_map(|it| catalog.table(it.referenced_table));
+    let referenced = referenced.flat_map(|it| catalog.with_descendants(it));
+    related.extend(referenced.map(|it| it.oid));
+    related
 }
 
 /// Whether a row is one that the parent itself stores, so that its transition tables have it already.
@@ -72,14 +87,17 @@ impl<'a> Writer<'a> {
             true => Box::pin(instance.see_definitions()).await?,
             false => instance.catch_up().await?,
         }
-        // A level above may have got a partition that takes rows from this one, or lost this one. What the transaction itself has changed is newer
-        // than what is committed.
-        let now = instance.catalog.current();
-        let is_old = |it: &Arc<Table>| {
-            now.table(it.oid)
-                .is_some_and(|new| new.version > it.version)
+        let (planned, now) = (&self.ctx.catalog, instance.catalog.current());
+        if Arc::ptr_eq(planned, &now) {
+            return Ok(());
+        }
+        // What the transaction itself has changed is newer than what is committed.
+        let is_newer = |oid| match (planned.table(oid), now.table(oid)) {
+            (Some(old), Some(new)) => new.version > old.version,
+            (old, new) => old.is_none() && new.is_some(),
         };
-        match self.ctx.catalog.with_ancestors(&leaf.table).any(is_old) {
+        let related = [planned, &now].map(|it| related_tables(it, &leaf.table));
+        match related.into_iter().flatten().any(is_newer) {
             true => Err(Error::new(SqlState::SERIALIZATION_FAILURE, CHANGED)),
             false => Ok(()),
         }

@@ -82,6 +82,8 @@ impl Writer<'_> {
                     self.deferred.push(pending, self.txn)?;
                 } else {
                     self.settle(pending).await?;
+                    // A later action may look at the parent that this check has locked, and leave it alone.
+                    self.txn.keep_locks();
                 }
             }
         }
