@@ -90,3 +90,35 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Sagas could not be undone. See `phantomdb saga --help`."
+      # Every node tells the same of backups. Those that are made by hand have no `schedule`, those of the cluster no `database`.
+      - alert: PhantomDBBackupFailed
+        # Until one succeeds; for a day if no schedule will try again.
+        expr: max by (schedule, database) (phantomdb_backup_failure_timestamp_seconds{schedule!=""} > 0 or phantomdb_backup_failure_timestamp_seconds > time() - 86400)
+        labels: { severity: warning }
+        annotations:
+          summary: "The last backup {{ with $labels.schedule }}of schedule {{ . }}{{ else }}by hand{{ end }} has failed. See `error` in phantom.backups."
+      - alert: PhantomDBBackupOverdue
+        # By the schedule's own times, with room for a backup that takes twice as long as the last.
+        expr: min by (schedule, database) (time() - phantomdb_backup_due_timestamp_seconds - 2 * phantomdb_backup_last_success_duration_seconds) > 3600
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Schedule {{ $labels.schedule }} is more than an hour late with a good backup. See phantom.backups."
+      - alert: PhantomDBBackupOld
+        # Set it to what you can afford to lose. Without `> 0` it also fires where no backup was ever made.
+        expr: time() - (max(phantomdb_backup_last_success_timestamp_seconds) > 0) > 8 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The newest good backup is {{ $value | humanizeDuration }} old."
+      - alert: PhantomDBCertificateExpiresSoon
+        # In its last 30 days, but not before the last quarter of its life.
+        expr: phantomdb_certificate_expiry_timestamp_seconds - time() < clamp_max((phantomdb_certificate_expiry_timestamp_seconds - phantomdb_certificate_start_timestamp_seconds) / 4, 30 * 86400)
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.subject }} in {{ $labels.file }} of {{ $labels.instance }} has {{ $value | humanizeDuration }} left. Replace the file."
+      - alert: PhantomDBCertificateExpiresNow
+        expr: phantomdb_certificate_expiry_timestamp_seconds - time() < clamp_max((phantomdb_certificate_expiry_timestamp_seconds - phantomdb_certificate_start_timestamp_seconds) / 10, 3 * 86400)
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.subject }} in {{ $labels.file }} of {{ $labels.instance }} has {{ $value | humanizeDuration }} left. New connections fail after that."

@@ -106,6 +106,11 @@ pub struct StartArgs {
     #[arg(long, value_name = "ADDR", env = "PHANTOMDB_SQL_ADDR")]
     pub sql_addr: Option<Address>,
 
+    /// Folder of a Unix socket for PostgreSQL clients (psql -h DIR), named after the port of --sql-addr. They log in
+    /// as those of a loopback address do [default: there is none]
+    #[arg(long, value_name = "DIR", env = "PHANTOMDB_SOCKET_DIR")]
+    pub socket_dir: Option<PathBuf>,
+
     /// Address for other nodes [default: 127.0.0.1:5451, or any free port if that is taken]
     #[arg(long, value_name = "ADDR", env = "PHANTOMDB_RPC_ADDR")]
     pub rpc_addr: Option<Address>,
@@ -251,11 +256,12 @@ pub struct DemoArgs {
   phantomdb sql postgres://ann@db.example.com:5450/shop
   phantomdb sql 'host=db1,db2 user=ann sslmode=verify-full sslrootcert=ca.crt'
   phantomdb sql -e 'SELECT 1' -e 'SELECT 2'
-  phantomdb sql -f schema.sql
+  phantomdb sql -f schema.sql -v owner=ann
+  phantomdb sql 'host=/run/phantomdb' -At -e 'SELECT count(*) FROM orders'
   cat schema.sql | phantomdb sql
 
 What the URL leaves out is taken from PGHOST, PGUSER, PGSSLMODE and their kin, and passwords from ~/.pgpass,
-as psql does. With -e, -f or a pipe, the first error ends the run with exit code 1.")]
+as psql does. With -e, -f or a pipe, the first error ends the run with exit code 1, unless -v ON_ERROR_STOP=off.")]
 pub struct SqlArgs {
     /// Where to connect: a URL, keyword=value pairs, or a database's name [default: the node of this machine]
     #[arg(
@@ -268,12 +274,49 @@ pub struct SqlArgs {
     pub url: String,
 
     /// Run this statement and exit; may be given several times
-    #[arg(short = 'e', long, value_name = "SQL")]
+    #[arg(short = 'e', long, short_alias = 'c', value_name = "SQL")]
     pub execute: Vec<String>,
 
     /// Run the statements of this file and exit; may be given several times
     #[arg(short = 'f', long, value_name = "FILE")]
     pub file: Vec<PathBuf>,
+
+    /// Set a variable, as \set does; may be given several times
+    #[arg(
+        short = 'v',
+        long = "variable",
+        alias = "set",
+        value_name = "NAME=VALUE"
+    )]
+    pub variables: Vec<String>,
+
+    /// Set an option of results, as \pset does; may be given several times
+    #[arg(short = 'P', long, value_name = "OPTION=VALUE")]
+    pub pset: Vec<String>,
+
+    /// Print values without padding, with | between them
+    #[arg(short = 'A', long)]
+    pub no_align: bool,
+
+    /// What stands between them instead
+    #[arg(short = 'F', long, value_name = "TEXT")]
+    pub field_separator: Option<String>,
+
+    /// Print results as CSV
+    #[arg(long)]
+    pub csv: bool,
+
+    /// Print only rows, without names and counts
+    #[arg(short = 't', long)]
+    pub tuples_only: bool,
+
+    /// Do not tell what statements and commands have done
+    #[arg(short = 'q', long)]
+    pub quiet: bool,
+
+    /// Write results to this file
+    #[arg(short = 'o', long, value_name = "FILE")]
+    pub output: Option<String>,
 }
 
 /// How an operator's command reaches the cluster.

@@ -152,6 +152,7 @@ fn node_list_of(me: StoreId, directory: Arc<GossipDirectory>, ears: Arc<Ears>) -
 /// What the node listens on.
 pub struct Listening {
     pub rpc: TcpListener,
+    pub rpc_tls: Option<crate::rpc::RpcTls>,
     /// The port for other nodes is any that was free: nobody can know it.
     pub any_port: bool,
     pub sql: SocketAddr,
@@ -183,10 +184,7 @@ pub async fn open(
         store: known.map(|identity| identity.store),
         address: addresses.rpc.clone(),
     });
-    let tls = match &config.certs_dir {
-        Some(folder) => Some(crate::rpc::RpcTls::load(folder)?),
-        None => None,
-    };
+    let tls = listening.rpc_tls.clone();
     let mut setup = Setup::new(me.subscribe(), tls, settings.max_clock_offset, env.clone());
     setup.region = settings.locality.region().map(str::to_owned);
     setup.limits.far_delay = settings.simulated_region_delay;

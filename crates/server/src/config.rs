@@ -41,6 +41,8 @@ const DEFAULT_LOG: &str = "warn";
 pub struct Config {
     pub data: PathBuf,
     pub sql_addr: SocketAddr,
+    /// Of a Unix socket for SQL clients.
+    pub socket_dir: Option<PathBuf>,
     /// For other nodes.
     pub rpc_addr: SocketAddr,
     pub rpc_addr_is_given: bool,
@@ -101,6 +103,7 @@ pub enum LoopbackAuth {
 struct File {
     data: Option<PathBuf>,
     sql_addr: Option<Address>,
+    socket_dir: Option<PathBuf>,
     rpc_addr: Option<Address>,
     certs_dir: Option<PathBuf>,
     http_addr: Option<Address>,
@@ -227,6 +230,7 @@ impl Config {
             sql_addr: address(&args.sql_addr, file.sql_addr, DEFAULT_SQL_ADDR)
                 .0
                 .ok_or(ConfigError::NoSqlAddress)?,
+            socket_dir: args.socket_dir.clone().or(file.socket_dir),
             rpc_addr_is_given: args.rpc_addr.is_some() || file.rpc_addr.is_some(),
             rpc_addr: address(&args.rpc_addr, file.rpc_addr, DEFAULT_RPC_ADDR)
                 .0

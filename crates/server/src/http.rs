@@ -15,6 +15,7 @@ use axum::extract::{RawQuery, State};
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
+use futures::future::BoxFuture;
 use metrics_exporter_prometheus::PrometheusHandle;
 use port::Port;
 use std::sync::Arc;
@@ -38,6 +39,9 @@ pub type Refresh = Arc<dyn Fn() + Send + Sync>;
 /// A page of plain text.
 pub type Text = Arc<dyn Fn() -> String + Send + Sync>;
 
+/// Lines of metrics, which may have to be asked for.
+pub type MoreMetrics = Arc<dyn Fn() -> BoxFuture<'static, String> + Send + Sync>;
+
 /// What the pages are made of.
 pub struct Pages {
     pub prometheus: PrometheusHandle,
@@ -46,7 +50,7 @@ pub struct Pages {
     /// Called before metrics are shown.
     pub refresh: Option<Refresh>,
     /// Those that the recorder does not have.
-    pub more_metrics: Option<Text>,
+    pub more_metrics: MoreMetrics,
     /// `/nodes`: the nodes of the cluster, as JSON ([`crate::node_list`]).
     pub nodes: Option<NodeList>,
     /// `/events`: what happens to the nodes of the cluster ([`crate::event_feed`]).
@@ -110,16 +114,16 @@ async fn is_ready(State(pages): State<Arc<Pages>>) -> impl IntoResponse {
 }
 
 async fn metrics(State(pages): State<Arc<Pages>>) -> impl IntoResponse {
+    let more = (pages.more_metrics)().await;
     let of_process = pages.process.update();
     if let Some(refresh) = &pages.refresh {
         refresh();
     }
     pages.prometheus.run_upkeep();
-    let more = pages.more_metrics.as_ref().map(|more| more());
     let content_type = "text/plain; version=0.0.4; charset=utf-8";
     (
         [(header::CONTENT_TYPE, content_type)],
-        pages.prometheus.render() + &of_process + &more.unwrap_or_default(),
+        pages.prometheus.render() + &of_process + &more,
     )
 }
 

@@ -1,8 +1,14 @@
 //! Accepts SQL connections and, when the node stops, drains them.
 
+mod socket_file;
+
+pub use socket_file::{SocketFile, socket_path};
+
 use crate::compute::Compute;
 use crate::phase::Phase;
+use crate::wire::socket::Socket;
 use crate::wire::{WireServer, connection};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -19,10 +25,38 @@ pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// After an accept failed for want of file descriptors or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// Where clients come in.
+pub struct Listener {
+    pub tcp: TcpListener,
+    pub unix: Option<SocketFile>,
+}
+
+impl Listener {
+    /// A client of the Unix socket has no address. Dropping the future loses nothing.
+    async fn accept(&self) -> std::io::Result<(Socket, Option<SocketAddr>)> {
+        let by_file = async {
+            match &self.unix {
+                Some(file) => file.listener.accept().await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            accepted = by_file => Ok((Socket::Unix(accepted?.0), None)),
+            accepted = self.tcp.accept() => {
+                let (stream, peer) = accepted?;
+                if let Err(error) = stream.set_nodelay(true) {
+                    tracing::debug!(%error, "TCP_NODELAY");
+                }
+                Ok((Socket::Tcp(stream), Some(peer)))
+            }
+        }
+    }
+}
+
 /// Serves until the node stops, then lets running statements finish, within a bound. While the node leaves its
 /// clients, new ones are told so.
 pub async fn serve(
-    listener: TcpListener,
+    listener: Listener,
     server: Arc<WireServer>,
     mut phase: watch::Receiver<Phase>,
     compute: Compute,
@@ -51,15 +85,12 @@ pub async fn serve(
             server.metrics.connection_refused();
             continue;
         };
-        if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%error, "TCP_NODELAY");
-        }
         let (server, phase) = (Arc::clone(&server), each.clone());
         let now = *phase.borrow();
         connections.spawn(compute.clone().roam(async move {
             match now {
-                Phase::Serving => connection::serve(stream, Some(peer), server, phase).await,
-                leaving => connection::turn_away(stream, &server, leaving).await,
+                Phase::Serving => connection::serve(stream, peer, server, phase).await,
+                leaving => connection::turn_away(stream, peer, &server, leaving).await,
             }
             drop(socket);
         }));
@@ -71,11 +102,11 @@ pub async fn serve(
                 ended = connections.join_next() => if ended.is_none() {
                     break;
                 },
-                Ok((stream, _)) = listener.accept() => {
+                Ok((stream, peer)) = listener.accept() => {
                     if let Ok(socket) = Arc::clone(&sockets).try_acquire_owned() {
                         let server = Arc::clone(&server);
                         tokio::spawn(async move {
-                            connection::turn_away(stream, &server, Phase::Stopping).await;
+                            connection::turn_away(stream, peer, &server, Phase::Stopping).await;
                             drop(socket);
                         });
                     }

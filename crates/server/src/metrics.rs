@@ -1,5 +1,10 @@
 //! Metrics of the process and of its connections, in Prometheus' text form.
 
+mod backups;
+pub(crate) mod gauges;
+
+pub use backups::BackupMetrics;
+
 use crate::usage::latency::Timed;
 use membership::facts::NodeFacts;
 use membership::service::State;

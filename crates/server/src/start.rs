@@ -13,16 +13,17 @@ use crate::cluster_views::ClusterViews;
 use crate::compute::{self, Compute};
 use crate::config::{Config, LoopbackAuth};
 use crate::event_feed::EventFeed;
-use crate::http::{self, Pages, Readiness};
-use crate::listener;
-use crate::metrics::{self, ProcessMetrics, WireMetrics};
+use crate::http::{self, MoreMetrics, Pages, Readiness};
+use crate::listener::{self, Listener, SocketFile, socket_path};
+use crate::metrics::{self, BackupMetrics, ProcessMetrics, WireMetrics};
 use crate::otlp::{self, Exporter};
 use crate::phase::{self, Phase};
-use crate::tls::{Tls, TlsError};
+use crate::rpc::RpcTls;
+use crate::tls::{Expiries, Tls, TlsError};
 use crate::wire::{WireServer, is_loopback};
 use membership::service::Intent;
 use node::Store;
-use sql::instance::{Instance, InstanceOptions};
+use sql::instance::{Doors, Instance, InstanceOptions};
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -63,6 +64,11 @@ pub enum StartError {
     #[error("cannot listen on {address}: {source}")]
     Listen {
         address: SocketAddr,
+        source: std::io::Error,
+    },
+    #[error("cannot listen on the Unix socket {path}: {source}")]
+    Socket {
+        path: String,
         source: std::io::Error,
     },
     #[error("TLS: {0}")]
@@ -133,18 +139,25 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
     if let Some(why) = crate::rpc::exposed(config.rpc_addr, secured, config.insecure) {
         return Err(StartError::Exposed(why));
     }
+    let rpc_tls = config.certs_dir.as_deref().map(RpcTls::load).transpose()?;
+    let mut expiries = Expiries::default();
+    expiries.add(tls.as_ref());
+    if let Some(tls) = &rpc_tls {
+        tls.add_to(&mut expiries);
+    }
+    expiries.watch();
     let actuator = crate::scaling::actuator(&config).map_err(StartError::Actuator)?;
     let otlp = otlp::settings::Settings::load(config.otlp_endpoint.as_deref());
     let otlp = otlp.map_err(StartError::Otlp)?;
     // Ports first: a second node on the same ports fails before it waits for anything.
-    let sql_listener = bind(config.sql_addr).await?;
+    let sql_listener = bind_sql(&config).await?;
     let http_listener = match config.http_addr {
         Some(address) => Some(bind(address).await?),
         None => None,
     };
 
     let rpc_listener = bind_rpc(&config).await?;
-    let sql_addr = sql_listener.local_addr()?;
+    let sql_addr = sql_listener.tcp.local_addr()?;
     let http_addr = match &http_listener {
         Some(listener) => Some(listener.local_addr()?),
         None => None,
@@ -154,6 +167,7 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
     let listening = Listening {
         any_port,
         rpc: rpc_listener,
+        rpc_tls,
         sql: sql_addr,
         http: http_addr,
     };
@@ -204,13 +218,12 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
     tokio::spawn(node.doubt.clone().say());
     let http = http_listener.map(|listener| {
         let ready = readiness(&store, node.doubt.clone(), phases.clone());
-        let watched = Arc::clone(&instance);
         let pages = Pages {
             prometheus,
             process: ProcessMetrics::new(started),
             ready,
             refresh: None,
-            more_metrics: Some(Arc::new(move || watched.statement_metrics())),
+            more_metrics: more_metrics(&instance, expiries),
             nodes: Some(node.list()),
             events: Some(EventFeed::new(&store)),
             stats: None,
@@ -366,6 +379,11 @@ async fn open(
         weak_engine.clone(),
         config.memory_limit_bytes,
     ));
+    let doors = Doors {
+        port: listening.sql.port(),
+        has_tls: config.tls.is_some(),
+        socket_folder: (config.socket_dir.as_ref()).map(|it| it.display().to_string()),
+    };
     let node = cluster::open(config, engine, &env, listening, stop).await?;
     let options = InstanceOptions {
         query_memory_bytes: config.query_memory_bytes(),
@@ -375,6 +393,7 @@ async fn open(
         max_connections: config.max_connections,
         region: config.cluster.locality.region().map(Arc::from),
         settings: config.settings.clone(),
+        doors,
     };
     let coordinator = node.store.coordinator(options.transaction_limits());
     let mut told = false;
@@ -445,6 +464,18 @@ async fn left_cluster(
     std::future::pending().await
 }
 
+async fn bind_sql(config: &Config) -> Result<Listener, StartError> {
+    let tcp = bind(config.sql_addr).await?;
+    let Some(folder) = &config.socket_dir else {
+        return Ok(Listener { tcp, unix: None });
+    };
+    let path = socket_path(folder, tcp.local_addr()?.port());
+    let bound = SocketFile::bind(&path).await;
+    let path = path.display().to_string();
+    let unix = Some(bound.map_err(|source| StartError::Socket { path, source })?);
+    Ok(Listener { tcp, unix })
+}
+
 /// The port for other nodes. If nobody asked for one, another will do when it is taken: nodes tell each other
 /// theirs.
 async fn bind_rpc(config: &Config) -> Result<TcpListener, StartError> {
@@ -469,6 +500,16 @@ fn serve_http(
         if let Err(error) = http::serve(listener, pages, stop).await {
             tracing::error!(%error, "HTTP ended");
         }
+    })
+}
+
+fn more_metrics(instance: &Arc<Instance>, expiries: Expiries) -> MoreMetrics {
+    let instance = Arc::clone(instance);
+    let backups = Arc::new(BackupMetrics::new(Arc::clone(&instance)));
+    Arc::new(move || {
+        let lines = instance.statement_metrics() + &expiries.metrics();
+        let backups = Arc::clone(&backups);
+        Box::pin(async move { lines + &backups.lines().await })
     })
 }
 

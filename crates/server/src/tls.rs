@@ -3,8 +3,12 @@
 //! A client is asked for a certificate if an authority for clients is given. It may show none; one that the authority has
 //! not signed, or that has expired, ends the handshake. The common name of a good one is the role that it proves.
 
+mod described;
+mod expiry;
 mod renewed;
 
+pub use described::encryption;
+pub use expiry::Expiries;
 pub use renewed::Renewed;
 
 use crate::rpc::RpcTls;
@@ -19,6 +23,12 @@ use tokio_rustls::rustls::server::{
 };
 use tokio_rustls::rustls::{self, RootCertStore, ServerConfig};
 use x509_certificate::X509Certificate;
+
+/// PostgreSQL's protocol as ALPN names it (RFC 7301). A client that asks for other ones only is refused.
+pub const PROTOCOL: &[u8] = b"postgresql";
+
+/// What a handshake begins with (RFC 8446, section 5.1), and neither a method of HTTP nor a packet of PostgreSQL's does.
+pub const HANDSHAKE: u8 = 22;
 
 pub struct Tls {
     pub acceptor: TlsAcceptor,
@@ -83,6 +93,7 @@ impl Tls {
         // A session that is resumed would keep a certificate alive that has expired.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
+        config.alpn_protocols = vec![PROTOCOL.to_vec()];
         Ok(Tls {
             acceptor: TlsAcceptor::from(Arc::new(config)),
             https_acceptor: TlsAcceptor::from(Arc::new(https)),

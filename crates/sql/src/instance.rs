@@ -22,7 +22,7 @@ use crate::pg_catalog::{VirtualTables, virtual_tables};
 use crate::plan_cache::PlanCache;
 use crate::query::Runtime;
 use crate::sagas::Sagas;
-use crate::session::activity::Activity;
+use crate::session::activity::{Activity, Encryption};
 use crate::session::settings::Settings;
 use crate::session::shared::SessionShared;
 use crate::session::{Identity, Session};
@@ -64,6 +64,15 @@ pub struct InstanceOptions {
     pub region: Option<Arc<str>>,
     /// Names and values that sessions begin with, unless their role or database has others.
     pub settings: Vec<(String, String)>,
+    pub doors: Doors,
+}
+
+/// How clients reach the node, as the settings `port`, `ssl` and `unix_socket_directories` show it; the host sees to it.
+#[derive(Clone, Debug, Default)]
+pub struct Doors {
+    pub port: u16,
+    pub has_tls: bool,
+    pub socket_folder: Option<String>,
 }
 
 impl Default for InstanceOptions {
@@ -76,6 +85,7 @@ impl Default for InstanceOptions {
             max_connections: 100,
             region: None,
             settings: Vec::new(),
+            doors: Doors::default(),
         }
     }
 }
@@ -101,6 +111,7 @@ pub struct StartupParams {
     /// Other run-time parameters.
     pub options: Vec<(String, String)>,
     pub client_addr: Option<std::net::SocketAddr>,
+    pub encryption: Option<Encryption>,
     /// `replication=database`: the session takes the commands of [`crate::session::replication`] beside SQL.
     pub replicates: bool,
 }
@@ -142,6 +153,7 @@ pub struct Instance {
     pub(crate) hub: Arc<Hub>,
     pub(crate) monitor: Monitor,
     settings: Vec<(String, String)>,
+    doors: Doors,
     max_connections: usize,
     sessions: Mutex<BTreeMap<i32, SessionEntry>>,
     next_pid: AtomicI32,
@@ -219,6 +231,7 @@ impl Instance {
             hub: Hub::new(coordinator.clone(), env.clone()),
             monitor: Monitor::new(env.clock.wall_micros()),
             settings: options.settings,
+            doors: options.doors,
             max_connections: options.max_connections,
             sessions: Mutex::default(),
             next_pid: AtomicI32::new(1),
@@ -291,7 +304,7 @@ impl Instance {
                 message,
             ));
         }
-        let mut settings = Settings::new(self.max_connections);
+        let mut settings = Settings::new(self.max_connections, &self.doors);
         for (name, value) in &self.settings {
             settings.assign(name, value, false)?;
         }
@@ -318,7 +331,8 @@ impl Instance {
             database_oid: database.oid,
         };
         let shared = Arc::new(SessionShared::new(self, settings));
-        *shared.activity.lock() = Activity::new(params.client_addr, self.env.clock.wall_micros());
+        let now = self.env.clock.wall_micros();
+        *shared.activity.lock() = Activity::new(params.client_addr, params.encryption, now);
         let entry = SessionEntry {
             secret: identity.secret,
             role: role.oid,

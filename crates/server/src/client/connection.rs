@@ -2,6 +2,7 @@
 
 use super::login::{self, CONNECT_TIMEOUT};
 use super::{Failure, Host, Report, Settings};
+use crate::wire::socket::Socket;
 use crate::wire::stream::Stream;
 use bytes::{Bytes, BytesMut};
 use fallible_iterator::FallibleIterator;
@@ -10,7 +11,6 @@ use postgres_protocol::message::frontend;
 use std::io;
 use std::pin::pin;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 /// Room that is made for one read.
 const READ_BYTES: usize = 16 << 10;
@@ -26,6 +26,7 @@ pub struct Connection {
     /// An error is told when the server is ready again, or gone.
     error: Option<Report>,
     is_closed: bool,
+    server_version: String,
 }
 
 /// One thing that the server says.
@@ -38,6 +39,8 @@ pub enum Answer {
     Done(String),
     /// The server waits for [`Connection::copy`] and [`Connection::end_copy`].
     CopyIn,
+    /// [`Answer::CopyData`] follow.
+    CopyOut,
     CopyData(Bytes),
     Notice(Report),
     Notification(Notification),
@@ -88,6 +91,7 @@ impl Connection {
             status: Status::Idle,
             error: None,
             is_closed: false,
+            server_version: String::new(),
         };
         connection.rows(&mut print_aside).await?;
         Ok(connection)
@@ -104,12 +108,12 @@ impl Connection {
 
     /// Version and cipher of TLS.
     pub fn encryption(&self) -> Option<String> {
-        let Stream::Tls(stream) = &self.wire.stream else {
-            return None;
-        };
-        let state = stream.get_ref().1;
-        let (version, suite) = (state.protocol_version()?, state.negotiated_cipher_suite()?);
-        Some(format!("{version:?}, {:?}", suite.suite()))
+        let tls = self.wire.stream.encryption()?;
+        Some(format!("{}, {}", tls.version, tls.cipher))
+    }
+
+    pub fn server_version(&self) -> &str {
+        &self.server_version
     }
 
     pub fn status(&self) -> Status {
@@ -148,7 +152,7 @@ impl Connection {
                 Answer::CopyIn => self.end_copy(Some("there are no data")).await?,
                 aside @ (Answer::Notice(_) | Answer::Notification(_)) => hear(aside),
                 Answer::Ready => return Ok(rows),
-                Answer::Columns(_) | Answer::Done(_) | Answer::CopyData(_) => {}
+                Answer::Columns(_) | Answer::Done(_) | Answer::CopyOut | Answer::CopyData(_) => {}
             }
         }
     }
@@ -230,6 +234,7 @@ impl Connection {
             }
             Message::CommandComplete(body) => Answer::Done(body.tag()?.to_owned()),
             Message::CopyInResponse(_) => Answer::CopyIn,
+            Message::CopyOutResponse(_) => Answer::CopyOut,
             Message::CopyData(body) => Answer::CopyData(body.into_bytes()),
             Message::NoticeResponse(body) => Answer::Notice(Report::read(body.fields())?),
             Message::NotificationResponse(body) => Answer::Notification(Notification {
@@ -247,6 +252,10 @@ impl Connection {
             }
             Message::ErrorResponse(body) => {
                 self.error = Some(Report::read(body.fields())?);
+                return Ok(None);
+            }
+            Message::ParameterStatus(body) if body.name()? == "server_version" => {
+                body.value()?.clone_into(&mut self.server_version);
                 return Ok(None);
             }
             Message::BackendKeyData(body) => {
@@ -304,12 +313,12 @@ impl Canceller {
 
 /// Messages over a stream.
 pub(super) struct Wire {
-    pub(super) stream: Stream<TcpStream>,
+    pub(super) stream: Stream<Socket>,
     input: BytesMut,
 }
 
 impl Wire {
-    pub(super) fn new(stream: Stream<TcpStream>) -> Wire {
+    pub(super) fn new(stream: Stream<Socket>) -> Wire {
         Wire {
             stream,
             input: BytesMut::new(),

@@ -1,9 +1,11 @@
-//! From an address to a session: TCP, TLS if both sides want it, and SCRAM if the server asks.
+//! From an address to a session: a socket, TLS if both sides want it, and SCRAM if the server asks.
 
 use super::connection::{Connection, Wire};
 use super::settings::{Binding, SslMode};
 use super::{Failure, Host, Report, Settings, passfile, tls};
 use crate::proxy::node_tls::ssl_request;
+use crate::tls::PROTOCOL;
+use crate::wire::socket::Socket;
 use crate::wire::stream::Stream;
 use bytes::BytesMut;
 use console::Term;
@@ -17,7 +19,7 @@ use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::rustls::pki_types::ServerName;
 
 /// For one host, unless the settings say otherwise.
@@ -68,26 +70,40 @@ impl Connection {
 /// A stream on which the first packet may be sent.
 pub(super) async fn dial(settings: &Settings, host: &Host) -> Result<Wire, Failure> {
     let unreachable = |error: io::Error| Failure::Unreachable(error.to_string());
+    // As with libpq, `sslmode` says nothing of Unix sockets.
+    if let Some(path) = host.socket() {
+        let stream = UnixStream::connect(path).await.map_err(unreachable)?;
+        return Ok(Wire::new(Stream::Plain(Socket::Unix(stream))));
+    }
     let address = (host.address.as_deref().unwrap_or(&host.name), host.port);
-    let mut tcp = TcpStream::connect(address).await.map_err(unreachable)?;
+    let tcp = TcpStream::connect(address).await.map_err(unreachable)?;
     tcp.set_nodelay(true)?;
     SockRef::from(&tcp).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_IDLE))?;
+    let mut socket = Socket::Tcp(tcp);
     if settings.ssl_mode == SslMode::Disable {
-        return Ok(Wire::new(Stream::Plain(tcp)));
+        return Ok(Wire::new(Stream::Plain(socket)));
     }
-    tcp.write_all(&ssl_request()).await.map_err(unreachable)?;
-    // One byte and no more: what was sent in the clear must not pass for encrypted.
-    let stream = match tcp.read_u8().await.map_err(unreachable)? {
-        b'S' => {
-            let name = ServerName::try_from(host.name.clone()).map_err(io::Error::other)?;
-            let encrypted = tls::connector(settings)?.connect(name, tcp).await?;
-            Stream::Tls(Box::new(encrypted.into()))
+    if !settings.is_direct {
+        socket
+            .write_all(&ssl_request())
+            .await
+            .map_err(unreachable)?;
+        // One byte and no more: what was sent in the clear must not pass for encrypted.
+        match socket.read_u8().await.map_err(unreachable)? {
+            b'S' => {}
+            b'N' if settings.ssl_mode == SslMode::Prefer => {
+                return Ok(Wire::new(Stream::Plain(socket)));
+            }
+            b'N' => return Err(refusal("the server has no TLS, and sslmode demands it")),
+            _ => return Err(refusal("that is no port for SQL")),
         }
-        b'N' if settings.ssl_mode == SslMode::Prefer => Stream::Plain(tcp),
-        b'N' => return Err(refusal("the server has no TLS, and sslmode demands it")),
-        _ => return Err(refusal("that is no port for SQL")),
-    };
-    Ok(Wire::new(stream))
+    }
+    let name = ServerName::try_from(host.name.clone()).map_err(io::Error::other)?;
+    let encrypted = tls::connector(settings)?.connect(name, socket).await?;
+    if settings.is_direct && encrypted.get_ref().1.alpn_protocol() != Some(PROTOCOL) {
+        return Err(refusal("the server does not name PostgreSQL's protocol"));
+    }
+    Ok(Wire::new(Stream::Tls(Box::new(encrypted.into()))))
 }
 
 async fn open_at(settings: &Settings, host: &Host) -> Result<Connection, Failure> {

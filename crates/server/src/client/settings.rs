@@ -2,6 +2,7 @@
 //!
 //! No error repeats a value that could be a password.
 
+use crate::listener::socket_path;
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,7 +15,7 @@ const DEFAULT_PORT: u16 = 5450;
 const DEFAULT_NAME: &str = "phantom";
 
 /// libpq's keywords that are followed, each with its variable.
-const KEYWORDS: [(&str, &str); 15] = [
+const KEYWORDS: [(&str, &str); 16] = [
     ("host", "PGHOST"),
     ("hostaddr", "PGHOSTADDR"),
     ("port", "PGPORT"),
@@ -26,6 +27,7 @@ const KEYWORDS: [(&str, &str); 15] = [
     ("application_name", "PGAPPNAME"),
     ("options", "PGOPTIONS"),
     ("sslmode", "PGSSLMODE"),
+    ("sslnegotiation", "PGSSLNEGOTIATION"),
     ("sslrootcert", "PGSSLROOTCERT"),
     ("sslcert", "PGSSLCERT"),
     ("sslkey", "PGSSLKEY"),
@@ -33,7 +35,13 @@ const KEYWORDS: [(&str, &str); 15] = [
 ];
 
 /// Variables that would send the client elsewhere or have it check more. To overlook one would be unsafe.
-const REFUSED_VARIABLES: [&str; 4] = ["PGSERVICE", "PGSSLCRL", "PGSSLCRLDIR", "PGREQUIREAUTH"];
+const REFUSED_VARIABLES: [&str; 5] = [
+    "PGSERVICE",
+    "PGSSLCRL",
+    "PGSSLCRLDIR",
+    "PGREQUIREAUTH",
+    "PGREQUIREPEER",
+];
 
 /// See the module.
 #[derive(Clone)]
@@ -49,6 +57,8 @@ pub struct Settings {
     pub(super) passfile: Option<PathBuf>,
     pub(super) options: Option<String>,
     pub(super) ssl_mode: SslMode,
+    /// TLS begins without a request.
+    pub(super) is_direct: bool,
     pub(super) roots: Roots,
     /// A certificate and its key.
     pub(super) identity: Option<(PathBuf, PathBuf)>,
@@ -57,7 +67,7 @@ pub struct Settings {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Host {
-    /// What its certificate and the password file must say.
+    /// What its certificate and the password file must say. With a slash in front: the folder of a Unix socket.
     pub name: String,
     /// What is dialled instead of the name.
     pub address: Option<String>,
@@ -103,6 +113,28 @@ impl Settings {
         Settings::within(text, &|_| None)
     }
 
+    /// For another database or role at the same hosts, by `keyword=value` pairs. The password stays with its role.
+    pub fn change(&mut self, text: &str) -> Result<(), String> {
+        for (keyword, value) in pairs(text)? {
+            match keyword.as_str() {
+                "dbname" => self.database = value,
+                "user" => self.change_user(value),
+                _ => {
+                    return Err(format!(
+                        "to change only \"{keyword}\" of a connection is not supported"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub fn change_user(&mut self, user: String) {
+        if user != self.user {
+            (self.user, self.password) = (user, None);
+        }
+    }
+
     fn within(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<Settings, String> {
         let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
         let mut given = match text.split_once("://") {
@@ -140,6 +172,14 @@ impl Settings {
             Some("verify-ca") => SslMode::VerifyCa,
             Some("verify-full") => SslMode::VerifyFull,
             Some(other) => return Err(format!("invalid sslmode value: \"{other}\"")),
+        };
+        let is_direct = match take("sslnegotiation").as_deref() {
+            None | Some("postgres") => false,
+            Some("direct") if ssl_mode >= SslMode::Require => true,
+            Some("direct") => {
+                return Err("sslnegotiation=direct needs sslmode=require or more".to_owned());
+            }
+            Some(other) => return Err(format!("invalid sslnegotiation value: \"{other}\"")),
         };
         let usual_root = at_home(".postgresql/root.crt").filter(|_| ssl_mode >= SslMode::Require);
         let roots = match root.map(PathBuf::from).or(usual_root) {
@@ -180,6 +220,7 @@ impl Settings {
             passfile,
             options: take("options"),
             ssl_mode,
+            is_direct,
             roots,
             identity,
             channel_binding: match take("channel_binding").as_deref() {
@@ -202,11 +243,19 @@ impl Host {
             port: port.parse().ok()?,
         })
     }
+
+    pub(super) fn socket(&self) -> Option<PathBuf> {
+        let is_folder = self.address.is_none() && self.name.starts_with('/');
+        is_folder.then(|| socket_path(self.name.as_ref(), self.port))
+    }
 }
 
 impl fmt::Display for Host {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}, port {}", self.name, self.port)
+        match self.socket() {
+            Some(path) => write!(f, "socket {}", path.display()),
+            None => write!(f, "{}, port {}", self.name, self.port),
+        }
     }
 }
 
@@ -229,9 +278,9 @@ fn hosts(
         let [name, address] =
             [&names, &addresses].map(|list| list.get(at).copied().filter(|it| !it.is_empty()));
         let name = name.or(address).unwrap_or(DEFAULT_HOST);
-        if name.starts_with(['/', '@']) {
+        if name.starts_with('@') {
             return Err(format!(
-                "the host is {name}, and nodes have no Unix sockets: give a name or an address"
+                "the host is {name}, and nodes have no abstract sockets: give a folder, a name or an address"
             ));
         }
         let port = match ports.get(at).or(ports.first()).copied() {
@@ -343,6 +392,7 @@ mod tests {
         for (text, expected) in [
             ("postgres://", "phantom:p@h 7/phantom"),
             ("shop", "phantom:p@h 7/shop"),
+            ("postgres://%2Frun:9/x", "phantom:p@/run 9/x"),
             ("postgresql://a:b%40%2F@db/x", "a:b@/@db 7/x"),
             ("postgres://a@[::1]:1,db/x", "a:p@::1 1,db 5450/x"),
             ("postgres://db?user=a@b&port=9", "a@b:p@db 9/phantom"),
@@ -362,7 +412,8 @@ mod tests {
             ("sslmode=require sslrootcert=system", "verify-full"),
             ("sslmode=yes", "invalid sslmode"),
             ("sslcrl=a", "\"sslcrl\" is not supported"),
-            ("host=/tmp", "Unix sockets"),
+            ("host=@db", "abstract sockets"),
+            ("sslnegotiation=direct", "sslmode=require"),
             ("host=a,b port=1,2,3", "one length"),
             ("password='secret", "unterminated"),
             ("postgres://ann:secret/x@db", "invalid port"),

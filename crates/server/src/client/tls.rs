@@ -30,7 +30,8 @@ pub(super) fn connector(settings: &Settings) -> Result<TlsConnector, Failure> {
             key.display()
         )));
     }
-    let config = config(settings).map_err(|error| Failure::Other(error.to_string()))?;
+    let mut config = config(settings).map_err(|error| Failure::Other(error.to_string()))?;
+    config.alpn_protocols = vec![tls::PROTOCOL.to_vec()];
     Ok(TlsConnector::from(Arc::new(config)))
 }
 

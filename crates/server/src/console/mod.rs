@@ -188,6 +188,7 @@ impl Console {
             // The pages read times in this style, whatever the role's own is.
             options: vec![("DateStyle".to_owned(), "ISO".to_owned())],
             client_addr: Some(visitor.address),
+            encryption: visitor.encryption.clone(),
             ..StartupParams::default()
         });
         Ok((connecting.await?, slot))

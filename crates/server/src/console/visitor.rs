@@ -16,6 +16,7 @@ use axum::extract::{ConnectInfo, FromRequestParts};
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, header};
+use sql::session::activity::Encryption;
 use std::net::{IpAddr, SocketAddr};
 use types::{Error, Result, SqlState};
 
@@ -25,7 +26,7 @@ pub struct Visitor {
     pub address: SocketAddr,
     /// Empty: none was sent.
     pub token: String,
-    is_encrypted: bool,
+    pub encryption: Option<Encryption>,
     /// Its address is its own, and it means this node.
     is_direct: bool,
     is_own_page: bool,
@@ -42,7 +43,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Visitor {
         Ok(Visitor {
             address: peer.address,
             token: token.unwrap_or_default().to_owned(),
-            is_encrypted: peer.is_encrypted,
+            encryption: peer.encryption,
             is_direct: !is_forwarded && needs_no_dns(text(headers, header::HOST)),
             is_own_page: is_own_page(headers),
         })
@@ -56,7 +57,7 @@ impl Visitor {
 
     /// As at the SQL port: no password crosses a network in the clear where there is a certificate.
     pub fn needs_tls(&self, server: &WireServer) -> bool {
-        let is_safe = self.is_encrypted || is_loopback(self.address.ip());
+        let is_safe = self.encryption.is_some() || is_loopback(self.address.ip());
         server.tls.is_some() && !is_safe && !self.is_trusted(server)
     }
 

@@ -5,14 +5,13 @@ use crate::wire::WireServer;
 use crate::wire::stream::Stream;
 use axum::extract::connect_info::Connected;
 use axum::serve::{IncomingStream, Listener};
+use sql::session::activity::Encryption;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-/// What a handshake of TLS begins with (RFC 8446, section 5.1), and no method of HTTP does.
-const TLS_HANDSHAKE: u8 = 22;
 /// From accept to the first byte, or to the end of the handshake.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(20);
 /// Most connections in that state. Further ones are taken to be plain, so that `/health` answers all the same.
@@ -28,10 +27,10 @@ pub struct Port {
 }
 
 /// The other end of a connection.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub struct Peer {
     pub address: SocketAddr,
-    pub is_encrypted: bool,
+    pub encryption: Option<Encryption>,
 }
 
 impl Port {
@@ -76,7 +75,7 @@ impl Listener for Port {
 async fn open(stream: TcpStream, server: &WireServer) -> Option<Stream<TcpStream>> {
     let mut first = [0];
     stream.peek(&mut first).await.ok()?;
-    if first != [TLS_HANDSHAKE] {
+    if first != [crate::tls::HANDSHAKE] {
         return Some(Stream::Plain(stream));
     }
     let tls = server.tls.as_ref()?.current();
@@ -88,7 +87,7 @@ impl Connected<IncomingStream<'_, Port>> for Peer {
     fn connect_info(stream: IncomingStream<'_, Port>) -> Self {
         Peer {
             address: *stream.remote_addr(),
-            is_encrypted: stream.io().is_encrypted(),
+            encryption: stream.io().encryption(),
         }
     }
 }

@@ -58,6 +58,7 @@ use crate::proxy::opening::Encryption;
 use crate::proxy::options::{ClientTls, Options};
 use crate::proxy::source::NodeSource;
 use crate::start::{StopSignals, reachable};
+use crate::tls::Expiries;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -114,6 +115,7 @@ async fn run_proxy(options: Options) -> Result<(), String> {
     let mut stop = StopSignals::listen(options.until_stdin_ends).map_err(|e| e.to_string())?;
     let prometheus = metrics::install().map_err(|error| format!("metrics: {error}"))?;
     stats::describe();
+    options.expiries.watch();
     let listener = bind(options.listen).await?;
     let http_listener = match options.http_addr {
         Some(address) => Some(bind(address).await?),
@@ -130,7 +132,13 @@ async fn run_proxy(options: Options) -> Result<(), String> {
     let local = |listener: &TcpListener| listener.local_addr().map_err(|e| e.to_string());
     let http_addr = http_listener.as_ref().map(local).transpose()?;
     if let Some(listener) = http_listener {
-        let pages = pages(&fleet, prometheus, started, stopping.clone());
+        let pages = pages(
+            &fleet,
+            prometheus,
+            options.expiries,
+            started,
+            stopping.clone(),
+        );
         tokio::spawn(http::serve(listener, pages, stopping.clone()));
     }
     let addr = local(&listener)?;
@@ -192,6 +200,7 @@ async fn print_on_signal(mut asked: Signal, fleet: Arc<Fleet>) {
 fn pages(
     fleet: &Arc<Fleet>,
     prometheus: metrics_exporter_prometheus::PrometheusHandle,
+    expiries: Expiries,
     started: Instant,
     stopping: watch::Receiver<bool>,
 ) -> Pages {
@@ -204,7 +213,7 @@ fn pages(
             (false, false) => Err("no node takes sessions".to_string()),
             (false, true) => Ok(""),
         }),
-        more_metrics: None,
+        more_metrics: Arc::new(move || Box::pin(std::future::ready(expiries.metrics()))),
         refresh: Some(Arc::new(move || stats::publish(&refreshed))),
         nodes: None,
         events: None,

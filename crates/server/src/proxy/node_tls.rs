@@ -8,7 +8,7 @@ use crate::client::tls::Verifier;
 use crate::proxy::limits::{
     CONNECT_TIMEOUT, NODE_KEEPALIVE_COUNT, NODE_KEEPALIVE_IDLE, NODE_KEEPALIVE_INTERVAL,
 };
-use crate::tls::{TlsError, roots};
+use crate::tls::{Expiries, Renewed, TlsError, roots};
 use crate::wire::startup::SSL_REQUEST;
 use crate::wire::{is_loopback, stream::Stream};
 use socket2::{SockRef, TcpKeepalive};
@@ -36,7 +36,7 @@ pub enum NodeTlsMode {
 /// See the module.
 pub struct NodeTls {
     mode: NodeTlsMode,
-    connector: TlsConnector,
+    connector: Renewed<TlsConnector>,
 }
 
 /// SSLRequest, as it stands in the stream.
@@ -50,26 +50,15 @@ impl NodeTls {
     /// With `ca`, a PEM file, nodes must prove that they are who their address says, and TLS is a must. Without
     /// it any certificate does: the connection is safe from listeners, not from impostors.
     pub fn new(mode: NodeTlsMode, ca: Option<&Path>) -> Result<Self, TlsError> {
-        let provider = Arc::new(crypto::ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
-            .with_safe_default_protocol_versions()?;
-        let (mode, config) = match ca {
-            Some(path) => {
-                let roots = builder.with_root_certificates(roots(path)?);
-                (NodeTlsMode::Require, roots.with_no_client_auth())
-            }
-            None => {
-                let anybody = Arc::new(Verifier::of_anybody(&provider));
-                let verifier = builder
-                    .dangerous()
-                    .with_custom_certificate_verifier(anybody);
-                (mode, verifier.with_no_client_auth())
-            }
-        };
+        let ca = ca.map(Path::to_owned);
         Ok(NodeTls {
-            mode,
-            connector: TlsConnector::from(Arc::new(config)),
+            mode: ca.as_ref().map_or(mode, |_| NodeTlsMode::Require),
+            connector: Renewed::new(Vec::from_iter(ca.clone()), move || connector(ca.as_deref()))?,
         })
+    }
+
+    pub fn add_to(&self, expiries: &mut Expiries) {
+        expiries.add(Some(&self.connector));
     }
 
     /// Connects to a node, and encrypts by the mode. Bounded in time.
@@ -99,10 +88,27 @@ impl NodeTls {
         }
         let encrypted = self
             .connector
+            .current()
             .connect(server_name(address)?, stream)
             .await?;
         Ok(Stream::Tls(Box::new(encrypted.into())))
     }
+}
+
+fn connector(ca: Option<&Path>) -> Result<TlsConnector, TlsError> {
+    let provider = Arc::new(crypto::ring::default_provider());
+    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
+        .with_safe_default_protocol_versions()?;
+    let builder = match ca {
+        Some(path) => builder.with_root_certificates(roots(path)?),
+        None => {
+            let anybody = Arc::new(Verifier::of_anybody(&provider));
+            builder
+                .dangerous()
+                .with_custom_certificate_verifier(anybody)
+        }
+    };
+    Ok(TlsConnector::from(Arc::new(builder.with_no_client_auth())))
 }
 
 /// TCP to a node, in the clear. Bounded in time.

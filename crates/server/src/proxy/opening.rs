@@ -1,13 +1,18 @@
 //! The first packets of a client, up to the one that says what it wants.
 
-use crate::tls::{Renewed, Tls};
+use crate::tls::{HANDSHAKE, PROTOCOL, Renewed, Tls};
 use crate::wire::input::Input;
 use crate::wire::startup::{
-    CANCEL_REQUEST, GSSENC_REQUEST, Refusal, SSL_REQUEST, encrypt, next_packet,
+    CANCEL_REQUEST, GSSENC_REQUEST, Refusal, SSL_REQUEST, WITHOUT_ALPN, encrypt, encrypt_directly,
+    failed_handshake, next_packet,
 };
 use crate::wire::stream::Stream;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
+use tokio_rustls::rustls::server::Acceptor;
+
+/// Of the records that hold a ClientHello, which has at most 64 KiB.
+const MAX_HELLO_BYTES: usize = 128 << 10;
 
 /// What a client that asks for TLS is told.
 #[derive(Clone, Copy)]
@@ -25,6 +30,8 @@ pub enum Opening {
     Session(Client),
     /// It wants TLS with a node.
     NodesTls(TcpStream, Input),
+    /// It has begun TLS with a node without a request, by these bytes.
+    NodesDirectTls(TcpStream, Vec<u8>),
     /// A CancelRequest with its length.
     Cancel(Stream<TcpStream>, Vec<u8>),
     /// Closed before it said.
@@ -40,13 +47,59 @@ pub struct Client {
     pub rest: Vec<u8>,
 }
 
-/// Goes through encryption requests to the packet that says what the connection is for.
+/// Goes from a connection's first byte to the packet that says what it is for.
 pub async fn open(
-    stream: TcpStream,
+    mut stream: TcpStream,
     mut input: Input,
     encryption: Encryption<'_>,
 ) -> Result<Opening, Refusal<TcpStream>> {
-    let mut stream = Stream::Plain(stream);
+    match (input.first_byte(&mut stream).await, encryption) {
+        (None, _) => Ok(Opening::Closed),
+        (Some(HANDSHAKE), Encryption::Here(tls)) => {
+            let tls = tls.current();
+            let stream = encrypt_directly(stream, &mut input, Some(&tls.acceptor)).await?;
+            go_on(stream, input, Encryption::None).await
+        }
+        (Some(HANDSHAKE), Encryption::Nodes) => {
+            let hello = hello(&mut stream, input).await.map_err(failed_handshake)?;
+            Ok(Opening::NodesDirectTls(stream, hello))
+        }
+        (Some(HANDSHAKE), Encryption::None) => Err(failed_handshake("TLS is not offered here")),
+        (Some(_), _) => go_on(Stream::Plain(stream), input, encryption).await,
+    }
+}
+
+/// All that a client has sent when its ClientHello is whole. The node is asked for TLS in the old way, since its answer tells that it
+/// lives; so it is seen to here that the client names the protocol.
+async fn hello(stream: &mut TcpStream, mut input: Input) -> Result<Vec<u8>, String> {
+    let (mut reader, mut said, mut read) = (Acceptor::default(), Vec::new(), 0);
+    loop {
+        said.extend_from_slice(&input.take_rest());
+        while read < said.len() {
+            match reader.read_tls(&mut &said[read..]) {
+                Ok(count @ 1..) if read < MAX_HELLO_BYTES => read += count,
+                _ => return Err("the client's hello is too long".to_owned()),
+            }
+            if let Some(accepted) = reader.accept().map_err(|(error, _)| error.to_string())? {
+                let hello = accepted.client_hello();
+                return match hello.alpn().into_iter().flatten().any(|it| it == PROTOCOL) {
+                    true => Ok(said),
+                    false => Err(WITHOUT_ALPN.to_owned()),
+                };
+            }
+        }
+        if !matches!(input.fill(stream).await, Ok(true)) {
+            return Err("the client has hung up".to_owned());
+        }
+    }
+}
+
+/// Goes through encryption requests to the packet that says what the connection is for.
+pub async fn go_on(
+    mut stream: Stream<TcpStream>,
+    mut input: Input,
+    encryption: Encryption<'_>,
+) -> Result<Opening, Refusal<TcpStream>> {
     let (mut asked_tls, mut asked_gss) = (false, false);
     loop {
         let packet = match next_packet(&mut stream, &mut input).await {

@@ -9,7 +9,7 @@ use crate::cli::{ProxyArgs, ProxyPolicy};
 use crate::proxy::node_tls::NodeTls;
 use crate::proxy::source::{HttpNodes, NodeSource, RpcNodes, StaticNodes};
 use crate::rpc::RpcTls;
-use crate::tls::{Renewed, Tls};
+use crate::tls::{Expiries, Renewed, Tls};
 use crate::wire::is_loopback;
 use membership::discovery::JoinAddress;
 use rustix::process::{Resource, getrlimit, setrlimit};
@@ -33,6 +33,8 @@ pub struct Options {
     pub policy: Policy,
     pub client_tls: ClientTls,
     pub node_tls: NodeTls,
+    /// Of all certificates that it uses.
+    pub expiries: Expiries,
     pub insecure: bool,
     pub max_sessions: usize,
     pub until_stdin_ends: bool,
@@ -59,13 +61,19 @@ impl Options {
         }
         let node_tls = NodeTls::new(args.node_tls, args.node_ca.as_deref())
             .map_err(|error| format!("TLS to the nodes: {error}"))?;
+        let mut expiries = Expiries::default();
+        node_tls.add_to(&mut expiries);
+        if let ClientTls::Here(tls) = &client_tls {
+            expiries.add(Some(tls));
+        }
         Ok(Options {
             listen,
             http_addr: args.http_addr.0,
-            source: source(args)?,
+            source: source(args, &mut expiries)?,
             policy: args.policy.into(),
             client_tls,
             node_tls,
+            expiries,
             insecure: args.insecure,
             max_sessions: args.max_connections,
             until_stdin_ends: args.until_stdin_ends,
@@ -73,7 +81,7 @@ impl Options {
     }
 }
 
-fn source(args: &ProxyArgs) -> Result<Arc<dyn NodeSource>, String> {
+fn source(args: &ProxyArgs, expiries: &mut Expiries) -> Result<Arc<dyn NodeSource>, String> {
     if !args.nodes.is_empty() {
         return Ok(Arc::new(StaticNodes::parse(&args.nodes)?));
     }
@@ -92,6 +100,9 @@ fn source(args: &ProxyArgs) -> Result<Arc<dyn NodeSource>, String> {
     }
     let tls = args.certs_dir.as_deref().map(RpcTls::load).transpose();
     let tls = tls.map_err(|error| format!("TLS to the nodes: {error}"))?;
+    if let Some(tls) = &tls {
+        tls.add_to(expiries);
+    }
     let addresses = args.join.iter().map(|address| address.parse());
     let addresses = addresses.collect::<Result<Vec<JoinAddress>, _>>();
     let addresses = addresses.map_err(|error| format!("--join: {error}"))?;

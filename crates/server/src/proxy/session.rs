@@ -35,7 +35,8 @@ pub async fn serve(stream: TcpStream, peer: SocketAddr, proxy: Arc<Proxy>) {
         tracing::debug!(%error, "a client's socket");
     }
     let input = Input::new(MAX_STARTUP_BYTES);
-    let Some(opening) = open(stream, input, proxy.encryption(), &proxy).await else {
+    let opening = opening::open(stream, input, proxy.encryption());
+    let Some(opening) = open(opening, &proxy).await else {
         return;
     };
     match opening {
@@ -47,6 +48,7 @@ pub async fn serve(stream: TcpStream, peer: SocketAddr, proxy: Arc<Proxy>) {
         }
         Opening::Session(client) => session(client, peer, &proxy).await,
         Opening::NodesTls(stream, input) => hand_on(stream, input, peer, &proxy).await,
+        Opening::NodesDirectTls(stream, hello) => hand_on_hello(stream, hello, peer, &proxy).await,
     }
 }
 
@@ -61,13 +63,11 @@ fn prepare(stream: &TcpStream) -> std::io::Result<()> {
 
 /// None: it is over, and the client has been told why if there was a way to tell it.
 async fn open(
-    stream: TcpStream,
-    input: Input,
-    encryption: Encryption<'_>,
+    opening: impl Future<Output = Result<Opening, Refusal<TcpStream>>>,
     proxy: &Proxy,
 ) -> Option<Opening> {
     let opened = tokio::select! {
-        opened = opening::open(stream, input, encryption) => opened,
+        opened = opening => opened,
         () = patience(proxy) => return None,
     };
     match opened {
@@ -112,16 +112,24 @@ async fn hand_on(stream: TcpStream, input: Input, peer: SocketAddr, proxy: &Prox
     if stream.write_all(b"N").await.is_err() {
         return;
     }
-    let Stream::Plain(stream) = stream else {
-        return;
-    };
-    match open(stream, input, Encryption::None, proxy).await {
+    match open(opening::go_on(stream, input, Encryption::None), proxy).await {
         Some(Opening::Session(client)) => session(client, peer, proxy).await,
         Some(Opening::Cancel(_open, packet)) => {
             let nodes = proxy.fleet.nodes();
             proxy.keys.request(&packet, nodes, &proxy.node_tls).await;
         }
-        Some(Opening::NodesTls(..) | Opening::Closed) | None => {}
+        Some(Opening::NodesTls(..) | Opening::NodesDirectTls(..) | Opening::Closed) | None => {}
+    }
+}
+
+/// A client that has begun TLS without a request. It waits for no `S`, and cannot be told of a refusal.
+async fn hand_on_hello(stream: TcpStream, hello: Vec<u8>, peer: SocketAddr, proxy: &Proxy) {
+    if let Ok(_slot) = admit(proxy)
+        && let Ok(mut connected) = connect(proxy, peer, FirstWords::Tls).await
+        && std::mem::take(&mut connected.said) == b"S"
+    {
+        let stream = Stream::Plain(stream);
+        converse(stream, hello, &mut connected, Watch::opaque(), proxy).await;
     }
 }
 

@@ -5,7 +5,7 @@
 //! proves is the role. A client's certificate of the same authority lacks the name, and opens no connection
 //! between nodes. The further names in a node's certificate are for SQL clients that verify the host.
 
-use crate::tls::Renewed;
+use crate::tls::{Expiries, Renewed};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thiserror::Error;
@@ -105,6 +105,10 @@ impl RpcTls {
             acceptor: TlsAcceptor::from(Arc::new(server)),
             connector: TlsConnector::from(Arc::new(client)),
         })
+    }
+
+    pub fn add_to(&self, expiries: &mut Expiries) {
+        expiries.add(Some(&self.0));
     }
 
     /// The name that the other side must prove.

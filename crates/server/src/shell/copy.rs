@@ -1,10 +1,11 @@
 //! `\copy`: COPY with a file of this machine.
 
 use crate::shell::lexer::{self, Kind};
-use crate::shell::statement::{Display, Ends};
+use crate::shell::showing::Ends;
+use crate::shell::statement::Display;
 use crate::shell::{Shell, ShellError};
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter, Write};
+use std::io::{self, BufRead, BufReader, BufWriter, Write};
 
 const USAGE: &str =
     "write \\copy TABLE from 'FILE' [options], or \\copy TABLE or (QUERY) to 'FILE' [options]";
@@ -13,29 +14,30 @@ const USAGE: &str =
 struct Copy {
     /// With STDIN or STDOUT in the file's place.
     sql: String,
-    file: String,
+    /// `None`: the script's next lines, or where results go.
+    file: Option<String>,
     reads_file: bool,
 }
 
 impl Shell {
-    pub(super) fn copy(&mut self, words: &str) -> Result<(), ShellError> {
+    /// `lines` are what follows the command.
+    pub(super) fn copy(&mut self, words: &str, lines: &mut dyn BufRead) -> Result<(), ShellError> {
         let copy = parse(words).ok_or(USAGE)?;
-        let about_file = |error: io::Error| format!("{}: {error}", copy.file);
-        if copy.reads_file {
-            let ends = Ends {
-                input: &mut BufReader::new(File::open(&copy.file).map_err(about_file)?),
-                has_end_mark: false,
-                output: None,
-            };
-            return self.timed(&copy.sql, Display::Usual, false, ends);
-        }
-        let mut file = BufWriter::new(File::create(&copy.file).map_err(about_file)?);
-        let ends = Ends {
-            input: &mut io::empty(),
-            has_end_mark: false,
-            output: Some(&mut file),
+        let Some(name) = &copy.file else {
+            return self.statement(&copy.sql, Display::Usual, lines).map(drop);
         };
-        self.timed(&copy.sql, Display::Usual, false, ends)?;
+        let about_file = |error: io::Error| format!("{name}: {error}");
+        if copy.reads_file {
+            let mut file = BufReader::new(File::open(name).map_err(about_file)?);
+            let mut ends = Ends::script(&mut file);
+            ends.has_end_mark = false;
+            return self.timed(&copy.sql, Display::Usual, false, &mut ends);
+        }
+        let mut file = BufWriter::new(File::create(name).map_err(about_file)?);
+        let mut nothing = io::empty();
+        let mut ends = Ends::script(&mut nothing);
+        ends.output = Some(&mut file);
+        self.timed(&copy.sql, Display::Usual, false, &mut ends)?;
         Ok(file.flush().map_err(about_file)?)
     }
 }
@@ -52,14 +54,14 @@ fn parse(words: &str) -> Option<Copy> {
     let (file, options) = if first.kind == Kind::String {
         let inner = first.text.strip_prefix('\'').filter(|_| first.closed)?;
         let file = inner.strip_suffix('\'')?.replace("''", "'");
-        (file, rest[first.text.len()..].trim_start())
+        (Some(file), rest[first.text.len()..].trim_start())
     } else {
         let (file, options) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
-        let streams = ["stdin", "stdout", "pstdin", "pstdout", "program"];
-        if streams.iter().any(|it| it.eq_ignore_ascii_case(file)) {
-            return None;
+        match file.to_ascii_lowercase().as_str() {
+            "pstdin" | "pstdout" | "program" => return None,
+            "stdin" | "stdout" => (None, options),
+            _ => (Some(file.to_owned()), options),
         }
-        (file.to_owned(), options)
     };
     let reads_file = direction.is("from");
     let stream = if reads_file { "STDIN" } else { "STDOUT" };
@@ -76,7 +78,8 @@ mod tests {
 
     #[test]
     fn the_file_gives_way_to_the_stream() {
-        let told = |words| parse(words).map(|it| format!("{} | {}", it.sql, it.file));
+        let told =
+            |words| parse(words).map(|it| format!("{} | {}", it.sql, it.file.unwrap_or_default()));
         assert_eq!(
             told("(select 1 from t) to 'a''s b' csv").as_deref(),
             Some("COPY (select 1 from t) to STDOUT csv | a's b")
@@ -89,7 +92,7 @@ mod tests {
             "t",
             "t from",
             "t to '",
-            "t to stdout",
+            "t to pstdout",
             "t from program 'ls'",
         ] {
             assert_eq!(told(bad), None, "{bad}");

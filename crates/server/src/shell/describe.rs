@@ -9,7 +9,7 @@ impl Shell {
             && let Some(view) = sql::pg_catalog::virtual_tables().lookup(schema, view)
             && schema == PHANTOM
         {
-            println!("View {schema}.{}", view.name);
+            self.say(&format!("View {schema}.{}\n", view.name))?;
             return self.show(&catalog::given_columns(&view.columns));
         }
         let found = self.rows(&catalog::find_relation(name))?;
@@ -30,7 +30,7 @@ impl Shell {
                 "i" | "I" => "Index",
                 _ => "Relation",
             };
-            println!("{what} {schema}.{relation}");
+            self.say(&format!("{what} {schema}.{relation}\n"))?;
             self.show(&catalog::columns(&oid))?;
             self.list("Indexes", &catalog::indexes_of(&oid))?;
             self.list("Constraints", &catalog::constraints_of(&oid))?;
@@ -46,18 +46,19 @@ impl Shell {
         if texts.is_empty() {
             return Err("there is none of this name".into());
         }
-        texts.iter().for_each(|it| println!("{}", it.trim_end()));
-        Ok(())
+        texts
+            .iter()
+            .try_for_each(|it| self.say(&format!("{}\n", it.trim_end())))
     }
 
     fn list(&mut self, title: &str, query: &str) -> Result<(), ShellError> {
         let rows = self.rows(query)?;
         if !rows.is_empty() {
-            println!("{title}:");
+            self.say(&format!("{title}:\n"))?;
         }
         for row in rows {
             let words: Vec<String> = row.into_iter().flatten().collect();
-            println!("    {}", words.join("  "));
+            self.say(&format!("    {}\n", words.join("  ")))?;
         }
         Ok(())
     }

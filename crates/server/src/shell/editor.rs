@@ -2,7 +2,7 @@
 
 use crate::shell::complete::complete;
 use crate::shell::keywords::is_keyword;
-use crate::shell::lexer::{self, Cut, Kind};
+use crate::shell::lexer::{self, Kind};
 use crate::shell::names::Names;
 use parking_lot::Mutex;
 use rustyline::completion::{Completer, FilenameCompleter, Pair};
@@ -107,7 +107,7 @@ impl Validator for SqlHelper {
 
 fn is_complete(input: &str) -> bool {
     let mut rest = input;
-    while let Some(Cut::Statement { end, .. } | Cut::Command { end, .. }) = lexer::next_cut(rest) {
+    while let Some(end) = lexer::whole_len(rest) {
         rest = &rest[end..];
     }
     lexer::is_blank(rest) || matches!(input.trim(), "exit" | "quit" | "help")

@@ -163,41 +163,58 @@ fn dollar_quoted(text: &str) -> Option<(usize, bool)> {
     })
 }
 
-/// The first thing in a text that can be run. `end` is where the text goes on after it, in bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cut<'a> {
-    /// Without its semicolon.
-    Statement { text: &'a str, end: usize },
-    /// From a backslash to the end of its line, and the statement that was begun before it.
-    Command {
-        before: &'a str,
-        line: &'a str,
-        end: usize,
-    },
+/// Where a statement is while it is read. Within brackets, and within BEGIN ATOMIC … END, semicolons end nothing.
+#[derive(Default)]
+pub struct Nesting {
+    brackets: usize,
+    blocks: usize,
+    follows_begin: bool,
 }
 
-pub fn next_cut(text: &str) -> Option<Cut<'_>> {
-    // Within BEGIN ATOMIC … END, the body of a routine, semicolons end nothing.
-    let (mut depth, mut follows_begin) = (0, false);
-    for token in tokens(text).filter(|it| !matches!(it.kind, Kind::Space | Kind::Comment)) {
-        let (before, rest) = text.split_at(token.start);
-        if token.text == "\\" {
-            let line = rest.split('\n').next().unwrap_or(rest);
-            let end = token.start + line.len();
-            return Some(Cut::Command { before, line, end });
+impl Nesting {
+    /// Takes the next token. Whether that ends the statement.
+    pub fn ends_at(&mut self, token: &Token<'_>) -> bool {
+        if matches!(token.kind, Kind::Space | Kind::Comment) {
+            return false;
         }
-        if token.kind == Kind::Semicolon && depth == 0 {
-            let (text, end) = (before.trim(), token.start + 1);
-            return Some(Cut::Statement { text, end });
+        match token.text {
+            "(" => self.brackets += 1,
+            ")" => self.brackets = self.brackets.saturating_sub(1),
+            _ if self.brackets > 0 => {}
+            _ if self.follows_begin && token.is("atomic") => self.blocks += 1,
+            _ if self.blocks > 0 && token.is("case") => self.blocks += 1,
+            _ if self.blocks > 0 && token.is("end") => self.blocks -= 1,
+            _ => {}
         }
-        if follows_begin && token.is("atomic") || depth > 0 && token.is("case") {
-            depth += 1;
-        } else if depth > 0 && token.is("end") {
-            depth -= 1;
+        self.follows_begin = token.is("begin");
+        token.kind == Kind::Semicolon && self.brackets == 0 && self.blocks == 0
+    }
+}
+
+/// The length of the first thing in a text that can be run: a statement with its semicolon, or all up to the end of a command's line.
+pub fn whole_len(text: &str) -> Option<usize> {
+    let mut nesting = Nesting::default();
+    let mut tokens = tokens(text);
+    while let Some(token) = tokens.next() {
+        let rest = &text[token.start..];
+        if rest.starts_with("\\;") || rest.starts_with("\\:") {
+            tokens.next();
+        } else if token.text == "\\" {
+            return Some(token.start + rest.find('\n').unwrap_or(rest.len()));
+        } else if nesting.ends_at(&token) {
+            return Some(token.start + 1);
         }
-        follows_begin = token.is("begin");
     }
     None
+}
+
+/// Whether it is COPY … FROM STDIN, which lines of data follow.
+pub fn reads_data(statement: &str) -> bool {
+    let mut words = tokens(statement).filter(|it| !matches!(it.kind, Kind::Space | Kind::Comment));
+    words.next().is_some_and(|it| it.is("copy"))
+        && words.next().is_some_and(|it| it.text != "(")
+        && words.any(|it| it.is("from"))
+        && words.next().is_some_and(|it| it.is("stdin"))
 }
 
 /// Nothing but blanks and comments.
@@ -223,13 +240,9 @@ mod tests {
     fn split(text: &str) -> (Vec<&str>, &str) {
         let mut found = Vec::new();
         let mut rest = text;
-        while let Some(cut) = next_cut(rest) {
-            let (Cut::Statement { text, end }
-            | Cut::Command {
-                line: text, end, ..
-            }) = cut;
-            found.push(text);
-            rest = &rest[end..];
+        while let Some(len) = whole_len(rest) {
+            found.push(rest[..len].trim_end_matches(';'));
+            rest = &rest[len..];
         }
         (found, rest)
     }
@@ -251,7 +264,11 @@ mod tests {
         assert_eq!(split("select \";\" "), (vec![], "select \";\" "));
         let body = "begin atomic select case when a then 1 end; end";
         assert_eq!(split(&format!("{body};")), (vec![body], ""));
-        assert_eq!(split("select '\\' \\gx ;'\nb"), (vec!["\\gx ;'"], "\nb"));
+        assert_eq!(
+            split("select '\\' \\gx ;'\nb"),
+            (vec!["select '\\' \\gx ;'"], "\nb")
+        );
+        assert_eq!(split("do (a; b) \\; c;"), (vec!["do (a; b) \\; c"], ""));
         assert_eq!(split("select 'open;"), (vec![], "select 'open;"));
     }
 

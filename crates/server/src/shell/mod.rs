@@ -1,45 +1,58 @@
 //! `phantomdb sql`: an interactive SQL shell, and a runner of scripts.
 //!
-//! - `lexer` finds where statements end, and `script` takes them from files, pipes and the prompt.
+//! - `script` takes lines from files, pipes and the prompt; `reader` makes statements and commands of them, by `lexer`, with `variables`
+//!   and as far as `branches` let them count.
 //! - `editor` edits lines; `complete` says what may stand at the cursor, from `names`.
-//! - `commands` reads `\d` and the like; `catalog` has their queries.
-//! - `statement` runs SQL over a [`Connection`]; [`print`] and `plot` draw results, and `screen` pages them.
+//! - `arguments` and `commands` read `\d` and the like, and `dispatch` does them; `catalog` has their queries.
+//! - `statement` runs SQL over a [`Connection`], and `showing` takes the result. [`print`], `delimited` and `plot` draw it in a `style`,
+//!   and `screen` pages it.
 //!
 //! Interactive, an error is shown and the shell goes on. With `-e`, `-f` or a pipe the first error
-//! ends the run with exit code 1.
+//! ends the run with exit code 1, unless `ON_ERROR_STOP` is turned off.
 //!
 //! Invariant: unless the user asks for it, the shell sends nothing while a transaction is open.
 
+mod arguments;
+mod branches;
 mod catalog;
 mod commands;
 mod complete;
 mod copy;
+mod delimited;
 mod describe;
+mod dispatch;
 mod editor;
 mod keywords;
 mod lexer;
 mod names;
 mod plot;
 mod print;
+mod reader;
 mod screen;
 mod script;
+mod showing;
 mod statement;
+mod style;
+mod variables;
 
 use crate::cli::SqlArgs;
 use crate::client::{Connection, Failure, Row, Settings, Status};
-use commands::Command;
+use branches::Branches;
 use names::Names;
 use parking_lot::Mutex;
-use print::Format;
 use rustyline::error::ReadlineError;
+use screen::Output;
 use script::Flow;
 pub use script::Source;
 use statement::Display;
 use std::io::{self, IsTerminal};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
+use style::{Format, Style};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::Signal;
+use variables::Variables;
 
 /// What ends a script, or is shown at the prompt. The text is for people.
 pub struct ShellError(pub String);
@@ -53,21 +66,29 @@ impl<T: std::fmt::Display> From<T> for ShellError {
 pub struct Shell {
     connection: Connection,
     runtime: Runtime,
-    format: Format,
+    style: Style,
+    /// Where results go instead of the standard output.
+    output: Option<Output>,
+    variables: Variables,
+    /// Of the present file, or of the prompt.
+    branches: Branches,
+    /// The key of `\restrict`: until `\unrestrict` gives it, no other command is taken.
+    restriction: Option<String>,
     timing: bool,
     /// There is a prompt.
     is_interactive: bool,
-    pages: bool,
     /// The user's last statement, and how it was shown: for `\g`, `\watch` and `\e`.
     last: Option<(String, Display)>,
     /// What the next prompt begins with.
     draft: String,
     /// Ctrl-C, from the first statement after a prompt on.
     interrupts: Option<Signal>,
+    /// Since the last prompt.
+    was_interrupted: bool,
     names: Arc<Mutex<Names>>,
     names_are_stale: bool,
-    /// Of files that include each other.
-    depth: usize,
+    /// Those that are being run; each includes the next.
+    files: Vec<PathBuf>,
     extension: Option<Box<dyn Extension>>,
 }
 
@@ -86,8 +107,9 @@ pub trait Extension {
 pub fn run(args: &SqlArgs) -> Result<ExitCode, String> {
     let mut shell = Shell::open(Settings::parse(&args.url)?).map_err(|error| error.0)?;
     if !args.execute.is_empty() && !io::stdout().is_terminal() {
-        shell.format = Format::Tsv;
+        shell.style.format = Format::Tsv;
     }
+    shell.follow(args)?;
     let given = args
         .execute
         .iter()
@@ -119,21 +141,50 @@ impl Shell {
             .worker_threads(1)
             .enable_all()
             .build()?;
+        let (connection, mut variables) = (open(&runtime, settings)?, Variables::default());
+        variables.note_connection(&connection);
         Ok(Shell {
-            connection: open(&runtime, settings)?,
+            connection,
             runtime,
-            format: Format::Auto,
+            style: Style::default(),
+            output: None,
+            variables,
+            branches: Branches::default(),
+            restriction: None,
             timing: false,
             is_interactive: false,
-            pages: true,
+            was_interrupted: false,
             last: None,
             draft: String::new(),
             interrupts: None,
             names: Arc::default(),
             names_are_stale: true,
-            depth: 0,
+            files: Vec::new(),
             extension: None,
         })
+    }
+
+    /// What the command line says of variables and results.
+    fn follow(&mut self, args: &SqlArgs) -> Result<(), String> {
+        let flags = [
+            (args.no_align, "format=unaligned"),
+            (args.csv, "format=csv"),
+            (args.tuples_only, "tuples_only=on"),
+        ];
+        let flags = flags.into_iter().filter(|it| it.0).map(|it| it.1);
+        for given in flags.chain(args.pset.iter().map(String::as_str)) {
+            let (option, value) = commands::option(given);
+            self.style.set(option, value)?;
+        }
+        self.style
+            .set("fieldsep", args.field_separator.as_deref())?;
+        let quiet = args.quiet.then_some("QUIET=on");
+        for given in args.variables.iter().map(String::as_str).chain(quiet) {
+            let (name, value) = commands::option(given);
+            self.variables.set(name, value)?;
+        }
+        self.output = Output::open(args.output.as_deref().unwrap_or_default())?;
+        Ok(())
     }
 
     pub fn extend(&mut self, extension: Box<dyn Extension>) {
@@ -185,12 +236,15 @@ impl Shell {
             let draft = std::mem::take(&mut self.draft);
             let input = match editor.readline_with_initial(&self.prompt(), (&draft, "")) {
                 Ok(input) => input,
-                // Ctrl-C drops the line, Ctrl-D leaves.
-                Err(ReadlineError::Interrupted) => continue,
+                // Ctrl-C drops the line and leaves any `\if`; Ctrl-D leaves the shell.
+                Err(ReadlineError::Interrupted) => {
+                    self.branches = Branches::default();
+                    continue;
+                }
                 Err(_) => break,
             };
             editor::remember(&mut editor, &input);
-            self.interrupts = None;
+            (self.interrupts, self.was_interrupted) = (None, false);
             let flow = match input.trim() {
                 "exit" | "quit" => break,
                 "help" => self.run_text("\\?"),
@@ -207,7 +261,7 @@ impl Shell {
         }
     }
 
-    /// The database, and psql's marks for the transaction.
+    /// The database, and psql's marks for lines that are skipped and for the transaction.
     fn prompt(&self) -> String {
         let mark = match self.connection.status() {
             _ if self.connection.is_closed() => "?",
@@ -215,7 +269,8 @@ impl Shell {
             Status::Open => "*",
             Status::Failed => "!",
         };
-        format!("{}{mark}> ", self.connection.settings().database)
+        let skips = if self.branches.is_active() { "" } else { "@" };
+        format!("{}{skips}{mark}> ", self.connection.settings().database)
     }
 
     /// All rows of a query of the shell's own.
@@ -223,119 +278,62 @@ impl Shell {
         Ok(self.runtime.block_on(self.connection.query(sql))?)
     }
 
-    /// `buffer` is what stands before the command since the last statement; some commands take it.
-    fn command(&mut self, line: &str, buffer: &mut String) -> Result<Flow, ShellError> {
-        let (name, argument) = commands::split(line);
-        if let Some(extension) = self.extension.as_mut().filter(|it| it.knows(name)) {
-            if let Some(url) = extension.run(name, argument)? {
-                self.connection = open(&self.runtime, Settings::parse_alone(&url)?)?;
-            }
-            return Ok(Flow::Continue);
-        }
-        match commands::parse(line)? {
-            Command::Describe(name) => self.describe(&name)?,
-            Command::List(query) => self.show(&query)?,
-            Command::Definition(query) => self.definition(&query)?,
-            Command::Connect(target) => self.reconnect(target)?,
-            Command::ConnectionInfo => self.connection_info(),
-            Command::Expanded(argument) => self.set_expanded(argument)?,
-            Command::Timing(argument) => {
-                self.timing = commands::switch(argument, self.timing)?;
-                println!("Timing is {}.", if self.timing { "on" } else { "off" });
-            }
-            Command::Pager(argument) => {
-                self.pages = commands::switch(argument, self.pages)?;
-                println!("The pager is {}.", if self.pages { "on" } else { "off" });
-            }
-            Command::Go(display) => {
-                let (sql, _) = self.take(buffer)?;
-                self.statement(&sql, display, &mut io::empty())?;
-            }
-            Command::Watch(every, count) => {
-                let (sql, display) = self.take(buffer)?;
-                self.watch(&sql, display, every, count)?;
-            }
-            Command::Listen(channel) => self.listen(channel)?,
-            Command::Copy(words) => self.copy(words)?,
-            Command::Include(path) => return self.run_source(&Source::File(path.into())),
-            Command::Edit(file) => {
-                let begun = self.take(buffer).map(|it| format!("{};\n", it.0));
-                let text = script::edit(file, &begun.unwrap_or_default())?;
-                match self.is_interactive {
-                    true => self.draft = text.trim().to_owned(),
-                    false => return self.run_text(&text),
-                }
-            }
-            Command::System(line) => script::system(line)?,
-            Command::Echo(text) => println!("{text}"),
-            Command::Help => {
-                println!("{}", commands::HELP);
-                if let Some(extension) = &self.extension {
-                    println!("\n  {}", extension.help());
-                }
-            }
-            Command::Quit => return Ok(Flow::Quit),
-        }
-        Ok(Flow::Continue)
+    fn is_quiet(&self) -> bool {
+        self.variables.is_on(variables::QUIET)
     }
 
-    /// The statement that a command is about: the one that is begun, or else the last.
-    fn take(&self, buffer: &mut String) -> Result<(String, Display), ShellError> {
-        let begun = std::mem::take(buffer);
-        match lexer::is_blank(&begun) {
-            true => Ok(self.last.clone().ok_or("there is no statement yet")?),
-            false => Ok((begun.trim().to_owned(), Display::Usual)),
-        }
-    }
-
-    fn set_expanded(&mut self, argument: &str) -> Result<(), ShellError> {
-        self.format = match argument {
-            "auto" => Format::Auto,
-            other => match commands::switch(other, self.format == Format::Expanded)? {
-                true => Format::Expanded,
-                false => Format::Table,
-            },
-        };
-        println!(
-            "Expanded display is {}.",
-            match self.format {
-                Format::Expanded => "on",
-                Format::Auto => "used for wide tables",
-                Format::Table | Format::Tsv => "off",
-            }
-        );
-        Ok(())
-    }
-
-    fn connection_info(&self) {
+    fn connection_info(&self) -> String {
         let Settings { database, user, .. } = self.connection.settings();
         let encryption = match self.connection.encryption() {
             Some(how) => format!("encrypted ({how})"),
             None => "not encrypted".to_owned(),
         };
         let host = self.connection.host();
-        println!(
+        format!(
             "You are connected to database \"{database}\" as user \"{user}\" on {host}, {encryption}."
-        );
+        )
+    }
+
+    /// If it fails, a script has no connection any more: its statements are not meant for the old one.
+    fn reconnect(&mut self, target: &[String]) -> Result<(), ShellError> {
+        let settings = self.settings_for(target).map_err(ShellError);
+        let switched = settings.and_then(|settings| self.switch_to(settings));
+        if let Err(error) = &switched
+            && !self.is_at_prompt()
+        {
+            self.connection.abandon(&Failure::Other(error.0.clone()));
+        }
+        switched?;
+        self.remark(&self.connection_info())
     }
 
     /// `target`: nothing, a database and perhaps a role, or all that `phantomdb sql` takes.
-    fn reconnect(&mut self, target: &str) -> Result<(), ShellError> {
+    fn settings_for(&self, target: &[String]) -> Result<Settings, String> {
         let mut settings = self.connection.settings().clone();
-        if target.contains("://") || target.contains('=') {
-            settings = Settings::parse(target)?;
-        } else {
-            let mut words = commands::words(target).into_iter();
-            if let Some(database) = words.next().filter(|it| it != "-") {
-                settings.database = database;
+        let words = Vec::from_iter(target.iter().map(|it| arguments::unquoted(it)));
+        match &words[..] {
+            [flag, pairs] if flag == "-reuse-previous=on" => settings.change(pairs)?,
+            [first, ..] if first.contains("://") || first.contains('=') => {
+                return Settings::parse(&words.join(" "));
             }
-            if let Some(user) = words.next().filter(|it| *it != settings.user) {
-                (settings.user, settings.password) = (user, None);
+            [_, _, _, ..] => return Err("name another host by a URL".to_owned()),
+            words => {
+                let given = |at: usize| words.get(at).filter(|it| *it != "-").cloned();
+                if let Some(database) = given(0) {
+                    settings.database = database;
+                }
+                if let Some(user) = given(1) {
+                    settings.change_user(user);
+                }
             }
         }
+        Ok(settings)
+    }
+
+    fn switch_to(&mut self, settings: Settings) -> Result<(), ShellError> {
         self.connection = open(&self.runtime, settings)?;
+        self.variables.note_connection(&self.connection);
         self.names_are_stale = true;
-        self.connection_info();
         Ok(())
     }
 
@@ -349,7 +347,7 @@ impl Shell {
                 eprintln!("The session has ended, and its transaction with it. Connecting again …")
             }
         }
-        if let Err(error) = self.reconnect("") {
+        if let Err(error) = self.reconnect(&[]) {
             eprintln!("{}", error.0);
         }
     }

@@ -245,7 +245,7 @@ mod tests {
                 .iter()
                 .map(|it| vec![value(it.0), value(it.1)])
                 .collect(),
-            before: 0,
+            ..Rows::default()
         };
         draw(&rows, chart, size).map(|text| console::strip_ansi_codes(&text).into_owned())
     }

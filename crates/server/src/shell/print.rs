@@ -1,5 +1,7 @@
-//! Results on paper: a table, one line per value, or tab-separated for scripts.
+//! Results on paper: a table, or one line per value.
 
+use crate::shell::delimited;
+use crate::shell::style::{Expanded, Format, Style};
 use comfy_table::{CellAlignment, Table, presets};
 use std::io::{self, Write};
 
@@ -9,15 +11,11 @@ const NULL_TEXT: &str = "NULL";
 const DIM: &str = "\x1b[2m";
 const RESET: &str = "\x1b[0m";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
-    Table,
-    Expanded,
-    /// Expanded when the table is wider than the terminal.
-    Auto,
-    /// A header line, then one line per row, as COPY writes text.
-    Tsv,
-}
+/// Lines between columns only, and a line under the names only, as `comfy_table::presets` are written.
+const INNER_ASCII: &str = "     -+ |          ";
+const INNER_UNICODE: &str = "     ─┼ │          ";
+const BARE_ASCII: &str = "     -             ";
+const BARE_UNICODE: &str = "     ─             ";
 
 /// The rows of one result, or a part of them.
 #[derive(Debug, Default)]
@@ -26,82 +24,111 @@ pub struct Rows {
     pub rows: Vec<Vec<Option<String>>>,
     /// How many rows the earlier parts had.
     pub before: usize,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub struct Style {
-    pub format: Format,
-    /// Terminal columns, if it is one.
-    pub width: Option<usize>,
+    /// Another part follows.
+    pub has_more: bool,
 }
 
 impl Style {
     pub fn print(&self, rows: &Rows, out: &mut impl Write) -> io::Result<()> {
-        match self.format {
-            Format::Tsv => tsv(rows, out),
-            Format::Expanded => self.expanded(rows, out),
-            Format::Table => self.table(rows, out),
-            Format::Auto => match self.width {
-                // A plan's lines are one text.
-                Some(width) if rows.columns.len() > 1 && table_width(rows) > width => {
-                    self.expanded(rows, out)
-                }
-                _ => self.table(rows, out),
-            },
+        let is_expanded = match (self.format, self.expanded) {
+            (Format::Unaligned, _) => return delimited::unaligned(self, rows, out),
+            (Format::Csv, _) => return delimited::csv(self, rows, out),
+            (_, Expanded::On) => true,
+            (Format::Tsv, _) => return delimited::tsv(self, rows, out),
+            (_, Expanded::Off) => false,
+            // A plan's lines are one text.
+            (_, Expanded::Auto) => (self.width)
+                .is_some_and(|width| rows.columns.len() > 1 && table_width(rows) > width),
+        };
+        if let Some(title) = &self.title
+            && rows.before == 0
+            && !self.tuples_only
+        {
+            writeln!(out, "{title}")?;
         }
+        match is_expanded {
+            true => self.expanded(rows, out)?,
+            false => self.table(rows, out)?,
+        }
+        self.footer(rows).map_or(Ok(()), |it| writeln!(out, "{it}"))
+    }
+
+    /// The count, after the last part.
+    pub fn footer(&self, rows: &Rows) -> Option<String> {
+        let is_shown = self.has_footer && !self.tuples_only && !rows.has_more;
+        is_shown.then(|| match rows.before + rows.rows.len() {
+            1 => "(1 row)".to_owned(),
+            count => format!("({count} rows)"),
+        })
     }
 
     fn table(&self, rows: &Rows, out: &mut impl Write) -> io::Result<()> {
-        if rows.columns.is_empty() {
+        if rows.columns.is_empty() || self.tuples_only && rows.rows.is_empty() {
             return Ok(());
         }
         let mut table = Table::new();
-        table.load_preset(if self.width.is_some() {
-            presets::UTF8_FULL_CONDENSED
-        } else {
-            presets::ASCII_FULL_CONDENSED
+        let is_framed = self.border > 1 && !self.tuples_only;
+        table.load_preset(match self.is_unicode.unwrap_or(self.width.is_some()) {
+            true if is_framed => presets::UTF8_FULL_CONDENSED,
+            false if is_framed => presets::ASCII_FULL_CONDENSED,
+            true if self.border > 0 => INNER_UNICODE,
+            false if self.border > 0 => INNER_ASCII,
+            true => BARE_UNICODE,
+            false => BARE_ASCII,
         });
-        table.set_header(rows.columns.iter().map(|name| visible(name)));
+        if !self.tuples_only {
+            table.set_header(rows.columns.iter().map(|name| visible(name)));
+        }
         for row in &rows.rows {
             table.add_row(row.iter().map(|value| match value {
                 Some(text) => visible(text),
-                None => format!("{NULL_MARK}{NULL_TEXT}{NULL_MARK}"),
+                None => self.marked_null(),
             }));
+        }
+        for column in table.column_iter_mut().filter(|_| self.border == 0) {
+            column.set_padding((0, 1));
         }
         for at in numeric_columns(rows) {
             if let Some(column) = table.column_mut(at) {
                 column.set_cell_alignment(CellAlignment::Right);
             }
         }
-        writeln!(out, "{}", self.dim_nulls(&table.to_string()))
+        writeln!(out, "{}", self.dim_nulls(&table.trim_fmt()))
     }
 
     fn expanded(&self, rows: &Rows, out: &mut impl Write) -> io::Result<()> {
         let width = rows.columns.iter().map(|name| name.chars().count()).max();
         let width = width.unwrap_or(0);
+        let (across, down) = match self.is_unicode {
+            Some(false) => ("-", '|'),
+            _ => ("─", '│'),
+        };
         for (number, row) in rows.rows.iter().enumerate() {
-            writeln!(
-                out,
-                "─[ row {} ]{}",
-                rows.before + number + 1,
-                "─".repeat(width)
-            )?;
+            match rows.before + number + 1 {
+                1 if self.tuples_only => {}
+                _ if self.tuples_only => writeln!(out, "{}", across.repeat(width))?,
+                number => writeln!(out, "{across}[ row {number} ]{}", across.repeat(width))?,
+            }
             for (name, value) in rows.columns.iter().zip(row) {
                 let value = match value {
-                    Some(text) => visible(text).replace('\n', &format!("\n{:width$} │ ", "")),
-                    None => format!("{NULL_MARK}{NULL_TEXT}{NULL_MARK}"),
+                    Some(text) => visible(text).replace('\n', &format!("\n{:width$} {down} ", "")),
+                    None => self.marked_null(),
                 };
-                writeln!(out, "{name:width$} │ {}", self.dim_nulls(&value))?;
+                writeln!(out, "{name:width$} {down} {}", self.dim_nulls(&value))?;
             }
         }
         Ok(())
     }
 
+    fn marked_null(&self) -> String {
+        format!("{NULL_MARK}{}{NULL_MARK}", self.null_text())
+    }
+
     fn dim_nulls(&self, text: &str) -> String {
-        let marked = format!("{NULL_MARK}{NULL_TEXT}{NULL_MARK}");
+        let (marked, null) = (self.marked_null(), self.null_text());
         match self.width {
-            Some(_) => text.replace(&marked, &format!("{DIM}{NULL_TEXT}{RESET}")),
-            None => text.replace(&marked, NULL_TEXT),
+            Some(_) => text.replace(&marked, &format!("{DIM}{null}{RESET}")),
+            None => text.replace(&marked, null),
         }
     }
 }
@@ -153,37 +180,6 @@ fn table_width(rows: &Rows) -> usize {
     columns.sum::<usize>() + 1
 }
 
-fn tsv(rows: &Rows, out: &mut impl Write) -> io::Result<()> {
-    let line = |values: &mut dyn Iterator<Item = Option<&str>>| {
-        let cells: Vec<String> = values
-            .map(|value| value.map_or_else(|| "\\N".to_string(), escape))
-            .collect();
-        cells.join("\t")
-    };
-    if !rows.columns.is_empty() && rows.before == 0 {
-        let mut names = rows.columns.iter().map(|name| Some(name.as_str()));
-        writeln!(out, "{}", line(&mut names))?;
-    }
-    for row in &rows.rows {
-        writeln!(out, "{}", line(&mut row.iter().map(Option::as_deref)))?;
-    }
-    Ok(())
-}
-
-fn escape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for c in text.chars() {
-        match c {
-            '\\' => out.push_str("\\\\"),
-            '\t' => out.push_str("\\t"),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            c => out.push(c),
-        }
-    }
-    out
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -195,33 +191,38 @@ mod tests {
                 vec![Some("1".into()), Some("a\tb".into())],
                 vec![Some("20".into()), None],
             ],
-            before: 0,
+            ..Rows::default()
         };
         let mut out = Vec::new();
-        Style { format, width }
-            .print(&rows, &mut out)
-            .expect("memory");
+        Style {
+            format,
+            width,
+            ..Style::default()
+        }
+        .print(&rows, &mut out)
+        .expect("memory");
         String::from_utf8(out).expect("text")
     }
 
     #[test]
     fn tables_align_numbers_right() {
         assert_eq!(
-            printed(Format::Table, None),
+            printed(Format::Aligned, None),
             "+----+--------+\n\
              | id | name   |\n\
              +=============+\n\
              |  1 | a    b |\n\
              | 20 | NULL   |\n\
-             +----+--------+\n"
+             +----+--------+\n\
+             (2 rows)\n"
         );
-        assert!(printed(Format::Table, Some(80)).contains("\x1b[2mNULL\x1b[0m"));
+        assert!(printed(Format::Aligned, Some(80)).contains("\x1b[2mNULL\x1b[0m"));
     }
 
     #[test]
     fn wide_tables_turn_into_lines() {
-        assert!(printed(Format::Auto, Some(10)).starts_with("─[ row 1 ]"));
-        assert!(printed(Format::Auto, Some(100)).starts_with('┌'));
+        assert!(printed(Format::Aligned, Some(10)).starts_with("─[ row 1 ]"));
+        assert!(printed(Format::Aligned, Some(100)).starts_with('┌'));
     }
 
     #[test]

@@ -1,10 +1,12 @@
-//! Where a statement's output goes: to the standard output, or into a pager if it does not fit the terminal.
+//! Where a statement's output goes: to the standard output, into a pager if it does not fit the terminal, or where `\o` says.
 //!
 //! Output is held back until it ends or has outgrown the terminal. A pager that is left early gets no more, and the statement
 //! goes on to its end: to cancel it would undo what it does.
 
 use console::Term;
-use std::io::{self, BufWriter, Stdout, Write};
+use std::fs::File;
+use std::io::{self, BufWriter, Write};
+use std::os::fd::OwnedFd;
 use std::process::{Child, Command, Stdio};
 
 /// Columns and lines where there is no terminal.
@@ -27,22 +29,65 @@ pub struct Screen {
 enum State {
     /// Whole lines, and how many those are; the line that is begun.
     Holding(Vec<u8>, usize, Vec<u8>),
-    Direct(BufWriter<Stdout>),
+    Direct(BufWriter<Box<dyn Write>>),
     Paging(Child),
 }
 
+/// A file or a command that gets results in the terminal's place.
+pub struct Output {
+    file: File,
+    /// Dropped after the file, whose end it waits for.
+    _command: Option<Awaited>,
+}
+
+struct Awaited(Child);
+
+impl Output {
+    /// A file's name, or `|` and a line for the system's shell. `None` if it is empty.
+    pub fn open(target: &str) -> Result<Option<Output>, String> {
+        let about = |error| format!("{target}: {error}");
+        let (file, _command) = match target.strip_prefix('|') {
+            _ if target.is_empty() => return Ok(None),
+            None => (File::create(target).map_err(about)?, None),
+            Some(line) => {
+                let (reader, writer) = io::pipe().map_err(about)?;
+                let child = Command::new("sh").args(["-c", line]).stdin(reader).spawn();
+                (
+                    OwnedFd::from(writer).into(),
+                    Some(Awaited(child.map_err(about)?)),
+                )
+            }
+        };
+        Ok(Some(Output { file, _command }))
+    }
+}
+
+impl Drop for Awaited {
+    fn drop(&mut self) {
+        // It has said itself what went wrong.
+        let _ = self.0.wait();
+    }
+}
+
 impl Screen {
-    pub fn new(pages: bool) -> Screen {
+    pub fn new(output: Option<&Output>, pages: bool) -> io::Result<Screen> {
+        if let Some(output) = output {
+            return Ok(Screen {
+                terminal: None,
+                state: State::Direct(BufWriter::new(Box::new(output.file.try_clone()?))),
+                notices: Vec::new(),
+            });
+        }
         let size = Term::stdout().size_checked();
         let terminal = size.map(|(lines, columns)| (usize::from(columns), usize::from(lines)));
-        Screen {
+        Ok(Screen {
             terminal,
             state: match pages && terminal.is_some() {
                 true => State::Holding(Vec::new(), 0, Vec::new()),
                 false => State::direct(),
             },
             notices: Vec::new(),
-        }
+        })
     }
 
     /// Of the terminal, if it is one.
@@ -88,7 +133,7 @@ impl Screen {
 
 impl State {
     fn direct() -> State {
-        State::Direct(BufWriter::new(io::stdout()))
+        State::Direct(BufWriter::new(Box::new(io::stdout())))
     }
 
     /// Without a pager if none can be started.

@@ -1,10 +1,12 @@
 //! Statements from a file, a pipe, an argument or an editor.
 
-use crate::shell::lexer::{self, Cut};
+use crate::shell::lexer;
+use crate::shell::reader::{Next, Reader};
 use crate::shell::statement::Display;
+use crate::shell::variables::{ECHO, ON_ERROR_STOP};
 use crate::shell::{Shell, ShellError};
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, Cursor};
+use std::io::{self, BufRead, BufReader, Cursor, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -31,22 +33,32 @@ impl Source {
 }
 
 impl Shell {
+    /// Its `\if`s are its own.
     pub(super) fn run_source(&mut self, source: &Source) -> Result<Flow, ShellError> {
-        match source {
+        let outer = std::mem::take(&mut self.branches);
+        let flow = match source {
             Source::Text(text) => self.run_text(text),
             Source::Stdin => self.run_lines(&mut io::stdin().lock()),
-            Source::File(path) => {
-                if self.depth >= MAX_DEPTH {
-                    return Err(format!("more than {MAX_DEPTH} files include each other").into());
-                }
-                let file = File::open(path)
-                    .map_err(|error| ShellError(format!("{}: {error}", path.display())))?;
-                self.depth += 1;
-                let flow = self.run_lines(&mut BufReader::new(file));
-                self.depth -= 1;
-                flow
+            Source::File(path) => self.run_file(path),
+        };
+        let own = std::mem::replace(&mut self.branches, outer);
+        match flow? {
+            Flow::Continue if own.is_open() => {
+                self.survive(Err("reached EOF without finding closing \\endif(s)".into()))
             }
+            flow => Ok(flow),
         }
+    }
+
+    fn run_file(&mut self, path: &Path) -> Result<Flow, ShellError> {
+        if self.files.len() >= MAX_DEPTH {
+            return Err(format!("more than {MAX_DEPTH} files include each other").into());
+        }
+        let file = File::open(path).map_err(|error| format!("{}: {error}", path.display()))?;
+        self.files.push(path.to_owned());
+        let flow = self.run_lines(&mut BufReader::new(file));
+        self.files.pop();
+        flow
     }
 
     pub(super) fn run_text(&mut self, text: &str) -> Result<Flow, ShellError> {
@@ -56,44 +68,55 @@ impl Shell {
     /// Runs statements as they become whole, and backslash commands between them. The last
     /// statement may lack its semicolon.
     fn run_lines(&mut self, lines: &mut dyn BufRead) -> Result<Flow, ShellError> {
-        let mut pending = String::new();
-        loop {
-            let known = pending.len();
-            if lines.read_line(&mut pending)? == 0 {
-                break;
+        let (mut reader, mut line) = (Reader::default(), String::new());
+        while lines.read_line(&mut line)? > 0 {
+            let shown = line.trim_end_matches('\n');
+            if self.variables.is(ECHO, "all") && !self.is_at_prompt() && !shown.is_empty() {
+                writeln!(io::stdout(), "{shown}")?;
             }
-            // Only these can end a statement; looking on every line would cost the square of a long one's length.
-            if !pending[known..].contains([';', '\\']) {
-                continue;
-            }
-            let mut done = 0;
-            while let Some(cut) = lexer::next_cut(&pending[done..]) {
-                match cut {
-                    Cut::Statement { text, end } => {
-                        done += end;
-                        self.script_statement(text, lines)?;
-                    }
-                    Cut::Command { before, line, .. } => {
-                        let (mut buffer, line) = (before.to_owned(), line.to_owned());
-                        if self.command(&line, &mut buffer)? == Flow::Quit {
-                            return Ok(Flow::Quit);
-                        }
-                        // A command goes to the end of its line, which is the last that was read.
-                        (pending, done) = (buffer, 0);
-                    }
+            reader.push(&line);
+            line.clear();
+            while let Some(next) = reader.next(self.branches.is_active().then_some(&self.variables))
+            {
+                let flow = match next {
+                    Next::Statement(sql) => self.script_statement(&sql, lines),
+                    Next::Command(name) => self
+                        .command(&name, &mut reader, lines)
+                        .inspect_err(|_| reader.skip(reader.line().len())),
+                };
+                if self.survive(flow)? == Flow::Quit {
+                    return Ok(Flow::Quit);
                 }
             }
-            pending.drain(..done);
         }
-        self.script_statement(pending.trim(), lines)?;
+        if !self.branches.is_active() {
+            return Ok(Flow::Continue);
+        }
+        let flow = self.script_statement(&reader.finish(), lines);
+        self.survive(flow)
+    }
+
+    fn script_statement(&mut self, sql: &str, lines: &mut dyn BufRead) -> Result<Flow, ShellError> {
+        if !lexer::is_blank(sql) {
+            self.statement(sql, Display::Usual, lines)?;
+        }
         Ok(Flow::Continue)
     }
 
-    fn script_statement(&mut self, sql: &str, lines: &mut dyn BufRead) -> Result<(), ShellError> {
-        match lexer::is_blank(sql) {
-            true => Ok(()),
-            false => self.statement(sql, Display::Usual, lines),
+    /// Shows an error and goes on, unless errors end a script. So do Ctrl-C and the end of the session in any case.
+    pub(super) fn survive(&self, flow: Result<Flow, ShellError>) -> Result<Flow, ShellError> {
+        let ends = self.was_interrupted || self.connection.is_closed();
+        match flow {
+            Err(error) if !ends && !self.variables.is_on(ON_ERROR_STOP) => {
+                eprintln!("{}", error.0);
+                Ok(Flow::Continue)
+            }
+            flow => flow,
         }
+    }
+
+    pub(super) fn is_at_prompt(&self) -> bool {
+        self.is_interactive && self.files.is_empty()
     }
 }
 

@@ -1,9 +1,12 @@
 //! Statements on their way: results are shown as they come, and Ctrl-C cancels.
 
-use crate::client::{Answer, Failure};
-use crate::shell::plot::{self, Chart};
-use crate::shell::print::{Format, Rows, Style};
+use crate::client::{Answer, Failure, Status};
+use crate::shell::plot::Chart;
+use crate::shell::print::Rows;
 use crate::shell::screen::Screen;
+use crate::shell::showing::{Ends, Showing, unwritten};
+use crate::shell::style::Format;
+use crate::shell::variables::{ECHO, ON_ERROR_ROLLBACK, ON_ERROR_STOP};
 use crate::shell::{Shell, ShellError, lexer};
 use chrono::{DateTime, Utc};
 use futures::FutureExt;
@@ -11,8 +14,8 @@ use std::io::{self, BufRead, Write};
 use std::time::{Duration, Instant, SystemTime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Rows drawn as one table; a longer result is drawn as several, so that memory stays bounded.
-const TABLE_ROWS: usize = 10_000;
+/// Before each statement of a transaction, under `ON_ERROR_ROLLBACK`.
+const SAVEPOINT: &str = "phantomdb_shell_savepoint";
 
 /// COPY data goes out in pieces of about this many bytes.
 const COPY_PIECE_BYTES: usize = 64 << 10;
@@ -26,72 +29,55 @@ pub enum Display {
     Usual,
     Expanded,
     Plot(Chart),
-}
-
-/// Where a statement's data come from and go to.
-pub struct Ends<'a> {
-    /// For COPY FROM STDIN.
-    pub input: &'a mut dyn BufRead,
-    /// The data are lines that end at `\.`.
-    pub has_end_mark: bool,
-    /// For COPY TO STDOUT, instead of the screen.
-    pub output: Option<&'a mut dyn Write>,
-}
-
-impl<'a> Ends<'a> {
-    /// Data follow the statement.
-    fn script(input: &'a mut dyn BufRead) -> Self {
-        Ends {
-            input,
-            has_end_mark: true,
-            output: None,
-        }
-    }
-
-    /// Empty at the end of the data.
-    fn piece(&mut self) -> io::Result<Vec<u8>> {
-        if !self.has_end_mark {
-            let piece = self.input.fill_buf()?.to_vec();
-            self.input.consume(piece.len());
-            return Ok(piece);
-        }
-        let mut line = Vec::new();
-        self.input.read_until(b'\n', &mut line)?;
-        if line.trim_ascii_end() == b"\\." {
-            line.clear();
-        }
-        Ok(line)
-    }
-}
-
-/// A statement's result while it comes.
-struct Showing {
-    screen: Screen,
-    style: Style,
-    display: Display,
-    rows: Option<Rows>,
+    /// Not at all: they are for a command, which takes at most so many.
+    Kept(usize),
 }
 
 impl Shell {
-    /// Runs a statement of the user's. `lines` are what follows it.
+    /// Runs a statement of the user's. `lines` are what follows it. Gives the rows that were to be kept.
     pub(super) fn statement(
         &mut self,
         sql: &str,
         display: Display,
         lines: &mut dyn BufRead,
-    ) -> Result<(), ShellError> {
-        self.last = Some((sql.to_owned(), display));
+    ) -> Result<Option<Rows>, ShellError> {
+        let again = match display {
+            Display::Kept(_) => Display::Usual,
+            shown => shown,
+        };
+        self.last = Some((sql.to_owned(), again));
         let verb = lexer::leading_words(sql, 1).pop().unwrap_or_default();
         self.names_are_stale |=
             matches!(&verb[..], "CREATE" | "ALTER" | "DROP" | "DO") || sql.contains("search_path");
-        self.timed(sql, display, self.pages, Ends::script(lines))
+        let mut ends = Ends::script(lines);
+        let result = self.timed(sql, display, self.style.pages, &mut ends);
+        // Data must not be taken for statements.
+        if result.is_err() && !self.variables.is_on(ON_ERROR_STOP) && lexer::reads_data(sql) {
+            while !ends.is_read && !self.was_interrupted {
+                ends.piece()?;
+            }
+        }
+        result.map(|()| ends.kept)
     }
 
     /// Runs a query of the shell's own and shows its rows.
     pub(super) fn show(&mut self, sql: &str) -> Result<(), ShellError> {
         let mut nothing = io::empty();
-        self.converse(sql, Display::Usual, self.pages, Ends::script(&mut nothing))
-            .0
+        let mut ends = Ends::script(&mut nothing);
+        self.converse(
+            sql,
+            Display::Usual,
+            self.style.pages,
+            &mut ends,
+            &mut Duration::default(),
+        )
+    }
+
+    /// Writes where results go.
+    pub(super) fn say(&self, text: &str) -> Result<(), ShellError> {
+        let mut screen = Screen::new(self.output.as_ref(), false)?;
+        let written = screen.write_all(text.as_bytes());
+        written.and(screen.close()).map_err(unwritten)
     }
 
     /// Runs a statement again and again, until Ctrl-C or an error.
@@ -112,11 +98,11 @@ impl Shell {
                     break;
                 }
             }
-            if self.format != Format::Tsv {
+            if self.style.format == Format::Aligned && !self.style.tuples_only {
                 let now = DateTime::<Utc>::from(SystemTime::now()).format("%F %T UTC");
-                writeln!(io::stdout(), "\n{now} (every {every:?})")?;
+                self.say(&format!("\n{now} (every {every:?})\n"))?;
             }
-            self.timed(sql, display, false, Ends::script(&mut io::empty()))?;
+            self.timed(sql, display, false, &mut Ends::script(&mut io::empty()))?;
         }
         Ok(())
     }
@@ -154,14 +140,35 @@ impl Shell {
         }
     }
 
+    /// Runs a statement as the variables ask for, and tells them how it went.
     pub(super) fn timed(
         &mut self,
         sql: &str,
         display: Display,
         pages: bool,
-        ends: Ends<'_>,
+        ends: &mut Ends<'_>,
     ) -> Result<(), ShellError> {
-        let (result, took) = self.converse(sql, display, pages, ends);
+        if self.variables.is(ECHO, "queries") {
+            writeln!(io::stdout(), "{sql};")?;
+        }
+        let is_guarded = self.connection.status() == Status::Open
+            && (self.variables.is_on(ON_ERROR_ROLLBACK)
+                || self.variables.is(ON_ERROR_ROLLBACK, "interactive") && self.is_at_prompt());
+        if is_guarded {
+            self.rows(&format!("SAVEPOINT {SAVEPOINT}"))?;
+        }
+        let mut took = Duration::ZERO;
+        let mut result = self.converse(sql, display, pages, ends, &mut took);
+        match &result {
+            Ok(()) => self.variables.note_success(&ends.tag),
+            Err(_) => self.variables.note_failure(ends.failure.as_ref()),
+        }
+        if is_guarded && !self.connection.is_closed() {
+            result = result.and(self.leave_savepoint(&ends.tag));
+        }
+        if self.variables.is(ECHO, "errors") {
+            result = result.map_err(|error| format!("{}\nSTATEMENT: {sql};", error.0).into());
+        }
         if !self.timing {
             return result;
         }
@@ -171,32 +178,31 @@ impl Shell {
         Ok(writeln!(io::stdout(), "{time}")?)
     }
 
-    /// Also gives how long the server took: the time in a pager is the reader's.
+    fn leave_savepoint(&mut self, tag: &str) -> Result<(), ShellError> {
+        let sql = match (self.connection.status(), tag) {
+            (Status::Failed, _) => format!("ROLLBACK TO {SAVEPOINT}; RELEASE {SAVEPOINT}"),
+            // It is gone, or the user's own savepoint would go with it.
+            (Status::Idle, _) | (_, "COMMIT" | "ROLLBACK" | "RELEASE" | "SAVEPOINT") => {
+                return Ok(());
+            }
+            (Status::Open, _) => format!("RELEASE {SAVEPOINT}"),
+        };
+        self.rows(&sql).map(drop)
+    }
+
+    /// `took` is how long the server took: the time in a pager is the reader's.
     fn converse(
         &mut self,
         sql: &str,
         display: Display,
         pages: bool,
-        mut ends: Ends<'_>,
-    ) -> (Result<(), ShellError>, Duration) {
-        let screen = Screen::new(pages && self.is_interactive);
-        let format = match display {
-            Display::Expanded => Format::Expanded,
-            _ => self.format,
-        };
-        let mut showing = Showing {
-            style: Style {
-                format,
-                width: screen.width(),
-            },
-            screen,
-            display,
-            rows: None,
-        };
-        let mut took = Duration::ZERO;
-        let result = self.exchange(sql, &mut showing, &mut ends, &mut took);
-        let closed = showing.screen.close();
-        (result.and(closed.map_err(unwritten)), took)
+        ends: &mut Ends<'_>,
+        took: &mut Duration,
+    ) -> Result<(), ShellError> {
+        let screen = Screen::new(self.output.as_ref(), pages && self.is_interactive)?;
+        let mut showing = Showing::new(screen, &self.style, display, self.is_quiet());
+        let result = self.exchange(sql, &mut showing, ends, took);
+        result.and(showing.close())
     }
 
     fn exchange(
@@ -215,10 +221,10 @@ impl Shell {
         let mut shown = Ok(());
         let mut drawing = Duration::ZERO;
         loop {
-            let answer = self.answer(sql);
+            let answer = self.answer()?;
             *took = began.elapsed().saturating_sub(drawing);
             match answer {
-                Err(error) => return shown.and(Err(error)),
+                Err(failure) => return shown.and(Err(ends.fail(failure, sql))),
                 Ok(Answer::Ready) => return shown,
                 Ok(Answer::CopyIn) => self.send_data(sql, ends)?,
                 Ok(_) if shown.is_err() => {}
@@ -226,7 +232,8 @@ impl Shell {
                     let drawn = Instant::now();
                     shown = showing.take(answer, ends);
                     drawing += drawn.elapsed();
-                    if shown.is_err() && !self.is_interactive {
+                    if shown.is_err() && !self.is_interactive && self.variables.is_on(ON_ERROR_STOP)
+                    {
                         return shown;
                     }
                 }
@@ -235,14 +242,15 @@ impl Shell {
     }
 
     /// The server's next answer. Ctrl-C meanwhile asks it to cancel the statement.
-    fn answer(&mut self, sql: &str) -> Result<Answer, ShellError> {
+    fn answer(&mut self) -> io::Result<Result<Answer, Failure>> {
         let interrupts = interrupts(&mut self.interrupts, &self.runtime)?;
         let connection = &mut self.connection;
+        let was_interrupted = &mut self.was_interrupted;
         let answer = self.runtime.block_on(async {
             loop {
                 tokio::select! {
                     biased;
-                    _ = interrupts.recv() => {}
+                    _ = interrupts.recv() => *was_interrupted = true,
                     answer = connection.next() => return answer,
                 }
                 // The terminal has shown ^C, and the error comes next.
@@ -252,20 +260,26 @@ impl Shell {
                 }
             }
         });
-        answer.map_err(|failure: Failure| ShellError(failure.text(sql)))
+        Ok(answer)
     }
 
     pub(super) fn is_interrupted(&mut self) -> Result<bool, ShellError> {
         let interrupts = interrupts(&mut self.interrupts, &self.runtime)?;
-        Ok(interrupts.recv().now_or_never().is_some())
+        let is_interrupted = interrupts.recv().now_or_never().is_some();
+        self.was_interrupted |= is_interrupted;
+        Ok(is_interrupted)
     }
 
     /// The data of COPY FROM STDIN, a piece at a time.
     fn send_data(&mut self, sql: &str, ends: &mut Ends<'_>) -> Result<(), ShellError> {
-        let is_at_prompt = self.is_interactive && self.depth == 0 && ends.has_end_mark;
+        let is_at_prompt = self.is_at_prompt() && ends.has_end_mark;
         if is_at_prompt && ends.input.fill_buf().is_ok_and(<[u8]>::is_empty) {
             eprintln!("Type the rows, and then \\. on a line of its own.");
-            return self.send_pieces(sql, &mut Ends::script(&mut io::stdin().lock()));
+            let mut keyboard = io::stdin().lock();
+            let mut typed = Ends::script(&mut keyboard);
+            let sent = self.send_pieces(sql, &mut typed);
+            ends.failure = typed.failure;
+            return sent;
         }
         self.send_pieces(sql, ends)
     }
@@ -290,75 +304,12 @@ impl Shell {
             while data.is_empty()
                 && let Some(answer) = self.connection.next().now_or_never()
             {
-                let answer = answer.map_err(|failure| failure.text(sql))?;
+                let answer = answer.map_err(|failure| ends.fail(failure, sql))?;
                 eprintln!("{}", answer.aside().unwrap_or_default());
             }
         };
         let ended = self.connection.end_copy(reason.as_deref());
         Ok(self.runtime.block_on(ended)?)
-    }
-}
-
-impl Showing {
-    fn take(&mut self, answer: Answer, ends: &mut Ends<'_>) -> Result<(), ShellError> {
-        match answer {
-            Answer::Columns(columns) => {
-                self.rows = Some(Rows {
-                    columns,
-                    ..Rows::default()
-                });
-            }
-            Answer::Row(row) => {
-                let rows = self.rows.as_mut().ok_or("a row without columns")?;
-                match self.display {
-                    Display::Plot(_) if rows.rows.len() >= plot::MAX_ROWS => {
-                        return Err(format!("at most {} rows are plotted", plot::MAX_ROWS).into());
-                    }
-                    Display::Usual | Display::Expanded if rows.rows.len() >= TABLE_ROWS => {
-                        let printed = self.style.print(rows, &mut self.screen);
-                        printed.map_err(unwritten)?;
-                        rows.before += std::mem::take(&mut rows.rows).len();
-                    }
-                    _ => {}
-                }
-                rows.rows.push(row);
-            }
-            Answer::Done(tag) => self.end(&tag)?,
-            Answer::CopyData(data) => {
-                let written = match &mut ends.output {
-                    Some(file) => file.write_all(&data),
-                    None => self.screen.write_all(&data),
-                };
-                written.map_err(unwritten)?;
-            }
-            aside => self.screen.aside(&aside.aside().unwrap_or_default()),
-        }
-        Ok(())
-    }
-
-    fn end(&mut self, tag: &str) -> Result<(), ShellError> {
-        let mut lines = Vec::new();
-        let rows = self.rows.take();
-        if let (Some(rows), Display::Plot(chart)) = (&rows, self.display) {
-            let drawn = plot::draw(rows, chart, self.screen.size())?;
-            return write!(self.screen, "{drawn}").map_err(unwritten);
-        }
-        if let Some(rows) = &rows {
-            let printed = self.style.print(rows, &mut self.screen);
-            printed.map_err(unwritten)?;
-            lines.push(match rows.before + rows.rows.len() {
-                1 => "(1 row)".to_owned(),
-                count => format!("({count} rows)"),
-            });
-        }
-        let changes = ["INSERT", "UPDATE", "DELETE", "MERGE"];
-        if rows.is_none() || changes.iter().any(|verb| tag.starts_with(verb)) {
-            lines.push(tag.to_owned());
-        }
-        for line in lines.iter().filter(|_| self.style.format != Format::Tsv) {
-            writeln!(self.screen, "{line}").map_err(unwritten)?;
-        }
-        Ok(())
     }
 }
 
@@ -374,8 +325,4 @@ fn interrupts<'a>(
             Ok(slot.insert(signal(SignalKind::interrupt())?))
         }
     }
-}
-
-fn unwritten(error: io::Error) -> ShellError {
-    ShellError(format!("cannot write the result: {error}"))
 }

@@ -1,9 +1,10 @@
 //! What is made of files that are replaced while the program runs: certificates and keys.
 //!
-//! Whoever needs it for a new connection looks at the files, at most once a second; nothing runs in between, and no signal
+//! Whoever needs it, for a new connection or to tell when it expires, looks at the files, at most once a second; no signal
 //! is needed. Their bytes are compared, since times and links say little where secrets are mounted. Files that do not make a
 //! whole (a new key beside the old certificate) change nothing. Connections that are open go on as they began.
 
+use super::expiry::Validity;
 use parking_lot::Mutex;
 use std::fmt::Display;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -29,6 +30,8 @@ struct Look {
     /// Fingerprints of the files: as they are in use, and as they were last complained of.
     loaded: u64,
     refused: Option<u64>,
+    /// Of the certificates that are in use.
+    validities: Vec<Validity>,
 }
 
 impl<T> Renewed<T> {
@@ -38,10 +41,12 @@ impl<T> Renewed<T> {
         load: impl Fn() -> Result<T, E> + Send + Sync + 'static,
     ) -> Result<Self, E> {
         // Before the files are read: a change in between is then met again.
+        let found = contents(&files);
         let look = Look {
             at: Instant::now(),
-            loaded: fingerprint(&files),
+            loaded: fingerprint(&found),
             refused: None,
+            validities: validities(&files, &found),
         };
         Ok(Renewed(Arc::new(Shared {
             files,
@@ -61,9 +66,16 @@ impl<T> Renewed<T> {
         Arc::clone(&self.0.current.lock())
     }
 
+    /// Of the certificates that a new connection would get.
+    pub(super) fn validities(&self) -> Vec<Validity> {
+        self.current();
+        self.0.look.lock().validities.clone()
+    }
+
     fn renew(&self, look: &mut Look) {
         look.at = Instant::now();
-        let (files, found) = (&self.0.files, fingerprint(&self.0.files));
+        let (files, contents) = (&self.0.files, contents(&self.0.files));
+        let found = fingerprint(&contents);
         if found == look.loaded {
             return;
         }
@@ -71,6 +83,7 @@ impl<T> Renewed<T> {
             Ok(new) => {
                 *self.0.current.lock() = Arc::new(new);
                 (look.loaded, look.refused) = (found, None);
+                look.validities = validities(files, &contents);
                 tracing::info!(?files, "new certificates are in use");
             }
             Err(error) if look.refused != Some(found) => {
@@ -88,12 +101,22 @@ impl<T> Clone for Renewed<T> {
     }
 }
 
-fn fingerprint(files: &[PathBuf]) -> u64 {
+/// A file that cannot be read is as good as empty.
+fn contents(files: &[PathBuf]) -> Vec<Vec<u8>> {
+    let read = |file| std::fs::read(file).unwrap_or_default();
+    files.iter().map(read).collect()
+}
+
+fn fingerprint(contents: &[Vec<u8>]) -> u64 {
     let mut hasher = DefaultHasher::new();
-    for file in files {
-        std::fs::read(file).ok().hash(&mut hasher);
-    }
+    contents.hash(&mut hasher);
     hasher.finish()
+}
+
+fn validities(files: &[PathBuf], contents: &[Vec<u8>]) -> Vec<Validity> {
+    let all = files.iter().zip(contents);
+    all.flat_map(|(file, pem)| Validity::of(file, pem))
+        .collect()
 }
 
 #[cfg(test)]

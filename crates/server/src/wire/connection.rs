@@ -1,7 +1,7 @@
 //! One client connection from accept to close.
 
 use crate::phase::Phase;
-use crate::tls::{Renewed, Tls};
+use crate::tls::Tls;
 use crate::wire::backend::{Output, Severity};
 use crate::wire::conversation::{Conversation, End};
 use crate::wire::input::Input;
@@ -31,7 +31,7 @@ pub async fn serve<S: Transport>(
     let mut input = Input::new(server.max_message_bytes);
     let mut output = Output::default();
     // The same for the handshake and for the proof that is bound to it.
-    let tls = server.tls.as_ref().map(Renewed::current);
+    let tls = server.tls_for(peer);
     let opening = startup::open(
         stream,
         &mut input,
@@ -90,9 +90,14 @@ pub async fn serve<S: Transport>(
 }
 
 /// Tells a client that the node takes no sessions. Cancel requests are still heard.
-pub async fn turn_away<S: Transport>(stream: S, server: &WireServer, phase: Phase) {
+pub async fn turn_away<S: Transport>(
+    stream: S,
+    peer: Option<SocketAddr>,
+    server: &WireServer,
+    phase: Phase,
+) {
     let (mut input, mut output) = (Input::new(MAX_STARTUP_BYTES), Output::default());
-    let tls = server.tls.as_ref().map(Renewed::current);
+    let tls = server.tls_for(peer);
     let tls = tls.as_ref().map(|tls| &tls.acceptor);
     let opening = startup::open(stream, &mut input, &mut output, tls);
     match tokio::time::timeout(LAST_WORDS_TIMEOUT, opening).await {
@@ -167,7 +172,7 @@ async fn greet<S: Transport>(
 ) -> Result<Option<(Session, OwnedSemaphorePermit)>, Error> {
     let trusted = server.trusts(peer);
     if !trusted {
-        let is_local = peer.is_some_and(|peer| is_loopback(peer.ip()));
+        let is_local = peer.is_none_or(|peer| is_loopback(peer.ip()));
         if tls.is_some() && !is_local && matches!(io.stream, Stream::Plain(_)) {
             return Err(Error::new(
                 SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
@@ -195,6 +200,7 @@ async fn greet<S: Transport>(
     let slot = server.take_slot()?;
     let connecting = server.instance.connect(StartupParams {
         client_addr: peer,
+        encryption: io.stream.encryption(),
         ..parameters
     });
     let session = connecting.await?;

@@ -68,6 +68,12 @@ impl Input {
         Ok(read? > 0)
     }
 
+    /// Waits for a connection's first byte, and takes no more from the stream. `None`: the client is gone.
+    pub async fn first_byte<S: AsyncRead + Unpin>(&mut self, stream: &mut S) -> Option<u8> {
+        self.fill(&mut stream.take(1)).await.ok()?;
+        self.buffer.first().copied()
+    }
+
     /// The next whole frame of an established connection, if it is here.
     pub fn next_frame(&mut self) -> Result<Option<Frame>> {
         let Some(header) = self.buffer.first_chunk::<HEADER_BYTES>() else {

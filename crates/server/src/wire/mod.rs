@@ -36,6 +36,7 @@ mod replication;
 pub mod rows;
 pub mod scram;
 mod server;
+pub mod socket;
 pub mod startup;
 pub mod stream;
 #[cfg(test)]

@@ -27,10 +27,15 @@ pub struct WireServer {
 }
 
 impl WireServer {
-    /// Whether the client needs no password. A pipe within the process needs none.
+    /// Whether the client needs no password. One without an address has come by the Unix socket.
     pub fn trusts(&self, peer: Option<SocketAddr>) -> bool {
-        let trusts_loopback = self.loopback_auth == LoopbackAuth::Trust;
-        self.insecure || peer.is_none_or(|peer| trusts_loopback && is_loopback(peer.ip()))
+        let is_local = peer.is_none_or(|peer| is_loopback(peer.ip()));
+        self.insecure || is_local && self.loopback_auth == LoopbackAuth::Trust
+    }
+
+    /// What is offered to a client. As in PostgreSQL, a Unix socket has no TLS.
+    pub fn tls_for(&self, peer: Option<SocketAddr>) -> Option<Arc<Tls>> {
+        peer.and(self.tls.as_ref()).map(Renewed::current)
     }
 
     /// Room for one more session.

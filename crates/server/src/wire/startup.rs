@@ -1,11 +1,13 @@
 //! The first packets of a connection: encryption, cancel request or startup parameters.
 //!
 //! ```text
-//! SSLRequest ──► 'S' + TLS handshake, or 'N' ─┐
+//! TLS handshake with ALPN ("direct") ─────────┐
+//! SSLRequest ──► 'S' + TLS handshake, or 'N' ─┤
 //! GSSENCRequest ──► 'N' ──────────────────────┼──► StartupMessage ──► authentication
 //! CancelRequest ──► the other session is told, the connection closes
 //! ```
 
+use crate::tls::{HANDSHAKE, PROTOCOL};
 use crate::wire::backend::Output;
 use crate::wire::frontend::Reader;
 use crate::wire::input::Input;
@@ -49,12 +51,16 @@ pub enum Refusal<S> {
 
 /// Goes through encryption requests to the packet that says what the connection is for.
 pub async fn open<S: Transport>(
-    stream: S,
+    mut stream: S,
     input: &mut Input,
     output: &mut Output,
     tls: Option<&TlsAcceptor>,
 ) -> Result<(Stream<S>, Opening), Refusal<S>> {
-    let mut stream = Stream::Plain(stream);
+    let mut stream = match input.first_byte(&mut stream).await {
+        None => return Ok((Stream::Plain(stream), Opening::Closed)),
+        Some(HANDSHAKE) => encrypt_directly(stream, input, tls).await?,
+        Some(_) => Stream::Plain(stream),
+    };
     let (mut asked_tls, mut asked_gss) = (false, false);
     loop {
         let packet = match next_packet(&mut stream, input).await {
@@ -66,9 +72,10 @@ pub async fn open<S: Transport>(
         match code {
             SSL_REQUEST if !asked_tls => {
                 asked_tls = true;
+                let tls = tls.filter(|_| !stream.is_encrypted());
                 output.encryption_answer(tls.is_some());
                 send(&mut stream, output).await?;
-                if let (Some(acceptor), Stream::Plain(_)) = (tls, &stream) {
+                if let Some(acceptor) = tls {
                     stream = encrypt(stream, input, acceptor).await?;
                 }
             }
@@ -110,13 +117,36 @@ pub async fn encrypt<S: Transport>(
     let Stream::Plain(plain) = stream else {
         return Ok(stream);
     };
-    match acceptor.accept(plain).await {
-        Ok(encrypted) => Ok(Stream::Tls(Box::new(encrypted.into()))),
-        Err(error) => {
-            tracing::info!(%error, "TLS handshake failed");
-            Err(Refusal::Silent)
-        }
+    let encrypted = acceptor.accept(plain).await.map_err(failed_handshake)?;
+    Ok(Stream::Tls(Box::new(encrypted.into())))
+}
+
+/// Takes a client's side of TLS that it has begun without a request; `input` has the first byte. The client must name the protocol, so
+/// that none can be led here that means to speak another one (PostgreSQL manual, "SSL Session Encryption").
+pub async fn encrypt_directly<S: Transport>(
+    stream: S,
+    input: &mut Input,
+    acceptor: Option<&TlsAcceptor>,
+) -> Result<Stream<S>, Refusal<S>> {
+    let Some(acceptor) = acceptor else {
+        return Err(failed_handshake("TLS is not offered here"));
+    };
+    let first = input.take_rest();
+    // If the byte were not taken, the handshake would fail.
+    let accepting = acceptor.accept_with(stream, |tls| drop(tls.read_tls(&mut &first[..])));
+    let encrypted = accepting.await.map_err(failed_handshake)?;
+    if encrypted.get_ref().1.alpn_protocol() != Some(PROTOCOL) {
+        return Err(failed_handshake(WITHOUT_ALPN));
     }
+    Ok(Stream::Tls(Box::new(encrypted.into())))
+}
+
+pub const WITHOUT_ALPN: &str =
+    "received direct SSL connection request without ALPN protocol negotiation extension";
+
+pub fn failed_handshake<S>(error: impl std::fmt::Display) -> Refusal<S> {
+    tracing::info!(%error, "TLS handshake failed");
+    Refusal::Silent
 }
 
 /// The next packet of the startup phase. None: the client is gone.

@@ -1,15 +1,14 @@
 //! A connection's byte stream, in the clear or under TLS.
 
-use socket2::SockRef;
+use sql::session::activity::Encryption;
 use std::io;
-use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
-/// What a connection runs over: a TCP socket, or a pipe in memory in tests.
+/// What a connection runs over: a socket, or a pipe in memory in tests.
 pub trait Transport: AsyncRead + AsyncWrite + Unpin + Send {
     /// Whether the operating system has nothing to read now, and no error. Takes nothing, and does not ask the runtime.
     fn is_silent(&self) -> bool {
@@ -17,12 +16,7 @@ pub trait Transport: AsyncRead + AsyncWrite + Unpin + Send {
     }
 }
 
-impl Transport for TcpStream {
-    fn is_silent(&self) -> bool {
-        let peeked = SockRef::from(self).peek(&mut [MaybeUninit::uninit()]);
-        peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
-    }
-}
+impl Transport for TcpStream {}
 
 impl Transport for tokio::io::DuplexStream {}
 
@@ -34,6 +28,13 @@ pub enum Stream<S> {
 impl<S> Stream<S> {
     pub fn is_encrypted(&self) -> bool {
         matches!(self, Stream::Tls(_))
+    }
+
+    pub fn encryption(&self) -> Option<Encryption> {
+        match self {
+            Stream::Plain(_) => None,
+            Stream::Tls(stream) => crate::tls::encryption(stream.get_ref().1),
+        }
     }
 
     /// The role that the client's certificate proves.

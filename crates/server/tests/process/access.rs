@@ -10,7 +10,11 @@ use std::process::Command;
 const ANY_PORT: &str = "127.0.0.1:0";
 
 /// `phantomdb` in a folder that is also its home, with these variables and no others. What it prints, or complains of.
-fn phantomdb(home: &Path, words: &[&str], variables: &[(&str, &str)]) -> Result<String, String> {
+pub fn phantomdb(
+    home: &Path,
+    words: &[&str],
+    variables: &[(&str, &str)],
+) -> Result<String, String> {
     let mut command = Command::new(program());
     command.args(words).current_dir(home).env_clear();
     command.env("HOME", home).envs(variables.iter().copied());
@@ -21,25 +25,25 @@ fn phantomdb(home: &Path, words: &[&str], variables: &[(&str, &str)]) -> Result<
     }
 }
 
-fn cert(home: &Path, line: &str) {
+pub fn cert(home: &Path, line: &str) {
     let words = Vec::from_iter(["cert"].into_iter().chain(line.split(' ')));
     phantomdb(home, &words, &[]).expect(line);
 }
 
-fn sql(home: &Path, node: &Node, options: &str, statement: &str) -> Result<String, String> {
+pub fn sql(home: &Path, node: &Node, options: &str, statement: &str) -> Result<String, String> {
     let target = format!("port={} {options}", node.sql.port());
     let said = phantomdb(home, &["sql", &target, "-e", statement], &[])?;
     Ok(said.lines().last().unwrap_or_default().to_owned())
 }
 
 #[track_caller]
-fn assert_refused(outcome: Result<String, String>, why: &str) {
+pub fn assert_refused(outcome: Result<String, String>, why: &str) {
     let said = outcome.expect_err(why);
     assert!(said.contains(why), "{said}");
 }
 
 /// Options for a login by the certificate of `role` in `folder`.
-fn shows(folder: &str, role: &str) -> String {
+pub fn shows(folder: &str, role: &str) -> String {
     format!("sslcert={folder}/client.{role}.crt sslkey={folder}/client.{role}.key")
 }
 

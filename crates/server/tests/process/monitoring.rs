@@ -162,7 +162,13 @@ fn named(text: &str) -> BTreeSet<&str> {
 #[tokio::test(flavor = "multi_thread")]
 async fn any_node_counts_the_statements_of_all_and_has_the_metrics_that_deploy_names() {
     let folder = tempfile::tempdir().expect("a folder");
-    let first = start(&folder.path().join("1"), "127.0.0.1:0", "");
+    let tls = crate::doors::certificate(folder.path());
+    let first = start_with(
+        &folder.path().join("1"),
+        "127.0.0.1:0",
+        "",
+        &[&tls[0], &tls[1]],
+    );
     let second = start(&folder.path().join("2"), "127.0.0.1:0", &rpc_of(&first));
     let (a, b) = (first.connect().await, second.connect().await);
     // Each node knows the other.
@@ -198,6 +204,10 @@ async fn any_node_counts_the_statements_of_all_and_has_the_metrics_that_deploy_n
     let kept = "SELECT calls FROM pg_stat_statements WHERE query = 'SHOW TimeZone'";
     assert_eq!(number(&a, kept).await, 3);
 
+    let to = folder.path().display();
+    let yearly =
+        format!("CREATE BACKUP SCHEDULE yearly TO 'file://{to}' WITH (cron = '0 0 1 1 *')");
+    run(&a, &yearly).await;
     serde_json::from_str::<Value>(DASHBOARD).expect("JSON");
     let wanted = &named(DASHBOARD) | &named(ALERTS);
     let began = Instant::now();

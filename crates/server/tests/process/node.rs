@@ -160,12 +160,15 @@ impl Node {
 
     /// The value of a metric, named with its labels.
     pub fn metric(&self, name: &str) -> f64 {
-        let (_, body) = self.get("/metrics");
-        let value = body.lines().find_map(|line| {
+        let value = self.try_metric(name);
+        value.unwrap_or_else(|| panic!("no {name} in\n{}", self.get("/metrics").1))
+    }
+
+    pub fn try_metric(&self, name: &str) -> Option<f64> {
+        self.get("/metrics").1.lines().find_map(|line| {
             let (found, value) = line.rsplit_once(' ')?;
             (found == name).then(|| value.parse().expect("a number"))
-        });
-        value.unwrap_or_else(|| panic!("no {name} in\n{body}"))
+        })
     }
 
     /// The next lines that it says after its ready line.

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Child, Command};
 use std::sync::{Arc, Mutex};
 
-fn shell(node: &Node, home: &Path) -> Command {
+pub fn shell(node: &Node, home: &Path) -> Command {
     let mut command = Command::new(program());
     command.args(["sql", &format!("port={}", node.sql.port())]);
     command.current_dir(home).env_clear().env("HOME", home);
@@ -161,6 +161,11 @@ fn a_person_at_a_terminal() {
     let back_to_the_column = "\x02".repeat(" FROM pets p;".len());
     terminal.expect(&format!("{back_to_the_column}\t\r"), &["Rex", "phantom> "]);
 
+    terminal.expect("\\set n 6 * 9\r\\if no\r", &["phantom@> "]);
+    terminal.expect(
+        "\\set n 0\r\\endif\rSELECT :n + 1000;\r",
+        &["1054", "phantom> "],
+    );
     terminal.expect("BEGIN;\r", &["phantom*> "]);
     terminal.expect("SELECT 1 / 0;\r", &["22012", "phantom!> "]);
     terminal.expect("COMMIT;\r", &["ROLLBACK", "phantom> "]);

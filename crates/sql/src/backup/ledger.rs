@@ -28,7 +28,7 @@ const ENTRIES: u8 = 0;
 const FILES: u8 = 1;
 pub(super) const SCHEDULES: u8 = 2;
 
-/// Entries that are kept, beside those that run and those that a chain ends with.
+/// Entries that are kept, beside those that run, those that a chain ends with, and those that metrics tell of.
 const MOST_ENTRIES: usize = 200;
 
 pub(super) const WAIT: WaitPolicy = WaitPolicy::Wait {
@@ -199,10 +199,11 @@ pub(super) async fn note_deleted(instance: &Instance, names: &BTreeSet<&str>) ->
 /// Forgets the oldest entries.
 pub(super) async fn shorten(instance: &Instance) -> Result<()> {
     let entries = entries(instance.coordinator.shards()).await?;
-    let ends = Vec::from_iter(chain_ends(&entries).into_values().map(|entry| entry.id));
+    let mut kept = super::standing::needed(instance, &entries).await?;
+    kept.extend(chain_ends(&entries).into_values().map(|entry| entry.id));
     let mut txn = instance.coordinator.begin(Isolation::ReadCommitted, false);
     for entry in &entries[..entries.len().saturating_sub(MOST_ENTRIES)] {
-        if entry.end.is_some() && !ends.contains(&entry.id) {
+        if entry.end.is_some() && !kept.contains(&entry.id) {
             remove(&mut txn, entry_key(entry.id)).await?;
         }
     }

@@ -21,7 +21,8 @@
 //! # Where things are
 //! `format` and `archive` say what a location holds; `writing` fills it from `sources`. `selection` finds what a restore is about, `binding` what
 //! that becomes in this cluster (by `renumbering`), and `restoring` brings it there (`places`). `ledger` has the rows that tell of all this,
-//! `worker` takes their steps, `schedules` starts backups, and `retention` deletes them. `copying` makes one database of another without files.
+//! `worker` takes their steps, `schedules` starts backups, `retention` deletes them, and `standing` sums them up for metrics.
+//! `copying` makes one database of another without files.
 //!
 //! # What it does not do
 //! One node reads and writes all files of a job. Sagas, replication slots, the states of replicated tables and statistics are left out.
@@ -40,6 +41,7 @@ pub(crate) mod retention;
 pub(crate) mod schedules;
 mod selection;
 mod sources;
+mod standing;
 pub(crate) mod views;
 pub(crate) mod worker;
 mod writing;
@@ -48,6 +50,7 @@ pub(crate) use binding::{claims, is_empty};
 pub(crate) use copying::copy_database;
 pub use location::{Listing, Location, Locations};
 pub(crate) use selection::no_database;
+pub use standing::{Good, Standing};
 pub use syntax::backup::shown_location;
 
 use crate::instance::Instance;

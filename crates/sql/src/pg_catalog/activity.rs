@@ -1,4 +1,4 @@
-//! `pg_stat_activity` and `pg_locks`: the sessions of all nodes.
+//! `pg_stat_activity`, `pg_stat_ssl` and `pg_locks`: the sessions of all nodes.
 //!
 //! As in PostgreSQL, locks of rows are not listed. A session that waits for one is shown as waiting for the transaction that has
 //! it, which is what the usual queries for blocked sessions join on.
@@ -15,7 +15,7 @@ use crate::table_codec::Locked;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use types::packed::inet::INET;
-use types::{Datum, Result, Row};
+use types::{Datum, Result, Row, SqlType};
 
 type Values = Vec<(&'static str, Datum)>;
 
@@ -23,6 +23,7 @@ type Values = Vec<(&'static str, Datum)>;
 pub async fn rows_of(table: &VirtualTable, ctx: &StatementContext) -> Option<Result<Vec<Row>>> {
     let rows = match table.name {
         "pg_stat_activity" => pg_stat_activity,
+        "pg_stat_ssl" => pg_stat_ssl,
         "pg_locks" => pg_locks,
         _ => return None,
     };
@@ -97,9 +98,44 @@ fn details(survey: &Survey, session: &SessionLine) -> Result<Values> {
     ];
     if let Some(client) = activity.client {
         values.push(("client_addr", address(client)?));
-        values.push(("client_port", Datum::Int4(client.port().into())));
     }
+    let port = activity.client.map_or(-1, |client| client.port().into());
+    values.push(("client_port", Datum::Int4(port)));
     Ok(values)
+}
+
+/// As in PostgreSQL, it has no row of a session whose details the user may not see.
+fn pg_stat_ssl(ctx: &StatementContext, survey: &Survey) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_stat_ssl")?;
+    let rights = ctx.rights();
+    for session in &survey.sessions {
+        if !rights.inherits(session.role) && !rights.inherits(READ_ALL_STATS) {
+            continue;
+        }
+        let tls = session.activity.encryption.as_deref();
+        let mut values = vec![
+            ("pid", Datum::Int4(session.pid)),
+            ("ssl", bool(tls.is_some())),
+        ];
+        if let Some(tls) = tls {
+            values.extend([
+                ("version", text(&tls.version)),
+                ("cipher", text(&tls.cipher)),
+                ("bits", Datum::Int4(tls.bits)),
+            ]);
+        }
+        if let Some(certificate) = tls.and_then(|tls| tls.certificate.as_ref()) {
+            let numeric = SqlType::Numeric(None);
+            let serial = Datum::parse_text(&certificate.serial, &numeric, &Default::default())?;
+            values.extend([
+                ("client_dn", text(&certificate.subject)),
+                ("client_serial", serial),
+                ("issuer_dn", text(&certificate.issuer)),
+            ]);
+        }
+        out.push(&values)?;
+    }
+    Ok(out.rows)
 }
 
 /// As an `inet`.

@@ -37,10 +37,30 @@ impl Wait {
     }
 }
 
+/// The TLS of a client's connection, as `pg_stat_ssl` shows it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Encryption {
+    pub version: String,
+    pub cipher: String,
+    pub bits: i32,
+    pub certificate: Option<ClientCertificate>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ClientCertificate {
+    pub subject: String,
+    /// In decimal digits.
+    pub serial: String,
+    pub issuer: String,
+}
+
 /// Times are Unix microseconds.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Activity {
+    /// `None`: it has come by a Unix socket.
     pub client: Option<SocketAddr>,
+    #[serde(default)]
+    pub encryption: Option<Box<Encryption>>,
     pub state: State,
     /// The present or the last one.
     pub query: String,
@@ -53,9 +73,14 @@ pub struct Activity {
 }
 
 impl Activity {
-    pub(crate) fn new(client: Option<SocketAddr>, now: i64) -> Activity {
+    pub(crate) fn new(
+        client: Option<SocketAddr>,
+        encryption: Option<Encryption>,
+        now: i64,
+    ) -> Activity {
         Activity {
             client,
+            encryption: encryption.map(Box::new),
             session_start: now,
             state_change: now,
             ..Activity::default()

@@ -64,7 +64,7 @@ impl StepSession {
             ("application_name", "saga"),
         ];
         let options = options.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let mut settings = Settings::new(0);
+        let mut settings = Settings::new(0, &Default::default());
         settings.log_in(&catalog, role, database.oid, &options)?;
         let identity = Identity {
             pid: instance.new_pid(),

@@ -8,6 +8,7 @@ pub use identity::may_set;
 use super::settings_table::{Definition, Kind, definition, definitions, display_name};
 use super::settings_units::{boolean, kilobytes, milliseconds, on_off, with_size, with_unit};
 use crate::catalog::descriptor::ObjectId;
+use crate::instance::Doors;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,8 +67,14 @@ pub struct SettingsMark {
 
 impl Settings {
     /// Those of a new session. `max_connections`: how many the node takes.
-    pub fn new(max_connections: usize) -> Self {
+    pub fn new(max_connections: usize, doors: &Doors) -> Self {
         let mut settings = Settings::default();
+        settings.put("port".into(), Some(doors.port.to_string()));
+        settings.put("ssl".into(), doors.has_tls.then(|| "on".into()));
+        settings.put(
+            "unix_socket_directories".into(),
+            doors.socket_folder.clone(),
+        );
         settings.put("max_connections".into(), Some(max_connections.to_string()));
         let reserved = crate::instance::reserved_connections(max_connections).to_string();
         settings.put("superuser_reserved_connections".into(), Some(reserved));

@@ -180,6 +180,9 @@ const FIXED: &[Definition] = &[
     silent("lc_ctype", Kind::Fixed, "C.UTF-8"),
     // Of the node: see `Settings::new`.
     silent("max_connections", Kind::Fixed, "0"),
+    silent("port", Kind::Fixed, "0"),
+    silent("ssl", Kind::Fixed, "off"),
+    silent("unix_socket_directories", Kind::Fixed, ""),
     silent("max_function_args", Kind::Fixed, "100"),
     silent("max_identifier_length", Kind::Fixed, "63"),
     silent("max_index_keys", Kind::Fixed, "32"),

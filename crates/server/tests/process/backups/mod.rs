@@ -1,6 +1,7 @@
 //! Backups and restores: what comes back, as of when, and what happens when nodes die and files rot.
 
 mod faults;
+mod metrics;
 mod retention;
 mod templates;
 

@@ -139,7 +139,7 @@ impl Settings {
 
     /// Those of a session that has no client.
     pub fn of_system(database: ObjectId) -> Settings {
-        let mut settings = Settings::new(0);
+        let mut settings = Settings::new(0, &Default::default());
         settings.login = (Authority::SYSTEM.role, database);
         settings.put(SESSION_ID.into(), Some(Authority::SYSTEM.role.to_string()));
         settings
