@@ -180,6 +180,24 @@ async fn a_copy_checks_the_foreign_key_of_each_row_in_whatever_order_they_come()
 }
 
 #[tokio::test]
+async fn a_copy_leaves_the_deferred_checks_of_all_its_batches_to_the_commit() {
+    let (_, _store, mut one, _) = small_node().await;
+    one.ok("CREATE TABLE p (id int PRIMARY KEY); CREATE TABLE c (p int REFERENCES p INITIALLY DEFERRED)")
+        .await;
+    one.ok("BEGIN").await;
+    let mut copy = one.session.simple("COPY c FROM STDIN");
+    assert!(matches!(
+        one.session.next_simple(&mut copy).await,
+        Some(Ok(Response::CopyIn(_)))
+    ));
+    let rows = "1\n".to_owned() + &"2\n".repeat(1500);
+    one.session.copy_in_data(rows.into()).await.unwrap();
+    one.session.copy_in_done().await.unwrap();
+    one.ok("INSERT INTO p VALUES (2)").await;
+    assert_eq!(one.fails("COMMIT").await, "23503");
+}
+
+#[tokio::test]
 async fn a_copy_takes_the_rows_that_meet_its_condition_once_they_have_their_defaults() {
     let (_, _store, mut one, _) = small_node().await;
     one.ok("CREATE TABLE c (gone int, n serial, v int NOT NULL, twice int GENERATED ALWAYS AS (2 * v) STORED)")

@@ -1,10 +1,10 @@
 //! Checks and triggers that wait for the end of their transaction, or for SET CONSTRAINTS.
 
 use super::backlog::Backlog;
-use super::prepared::Incoming;
+use super::prepared::{Incoming, Prepared};
 use super::writer::Writer;
 use super::{Pending, PreparedSet};
-use crate::catalog::descriptor::Table;
+use crate::catalog::descriptor::{ObjectId, Table};
 use crate::context::StatementContext;
 use crate::query::planner::Planner;
 use rpds::VectorSync;
@@ -41,53 +41,44 @@ impl DeferredChecks {
         }
     }
 
-    pub(super) fn add(&mut self, set: Arc<PreparedSet>, pending: Backlog<Pending>) {
-        self.push(Arc::new((set, pending)));
+    pub(super) fn of(set: &Arc<PreparedSet>, pending: Backlog<Pending>) -> DeferredChecks {
+        let mut checks = DeferredChecks::default();
+        checks.add(set, pending);
+        checks
     }
 
-    /// The same for the planner's catalog, which the transaction has changed since some of them arose. Rows that refer to a deleted one
-    /// may have got another place, and the index that found them may be gone.
+    pub(super) fn add(&mut self, set: &Arc<PreparedSet>, pending: Backlog<Pending>) {
+        if !pending.is_empty() {
+            self.push(Arc::new((Arc::clone(set), pending)));
+        }
+    }
+
+    /// The same for the planner's catalog, which the transaction may have changed since they arose: the rows on the other side of a
+    /// foreign key may have got another place, and the index that found them may be gone.
     pub fn renewed(self, planner: &Planner<'_>, txn: &mut Transaction) -> Result<DeferredChecks> {
-        let (mut renewed, mut sets) = (DeferredChecks::default(), BTreeMap::new());
-        let is_current =
-            |(oid, version)| (planner.catalog.table(oid)).is_some_and(|it| it.version == version);
-        for checks in self.iter() {
-            let (old, pending) = &**checks;
-            if old.versions().all(is_current) {
-                renewed.push(Arc::clone(checks));
-                continue;
-            }
-            let (mut others, mut by_parent) = (Backlog::default(), BTreeMap::new());
-            for check in pending.clone().into_items() {
+        let mut renewed = DeferredChecks::default();
+        let mut by_table: BTreeMap<ObjectId, StatementChecks> = BTreeMap::new();
+        for statement in self.iter() {
+            let ((old, checks), mut others) = (&**statement, Backlog::default());
+            for check in checks.clone().into_items() {
                 let mut check = check?;
-                let Pending::Parent { table, key, .. } = &mut check else {
+                let Some(table) = table_of_key(&check, old, planner) else {
                     others.push(check, txn)?;
                     continue;
                 };
-                let Some(parent) = planner.catalog.table(*table) else {
-                    continue;
-                };
-                let set = match sets.entry(*table) {
+                let (new, checks) = match by_table.entry(table.oid) {
                     Entry::Occupied(known) => known.into_mut(),
-                    Entry::Vacant(free) => free.insert(set_for_deletions(planner, parent)?),
+                    Entry::Vacant(free) => {
+                        free.insert((set_for_deletions(planner, table)?, Backlog::default()))
+                    }
                 };
-                let name = |it: &Incoming| (it.key.oid, it.child.oid);
-                let wanted = name(&old.get(*table)?.incoming[*key]);
-                let mut incoming = set.get(*table)?.incoming.iter();
-                // Else the constraint was dropped.
-                if let Some(number) = incoming.position(|it| name(it) == wanted) {
-                    *key = number;
-                    let checks: &mut Backlog<Pending> = by_parent.entry(*table).or_default();
+                if renumber(&mut check, old.get(table.oid)?, new.get(table.oid)?) {
                     checks.push(check, txn)?;
                 }
             }
-            if !others.is_empty() {
-                renewed.add(Arc::clone(old), others);
-            }
-            for (table, checks) in by_parent {
-                renewed.add(Arc::clone(&sets[&table]), checks);
-            }
+            renewed.add(old, others);
         }
+        (by_table.into_values()).for_each(|(set, checks)| renewed.add(&set, checks));
         Ok(renewed)
     }
 
@@ -113,10 +104,7 @@ pub async fn run_deferred_checks(
         let (set, pending) = &**checks;
         let mut writer = Writer::new(set, txn, ctx);
         writer.run_checks(pending.clone()).await?;
-        let deferred = std::mem::take(&mut writer.deferred);
-        if !deferred.is_empty() {
-            left.add(Arc::clone(set), deferred);
-        }
+        left.add(set, writer.deferred);
     }
     Ok(left)
 }
@@ -125,4 +113,38 @@ fn set_for_deletions(planner: &Planner<'_>, table: &Arc<Table>) -> Result<Arc<Pr
     let mut set = PreparedSet::new(planner, table)?;
     set.follow(planner, vec![(Event::Delete, Vec::new())])?;
     Ok(Arc::new(set))
+}
+
+/// The table of a foreign key's check as it is now, unless it is gone, or the row that is to be checked has got another key.
+fn table_of_key<'p>(
+    check: &Pending,
+    old: &PreparedSet,
+    planner: &Planner<'p>,
+) -> Option<&'p Arc<Table>> {
+    match check {
+        Pending::Parent { table, .. } => planner.catalog.table(*table),
+        Pending::Child { table, .. } => {
+            let data_id = old.get(*table).ok()?.table.data_id;
+            (planner.catalog.table(*table)).filter(|it| it.data_id == data_id)
+        }
+        Pending::Trigger { .. } | Pending::Unique { .. } => None,
+    }
+}
+
+/// Gives a check the number that its foreign key has in `new`. `false`: the key was dropped.
+fn renumber(check: &mut Pending, old: &Prepared, new: &Prepared) -> bool {
+    let (number, key) = match check {
+        Pending::Parent { key, .. } => {
+            let name = |it: &Incoming| (it.key.oid, it.child.oid);
+            let wanted = name(&old.incoming[*key]);
+            (new.incoming.iter().position(|it| name(it) == wanted), key)
+        }
+        Pending::Child { key, .. } => {
+            let wanted = old.outgoing[*key].key.oid;
+            (new.outgoing.iter().position(|it| it.key.oid == wanted), key)
+        }
+        Pending::Trigger { .. } | Pending::Unique { .. } => return true,
+    };
+    *key = number.unwrap_or(*key);
+    number.is_some()
 }

@@ -95,7 +95,7 @@ impl JoinSearch<'_> {
             let mut keys = Vec::from_iter(page.iter().filter_map(|(key, _)| key.clone()));
             drop(page);
             if self.has_action.is_some() {
-                // Two that merge the same rows in different orders do not deadlock then.
+                // Two that merge up to a page of the same rows in different orders do not deadlock then.
                 keys.sort_unstable();
             }
             for (at, key) in keys.iter().enumerate() {

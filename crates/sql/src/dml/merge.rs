@@ -470,7 +470,7 @@ impl Merge {
             has_action: Some(&|row| self.action(row).is_some()),
         };
         let mut rows = search.run(writer, runtime, params).await?.into_items();
-        let (mut result, before) = (DmlResult::default(), writer.txn.overlay());
+        let mut result = DmlResult::default();
         while let Some((key, mut row)) = rows.next().transpose()? {
             writer.ctx.pace().await?;
             let Some(action) = self.action(&row) else {
@@ -483,7 +483,7 @@ impl Merge {
                 return Err(second_time());
             }
             if let Some(key) = key.as_ref().filter(|_| action.command == "UPDATE") {
-                writer.require_as_found(before.as_ref(), key)?;
+                writer.require_as_found(key)?;
             }
             if let Some(column) = self.action_column {
                 row[column] = Datum::Text(action.command.into());

@@ -286,10 +286,7 @@ impl DmlPlan {
         if !writer.events.is_empty() {
             Box::pin(writer.end_events()).await?;
         }
-        let deferred = std::mem::take(&mut writer.deferred);
-        if !deferred.is_empty() {
-            result.deferred.add(self.set.clone(), deferred);
-        }
+        result.deferred.add(&self.set, writer.deferred);
         if let Some(returned) = self.returned.as_ref().filter(|it| it.takes_queries()) {
             Box::pin(result.finish_returning(returned, txn, ctx, runtime, params)).await?;
         }
@@ -385,6 +382,7 @@ pub struct TableWriter {
     events: Vec<writer::Begun>,
     /// And to foreign keys: the checks of rows whose parents had not come yet.
     orphans: Backlog<Pending>,
+    deferred: Backlog<Pending>,
     /// See [`TableWriter::take_only`].
     condition: Option<crate::direct::Scalar>,
     load_keys: writer::LoadKeys,
@@ -402,6 +400,7 @@ impl TableWriter {
             row_in_turn: None,
             events: Vec::new(),
             orphans: Backlog::default(),
+            deferred: Backlog::default(),
             set: Arc::new(set),
             target,
         })
@@ -495,25 +494,31 @@ impl TableWriter {
         }
         self.row_in_turn = None;
         writer.orphans = Some(std::mem::take(&mut self.orphans));
+        writer.deferred = std::mem::take(&mut self.deferred);
         writer.finish().await?;
         self.orphans = writer.orphans.take().unwrap_or_default();
         self.events = std::mem::take(&mut writer.events);
-        let deferred = std::mem::take(&mut writer.deferred);
-        if !deferred.is_empty() {
-            result.deferred.add(self.set.clone(), deferred);
-        }
+        self.deferred = writer.deferred;
         Ok(result)
     }
 
-    /// After the last rows.
-    pub async fn end(&mut self, txn: &mut Transaction, ctx: &StatementContext) -> Result<()> {
+    /// After the last rows. Returns what waits for the end of the transaction.
+    pub async fn end(
+        &mut self,
+        txn: &mut Transaction,
+        ctx: &StatementContext,
+    ) -> Result<DeferredChecks> {
         let mut ctx = ctx.with_calls();
         // They were not deferred when they were tried.
         ctx.constraints = Some(Arc::new(ConstraintModes::immediate()));
         let mut writer = Writer::new(&self.set, txn, &ctx);
         Box::pin(writer.run_checks(std::mem::take(&mut self.orphans))).await?;
         writer.events = std::mem::take(&mut self.events);
-        writer.end_events().await
+        writer.end_events().await?;
+        Ok(DeferredChecks::of(
+            &self.set,
+            std::mem::take(&mut self.deferred),
+        ))
     }
 
     fn defaulted(&self, given: &[usize]) -> Vec<usize> {

@@ -234,7 +234,10 @@ impl Session {
         let mut limit = self.time_limit();
         let mut serving = self.serving(&mut copy.ctx)?;
         let end = copy.writer.end(&mut serving.txn, &copy.ctx);
-        limit.run(serving.server.run(end)).await
+        let deferred = limit.run(serving.server.run(end)).await?;
+        drop(serving);
+        self.active_mut()?.deferred.append(deferred);
+        Ok(())
     }
 
     /// CopyFail.
@@ -326,7 +329,6 @@ impl Session {
             None => error,
         })?;
         copy.rows += result.affected;
-        self.active_mut()?.deferred.append(result.deferred);
         self.require_same_layout(vec![copy.table.oid], &copy.ctx)
     }
 

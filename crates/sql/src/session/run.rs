@@ -227,7 +227,9 @@ impl Session {
                 (prepared, params) = self.current_with(prepared, params).await?;
             }
             let pruned = match &prepared.plan {
-                Plan::Change(plan) if attempt == 0 && plan.is_pruned() => {
+                Plan::Change(plan)
+                    if attempt == 0 && plan.is_pruned() && self.working_catalog().is_none() =>
+                {
                     // What routines have done cannot be undone by the statement alone.
                     let may_repeat = !prepared.calls.needs_session || self.is_alone;
                     let ctx = self.context_without_rows();

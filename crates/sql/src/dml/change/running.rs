@@ -331,7 +331,6 @@ impl Change {
         result: &mut DmlResult,
     ) -> Result<()> {
         let sets_joined = (self.sets.iter()).any(|(_, it)| matches!(it, SetValue::Joined { .. }));
-        let before = writer.txn.overlay();
         while !pages.is_empty() {
             let rows = pages.pop_page()?.into_iter();
             let rows = Vec::from_iter(rows.filter_map(|(key, row)| Some((key?, row))));
@@ -349,7 +348,7 @@ impl Change {
                     continue;
                 }
                 if sets_joined {
-                    writer.require_as_found(before.as_ref(), key)?;
+                    writer.require_as_found(key)?;
                 }
                 let policy = writer.ctx.wait_policy();
                 let locked = writer.txn.lock_and_get(key, self.mode, policy).await?;

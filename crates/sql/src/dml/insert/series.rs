@@ -6,7 +6,6 @@ use crate::direct::Scalar;
 use crate::dml::writer::Writer;
 use crate::dml::{DmlPlan, DmlResult, Work};
 use crate::query::Runtime;
-use std::sync::Arc;
 use txn::Transaction;
 use types::{Error, Result, Row};
 
@@ -60,9 +59,7 @@ impl DmlPlan {
         (insert.write_waiting(self, &mut writer, runtime, &[], &mut written)).await?;
         computed?;
         writer.finish().await?;
-        if !writer.deferred.is_empty() {
-            (written.result.deferred).add(Arc::clone(&self.set), writer.deferred);
-        }
+        written.result.deferred.add(&self.set, writer.deferred);
         Ok(written.result)
     }
 }

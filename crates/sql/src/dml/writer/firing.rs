@@ -13,7 +13,6 @@ use crate::query::KeptRows;
 use crate::waiting::settled;
 use smallvec::SmallVec;
 use std::sync::Arc;
-use txn::Overlay;
 use txn::kv::{Key, LockMode};
 use types::routine::{Event, Timing};
 use types::{Array, Datum, Error, Result, Row, SqlState, SqlType};
@@ -387,12 +386,13 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// For a row to be updated that a query has found while the transaction had written `before`: 27000 if a routine has written it since. The values
-    /// that the query has computed would undo that.
-    pub fn require_as_found(&self, before: Option<&Overlay>, key: &Key) -> Result<()> {
+    /// For a row to be updated that the statement's query has found: 27000 if a routine has written it since the statement began.
+    /// The values that the query has computed would undo that.
+    pub fn require_as_found(&self, key: &Key) -> Result<()> {
         if self.txn.statements() == self.statement {
             return Ok(());
         }
+        let before = self.ctx.view.overlay.as_ref();
         let found = before.map(|it| it.get(key)).transpose()?.flatten();
         match self.txn.written(key)? {
             Some(now) if found.flatten().as_ref() != Some(&now) => Err(already_modified(true)),

@@ -91,13 +91,11 @@ impl<'a> Writer<'a> {
         if Arc::ptr_eq(planned, &now) {
             return Ok(());
         }
-        // What the transaction itself has changed is newer than what is committed.
-        let is_newer = |oid| match (planned.table(oid), now.table(oid)) {
-            (Some(old), Some(new)) => new.version > old.version,
-            (old, new) => old.is_none() && new.is_some(),
-        };
+        // A transaction that has changed the catalog itself locks all leaves when a statement begins.
+        let version = |catalog: &Catalog, oid| catalog.table(oid).map(|it| it.version);
+        let is_changed = |oid| version(planned, oid) != version(&now, oid);
         let related = [planned, &now].map(|it| related_tables(it, &leaf.table));
-        match related.into_iter().flatten().any(is_newer) {
+        match related.into_iter().flatten().any(is_changed) {
             true => Err(Error::new(SqlState::SERIALIZATION_FAILURE, CHANGED)),
             false => Ok(()),
         }

@@ -46,11 +46,7 @@ impl Unfinished {
         writer.events = self.events;
         writer.run_checks(self.pending).await?;
         writer.end_events().await?;
-        let mut left = DeferredChecks::default();
-        if !writer.deferred.is_empty() {
-            left.add(Arc::clone(&self.set), std::mem::take(&mut writer.deferred));
-        }
-        Ok(left)
+        Ok(DeferredChecks::of(&self.set, writer.deferred))
     }
 }
 
